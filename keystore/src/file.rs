@@ -344,7 +344,9 @@ mod tests {
         std::os::unix::fs::symlink(&path, &link).unwrap();
         load(&link).unwrap();
         if std::os::unix::fs::chown(home.path(), Some(12_345), None).is_err() {
-            eprintln!("skipped: this user may not give files to others");
+            let reason = "this user may not give files to others";
+            assert!(std::env::var_os("CI").is_none_or(|value| value != "true"), "{reason}");
+            eprintln!("skipped: {reason}");
             return;
         }
         assert_eq!(load(&link).unwrap_err().code, ErrorCode::FileUnreadable);

@@ -32,7 +32,7 @@ impl Hosts {
         let (bridges, name_server) = match created.and_then(|_| NetNamespace::create(bind)) {
             Ok(created) => created,
             Err(error) => {
-                eprintln!("no hosts with addresses of their own, so nothing was tested: {error}");
+                crate::skip::skip(&format!("no hosts with addresses of their own: {error}"));
                 return None;
             }
         };

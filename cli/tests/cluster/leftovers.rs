@@ -53,7 +53,7 @@ fn down_leaves_nothing() {
     assert_eq!(mounts_of(&net), Vec::<String>::new());
     assert_eq!(cgroups_of(&processes), Vec::<String>::new(), "control groups");
     if !had_cgroups {
-        eprintln!("this user's jobs have no control groups here: none were looked for");
+        crate::skip::skip("this user's jobs have no control groups here: none were looked for");
     }
 }
 

@@ -20,7 +20,7 @@ fn start_in_namespaces(name: &'static str, block_time: &str) -> Option<Cluster> 
     // Try it in a short-lived thread, so that the test itself stays in its namespace.
     let allowed = std::thread::spawn(|| unshare(CloneFlags::CLONE_NEWNET)).join();
     if let Err(error) = allowed.unwrap() {
-        eprintln!("no network namespaces, so no link faults were tested: {error}");
+        crate::skip::skip(&format!("no network namespaces for link faults: {error}"));
         return None;
     }
     let mut net = Cluster::planned(name, alone());

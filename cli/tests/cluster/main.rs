@@ -44,4 +44,6 @@ mod rotation;
 mod scenarios;
 #[path = "../shared/signing.rs"]
 mod signing;
+#[path = "../shared/skip.rs"]
+mod skip;
 mod taken_addresses;

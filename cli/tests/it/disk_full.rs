@@ -39,7 +39,7 @@ impl MountShell {
         make_home(dir);
         let mounted = Self::try_mount(dir, disks);
         if mounted.is_none() {
-            eprintln!("skipped: this user may not mount a disk of its own (unshare, mount)");
+            crate::skip::skip("this user may not mount a disk of its own (unshare, mount)");
         }
         mounted
     }

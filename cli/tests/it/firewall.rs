@@ -39,12 +39,12 @@ const CASES: [(&str, &str, &[&str]); 2] = [
 fn new_namespace() -> Option<File> {
     for (tool, flag) in [("nft", "--version"), ("ip", "-V")] {
         if Command::new(tool).arg(flag).output().is_err() {
-            eprintln!("skipped: the program {tool} is not installed (nftables, iproute2)");
+            crate::skip::skip(&format!("the program {tool} is not installed (nftables, iproute2)"));
             return None;
         }
     }
     if unshare(CloneFlags::CLONE_NEWNET).is_err() {
-        eprintln!("skipped: this user may not have a network namespace of its own (unshare)");
+        crate::skip::skip("this user may not have a network namespace of its own (unshare)");
         return None;
     }
     Some(File::open("/proc/thread-self/ns/net").unwrap())

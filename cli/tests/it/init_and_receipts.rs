@@ -41,7 +41,7 @@ fn wrong_genesis_hash_creates_no_home() {
 fn a_new_home_belongs_to_the_owner_of_its_folder() {
     let (dir, owner) = (tempfile::tempdir().unwrap(), 12_345);
     if chown(dir.path(), Some(owner), Some(owner)).is_err() {
-        eprintln!("skipped: this user may not give files to others");
+        crate::skip::skip("this user may not give files to others");
         return;
     }
     let made = init(dir.path(), &genesis_hash(), &[]);

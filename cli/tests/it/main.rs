@@ -40,6 +40,8 @@ mod sandbox_run;
 mod secure_node;
 #[path = "../shared/signing.rs"]
 mod signing;
+#[path = "../shared/skip.rs"]
+mod skip;
 mod stdout_full;
 mod testnet_disk_full;
 mod testnet_init;

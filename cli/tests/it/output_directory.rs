@@ -57,6 +57,6 @@ fn full_output_disk_is_reported_first() {
             assert_eq!(output.status.code(), Some(76));
             assert_storage_error(&problem(&output), &full, "No space left on device");
         }
-        _ => eprintln!("skipped: this user may not mount a disk of its own (unshare, mount)"),
+        _ => crate::skip::skip("this user may not mount a disk of its own (unshare, mount)"),
     }
 }

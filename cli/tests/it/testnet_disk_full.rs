@@ -59,7 +59,7 @@ exit 0
 fn full_disk_is_reported_and_recoverable() {
     let dir = tempfile::tempdir().unwrap();
     let Some(output) = in_namespace(dir.path(), SCRIPT) else {
-        eprintln!("skipped: this user may not mount a disk of its own (unshare, mount)");
+        crate::skip::skip("this user may not mount a disk of its own (unshare, mount)");
         return;
     };
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();

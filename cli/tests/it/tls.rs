@@ -47,7 +47,7 @@ fn certificates_belong_to_the_owner_of_the_home() {
     make_home(dir.path());
     let (home, owner) = (home(dir.path()), 12_345);
     if chown(&home, Some(owner), Some(owner)).is_err() {
-        eprintln!("skipped: this user may not give files to others");
+        crate::skip::skip("this user may not give files to others");
         return;
     }
     for verb in ["init", "rotate"] {

@@ -6,9 +6,11 @@
 
 Runs the operator tests of the `onnx` package and products large enough for several threads, and compares
 outputs, reasons and fuel: debug and release builds; 1, 2 and 7 threads; `qemu-x86_64` as a Haswell, which
-has no AVX-512; and `qemu-aarch64` with the PROGRAM that `build_arm.sh` built. Says what it leaves out.
+has no AVX-512; and `qemu-aarch64` with the PROGRAM that `build_arm.sh` built, if one is given. A missing
+emulator is left out with a message; with CI=true it is a failure.
 """
 
+import os
 import shutil
 import sys
 import warnings
@@ -72,16 +74,16 @@ def main():
         "7 threads": ([release], 7),
         "debug": ([options.debug or engine.build()], 1),
     }
-    emulators = {
-        "qemu-x86_64, Haswell": ("qemu-x86_64", ["-cpu", "Haswell"], release),
-        "qemu-aarch64": ("qemu-aarch64", ["-L", "/usr/aarch64-linux-gnu"], options.arm),
-    }
-    skipped = []
-    for name, (emulator, settings, program) in emulators.items():
-        if shutil.which(emulator) and program:
-            others[name] = ([emulator, *settings, program], 1)
+    emulated = {"qemu-x86_64, Haswell": ["qemu-x86_64", "-cpu", "Haswell", release]}
+    if options.arm:
+        emulated["qemu-aarch64"] = ["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu", options.arm]
+    for name, command in emulated.items():
+        if shutil.which(command[0]):
+            others[name] = (command, 1)
+        elif os.environ.get("CI") == "true":
+            sys.exit(f"{command[0]} is not installed")
         else:
-            skipped.append(f"{name}: left out, {emulator if program else 'a program for it'} is not there")
+            print(f"skipped: {command[0]} is not installed")
     given = list(cases(release))
     expected = answers([release], 1, given)
     failed = 0
@@ -90,7 +92,6 @@ def main():
         wrong = [case[0] for case, one, other in zip(given, expected, found) if one != other]
         print(f"{name}: {len(given) - len(wrong)} cases alike", *wrong[:20], flush=True)
         failed += len(wrong)
-    print(*skipped, sep="\n")
     print(f"{len(given) * len(others) - failed} passed, {failed} failed")
     return int(failed > 0)
 

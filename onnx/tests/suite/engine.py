@@ -49,7 +49,7 @@ def arguments(description):
 
 def build(*options):
     """Builds the example `run` with cargo and returns its path."""
-    command = ["cargo", "build", "--package", "onnx", "--example", "run", *options]
+    command = ["cargo", "build", "--package", "palisade-onnx", "--example", "run", *options]
     messages = subprocess.run(
         [*command, "--message-format=json"], cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True
     ).stdout

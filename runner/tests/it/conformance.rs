@@ -49,11 +49,14 @@ fn environment_variables_do_not_change_results() {
     assert_eq!(String::from_utf8_lossy(&output.stdout), EXPECTED);
 }
 
-/// Runs the example on an emulated `cpu`. Returns `None` if QEMU is not installed.
+/// Runs the example on an emulated `cpu`. Returns `None` if QEMU is not installed, which is a
+/// failure with `CI=true`.
 fn emulated(cpu: &str) -> Option<Output> {
     let candidates = ["/usr/bin/qemu-x86_64-static", "/usr/bin/qemu-x86_64"];
     let Some(emulator) = candidates.into_iter().find(|path| Path::new(path).exists()) else {
-        eprintln!("skipped: qemu-x86_64 is not installed, so no other processor was tried");
+        let reason = "qemu-x86_64 is not installed, so no other processor was tried";
+        assert!(std::env::var_os("CI").is_none_or(|value| value != "true"), "{reason}");
+        eprintln!("skipped: {reason}");
         return None;
     };
     let mut command = Command::new(emulator);

@@ -16,14 +16,16 @@ fn without_namespaces(allow_degraded: &str) -> Option<String> {
         .args(["--user", "--map-root-user", "sh", "-c", script])
         .arg(setup::testbed())
         .args(["tier", work.path().to_str().unwrap(), allow_degraded])
-        .output()
-        .ok()?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    if text.is_empty() {
-        eprintln!("skipped: {}", String::from_utf8_lossy(&output.stderr));
-        return None;
+        .output();
+    match output {
+        Ok(output) if !output.stdout.is_empty() => {
+            Some(String::from_utf8_lossy(&output.stdout).into_owned())
+        }
+        failed => {
+            setup::skip(&format!("no user namespace in which to forbid others: {failed:?}"));
+            None
+        }
     }
-    Some(text)
 }
 
 #[test]

@@ -141,7 +141,7 @@ fn launcher_killed_at_any_moment_leaves_nothing() {
     const INDEX: u32 = 500;
     let config = setup::sandbox().slot(INDEX).unwrap();
     let Some(uid) = config.uid() else {
-        eprintln!("skipped: without root the slot has no user of its own to count by");
+        setup::skip("without root the slot has no user of its own to count by");
         return;
     };
     let mut slot = Slot::spawn(config).unwrap();
@@ -183,7 +183,7 @@ const NODE_SLOT: u32 = 8;
 #[test]
 fn node_killed_at_any_moment_leaves_nothing() {
     let Some(uid) = setup::sandbox().slot(NODE_SLOT).unwrap().uid() else {
-        eprintln!("skipped: without root the slot has no user of its own to count by");
+        setup::skip("without root the slot has no user of its own to count by");
         return;
     };
     let mut fastest = setup::TIMEOUT;

@@ -36,9 +36,18 @@ pub(crate) fn retry_until_faster_than(bound: Duration, mut attempt: impl FnMut()
 }
 
 /// Path of the test binary `sandbox-testbed`, which serves as the launcher and as the jobs'
-/// program.
+/// program. `SANDBOX_TESTBED` names a copy, for tests that run where the build is out of reach.
 pub(crate) fn testbed() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_sandbox-testbed"))
+    let copy = std::env::var_os("SANDBOX_TESTBED");
+    copy.unwrap_or_else(|| env!("CARGO_BIN_EXE_sandbox-testbed").into()).into()
+}
+
+/// Reports that a test leaves something out, because this host lacks a tool or a privilege. With
+/// `CI=true` that is a failure.
+#[track_caller]
+pub(crate) fn skip(reason: &str) {
+    assert!(std::env::var_os("CI").is_none_or(|value| value != "true"), "cannot run: {reason}");
+    eprintln!("skipped: {reason}");
 }
 
 /// Without a user namespace, the task limit of a job counts all processes of its user. So tests that start
@@ -83,11 +92,11 @@ pub(crate) fn slot() -> Slot {
     Slot::spawn(sandbox().slot(index).unwrap()).unwrap()
 }
 
-/// Whether control groups limit jobs on this host. If not, prints that `test` skips a part.
+/// Whether control groups limit jobs on this host. If not, `test` must [`skip`] a part.
 pub(crate) fn has_cgroup(test: &str) -> bool {
     let has = !sandbox().tier().has(Degradation::Cgroup);
     if !has {
-        eprintln!("{test}: no control group here, the group's part is skipped");
+        skip(&format!("a part of {test} needs a control group"));
     }
     has
 }

@@ -23,7 +23,8 @@ fn run(path: &Path, args: &[&str], stdin: &[u8]) -> RunReport {
 #[test]
 fn statically_linked_c_programs_run() {
     let directory = tempfile::tempdir().unwrap();
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/tool.c");
+    let source = directory.path().join("tool.c");
+    std::fs::write(&source, include_str!("tool.c")).unwrap();
     // musl uses other futex operations than glibc.
     let builds = [("cc", "-static"), ("cc", "-static-pie"), ("musl-gcc", "-static")];
     for (compiler, link_flag) in builds {
@@ -32,7 +33,7 @@ fn statically_linked_c_programs_run() {
         let compiled =
             compiler.args([link_flag, "-pthread", "-o"]).args([&program, &source]).output();
         if !compiled.as_ref().is_ok_and(|compiled| compiled.status.success()) {
-            eprintln!("skipped {program:?}: no C compiler with a static library: {compiled:?}");
+            setup::skip(&format!("no C compiler with a static library: {program:?}: {compiled:?}"));
             continue;
         }
         let report = run(&program, &["tool"], b"");
@@ -50,7 +51,7 @@ fn busybox() -> Option<&'static Path> {
         report.is_some_and(|report| report.outcome == RunOutcome::Exited(0))
     });
     if found.is_none() {
-        eprintln!("skipped: no static busybox here");
+        setup::skip("no static busybox here");
     }
     found
 }
