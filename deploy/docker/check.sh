@@ -1,13 +1,19 @@
 #!/usr/bin/env bash
 # What deploy/ promises about containers, tried on this machine's Docker engine:
 #
-#   deploy/docker/check.sh [BINARY]     the release binary of this tree by default
+#   deploy/docker/check.sh BINARY SUITE TESTBED
+#
+# SUITE and TESTBED are the sandbox's integration tests and their launcher. `.ci/run containers`
+# builds all three and calls this script.
 #
 # 1 the image builds from the binary alone; 2 `doctor` in a default container says what is missing;
 # 3 every attack is blocked, and 4 the sandbox's own suite passes, in a container started exactly as
 # docker-compose.yml says; 5 `up` brings four validators past height 20 and a paid job.
 # Nothing is pulled. Exit 3: there is no engine or no Compose here, nothing was checked.
 set -euo pipefail
+binary=$(realpath "${1:?which binary}")
+suite=$(realpath "${2:?which suite}")
+testbed=$(realpath "${3:?which testbed}")
 cd "$(dirname "$0")/../.."
 
 if ! docker version >/dev/null 2>&1; then
@@ -23,7 +29,6 @@ else
     exit 3
 fi
 
-binary=${1:-${CARGO_TARGET_DIR:-target}/x86_64-unknown-linux-gnu/release/palisade}
 project=palisade-check-$$
 export PALISADE_IMAGE=$project PALISADE_TARGET=prebuilt PALISADE_API_PORT=${PALISADE_API_PORT:-28645}
 context=$(mktemp -d)
@@ -68,13 +73,10 @@ for profile in runner native; do
 done
 
 step "the sandbox's own suite, sealed as composed"
-cargo test --quiet --package palisade-sandbox --no-run --message-format=json 2>/dev/null |
-    grep -o '"executable":"[^"]*"' | cut -d'"' -f4 | sort -u >"$context/built"
-suite=$(grep -E '/it-[0-9a-f]+$' "$context/built")
-testbed=$(grep '/sandbox-testbed$' "$context/built")
 # The suite writes programs and needs a dynamic one: a directory that is not noexec, and /bin/true.
-sealed -v "$suite:$suite:ro" -v "$testbed:$testbed:ro" -v /bin/true:/bin/true:ro -v /lib:/lib:ro \
-    -v /lib64:/lib64:ro -e TMPDIR=/net -e RUST_TEST_THREADS=2 --entrypoint "$suite" setup 2>&1 |
+sealed -v "$suite:/suite:ro" -v "$testbed:/sandbox-testbed:ro" -v /bin/true:/bin/true:ro -v /lib:/lib:ro \
+    -v /lib64:/lib64:ro -e SANDBOX_TESTBED=/sandbox-testbed -e TMPDIR=/net -e RUST_TEST_THREADS=2 \
+    --entrypoint /suite setup 2>&1 |
     tee "$context/suite" | grep -E '^test result|FAILED|panicked|tier ' || true
 grep -q '^test result: ok' "$context/suite" || fail "suite: $(tail -40 "$context/suite")"
 

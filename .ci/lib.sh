@@ -1,0 +1,95 @@
+# What every stage starts with. A stage runs in the repository's root, and has `$work` for its files.
+# shellcheck shell=bash disable=SC2034
+set -euo pipefail
+: "${CI_RUN:?start stages with .ci/run}"
+root=$PWD
+stage=${0##*/}
+built=$(realpath -m "${CARGO_TARGET_DIR:-target}")/x86_64-unknown-linux-gnu
+
+# Where `setup` installs. Outside the clone, so that the next clone finds it.
+tools=${CI_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/palisade-ci}
+export PATH=$tools/bin:$PATH:/usr/sbin
+python=$tools/python/bin/python
+export PYTHONPYCACHEPREFIX=$tools/python/bytecode PYTHONPATH=$root/clients/python/src
+# A fresh clone is built once, and incremental compilation only makes that slower.
+if [ "${CI:-}" = true ]; then export CARGO_INCREMENTAL=0; fi
+
+work=$(mktemp -d)
+testnet_is_up=
+clean_up() {
+    if [ -n "$testnet_is_up" ]; then (cd "$work" && "$palisade" testnet down >/dev/null); fi
+    rm -rf "$work"
+}
+trap clean_up EXIT
+
+fail() {
+    echo "$stage: $*" >&2
+    exit 1
+}
+
+# Ends the stage for a reason that lies with this machine. In continuous integration that is a failure.
+cannot_run() {
+    if [ "${CI:-}" = true ]; then fail "$*"; fi
+    echo "$*" | tee "$CI_RUN/$stage.not-run"
+    exit 0
+}
+
+need() {
+    local tool
+    for tool; do
+        command -v "$tool" >/dev/null || cannot_run "${tool##*/} is missing; see .ci/run setup"
+    done
+}
+
+need_python() {
+    cmp -s .ci/requirements.txt "$tools/python/requirements.txt" ||
+        cannot_run "the pinned Python packages are missing; see .ci/run setup"
+}
+
+# Runs a command unless it has succeeded in this run. Even with nothing to do, cargo would wait for
+# a build in the background.
+once() {
+    local name=$1
+    shift
+    if ! [ -e "$CI_RUN/$name.done" ]; then
+        "$@"
+        touch "$CI_RUN/$name.done"
+    fi
+}
+
+# Sets `$palisade` to the release binary.
+build_release() {
+    if [ -z "${PALISADE:-}" ]; then once release cargo build --release --quiet; fi
+    palisade=$(realpath "${PALISADE:-$built/release/palisade}")
+}
+
+# These two name the binary's package too. That keeps the features of all other dependencies, which
+# are then not compiled again.
+#
+# `$built/release/simulator` has features that the node must not have. It never runs `net`.
+build_simulator() {
+    once simulator cargo build --release --quiet -p palisade-cli -p palisade-simulator --bin simulator \
+        --config profile.release.package.palisade-net.opt-level=0
+}
+# `$built/release/examples/run` is the engine for the Python suites.
+build_engine() { once engine cargo build --release --quiet -p palisade-cli -p palisade-onnx --example run; }
+
+# Builds what `cargo test --workspace` runs, and with it all binaries and examples in `$built/debug`.
+# Stages take their programs from this build: fewer packages would mean other features, and so
+# compiling the dependencies again.
+build_tests() { once tests list_tests; }
+list_tests() {
+    cargo test --workspace --no-run --quiet --message-format=json-render-diagnostics >"$CI_RUN/tests.json"
+}
+
+# Prints the path of the sandbox's integration tests, after `build_tests`.
+sandbox_suite() {
+    grep '/sandbox/Cargo.toml"' "$CI_RUN/tests.json" | grep -o '"executable":"[^"]*/it-[^"]*"' | cut -d'"' -f4
+}
+
+# Starts a testnet in `$work` and changes to that folder. The testnet ends with the stage.
+start_testnet() {
+    cd "$work"
+    testnet_is_up=yes
+    "$palisade" testnet up --detach "$@" >/dev/null
+}
