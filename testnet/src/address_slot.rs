@@ -15,7 +15,7 @@ use crate::files::NetDir;
 use crate::lock;
 
 /// The range of all slots.
-pub(crate) const SLOTS: RangeInclusive<u8> = 77..=99;
+pub const SLOTS: RangeInclusive<u8> = 77..=99;
 
 /// A locked slot, released when it is dropped.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl AddressSlot {
     /// Locks a free slot for a new testnet. Prefers a slot that no stopped testnet in the same
     /// directory has, because the configuration files of that testnet contain the slot's addresses.
     /// Commands hold this lock only while they write those files; the supervisor then takes it with
-    /// [`Self::acquire`], and fails to start if another testnet has taken the slot in between.
+    /// [`Self::acquire`], or moves to a free slot if another testnet has taken it in between.
     ///
     /// # Errors
     /// If running testnets use all slots.

@@ -77,7 +77,7 @@ impl Net {
     /// # Errors
     /// [`CommandError`] if the testnet runs already, or the supervisor fails or times out. A
     /// timeout does not stop the supervisor, so the testnet may still come up afterwards.
-    pub fn start(&self, lifetime: Lifetime) -> Result<Endpoints> {
+    pub fn start(&mut self, lifetime: Lifetime) -> Result<Endpoints> {
         self.require_down()?;
         self.dir.remove("endpoints.json");
         let mut child = self.spawn_supervisor(lifetime).map_err(CommandError::from_io)?;
@@ -86,10 +86,10 @@ impl Net {
             // The supervisor has exited. `Some(None)` ends the polling without endpoints.
             Ok(Some(_)) | Err(_) => Some(None),
         });
-        match endpoints.flatten() {
-            Some(endpoints) => Ok(endpoints),
-            None => Err(startup_error(&mut child).into()),
-        }
+        let endpoints = endpoints.flatten().ok_or_else(|| startup_error(&mut child))?;
+        // The supervisor may have moved the testnet to other addresses.
+        *self = Self::open(self.dir.clone())?;
+        Ok(endpoints)
     }
 
     /// Checks that the testnet does not run.

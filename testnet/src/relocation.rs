@@ -1,7 +1,8 @@
 //! Moves a stopped testnet to another address slot if a running testnet occupies its slot.
 //!
 //! The slot is the second byte of the nodes' loopback addresses, see [`crate::address_slot`].
-//! `testnet up` calls this module before it starts an existing testnet.
+//! `testnet up` calls this module before it starts an existing testnet, and the supervisor if another
+//! testnet has taken the slot since then.
 
 use std::fs;
 
@@ -14,13 +15,12 @@ use crate::net::Net;
 
 /// Chooses a free slot, preferably the current one, and writes it to the plan and to every node's
 /// configuration. The files are also updated if the slot stays, which repairs an interrupted move.
-/// The whole plan is saved, including the caller's changes. The slot is unlocked again on return;
-/// the supervisor locks it when it starts, and fails if another testnet has taken it in between.
+/// The whole plan is saved, including the caller's changes. Returns the locked slot.
 ///
 /// # Errors
 /// [`CommandError`] if all slots are in use, the addresses come from `testnet init --addr`, or a
 /// file cannot be written.
-pub(crate) fn update_addresses(net: &mut Net) -> Result<()> {
+pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
     let slot = match AddressSlot::acquire(net.plan.slot, &net.dir) {
         Err(_) if SLOTS.contains(&net.plan.slot) => AddressSlot::allocate(&net.dir)?,
         acquired => acquired?,
@@ -36,7 +36,8 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<()> {
             write_atomically(&path, new.as_bytes()).map_err(CommandError::from_io)?;
         }
     }
-    net.dir.write("plan.json", &net.plan).map_err(CommandError::from_io)
+    net.dir.write("plan.json", &net.plan).map_err(CommandError::from_io)?;
+    Ok(slot)
 }
 
 /// Replaces the address slot in all multiaddresses of a text.

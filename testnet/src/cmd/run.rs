@@ -29,7 +29,7 @@ pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) ->
     let manifest = super::up::read_manifest(file)?;
     let clock = Stopwatch::start();
     let net_lock = NetLock::acquire(&NetDir::of(name)?)?;
-    let net = create_net(name, &manifest, &net_lock, context)?;
+    let mut net = create_net(name, &manifest, &net_lock, context)?;
     let lifetime = if keep { Lifetime::Detached } else { Lifetime::WithParent };
     net.start(lifetime)?;
     drop(net_lock);

@@ -30,7 +30,7 @@ pub(crate) fn run(args: &UpArgs, context: &Context<'_>) -> Result<()> {
     let clock = Stopwatch::start();
     let request = UpRequest::read(args)?;
     let net_lock = NetLock::acquire(&request.dir)?;
-    let net = prepare(&request, &net_lock, context)?;
+    let mut net = prepare(&request, &net_lock, context)?;
     let lifetime = if args.detach { Lifetime::Detached } else { Lifetime::WithParent };
     let endpoints = net.start(lifetime)?;
     drop(net_lock);

@@ -171,7 +171,7 @@ impl DemoCommand {
             allow_degraded: &self.allow_degraded,
             ..Setup::local(NET_NAME, &dir, &manifest, slot.number())
         };
-        let net = net_lock.create_net(&setup, context.services)?;
+        let mut net = net_lock.create_net(&setup, context.services)?;
         // Release the address slot, because the supervisor locks it again when it starts.
         drop(slot);
         demo_net::require_sandbox(&dir)?;

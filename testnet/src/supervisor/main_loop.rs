@@ -18,6 +18,8 @@ use crate::client::ApiClient;
 use crate::clock::Deadline;
 use crate::error::CommandError;
 use crate::files::{Endpoint, Endpoints, NetDir};
+use crate::net::Net;
+use crate::relocation::update_addresses;
 use crate::plan::{Isolation, Plan};
 
 const API_PORT: u16 = 8645;
@@ -41,7 +43,9 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
     let _lock = acquire_lock(dir)?;
     let plan: Plan =
         dir.read("plan.json")?.context("no plan.json: `palisade testnet up` creates it")?;
-    let _slot = AddressSlot::acquire(plan.slot, dir)?;
+    let mut net = Net { dir: dir.clone(), plan };
+    let _slot = AddressSlot::acquire(net.plan.slot, dir).or_else(|_| update_addresses(&mut net))?;
+    let plan = net.plan;
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT] {
         signal_hook::flag::register(signal, Arc::clone(&stop))?;
