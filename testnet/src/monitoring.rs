@@ -1,7 +1,7 @@
 //! Writes the Prometheus configuration for `palisade testnet up --monitoring`.
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::error::CommandError;
 use crate::files::{Endpoint, Endpoints, NetDir, write_atomically};
@@ -42,19 +42,33 @@ pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
     if !dir.file("monitoring").exists() {
         return Ok(());
     }
-    let targets: Vec<Value> = endpoints.nodes.iter().map(target).collect();
+    let targets: Vec<TargetGroup<'_>> = endpoints.nodes.iter().map(target).collect();
     dir.write("monitoring/targets.json", &targets).map_err(CommandError::from_io)
 }
 
-/// Returns the target group for a node. Its name is the label `instance`, which dashboards show.
-fn target(node: &Endpoint) -> Value {
+/// An entry of Prometheus' file-based service discovery.
+#[derive(Serialize)]
+struct TargetGroup<'a> {
+    labels: Labels<'a>,
+    targets: [&'a str; 1],
+}
+
+#[derive(Serialize)]
+struct Labels<'a> {
+    /// Name of the node, which dashboards show.
+    instance: &'a str,
+}
+
+fn target(node: &Endpoint) -> TargetGroup<'_> {
     let address = node.metrics.trim_start_matches("http://");
     let address = address.trim_end_matches("/metrics");
-    json!({ "targets": [address], "labels": { "instance": node.name } })
+    TargetGroup { labels: Labels { instance: &node.name }, targets: [address] }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn endpoints(metrics: &str) -> Endpoints {

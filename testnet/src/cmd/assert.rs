@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use serde_json::json;
+use serde::Serialize;
 
 use super::{parse_duration, print_document};
 use crate::cli::{Context, NetArgs};
@@ -17,6 +17,27 @@ use crate::error::{CommandError, EXIT_UNAVAILABLE};
 use crate::expect::{Expr, KnownNames, Truth, evaluate, parse};
 use crate::files::NetDir;
 use crate::net::Net;
+
+#[derive(Serialize)]
+struct WaitDocument<'a> {
+    ok: bool,
+    schema: &'static str,
+    that: &'a str,
+    waited_s: f64,
+}
+
+#[derive(Serialize)]
+struct AssertDocument<'a> {
+    expects: &'a [Assertion<'a>],
+    ok: bool,
+    schema: &'static str,
+}
+
+#[derive(Serialize)]
+struct Assertion<'a> {
+    ok: bool,
+    that: &'a str,
+}
 
 pub(crate) fn wait(
     net_args: &NetArgs,
@@ -39,10 +60,12 @@ pub(crate) fn wait(
         }
         .into());
     }
-    let document = json!({
-        "schema": "palisade.testnet-wait/1", "that": expression, "ok": true,
-        "waited_s": clock.seconds(),
-    });
+    let document = WaitDocument {
+        ok: true,
+        schema: "palisade.testnet-wait/1",
+        that: expression,
+        waited_s: clock.seconds(),
+    };
     print_document(context, &document, || format!("{expression}: after {:.1} s", clock.seconds()))
 }
 
@@ -59,26 +82,22 @@ pub(crate) fn assert(
     // Fail immediately if the testnet is not running, instead of reporting false assertions.
     net.nodes()?;
     let deadline = Deadline::after(timeout);
-    let results: Vec<bool> =
-        parsed.iter().map(|e| wait_until_true(&net, e, deadline.left())).collect();
-    let rows: Vec<_> = expressions
-        .iter()
-        .zip(&results)
-        .map(|(text, ok)| json!({ "that": text, "ok": ok }))
+    let rows: Vec<Assertion<'_>> = std::iter::zip(expressions, &parsed)
+        .map(|(that, expr)| Assertion { ok: wait_until_true(&net, expr, deadline.left()), that })
         .collect();
-    let ok = results.iter().all(|result| *result);
-    let document = json!({ "schema": "palisade.testnet-assert/1", "ok": ok, "expects": rows });
+    let failed = rows.iter().filter(|row| !row.ok).count();
+    let ok = failed == 0;
+    let document = AssertDocument { expects: &rows, ok, schema: "palisade.testnet-assert/1" };
     print_document(context, &document, || {
-        let row = |(text, ok): (&String, &bool)| {
-            format!("{}  {text}", if *ok { "true " } else { "FALSE" })
+        let row = |row: &Assertion<'_>| {
+            format!("{}  {}", if row.ok { "true " } else { "FALSE" }, row.that)
         };
-        expressions.iter().zip(&results).map(row).collect::<Vec<_>>().join("\n")
+        rows.iter().map(row).collect::<Vec<_>>().join("\n")
     })?;
     if ok {
         return Ok(());
     }
-    let failed = results.iter().filter(|result| !**result).count();
-    let detail = format!("{failed} of {} expressions do not hold", results.len());
+    let detail = format!("{failed} of {} expressions do not hold", rows.len());
     Err(CommandError::assertion(detail).into())
 }
 

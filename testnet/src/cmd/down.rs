@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use serde_json::json;
+use serde::Serialize;
 
 use super::print_document;
 use crate::cli::{Context, NetArgs};
@@ -15,6 +15,14 @@ use crate::net_lock::NetLock;
 /// How long `--purge` waits for the testnet's lock. A concurrent `testnet up` holds it until it notices that
 /// the testnet has stopped.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Serialize)]
+struct DownDocument<'a> {
+    name: &'a str,
+    purged: bool,
+    schema: &'static str,
+    was_up: bool,
+}
 
 pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context<'_>) -> Result<()> {
     let dir = NetDir::of(&net_args.name)?;
@@ -28,9 +36,12 @@ pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context<'_>) -> Res
         let net_lock = poll(LOCK_TIMEOUT, || NetLock::acquire(&dir).ok());
         net_lock.map_or_else(|| NetLock::acquire(&dir), Ok)?.remove_net()?;
     }
-    let document = json!({
-        "schema": "palisade.testnet-down/1", "name": net_args.name, "was_up": was_up, "purged": purge,
-    });
+    let document = DownDocument {
+        name: &net_args.name,
+        purged: purge,
+        schema: "palisade.testnet-down/1",
+        was_up,
+    };
     print_document(context, &document, || {
         let outcome = if was_up { "stopped" } else { "was not running" };
         format!("testnet {} {outcome}", net_args.name)

@@ -5,7 +5,7 @@
 //! according to a profile of [`crate::byzantine`].
 
 use anyhow::Result;
-use serde_json::json;
+use serde::Serialize;
 
 use super::{parse_duration, print_document};
 use crate::byzantine::PROFILE_NAMES;
@@ -16,6 +16,21 @@ use crate::files::NetDir;
 use crate::net::Net;
 use crate::plan::Isolation;
 use crate::supervisor::{Fault, LinkFault, NodeReport, NodeState, Request};
+
+#[derive(Serialize)]
+struct FaultDocument<'a> {
+    kind: FaultKind,
+    nodes: &'a [NodeReport],
+    schema: &'static str,
+}
+
+#[derive(Serialize)]
+struct ByzantineDocument<'a> {
+    from_height: u64,
+    node: &'a str,
+    profile: Option<&'a str>,
+    schema: &'static str,
+}
 
 pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
@@ -39,9 +54,8 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
         std::thread::sleep(duration);
         reports = net.request(&undo)?;
     }
-    let document = json!({
-        "schema": "palisade.testnet-fault/1", "kind": args.kind, "nodes": reports,
-    });
+    let document =
+        FaultDocument { kind: args.kind, nodes: &reports, schema: "palisade.testnet-fault/1" };
     print_document(context, &document, || {
         let row = |node: &NodeReport| {
             format!("{:<8} {:?}, {} restarts", node.name, node.state, node.restarts)
@@ -130,10 +144,8 @@ pub(crate) fn byzantine(
         net.add_byzantine_node(node)?;
     }
     crate::admin::set_byzantine(&net.dir.home(node), new_profile, from_height)?;
-    let document = json!({
-        "schema": "palisade.testnet-byzantine/1", "node": node, "profile": new_profile,
-        "from_height": from_height,
-    });
+    let schema = "palisade.testnet-byzantine/1";
+    let document = ByzantineDocument { from_height, node, profile: new_profile, schema };
     print_document(context, &document, || {
         format!("{node}: {}", new_profile.unwrap_or("honest again"))
     })

@@ -11,9 +11,11 @@ mod perturb;
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use self::expectations::{RunResult, check_expectations};
+use self::expectations::{ExpectRow, RunResult, check_expectations};
+use self::load::LoadReport;
+use self::perturb::FaultRow;
 use super::print_document;
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::Context;
@@ -24,6 +26,21 @@ use crate::manifest::Manifest;
 use crate::net::{Lifetime, Net};
 use crate::net_lock::NetLock;
 use crate::setup::Setup;
+
+/// The report of a run, as printed and as written to `run.json`.
+#[derive(Serialize)]
+struct RunDocument<'a> {
+    duration_s: f64,
+    expects: &'a [ExpectRow],
+    faults: &'a [FaultRow],
+    halted: &'a [String],
+    load: Option<&'a LoadReport>,
+    manifest_digest: String,
+    ok: bool,
+    schema: &'static str,
+    seed: u64,
+    version: &'static str,
+}
 
 pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) -> Result<()> {
     let manifest = super::up::read_manifest(file)?;
@@ -42,13 +59,18 @@ pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) ->
         net.stop()?;
     }
     let result = result?;
-    let document = json!({
-        "schema": "palisade.testnet-run/1", "ok": result.ok(), "seed": manifest.seed,
-        "manifest_digest": protocol::digest::sha256(&std::fs::read(file)?).to_string(),
-        "version": env!("CARGO_PKG_VERSION"), "duration_s": clock.seconds(),
-        "expects": result.expects, "faults": result.faults, "load": result.load,
-        "halted": result.halted,
-    });
+    let document = RunDocument {
+        duration_s: clock.seconds(),
+        expects: &result.expects,
+        faults: &result.faults,
+        halted: &result.halted,
+        load: result.load.as_ref(),
+        manifest_digest: protocol::digest::sha256(&std::fs::read(file)?).to_string(),
+        ok: result.ok(),
+        schema: "palisade.testnet-run/1",
+        seed: manifest.seed,
+        version: env!("CARGO_PKG_VERSION"),
+    };
     net.dir.write("run.json", &document)?;
     print_document(context, &document, || table(&result))?;
     to_result(&result, name, keep)
@@ -57,10 +79,9 @@ pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) ->
 /// Formats the result for the terminal: each expectation (`that`) with its detail, then the honest
 /// nodes that crashed or exited with an error.
 fn table(result: &RunResult) -> String {
-    let format_row = |row: &Value| {
-        let mark = if row["ok"] == true { "true " } else { "FALSE" };
-        let text = |key: &str| row[key].as_str().unwrap_or_default().to_owned();
-        format!("{mark} {}\n      {}", text("that"), text("detail"))
+    let format_row = |row: &ExpectRow| {
+        let mark = if row.ok { "true " } else { "FALSE" };
+        format!("{mark} {}\n      {}", row.that, row.detail)
     };
     let halted = result.halted.iter();
     let halted = halted.map(|name| format!("HALTED {name}: exited unexpectedly"));
@@ -74,14 +95,14 @@ fn to_result(result: &RunResult, name: &str, kept: bool) -> Result<()> {
     if result.ok() {
         return Ok(());
     }
-    let failed: Vec<&Value> = result.expects.iter().filter(|row| row["ok"] != true).collect();
+    let failed: Vec<&ExpectRow> = result.expects.iter().filter(|row| !row.ok).collect();
     let detail = match failed.first() {
         Some(first) => format!(
             "{} of {} expectations do not hold; the first is `{}`: {}",
             failed.len(),
             result.expects.len(),
-            first["that"].as_str().unwrap_or_default(),
-            first["detail"].as_str().unwrap_or_default()
+            first.that,
+            first.detail
         ),
         None => format!("nodes exited unexpectedly: {}", result.halted.join(", ")),
     };

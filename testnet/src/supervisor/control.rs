@@ -80,18 +80,18 @@ impl Request {
 /// State of a node's process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
+    /// Base URL of the API.
+    pub api: String,
+    /// Exit code of the last process, if it exited by itself.
+    pub exit_code: Option<i32>,
+    /// URL of the metrics.
+    pub metrics: String,
     pub name: String,
     /// Process ID, while the node has a process.
     pub pid: Option<u32>,
-    pub state: NodeState,
     /// Number of restarts since the testnet was started.
     pub restarts: u32,
-    /// Exit code of the last process, if it exited by itself.
-    pub exit_code: Option<i32>,
-    /// Base URL of the API.
-    pub api: String,
-    /// URL of the metrics.
-    pub metrics: String,
+    pub state: NodeState,
 }
 
 /// The supervisor's response to a [`Request`].

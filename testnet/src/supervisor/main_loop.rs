@@ -19,8 +19,8 @@ use crate::clock::Deadline;
 use crate::error::CommandError;
 use crate::files::{Endpoint, Endpoints, NetDir};
 use crate::net::Net;
-use crate::relocation::update_addresses;
 use crate::plan::{Isolation, Plan};
+use crate::relocation::update_addresses;
 
 const API_PORT: u16 = 8645;
 const METRICS_PORT: u16 = 9464;

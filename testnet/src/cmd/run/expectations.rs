@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::load::LoadGenerator;
-use super::perturb;
+use super::load::{LoadGenerator, LoadReport};
+use super::perturb::{self, FaultRow};
 use crate::clock::{Deadline, Stopwatch, poll};
 use crate::expect::{Expr, Truth, evaluate};
 use crate::manifest::{ExpectSection, Manifest};
@@ -32,18 +32,29 @@ type ParsedExpectation = (ExpectSection, Expr);
 #[derive(Debug)]
 pub(super) struct RunResult {
     /// One row for each expectation, in the order of the manifest.
-    pub(super) expects: Vec<Value>,
+    pub(super) expects: Vec<ExpectRow>,
     /// The injected faults, in order.
-    pub(super) faults: Vec<Value>,
-    /// Counts of the jobs that were submitted as load; null without `[load]`.
-    pub(super) load: Value,
+    pub(super) faults: Vec<FaultRow>,
+    /// Counts of the jobs that were submitted as load; `None` without `[load]`.
+    pub(super) load: Option<LoadReport>,
     /// Honest nodes that crashed or exited with an error.
     pub(super) halted: Vec<String>,
 }
 
+/// The result of one expectation.
+#[derive(Debug, Serialize)]
+pub(super) struct ExpectRow {
+    at_height: Option<u64>,
+    pub(super) detail: String,
+    pub(super) ok: bool,
+    /// The expression, under the same key as in the manifest.
+    pub(super) that: String,
+    waited_s: f64,
+}
+
 impl RunResult {
     pub(super) fn ok(&self) -> bool {
-        self.halted.is_empty() && self.expects.iter().all(|row| row["ok"] == true)
+        self.halted.is_empty() && self.expects.iter().all(|row| row.ok)
     }
 }
 
@@ -69,14 +80,13 @@ pub(super) fn check_expectations(net: &Net, manifest: &Manifest) -> Result<RunRe
     let mut always = always_results
         .map_err(|_| anyhow::anyhow!("the thread of the `always` checks panicked"))?
         .into_iter();
-    let rows = expectations.iter().map(|(expect, _)| {
-        let next = if expect.always { always.next() } else { within_results.next() };
-        next.unwrap_or(Value::Null)
+    let rows = expectations.iter().filter_map(|(expect, _)| {
+        if expect.always { always.next() } else { within_results.next() }
     });
     Ok(RunResult {
         expects: rows.collect(),
         faults,
-        load: load.map_or(Value::Null, |load| load.report()),
+        load: load.map(|load| load.report),
         halted: halted(net)?,
     })
 }
@@ -98,10 +108,10 @@ fn inject_and_check(
     manifest: &Manifest,
     expectations: &[ParsedExpectation],
     fault_active: &AtomicBool,
-) -> Result<(Vec<Value>, std::vec::IntoIter<Value>)> {
+) -> Result<(Vec<FaultRow>, std::vec::IntoIter<ExpectRow>)> {
     let faults = perturb::inject_all(net, manifest, fault_active)?;
     let within = expectations.iter().filter(|(expect, _)| !expect.always);
-    let rows: Vec<Value> =
+    let rows: Vec<ExpectRow> =
         within.map(|(expect, expr)| wait_for_expectation(net, expect, expr)).collect();
     Ok((faults, rows.into_iter()))
 }
@@ -131,18 +141,21 @@ fn within(expect: &ExpectSection) -> Duration {
     Duration::from_millis(millis.unwrap_or(DEFAULT_WITHIN_MS))
 }
 
-/// Builds the report row of an expectation. `that` is the manifest's key for the expression.
+/// Builds the report row of an expectation.
 fn result_row(
     expect: &ExpectSection,
     ok: bool,
     clock: &Stopwatch,
     height: Option<u64>,
     detail: String,
-) -> Value {
-    json!({
-        "that": expect.that, "ok": ok, "at_height": height, "waited_s": clock.seconds(),
-        "detail": detail,
-    })
+) -> ExpectRow {
+    ExpectRow {
+        at_height: height,
+        detail,
+        ok,
+        that: expect.that.clone(),
+        waited_s: clock.seconds(),
+    }
 }
 
 /// Evaluates an expression on the current state of the testnet.
@@ -161,7 +174,7 @@ fn describe(truth: Truth) -> &'static str {
 
 /// Waits until the testnet has reached `from_height` and the expectation is true, for up to its
 /// `within` time in total. Returns the report row.
-fn wait_for_expectation(net: &Net, expect: &ExpectSection, expression: &Expr) -> Value {
+fn wait_for_expectation(net: &Net, expect: &ExpectSection, expression: &Expr) -> ExpectRow {
     let clock = Stopwatch::start();
     let deadline = Deadline::after(within(expect));
     let reached =
@@ -196,7 +209,7 @@ struct AlwaysCheck<'a> {
     /// Whether a node has reported `from_height`. It stays set while no node answers.
     is_due: bool,
     checks_made: u64,
-    failure: Option<Value>,
+    failure: Option<ExpectRow>,
 }
 
 impl<'a> AlwaysCheck<'a> {
@@ -225,7 +238,7 @@ impl<'a> AlwaysCheck<'a> {
         }
     }
 
-    fn into_row(self, tip: Option<u64>, clock: &Stopwatch) -> Value {
+    fn into_row(self, tip: Option<u64>, clock: &Stopwatch) -> ExpectRow {
         let Self { expect, is_due, checks_made, .. } = self;
         match self.failure {
             Some(failure) => failure,
@@ -253,7 +266,7 @@ fn check_always(
     mut checks: Vec<AlwaysCheck<'_>>,
     fault_active: &AtomicBool,
     is_over: &impl Fn() -> bool,
-) -> Vec<Value> {
+) -> Vec<ExpectRow> {
     let clock = Stopwatch::start();
     let min_duration = checks.iter().map(|check| within(check.expect)).max().unwrap_or_default();
     let any_undecided =
@@ -291,7 +304,7 @@ mod tests {
     }
 
     /// The row after these checks, each with its result, height and whether it was excused.
-    fn row_after(from_height: u64, checks: &[(Truth, u64, bool)]) -> Value {
+    fn row_after(from_height: u64, checks: &[(Truth, u64, bool)]) -> ExpectRow {
         let (expectation, clock) = (always_agree(from_height), Stopwatch::start());
         let mut check = AlwaysCheck::new(&expectation);
         for (truth, height, excused) in checks {
@@ -304,7 +317,7 @@ mod tests {
     #[test]
     fn one_failed_check_breaks_an_always_expectation() {
         use Truth::{False, True, Unknown};
-        let ok = |checks: &[(Truth, u64, bool)]| row_after(5, checks)["ok"] == true;
+        let ok = |checks: &[(Truth, u64, bool)]| row_after(5, checks).ok;
         assert!(ok(&[(True, 5, false), (True, 6, false)]));
         assert!(!ok(&[(True, 5, false), (False, 6, false), (True, 7, false)]));
         // Checks before `from_height` do not count, and an expectation that was never checked
@@ -325,18 +338,18 @@ mod tests {
         check.record(Truth::True, (Some(5), Some(5)), false, &clock);
         check.record(Truth::Unknown, (None, None), false, &clock);
         let row = check.into_row(None, &clock);
-        assert_eq!(row["detail"], "unknown, a node did not answer at check 2");
-        assert_eq!(row["ok"], false);
+        assert_eq!(row.detail, "unknown, a node did not answer at check 2");
+        assert!(!row.ok);
     }
 
     #[test]
     fn a_failed_expectation_reports_its_height_and_reason() {
         let skipped = row_after(5, &[(Truth::Unknown, 8, true)]);
-        assert_eq!(skipped["detail"], "unknown at every check, a fault had taken a node down");
+        assert_eq!(skipped.detail, "unknown at every check, a fault had taken a node down");
         let row = row_after(5, &[(Truth::True, 5, false), (Truth::False, 8, false)]);
-        assert_eq!(row["at_height"], 8);
-        assert_eq!(row["detail"], "false at check 2");
+        assert_eq!(row.at_height, Some(8));
+        assert_eq!(row.detail, "false at check 2");
         let never = row_after(500, &[(Truth::True, 8, false)]);
-        assert_eq!(never["detail"], "height 500 was not reached: the testnet is at 99");
+        assert_eq!(never.detail, "height 500 was not reached: the testnet is at 99");
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::clock::Stopwatch;
 use crate::error::CommandError;
@@ -23,10 +23,16 @@ pub(super) struct LoadGenerator {
     model: PathBuf,
     inputs: Vec<PathBuf>,
     jobs_per_second: u32,
+    pub(super) report: LoadReport,
+}
+
+/// The number of accepted and refused jobs.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct LoadReport {
     accepted: u64,
+    last_refusal: Option<String>,
     /// Submissions that failed for any reason, including that the first node was down.
     refused: u64,
-    last_refusal: Option<String>,
 }
 
 impl LoadGenerator {
@@ -41,9 +47,7 @@ impl LoadGenerator {
             model,
             inputs,
             jobs_per_second: load.jobs_per_s,
-            accepted: 0,
-            refused: 0,
-            last_refusal: None,
+            report: LoadReport::default(),
         })
     }
 
@@ -58,22 +62,14 @@ impl LoadGenerator {
                 }
                 let watch = false;
                 match self.client.submit(&self.model, &self.inputs, watch) {
-                    Ok(_) => self.accepted += 1,
+                    Ok(_) => self.report.accepted += 1,
                     Err(error) => {
-                        self.refused += 1;
-                        self.last_refusal = Some(format!("{error:#}"));
+                        self.report.refused += 1;
+                        self.report.last_refusal = Some(format!("{error:#}"));
                     }
                 }
             }
             std::thread::park_timeout(SECOND.saturating_sub(clock.elapsed()));
         }
-    }
-
-    /// The number of accepted and refused jobs.
-    pub(super) fn report(&self) -> Value {
-        json!({
-            "accepted": self.accepted, "refused": self.refused,
-            "last_refusal": self.last_refusal,
-        })
     }
 }

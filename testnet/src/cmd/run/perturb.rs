@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::manifest::{Manifest, Perturbation};
 use crate::net::Net;
@@ -15,6 +15,14 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// Time after which a fault is undone. A restart needs no undoing.
 const FAULT_DURATION: Duration = Duration::from_secs(3);
 
+/// An injected fault.
+#[derive(Debug, Serialize)]
+pub(super) struct FaultRow {
+    at_height: Option<u64>,
+    kind: Perturbation,
+    node: String,
+}
+
 /// Injects all faults of the manifest and returns a report row for each. `fault_active` is set from
 /// the start of each fault until [`RECOVERY_TIME`] after its end, so that the manifest's
 /// expectations with `always = true` tolerate a node that does not answer.
@@ -22,7 +30,7 @@ pub(super) fn inject_all(
     net: &Net,
     manifest: &Manifest,
     fault_active: &AtomicBool,
-) -> Result<Vec<Value>> {
+) -> Result<Vec<FaultRow>> {
     let mut faults = Vec::new();
     for name in manifest.names() {
         for perturbation in &manifest.node[&name].perturb {
@@ -36,7 +44,7 @@ pub(super) fn inject_all(
 }
 
 /// Injects one fault into a node, undoes it, and gives the node time to recover.
-fn inject(net: &Net, name: &str, perturbation: &Perturbation) -> Result<Value> {
+fn inject(net: &Net, name: &str, perturbation: &Perturbation) -> Result<FaultRow> {
     let height = super::expectations::height(net);
     let request = perturbation.request(name).map_err(anyhow::Error::msg)?;
     net.request(&request)?;
@@ -45,5 +53,5 @@ fn inject(net: &Net, name: &str, perturbation: &Perturbation) -> Result<Value> {
         net.request(&undo)?;
     }
     std::thread::sleep(RECOVERY_TIME);
-    Ok(json!({ "at_height": height, "kind": perturbation, "node": name }))
+    Ok(FaultRow { at_height: height, kind: perturbation.clone(), node: name.to_owned() })
 }
