@@ -8,9 +8,10 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use api::Problem;
 use serde::Deserialize;
 
-use crate::error::CommandError;
+use crate::error;
 use crate::files::NetDir;
 use crate::lock;
 
@@ -54,7 +55,7 @@ impl AddressSlot {
             }
         }
         let detail = format!("running testnets use all {} slots", SLOTS.count());
-        Err(CommandError::unavailable(detail, "`palisade testnet down` frees one").into())
+        Err(error::unavailable(detail, "`palisade testnet down` frees one").into())
     }
 
     /// Locks the slot of an existing testnet.
@@ -69,7 +70,7 @@ impl AddressSlot {
                 dir.path().display()
             );
             let hint = "start each node with `palisade node run` on the host with its address";
-            return Err(CommandError::unavailable(detail, hint).into());
+            return Err(error::unavailable(detail, hint).into());
         }
         match lock_slot(number)? {
             Some(lock) => Ok(Self::with_lock(number, lock, dir)),
@@ -118,13 +119,13 @@ fn lock_path(number: u8) -> PathBuf {
     std::env::temp_dir().join(format!("palisade-slot-{number}.lock"))
 }
 
-fn taken_error(number: u8) -> CommandError {
+fn taken_error(number: u8) -> Problem {
     let path = lock_path(number);
     let holder = std::fs::read_to_string(&path).unwrap_or_default();
     let holder = holder.trim().split_once(' ');
     let Some((pid, folder)) = holder.map(|(pid, folder)| (pid, Path::new(folder))) else {
         let detail = format!("address slot {number} is taken: {}", path.display());
-        return CommandError::unavailable(detail, "stop the testnet that uses it");
+        return error::unavailable(detail, "stop the testnet that uses it");
     };
     let detail =
         format!("address slot {number} is taken by the testnet in {}, pid {pid}", folder.display());
@@ -133,13 +134,13 @@ fn taken_error(number: u8) -> CommandError {
     let working_dir = folder.ancestors().nth(2).unwrap_or(folder);
     let hint =
         format!("`palisade testnet down --name {name}` in {} stops it", working_dir.display());
-    CommandError::unavailable(detail, hint)
+    error::unavailable(detail, hint)
 }
 
 fn lock_error(path: &Path, error: &std::io::Error) -> anyhow::Error {
     let detail = format!("cannot lock {}: {error}", path.display());
     let hint = "this file reserves addresses: set TMPDIR to a writable folder with free space";
-    CommandError::unavailable(detail, hint).into()
+    error::unavailable(detail, hint).into()
 }
 
 #[cfg(test)]
@@ -154,8 +155,8 @@ mod tests {
         let taken = AddressSlot::allocate(&one).unwrap();
         assert_ne!(taken.number(), AddressSlot::allocate(&other).unwrap().number());
         let error = AddressSlot::acquire(taken.number(), &other).unwrap_err();
-        let error = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!(error.exit, 4);
+        let error = error.downcast_ref::<Problem>().unwrap();
+        assert_eq!(error.exit_code, 4);
         let holder = format!("{}, pid {}", one.path().display(), std::process::id());
         assert!(error.detail.ends_with(&holder), "{error}");
         assert!(error.hint.contains("down --name one"), "{}", error.hint);

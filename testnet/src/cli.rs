@@ -12,7 +12,6 @@ use crate::cmd;
 pub use crate::demo::DemoCommand;
 #[cfg(not(feature = "byzantine"))]
 pub use crate::demo_unavailable::DemoCommand;
-use crate::home::NodeServices;
 use crate::terminal::print_progress;
 
 /// How results are printed. stdout carries data only.
@@ -27,18 +26,15 @@ pub enum Output {
     JsonLines,
 }
 
-/// Services and options that the binary passes to every command.
-#[derive(Clone, Copy)]
-#[expect(missing_debug_implementations, reason = "it holds a trait object")]
-pub struct Context<'a> {
-    /// Functions of the `node` crate that write home directories and derive development keys.
-    pub services: &'a dyn NodeServices,
+/// Options that the binary passes to every command.
+#[derive(Debug, Clone, Copy)]
+pub struct Context {
     pub output: Output,
     /// Whether progress messages are left out.
     pub quiet: bool,
 }
 
-impl Context<'_> {
+impl Context {
     /// Prints a progress message on stderr, unless `--quiet` was given.
     pub(crate) fn progress(&self, text: &str) {
         if !self.quiet {
@@ -305,9 +301,9 @@ impl TestnetCommand {
     /// Runs the command.
     ///
     /// # Errors
-    /// If the command fails. A [`crate::error::CommandError`] carries its own exit code; any other
+    /// If the command fails. An [`api::Problem`] carries its own exit code; any other
     /// error exits with code 1.
-    pub fn run(self, context: &Context<'_>) -> Result<()> {
+    pub fn run(self, context: &Context) -> Result<()> {
         match self {
             Self::Up(args) => cmd::up::run(&args, context),
             Self::Init(args) => cmd::init::run(&args, context),

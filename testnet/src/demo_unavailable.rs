@@ -5,7 +5,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::cli::Context;
-use crate::error::CommandError;
+use crate::error;
 
 /// Arguments of `palisade demo`, which returns an error in this build.
 #[derive(Debug, Clone, Args)]
@@ -20,7 +20,7 @@ impl DemoCommand {
     ///
     /// # Errors
     /// Always, because this build has no byzantine profiles.
-    pub fn run(self, _: &Context<'_>) -> Result<()> {
-        Err(CommandError::needs_byzantine_feature("the demo").into())
+    pub fn run(self, _: &Context) -> Result<()> {
+        Err(error::needs_byzantine_feature("the demo").into())
     }
 }

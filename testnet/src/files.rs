@@ -5,10 +5,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use api::Problem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::error::CommandError;
+use crate::error;
 
 /// Folder that contains all testnets of a working directory.
 pub const NETS: &str = "palisade-testnet";
@@ -23,8 +24,8 @@ impl NetDir {
     /// The folder of the testnet with this name, below the working directory.
     ///
     /// # Errors
-    /// [`CommandError`] with exit code 78 if the name is not a plain folder name.
-    pub fn of(name: &str) -> Result<Self, CommandError> {
+    /// A [`Problem`] with exit code 78 if the name is not a plain folder name.
+    pub fn of(name: &str) -> Result<Self, Problem> {
         check_name("--name", name)?;
         Ok(Self(Path::new(NETS).join(name)))
     }
@@ -74,16 +75,16 @@ impl NetDir {
     /// Reads a JSON file of the folder. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// [`CommandError`] with exit code 4 and the path if the file cannot be read or parsed.
+    /// A [`Problem`] with exit code 4 and the path if the file cannot be read or parsed.
     pub fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
         let path = self.file(name);
         let text = match fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(CommandError::unreadable_file(&path, &error).into()),
+            Err(error) => return Err(error::unreadable_file(&path, &error).into()),
         };
         let value = serde_json::from_slice(&text);
-        Ok(Some(value.map_err(|error| CommandError::unreadable_file(&path, &error))?))
+        Ok(Some(value.map_err(|error| error::unreadable_file(&path, &error))?))
     }
 
     /// Removes a file of the folder. Ignores all errors.
@@ -104,8 +105,8 @@ impl NetDir {
 /// Checks that a name is a plain folder name. `flag` is the argument to name in the error.
 ///
 /// # Errors
-/// [`CommandError`] with exit code 78.
-pub fn check_name(flag: &str, name: &str) -> Result<(), CommandError> {
+/// A [`Problem`] with exit code 78.
+pub fn check_name(flag: &str, name: &str) -> Result<(), Problem> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let has_valid_start = name.bytes().next().is_some_and(|b| b != b'-');
     if has_valid_start && name.len() <= NET_NAME_BYTES_MAX && name.bytes().all(is_allowed) {
@@ -118,7 +119,7 @@ pub fn check_name(flag: &str, name: &str) -> Result<(), CommandError> {
          such as `{flag} {}`",
         suggest_name(name)
     );
-    Err(CommandError::config(detail, hint))
+    Err(error::config(detail, hint))
 }
 
 /// Suggests a valid name: the last run of allowed characters in `name`, or `default`.
@@ -237,7 +238,7 @@ mod tests {
             &long,
         ] {
             let error = NetDir::of(bad).unwrap_err();
-            assert_eq!((error.exit, &*error.code), (78, "testnet.config"), "{bad:?}");
+            assert_eq!((error.exit_code, error.code.as_str()), (78, "testnet.config"), "{bad:?}");
             assert!(error.detail.contains("--name"), "{bad:?}: {error}");
             assert!(!error.detail.contains('\n'), "{bad:?}: {error}");
             assert!(error.hint.contains("1 to 64 characters of a-z"), "{bad:?}: {}", error.hint);
@@ -256,8 +257,11 @@ mod tests {
         assert_eq!(net.read("x.json").unwrap(), Some(vec![3]));
         fs::write(net.file("x.json"), b"{").unwrap();
         let error = net.read::<Vec<u8>>("x.json").unwrap_err();
-        let command_error = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!((command_error.exit, &*command_error.code), (4, "testnet.unavailable"));
+        let command_error = error.downcast_ref::<Problem>().unwrap();
+        assert_eq!(
+            (command_error.exit_code, command_error.code.as_str()),
+            (4, "testnet.unavailable")
+        );
         assert!(command_error.detail.contains("x.json"), "{command_error}");
     }
 }

@@ -1,24 +1,30 @@
-//! Contents of a node's home directory, and the interface to the crate `node`, which writes it.
-//!
-//! The crate `node` defines the formats of `node.toml` and keystores. It depends on this crate, so
-//! it passes its writers in as [`NodeServices`].
+//! The keys of a testnet's nodes, and the home directories of its nodes and clients.
 
-use std::net::SocketAddr;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Result;
-use protocol::digest::{Tag, tagged_hash};
-use protocol::keys::{PublicKey, SecretKey};
+use api::{ErrorCode, Problem};
+use keystore::{KeyRole, file, format};
+use nix::errno::Errno;
+use node::config::{Config, NodeRole};
+use node::home::Home;
+use node::keys::new_label;
+use node::run::parse_degradations;
+use protocol::digest::{ChainId, Tag, tagged_hash};
+use protocol::keys::SecretKey;
+use protocol::units::Height;
 use protocol::vrf::VrfSecretKey;
+use storage::file_system::OsFileSystem;
+use storage::home::HomeLock;
+use storage::sign::export::StoppedSignState;
+use storage::sign::slot::SignerIdentity;
 
-/// A branch of the keys that are derived from the public development mnemonic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DevBranch {
-    /// Wallets at `m/44'/1'/0'/0/i`: clients from 0 on, the faucet at 99.
-    Wallet,
-    /// Operators at `m/44'/1'/1'/0/i`, in the order of the nodes.
-    Operator,
-}
+use crate::error;
+
+/// File in a home with the password of its randomly generated keys.
+const PASSWORD_FILE: &str = "password";
 
 /// The five keys of one validator.
 #[derive(Debug)]
@@ -46,7 +52,7 @@ pub enum KeySource {
 
 /// The contents of a node's home directory.
 #[derive(Debug)]
-pub struct HomeSpec<'a> {
+pub(crate) struct HomeSpec<'a> {
     /// Path of the directory, which is created if it is missing.
     pub dir: PathBuf,
     /// Name of the node, also used as its moniker.
@@ -64,38 +70,6 @@ pub struct HomeSpec<'a> {
     /// Sandbox layers that may be missing on the host. With development keys, `landlock-abi` is
     /// always added, because development hosts often have an older kernel.
     pub allow_degraded: Vec<String>,
-    /// Address of the API, unless the node inherits a socket.
-    pub api: SocketAddr,
-    /// Address of the metrics, unless the node inherits a socket.
-    pub metrics: SocketAddr,
-}
-
-/// Functions that the crate `node` provides for testnets.
-pub trait NodeServices: Sync {
-    /// Derives a key of the public development mnemonic.
-    ///
-    /// # Errors
-    /// If the path is out of range.
-    fn dev_key(&self, branch: DevBranch, index: u32) -> Result<SecretKey>;
-    /// The public development mnemonic, for `accounts.json`.
-    fn dev_mnemonic(&self) -> &str;
-    /// Checks the names for [`HomeSpec::allow_degraded`].
-    ///
-    /// # Errors
-    /// If a name is invalid.
-    fn check_degradations(&self, names: &[String]) -> Result<()>;
-    /// Writes the home directory of a node: configuration, genesis, keystores and signing state.
-    ///
-    /// # Errors
-    /// With the path of the file that cannot be written.
-    fn write_home(&self, spec: &HomeSpec<'_>) -> Result<()>;
-    /// Writes the home directory of a client: configuration, genesis, and a wallet with its own password.
-    ///
-    /// # Errors
-    /// With the path of the file that cannot be written.
-    fn write_client(&self, dir: &Path, name: &str, genesis: &[u8], key: &SecretKey) -> Result<()>;
-    /// Converts a peer key to its peer id.
-    fn peer_id(&self, key: &PublicKey) -> String;
 }
 
 impl NodeKeys {
@@ -106,7 +80,7 @@ impl NodeKeys {
     pub fn make(source: KeySource, name: &str, operator: SecretKey) -> Result<Self> {
         let key = |role: &str| match source {
             KeySource::Dev(seed) => seeded_key(seed, name, role),
-            KeySource::Random => Ok(keystore::format::random_key()?),
+            KeySource::Random => Ok(format::random_key()?),
         };
         Ok(Self {
             consensus: key("consensus")?,
@@ -131,6 +105,124 @@ fn seeded_key(seed: u64, name: &str, role: &str) -> Result<SecretKey> {
     Ok(SecretKey::from_bytes(digest.as_bytes())?)
 }
 
+/// Converts a failure to write the home in `dir` to `testnet.unavailable` if an I/O error caused
+/// it, so that the hint fits the cause. The path is added unless the error is already a [`Problem`].
+pub(crate) fn write_error(error: anyhow::Error, dir: &Path) -> anyhow::Error {
+    match error.downcast_ref::<Problem>() {
+        Some(problem) => match io_error_kind(problem) {
+            Some(kind) => error::io_failure(kind, problem.detail.clone()).into(),
+            None => error,
+        },
+        None => error::from_io(error.context(dir.display().to_string())),
+    }
+}
+
+/// The kind of the I/O error that a problem describes; `None` if it describes another error.
+fn io_error_kind(problem: &Problem) -> Option<ErrorKind> {
+    // The detail ends with the operating system's text, which contains the number of the error.
+    let has_text = |errno: Errno| problem.detail.contains(&io::Error::from(errno).to_string());
+    match problem.code {
+        ErrorCode::StorageDenied => Some(ErrorKind::PermissionDenied),
+        ErrorCode::StorageFailed if has_text(Errno::ENOSPC) || has_text(Errno::EDQUOT) => {
+            Some(ErrorKind::StorageFull)
+        }
+        ErrorCode::StorageFailed => Some(ErrorKind::Other),
+        _ => None,
+    }
+}
+
+/// Creates a home that contains only the genesis file.
+fn new_home(dir: &Path, genesis: &[u8]) -> Result<Home> {
+    let home = Home::at(dir);
+    home.create(genesis)?;
+    Ok(home)
+}
+
+/// Generates a password and stores it next to the keys that it encrypts.
+fn new_password(home: &Home) -> Result<String> {
+    let password = hex::encode(format::random::<16>()?);
+    file::write_private(&home.root().join(PASSWORD_FILE), password.as_bytes())?;
+    Ok(password)
+}
+
+/// Writes the home of a client: the genesis file, one wallet key and a configuration.
+pub(crate) fn write_client(dir: &Path, name: &str, genesis: &[u8], key: &SecretKey) -> Result<()> {
+    let home = new_home(dir, genesis)?;
+    let password = new_password(&home)?;
+    let label = new_label(KeyRole::Wallet, key);
+    file::create(&home.keys_dir(), name, key, password.as_bytes(), label)?;
+    let mut config = Config::default();
+    name.clone_into(&mut config.node.moniker);
+    config.node.role = NodeRole::Client;
+    config.keys.password_file = Some(PASSWORD_FILE.into());
+    let config = toml::to_string(&config)?;
+    Ok(file::write_private(&home.config_file(), config.as_bytes())?)
+}
+
+/// Writes the home of a node: the genesis file, its keys, a configuration and a sign-state.
+pub(crate) fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
+    parse_degradations(&spec.allow_degraded)?;
+    let home = new_home(&spec.dir, &spec.genesis)?;
+    let has_random_keys = spec.source == KeySource::Random;
+    let password = if has_random_keys {
+        new_password(&home)?
+    } else {
+        // Development keys are publicly known, so they need no password.
+        String::new()
+    };
+    let keys = [
+        (KeyRole::Consensus, &spec.keys.consensus),
+        (KeyRole::Session, &spec.keys.session),
+        (KeyRole::Vrf, &spec.keys.vrf),
+        (KeyRole::Peer, &spec.keys.peer),
+        (KeyRole::Operator, &spec.keys.operator),
+    ];
+    for (role, key) in keys {
+        let mut label = new_label(role, key);
+        label.dev = !has_random_keys;
+        file::create(&home.keys_dir(), &spec.name, key, password.as_bytes(), label)?;
+    }
+    let config = toml::to_string(&node_config(spec))?;
+    file::write_private(&home.config_file(), config.as_bytes())?;
+    create_sign_state(&home, spec)
+}
+
+/// The configuration of a testnet node. Development testnets accept an older Landlock.
+fn node_config(spec: &HomeSpec<'_>) -> Config {
+    let mut config = Config::default();
+    config.node.moniker.clone_from(&spec.name);
+    // The supervisor passes listening sockets, which replace these two addresses.
+    config.api.listen = ([127, 0, 0, 1], 0).into();
+    config.metrics.listen = ([127, 0, 0, 1], 0).into();
+    config.net.listen.clone_from(&spec.listen);
+    config.net.persistent.clone_from(&spec.peers);
+    if spec.source == KeySource::Random {
+        config.keys.password_file = Some(PASSWORD_FILE.into());
+    } else {
+        // Development hosts often have a kernel before 6.12, without all Landlock scopes.
+        config.sandbox.allow_degraded = vec!["landlock-abi".to_owned()];
+    }
+    let waived = &mut config.sandbox.allow_degraded;
+    for name in &spec.allow_degraded {
+        if !waived.contains(name) {
+            waived.push(name.clone());
+        }
+    }
+    config
+}
+
+/// Creates an empty sign-state. The chain is new, so no key has signed anything on it.
+fn create_sign_state(home: &Home, spec: &HomeSpec<'_>) -> Result<()> {
+    let lock = HomeLock::acquire(home.root())?;
+    let identity = SignerIdentity {
+        chain: ChainId::of_genesis(&spec.genesis),
+        public_key: spec.keys.consensus.public(),
+    };
+    let data = home.data_dir();
+    StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).init(Height::ZERO)?;
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -143,5 +235,22 @@ mod tests {
         assert_ne!(first, key(2, "alice", "session"));
         assert_ne!(first, key(1, "bob", "session"));
         assert_ne!(first, key(1, "alice", "consensus"));
+    }
+
+    /// Method: a directory cannot be created below a regular file, not even by root.
+    #[test]
+    fn hints_of_unwritable_homes_fit_the_cause() {
+        let hint = |error: anyhow::Error| {
+            let error = write_error(error, Path::new("home"));
+            error.downcast_ref::<Problem>().unwrap().hint.clone()
+        };
+        let parent = tempfile::NamedTempFile::new().unwrap();
+        let blocked = file::private_dir(&parent.path().join("home")).unwrap_err();
+        assert!(!hint(blocked.into()).contains("disk space"));
+        let full = io::Error::from(Errno::ENOSPC);
+        let full = Problem::new(ErrorCode::StorageFailed, format!("cannot write x: {full}"));
+        assert!(hint(full.into()).contains("disk space"));
+        let denied = Problem::new(ErrorCode::StorageDenied, "cannot write x");
+        assert!(hint(denied.into()).contains("write access"));
     }
 }

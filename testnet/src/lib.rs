@@ -29,7 +29,7 @@ mod cmd;
 pub mod demo;
 #[cfg(not(feature = "byzantine"))]
 mod demo_unavailable;
-pub mod error;
+mod error;
 pub mod expect;
 pub mod files;
 #[cfg(feature = "byzantine")]

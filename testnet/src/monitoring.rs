@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde::Serialize;
 
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{Endpoint, Endpoints, NetDir, write_atomically};
 
 /// The alert rules that operators use. They apply to a testnet unchanged.
@@ -19,12 +19,12 @@ const CONFIG: &str = "# Written by `palisade testnet up --monitoring`.\n\
 /// that starts Prometheus with them.
 ///
 /// # Errors
-/// [`CommandError`] with the path if a file cannot be written.
+/// A [`Problem`] with the path if a file cannot be written.
 pub(crate) fn write_prometheus_config(dir: &NetDir) -> Result<String> {
     let folder = dir.file("monitoring");
     let config = folder.join("prometheus.yml");
     for (path, text) in [(&config, CONFIG), (&folder.join("alerts.yml"), RULES)] {
-        write_atomically(path, text.as_bytes()).map_err(CommandError::from_io)?;
+        write_atomically(path, text.as_bytes()).map_err(error::from_io)?;
     }
     Ok(format!(
         "prometheus --config.file={} --storage.tsdb.path={}",
@@ -37,13 +37,13 @@ pub(crate) fn write_prometheus_config(dir: &NetDir) -> Result<String> {
 /// configuration. A running Prometheus notices the change.
 ///
 /// # Errors
-/// [`CommandError`] with the path if the file cannot be written.
+/// A [`Problem`] with the path if the file cannot be written.
 pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
     if !dir.file("monitoring").exists() {
         return Ok(());
     }
     let targets: Vec<TargetGroup<'_>> = endpoints.nodes.iter().map(target).collect();
-    dir.write("monitoring/targets.json", &targets).map_err(CommandError::from_io)
+    dir.write("monitoring/targets.json", &targets).map_err(error::from_io)
 }
 
 /// An entry of Prometheus' file-based service discovery.

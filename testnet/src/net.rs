@@ -10,10 +10,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use api::Problem;
 
 use crate::client::ApiClient;
 use crate::clock::poll;
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{Endpoints, NetDir};
 use crate::plan::Plan;
 use crate::supervisor::{
@@ -53,13 +54,11 @@ impl Net {
     /// Opens the testnet in a folder.
     ///
     /// # Errors
-    /// [`CommandError`] if the folder contains no testnet.
+    /// A [`Problem`] if the folder contains no testnet.
     pub fn open(dir: NetDir) -> Result<Self> {
         let plan: Plan = dir.read("plan.json")?.ok_or_else(|| no_net_error(&dir))?;
         if plan.nodes.is_empty() {
-            return Err(
-                CommandError::unreadable_file(&dir.file("plan.json"), &"it has no nodes").into()
-            );
+            return Err(error::unreadable_file(&dir.file("plan.json"), &"it has no nodes").into());
         }
         Ok(Self { dir, plan })
     }
@@ -75,12 +74,12 @@ impl Net {
     /// Starts the supervisor and waits until every node without `start_at` has its first block.
     ///
     /// # Errors
-    /// [`CommandError`] if the testnet runs already, or the supervisor fails or times out. A
+    /// A [`Problem`] if the testnet runs already, or the supervisor fails or times out. A
     /// timeout does not stop the supervisor, so the testnet may still come up afterwards.
     pub fn start(&mut self, lifetime: Lifetime) -> Result<Endpoints> {
         self.require_down()?;
         self.dir.remove("endpoints.json");
-        let mut child = self.spawn_supervisor(lifetime).map_err(CommandError::from_io)?;
+        let mut child = self.spawn_supervisor(lifetime).map_err(error::from_io)?;
         let endpoints = poll(UP_TIMEOUT, || match child.try_wait() {
             Ok(None) => self.dir.read::<Endpoints>("endpoints.json").ok().flatten().map(Some),
             // The supervisor has exited. `Some(None)` ends the polling without endpoints.
@@ -95,14 +94,14 @@ impl Net {
     /// Checks that the testnet does not run.
     ///
     /// # Errors
-    /// [`CommandError`] with the process id of its supervisor.
+    /// A [`Problem`] with the process id of its supervisor.
     pub(crate) fn require_down(&self) -> Result<()> {
         let Some(pid) = self.supervisor()? else {
             return Ok(());
         };
         let detail = format!("`{}` is already up, pid {pid}", self.plan.name);
         let hint = "`palisade testnet status` shows it, `palisade testnet down` stops it";
-        Err(CommandError::unavailable(detail, hint).into())
+        Err(error::unavailable(detail, hint).into())
     }
 
     fn spawn_supervisor(&self, lifetime: Lifetime) -> Result<Child> {
@@ -125,7 +124,7 @@ impl Net {
     /// Sends a request to the supervisor and returns the state of all nodes.
     ///
     /// # Errors
-    /// [`CommandError`] if the testnet does not run, or the supervisor returns an error.
+    /// A [`Problem`] if the testnet does not run, or the supervisor returns an error.
     pub fn request(&self, request: &Request) -> Result<Vec<NodeReport>> {
         send_request(&self.dir, request)
     }
@@ -147,7 +146,7 @@ impl Net {
         let found = nodes.into_iter().find(|report| report.name == node);
         let report = found.ok_or_else(|| {
             let known = self.plan.names().join(", ");
-            CommandError::not_found(format!("no node `{node}`"), format!("choose from {known}"))
+            error::not_found(format!("no node `{node}`"), format!("choose from {known}"))
         })?;
         Ok(ApiClient::new(report.api))
     }
@@ -155,7 +154,7 @@ impl Net {
     /// Returns a client for the first node that is ready.
     ///
     /// # Errors
-    /// [`CommandError`] if no node becomes ready, or the testnet does not run.
+    /// A [`Problem`] if no node becomes ready, or the testnet does not run.
     pub(crate) fn ready_api(&self) -> Result<ApiClient> {
         let reports = self.nodes()?;
         let running = reports.into_iter().filter(|report| report.state == NodeState::Running);
@@ -165,7 +164,7 @@ impl Net {
             let detail = format!("no node of `{}` is ready", self.plan.name);
             let hint = "`palisade testnet status` lists the nodes, and \
                         `palisade testnet fault resume` restarts a killed one";
-            CommandError::unavailable(detail, hint).into()
+            error::unavailable(detail, hint).into()
         })
     }
 
@@ -209,14 +208,14 @@ impl Net {
 
 /// The error for a folder without a testnet.
 #[must_use]
-pub(crate) fn no_net_error(dir: &NetDir) -> CommandError {
+pub(crate) fn no_net_error(dir: &NetDir) -> Problem {
     let hint = "`palisade testnet up` creates one";
-    CommandError::not_found(format!("no testnet in {}", dir.path().display()), hint)
+    error::not_found(format!("no testnet in {}", dir.path().display()), hint)
 }
 
 fn send_request(dir: &NetDir, request: &Request) -> Result<Vec<NodeReport>> {
     let response = send_to_supervisor(dir, request).map_err(|error| {
-        CommandError::unavailable(format!("{error:#}"), "run `palisade testnet up` first")
+        error::unavailable(format!("{error:#}"), "run `palisade testnet up` first")
     })?;
     Ok(response.nodes)
 }
@@ -234,16 +233,18 @@ pub(crate) fn stop_net(dir: &NetDir) -> Result<bool> {
     let response = send_request(dir, &Request::Down);
     let ended = poll(DOWN_TIMEOUT, || running_pid(dir).ok().filter(Option::is_none));
     ended.ok_or_else(|| {
-        let cause = response.err().map_or_else(String::new, |error| format!(": {error}"));
+        let cause = response
+            .err()
+            .map_or_else(String::new, |error| format!(": {}", error::describe(&error)));
         let detail = format!("the testnet did not stop{cause}");
-        CommandError::unavailable(detail, "kill its supervisor process")
+        error::unavailable(detail, "kill its supervisor process")
     })?;
     Ok(true)
 }
 
 /// The error for a supervisor that has exited or is not ready in time. It contains the message that
 /// the supervisor printed, if any.
-fn startup_error(child: &mut Child) -> CommandError {
+fn startup_error(child: &mut Child) -> Problem {
     let mut output = String::new();
     match (child.try_wait(), child.stdout.take()) {
         (Ok(Some(_)), Some(out)) => {
@@ -257,5 +258,5 @@ fn startup_error(child: &mut Child) -> CommandError {
         "`palisade testnet logs` and supervisor.log in the testnet's folder show more".to_owned()
     });
     let detail = format!("the testnet did not start: {}", failure.detail);
-    CommandError::unavailable(detail, hint)
+    error::unavailable(detail, hint)
 }

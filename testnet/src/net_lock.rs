@@ -9,10 +9,10 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use api::Problem;
 
-use crate::error::CommandError;
+use crate::error;
 use crate::files::NetDir;
-use crate::home::NodeServices;
 use crate::lock;
 use crate::net::{Net, stop_net};
 use crate::setup::Setup;
@@ -53,15 +53,15 @@ impl NetLock {
     /// Acquires the lock for the testnet in this folder.
     ///
     /// # Errors
-    /// [`CommandError`] with the holder's pid if another process has it.
+    /// A [`Problem`] with the holder's pid if another process has it.
     pub(crate) fn acquire(dir: &NetDir) -> Result<Self> {
         let name = dir.name();
         let path = dir.path().with_file_name(format!(".{name}.lock"));
-        let Some(mut lock) = try_lock(&path).map_err(CommandError::from_io)? else {
+        let Some(mut lock) = try_lock(&path).map_err(error::from_io)? else {
             let holder = fs::read_to_string(&path).unwrap_or_default();
             let detail = format!("another command is using `{name}`, pid {}", holder.trim());
             let hint = "`palisade testnet status` shows the testnet once it is up";
-            return Err(CommandError::unavailable(detail, hint).into());
+            return Err(error::unavailable(detail, hint).into());
         };
         // The pid is only for error messages, so a failed write is ignored.
         drop(lock::write_holder(&mut lock, &std::process::id().to_string()));
@@ -71,7 +71,7 @@ impl NetLock {
     /// Checks that the folder is empty or missing.
     ///
     /// # Errors
-    /// [`CommandError`] with the path. It suggests `--fresh` only if the folder contains a testnet.
+    /// A [`Problem`] with the path. It suggests `--fresh` only if the folder contains a testnet.
     pub(crate) fn require_empty(&self) -> Result<()> {
         let entries = self.entries()?;
         if entries.is_empty() {
@@ -81,7 +81,7 @@ impl NetLock {
         if self.is_net(&entries) {
             let detail = format!("{path} contains a testnet without plan.json");
             let hint = "restore plan.json, or start anew with `palisade testnet up --fresh`";
-            return Err(CommandError::unavailable(detail, hint).into());
+            return Err(error::unavailable(detail, hint).into());
         }
         Err(self.not_a_net_error(&entries).into())
     }
@@ -89,7 +89,7 @@ impl NetLock {
     /// Stops the testnet if it runs, and removes its folder.
     ///
     /// # Errors
-    /// [`CommandError`] with the path if the folder contains no testnet, or cannot be removed.
+    /// A [`Problem`] with the path if the folder contains no testnet, or cannot be removed.
     pub(crate) fn remove_net(&self) -> Result<()> {
         let entries = self.entries()?;
         if !self.dir.path().exists() {
@@ -101,16 +101,16 @@ impl NetLock {
         stop_net(&self.dir)?;
         let removed = remove_folder(self.dir.path());
         let context = || format!("cannot remove {}", self.dir.path().display());
-        removed.with_context(context).map_err(CommandError::from_io)
+        removed.with_context(context).map_err(error::from_io)
     }
 
     /// Writes a new testnet into an empty folder. If that fails, removes the folder again.
     ///
     /// # Errors
     /// As [`Setup::write`].
-    pub(crate) fn create_net(&self, setup: &Setup<'_>, services: &dyn NodeServices) -> Result<Net> {
+    pub(crate) fn create_net(&self, setup: &Setup<'_>) -> Result<Net> {
         self.require_empty()?;
-        let written = setup.write(services);
+        let written = setup.write();
         if written.is_err() {
             // Ignore errors, because `--fresh` can remove remaining files later.
             drop(fs::remove_dir_all(self.dir.path()));
@@ -126,7 +126,7 @@ impl NetLock {
             listed => listed.and_then(Iterator::collect::<std::io::Result<Vec<_>>>),
         };
         let context = || format!("cannot read {}", self.dir.path().display());
-        let listed = listed.with_context(context).map_err(CommandError::from_io)?;
+        let listed = listed.with_context(context).map_err(error::from_io)?;
         let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
         let mut names: Vec<String> = listed.into_iter().map(name).collect();
         names.sort();
@@ -139,14 +139,14 @@ impl NetLock {
         (has("plan.json") && has("nodes")) || entries.iter().all(|entry| is_net_entry(entry))
     }
 
-    fn not_a_net_error(&self, entries: &[String]) -> CommandError {
+    fn not_a_net_error(&self, entries: &[String]) -> Problem {
         let foreign = entries.iter().find(|entry| !is_net_entry(entry));
         let detail = format!(
             "{} is not a testnet: it contains {:?}",
             self.dir.path().display(),
             foreign.map_or("", String::as_str)
         );
-        CommandError::unavailable(detail, "choose another name, or move that folder away")
+        error::unavailable(detail, "choose another name, or move that folder away")
     }
 }
 
@@ -200,10 +200,10 @@ mod tests {
         (folder, net_lock)
     }
 
-    fn command_error(result: Result<()>) -> CommandError {
+    fn command_error(result: Result<()>) -> Problem {
         let error = result.unwrap_err();
-        let error = error.downcast_ref::<CommandError>().unwrap().clone();
-        assert_eq!(error.exit, 4);
+        let error = error.downcast_ref::<Problem>().unwrap().clone();
+        assert_eq!(error.exit_code, 4);
         error
     }
 

@@ -9,11 +9,12 @@ use std::os::fd::AsRawFd as _;
 use std::process::{Child, Command};
 
 use anyhow::{Result, anyhow};
+use api::Problem;
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 
-use crate::error::CommandError;
+use crate::error;
 
 /// The network namespace of the calling thread.
 const CURRENT: &str = "/proc/thread-self/ns/net";
@@ -31,7 +32,7 @@ impl NetNamespace {
     /// Creates a namespace and calls `setup` in it.
     ///
     /// # Errors
-    /// [`CommandError`] if this process may not create namespaces; errors of `setup`.
+    /// A [`Problem`] if this process may not create namespaces; errors of `setup`.
     pub fn create<T: Send>(setup: impl FnOnce() -> io::Result<T> + Send) -> Result<(Self, T)> {
         let host = File::open(CURRENT)?;
         // `unshare` moves the thread that calls it, so a temporary thread makes the call.
@@ -77,8 +78,8 @@ impl NetNamespace {
     }
 }
 
-fn creation_error(errno: Errno) -> CommandError {
-    CommandError::unavailable(
+fn creation_error(errno: Errno) -> Problem {
+    error::unavailable(
         format!("cannot create network namespaces: {errno}"),
         "run the command as root, or without `--netns` and `mode = \"netns\"`",
     )
@@ -141,8 +142,8 @@ mod tests {
         match NetNamespace::create(bind) {
             Ok((_, received)) => assert_eq!(received, 1),
             Err(error) => {
-                let error = error.downcast_ref::<CommandError>().unwrap();
-                assert_eq!(error.exit, 4, "{error}");
+                let error = error.downcast_ref::<Problem>().unwrap();
+                assert_eq!(error.exit_code, 4, "{error}");
                 assert!(error.hint.contains("as root"), "{}", error.hint);
             }
         }

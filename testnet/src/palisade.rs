@@ -5,37 +5,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, anyhow};
-use serde::Deserialize;
+use api::Problem;
 use serde_json::Value;
 
-use crate::error::CommandError;
 use crate::files::NetDir;
 
 /// Path of the running executable. It stays valid if a rebuild replaces the file.
 pub(crate) const OWN_BINARY: &str = "/proc/self/exe";
-
-/// The JSON error that a failed `palisade` command prints as the last line of stderr. Only the
-/// fields that [`CommandError`] needs are parsed.
-#[derive(Deserialize)]
-struct Problem {
-    code: String,
-    detail: String,
-    hint: String,
-    exit_code: u8,
-}
 
 /// Converts the stderr of a failed command into an error with the same code, exit code and hint.
 fn command_error(arguments: &[&str], stderr: &[u8]) -> anyhow::Error {
     let stderr = String::from_utf8_lossy(stderr);
     let last = stderr.lines().last().unwrap_or("no message");
     match serde_json::from_str::<Problem>(last) {
-        Ok(problem) => CommandError {
-            exit: problem.exit_code,
-            code: problem.code.into(),
-            detail: problem.detail,
-            hint: problem.hint,
-        }
-        .into(),
+        Ok(problem) => problem.into(),
         Err(_) => anyhow!("`palisade {}`: {last}", arguments.join(" ")),
     }
 }
@@ -149,12 +132,12 @@ mod tests {
                     \"status\":503,\"code\":\"api.unreachable\",\"detail\":\"d\",\
                     \"hint\":\"h\",\"exit_code\":4}\n";
         let error = command_error(&["job", "submit"], line.as_bytes());
-        let error = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!((error.exit, &*error.code), (4, "api.unreachable"));
+        let error = error.downcast_ref::<Problem>().unwrap();
+        assert_eq!((error.exit_code, error.code.as_str()), (4, "api.unreachable"));
         assert_eq!((&*error.detail, &*error.hint), ("d", "h"));
         for noise in ["", "thread panicked\n"] {
             let error = command_error(&["job", "submit"], noise.as_bytes());
-            assert!(!error.is::<CommandError>());
+            assert!(!error.is::<Problem>());
             assert!(error.to_string().contains("palisade job submit"), "{error}");
         }
     }

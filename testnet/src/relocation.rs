@@ -9,7 +9,7 @@ use std::fs;
 use anyhow::Result;
 
 use crate::address_slot::{AddressSlot, SLOTS};
-use crate::error::CommandError;
+use crate::error;
 use crate::files::write_atomically;
 use crate::net::Net;
 
@@ -18,7 +18,7 @@ use crate::net::Net;
 /// The whole plan is saved, including the caller's changes. Returns the locked slot.
 ///
 /// # Errors
-/// [`CommandError`] if all slots are in use, the addresses come from `testnet init --addr`, or a
+/// A [`Problem`] if all slots are in use, the addresses come from `testnet init --addr`, or a
 /// file cannot be written.
 pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
     let slot = match AddressSlot::acquire(net.plan.slot, &net.dir) {
@@ -33,10 +33,10 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
         let old = fs::read_to_string(&path).unwrap_or_default();
         let new = with_slot(&old, slot.number());
         if new != old {
-            write_atomically(&path, new.as_bytes()).map_err(CommandError::from_io)?;
+            write_atomically(&path, new.as_bytes()).map_err(error::from_io)?;
         }
     }
-    net.dir.write("plan.json", &net.plan).map_err(CommandError::from_io)?;
+    net.dir.write("plan.json", &net.plan).map_err(error::from_io)?;
     Ok(slot)
 }
 

@@ -2,14 +2,16 @@
 //! [`Plan`]. It starts no process; [`crate::supervisor`] later starts the nodes of the plan.
 
 use anyhow::{Context, Result};
+use keystore::dev::{self, FAUCET_INDEX};
+use keystore::{KeyRole, mnemonic};
 use protocol::digest::ChainId;
 use protocol::genesis::{Genesis, GenesisAccount, GenesisValidator, is_local_name};
 use protocol::keys::SecretKey;
 use protocol::units::{Amount, TimeMs};
 
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{Account, Accounts, NetDir, write_atomically};
-use crate::home::{DevBranch, HomeSpec, KeySource, NodeKeys, NodeServices};
+use crate::home::{HomeSpec, KeySource, NodeKeys, write_client, write_error, write_home};
 use crate::manifest::Manifest;
 use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Plan, PlannedNode};
@@ -20,8 +22,6 @@ const CLIENT_BALANCE: Amount = Amount::pal(1000);
 pub(crate) const CLIENTS: u32 = 4;
 /// Balance of each operator for fees, in addition to its stake.
 const OPERATOR_BALANCE: Amount = Amount::pal(100);
-/// Index of the faucet's key in the wallet branch.
-const FAUCET_INDEX: u32 = 99;
 const FAUCET_BALANCE: Amount = Amount::pal(1_000_000);
 /// Peer-to-peer port. All nodes use the same port, on different IP addresses.
 pub(crate) const P2P_PORT: u16 = 8640;
@@ -108,19 +108,20 @@ impl<'a> Setup<'a> {
     ///
     /// # Errors
     /// If the folder contains a testnet already, or a file cannot be written.
-    pub fn write(&self, services: &dyn NodeServices) -> Result<Plan> {
+    pub fn write(&self) -> Result<Plan> {
         if self.dir.file("plan.json").exists() {
             let detail = format!("{} already contains a testnet", self.dir.path().display());
             let hint = "`testnet up --fresh` replaces it, `testnet init --if-missing` leaves it";
-            return Err(CommandError::config(detail, hint).into());
+            return Err(error::config(detail, hint).into());
         }
-        let NetFiles { nodes, accounts, client, genesis, chain_id } =
-            self.prepare_files(services)?;
+        let NetFiles { nodes, accounts, client, genesis, chain_id } = self.prepare_files()?;
         let plan = self.plan(&chain_id, &nodes)?;
         let write = || -> Result<()> {
-            self.write_homes(services, &nodes, genesis.as_bytes())?;
+            self.write_homes(&nodes, genesis.as_bytes())?;
             if let Some(Client { name, key }) = &client {
-                services.write_client(&self.dir.client(name), name, genesis.as_bytes(), key)?;
+                let dir = self.dir.client(name);
+                write_client(&dir, name, genesis.as_bytes(), key)
+                    .map_err(|error| write_error(error, &dir))?;
             }
             write_atomically(&self.dir.file("genesis.toml"), genesis.as_bytes())?;
             let manifest = toml::to_string(self.manifest)?;
@@ -128,7 +129,7 @@ impl<'a> Setup<'a> {
             self.dir.write("accounts.json", &accounts)?;
             self.dir.write("plan.json", &plan)
         };
-        write().map_err(CommandError::from_io)?;
+        write().map_err(error::from_io)?;
         Ok(plan)
     }
 
@@ -137,17 +138,17 @@ impl<'a> Setup<'a> {
     /// # Errors
     /// If the genesis or a name in `allow_degraded` is invalid, or if the manifest needs network
     /// namespaces and this process may not create them.
-    pub fn check(&self, services: &dyn NodeServices) -> Result<()> {
-        services.check_degradations(self.allow_degraded)?;
+    pub fn check(&self) -> Result<()> {
+        node::run::parse_degradations(self.allow_degraded)?;
         if self.manifest.mode == Isolation::Netns {
             NetNamespace::check_permission()?;
         }
-        self.prepare_files(services).map(drop)
+        self.prepare_files().map(drop)
     }
 
-    fn prepare_files(&self, services: &dyn NodeServices) -> Result<NetFiles<'_>> {
-        let nodes = self.nodes(services)?;
-        let accounts = self.accounts(services, &nodes)?;
+    fn prepare_files(&self) -> Result<NetFiles<'_>> {
+        let nodes = self.nodes()?;
+        let accounts = self.accounts(&nodes)?;
         let client = self.client()?;
         let genesis = self.genesis(&nodes, &accounts, client.as_ref())?;
         let text = genesis.to_toml();
@@ -155,24 +156,24 @@ impl<'a> Setup<'a> {
         let parsed = Genesis::parse(text.as_bytes()).map_err(|error| {
             let hint = "lower the sum of the stakes, --fund and [genesis.fund], or correct the \
                         manifest";
-            CommandError::config(format!("invalid genesis: {error}"), hint)
+            error::config(format!("invalid genesis: {error}"), hint)
         })?;
         Ok(NetFiles { nodes, accounts, client, genesis: text, chain_id: parsed.chain_id })
     }
 
-    fn nodes(&self, services: &dyn NodeServices) -> Result<Vec<NodeSetup>> {
+    fn nodes(&self) -> Result<Vec<NodeSetup>> {
         let mut nodes = Vec::new();
         for (index, name) in self.manifest.names().into_iter().enumerate() {
             // A development operator key comes from the development mnemonic, like all keys in
             // `accounts.json`. The node's other keys depend on the seed.
             let operator = match self.keys {
                 KeySource::Dev(_) => {
-                    services.dev_key(DevBranch::Operator, u32::try_from(index)?)?
+                    mnemonic::derive(dev::MNEMONIC, KeyRole::Operator, u32::try_from(index)?)?
                 }
                 KeySource::Random => keystore::format::random_key()?,
             };
             let keys = NodeKeys::make(self.keys, &name, operator)?;
-            let peer_id = services.peer_id(&keys.peer.public());
+            let peer_id = node::peer_id::of(&keys.peer.public());
             let address = match &self.addresses {
                 Addresses::Slot(slot) => format!("127.{slot}.{}.1", index + 1),
                 Addresses::Given(ips) => ips.get(index).cloned().with_context(|| {
@@ -193,11 +194,11 @@ impl<'a> Setup<'a> {
 
     /// Lists the accounts whose private keys are public. These are the clients and the faucet if
     /// the chain is local, and the operators if the nodes have development keys.
-    fn accounts(&self, services: &dyn NodeServices, nodes: &[NodeSetup]) -> Result<Accounts> {
+    fn accounts(&self, nodes: &[NodeSetup]) -> Result<Accounts> {
         let mut accounts = Vec::new();
         if is_local_name(&self.manifest.chain_name) {
             for index in (0..CLIENTS).chain([FAUCET_INDEX]) {
-                let key = services.dev_key(DevBranch::Wallet, index)?;
+                let key = dev::wallet(index)?;
                 let (name, default_balance) = if index == FAUCET_INDEX {
                     ("faucet".to_owned(), FAUCET_BALANCE)
                 } else {
@@ -215,7 +216,7 @@ impl<'a> Setup<'a> {
                 accounts.push(account(name, path, &node.keys.operator, balance));
             }
         }
-        let mnemonic = services.dev_mnemonic().to_owned();
+        let mnemonic = dev::MNEMONIC.to_owned();
         Ok(Accounts { schema: "palisade.accounts/1".into(), dev: true, mnemonic, accounts })
     }
 
@@ -269,15 +270,10 @@ impl<'a> Setup<'a> {
         })
     }
 
-    fn write_homes(
-        &self,
-        services: &dyn NodeServices,
-        nodes: &[NodeSetup],
-        genesis: &[u8],
-    ) -> Result<()> {
+    fn write_homes(&self, nodes: &[NodeSetup], genesis: &[u8]) -> Result<()> {
         for node in nodes {
             let others = nodes.iter().filter(|other| other.name != node.name);
-            services.write_home(&HomeSpec {
+            let spec = HomeSpec {
                 dir: self.dir.home(&node.name),
                 name: node.name.clone(),
                 genesis: genesis.to_vec(),
@@ -286,10 +282,8 @@ impl<'a> Setup<'a> {
                 listen: vec![node.p2p.clone()],
                 peers: others.map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id)).collect(),
                 allow_degraded: self.allow_degraded.to_vec(),
-                // The supervisor passes listening sockets, which replace these two addresses.
-                api: ([127, 0, 0, 1], 0).into(),
-                metrics: ([127, 0, 0, 1], 0).into(),
-            })?;
+            };
+            write_home(&spec).map_err(|error| write_error(error, &spec.dir))?;
         }
         Ok(())
     }

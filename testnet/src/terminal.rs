@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 
 use anyhow::Result;
 
-use crate::error::CommandError;
+use crate::error;
 
 /// Prints a line of data.
 ///
@@ -18,7 +18,7 @@ pub(crate) fn print_data(text: &str) -> Result<()> {
 fn ignore_closed_pipe(written: io::Result<()>) -> Result<()> {
     match written {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(CommandError::stdout_failed(&error).into())
+            Err(error::stdout_failed(&error).into())
         }
         _ => Ok(()),
     }
@@ -37,7 +37,7 @@ mod tests {
     fn only_a_closed_pipe_is_ignored() {
         ignore_closed_pipe(Err(io::ErrorKind::BrokenPipe.into())).unwrap();
         let error = ignore_closed_pipe(Err(io::ErrorKind::StorageFull.into())).unwrap_err();
-        let error = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!((error.code.as_ref(), error.exit), ("storage.failed", 76));
+        let error = error.downcast_ref::<api::Problem>().unwrap();
+        assert_eq!((error.code.as_str(), error.exit_code), ("storage.failed", 76));
     }
 }

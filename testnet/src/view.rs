@@ -12,7 +12,6 @@ use std::rc::Rc;
 use serde_json::Value;
 
 use crate::client::{ApiClient, list, number, text};
-use crate::error::EXIT_FALSE;
 use crate::expect::{NetView, TermValue};
 use crate::files::NetDir;
 use crate::histogram::{integer_part, percentile_ms};
@@ -237,7 +236,9 @@ impl<'a> LiveView<'a> {
                 .ok()?;
             match verify.status.code() {
                 Some(0) => {}
-                Some(code) if code == i32::from(EXIT_FALSE) => return Some(false),
+                Some(code) if code == i32::from(api::Exit::CheckFailed.code()) => {
+                    return Some(false);
+                }
                 _ => return None,
             }
         }

@@ -52,12 +52,8 @@ pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
 /// The folder of the testnet that `--net` names. A name that is a path is rejected, so that the
 /// folder is always inside `./palisade-testnet`.
 fn testnet_dir(global: &Global) -> Result<PathBuf> {
-    match check_name("--net", &global.net) {
-        Ok(()) => Ok(Path::new(NETS).join(&global.net)),
-        Err(error) => Err(Problem::new(api::ErrorCode::parse(&error.code), &error.detail)
-            .hint(error.hint)
-            .into()),
-    }
+    check_name("--net", &global.net)?;
+    Ok(Path::new(NETS).join(&global.net))
 }
 
 fn read_endpoints(path: &Path) -> Result<Vec<u8>, Problem> {

@@ -11,9 +11,9 @@ use anyhow::Result;
 use api::{ErrorCode, Exit, Problem, refuse};
 use clap::Subcommand;
 use keystore::file::{self, KeyFile};
-use keystore::format::{KeyLabel, Keystore};
+use keystore::format::Keystore;
 use keystore::{KeyRole, dev, mnemonic, password};
-use node::clock;
+use node::keys::new_label;
 use node::keys::sign_state_file::{self, SeatEntry, SignStateFile};
 use node::keys::transfer::ImportedKey;
 use node::keys::{rotation, transfer};
@@ -221,17 +221,6 @@ fn save_key(
         None => line,
     });
     Ok(Exit::Ok)
-}
-
-/// The label of a key that is created or imported now.
-pub(crate) fn new_label(role: KeyRole, key: &SecretKey) -> KeyLabel {
-    KeyLabel {
-        role,
-        public_key: role.public_text(key),
-        created: clock::rfc3339(clock::unix_seconds()),
-        dev: false,
-        moved: false,
-    }
 }
 
 fn find(context: &Context, name: &str, role: Option<KeyRole>) -> Result<KeyFile> {

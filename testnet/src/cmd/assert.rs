@@ -8,12 +8,13 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use api::{ErrorCode, Problem};
 use serde::Serialize;
 
 use super::{parse_duration, print_document};
 use crate::cli::{Context, NetArgs};
 use crate::clock::{Deadline, Stopwatch, poll};
-use crate::error::{CommandError, EXIT_UNAVAILABLE};
+use crate::error;
 use crate::expect::{Expr, KnownNames, Truth, evaluate, parse};
 use crate::files::NetDir;
 use crate::net::Net;
@@ -43,7 +44,7 @@ pub(crate) fn wait(
     net_args: &NetArgs,
     expression: &str,
     timeout: &str,
-    context: &Context<'_>,
+    context: &Context,
 ) -> Result<()> {
     let net = Net::open(NetDir::of(&net_args.name)?)?;
     let timeout = parse_duration("--timeout", timeout)?;
@@ -52,13 +53,9 @@ pub(crate) fn wait(
     // Fail immediately if the testnet is not running, instead of reporting a timeout.
     net.nodes()?;
     if !wait_until_true(&net, &expr, timeout) {
-        return Err(CommandError {
-            exit: EXIT_UNAVAILABLE,
-            code: "testnet.timeout".into(),
-            detail: format!("`{expression}` did not hold within {} s", timeout.as_secs_f64()),
-            hint: "`palisade testnet status` shows the state of the testnet".into(),
-        }
-        .into());
+        let detail = format!("`{expression}` did not hold within {} s", timeout.as_secs_f64());
+        let hint = "`palisade testnet status` shows the state of the testnet";
+        return Err(Problem::new(ErrorCode::TestnetTimeout, detail).hint(hint).into());
     }
     let document = WaitDocument {
         ok: true,
@@ -73,7 +70,7 @@ pub(crate) fn assert(
     net_args: &NetArgs,
     expressions: &[String],
     timeout: &str,
-    context: &Context<'_>,
+    context: &Context,
 ) -> Result<()> {
     let net = Net::open(NetDir::of(&net_args.name)?)?;
     let timeout = parse_duration("--timeout", timeout)?;
@@ -98,7 +95,7 @@ pub(crate) fn assert(
         return Ok(());
     }
     let detail = format!("{failed} of {} expressions do not hold", rows.len());
-    Err(CommandError::assertion(detail).into())
+    Err(error::assertion(detail).into())
 }
 
 /// Evaluates an expression until it is true, but at least once. Returns whether it was true within
@@ -115,6 +112,6 @@ fn parse_expression(net: &Net, text: &str) -> Result<Expr> {
     let names = KnownNames { nodes: net.plan.names() };
     parse(text, &names).map_err(|error| {
         let hint = "docs/reference/expect.md describes the expressions";
-        CommandError::config(format!("`{text}`: {error}"), hint).into()
+        error::config(format!("`{text}`: {error}"), hint).into()
     })
 }

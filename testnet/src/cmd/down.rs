@@ -24,7 +24,7 @@ struct DownDocument<'a> {
     was_up: bool,
 }
 
-pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context<'_>) -> Result<()> {
+pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context) -> Result<()> {
     let dir = NetDir::of(&net_args.name)?;
     let was_up = stop_net(&dir)?;
     if !was_up && !dir.file("plan.json").exists() {

@@ -5,12 +5,13 @@
 //! according to a profile of [`crate::byzantine`].
 
 use anyhow::Result;
+use api::Problem;
 use serde::Serialize;
 
 use super::{parse_duration, print_document};
 use crate::byzantine::PROFILE_NAMES;
 use crate::cli::{Context, FaultArgs, FaultKind, NetArgs};
-use crate::error::CommandError;
+use crate::error;
 use crate::expect::nearest;
 use crate::files::NetDir;
 use crate::net::Net;
@@ -32,7 +33,7 @@ struct ByzantineDocument<'a> {
     schema: &'static str,
 }
 
-pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
+pub(crate) fn fault(args: &FaultArgs, context: &Context) -> Result<()> {
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     for node in &args.nodes {
         check_node_exists(&net, node)?;
@@ -43,7 +44,7 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
         (Some(text), Some(undo)) => Some((parse_duration("--for", text)?, undo)),
         (Some(_), None) => {
             let detail = "--for: `resume`, `restart` and `heal` cannot be undone";
-            return Err(CommandError::config(detail, "leave out `--for`").into());
+            return Err(error::config(detail, "leave out `--for`").into());
         }
     };
     if args.kind == FaultKind::Pause {
@@ -65,16 +66,16 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
 }
 
 /// The request to the supervisor that injects a fault.
-fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, CommandError> {
+fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, Problem> {
     let nodes = args.nodes.clone();
     if nodes.is_empty() && args.kind != FaultKind::Heal {
         let hint = format!("the nodes are {}", net.plan.names().join(", "));
-        return Err(CommandError::config("this fault needs a node name", hint));
+        return Err(error::config("this fault needs a node name", hint));
     }
     let needs_by_option = matches!(args.kind, FaultKind::Delay | FaultKind::Loss);
     if args.by.is_some() != needs_by_option {
         let detail = "--by is required for `delay` and `loss`, and not allowed for other faults";
-        return Err(CommandError::config(detail, "write `--by 80ms` or `--by 5%`"));
+        return Err(error::config(detail, "write `--by 80ms` or `--by 5%`"));
     }
     let process_fault = |kind, nodes| Ok(Request::Fault { kind, nodes });
     let by = args.by.as_deref().unwrap_or_default();
@@ -90,26 +91,22 @@ fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, CommandError> {
         FaultKind::Heal => Ok(LinkFault::Heal),
     };
     let fault = fault.map_err(|reason| {
-        CommandError::config(format!("--by: {reason}"), "write `--by 80ms` or `--by 5%`")
+        error::config(format!("--by: {reason}"), "write `--by 80ms` or `--by 5%`")
     })?;
     link_request(fault, nodes, net)
 }
 
 /// The request that injects a fault into the links of `nodes`, or of all nodes if it is empty.
-fn link_request(
-    fault: LinkFault,
-    mut nodes: Vec<String>,
-    net: &Net,
-) -> Result<Request, CommandError> {
+fn link_request(fault: LinkFault, mut nodes: Vec<String>, net: &Net) -> Result<Request, Problem> {
     if net.plan.mode != Isolation::Netns {
         let detail = format!("the nodes of `{}` share the host's network", net.plan.name);
         let hint = "link faults need `palisade testnet up --netns`, after `palisade testnet down`";
-        return Err(CommandError::unavailable(detail, hint));
+        return Err(error::unavailable(detail, hint));
     }
     let names = net.plan.names();
     if fault == LinkFault::Partition && names.iter().all(|name| nodes.contains(name)) {
         let hint = "name the nodes of one side only";
-        return Err(CommandError::config("partition: no node is left for the other side", hint));
+        return Err(error::config("partition: no node is left for the other side", hint));
     }
     if nodes.is_empty() {
         nodes = names;
@@ -122,10 +119,10 @@ pub(crate) fn byzantine(
     node: &str,
     profile: &str,
     from_height: u64,
-    context: &Context<'_>,
+    context: &Context,
 ) -> Result<()> {
     if PROFILE_NAMES.is_empty() {
-        return Err(CommandError::needs_byzantine_feature("`testnet byzantine`").into());
+        return Err(error::needs_byzantine_feature("`testnet byzantine`").into());
     }
     let net = Net::open(NetDir::of(&net_args.name)?)?;
     check_node_exists(&net, node)?;
@@ -135,7 +132,7 @@ pub(crate) fn byzantine(
             .map_or_else(String::new, |n| format!(" Did you mean `{n}`?"));
         let hint = format!("use one of {} or off", PROFILE_NAMES.join(", "));
         let detail = format!("no profile `{profile}`.{suggestion}");
-        return Err(CommandError::config(detail, hint).into());
+        return Err(error::config(detail, hint).into());
     }
     // Fail here if the testnet is not running.
     net.nodes()?;
@@ -162,7 +159,7 @@ fn check_pausable(net: &Net, nodes: &[String]) -> Result<()> {
     };
     let detail = format!("{name} has no process to pause: {}", state.name());
     let hint = format!("`palisade testnet fault resume {name}` starts it");
-    Err(CommandError::unavailable(detail, hint).into())
+    Err(error::unavailable(detail, hint).into())
 }
 
 fn check_node_exists(net: &Net, node: &str) -> Result<()> {
@@ -170,5 +167,5 @@ fn check_node_exists(net: &Net, node: &str) -> Result<()> {
         return Ok(());
     }
     let hint = format!("the nodes are {}", net.plan.names().join(", "));
-    Err(CommandError::not_found(format!("no node `{node}`"), hint).into())
+    Err(error::not_found(format!("no node `{node}`"), hint).into())
 }

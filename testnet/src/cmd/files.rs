@@ -5,11 +5,11 @@ use anyhow::Result;
 
 use super::print_document;
 use crate::cli::{Context, NetArgs};
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{Accounts, Endpoints, NetDir};
 use crate::supervisor::running_pid;
 
-pub(crate) fn endpoints(net_args: &NetArgs, context: &Context<'_>) -> Result<()> {
+pub(crate) fn endpoints(net_args: &NetArgs, context: &Context) -> Result<()> {
     let dir = NetDir::of(&net_args.name)?;
     // A killed supervisor leaves a stale `endpoints.json`, so check that it is still running.
     let found: Option<Endpoints> = match running_pid(&dir)? {
@@ -17,7 +17,7 @@ pub(crate) fn endpoints(net_args: &NetArgs, context: &Context<'_>) -> Result<()>
         None => None,
     };
     let endpoints = found.ok_or_else(|| {
-        CommandError::unavailable(
+        error::unavailable(
             format!("testnet `{}` is not running", net_args.name),
             "`palisade testnet up` starts it",
         )
@@ -30,10 +30,10 @@ pub(crate) fn endpoints(net_args: &NetArgs, context: &Context<'_>) -> Result<()>
     })
 }
 
-pub(crate) fn accounts(net_args: &NetArgs, context: &Context<'_>) -> Result<()> {
+pub(crate) fn accounts(net_args: &NetArgs, context: &Context) -> Result<()> {
     let found: Option<Accounts> = NetDir::of(&net_args.name)?.read("accounts.json")?;
     let accounts = found.ok_or_else(|| {
-        CommandError::not_found(
+        error::not_found(
             format!("no testnet `{}`", net_args.name),
             "`palisade testnet up` creates one",
         )

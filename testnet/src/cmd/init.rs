@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use anyhow::Result;
+use api::Problem;
 use protocol::genesis::is_local_name;
 use protocol::units::TimeMs;
 use serde::Serialize;
 
 use super::print_document;
 use crate::cli::{Context, InitArgs, KeysFrom};
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{NetDir, check_name};
 use crate::home::KeySource;
 use crate::manifest::{Manifest, NODE_NAMES};
@@ -20,13 +21,13 @@ use crate::setup::{Addresses, Setup};
 /// The last millisecond of the year 9999. Later times cannot be written in RFC 3339.
 const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
-pub(crate) fn run(args: &InitArgs, context: &Context<'_>) -> Result<()> {
+pub(crate) fn run(args: &InitArgs, context: &Context) -> Result<()> {
     let names = node_names(args)?;
     check(args, names.len())?;
     let manifest = Manifest::of_names(&names, &args.chain_name);
     manifest.check_names().map_err(|error| {
         let hint = "name each node once, as in `--names alice,bob,carol,dave`";
-        CommandError::config(format!("--names: {error}"), hint)
+        error::config(format!("--names: {error}"), hint)
     })?;
     let dir = NetDir::at(&args.dir);
     if args.if_missing
@@ -49,7 +50,7 @@ pub(crate) fn run(args: &InitArgs, context: &Context<'_>) -> Result<()> {
     if let Some(time) = args.genesis_time_ms {
         setup.genesis_time = TimeMs(time);
     }
-    let plan = setup.write(context.services)?;
+    let plan = setup.write()?;
     print_document(context, &InitDocument::of(&plan), || {
         format!(
             "wrote {} homes in {}, chain {}",
@@ -61,22 +62,22 @@ pub(crate) fn run(args: &InitArgs, context: &Context<'_>) -> Result<()> {
 }
 
 /// Checks addresses, genesis time, and arguments that exclude each other.
-fn check(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
+fn check(args: &InitArgs, nodes: usize) -> Result<(), Problem> {
     check_addresses(args, nodes)?;
     if args.keys == KeysFrom::Dev && !is_local_name(&args.chain_name) {
         let detail = format!("--chain-name {}: development keys are public", args.chain_name);
         let hint = "use `--keys random`, or begin the name with palisade-local- or palisade-dev-";
-        return Err(CommandError::config(detail, hint));
+        return Err(error::config(detail, hint));
     }
     if let Some(time) = args.genesis_time_ms.filter(|time| *time > TIME_MS_MAX) {
         let detail = format!("--genesis-time-ms {time} is after the year 9999");
         let hint = "the time is in milliseconds since 1970";
-        return Err(CommandError::config(detail, hint));
+        return Err(error::config(detail, hint));
     }
     if args.client.is_some() && args.keys == KeysFrom::Dev {
         let detail = "--client requires --keys random".to_owned();
         let hint = "use client-0 to client-3, which `palisade testnet accounts` lists";
-        return Err(CommandError::config(detail, hint));
+        return Err(error::config(detail, hint));
     }
     if let Some(name) = &args.client {
         check_name("--client", name)?;
@@ -101,9 +102,8 @@ impl<'a> InitDocument<'a> {
 
 /// Checks that each node has its own IPv4 address, because all nodes listen on the same port. On a
 /// local chain, only loopback addresses are allowed, because development keys are public.
-fn check_addresses(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
-    let refuse =
-        |detail| Err(CommandError::config(detail, "--addr takes one address for each node"));
+fn check_addresses(args: &InitArgs, nodes: usize) -> Result<(), Problem> {
+    let refuse = |detail| Err(error::config(detail, "--addr takes one address for each node"));
     if !args.addr.is_empty() && args.addr.len() != nodes {
         return refuse(format!("{} addresses for {nodes} nodes", args.addr.len()));
     }
@@ -120,7 +120,7 @@ fn check_addresses(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
             let detail = format!("--addr: {text} is not loopback, as local chain {name} requires");
             let hint = "use `--keys random --chain-name NAME`, where NAME begins with neither \
                         palisade-local- nor palisade-dev-";
-            return Err(CommandError::config(detail, hint));
+            return Err(error::config(detail, hint));
         }
     }
     Ok(())
@@ -134,7 +134,7 @@ fn node_names(args: &InitArgs) -> Result<Vec<String>> {
     let names = NODE_NAMES.get(..args.nodes).filter(|names| !names.is_empty());
     let names = names.ok_or_else(|| {
         let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
-        CommandError::config(detail, "`--nodes 4` is the default")
+        error::config(detail, "`--nodes 4` is the default")
     })?;
     Ok(names.iter().map(|name| (*name).to_owned()).collect())
 }

@@ -13,19 +13,19 @@ use serde_json::{Map, Value};
 
 use super::parse_duration;
 use crate::cli::{Context, LogsArgs, Output};
-use crate::error::CommandError;
+use crate::error;
 use crate::files::NetDir;
 use crate::log_line::{is_event, time};
 use crate::net::Net;
 
-pub(crate) fn run(args: &LogsArgs, context: &Context<'_>) -> Result<()> {
+pub(crate) fn run(args: &LogsArgs, context: &Context) -> Result<()> {
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     let names = match args.node.as_deref() {
         None => net.plan.names(),
         Some(name) if net.plan.node(name).is_some() => vec![name.to_owned()],
         Some(name) => {
             let hint = format!("the nodes are {}", net.plan.names().join(", "));
-            return Err(CommandError::not_found(format!("no node `{name}`"), hint).into());
+            return Err(error::not_found(format!("no node `{name}`"), hint).into());
         }
     };
     let mut filter = LineFilter {
@@ -189,8 +189,8 @@ a panic's second line
         assert!(parse_since("2m").unwrap() < since);
         for bad in ["", "30", "s", "-30s", "30 seconds", "1.5s", "soon", "30h"] {
             let error = parse_since(bad).unwrap_err();
-            let error = error.downcast_ref::<CommandError>().unwrap();
-            assert_eq!((error.exit, &*error.code), (78, "testnet.config"), "{bad}");
+            let error = error.downcast_ref::<api::Problem>().unwrap();
+            assert_eq!((error.exit_code, error.code.as_str()), (78, "testnet.config"), "{bad}");
             assert!(error.detail.contains("--since") && error.hint.contains("10s"));
         }
     }

@@ -17,13 +17,13 @@ use anyhow::Result;
 use serde::Serialize;
 
 use crate::cli::{Context, Output};
-use crate::error::CommandError;
+use crate::error;
 use crate::quantity::duration_ms;
 use crate::terminal::print_data;
 
 /// Prints a document as JSON, or the text of `human`, depending on `--output`.
 fn print_document(
-    context: &Context<'_>,
+    context: &Context,
     document: &impl Serialize,
     human: impl FnOnce() -> String,
 ) -> Result<()> {
@@ -37,10 +37,7 @@ fn print_document(
 /// Parses a duration such as `500ms` or `2m`. The error names the command line option `flag`.
 fn parse_duration(flag: &str, text: &str) -> Result<Duration> {
     let milliseconds = duration_ms(text).ok_or_else(|| {
-        CommandError::config(
-            format!("{flag}: `{text}` is not a duration"),
-            "write 500ms, 10s or 2m",
-        )
+        error::config(format!("{flag}: `{text}` is not a duration"), "write 500ms, 10s or 2m")
     })?;
     Ok(Duration::from_millis(milliseconds))
 }

@@ -20,7 +20,7 @@ use super::print_document;
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::Context;
 use crate::clock::Stopwatch;
-use crate::error::CommandError;
+use crate::error;
 use crate::files::NetDir;
 use crate::manifest::Manifest;
 use crate::net::{Lifetime, Net};
@@ -42,11 +42,11 @@ struct RunDocument<'a> {
     version: &'static str,
 }
 
-pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) -> Result<()> {
+pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context) -> Result<()> {
     let manifest = super::up::read_manifest(file)?;
     let clock = Stopwatch::start();
     let net_lock = NetLock::acquire(&NetDir::of(name)?)?;
-    let mut net = create_net(name, &manifest, &net_lock, context)?;
+    let mut net = create_net(name, &manifest, &net_lock)?;
     let lifetime = if keep { Lifetime::Detached } else { Lifetime::WithParent };
     net.start(lifetime)?;
     drop(net_lock);
@@ -113,21 +113,16 @@ fn to_result(result: &RunResult, name: &str, kept: bool) -> Result<()> {
     };
     let hint =
         format!("`palisade testnet logs --name {name}` shows the logs of the nodes; {advice}");
-    Err(CommandError { hint, ..CommandError::assertion(detail) }.into())
+    Err(error::assertion(detail).hint(hint).into())
 }
 
 /// Creates the testnet of a manifest, replacing an existing one.
-fn create_net(
-    name: &str,
-    manifest: &Manifest,
-    net_lock: &NetLock,
-    context: &Context<'_>,
-) -> Result<Net> {
+fn create_net(name: &str, manifest: &Manifest, net_lock: &NetLock) -> Result<Net> {
     let dir = NetDir::of(name)?;
     let setup = |slot| Setup::local(name, &dir, manifest, slot);
     // Validate the setup before the old testnet is removed. Any address slot will do for that.
-    setup(*SLOTS.start()).check(context.services)?;
+    setup(*SLOTS.start()).check()?;
     net_lock.remove_net()?;
     let slot = AddressSlot::allocate(&dir)?;
-    net_lock.create_net(&setup(slot.number()), context.services)
+    net_lock.create_net(&setup(slot.number()))
 }

@@ -124,7 +124,7 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
     })
 }
 
-pub(crate) fn run(net_args: &NetArgs, watch: bool, context: &Context<'_>) -> Result<()> {
+pub(crate) fn run(net_args: &NetArgs, watch: bool, context: &Context) -> Result<()> {
     let net = Net::open(NetDir::of(&net_args.name)?)?;
     let mut last = None;
     loop {

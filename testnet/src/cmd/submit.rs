@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use super::print_document;
 use crate::cli::{Context, SubmitArgs};
-use crate::error::{CommandError, EXIT_FALSE};
+use crate::error;
 use crate::files::NetDir;
 use crate::models::Model;
 use crate::net::Net;
 use crate::palisade::PalisadeCli;
 
-pub(crate) fn run(args: &SubmitArgs, context: &Context<'_>) -> Result<()> {
+pub(crate) fn run(args: &SubmitArgs, context: &Context) -> Result<()> {
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     let (model, mut inputs) = model_files(&net, &args.model)?;
     let api = net.ready_api()?;
@@ -46,13 +46,8 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context<'_>) -> Result<()> {
     if successful == jobs.len() {
         return Ok(());
     }
-    Err(CommandError {
-        exit: EXIT_FALSE,
-        code: "testnet.false".into(),
-        detail: format!("{} jobs ended without payment", jobs.len() - successful),
-        hint: "`palisade job list` shows how they ended".into(),
-    }
-    .into())
+    let detail = format!("{} jobs ended without payment", jobs.len() - successful);
+    Err(error::assertion(detail).hint("`palisade job list` shows how they ended").into())
 }
 
 /// Returns the path of a model and those of its example inputs. Writes the files of a built-in

@@ -12,7 +12,7 @@ use super::print_document;
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::{Context, DEFAULT_NODES, Output, UpArgs};
 use crate::clock::Stopwatch;
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{Endpoints, NetDir};
 use crate::manifest::{Manifest, NODE_NAMES};
 use crate::monitoring::{write_prometheus_config, write_targets};
@@ -26,7 +26,7 @@ use crate::setup::Setup;
 /// `testnet up` warns about more nodes than this, because they overload a machine with two cores.
 const NODES_WARN_ABOVE: usize = 7;
 
-pub(crate) fn run(args: &UpArgs, context: &Context<'_>) -> Result<()> {
+pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     let clock = Stopwatch::start();
     let request = UpRequest::read(args)?;
     let net_lock = NetLock::acquire(&request.dir)?;
@@ -84,12 +84,12 @@ impl<'a> UpRequest<'a> {
 }
 
 /// Opens the existing testnet, or creates a new one.
-fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context<'_>) -> Result<Net> {
+fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context) -> Result<Net> {
     if !request.args.fresh && request.dir.file("plan.json").exists() {
         return resume(request.args, &request.dir, context);
     }
     // Validate the setup before any file is changed. Any address slot will do for that.
-    request.setup(*SLOTS.start()).check(context.services)?;
+    request.setup(*SLOTS.start()).check()?;
     if request.args.fresh {
         net_lock.remove_net()?;
     }
@@ -101,12 +101,12 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context<'_>) -
     }
     context.progress(&format!("new testnet in {}", request.dir.path().display()));
     let slot = AddressSlot::allocate(&request.dir)?;
-    net_lock.create_net(&request.setup(slot.number()), context.services)
+    net_lock.create_net(&request.setup(slot.number()))
 }
 
 /// Opens a stopped testnet for a new start. Rejects options that apply only to a new testnet.
 /// The ports of an earlier start are forgotten, whereas `--netns` stays in effect.
-fn resume(args: &UpArgs, dir: &NetDir, context: &Context<'_>) -> Result<Net> {
+fn resume(args: &UpArgs, dir: &NetDir, context: &Context) -> Result<Net> {
     let mut net = Net::open(dir.clone())?;
     // An explicit `--nodes 4` looks the same as the default, so it does not count as a change.
     let changes_nodes = args.nodes != DEFAULT_NODES && args.nodes != net.plan.nodes.len();
@@ -116,7 +116,7 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context<'_>) -> Result<Net> {
             "testnet `{}` exists, and these options apply only to a new one",
             args.net_args.name
         );
-        return Err(CommandError::config(detail, "`--fresh` replaces the testnet").into());
+        return Err(error::config(detail, "`--fresh` replaces the testnet").into());
     }
     net.require_down()?;
     context.progress(&format!("resuming testnet in {}", dir.path().display()));
@@ -137,7 +137,7 @@ fn manifest(args: &UpArgs) -> Result<Manifest> {
     }
     if !(1..=NODE_NAMES.len()).contains(&args.nodes) {
         let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
-        return Err(CommandError::config(detail, "`--nodes 4` is the default").into());
+        return Err(error::config(detail, "`--nodes 4` is the default").into());
     }
     let names: Vec<String> = NODE_NAMES[..args.nodes].iter().map(|n| (*n).to_owned()).collect();
     let mut manifest = Manifest::of_names(&names, "palisade-local-1");
@@ -146,7 +146,7 @@ fn manifest(args: &UpArgs) -> Result<Manifest> {
         manifest.genesis.params.insert("block_time".to_owned(), time);
         manifest.params().map_err(|error| {
             let detail = format!("--block-time: {error}");
-            CommandError::config(detail, "use a duration, as in `--block-time 500ms`")
+            error::config(detail, "use a duration, as in `--block-time 500ms`")
         })?;
     }
     Ok(manifest)
@@ -162,18 +162,18 @@ pub(crate) fn read_manifest(path: &std::path::Path) -> Result<Manifest> {
         match error.kind() {
             // The file exists, but is not UTF-8 text.
             std::io::ErrorKind::InvalidData => {
-                CommandError::config(detail, "a manifest is TOML: docs/reference/manifest.md")
+                error::config(detail, "a manifest is TOML: docs/reference/manifest.md")
             }
-            _ => CommandError::not_found(detail, "check the path of the manifest file"),
+            _ => error::not_found(detail, "check the path of the manifest file"),
         }
     })?;
     let manifest = Manifest::parse(&text).map_err(|error| {
         let detail = format!("{}: {error}", path.display());
-        CommandError::config(detail, "docs/reference/manifest.md lists the keys")
+        error::config(detail, "docs/reference/manifest.md lists the keys")
     })?;
     let has_byzantine_node = manifest.node.values().any(|node| !node.byzantine.is_empty());
     if has_byzantine_node && crate::byzantine::PROFILE_NAMES.is_empty() {
-        return Err(CommandError::needs_byzantine_feature("this manifest").into());
+        return Err(error::needs_byzantine_feature("this manifest").into());
     }
     Ok(manifest)
 }
@@ -184,7 +184,7 @@ fn parse_funding(text: &str) -> Result<(Address, Amount)> {
         .and_then(|(address, pal)| Some((address.parse().ok()?, Amount::pal(pal.parse().ok()?))));
     parsed.ok_or_else(|| {
         let detail = format!("--fund: `{text}` is not ADDRESS:AMOUNT");
-        CommandError::config(detail, "use whole PAL, as in pal1…:1000").into()
+        error::config(detail, "use whole PAL, as in pal1…:1000").into()
     })
 }
 
@@ -204,7 +204,7 @@ fn describe(net: &Net, endpoints: &Endpoints) -> String {
 }
 
 /// Prints a summary line for each new height until interrupted, then stops the testnet.
-fn watch(net: &Net, context: &Context<'_>) -> Result<()> {
+fn watch(net: &Net, context: &Context) -> Result<()> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(&stop))?;

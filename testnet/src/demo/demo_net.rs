@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::client::{ApiClient, list, number, text};
 use crate::clock::{Deadline, poll};
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{Endpoints, NetDir};
 use crate::models::Model;
 use crate::net::Net;
@@ -136,5 +136,5 @@ pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
         failing.map(|row| format!("{}: {}", row["check"], row["found"])).collect();
     let detail = format!("this host's sandbox is too weak: {}", failures.join(", "));
     let hint = "`palisade doctor --sandbox` shows how to fix this; --allow-degraded accepts it";
-    Err(CommandError::unavailable(detail, hint).into())
+    Err(error::unavailable(detail, hint).into())
 }

@@ -14,10 +14,10 @@ mod paid;
 mod supply;
 mod wrong_result;
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use anyhow::Result;
+use api::{ErrorCode, Exit, Problem};
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
@@ -25,7 +25,7 @@ use serde_json::Value;
 use crate::address_slot::AddressSlot;
 use crate::cli::{Context, Output};
 use crate::clock::{Deadline, Stopwatch};
-use crate::error::{CommandError, EXIT_FALSE, EXIT_UNAVAILABLE};
+use crate::error;
 use crate::files::{NETS, NetDir};
 use crate::manifest::Manifest;
 use crate::net::Lifetime;
@@ -85,7 +85,7 @@ struct DemoReport {
 
 #[derive(Debug, Clone, Serialize)]
 struct DemoError {
-    code: Cow<'static, str>,
+    code: ErrorCode,
     detail: String,
 }
 
@@ -110,26 +110,26 @@ impl DemoCommand {
     /// Runs all checks and prints the report.
     ///
     /// # Errors
-    /// [`CommandError`] with exit code 4 if the testnet could not start, and 8 if a check failed,
+    /// A [`Problem`] with exit code 4 if the testnet could not start, and 8 if a check failed,
     /// the time is over or the testnet could not be stopped.
-    pub fn run(self, context: &Context<'_>) -> Result<()> {
+    pub fn run(self, context: &Context) -> Result<()> {
         let clock = Stopwatch::start();
         let timeout = duration_ms(&self.timeout).ok_or_else(|| {
             let detail = format!("--timeout: `{}` is not a duration", self.timeout);
-            CommandError::config(detail, "use a duration such as 120s or 2m")
+            error::config(detail, "use a duration such as 120s or 2m")
         })?;
         let deadline = Deadline::after(Duration::from_millis(timeout));
         let mut report = self.initial_report();
-        match self.start(context, deadline) {
+        match self.start(deadline) {
             Ok(demo) => {
                 report.api = Some(demo.api().base().to_owned());
                 report.chain_id.clone_from(&demo.net.plan.chain_id);
                 self.run_checks(&demo, &mut report, context)?;
                 if let Err(error) = self.stop_net(&demo) {
-                    report.error.get_or_insert(demo_error("demo.down", &error));
+                    report.error.get_or_insert(demo_error(ErrorCode::DemoDown, &error));
                 }
             }
-            Err(error) => report.error = Some(demo_error("demo.start", &error)),
+            Err(error) => report.error = Some(demo_error(ErrorCode::DemoStart, &error)),
         }
         report.ok = report.error.is_none() && report.facts.iter().all(|fact| fact.ok);
         report.duration_s = clock.seconds();
@@ -160,10 +160,10 @@ impl DemoCommand {
     }
 
     /// Creates a new testnet, checks the sandbox and starts the nodes.
-    fn start(&self, context: &Context<'_>, deadline: Deadline) -> Result<DemoNet> {
+    fn start(&self, deadline: Deadline) -> Result<DemoNet> {
         let dir = NetDir::of(NET_NAME)?;
         let net_lock = NetLock::acquire(&dir)?;
-        context.services.check_degradations(&self.allow_degraded)?;
+        node::run::parse_degradations(&self.allow_degraded)?;
         net_lock.remove_net()?;
         let manifest = manifest();
         let slot = AddressSlot::allocate(&dir)?;
@@ -171,7 +171,7 @@ impl DemoCommand {
             allow_degraded: &self.allow_degraded,
             ..Setup::local(NET_NAME, &dir, &manifest, slot.number())
         };
-        let mut net = net_lock.create_net(&setup, context.services)?;
+        let mut net = net_lock.create_net(&setup)?;
         // Release the address slot, because the supervisor locks it again when it starts.
         drop(slot);
         demo_net::require_sandbox(&dir)?;
@@ -181,12 +181,7 @@ impl DemoCommand {
     }
 
     /// Runs the checks in order and stops after the first that fails.
-    fn run_checks(
-        &self,
-        demo: &DemoNet,
-        report: &mut DemoReport,
-        context: &Context<'_>,
-    ) -> Result<()> {
+    fn run_checks(&self, demo: &DemoNet, report: &mut DemoReport, context: &Context) -> Result<()> {
         let count = FACTS.len();
         for (index, (name, check)) in FACTS.iter().enumerate() {
             let clock = Stopwatch::start();
@@ -194,7 +189,7 @@ impl DemoCommand {
                 Ok((detail, data)) => Fact { name, ok: true, detail, data },
                 Err(error) => {
                     let data = Value::Object(serde_json::Map::new());
-                    Fact { name, ok: false, detail: format!("{error:#}"), data }
+                    Fact { name, ok: false, detail: error::describe(&error), data }
                 }
             };
             print_fact(&fact, index + 1, count, &clock, context)?;
@@ -202,9 +197,12 @@ impl DemoCommand {
             let detail = fact.detail.clone();
             report.facts[index] = fact;
             if !ok {
-                let code = if demo.deadline.passed() { "demo.timeout" } else { "demo.false" };
-                report.error =
-                    Some(DemoError { code: code.into(), detail: format!("{name}: {detail}") });
+                let code = if demo.deadline.passed() {
+                    ErrorCode::DemoTimeout
+                } else {
+                    ErrorCode::DemoFalse
+                };
+                report.error = Some(DemoError { code, detail: format!("{name}: {detail}") });
                 return Ok(());
             }
             if !self.fast && context.output == Output::Human {
@@ -226,9 +224,14 @@ fn manifest() -> Manifest {
     Manifest { allow_unsafe: true, ..Manifest::of_names(&names, CHAIN_NAME) }
 }
 
-fn demo_error(code: &'static str, error: &anyhow::Error) -> DemoError {
-    let code = error.downcast_ref::<CommandError>().map_or(code.into(), |error| error.code.clone());
-    DemoError { code, detail: format!("{error:#}") }
+/// An error of the testnet keeps its code; any other gets `code`.
+fn demo_error(code: ErrorCode, error: &anyhow::Error) -> DemoError {
+    match error.downcast_ref::<Problem>().map(|problem| problem.code) {
+        Some(code @ (ErrorCode::TestnetUnavailable | ErrorCode::TestnetConfig)) => {
+            DemoError { code, detail: error::describe(error) }
+        }
+        _ => DemoError { code, detail: format!("{error:#}") },
+    }
 }
 
 fn print_fact(
@@ -236,7 +239,7 @@ fn print_fact(
     number: usize,
     count: usize,
     clock: &Stopwatch,
-    context: &Context<'_>,
+    context: &Context,
 ) -> Result<()> {
     match context.output {
         Output::JsonLines => {
@@ -258,7 +261,7 @@ fn print_fact(
     Ok(())
 }
 
-fn print(report: &DemoReport, context: &Context<'_>) -> Result<()> {
+fn print(report: &DemoReport, context: &Context) -> Result<()> {
     print_data(&match context.output {
         Output::Json => serde_json::to_string_pretty(report)?,
         Output::JsonLines => serde_json::to_string(report)?,
@@ -279,12 +282,7 @@ fn to_result(report: &DemoReport) -> Result<()> {
     let Some(error) = &report.error else {
         return Ok(());
     };
-    let started = report.api.is_some();
-    Err(CommandError {
-        exit: if started { EXIT_FALSE } else { EXIT_UNAVAILABLE },
-        code: error.code.clone(),
-        detail: error.detail.clone(),
-        hint: format!("the nodes' logs are in {}", report.artefacts),
-    }
-    .into())
+    let exit = if report.api.is_some() { Exit::CheckFailed } else { Exit::Unavailable };
+    let hint = format!("the nodes' logs are in {}", report.artefacts);
+    Err(Problem::new(error.code, &error.detail).hint(hint).exit(exit).into())
 }

@@ -2,9 +2,10 @@
 
 use std::io::{Error, ErrorKind};
 
+use api::Problem;
 use serde::{Deserialize, Serialize};
 
-use crate::error::CommandError;
+use crate::error;
 
 /// Error that ended a supervisor, as one line of JSON on its stdout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,17 +19,16 @@ impl SupervisorFailure {
     /// Maximum number of bytes that a command reads from the supervisor's stdout.
     pub(crate) const BYTES_MAX: u64 = 64 << 10;
 
-    /// Converts an error, with a hint if its cause is a [`CommandError`] or a full disk.
+    /// Converts an error, with a hint if its cause is a [`Problem`] or a full disk.
     #[must_use]
     pub fn from_error(error: &anyhow::Error) -> Self {
-        let command_error = error.downcast_ref::<CommandError>().cloned();
+        let command_error = error.downcast_ref::<Problem>().cloned();
         let is_disk_full = |cause: &&(dyn std::error::Error + 'static)| {
             let kind = cause.downcast_ref::<Error>().map(Error::kind);
             matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
         };
-        let detail = format!("{error:#}");
-        let disk_full_error =
-            error.chain().find(is_disk_full).map(|_| CommandError::disk_full(&detail));
+        let detail = error::describe(error);
+        let disk_full_error = error.chain().find(is_disk_full).map(|_| error::disk_full(&detail));
         Self { detail, hint: command_error.or(disk_full_error).map(|error| error.hint) }
     }
 
@@ -65,7 +65,7 @@ mod tests {
         let full = anyhow::Error::new(Error::from(ErrorKind::StorageFull)).context("x");
         let hint = SupervisorFailure::from_error(&full).hint;
         assert!(hint.is_some_and(|hint| hint.contains("--fresh")));
-        let command_error = CommandError::unavailable("taken", "end it").into();
+        let command_error = error::unavailable("taken", "end it").into();
         assert_eq!(SupervisorFailure::from_error(&command_error).hint.as_deref(), Some("end it"));
     }
 

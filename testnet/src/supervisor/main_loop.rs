@@ -16,7 +16,7 @@ use super::{node_failure, relay};
 use crate::address_slot::AddressSlot;
 use crate::client::ApiClient;
 use crate::clock::Deadline;
-use crate::error::CommandError;
+use crate::error;
 use crate::files::{Endpoint, Endpoints, NetDir};
 use crate::net::Net;
 use crate::plan::{Isolation, Plan};
@@ -119,7 +119,7 @@ impl SupervisedNet {
 
     fn response(&self, result: Result<()>) -> Response {
         Response {
-            error: result.err().map(|error| format!("{error:#}")),
+            error: result.err().map(|error| error::describe(&error)),
             nodes: self.nodes.iter().map(NodeProcess::report).collect(),
         }
     }
@@ -287,7 +287,7 @@ fn bind_preferred(flag: &str, requested: Option<u16>, default_port: u16) -> Resu
                 _ => format!("port {port}: {error}"),
             };
             let hint = format!("stop the process that uses it, or choose another {flag}");
-            CommandError::unavailable(detail, hint).into()
+            error::unavailable(detail, hint).into()
         }),
         None => Ok(bind(default_port).or_else(|_| bind(0))?),
     }

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
-use serde_json::Value;
+use api::Problem;
 
-use crate::error::CommandError;
+use crate::error;
 use crate::files::NetDir;
 
 /// Number of bytes that are read from the end of a log to find its last line.
@@ -17,7 +17,7 @@ const NO_SPACE: &str = "No space left on device";
 const FREE_BYTES_MIN: u64 = 1 << 20;
 
 /// Error for a node that ended before every started node had its first block.
-pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) -> CommandError {
+pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) -> Problem {
     let home = dir.home(node);
     let exit = match exit_code {
         Some(code) => format!("exit code {code}"),
@@ -35,19 +35,19 @@ pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) 
     }
     let detail = format!("{node} ended while starting, {exit}: {}", causes.join("; "));
     if full {
-        return CommandError::disk_full(detail);
+        return error::disk_full(detail);
     }
     let hint = format!("`palisade testnet logs {node}` shows its log");
-    CommandError::unavailable(detail, hint)
+    error::unavailable(detail, hint)
 }
 
 /// Error for nodes that run but commit no block.
-pub(super) fn no_first_block(dir: &NetDir, seconds: u64) -> CommandError {
+pub(super) fn no_first_block(dir: &NetDir, seconds: u64) -> Problem {
     let detail = format!("no first block within {seconds} s");
     if is_full(dir.path()) {
-        return CommandError::disk_full(format!("{detail}: {}", no_space_message(dir.path())));
+        return error::disk_full(format!("{detail}: {}", no_space_message(dir.path())));
     }
-    CommandError::unavailable(detail, "`palisade testnet logs` shows the logs of the nodes")
+    error::unavailable(detail, "`palisade testnet logs` shows the logs of the nodes")
 }
 
 fn no_space_message(path: &Path) -> String {
@@ -72,33 +72,28 @@ pub(crate) fn last_problem(log: &Path) -> Option<String> {
     file.read_to_end(&mut bytes).ok()?;
     let text = String::from_utf8_lossy(&bytes);
     let last = text.lines().rfind(|line| !line.trim().is_empty())?;
-    let problem: Value = serde_json::from_str(last).ok()?;
-    // Only a line with a `code` is a problem document.
-    problem["code"].as_str()?;
-    let (title, detail) = (problem["title"].as_str()?, problem["detail"].as_str()?);
-    Some(format!("{title}: {detail}"))
+    serde_json::from_str::<Problem>(last).ok().map(|problem| problem.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::EXIT_UNAVAILABLE;
 
-    fn failure_with_log(log: &str) -> CommandError {
+    fn failure_with_log(log: &str) -> Problem {
         let folder = tempfile::tempdir().unwrap();
         let dir = NetDir::at(folder.path());
         std::fs::create_dir_all(dir.home("bob")).unwrap();
         std::fs::write(dir.log("bob"), log).unwrap();
         let error = startup_failure(&dir, "bob", Some(76));
         // The command has its own exit code; that of the node appears only in the message.
-        assert_eq!(error.exit, EXIT_UNAVAILABLE);
+        assert_eq!(error.exit_code, 4);
         error
     }
 
     #[test]
     fn the_last_logged_error_is_reported() {
-        let line = "{\"code\":\"storage.failed\",\"title\":\"A durable write failed\",\
-                    \"detail\":\"cannot write x: No space left on device\",\"hint\":\"\"}";
+        let detail = "cannot write x: No space left on device";
+        let line = Problem::new(api::ErrorCode::StorageFailed, detail).to_json_line();
         let error = failure_with_log(&format!("{{\"message\":\"node_starting\"}}\n{line}\n\n"));
         assert!(error.detail.contains("bob ended while starting, exit code 76"), "{error}");
         assert!(error.detail.contains("cannot write x: No space left"), "{error}");

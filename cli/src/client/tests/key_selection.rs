@@ -6,13 +6,13 @@ use clap::Parser as _;
 use keystore::format::KeyLabel;
 use keystore::{KeyRole, dev, file};
 use node::home::Home;
+use node::keys::new_label;
 use node::problem::from_error;
 use protocol::keys::{PublicKey, SecretKey};
 
 use super::GENESIS;
 use crate::cli::Cli;
 use crate::client::node_client::NodeClient;
-use crate::cmd::keys::new_label;
 
 /// Adds a key named `main` with an empty password. Its secret is `byte`, repeated.
 fn add_key(home: &Home, role: KeyRole, byte: u8) -> PublicKey {

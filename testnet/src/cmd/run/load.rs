@@ -8,7 +8,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use crate::clock::Stopwatch;
-use crate::error::CommandError;
+use crate::error;
 use crate::manifest::LoadSection;
 use crate::models::Model;
 use crate::net::Net;
@@ -39,7 +39,7 @@ impl LoadGenerator {
     pub(super) fn new(net: &Net, load: &LoadSection) -> Result<Self> {
         let built_in = Model::by_name(&load.model).ok_or_else(|| {
             let detail = format!("load.model: no model `{}`", load.model);
-            CommandError::config(detail, "use demo/echo, demo/spin or demo/digits")
+            error::config(detail, "use demo/echo, demo/spin or demo/digits")
         })?;
         let (model, inputs) = built_in.write(&net.dir.file("models"))?;
         Ok(Self {
@@ -65,7 +65,7 @@ impl LoadGenerator {
                     Ok(_) => self.report.accepted += 1,
                     Err(error) => {
                         self.report.refused += 1;
-                        self.report.last_refusal = Some(format!("{error:#}"));
+                        self.report.last_refusal = Some(error::describe(&error));
                     }
                 }
             }
