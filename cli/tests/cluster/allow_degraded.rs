@@ -1,11 +1,12 @@
 //! Goal: `testnet up --allow-degraded LAYER`, which lets nodes run jobs without a layer of the
 //! sandbox, reaches the configuration of the nodes. Unknown layers are rejected.
 
-use crate::cluster::{Cluster, alone};
+use crate::cluster::Cluster;
+use crate::machine::light;
 
 #[test]
 fn allow_degraded_is_written_to_node_configs() {
-    let net = Cluster::start("waived", alone(), &["--allow-degraded", "cgroup"]);
+    let net = Cluster::start("waived", light(), &["--allow-degraded", "cgroup"]);
     for node in ["alice", "mallory"] {
         let config = std::fs::read_to_string(net.file(&format!("nodes/{node}/node.toml"))).unwrap();
         let setting = config.lines().find(|line| line.starts_with("allow_degraded"));

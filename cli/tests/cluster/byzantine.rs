@@ -317,7 +317,7 @@ fn check_absence(net: &Cluster, profile: &str) {
 /// continues.
 #[test]
 fn flooding_validator_is_quarantined() {
-    let net = Cluster::up_alone("flood");
+    let net = Cluster::up_busy("flood");
     net.wait("height >= 3 && agree");
     let faulty = net.validator_id(FAULTY);
     enable_profile(&net, "flood");

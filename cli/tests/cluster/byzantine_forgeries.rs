@@ -96,7 +96,7 @@ fn invalid_proposals_are_not_committed() {
 /// nothing.
 #[test]
 fn wrong_vote_in_an_escalated_job_is_slashed() {
-    let net = Cluster::with_jobs_alone("wrong-juror", &SEVEN_NODES);
+    let net = Cluster::with_jobs_busy("wrong-juror", &SEVEN_NODES);
     net.wait("height >= 6 && agree");
     net.testnet("byzantine", &[FAULTY, "wrong-result"]);
     net.testnet("byzantine", &[WRONG_VOTER, "wrong-juror"]);

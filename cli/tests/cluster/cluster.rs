@@ -6,25 +6,14 @@
 //! language of `docs/reference/expect.md`.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use protocol::genesis::Genesis;
 use serde_json::Value;
-use testnet::clock::{Stopwatch, poll};
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use testnet::clock::{Deadline, Stopwatch};
 
 use crate::cli::{Cli, CommandOutput, arg, example, list, number, text};
-
-/// Testnets are idle most of the time, so several run in parallel. A test that needs much CPU time,
-/// restarts its net or counts leftover processes holds this lock exclusively.
-static MACHINE: RwLock<()> = RwLock::const_new(());
-/// Testnets are started one at a time, because a testnet reserves its addresses only once its
-/// supervisor process runs.
-static START: Mutex<()> = Mutex::new(());
-
-/// A guard of the lock `MACHINE`, either shared or exclusive.
-type MachineGuard = (Option<RwLockReadGuard<'static, ()>>, Option<RwLockWriteGuard<'static, ()>>);
+use crate::machine::{Share, busy, light};
 
 /// The stake of every validator at genesis, in upal (1000 PAL).
 pub(crate) const STAKE: u64 = 1_000_000_000;
@@ -52,7 +41,7 @@ pub(crate) struct Cluster {
     /// How long the last `up` took.
     pub started_in: Duration,
     name: &'static str,
-    _guard: MachineGuard,
+    _share: Share,
 }
 
 /// A job whose transaction a node has accepted.
@@ -62,14 +51,17 @@ pub(crate) struct Submitted {
     pub fee: u64,
 }
 
-/// Locks the machine exclusively, which waits until no other test has a testnet.
-pub(crate) fn alone() -> MachineGuard {
-    (None, Some(MACHINE.blocking_write()))
-}
-
-/// Locks the machine for shared use, which waits until no test holds it exclusively.
-pub(crate) fn shared() -> MachineGuard {
-    (Some(MACHINE.blocking_read()), None)
+/// Calls `condition` twice per block until it returns a value or `timeout` passes. Most conditions
+/// start a process, so asking more often would cost more CPU time than the testnet itself.
+pub(crate) fn poll<T>(timeout: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = Deadline::after(timeout);
+    loop {
+        let value = condition();
+        if value.is_some() || deadline.passed() {
+            return value;
+        }
+        std::thread::sleep(Duration::from_millis(250));
+    }
 }
 
 /// Asserts that at least one of `tries` attempts takes less than `limit`. Retrying tolerates a busy
@@ -91,44 +83,44 @@ pub(crate) fn assert_within(
 }
 
 impl Cluster {
-    /// Starts the default testnet, in parallel with other tests.
+    /// Starts the default testnet.
     pub(crate) fn up(name: &'static str) -> Self {
-        Self::start(name, shared(), &[])
+        Self::start(name, light(), &[])
     }
 
-    /// Like [`Self::up`], but no other testnet runs at the same time.
-    pub(crate) fn up_alone(name: &'static str) -> Self {
-        Self::start(name, alone(), &[])
+    /// Like [`Self::up`], for a test that needs much CPU time.
+    pub(crate) fn up_busy(name: &'static str) -> Self {
+        Self::start(name, busy(), &[])
     }
 
-    /// Like [`Self::up`], with the given lock and further flags for `testnet up`.
-    pub(crate) fn start(name: &'static str, guard: MachineGuard, flags: &[&str]) -> Self {
-        let mut cluster = Self::planned(name, guard);
+    /// Like [`Self::up`], with this share of the machine and further flags for `testnet up`.
+    pub(crate) fn start(name: &'static str, share: Share, flags: &[&str]) -> Self {
+        let mut cluster = Self::planned(name, share);
         cluster.start_again(&[flags, FIXED_BLOCK_TIME].concat());
         cluster
     }
 
     /// Starts four validators with the genesis settings [`JOB_GENESIS`].
     pub(crate) fn with_jobs(name: &'static str) -> Self {
-        Self::with_job_genesis(name, shared(), &NAMES)
+        Self::with_job_genesis(name, light(), &NAMES)
     }
 
-    /// Like [`Self::with_jobs`], but with these nodes, and no other testnet runs at the same time.
-    pub(crate) fn with_jobs_alone(name: &'static str, nodes: &[&str]) -> Self {
-        Self::with_job_genesis(name, alone(), nodes)
+    /// Like [`Self::with_jobs`], with these nodes, for a test that needs much CPU time.
+    pub(crate) fn with_jobs_busy(name: &'static str, nodes: &[&str]) -> Self {
+        Self::with_job_genesis(name, busy(), nodes)
     }
 
-    fn with_job_genesis(name: &'static str, guard: MachineGuard, nodes: &[&str]) -> Self {
+    fn with_job_genesis(name: &'static str, share: Share, nodes: &[&str]) -> Self {
         let sections = nodes.iter().map(|node| format!("[node.{node}]\n"));
         let sections: String = sections.collect();
         let manifest =
             format!("chain_name = \"palisade-local-1\"\n[genesis]\n{JOB_GENESIS}{sections}");
-        Self::of_manifest(name, guard, &manifest)
+        Self::of_manifest(name, share, &manifest)
     }
 
     /// Starts a testnet from the text of a manifest (`docs/reference/manifest.md`).
-    pub(crate) fn of_manifest(name: &'static str, guard: MachineGuard, manifest: &str) -> Self {
-        let mut cluster = Self::planned(name, guard);
+    pub(crate) fn of_manifest(name: &'static str, share: Share, manifest: &str) -> Self {
+        let mut cluster = Self::planned(name, share);
         let file = cluster.cli.path("net.toml");
         std::fs::write(&file, manifest).unwrap();
         cluster.start_again(&["-f", arg(&file)]);
@@ -136,19 +128,18 @@ impl Cluster {
     }
 
     /// Creates the fixture without starting its testnet.
-    pub(crate) fn planned(name: &'static str, guard: MachineGuard) -> Self {
+    pub(crate) fn planned(name: &'static str, share: Share) -> Self {
         Self {
             cli: Cli::new(),
             endpoints: Value::Null,
             started_in: Duration::ZERO,
             name,
-            _guard: guard,
+            _share: share,
         }
     }
 
     /// Runs `testnet up --detach`, which creates the testnet or resumes it after a stop.
     pub(crate) fn start_again(&mut self, flags: &[&str]) {
-        let _start_guard = START.lock().unwrap_or_else(PoisonError::into_inner);
         let clock = Stopwatch::start();
         self.endpoints = self.testnet("up", &[&["--detach"], flags].concat());
         self.started_in = clock.elapsed();

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::cli::{list, number, text};
-use crate::cluster::{Cluster, NAMES, alone};
+use crate::cluster::{Cluster, NAMES};
+use crate::machine::light;
 
 /// Maximum time until the first block, for a release build on two cores. Debug builds are several
 /// times slower.
@@ -67,7 +68,7 @@ fn transfer_is_exact_on_every_node() {
 
 #[test]
 fn stopped_testnet_resumes() {
-    let mut net = Cluster::start("resume", alone(), &["--monitoring"]);
+    let mut net = Cluster::start("resume", light(), &["--monitoring"]);
     let startup_time = net.started_in;
     net.wait("height >= 3");
     let (block, last_height) = (net.block("carol", 2), net.height("carol"));

@@ -21,7 +21,7 @@ struct ReportedTransfer {
 
 #[test]
 fn killed_nodes_lose_nothing_and_sign_nothing_twice() {
-    let net = Cluster::up("crash");
+    let net = Cluster::up_busy("crash");
     let faucet = text(&net.account("faucet")["address"]).to_owned();
     let apis: Vec<(&str, String)> = NAMES.iter().map(|node| (*node, net.api(node))).collect();
     let genesis = net.file("genesis.toml");

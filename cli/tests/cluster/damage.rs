@@ -5,7 +5,8 @@
 use std::process::Stdio;
 
 use crate::cli::{CommandOutput, list, text};
-use crate::cluster::{Cluster, alone};
+use crate::cluster::Cluster;
+use crate::machine::light;
 
 #[test]
 fn damaged_testnet_can_be_used_and_stopped() {
@@ -27,7 +28,7 @@ fn damaged_testnet_can_be_used_and_stopped() {
 /// If two commands create a testnet of the same name at once, one succeeds and the other reports
 /// that the name is taken.
 fn create_twice_concurrently() -> Cluster {
-    let mut net = Cluster::planned("damage", alone());
+    let mut net = Cluster::planned("damage", light());
     let up = || {
         let mut command = net.cli.command(&["testnet", "up", "--detach", "--name", "damage"]);
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());

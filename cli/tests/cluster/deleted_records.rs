@@ -4,14 +4,15 @@
 use serde_json::Value;
 
 use crate::cli::arg;
-use crate::cluster::{Cluster, JOB_GENESIS, shared};
+use crate::cluster::{Cluster, JOB_GENESIS};
+use crate::machine::light;
 
 #[test]
 fn receipts_outlive_the_records_of_jobs() {
     let nodes = "[node.alice]\n[node.bob]\n[node.carol]\n[node.mallory]\n";
     let genesis = format!("[genesis]\n{JOB_GENESIS}job_record_blocks = 4\n");
     let manifest = format!("chain_name = \"palisade-local-1\"\n{genesis}{nodes}");
-    let net = Cluster::of_manifest("records", shared(), &manifest);
+    let net = Cluster::of_manifest("records", light(), &manifest);
     net.wait("height >= 6 && agree");
     let job = net.submit_digits("digit-00.npy", &[]).id;
     let not_found = 3;

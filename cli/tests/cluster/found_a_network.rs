@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use testnet::clock::poll;
 
 use crate::cli::Cli;
-use crate::cluster::shared;
+use crate::cluster::poll;
+use crate::machine::light;
 
 const TUTORIAL: &str = include_str!("../../../docs/tutorials/found-a-network.md");
 
@@ -25,7 +25,7 @@ impl Drop for ProcessGroup {
 
 #[test]
 fn tutorial_commands_start_a_chain() {
-    let _guard = shared();
+    let _share = light();
     let cli = Cli::new();
     let blocks = TUTORIAL.split("```sh\n").skip(1);
     let commands: String = blocks.map(|block| block.split("```").next().unwrap()).collect();

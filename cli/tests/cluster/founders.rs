@@ -8,11 +8,12 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use testnet::clock::{Stopwatch, poll};
+use testnet::clock::Stopwatch;
 
 use crate::cli::{Cli, CommandOutput};
-use crate::cluster::{WAIT_TIMEOUT, alone, assert_within};
+use crate::cluster::{WAIT_TIMEOUT, assert_within, poll};
 use crate::hosts::{Hosts, NAME_SERVER};
+use crate::machine::light;
 use crate::name_server;
 
 const FOUNDERS: [&str; 5] = ["ada", "bob", "cyd", "dan", "eve"];
@@ -180,7 +181,7 @@ fn passed_doppelganger_check(status: &Value) -> bool {
 
 #[test]
 fn founders_survive_faults_of_their_network() {
-    let _guard = alone();
+    let _share = light();
     let Some((hosts, socket)) = Hosts::new(&ADDRESSES) else {
         return;
     };

@@ -14,7 +14,8 @@ use serde_json::Value;
 
 use crate::cli::{Cli, arg, number, text};
 use crate::client::Client;
-use crate::cluster::{Cluster, alone};
+use crate::cluster::Cluster;
+use crate::machine::light;
 
 /// An invalid transaction: description, bytes, and the expected HTTP status and error code.
 type Case = (&'static str, Vec<u8>, u16, &'static str);
@@ -167,7 +168,7 @@ fn cli_reports_the_same_errors(net: &Cluster, client: &Client) {
 /// anything is written or started.
 #[test]
 fn invalid_manifests_are_reported_with_line() {
-    let _guard = alone();
+    let _share = light();
     let cli = Cli::new();
     let valid = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nk = 3\n\
                  [node.alice]\nstake = \"1000 PAL\"\n[node.bob]\n[node.carol]\n[node.mallory]\n\
@@ -239,7 +240,7 @@ fn invalid_configuration_is_reported_with_line() {
 /// If a port is in use, the error names the port and the process that holds it, and no node starts.
 #[test]
 fn occupied_port_is_reported_with_its_process() {
-    let _guard = alone();
+    let _share = light();
     let cli = Cli::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();

@@ -10,7 +10,7 @@ const JOBS_PER_CLIENT: usize = 15;
 
 #[test]
 fn job_burst_ends_without_jailing() {
-    let net = Cluster::up_alone("burst");
+    let net = Cluster::up_busy("burst");
     net.wait("height >= 6 && agree");
     let digits = Digits::put(&net);
     let clients =

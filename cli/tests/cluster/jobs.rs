@@ -10,11 +10,10 @@ use std::path::Path;
 use protocol::manifest::{FileDigest, ModelManifest};
 use protocol::units::Fuel;
 use serde_json::Value;
-use testnet::clock::poll;
 
 use crate::cli::{arg, example, list, number, text};
 use crate::client::{Client, Digits};
-use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT};
+use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT, poll};
 
 /// The true label of a sample, from the list that comes with the samples.
 fn label_of(sample: &str) -> u64 {
@@ -230,7 +229,7 @@ const ATTACKS: [(&str, &str, &[&str]); 7] = [
 /// No attack succeeds or is paid, and no validator is penalized.
 #[test]
 fn hostile_models_are_contained() {
-    let net = Cluster::with_jobs_alone("hostile", &NAMES);
+    let net = Cluster::with_jobs_busy("hostile", &NAMES);
     net.wait("height >= 6 && agree");
     let seat_base = net.genesis().params.seat_base.0;
     for (attack, fuel, reasons) in ATTACKS {

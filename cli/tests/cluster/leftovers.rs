@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use nix::unistd::Pid;
 use testnet::clock::{Stopwatch, poll};
 
 use crate::cli::{list, number, text};
-use crate::cluster::{Cluster, alone, assert_within};
+use crate::cluster::{Cluster, assert_within};
+use crate::machine::light;
 
 /// Time within which all child processes must exit after their parent was killed. One of `TRIES`
 /// attempts must meet it.
@@ -29,11 +30,10 @@ fn down_leaves_nothing() {
     // Run a job, so that there are sandbox processes, cgroups and scratch directories to clean up.
     let job = net.submit_digits("digit-00.npy", &[]);
     net.wait_for_job(&job.id);
-    let addresses = addresses(&net);
-    assert_eq!(addresses.len(), 8, "an API and a metrics listener per node");
-    for address in &addresses {
+    for address in addresses(&net) {
         TcpStream::connect(address).unwrap();
     }
+    let sockets = sockets_of(&net);
     let processes = process_tree(number(&net.endpoints["supervisor_pid"]));
     assert!(processes.len() > 4, "a supervisor and four nodes at least: {:?}", running(&processes));
 
@@ -42,11 +42,7 @@ fn down_leaves_nothing() {
     let down = net.testnet("down", &[]);
     assert_eq!(down["was_up"], true);
     assert_eq!(running(&processes), Vec::<String>::new(), "processes of the net");
-    for address in &addresses {
-        let error = TcpStream::connect(address).unwrap_err().kind();
-        assert_eq!(error, std::io::ErrorKind::ConnectionRefused, "{address}");
-    }
-    assert_eq!(udp_sockets(number(&plan(&net)["slot"])), 0, "peer-to-peer sockets");
+    assert_eq!(still_open(&sockets), Vec::new());
     for name in ["supervisor.sock", "endpoints.json"] {
         assert!(!net.file(name).exists(), "{name} is still there");
     }
@@ -59,7 +55,7 @@ fn down_leaves_nothing() {
 
 #[test]
 fn killed_supervisor_stops_all_nodes() {
-    let mut net = start_on_random_ports("orphans");
+    let mut net = Cluster::up("orphans");
     net.wait("height >= 2");
     assert_within(ORPHAN_EXIT_TIME, TRIES, |_| kill_the_supervisor(&mut net));
 }
@@ -68,17 +64,15 @@ fn killed_supervisor_stops_all_nodes() {
 /// afterwards.
 fn kill_the_supervisor(net: &mut Cluster) -> Duration {
     let supervisor = number(&net.endpoints["supervisor_pid"]);
-    let processes = process_tree(supervisor);
+    let (processes, sockets) = (process_tree(supervisor), sockets_of(net));
     assert!(processes.len() > 4, "a supervisor and four nodes at least: {:?}", running(&processes));
     kill(Pid::from_raw(supervisor.try_into().unwrap()), Signal::SIGKILL).unwrap();
     let killed = Stopwatch::start();
     poll(ORPHAN_EXIT_TIMEOUT, || running(&processes).is_empty().then_some(()))
         .unwrap_or_else(|| panic!("still there: {:?}", running(&processes)));
     // A process looks dead once its main thread has exited, but holds its sockets until all have.
-    for address in addresses(net) {
-        poll(ORPHAN_EXIT_TIMEOUT, || TcpStream::connect(address).err())
-            .unwrap_or_else(|| panic!("{address} still answers"));
-    }
+    poll(ORPHAN_EXIT_TIMEOUT, || still_open(&sockets).is_empty().then_some(()))
+        .unwrap_or_else(|| panic!("still open: {:?}", still_open(&sockets)));
     let took = killed.elapsed();
     // The next command reports that the net is down, and it can be started again.
     let status = net.try_testnet("status", &[]);
@@ -90,15 +84,14 @@ fn kill_the_supervisor(net: &mut Cluster) -> Duration {
     took
 }
 
-/// Starts a testnet on random ports. Another testnet could take the default ports as soon as they
-/// are free, and would look like a leftover.
+/// Starts a testnet whose first node has ports of the test's choice.
 fn start_on_random_ports(name: &'static str) -> Cluster {
     let free_port = || {
         let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         socket.local_addr().unwrap().port().to_string()
     };
     let (api, metrics) = (free_port(), free_port());
-    Cluster::start(name, alone(), &["--api-port", &api, "--metrics-port", &metrics])
+    Cluster::start(name, light(), &["--api-port", &api, "--metrics-port", &metrics])
 }
 
 fn plan(net: &Cluster) -> serde_json::Value {
@@ -161,12 +154,58 @@ fn stat(pid: u64) -> Option<(Process, u64)> {
     Some(((pid, fields[19].parse().ok()?), fields[1].parse().ok()?))
 }
 
-/// Counts the UDP sockets on the testnet's loopback addresses, `127.<slot>.x.1`. `/proc/net/udp`
-/// prints an address in hex with its bytes reversed, so these addresses end in `<slot>7F`.
-fn udp_sockets(slot: u64) -> usize {
-    let table = fs::read_to_string("/proc/net/udp").unwrap();
-    let local = table.lines().skip(1).filter_map(|line| line.split_whitespace().nth(1));
-    local.filter(|address| address[4..].starts_with(&format!("{slot:02X}7F"))).count()
+/// A socket of this host. Another testnet can take its address as soon as it is closed, but that
+/// socket has another inode.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Socket {
+    address: SocketAddr,
+    inode: u64,
+}
+
+/// The listeners of the testnet's APIs and metrics, and its peer-to-peer sockets, which are on the
+/// loopback addresses `127.<slot>.x.1`.
+fn sockets_of(net: &Cluster) -> Vec<Socket> {
+    let (addresses, slot) = (addresses(net), number(&plan(net)["slot"]));
+    let mut sockets = tcp_listeners();
+    sockets.retain(|socket| addresses.contains(&socket.address));
+    assert_eq!(sockets.len(), 8, "an API and a metrics listener per node: {sockets:?}");
+    let is_in_slot =
+        |socket: &Socket| socket.address.to_string().starts_with(&format!("127.{slot}."));
+    sockets.extend(udp_sockets().into_iter().filter(is_in_slot));
+    assert!(sockets.len() >= 12, "a peer-to-peer socket per node: {sockets:?}");
+    sockets
+}
+
+fn still_open(sockets: &[Socket]) -> Vec<Socket> {
+    let open = tcp_listeners().into_iter().chain(udp_sockets());
+    open.filter(|socket| sockets.contains(socket)).collect()
+}
+
+fn tcp_listeners() -> Vec<Socket> {
+    const LISTENING: &str = "0A";
+    read_sockets("/proc/net/tcp", LISTENING)
+}
+
+fn udp_sockets() -> Vec<Socket> {
+    const UNCONNECTED: &str = "07";
+    read_sockets("/proc/net/udp", UNCONNECTED)
+}
+
+/// The sockets in this state. The columns of the table are the local address (index 1), the state
+/// (3) and the inode (9). The address is in hex, with the IP address in the host's byte order.
+fn read_sockets(table: &str, state: &str) -> Vec<Socket> {
+    // The kernel lists a table in pieces, and can skip or repeat a row if the table changes meanwhile.
+    let rows = [table; 3].map(|table| fs::read_to_string(table).unwrap()).concat();
+    let rows = rows.lines().map(|row| row.split_whitespace().collect::<Vec<_>>());
+    let socket = |columns: Vec<&str>| {
+        let (ip, port) = columns[1].split_once(':').unwrap();
+        let ip = Ipv4Addr::from(u32::from_str_radix(ip, 16).unwrap().to_ne_bytes());
+        let address = (ip, u16::from_str_radix(port, 16).unwrap()).into();
+        Socket { address, inode: columns[9].parse().unwrap() }
+    };
+    let sockets: BTreeSet<Socket> =
+        rows.filter(|columns| columns[3] == state).map(socket).collect();
+    sockets.into_iter().collect()
 }
 
 /// Mounts in the net's folder.

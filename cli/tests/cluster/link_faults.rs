@@ -8,7 +8,8 @@ use nix::sched::{CloneFlags, unshare};
 use testnet::clock::Stopwatch;
 
 use crate::cli::number;
-use crate::cluster::{Cluster, NAMES, alone, assert_within};
+use crate::cluster::{Cluster, NAMES, assert_within};
+use crate::machine::light;
 
 /// Time within which a healed testnet must commit blocks again.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
@@ -23,7 +24,7 @@ fn start_in_namespaces(name: &'static str, block_time: &str) -> Option<Cluster> 
         crate::skip::skip(&format!("no network namespaces for link faults: {error}"));
         return None;
     }
-    let mut net = Cluster::planned(name, alone());
+    let mut net = Cluster::planned(name, light());
     net.start_again(&["--netns", "--block-time", block_time]);
     net.wait("height >= 3 && agree");
     Some(net)

@@ -1,8 +1,8 @@
 //! End-to-end tests with real node processes, driven through the command line and the public API.
 //!
-//! Every test has its own directory and testnet, which is always stopped at the end. Tests run in
-//! parallel, unless they take a lock to run alone. They wait for conditions instead of sleeping,
-//! and check exact error codes and amounts.
+//! Every test has its own directory and testnet, which is always stopped at the end. Tests run side by
+//! side ([`machine`]). They wait for conditions instead of sleeping, and check exact error codes and
+//! amounts.
 //!
 //! Reading order: [`cli`], [`cluster`] and [`client`] contain the shared helpers. Most other
 //! modules test one scenario or kind of fault.
@@ -23,7 +23,10 @@ mod deleted_records;
 mod evidence;
 mod found_a_network;
 mod founders;
+mod hostile;
 mod hosts;
+#[path = "../shared/http.rs"]
+mod http;
 mod invalid_input;
 mod job_burst;
 mod jobs;
@@ -31,6 +34,10 @@ mod joining;
 mod leaving;
 mod leftovers;
 mod link_faults;
+mod machine;
+#[expect(dead_code, reason = "shared with the tests of single nodes")]
+#[path = "../shared/manifests.rs"]
+mod manifests;
 #[path = "../shared/metrics.rs"]
 mod metrics;
 #[path = "../../../net/tests/it/name_server.rs"]
@@ -47,3 +54,19 @@ mod signing;
 #[path = "../shared/skip.rs"]
 mod skip;
 mod taken_addresses;
+
+// The attackers of `hostile` are the test peers of the crate `net`, which expect these names.
+#[expect(dead_code, reason = "shared with the tests of the network")]
+#[path = "../../../net/tests/it/raw.rs"]
+mod raw;
+#[expect(dead_code, reason = "shared with the tests of the network")]
+#[path = "../../../net/tests/it/support.rs"]
+mod support;
+#[expect(dead_code, reason = "shared with the tests of the network")]
+#[path = "../../../net/tests/it/transfers.rs"]
+mod transfers;
+#[expect(dead_code, reason = "shared with the tests of the network")]
+#[path = "../../../net/tests/it/world.rs"]
+mod world;
+
+use hostile::chain;

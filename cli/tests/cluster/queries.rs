@@ -7,14 +7,13 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::Value;
-use testnet::clock::poll;
 
 use crate::cli::{CommandOutput, list, number, text};
-use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT};
+use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT, poll};
 
 #[test]
 fn running_testnet_answers_queries() {
-    let net = Cluster::up_alone("questions");
+    let net = Cluster::up("questions");
     net.wait("height >= 4 && agree && finality_p95 < 60s");
     net.assert_holds(&["finality_p95 > 0ms", "!(finality_p95 < 1ms)"]);
     let txs: Vec<Value> = (0..3).map(|_| transfer(&net)).collect();

@@ -2,10 +2,8 @@
 //! remove or overwrite files of a killed node, and read its later signatures from the blocks of the
 //! other nodes.
 
-use testnet::clock::poll;
-
 use crate::cli::{arg, list, number, text};
-use crate::cluster::{Cluster, WAIT_TIMEOUT};
+use crate::cluster::{Cluster, WAIT_TIMEOUT, poll};
 
 const VICTIM: &str = "mallory";
 

@@ -10,8 +10,9 @@ use testnet::home::{KeySource, NodeKeys};
 
 use crate::cli::{CommandOutput, arg, list, number, text};
 use crate::client::{Client, Digits};
-use crate::cluster::{Cluster, shared};
+use crate::cluster::Cluster;
 use crate::evidence::{SEED, submit, vote};
+use crate::machine::light;
 
 const ROTATING: &str = "mallory";
 const OFFLINE: &str = "bob";
@@ -108,7 +109,7 @@ fn rotation_under_load_costs_at_most_two_rounds() {
     let genesis = "[genesis]\npropose_timeout_ms = 3_000";
     let manifest = MANIFEST.replace("[genesis]", genesis);
     let manifest = manifest.replace(&format!("[node.{OFFLINE}]\n"), "");
-    let net = Cluster::of_manifest("loaded", shared(), &manifest);
+    let net = Cluster::of_manifest("loaded", light(), &manifest);
     net.wait("height >= 6 && agree");
     let (client, digits) = (Client::new(&net, "client-0"), Digits::put(&net));
     let mut jobs = vec![client.submit_digits(&digits)];
@@ -126,7 +127,7 @@ fn rotation_under_load_costs_at_most_two_rounds() {
 
 #[test]
 fn rotation_misses_no_block_and_old_key_stays_slashable() {
-    let net = Cluster::of_manifest("rotation", shared(), MANIFEST);
+    let net = Cluster::of_manifest("rotation", light(), MANIFEST);
     net.wait("height >= 6 && agree");
     let before = keys(&net);
     net.testnet("fault", &["kill", OFFLINE]);

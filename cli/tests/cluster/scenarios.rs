@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use crate::cli::{Cli, CommandOutput, arg, list, number, text};
-use crate::cluster::alone;
+use crate::machine::light;
 
 /// The first two expectations hold, and the last three fail.
 const MANIFEST: &str = r#"
@@ -48,7 +48,7 @@ fn run(cli: &Cli, flags: &[&str]) -> CommandOutput {
 
 #[test]
 fn scenario_reports_each_expectation() {
-    let _exclusive = alone();
+    let _share = light();
     let cli = Cli::new();
     let ran = run(&cli, &["--keep"]);
     let status = cli.run(&["testnet", "status", "--name", "run"]);

@@ -2,21 +2,25 @@
 //! Method: acquire its address slot, the lock on its range of loopback addresses, while it is down.
 
 use testnet::address_slot::AddressSlot;
+use testnet::clock::poll;
 use testnet::files::NetDir;
 
 use crate::cli::text;
-use crate::cluster::{Cluster, alone};
+use crate::cluster::{Cluster, WAIT_TIMEOUT};
+use crate::machine::light;
 
 #[test]
 fn a_testnet_moves_away_from_taken_addresses() {
-    let mut net = Cluster::start("moving", alone(), &[]);
+    let mut net = Cluster::start("moving", light(), &[]);
     net.wait("height >= 2");
     let address = text(&net.endpoint("bob")["p2p"]).to_owned();
     let height = net.height("alice");
     net.testnet("down", &[]);
     // The number of the slot is the second byte of the IP address.
     let slot = address.split('.').nth(1).unwrap().parse().unwrap();
-    let _taken = AddressSlot::acquire(slot, &NetDir::at(net.cli.path("other"))).unwrap();
+    let other = NetDir::at(net.cli.path("other"));
+    // The testnet of another test may get the slot first, and holds it until that test ends.
+    let _taken = poll(WAIT_TIMEOUT, || AddressSlot::acquire(slot, &other).ok()).unwrap();
     net.start_again(&[]);
     assert_ne!(text(&net.endpoint("bob")["p2p"]), address);
     net.wait(&format!("height > {} && agree", height + 2));

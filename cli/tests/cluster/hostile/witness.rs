@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use testnet::clock::Stopwatch;
 
-use crate::honest::HonestNet;
+use super::honest::HonestNet;
 use crate::http::{connect_from, http_exchange};
 
 /// Minimum number of measured responses from each node.

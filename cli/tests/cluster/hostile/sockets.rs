@@ -7,7 +7,7 @@ use libp2p::StreamProtocol;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::honest::{HonestNet, honest_net, socket_addr};
+use super::honest::{HonestNet, honest_net, socket_addr};
 use crate::raw::{Raw, Reply, frame, hello};
 use crate::support::{block_on, poll};
 
@@ -34,7 +34,7 @@ fn silent_and_slow_sockets_are_closed() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let sockets: Vec<_> = (0..200u8)
         .map(|number| {
-            let from = Ipv4Addr::new(127, 80, number % 20, 1);
+            let from = Ipv4Addr::new(127, 180, number % 20, 1);
             runtime.spawn(async move {
                 let Some(mut socket) = connect(from, target).await else {
                     return;
@@ -55,7 +55,7 @@ fn silent_and_slow_sockets_are_closed() {
             })
         })
         .collect();
-    let newcomers = [(60, "127.81.1.1"), (61, "127.81.2.1")].map(|(seed, from)| {
+    let newcomers = [(60, "127.181.1.1"), (61, "127.181.2.1")].map(|(seed, from)| {
         // New peers connect while the silent sockets are still open.
         net.connect_peer(seed, from)
     });
@@ -74,7 +74,7 @@ fn connections_from_one_subnet_are_limited() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut connections = Vec::new();
     for host in [1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 3, 3, 4, 4] {
-        let from = format!("/ip4/127.82.1.{host}/udp/0/quic-v1").parse().unwrap();
+        let from = format!("/ip4/127.182.1.{host}/udp/0/quic-v1").parse().unwrap();
         runtime.block_on(async {
             let connected =
                 Raw::dial(net.quic_address(), Some(from), StreamProtocol::new("/nothing"));
@@ -100,7 +100,7 @@ fn rapid_reconnects_are_refused() {
     let before = refused_by_address_limit(&net);
     block_on(async {
         for _ in 0..50 {
-            drop(connect(Ipv4Addr::new(127, 83, 1, 1), target).await);
+            drop(connect(Ipv4Addr::new(127, 183, 1, 1), target).await);
         }
     });
     // The limit allows ten at once, then one every two seconds.
@@ -116,7 +116,7 @@ fn a_validator_reconnects_despite_throwaway_identities() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut connections = Vec::new();
     for number in 0..62 {
-        let from = format!("/ip4/127.{}.1.1/udp/0/quic-v1", 90 + number);
+        let from = format!("/ip4/127.{}.1.1/udp/0/quic-v1", 100 + number);
         runtime.block_on(async {
             let from = Some(from.parse().unwrap());
             let connected =

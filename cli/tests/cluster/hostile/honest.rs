@@ -1,24 +1,26 @@
-//! The testnet that all attack tests share, and the checks that follow every attack. Tests call
-//! [`honest_net`] to get exclusive access to it.
+//! The testnet of an attack test, and the checks that follow every attack.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::ops::Deref;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use net::Multiaddr;
 use protocol::digest::ChainId;
 use protocol::keys::{PublicKey, SecretKey};
 use serde_json::Value;
-use testnet::clock::poll;
+use testnet::address_slot::SLOTS;
+use testnet::files::NetDir;
 use testnet::home::{KeySource, NodeKeys};
+use testnet::manifest::Manifest;
+use testnet::setup::Setup;
 
-use crate::cli::{arg, list, text};
-use crate::cluster::{Cluster, NAMES, STAKE, WAIT_TIMEOUT, alone};
+use crate::cli::{list, text};
+use crate::cluster::{Cluster, JOB_GENESIS, NAMES, STAKE, WAIT_TIMEOUT, poll};
+use crate::machine::{Share, busy, light};
 use crate::metrics::metric;
 use crate::support::{Node, Transport, stranger};
 
+const NET_NAME: &str = "hostile";
 /// A running validator whose keys the attackers know. It has a tenth of the others' stake.
 const FAULTY: &str = "eve";
 const FAULTY_STAKE: &str = "100 PAL";
@@ -40,74 +42,52 @@ pub(crate) struct HonestNet {
     memory_kib: Vec<u64>,
 }
 
-static NET: Mutex<Option<HonestNet>> = Mutex::new(None);
-static CHAIN: Mutex<Option<ChainId>> = Mutex::new(None);
-/// Number of tests that use the testnet or wait for it. The last one stops it.
-static USERS: AtomicUsize = AtomicUsize::new(0);
-
-/// Exclusive access to the testnet, so that there is one attack at a time.
-pub(crate) struct NetGuard(MutexGuard<'static, Option<HonestNet>>);
-
-impl Deref for NetGuard {
-    type Target = HonestNet;
-
-    fn deref(&self) -> &HonestNet {
-        self.0.as_ref().expect("`honest_net` has started the testnet")
-    }
+thread_local! {
+    /// The chain of the test that runs on this thread.
+    static CHAIN: Cell<Option<ChainId>> = const { Cell::new(None) };
 }
 
-impl Drop for NetGuard {
-    fn drop(&mut self) {
-        // After a failed test, the next one gets a new net.
-        if USERS.fetch_sub(1, Ordering::SeqCst) == 1 || std::thread::panicking() {
-            *self.0 = None;
-        }
-    }
-}
-
-/// ID of the testnet's chain.
+/// ID of the chain that the current test attacks.
 pub(crate) fn chain() -> ChainId {
-    let chain = CHAIN.lock().unwrap_or_else(PoisonError::into_inner);
-    chain.expect("`honest_net` was called")
+    CHAIN.get().expect("this thread has started a testnet")
 }
 
-/// Waits for exclusive access to the testnet, and starts it if necessary.
-pub(crate) fn honest_net() -> NetGuard {
-    USERS.fetch_add(1, Ordering::SeqCst);
-    let mut guard = NetGuard(NET.lock().unwrap_or_else(PoisonError::into_inner));
-    let net = guard.0.get_or_insert_with(HonestNet::start);
-    net.memory_kib = net.resident_kib();
-    guard
+/// Starts a testnet for an attack that needs little CPU time.
+pub(crate) fn honest_net() -> HonestNet {
+    HonestNet::start(light())
+}
+
+/// Starts a testnet for an attack that needs much CPU time.
+pub(crate) fn busy_net() -> HonestNet {
+    HonestNet::start(busy())
 }
 
 impl HonestNet {
-    fn start() -> Self {
-        let mut cluster = Cluster::planned("hostile", alone());
-        let manifest = cluster.cli.path("net.toml");
+    fn start(share: Share) -> Self {
+        let mut cluster = Cluster::planned(NET_NAME, share);
         let sections = NAMES.map(|name| format!("[node.{name}]\n")).concat();
         let faulty = format!("[node.{FAULTY}]\nstake = \"{FAULTY_STAKE}\"\n");
-        // Upload quotas depend on the largest files, and a test fills them, so keep those small.
-        let genesis = "[genesis]\nblock_time = \"500ms\"\nmodel_bytes_max = 67_108_864\ninput_bytes_max = 4_194_304\n";
-        let manifest_text = format!(
-            "chain_name = \"palisade-local-1\"\nseed = {SEED}\n{genesis}{sections}{faulty}"
+        let manifest = format!(
+            "chain_name = \"palisade-local-1\"\nseed = {SEED}\n[genesis]\n{JOB_GENESIS}{sections}{faulty}"
         );
-        std::fs::write(&manifest, manifest_text).unwrap();
-        // The first start creates the configuration files. Stop again to add a TCP listener to the
-        // first validator.
-        cluster.start_again(&["-f", arg(&manifest)]);
-        cluster.testnet("down", &[]);
-        let file = cluster.file(&format!("nodes/{}/node.toml", NAMES[0]));
+        // Write the files without starting the nodes, to add a TCP listener to the first validator.
+        // `testnet up` moves the testnet to a free address slot.
+        let (dir, manifest) = (NetDir::at(cluster.file("")), Manifest::parse(&manifest).unwrap());
+        Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
+        let file = dir.home(NAMES[0]).join("node.toml");
         let settings = std::fs::read_to_string(&file).unwrap();
         let listen_line = settings.lines().find(|line| line.starts_with("listen = ["));
         let quic = listen_line.unwrap().trim_start_matches("listen = [").trim_end_matches(']');
         let both = format!("{quic}, {}", quic.replace(QUIC, TCP));
-        let settings = settings.replace(quic, &both);
-        std::fs::write(&file, settings).unwrap();
+        std::fs::write(&file, settings.replace(quic, &both)).unwrap();
         cluster.start_again(&[]);
-        let chain = text(&cluster.endpoints["chain_id"]).parse();
-        *CHAIN.lock().unwrap_or_else(PoisonError::into_inner) = Some(chain.unwrap());
-        let net = Self { cluster, memory_kib: Vec::new() };
-        net.check_unharmed();
+        CHAIN.set(Some(text(&cluster.endpoints["chain_id"]).parse().unwrap()));
+        cluster.wait("height >= 6 && agree");
+        let mut net = Self { cluster, memory_kib: Vec::new() };
+        for name in NAMES {
+            net.check_connections(name);
+        }
+        net.memory_kib = net.resident_kib();
         net
     }
 

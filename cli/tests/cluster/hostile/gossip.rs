@@ -10,8 +10,8 @@ use protocol::units::{Height, Round};
 use protocol::vote::{Vote, VoteKind};
 use testnet::clock::poll;
 
+use super::honest::{HonestNet, busy_net, chain, honest_net};
 use crate::cluster::WAIT_TIMEOUT;
-use crate::honest::{HonestNet, chain, honest_net};
 use crate::support::Node;
 use crate::transfers::{bundle, forge, transfer_until};
 
@@ -46,7 +46,7 @@ fn forwarded_invalid(net: &HonestNet) -> f64 {
 #[test]
 fn invalid_vote_signatures_get_the_sender_banned() {
     let net = honest_net();
-    let attacker = net.connect_peer(70, "127.84.1.1");
+    let attacker = net.connect_peer(70, "127.184.1.1");
     let labels = [("reason", "bad_signature")];
     let bans = net.metric("alice", "p2p_bans_total", &labels);
     let (forwarded_before, victim) = (forwarded_invalid(&net), net.consensus_key_of("carol"));
@@ -67,12 +67,12 @@ fn forged_copies_of_transactions_are_not_forwarded() {
     let forwarded_before = forwarded_invalid(&net);
     let expiry = Height(net.height() + 500);
     let good = |seed| transfer_until(expiry, seed, 0);
-    let first = net.connect_peer(74, "127.84.4.1");
+    let first = net.connect_peer(74, "127.184.4.1");
     let txs = [good(100), good(101), forge(good(102))];
     first.handle.publish_raw(Topic::Tx, bundle(&txs)).unwrap();
     let labels = [("topic", "tx"), ("outcome", "rejected")];
     net.wait_metric("p2p_messages_total", &labels, |count| count >= 1.0);
-    let second = net.connect_peer(75, "127.84.5.1");
+    let second = net.connect_peer(75, "127.184.5.1");
     for seed in 103..120 {
         let txs = [forge(good(100)), forge(good(101)), good(seed)];
         second.handle.publish_raw(Topic::Tx, bundle(&txs)).unwrap();
@@ -85,7 +85,7 @@ fn forged_copies_of_transactions_are_not_forwarded() {
 #[test]
 fn replayed_votes_cause_no_ban() {
     let net = honest_net();
-    let mut attacker = net.connect_peer(71, "127.84.2.1");
+    let mut attacker = net.connect_peer(71, "127.184.2.1");
     let received = (0..20).map(|_| {
         attacker.next("a vote", |event| match event {
             ConsensusEvent::Vote { vote, .. } => Some(seal_vote(&vote)),
@@ -113,7 +113,7 @@ fn replayed_votes_cause_no_ban() {
 #[test]
 fn conflicting_votes_slash_only_their_signer() {
     let net = honest_net();
-    let attacker = net.connect_peer(72, "127.84.3.1");
+    let attacker = net.connect_peer(72, "127.184.3.1");
     let (key, height) = (HonestNet::faulty_key(), net.height());
     for block in 0..1_000 {
         publish_vote(&attacker, &vote(key.public(), &key, height, block));
@@ -127,8 +127,8 @@ fn conflicting_votes_slash_only_their_signer() {
 /// applies, and the chain continues.
 #[test]
 fn flood_keeps_finality() {
-    let net = honest_net();
-    let attacker = net.connect_peer(76, "127.84.6.1");
+    let net = busy_net();
+    let attacker = net.connect_peer(76, "127.184.6.1");
     let labels = [("topic", "tx")];
     let limited_before = net.metric("alice", "p2p_rate_limited_total", &[]);
     let expiry = Height(net.height() + 500);

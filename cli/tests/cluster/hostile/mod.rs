@@ -1,14 +1,16 @@
 //! Attack tests: hostile peers and API clients against a running testnet, over real sockets.
 //!
-//! The tests share a testnet of real node processes: four honest validators, and a fifth whose keys
-//! the attackers know. Each test runs one attack and then makes the same checks
+//! Each test has a testnet of real node processes: four honest validators, and a fifth whose keys
+//! the attackers know. It runs one attack and then makes the same checks
 //! ([`honest::HonestNet::check_unharmed`]): the chain continues, no honest validator is banned,
 //! disconnected, jailed or slashed, and their memory has not grown much. During attacks on an API,
 //! another client must get its responses in time ([`witness`]).
 //!
+//! Attackers use loopback addresses outside `127.77` to `127.99`, which belong to testnets.
+//!
 //! The table lists the attacks on the peer-to-peer layer and their tests. A prefix such as `net:`
 //! names the crate of a test outside this suite. `clients` and `files` have the attacks on the HTTP
-//! API. Attacks by validators are tested in `cli/tests/cluster/byzantine*.rs`.
+//! API. Attacks by validators are tested in `byzantine*.rs` beside this folder.
 //!
 //! | # | attack | test |
 //! |---|---|---|
@@ -35,7 +37,7 @@
 //! | 22 | eclipse | `net: eclipse::a_node_among_hostile_peers_reaches_a_validator` |
 //! | 23 | private and invented addresses | `net: poisoned_records::private_addresses_are_not_stored` and its neighbours |
 //! | 24 | rapid reconnects | `sockets::rapid_reconnects_are_refused` |
-//! | 25 | partitions | `node: link_faults::a_split_network_halts_and_recovers`, `link_faults::a_disconnected_validator_catches_up` |
+//! | 25 | partitions | `link_faults::a_split_network_halts_and_recovers`, `link_faults::a_disconnected_validator_catches_up` |
 //! | 26 | banned, then the node restarts | `net: ban_survives_restart::banned_peer_is_refused_after_a_restart` |
 //! | 27 | invented identities | `net: peer_score::tests::a_full_table_keeps_the_worst_scores`, `rate_limits::token_bucket::tests::pruning_forgets_idle_keys` |
 //! | 28 | a flood during honest voting | `net: flood::other_messages_arrive_during_a_flood` |
@@ -49,35 +51,4 @@ mod sockets;
 mod streams;
 mod witness;
 
-#[allow(dead_code, reason = "shared with the tests of whole nets")]
-#[path = "../../cli/tests/cluster/cli.rs"]
-mod cli;
-#[allow(dead_code, reason = "shared with the tests of whole nets")]
-#[path = "../../cli/tests/cluster/client.rs"]
-mod client;
-#[allow(dead_code, reason = "shared with the tests of whole nets")]
-#[path = "../../cli/tests/cluster/cluster.rs"]
-mod cluster;
-#[path = "../../cli/tests/shared/http.rs"]
-mod http;
-#[allow(dead_code, reason = "shared with the tests of single nodes")]
-#[path = "../../cli/tests/shared/manifests.rs"]
-mod manifests;
-#[path = "../../cli/tests/shared/metrics.rs"]
-mod metrics;
-#[allow(dead_code, reason = "shared with the tests of the network")]
-#[path = "../../net/tests/it/raw.rs"]
-mod raw;
-#[path = "../../cli/tests/shared/signing.rs"]
-mod signing;
-#[allow(dead_code, reason = "shared with the tests of the network")]
-#[path = "../../net/tests/it/support.rs"]
-mod support;
-#[allow(dead_code, reason = "shared with the tests of the network")]
-#[path = "../../net/tests/it/transfers.rs"]
-mod transfers;
-#[allow(dead_code, reason = "shared with the tests of the network")]
-#[path = "../../net/tests/it/world.rs"]
-mod world;
-
-use honest::chain;
+pub(crate) use honest::chain;

@@ -3,7 +3,7 @@
 
 use libp2p::StreamProtocol;
 
-use crate::honest::{HonestNet, chain, honest_net};
+use super::honest::{HonestNet, chain, honest_net};
 use crate::raw::{Raw, Reply, frame, hello};
 use crate::support::block_on;
 
@@ -80,7 +80,7 @@ fn malformed_and_oversized_rpcs_do_no_harm() {
     let huge_ihave = control_rpc(IHAVE, &ihave);
     let huge_graft = control_rpc(GRAFT, &field(GRAFT_TOPIC, &[b'x'; 17 << 10]));
     let streams = vec![vec![0xff; 4_096], varint(usize::MAX >> 1), huge_ihave, huge_graft];
-    send_gossip(&net, "127.85.1.1", streams);
+    send_gossip(&net, "127.185.1.1", streams);
     net.check_unharmed();
 }
 
@@ -102,7 +102,7 @@ fn ihave_and_iwant_floods_do_no_harm() {
         .flat_map(|id| field(IWANT_IDS, &[&id.to_be_bytes()[..], &[7; 16]].concat()))
         .collect();
     let iwants: Vec<u8> = (0..50).flat_map(|_| control_rpc(IWANT, &unknown_ids)).collect();
-    send_gossip(&net, "127.85.2.1", vec![ihaves, iwants]);
+    send_gossip(&net, "127.185.2.1", vec![ihaves, iwants]);
     net.check_unharmed();
 }
 
@@ -120,6 +120,6 @@ fn graft_and_subscription_floods_do_no_harm() {
             field(SUBSCRIPTIONS, &[subscribe, name].concat())
         })
         .collect();
-    send_gossip(&net, "127.85.3.1", vec![grafts, rpc(&topics)]);
+    send_gossip(&net, "127.185.3.1", vec![grafts, rpc(&topics)]);
     net.check_unharmed();
 }

@@ -4,7 +4,7 @@
 use libp2p::{Multiaddr, StreamProtocol};
 use net::{RequestProtocol, Topic};
 
-use crate::honest::{chain, honest_net};
+use super::honest::{chain, honest_net};
 use crate::raw::{Raw, Reply, frame, hello};
 use crate::support::{block_on, vote};
 
@@ -24,7 +24,7 @@ fn a_request_flood_gets_the_peer_disconnected() {
     block_on(async {
         let address = net.quic_address();
         let connected =
-            Raw::dial(address, source_address("127.86.1.1"), protocol(RequestProtocol::Status))
+            Raw::dial(address, source_address("127.186.1.1"), protocol(RequestProtocol::Status))
                 .await;
         let mut raw = connected.expect("connects");
         raw.send_hello(frame(&hello())).await;
@@ -51,7 +51,7 @@ fn truncated_requests_fail() {
             let address = net.quic_address();
             // Use a new address each time: connections per host are limited, and the node may not
             // have noticed yet that the previous one is closed.
-            let source = source_address(&format!("127.86.2.{}", n + 1));
+            let source = source_address(&format!("127.186.2.{}", n + 1));
             let connected = Raw::dial(address, source, protocol(kind)).await;
             let mut raw = connected.expect("connects");
             raw.send_hello(frame(&hello())).await;
@@ -68,7 +68,7 @@ fn a_peer_that_never_reads_does_no_harm() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let meshsub = StreamProtocol::new("/meshsub/1.1.0");
     let mut raw = runtime
-        .block_on(Raw::dial(net.quic_address(), source_address("127.86.3.1"), meshsub))
+        .block_on(Raw::dial(net.quic_address(), source_address("127.186.3.1"), meshsub))
         .expect("connects");
     runtime.block_on(raw.send_hello(frame(&hello())));
     for _ in 0..3 {
@@ -87,14 +87,15 @@ fn a_false_height_claim_does_no_harm() {
     block_on(async {
         let address = net.quic_address();
         let connected =
-            Raw::dial(address, source_address("127.86.4.1"), protocol(RequestProtocol::Sync)).await;
+            Raw::dial(address, source_address("127.186.4.1"), protocol(RequestProtocol::Sync))
+                .await;
         let mut raw = connected.expect("connects");
         let answered = raw.send_hello(frame(&claim)).await;
         assert!(matches!(answered, Reply::Answered(_)), "{answered:?}");
     });
     net.check_unharmed();
     // A vote for a far-future height also claims that its sender is ahead.
-    let attacker = net.connect_peer(73, "127.86.5.1");
+    let attacker = net.connect_peer(73, "127.186.5.1");
     let future_vote = protocol::envelope::seal_vote(&vote(6, 1 << 63, 0, b"block"));
     attacker.handle.publish(Topic::Consensus, future_vote).unwrap();
     net.check_unharmed();

@@ -10,13 +10,13 @@ use protocol::tx::{SubmitJob, TxBody};
 use protocol::units::{Amount, Fuel, Height};
 use testnet::clock::poll;
 
+use super::clients::upload_public_file;
+use super::honest::{HonestNet, busy_net, honest_net};
+use super::witness::{get, head, run_attack};
 use crate::cli::number;
 use crate::client::{Client, Digits};
-use crate::clients::upload_public_file;
 use crate::cluster::WAIT_TIMEOUT;
-use crate::honest::{HonestNet, honest_net};
 use crate::http::{connect_from, http_exchange};
-use crate::witness::{get, head, run_attack};
 
 /// Unsigned uploads are rejected before their body is sent, so they use no memory.
 #[test]
@@ -36,7 +36,7 @@ fn unsigned_uploads_are_rejected_before_their_body() {
 
 #[test]
 fn upload_quotas_are_per_account() {
-    let net = honest_net();
+    let net = busy_net();
     let greedy = Client::new(&net.cluster, "operator-alice");
     let other = Client::new(&net.cluster, "client-0");
     run_attack(&net, "127.4.8.1", || {
