@@ -7,37 +7,39 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use api::audit::{
+    AuditAnchor, AuditAnchors, AuditAnchorsSchema, AuditCheckpoint, AuditCheckpointSchema,
+    AuditProof, AuditProofSchema, AuditRecords, AuditRecordsSchema,
+};
 use api::{ErrorCode, Problem};
-use serde_json::{Value, json};
 use storage::audit::read::{self, RecordProof};
 use storage::audit::record::AuditRecord;
 
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
 use crate::panic::run_blocking;
 
 /// `GET /v1/audit/checkpoint`: the hash of the audit log's newest checkpoint.
-pub(crate) fn checkpoint(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+pub(crate) fn checkpoint(
+    shared: &Arc<ApiState>,
+    _: &ApiRequest,
+) -> Result<AuditCheckpoint, Problem> {
     let anchor = shared.node.storage().audit_anchor();
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.audit-checkpoint/1", "anchor": anchor.map(|anchor| anchor.to_string()),
-    })))
+    Ok(AuditCheckpoint { schema: AuditCheckpointSchema, anchor })
 }
 
 /// `GET /v1/audit/anchors`: the anchor of each validator that has published one. An audit log that
 /// lacks the anchored checkpoint was truncated or rewritten.
-pub(crate) fn anchors(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+pub(crate) fn anchors(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<AuditAnchors, Problem> {
     let snapshot = shared.snapshot();
-    let validators = snapshot.state.validators.iter();
-    let rows = validators.filter_map(|(id, row)| {
-        let anchor = row.anchor?.to_string();
-        Some(json!({"validator": id.to_text(), "peer_id": row.peer_id, "anchor": anchor}))
+    let anchors = snapshot.state.validators.iter().filter_map(|(id, row)| {
+        Some(AuditAnchor { validator: *id, anchor: row.anchor?, peer_id: row.peer_id.clone() })
     });
-    let rows: Vec<Value> = rows.collect();
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.audit-anchors/1", "height": snapshot.height.0, "anchors": rows,
-    })))
+    Ok(AuditAnchors {
+        schema: AuditAnchorsSchema,
+        height: snapshot.height,
+        anchors: anchors.collect(),
+    })
 }
 
 fn log_dir(shared: &ApiState) -> PathBuf {
@@ -49,7 +51,10 @@ fn unreadable(error: std::io::Error) -> Problem {
 }
 
 /// `GET /v1/audit/records`: the records from the first one on, or those after the index `?after`.
-pub(crate) async fn records(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn records(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<AuditRecords, Problem> {
     let from = match request.query.contains_key("after") {
         true => request.query_number("after", 0)?.saturating_add(1),
         false => 0,
@@ -60,11 +65,12 @@ pub(crate) async fn records(shared: Arc<ApiState>, request: ApiRequest) -> ApiRe
     let mut page = page.map_err(unreadable)?;
     let has_more = page.len() > limit;
     page.truncate(limit);
-    let next = page.last().filter(|_| has_more).map(|record| record.seq);
-    let rows: Vec<Value> = page.iter().map(record_json).collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.audit-records/1", "records": rows, "after": next}),
-    ))
+    let after = page.last().filter(|_| has_more).map(|record| record.seq);
+    Ok(AuditRecords {
+        schema: AuditRecordsSchema,
+        records: page.iter().map(api_record).collect(),
+        after,
+    })
 }
 
 /// Builds the query string with which [`records`] returns up to `limit` records that directly
@@ -79,7 +85,10 @@ pub(crate) fn query_before(index: u64, limit: usize) -> String {
 
 /// `GET /v1/audit/proof?record=N`: the Merkle inclusion proof of record `N`, against the first
 /// signed checkpoint that covers it.
-pub(crate) async fn proof(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn proof(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<AuditProof, Problem> {
     if !request.query.contains_key("record") {
         return Err(Problem::new(ErrorCode::ApiBadRequest, "?record=INDEX is missing"));
     }
@@ -89,22 +98,27 @@ pub(crate) async fn proof(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
     let unknown = || Problem::new(ErrorCode::AuditUnknown, format!("?record={index}"));
     let RecordProof { record, checkpoint, path } =
         found.map_err(unreadable)?.ok_or_else(unknown)?;
-    let path: Vec<String> = path.iter().map(ToString::to_string).collect();
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.audit-proof/1", "record": record_json(&record),
-        "leaf": hex::encode(record.encode()), "path": path,
-        "checkpoint": String::from_utf8_lossy(&checkpoint),
-    })))
+    Ok(AuditProof {
+        schema: AuditProofSchema,
+        record: api_record(&record),
+        leaf: record.encode(),
+        path,
+        checkpoint: String::from_utf8_lossy(&checkpoint).into_owned(),
+    })
 }
 
-fn record_json(record: &AuditRecord) -> Value {
+fn api_record(record: &AuditRecord) -> api::audit::AuditRecord {
     let entry = &record.entry;
-    json!({
-        "index": record.seq, "time_ms": entry.time.0, "actor": entry.actor,
-        "action": entry.action, "subject": entry.subject,
-        "body_hash": entry.body_hash.to_string(), "prev_hash": record.prev_hash.to_string(),
-        "hash": record.leaf_hash().to_string(),
-    })
+    api::audit::AuditRecord {
+        index: record.seq,
+        time_ms: entry.time,
+        actor: entry.actor.clone(),
+        action: entry.action.clone(),
+        subject: entry.subject.clone(),
+        body_hash: entry.body_hash,
+        prev_hash: record.prev_hash,
+        hash: record.leaf_hash(),
+    }
 }
 
 #[cfg(test)]

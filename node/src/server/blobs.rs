@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use actors::node::BlobAccessError;
+use api::models::{ManifestResult, ManifestResultSchema};
 use api::{ErrorCode, Problem};
 use protocol::codec::decode_canonical;
 use protocol::digest::{Address, Digest, sha256};
 use protocol::manifest::{FileDigest, InputManifest, ModelKind, ModelManifest};
 use runner::describe::begins_like_model;
-use serde_json::json;
 use storage::StorageHandle;
 use storage::blobs::BlobError;
 
@@ -242,7 +242,10 @@ async fn assemble_file(
 
 /// `POST /v1/blobs/manifests`: stores a manifest and assembles its file from uploaded chunks, or
 /// lists the chunks that are missing.
-pub(crate) async fn manifest(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn manifest(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<ManifestResult, Problem> {
     let account = signer_account(&request)?;
     let malformed = || Problem::new(ErrorCode::ModelRefused, "the body is not a manifest");
     let decoded = DecodedManifest::parse(&request.body).ok_or_else(malformed)?;
@@ -265,8 +268,5 @@ pub(crate) async fn manifest(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
         let listed = run_blocking(add_to_list).await;
         listed.map_err(|error| Problem::new(ErrorCode::StorageFailed, error))?;
     }
-    let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.manifest/1", "root": root.to_string(), "missing": missing,
-    })))
+    Ok(ManifestResult { schema: ManifestResultSchema, root, missing })
 }

@@ -15,6 +15,7 @@ use protocol::limits::SET_DELAY_BLOCKS;
 use protocol::units::{Amount, Height, Round};
 
 use super::api_state::ApiState;
+use super::jobs::job_state;
 use super::request::ApiRequest;
 use super::validators::{state_detail, validator_id};
 
@@ -69,7 +70,7 @@ fn open_seat(seat_ref: &SeatRef, seat: &Seat, phase: Phase, deadline: Height) ->
         attempt: seat_ref.attempt,
         seat: seat_ref.seat,
         level: seat.level.into(),
-        phase: api::jobs::JobState::from_name(phase.name()).expect("each phase has a state"),
+        phase: job_state(phase),
         bond: seat.bond,
         due,
         by_height: due.map(|_| deadline),

@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::web::Bytes;
+use api::events::{Behind, EventSchema, Gap};
 use api::{ErrorCode, Problem};
 use futures::stream;
-use protocol::events::{Domain, Event, FieldValue as Field};
+use protocol::events::{Domain, Event};
 use protocol::units::Height;
-use serde_json::{Value, json};
+use serde::Serialize;
 use storage::chain_index::EventId;
 use tokio::sync::watch;
 
@@ -30,35 +31,17 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// No further block is encoded for a client while this many events wait in its queue.
 const QUEUED_MAX: usize = 256;
 
-/// An event's fields as JSON. Amounts are decimal strings, as in the whole API.
-pub(crate) fn event_fields(event: &Event) -> Value {
-    let mut value = json!({"name": event.name(), "domain": event.domain().name()});
-    for (name, field) in event.fields() {
-        value[name] = field_json(name, field);
-    }
-    value
-}
-
-fn field_json(name: &str, field: Field) -> Value {
-    // `Field::Number` does not tell amounts from other numbers, so this lists the names of all
-    // event fields of type `Amount`.
-    const AMOUNTS: [&str; 5] = ["amount", "bonded", "burned", "self_bond", "stake"];
-    match field {
-        Field::Number(number) if AMOUNTS.contains(&name) => json!(number.to_string()),
-        Field::Number(number) => json!(number),
-        Field::Text(text) => json!(text),
-        Field::Null => Value::Null,
-        Field::List(items) => items.into_iter().map(|item| field_json(name, item)).collect(),
-    }
-}
-
 /// An event with its height and index, as the stream and the job routes show it.
-pub(crate) fn event_json(id: EventId, event: &Event) -> Value {
-    let mut value = event_fields(event);
-    value["schema"] = json!("palisade.event/1");
-    value["height"] = json!(id.height.0);
-    value["index"] = json!(id.index);
-    value
+pub(super) fn api_event(id: EventId, event: &Event) -> api::events::Event {
+    let EventId { height, index } = id;
+    api::events::Event { schema: EventSchema, height, index, fields: event.into() }
+}
+
+/// The lines `event` and `data` of a frame. Members are sorted by name, as in all responses.
+fn frame(event: &str, data: &impl Serialize) -> String {
+    // Converting fails only for maps with keys that are not text, which no frame has.
+    let data = serde_json::to_value(data).unwrap_or_default();
+    format!("event: {event}\ndata: {data}\n\n")
 }
 
 /// The state of one client's stream.
@@ -149,8 +132,8 @@ impl EventStream {
             return;
         };
         if self.queued_height.next() < oldest {
-            let data = json!({"from": self.queued_height.next().0, "to": oldest.previous().0});
-            self.queue.push_back(Bytes::from(format!("event: gap\ndata: {data}\n\n")));
+            let gap = Gap { from: self.queued_height.next(), to: oldest.previous() };
+            self.queue.push_back(Bytes::from(frame("gap", &gap)));
             self.queued_height = oldest.previous();
             self.skip = 0;
         }
@@ -160,8 +143,7 @@ impl EventStream {
     /// client gets no events until this node catches up, which may never happen if the client has
     /// followed another chain.
     fn report_behind(&mut self, newest: Height) {
-        let data = json!({"newest": newest.0});
-        self.queue.push_back(Bytes::from(format!("event: behind\ndata: {data}\n\n")));
+        self.queue.push_back(Bytes::from(frame("behind", &Behind { newest })));
     }
 
     /// The next part of the response; `None` if the node stops.
@@ -198,10 +180,9 @@ impl EventStream {
                 let wanted = self.domains.as_ref().is_none_or(|wanted| wanted.contains(domain));
                 if wanted && index >= self.skip {
                     let id = EventId { height: entry.height, index };
-                    let data = event_json(id, event);
-                    let text =
-                        format!("id: {}-{index}\nevent: {domain}\ndata: {data}\n\n", entry.height);
-                    self.queue.push_back(Bytes::from(text));
+                    let frame = frame(domain, &api_event(id, event));
+                    self.queue
+                        .push_back(Bytes::from(format!("id: {}-{index}\n{frame}", id.height)));
                 }
             }
             self.queued_height = entry.height;

@@ -5,32 +5,18 @@
 
 use std::sync::Arc;
 
+use api::jobs::{JobPrice, JobPriceSchema, PriceRequest};
 use api::{ErrorCode, Problem};
 use protocol::units::Fuel;
-use serde::Deserialize;
-use serde_json::json;
 
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct PriceRequest {
-    fuel_limit: u64,
-    /// Number of seats in the committee; the chain's `k` is the default and the minimum.
-    k: Option<u16>,
-    /// Total size of the model and the input. Larger files give the committee more time to commit,
-    /// because its members have to download them.
-    #[serde(default)]
-    file_bytes: u64,
-}
 
 /// `POST /v1/jobs/estimate`: the price of a job with a given fuel limit. Nothing is run.
-pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
+pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<JobPrice, Problem> {
     let body: PriceRequest = request.json()?;
     let params = &shared.chain.genesis.params;
-    let fuel = Fuel(body.fuel_limit);
+    let fuel = body.fuel_limit;
     let k = body.k.unwrap_or(params.k);
     let k_max = params.committee_size_max();
     if k < params.k || u64::from(k) > k_max {
@@ -56,13 +42,13 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResul
     let commit_blocks = params.commit_window_blocks(params.work(fuel, body.file_bytes));
     let job_blocks =
         commit_blocks.saturating_add(params.draw_delay_blocks).saturating_add(params.reveal_blocks);
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.job-price/1", "fuel_limit": fuel.0, "k": k,
-        "seat_reward": params.seat_reward(fuel).to_string(),
-        // The lowest `max_price` that the chain accepts for such a job.
-        "max_price": params.price_min(k, fuel).to_string(),
-        "commit_blocks": commit_blocks,
-        // Estimated number of blocks until the jobs that are open now have been served.
-        "queue_blocks": snapshot.state.queue_blocks(job_blocks),
-    })))
+    Ok(JobPrice {
+        schema: JobPriceSchema,
+        fuel_limit: fuel,
+        k,
+        seat_reward: params.seat_reward(fuel),
+        max_price: params.price_min(k, fuel),
+        commit_blocks,
+        queue_blocks: snapshot.state.queue_blocks(job_blocks),
+    })
 }

@@ -7,19 +7,22 @@
 use std::sync::Arc;
 
 use api::id_prefix::{IdRange, LISTED_MAX, unique_match};
+use api::jobs::{
+    Job, JobEvents, JobEventsSchema, JobList, JobListSchema, JobSchema, JobState, SeatFailure,
+};
 use api::receipt::Receipt;
 use api::{ErrorCode, Problem};
 use ledger::State;
 use ledger::execution::{Seat, SeatState};
 use ledger::jobs::{JobHead, JobRequest, Phase};
 use protocol::digest::JobId;
+use protocol::events::Level;
 use protocol::job::SeatRef;
 use protocol::units::Amount;
-use serde_json::{Value, json};
 use storage::chain_index::IndexedJob;
 
 use super::api_state::ApiState;
-use super::events::event_json;
+use super::events::api_event;
 use super::request::ApiRequest;
 use super::response::{ApiResponse, ApiResult};
 use super::seat_pay::SeatPay;
@@ -29,7 +32,7 @@ use crate::panic::run_blocking;
 /// `GET /v1/jobs`: jobs, newest first. A job that [`show`] cannot return, such as one whose record
 /// the ledger has deleted, is left out. A page can therefore be short or empty and still have a
 /// next one.
-pub(crate) fn list(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
+pub(crate) fn list(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<JobList, Problem> {
     let after = request.query.get("after").map(|text| text.parse());
     let after = after
         .transpose()
@@ -39,9 +42,8 @@ pub(crate) fn list(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let mut ids = index.jobs(after.as_ref(), limit.saturating_add(1)).map_err(index_problem)?;
     let has_more = ids.len() > limit;
     ids.truncate(limit);
-    let rows: Vec<Value> = ids.iter().filter_map(|id| job_json(shared, id).ok()).collect();
-    let next = ids.last().filter(|_| has_more).map(ToString::to_string);
-    Ok(ApiResponse::Json(json!({"schema": "palisade.jobs/1", "jobs": rows, "after": next})))
+    let jobs = ids.iter().filter_map(|id| read_job(shared, id).ok()).collect();
+    Ok(JobList { schema: JobListSchema, jobs, after: ids.last().copied().filter(|_| has_more) })
 }
 
 /// Parses the id of a job, or finds the job whose id has this unique prefix.
@@ -61,21 +63,22 @@ pub(super) fn find_job_id(shared: &ApiState, text: &str) -> Result<JobId, Proble
 }
 
 /// `GET /v1/jobs/{id}`: one job with its state, seats and payments.
-pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
+pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Job, Problem> {
     let id = find_job_id(shared, request.path_param(0))?;
-    job_json(shared, &id).map(ApiResponse::Json)
+    read_job(shared, &id)
 }
 
 /// A job as of one height. The chain index is some milliseconds behind the chain, so its data is
 /// combined with the state of the height that it has reached. A job that the index does not know
 /// yet is read from the newest state, without events.
-fn job_json(shared: &ApiState, id: &JobId) -> Result<Value, Problem> {
+fn read_job(shared: &ApiState, id: &JobId) -> Result<Job, Problem> {
     let (state, history) = match shared.history.job_with_state(id)? {
         Some(indexed) => indexed,
         None => (shared.snapshot().state.clone(), IndexedJob::default()),
     };
-    let head = state.jobs.get(id);
-    let head = head.ok_or_else(|| no_record(id, &history, &state))?;
+    // The ledger stores and deletes the two together.
+    let record = state.jobs.get(id).zip(state.requests.get(id));
+    let (head, request) = record.ok_or_else(|| no_record(id, &history, &state))?;
     // The payments of an ended job are computed from its events, so the index must have its end.
     if history.record.is_none() && head.phase.is_end() {
         // The deadline of an ended job is the height of its end.
@@ -87,8 +90,7 @@ fn job_json(shared: &ApiState, id: &JobId) -> Result<Value, Problem> {
         let text = format!("the chain index has not reached the end of job {id} yet");
         return Err(Problem::new(ErrorCode::CheckSync, text));
     }
-    let request = state.requests.get(id);
-    Ok(head_json(&state, id, head, request, &history))
+    Ok(api_job(&state, id, head, request, &history))
 }
 
 /// The error for a job that is not in the ledger. If the index has events of the job, it has ended
@@ -103,15 +105,14 @@ pub(super) fn no_record(id: &JobId, history: &IndexedJob, state: &State) -> Prob
     Problem::new(ErrorCode::JobUnknown, text).hint(hint)
 }
 
-/// Renders the record of a job, with its seats and what each seat was paid.
-fn head_json(
+/// The record of a job, with its seats and what each seat was paid.
+fn api_job(
     state: &State,
     id: &JobId,
     head: &JobHead,
-    request: Option<&JobRequest>,
+    request: &JobRequest,
     history: &IndexedJob,
-) -> Value {
-    let spec = request.map(|request| &request.spec);
+) -> Job {
     let seats = (0_u16..).zip(&head.seats).filter_map(|(number, _)| {
         let seat_ref = SeatRef { job: *id, attempt: head.attempt, seat: number };
         Some((number, state.seats.get(&seat_ref)?))
@@ -121,86 +122,103 @@ fn head_json(
     let seat_row = |(number, seat): &(u16, &Seat)| {
         let validator = state.validators.get(&seat.validator);
         let moniker = validator.map(|row| row.moniker.clone());
-        seat_json(*number, seat, moniker, pay.of_seat(*number))
+        api_seat(*number, seat, moniker, pay.of_seat(*number))
     };
-    let amounts = &head.amounts;
-    json!({
-        "schema": "palisade.job/1",
-        "id": id.to_string(),
-        "height": state.height().0,
-        "client": head.client.to_string(),
-        "payer": head.payer.to_string(),
-        "state": head.phase.name(),
-        "reason": phase_reason(head.phase),
-        "outcome": head.answer.map(|answer| answer.outcome.name()),
-        "result_root": head.answer.map(|answer| answer.result_root.to_string()),
-        "fuel": head.answer.map(|answer| answer.fuel.0),
-        "engine": spec.map(|spec| spec.engine),
-        "model_root": spec.map(|spec| spec.model_root().to_string()),
-        "input": spec.map(|spec| spec.input_root().to_string()),
-        "fuel_limit": spec.map(|spec| spec.fuel_limit.0),
-        "k": head.k,
-        "locked": amounts.locked.to_string(),
-        "paid": amounts.paid.to_string(),
-        "paid_from_slashes": pay.from_slashes.to_string(),
-        "refunded": amounts.refunded.to_string(),
-        "fee": amounts.fee.to_string(),
-        "burned": amounts.burned.to_string(),
-        "compensated": amounts.compensated.to_string(),
-        "inclusion_height": head.submitted.0,
-        "deadline": head.deadline.0,
+    let (spec, amounts) = (&request.spec, &head.amounts);
+    Job {
+        schema: JobSchema,
+        id: *id,
+        height: state.height(),
+        client: head.client,
+        payer: head.payer,
+        state: job_state(head.phase),
+        reason: phase_reason(head.phase).map(str::to_owned),
+        outcome: head.answer.map(|answer| answer.outcome),
+        result_root: head.answer.map(|answer| answer.result_root),
+        fuel: head.answer.map(|answer| answer.fuel),
+        engine: spec.engine,
+        model_root: spec.model_root(),
+        input: spec.input_root(),
+        fuel_limit: spec.fuel_limit,
+        k: head.k,
+        locked: amounts.locked,
+        paid: amounts.paid,
+        paid_from_slashes: pay.from_slashes,
+        refunded: amounts.refunded,
+        fee: amounts.fee,
+        burned: amounts.burned,
+        compensated: amounts.compensated,
+        inclusion_height: head.submitted,
+        deadline: head.deadline,
         // The deadline of an ended job is the height of its end.
-        "end_height": head.phase.is_end().then_some(head.deadline.0),
-        "seats": seats.iter().map(seat_row).collect::<Vec<Value>>(),
-    })
+        end_height: head.phase.is_end().then_some(head.deadline),
+        seats: seats.iter().map(seat_row).collect(),
+    }
+}
+
+/// The state that the API reports for a phase.
+pub(super) const fn job_state(phase: Phase) -> JobState {
+    match phase {
+        Phase::Queued | Phase::Frozen => JobState::Queued,
+        Phase::Commit(Level::Committee) => JobState::Commit,
+        Phase::Reveal(Level::Committee) => JobState::Reveal,
+        Phase::Disputed => JobState::Disputed,
+        Phase::Commit(Level::WholeSet) => JobState::WholeSetCommit,
+        Phase::Reveal(Level::WholeSet) => JobState::WholeSetReveal,
+        Phase::Settled => JobState::Settled,
+        Phase::Resolved => JobState::Resolved,
+        Phase::Ambiguous => JobState::Ambiguous,
+        Phase::Cancelled => JobState::Cancelled,
+        Phase::Expired => JobState::Expired,
+        Phase::Failed(_) => JobState::Failed,
+    }
 }
 
 /// Explains what a job is waiting for, or why it ended without an agreed result.
-fn phase_reason(phase: Phase) -> Value {
-    match phase {
-        Phase::Failed(code) => json!(code.name()),
-        Phase::Queued => json!("waiting for enough eligible validators"),
+const fn phase_reason(phase: Phase) -> Option<&'static str> {
+    Some(match phase {
+        Phase::Failed(code) => code.name(),
+        Phase::Queued => "waiting for enough eligible validators",
         Phase::Frozen => {
-            json!("the list of candidates is fixed; the committee is drawn after draw_delay_blocks")
+            "the list of candidates is fixed; the committee is drawn after draw_delay_blocks"
         }
-        Phase::Commit(_) => json!("the seats run the model"),
-        Phase::Disputed => json!("the committee disagrees; the whole validator set decides"),
-        Phase::Reveal(_) => json!("the seats reveal their results"),
-        Phase::Ambiguous => json!("no result got more than two thirds of the stake in time"),
-        Phase::Expired => json!("too few seats were filled or committed"),
-        Phase::Settled | Phase::Resolved | Phase::Cancelled => Value::Null,
-    }
-}
-
-fn seat_json(number: u16, seat: &Seat, moniker: Option<String>, paid: Amount) -> Value {
-    let (mut commit_height, mut reveal_height, mut root, mut declined) =
-        (Value::Null, Value::Null, Value::Null, Value::Null);
-    match &seat.state {
-        SeatState::Open => {}
-        SeatState::Committed(commit) => commit_height = json!(commit.at.0),
-        SeatState::Revealed(reveal) => {
-            commit_height = json!(reveal.commit.at.0);
-            reveal_height = json!(reveal.at.0);
-            root = json!(reveal.result_root.to_string());
-        }
-        SeatState::Declined(reason) => declined = json!(reason.name()),
-        SeatState::Unavailable => declined = json!("input_unavailable"),
-        SeatState::NoShow => declined = json!("no_show"),
-    }
-    json!({
-        "seat": number, "level": seat.level.name(), "validator": seat.validator.to_text(),
-        "moniker": moniker, "commit_height": commit_height, "reveal_height": reveal_height,
-        "result_root": root, "declined": declined, "paid": paid.to_string(),
+        Phase::Commit(_) => "the seats run the model",
+        Phase::Disputed => "the committee disagrees; the whole validator set decides",
+        Phase::Reveal(_) => "the seats reveal their results",
+        Phase::Ambiguous => "no result got more than two thirds of the stake in time",
+        Phase::Expired => "too few seats were filled or committed",
+        Phase::Settled | Phase::Resolved | Phase::Cancelled => return None,
     })
 }
 
+fn api_seat(number: u16, seat: &Seat, moniker: Option<String>, paid: Amount) -> api::jobs::Seat {
+    let (commit, reveal, declined) = match &seat.state {
+        SeatState::Open => (None, None, None),
+        SeatState::Committed(commit) => (Some(commit), None, None),
+        SeatState::Revealed(reveal) => (Some(&reveal.commit), Some(reveal), None),
+        SeatState::Declined(reason) => (None, None, Some((*reason).into())),
+        SeatState::Unavailable => (None, None, Some(SeatFailure::InputUnavailable)),
+        SeatState::NoShow => (None, None, Some(SeatFailure::NoShow)),
+    };
+    api::jobs::Seat {
+        seat: number,
+        level: seat.level.into(),
+        validator: seat.validator,
+        moniker,
+        commit_height: commit.map(|commit| commit.at),
+        reveal_height: reveal.map(|reveal| reveal.at),
+        result_root: reveal.map(|reveal| reveal.result_root),
+        declined,
+        paid,
+    }
+}
+
 /// `GET /v1/jobs/{id}/events`: all events of a job, oldest first.
-pub(crate) fn events(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
+pub(crate) fn events(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<JobEvents, Problem> {
     let id = find_job_id(shared, request.path_param(0))?;
     let history = shared.history.job(&id)?;
-    let events: Vec<Value> =
-        history.events.iter().map(|entry| event_json(entry.id, &entry.event)).collect();
-    Ok(ApiResponse::Json(json!({"schema": "palisade.job-events/1", "events": events})))
+    let events = history.events.iter().map(|entry| api_event(entry.id, &entry.event)).collect();
+    Ok(JobEvents { schema: JobEventsSchema, events })
 }
 
 /// `GET /v1/jobs/{id}/receipt`: the receipt file, as `palisade verify receipt` reads it.

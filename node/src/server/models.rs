@@ -14,17 +14,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use actors::node::NodeHandle;
 use api::id_prefix::{IdRange, LISTED_MAX};
+use api::models::{Model, ModelDetails, ModelListSchema};
 use api::{ErrorCode, Problem};
 use keystore::file::write_private;
 use protocol::codec::decode_canonical;
 use protocol::digest::Digest;
-use protocol::manifest::{ModelKind, ModelManifest};
-use serde_json::{Value, json};
+use protocol::manifest::ModelManifest;
 use storage::StorageHandle;
 
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
 use crate::panic::run_blocking;
 
 /// Maximum number of cached summaries, because anybody may upload models. A full cache is cleared.
@@ -38,8 +37,8 @@ pub(crate) struct ModelList {
     /// Text file with one root in each line.
     file: PathBuf,
     roots: Mutex<BTreeSet<Digest>>,
-    /// Cache of the JSON summaries of models whose manifests were read.
-    summaries: Mutex<BTreeMap<Digest, Value>>,
+    /// Cache of the summaries of models whose manifests were read.
+    summaries: Mutex<BTreeMap<Digest, Model>>,
 }
 
 impl ModelList {
@@ -136,20 +135,20 @@ impl ModelList {
     }
 
     /// The summary of a model, from the cache or its manifest; `None` if that cannot be read.
-    fn cached_summary(&self, root: Digest, storage: &StorageHandle) -> Option<Value> {
+    fn cached_summary(&self, root: Digest, storage: &StorageHandle) -> Option<Model> {
         let summaries = &self.summaries;
         let lock_cache = || summaries.lock().unwrap_or_else(PoisonError::into_inner);
         let cached = lock_cache().get(&root).cloned();
         if cached.is_some() {
             return cached;
         }
-        let value = summary(&root, &manifest(storage, root)?);
+        let summary = Model::from(&manifest(storage, root)?);
         let mut cache = lock_cache();
         if cache.len() >= SUMMARIES_MAX {
             cache.clear();
         }
-        cache.insert(root, value.clone());
-        Some(value)
+        cache.insert(root, summary.clone());
+        Some(summary)
     }
 }
 
@@ -178,7 +177,10 @@ fn publish(node: &NodeHandle, model: &ModelManifest) {
 }
 
 /// `GET /v1/models`: a page of the models of this node, ordered by root.
-pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn list(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<api::models::ModelList, Problem> {
     let after = request.query.get("after").map(|text| text.parse());
     let after = after
         .transpose()
@@ -188,18 +190,20 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
         let (model_list, storage) = (&shared.model_list, shared.node.storage());
         let (roots, more) = model_list.page(after, limit, |root| is_evicted(storage, root));
         let rows = roots.iter().filter_map(|root| model_list.cached_summary(*root, storage));
-        let rows: Vec<Value> = rows.collect();
-        let next = roots.last().filter(|_| more).map(ToString::to_string);
-        json!({"schema": "palisade.models/1", "models": rows, "after": next})
+        let after = roots.last().copied().filter(|_| more);
+        api::models::ModelList { schema: ModelListSchema, models: rows.collect(), after }
     });
-    Ok(ApiResponse::Json(listed.await))
+    Ok(listed.await)
 }
 
 /// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model.
 ///
 /// As a side effect, a listed model is made public, because the bounded set of public blobs may
 /// not hold every model.
-pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn show(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<ModelDetails, Problem> {
     let root: Digest = request.parse_param(0, ErrorCode::ModelUnknown)?;
     let node = shared.node.clone();
     let found = run_blocking(move || manifest(node.storage(), root)).await;
@@ -207,37 +211,7 @@ pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
     if shared.model_list.roots().contains(&root) {
         publish(&shared.node, &model);
     }
-    let mut value = summary(&root, &model);
-    value["schema"] = json!("palisade.model/1");
-    value["manifest"] = json!(hex::encode(protocol::codec::encode(&model)));
-    value["inputs"] = model
-        .inputs
-        .iter()
-        .map(|input| {
-            let dims: Vec<String> = input.dims.iter().map(ToString::to_string).collect();
-            json!({"name": input.name, "dtype": input.dtype.to_string(), "dims": dims})
-        })
-        .collect();
-    value["outputs"] = model
-        .outputs
-        .iter()
-        .map(|output| {
-            let dtype = output.dtype.map(|dtype| dtype.to_string());
-            json!({"name": output.name, "dtype": dtype, "rank": output.rank})
-        })
-        .collect();
-    Ok(ApiResponse::Json(value))
-}
-
-fn summary(root: &Digest, model: &ModelManifest) -> Value {
-    let kind = match model.kind {
-        ModelKind::Onnx => "onnx",
-        ModelKind::Probe => "probe",
-    };
-    json!({
-        "root": root.to_string(), "name": model.name, "kind": kind, "licence": model.licence,
-        "size": model.file.size, "sha256": model.file.sha256.to_string(),
-    })
+    Ok(ModelDetails::from(&model))
 }
 
 #[cfg(test)]

@@ -1,14 +1,15 @@
 //! The route `/v1/sandbox`, which reports on the sandbox in which this node runs models. The
 //! numbers of runs are read from the node's Prometheus registry.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::Problem;
+use api::sandbox::{Sandbox, SandboxLayer, SandboxSchema};
 use prometheus::proto::MetricFamily;
-use serde_json::{Map, Value, json};
 
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
 
 /// Outcomes of runs that do not count as kills. Any other outcome means that the run hit a limit of
 /// the sandbox or made a forbidden system call.
@@ -17,40 +18,41 @@ const NOT_KILLS: [&str; 5] = ["exited", "signaled", "cancelled", "setup_failed",
 /// `GET /v1/sandbox`: the isolation tier (`full`, or what the host lacks), the isolation layers
 /// that the operator has waived, the slots for concurrent runs, and the outcomes of the runs since
 /// the node started.
-pub(crate) fn sandbox(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+pub(crate) fn sandbox(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Sandbox, Problem> {
     let metrics = shared.registry.gather();
     let (ended, kills) = outcomes(&metrics);
     let running = gauge(&metrics, "palisade_sandbox_running");
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.sandbox/1",
-        "tier": shared.host.tier,
-        "open": shared.host.sandbox_error.is_none(),
-        "closed_because": shared.host.sandbox_error,
-        "runs_models": shared.host.cpu_error.is_none(),
-        "unfit_because": shared.host.cpu_error,
-        "waived": shared.config.sandbox.allow_degraded,
-        // Whether the operator drains the node, so that it accepts no new jobs.
-        "quiet": shared.draining.load(std::sync::atomic::Ordering::SeqCst),
-        "slots": shared.node.slots(),
-        "running": running,
-        "ended": ended,
-        "kills": kills,
-    })))
+    // The names were checked when the configuration was loaded.
+    let waived = shared.config.sandbox.allow_degraded.iter();
+    Ok(Sandbox {
+        schema: SandboxSchema,
+        tier: shared.host.tier.clone(),
+        open: shared.host.sandbox_error.is_none(),
+        closed_because: shared.host.sandbox_error.clone(),
+        runs_models: shared.host.cpu_error.is_none(),
+        unfit_because: shared.host.cpu_error.clone(),
+        waived: waived.filter_map(|name| SandboxLayer::from_name(name)).collect(),
+        quiet: shared.draining.load(std::sync::atomic::Ordering::SeqCst),
+        slots: shared.node.slots(),
+        running,
+        ended,
+        kills,
+    })
 }
 
-/// Returns two JSON objects that count runs by outcome: all ended runs, and only the kills.
-fn outcomes(metrics: &[MetricFamily]) -> (Value, Value) {
-    let (mut ended, mut kills) = (Map::new(), Map::new());
+/// Counts runs by outcome: all ended runs, and only the kills.
+fn outcomes(metrics: &[MetricFamily]) -> (BTreeMap<String, u64>, BTreeMap<String, u64>) {
+    let (mut ended, mut kills) = (BTreeMap::new(), BTreeMap::new());
     for metric in metrics_named(metrics, "palisade_sandbox_executions_total") {
-        let count = json!(to_count(metric.get_counter().get_value()));
+        let count = to_count(metric.get_counter().get_value());
         for label in metric.get_label() {
             if !NOT_KILLS.contains(&label.value()) {
-                kills.insert(label.value().to_owned(), count.clone());
+                kills.insert(label.value().to_owned(), count);
             }
-            ended.insert(label.value().to_owned(), count.clone());
+            ended.insert(label.value().to_owned(), count);
         }
     }
-    (ended.into(), kills.into())
+    (ended, kills)
 }
 
 fn gauge(metrics: &[MetricFamily], name: &str) -> u64 {
@@ -92,9 +94,18 @@ mod tests {
         running.set(3);
         let metrics = registry.gather();
         let (ended, kills) = outcomes(&metrics);
-        assert_eq!(ended, json!({"exited": 7, "memory_limit": 2, "cancelled": 1}));
-        assert_eq!(kills, json!({"memory_limit": 2}));
+        let count = |outcome: &str, runs| (outcome.to_owned(), runs);
+        let kill = count("memory_limit", 2);
+        assert_eq!(ended, [count("exited", 7), count("cancelled", 1), kill.clone()].into());
+        assert_eq!(kills, [kill].into());
         assert_eq!(gauge(&metrics, "palisade_sandbox_running"), 3);
         assert_eq!(gauge(&metrics, "no_such_metric"), 0);
+    }
+
+    #[test]
+    fn every_degradation_has_a_name_in_the_api() {
+        for degradation in sandbox::Degradation::ALL {
+            assert!(SandboxLayer::from_name(degradation.allow_name()).is_some(), "{degradation:?}");
+        }
     }
 }

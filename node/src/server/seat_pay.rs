@@ -25,10 +25,9 @@ pub(super) struct SeatPay {
 
 impl SeatPay {
     /// Computes the payments of a job. `seats` are pairs of number and seat, ordered by number.
-    /// `request` is never `None` in practice: the ledger stores and deletes it with `head`.
     pub(super) fn of(
         head: &JobHead,
-        request: Option<&JobRequest>,
+        request: &JobRequest,
         seats: &[(u16, &Seat)],
         events: &[IndexedEvent],
         params: &Params,
@@ -47,8 +46,7 @@ impl SeatPay {
         let from_slashes = unburned.saturating_sub(head.amounts.compensated);
         if let Some(answer) = head.answer {
             // Fuel above the client's limit is not paid.
-            let fuel_limit = request.map_or(answer.fuel, |request| request.spec.fuel_limit);
-            let reward = params.seat_reward(answer.fuel.min(fuel_limit));
+            let reward = params.seat_reward(answer.fuel.min(request.spec.fuel_limit));
             let is_correct_voter =
                 |seat: &Seat| seat.level == Level::WholeSet && seat.answer() == Some(answer);
             let voters = seats.iter().filter(|(_, seat)| is_correct_voter(seat));
