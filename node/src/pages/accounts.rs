@@ -1,51 +1,94 @@
-//! Explorer pages for an account and for a transaction, rendered from the JSON of the HTTP API.
+//! Explorer pages for an account and for a transaction.
 
-use serde_json::Value;
+use api::accounts::{Account, AccountTransactionList};
+use api::txs::Transaction;
+use maud::{Markup, html};
 
-use super::markup::{Html, html};
-use super::table::{fields, paginated_table};
+use super::format::{Id, Text};
+use super::table::{cell, fields, next_page_link, table};
 
-/// Renders an account with one page of its transactions. If the node cannot list them yet,
-/// `txs["unavailable"]` holds the reason, which is shown instead.
-pub(crate) fn account(document: &Value, txs: &Value) -> Html {
-    let columns = "height transaction=id kind from to amount error";
-    let empty = match txs["unavailable"].as_str() {
-        Some(reason) => html!("{}", reason),
-        None => html!("None in the blocks that this node has."),
-    };
-    html!(
-        "{}<h2>Transactions</h2>{}",
-        fields(document, "address balance nonce next_nonce"),
-        paginated_table(("transactions", "txs"), columns, txs, &empty)
-    )
+/// Renders an account with one page of its transactions, or with the reason why the node cannot
+/// list them yet.
+pub(crate) fn account(account: &Account, txs: Result<&AccountTransactionList, &str>) -> Markup {
+    let rows = txs.iter().flat_map(|list| &list.txs).map(|tx| {
+        [
+            cell("height", tx.height),
+            cell("transaction", tx.id),
+            cell("kind", tx.kind.name()),
+            cell("from", tx.from),
+            cell("to", tx.to),
+            cell("amount", tx.amount),
+            cell("error", tx.error.as_ref().map(Text)),
+        ]
+    });
+    html! {
+        (fields(&[
+            cell("address", Text(account.address)),
+            cell("balance", account.balance),
+            cell("nonce", account.nonce),
+            cell("next nonce", account.next_nonce),
+        ]))
+        h2 { "Transactions" }
+        (table("transactions", rows, txs.err().unwrap_or("None in the blocks that this node has.")))
+        (next_page_link(txs.ok().and_then(|list| list.after)))
+    }
 }
 
 /// Renders the status of a transaction and its position in the chain.
-pub(crate) fn transaction(document: &Value) -> Html {
-    fields(document, "id status height index result job")
+pub(crate) fn transaction(tx: &Transaction) -> Markup {
+    let result = tx.result.as_ref().and_then(|result| serde_json::to_string(result).ok());
+    fields(&[
+        cell("id", Id(tx.id)),
+        cell("status", Text(tx.status)),
+        cell("height", tx.height),
+        cell("index", tx.index),
+        cell("result", result),
+        cell("job", tx.job),
+    ])
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api::accounts::{AccountSchema, AccountTransaction, AccountTransactionListSchema};
+    use protocol::digest::{Address, TxId};
+    use protocol::tx::TxKind;
+    use protocol::units::{Amount, Height};
 
     use super::*;
 
     #[test]
     fn an_account_lists_its_transactions() {
-        let document = json!({"address": "pal1a", "balance": "5"});
-        let row = json!({
-            "id": "12ab", "height": 7, "index": 0, "kind": "transfer",
-            "from": "pal1b", "to": "pal1a", "amount": "1500000", "error": null,
-        });
-        let page = |txs| account(&document, &txs).into_string();
-        let listed = page(json!({"txs": [row], "after": "12ab"}));
-        for part in ["/tx/12ab", "/blocks/7", "/accounts/pal1b", "1.5 PAL", "?after=12ab"] {
+        let (address, sender) = (Address([1; 20]), Address([2; 20]));
+        let owner =
+            Account { schema: AccountSchema, address, balance: Amount(5), nonce: 0, next_nonce: 0 };
+        let row = AccountTransaction {
+            id: TxId::ZERO,
+            height: Height(7),
+            index: 0,
+            kind: TxKind::Transfer,
+            from: Some(sender),
+            to: Some(address),
+            amount: Some(Amount(1_500_000)),
+            error: None,
+        };
+        let page = |txs, after| {
+            let list = AccountTransactionList {
+                schema: AccountTransactionListSchema,
+                address,
+                txs,
+                after,
+            };
+            account(&owner, Ok(&list)).into_string()
+        };
+        let listed = page(vec![row], Some(TxId::ZERO));
+        for part in
+            ["/tx/0000", "/blocks/7", &format!("/accounts/{sender}"), "1.5 PAL", "?after=0000"]
+        {
             assert!(listed.contains(part), "{part}: {listed}");
         }
-        let empty = page(json!({"txs": [], "after": null}));
+        let empty = page(Vec::new(), None);
         assert!(empty.contains("None in the blocks") && !empty.contains("?after"));
-        let unavailable = page(json!({"unavailable": "the index is being built"}));
+        let unavailable = account(&owner, Err("the index is being built")).into_string();
         assert!(unavailable.contains("the index is being built"));
         assert!(!unavailable.contains("None in the blocks"));
     }

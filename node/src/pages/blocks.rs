@@ -1,65 +1,80 @@
 //! Explorer pages for the list of recent blocks, and for one block with its signatures and
 //! transactions.
 
-use serde_json::{Value, json};
+use api::blocks::Block;
+use maud::{Markup, html};
+use protocol::digest::ValidatorId;
+use protocol::units::Height;
 
 use super::chart::signatures;
-use super::markup::{Html, html};
-use super::table::{fields, next_page_link, rows, table};
-use crate::pages::number;
+use super::format::Id;
+use super::table::{cell, fields, next_page_link, table};
 
 /// Renders one page of blocks, newest first.
-pub(crate) fn list(document: &Value) -> Html {
-    let rows = rows(document, "blocks");
-    let columns = "height time_ms transactions=txs signatures=signers round builder id";
-    let last = rows.last().map_or(0, |row| number(row, "height"));
+pub(crate) fn list(blocks: &[Block]) -> Markup {
+    let rows = blocks.iter().map(|block| {
+        [
+            cell("height", block.height),
+            cell("time", block.time_ms),
+            cell("transactions", block.txs.len()),
+            cell("signatures", block.signers.len()),
+            cell("round", block.round.0),
+            cell("builder", block.builder),
+            cell("id", Id(block.id)),
+        ]
+    });
     // The next page continues below the last height shown; block 1 is the oldest.
-    let after = if last > 1 { json!(last) } else { Value::Null };
-    let empty =
-        html!("No block yet: <code>palisade status --why</code> says what the chain waits for.");
-    html!("{}{}", table("block-rows", columns, &rows, &empty), next_page_link(&after))
+    let after = blocks.last().map(|block| block.height).filter(|last| *last > Height(1));
+    let empty = html! {
+        "No block yet: " code { "palisade status --why" } " says what the chain waits for."
+    };
+    html! { (table("block-rows", rows, empty)) (next_page_link(after)) }
 }
 
 /// Renders one block. `validators` are the ids of the validator set at its height, or empty if
 /// the chain index does not have that set. In that case the page knows only the signers, so it
 /// shows no validator as missing, even if some did not sign.
-pub(crate) fn show(block: &Value, validators: &[String]) -> Html {
-    let signers = rows(block, "signers");
-    let is_signed = |id: &String| signers.iter().any(|signer| *signer == id);
-    let signed: Vec<bool> = validators.iter().map(is_signed).collect();
-    let missing = validators.iter().filter(|id| !is_signed(id));
-    let missing: Vec<Value> = missing.map(|id| json!({"validator": id})).collect();
-    let missing: Vec<&Value> = missing.iter().collect();
-    let txs = rows(block, "txs").into_iter();
-    let txs: Vec<Value> = txs.map(|id| json!({"transaction": id})).collect();
-    let txs: Vec<&Value> = txs.iter().collect();
-    let names = "height id time_ms builder round parent state_root";
-    html!(
-        r#"{}
-        <h2>Signatures</h2><div id="signatures">{}<p>{} of {} validators.</p></div>
-        <h3>Missing</h3>{}
-        <h2>Transactions</h2>{}"#,
-        fields(block, names),
-        signatures(&signed),
-        signers.len(),
-        validators.len().max(signers.len()),
-        table("missing", "validator", &missing, &html!("None.")),
-        table("transactions", "transaction", &txs, &html!("None."))
-    )
+pub(crate) fn show(block: &Block, validators: &[ValidatorId]) -> Markup {
+    let signers = &block.signers;
+    let signed: Vec<bool> = validators.iter().map(|id| signers.contains(id)).collect();
+    let missing = validators.iter().filter(|id| !signers.contains(id));
+    html! {
+        (fields(&[
+            cell("height", block.height),
+            cell("id", Id(block.id)),
+            cell("time", block.time_ms),
+            cell("builder", block.builder),
+            cell("round", block.round.0),
+            cell("parent", Id(block.parent)),
+            cell("state root", Id(block.state_root)),
+        ]))
+        h2 { "Signatures" }
+        div #signatures {
+            (signatures(&signed))
+            p { (signers.len()) " of " (validators.len().max(signers.len())) " validators." }
+        }
+        h3 { "Missing" }
+        (table("missing", missing.map(|id| [cell("validator", id)]), "None."))
+        h2 { "Transactions" }
+        (table("transactions", block.txs.iter().map(|id| [cell("transaction", id)]), "None."))
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::digest::TxId;
+
     use super::*;
+    use crate::pages::samples;
 
     #[test]
     fn validators_that_did_not_sign_are_listed() {
-        let block = json!({"height": 7, "signers": ["a", "c"], "txs": ["12ab"]});
-        let validators = ["a", "b", "c"].map(str::to_owned);
-        let page = show(&block, &validators).into_string();
-        assert!(page.contains("2 of 3 validators") && page.contains("/validators/b"), "{page}");
-        assert!(!page.contains("/validators/a") && page.contains("/tx/12ab"), "{page}");
-        let list = |height: u64| list(&json!({"blocks": [{"height": height}]})).into_string();
+        let [a, b, c] = [1, 2, 3].map(samples::validator_id);
+        let block = Block { signers: vec![a, c], txs: vec![TxId::ZERO], ..samples::block(7) };
+        let page = show(&block, &[a, b, c]).into_string();
+        assert!(page.contains("2 of 3 validators") && page.contains(&b.to_text()), "{page}");
+        assert!(!page.contains(&a.to_text()) && page.contains("/tx/0000"), "{page}");
+        let list = |height| list(&[samples::block(height)]).into_string();
         assert!(list(7).contains("?after=7") && !list(1).contains("?after"));
     }
 }

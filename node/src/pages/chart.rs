@@ -1,50 +1,60 @@
 //! Small charts for the explorer's pages, as inline SVG. They are hidden from screen readers,
 //! because the explorer's tables show the same data as text.
 
-use super::markup::{Html, html};
+use maud::{Markup, Render, html};
+
+use super::format::Format;
+
+/// A drawing that is stretched to the size of its element.
+fn svg(width: impl Render, height: u64, shapes: &Markup) -> Markup {
+    html! {
+        svg viewBox={ "0 0 " (width) " " (height) } preserveAspectRatio="none" aria-hidden="true" {
+            (shapes)
+        }
+    }
+}
 
 /// Draws a bar chart with one bar per value, scaled so that the largest value has the full height.
-pub(super) fn bars(label: &str, values: &[u64]) -> Html {
+pub(super) fn bars(label: &str, values: &[u64]) -> Markup {
     let largest = values.iter().copied().max().unwrap_or_default().max(1);
-    let bar = |(x, value): (usize, &u64)| {
-        let height = value.saturating_mul(100) / largest;
-        let top = 100 - height;
-        html!(r#"<rect x="{}" y="{}" width="0.8" height="{}"/>"#, x, top, height)
+    let bars = html! {
+        @for (x, value) in values.iter().enumerate() {
+            @let height = value.saturating_mul(100) / largest;
+            rect x=(x) y=(100 - height) width="0.8" height=(height) {}
+        }
     };
-    let bars: Vec<Html> = values.iter().enumerate().map(bar).collect();
-    html!(
-        r#"<figure><figcaption>{}</figcaption><svg viewBox="0 0 {} 100" preserveAspectRatio="none" aria-hidden="true">{}</svg></figure>"#,
-        label,
-        values.len().max(1),
-        bars.as_slice()
-    )
+    html! { figure { figcaption { (label) } (svg(values.len().max(1), 100, &bars)) } }
 }
 
 /// Draws one mark per expected signature. Missing signatures have a different colour.
-pub(super) fn signatures(is_signed: &[bool]) -> Html {
-    let mark = |(x, is_signed): (usize, &bool)| {
-        let class = if *is_signed { "signed" } else { "missing" };
-        html!(r#"<rect class="{}" x="{}" width="0.8" height="1"/>"#, class, x)
+pub(super) fn signatures(is_signed: &[bool]) -> Markup {
+    let marks = html! {
+        @for (x, is_signed) in is_signed.iter().enumerate() {
+            rect class=(if *is_signed { "signed" } else { "missing" }) x=(x) width="0.8" height="1" {}
+        }
     };
-    let marks: Vec<Html> = is_signed.iter().enumerate().map(mark).collect();
-    html!(
-        r#"<svg viewBox="0 0 {} 1" preserveAspectRatio="none" aria-hidden="true">{}</svg>"#,
-        is_signed.len().max(1),
-        marks.as_slice()
-    )
+    svg(is_signed.len().max(1), 1, &marks)
 }
 
-/// Draws the timeline of one committee member of a job. The first segment ends when the member
-/// commits to its result, and the second when it reveals the result. `commit` and `reveal` count
-/// blocks since the job's inclusion; `blocks` is the length of the whole timeline.
-pub(super) fn lane(commit: u64, reveal: u64, blocks: u64) -> Html {
-    html!(
-        r#"<svg viewBox="0 0 {} 1" preserveAspectRatio="none" aria-hidden="true"><rect class="runs" width="{}" height="1"/><rect class="waits" x="{}" width="{}" height="1"/></svg>"#,
-        blocks,
-        commit,
-        commit,
-        reveal.saturating_sub(commit)
-    )
+/// The timeline of one seat of a job, in blocks since the job's inclusion. The first segment ends
+/// when the seat commits to its result, and the second when it reveals the result.
+pub(super) struct Lane {
+    pub(super) commit: u64,
+    pub(super) reveal: u64,
+    /// Length of the whole timeline.
+    pub(super) blocks: u64,
+}
+
+impl Format for Lane {
+    const CLASS: Option<&'static str> = Some("lane");
+
+    fn format(&self) -> Markup {
+        let segments = html! {
+            rect.runs width=(self.commit) height="1" {}
+            rect.waits x=(self.commit) width=(self.reveal.saturating_sub(self.commit)) height="1" {}
+        };
+        svg(self.blocks, 1, &segments)
+    }
 }
 
 #[cfg(test)]

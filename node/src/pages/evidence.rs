@@ -1,57 +1,81 @@
 //! Explorer pages for slashes and for evidence of double signing.
 
+use api::evidence::{Evidence, EvidenceMessages, Slash};
+use maud::{Markup, html};
 use protocol::evidence::{Equivocation, EvidenceKind};
-use serde_json::Value;
 
-use super::markup::{Html, html};
-use super::table::{fields, rows, table};
-use crate::pages::text;
+use super::format::Text;
+use super::table::{cell, fields, table};
 
 /// Evidence and slashes of the whole chain, newest first.
-pub(crate) fn list(evidence: &Value, slashes: &Value) -> Html {
-    let (mut evidence, mut slashes) = (rows(evidence, "evidence"), rows(slashes, "slashes"));
-    evidence.reverse();
-    slashes.reverse();
-    html!("{}<h2>Slashes</h2>{}", evidence_table(&evidence), slash_table(&slashes))
+pub(crate) fn list(evidence: &[Evidence], slashes: &[Slash]) -> Markup {
+    html! {
+        (evidence_table(evidence.iter().rev()))
+        h2 { "Slashes" }
+        (slash_table(slashes.iter().rev()))
+    }
 }
 
-pub(super) fn evidence_table(rows: &[&Value]) -> Html {
-    let columns = "evidence=id kind validator height included_at reporter";
-    let empty = html!(
-        "None. On a local testnet <code>palisade testnet byzantine mallory double-vote</code> creates evidence."
-    );
-    table("evidence-rows", columns, rows, &empty)
+pub(super) fn evidence_table<'a>(evidence: impl Iterator<Item = &'a Evidence>) -> Markup {
+    let rows = evidence.map(|evidence| {
+        [
+            cell("evidence", evidence.id),
+            cell("kind", Text(evidence.kind)),
+            cell("validator", evidence.validator),
+            cell("height", evidence.height),
+            cell("included at", evidence.included_at),
+            cell("reporter", evidence.reporter),
+        ]
+    });
+    let empty = html! {
+        "None. On a local testnet " code { "palisade testnet byzantine mallory double-vote" }
+        " creates evidence."
+    };
+    table("evidence-rows", rows, empty)
 }
 
-pub(super) fn slash_table(rows: &[&Value]) -> Html {
-    let columns = "height validator offence amount burned job";
-    table("slash-rows", columns, rows, &html!("None."))
+pub(super) fn slash_table<'a>(slashes: impl Iterator<Item = &'a Slash>) -> Markup {
+    let rows = slashes.map(|slash| {
+        [
+            cell("height", slash.height),
+            cell("validator", slash.validator),
+            cell("offence", Text(slash.offence)),
+            cell("amount", slash.amount),
+            cell("burned", slash.burned),
+            cell("job", slash.job),
+        ]
+    });
+    table("slash-rows", rows, "None.")
 }
 
-/// Renders one piece of evidence with its two conflicting messages. `messages` is null if the node
-/// has pruned the block that contains them.
-pub(crate) fn show(evidence: &Value, messages: &Value) -> Html {
-    let (first, second) = (text(messages, "first"), text(messages, "second"));
+/// Renders one piece of evidence with its two conflicting messages. `messages` is `None` if the
+/// node has pruned the block that contains them.
+pub(crate) fn show(evidence: &Evidence, messages: Option<&EvidenceMessages>) -> Markup {
+    let (first, second) = messages.map(|pair| (&*pair.first, &*pair.second)).unwrap_or_default();
     let [first_summary, second_summary] = describe_messages(first, second).unwrap_or_default();
-    html!(
-        r#"{}
-        <h2>First message</h2><p>{}</p><pre id="message-a">{}</pre>
-        <h2>Second message</h2><p>{}</p><pre id="message-b">{}</pre>
-        <p><a href="/v1/evidence/{}/raw">Both messages as JSON</a></p>"#,
-        fields(evidence, "kind validator height round included_at reporter"),
-        first_summary,
-        first,
-        second_summary,
-        second,
-        evidence["id"]
-    )
+    html! {
+        (fields(&[
+            cell("kind", Text(evidence.kind)),
+            cell("validator", evidence.validator),
+            cell("height", evidence.height),
+            cell("round", evidence.round.map(|round| round.0)),
+            cell("included at", evidence.included_at),
+            cell("reporter", evidence.reporter),
+        ]))
+        h2 { "First message" }
+        p { (first_summary) }
+        pre #message-a { (hex::encode(first)) }
+        h2 { "Second message" }
+        p { (second_summary) }
+        pre #message-b { (hex::encode(second)) }
+        p { a href={ "/v1/evidence/" (evidence.id) "/raw" } { "Both messages as JSON" } }
+    }
 }
 
-/// Decodes two conflicting messages from hexadecimal and describes each in a short phrase. Returns
-/// `None` if they are not a pair of votes or of proposals.
-fn describe_messages(first: &str, second: &str) -> Option<[String; 2]> {
-    let (first, second) = (hex::decode(first).ok()?, hex::decode(second).ok()?);
-    let parse = |kind| Equivocation::parse(kind, &first, &second);
+/// Describes each of two conflicting messages in a short phrase. Returns `None` if they are not a
+/// pair of votes or of proposals.
+fn describe_messages(first: &[u8], second: &[u8]) -> Option<[String; 2]> {
+    let parse = |kind| Equivocation::parse(kind, first, second);
     let pair = parse(EvidenceKind::DoubleVote).or_else(|_| parse(EvidenceKind::DoubleProposal));
     Some(match pair.ok()? {
         Equivocation::Votes(a, b) => [a.message, b.message].map(|vote| {
@@ -66,15 +90,16 @@ fn describe_messages(first: &str, second: &str) -> Option<[String; 2]> {
 
 #[cfg(test)]
 mod tests {
+    use api::evidence::EvidenceMessagesSchema;
     use protocol::digest::{BlockId, ChainId, sha256};
     use protocol::envelope::seal_vote;
     use protocol::keys::SecretKey;
     use protocol::signed::Signed;
     use protocol::units::{Height, Round};
     use protocol::vote::{Vote, VoteKind};
-    use serde_json::json;
 
     use super::*;
+    use crate::pages::samples;
 
     #[test]
     fn both_messages_say_what_was_signed() {
@@ -87,12 +112,18 @@ mod tests {
                 block,
                 signer: key.public(),
             };
-            hex::encode(seal_vote(&Signed::sign(vote, &key, &ChainId::ZERO)))
+            seal_vote(&Signed::sign(vote, &key, &ChainId::ZERO))
         };
-        let block = BlockId(sha256(b"block"));
-        let (first, second) = (vote(Some(block)), vote(None));
-        let messages = json!({"first": first, "second": second});
-        let page = show(&json!({"id": "ab"}), &messages).into_string();
+        let (block, evidence) = (BlockId(sha256(b"block")), samples::evidence(1));
+        let messages = EvidenceMessages {
+            schema: EvidenceMessagesSchema,
+            id: evidence.id,
+            kind: evidence.kind,
+            first: vote(Some(block)),
+            second: vote(None),
+        };
+        let page = show(&evidence, Some(&messages)).into_string();
+        let (first, second) = (hex::encode(messages.first), hex::encode(messages.second));
         for part in [
             format!("<p>Precommit for block {block}</p><pre id=\"message-a\">{first}</pre>"),
             format!("<p>Precommit for no block</p><pre id=\"message-b\">{second}</pre>"),

@@ -1,114 +1,193 @@
 //! Explorer pages for the list of recent jobs, and for one job with its seats, escrow and events.
-//!
-//! A seat is a validator's place in the job's committee. Each seat runs the job, commits to a hash
-//! of its result, and then reveals the result.
 
-use serde_json::Value;
+use api::events::{EscrowEvent, Event, EventFields, ExecutionEvent, JobEvent, StakingEvent};
+use api::jobs::{Job, JobList};
+use maud::{Markup, html};
+use protocol::units::Height;
 
-use super::chart::lane;
-use super::markup::{Html, html};
-use super::member::member;
-use super::table::{fields, paginated_table, rows, table, table_of};
-use crate::pages::number;
+use super::chart::Lane;
+use super::format::{Format as _, Id, Link, State};
+use super::table::{Cell, cell, fields, next_page_link, table};
 
 /// Renders one page of the job list.
-pub(crate) fn list(document: &Value) -> Html {
-    let columns = "job=id state client paid inclusion_height end_height";
-    let empty = html!(
-        "No recent job: <code>palisade job submit --model examples/digits/digits.onnx --input examples/digits/samples/digit-00.npy</code> runs one."
-    );
-    paginated_table(("job-rows", "jobs"), columns, document, &empty)
+pub(crate) fn list(list: &JobList) -> Markup {
+    let rows = list.jobs.iter().map(|job| {
+        [
+            cell("job", job.id),
+            cell("state", State(job.state.name())),
+            cell("client", job.client),
+            cell("paid", job.paid),
+            cell("inclusion height", job.inclusion_height),
+            cell("end height", job.end_height),
+        ]
+    });
+    let empty = html! {
+        "No recent job: "
+        code {
+            "palisade job submit --model examples/digits/digits.onnx "
+            "--input examples/digits/samples/digit-00.npy"
+        }
+        " runs one."
+    };
+    html! { (table("job-rows", rows, empty)) (next_page_link(list.after)) }
 }
 
-/// Renders one job from its API document and the document with its events.
-pub(crate) fn show(job: &Value, events: &Value) -> Html {
-    let job_fields = "id state reason client model=model_root input outcome \
-        result_root fuel fuel_limit inclusion_height end_height";
-    let escrow_fields = "payer locked paid fee burned refunded paid_from_slashes compensated";
-    let columns = "height name seat validator amount transaction=tx";
-    html!(
-        r#"{}
-        <h2>Seats</h2><p>{}</p>{}
-        <h2>Escrow</h2><div id="escrow">{}</div>
-        <h2>Events</h2>{}"#,
-        fields(job, job_fields),
-        agreement(job),
-        timeline(job),
-        fields(job, escrow_fields),
-        table("events", columns, &rows(events, "events"), &html!("None."))
-    )
+/// Renders one job with its events.
+pub(crate) fn show(job: &Job, events: &[Event]) -> Markup {
+    html! {
+        (fields(&[
+            cell("id", Id(job.id)),
+            cell("state", State(job.state.name())),
+            cell("reason", &job.reason),
+            cell("client", job.client),
+            cell("model", Link("/models/", job.model_root)),
+            cell("input", Id(job.input)),
+            cell("outcome", job.outcome.map(|outcome| outcome.name())),
+            cell("result root", job.result_root.map(Id)),
+            cell("fuel", job.fuel.map(|fuel| fuel.0)),
+            cell("fuel limit", job.fuel_limit.0),
+            cell("inclusion height", job.inclusion_height),
+            cell("end height", job.end_height),
+        ]))
+        h2 { "Seats" }
+        p { (agreement(job)) }
+        (timeline(job))
+        h2 { "Escrow" }
+        div #escrow {
+            (fields(&[
+                cell("payer", job.payer),
+                cell("locked", job.locked),
+                cell("paid", job.paid),
+                cell("fee", job.fee),
+                cell("burned", job.burned),
+                cell("refunded", job.refunded),
+                cell("paid from slashes", job.paid_from_slashes),
+                cell("compensated", job.compensated),
+            ]))
+        }
+        h2 { "Events" }
+        (table("events", events.iter().map(event_row), "None."))
+    }
 }
 
 /// The number of seats that revealed the accepted result.
-fn agreement(job: &Value) -> Html {
-    let (seats, result) = (rows(job, "seats"), &job["result_root"]);
-    if result.is_null() {
-        return html!("The job has no accepted result.");
+fn agreement(job: &Job) -> String {
+    if job.result_root.is_none() {
+        return "The job has no accepted result.".to_owned();
     }
-    let agree = seats.iter().filter(|seat| seat["result_root"] == *result);
-    html!("{} of {} seats agree on the result.", agree.count(), seats.len())
+    let agree = job.seats.iter().filter(|seat| seat.result_root == job.result_root);
+    format!("{} of {} seats agree on the result.", agree.count(), job.seats.len())
 }
 
-/// Renders a table with one row per seat. Each row has a bar (`lane`) that spans the blocks from
-/// the job's inclusion to its end. The CSS class `n` aligns numbers to the right.
-fn timeline(job: &Value) -> Html {
-    let begin = number(job, "inclusion_height");
+/// Renders a table with one row per seat. Each row has a bar that spans the blocks from the job's
+/// inclusion to its end.
+fn timeline(job: &Job) -> Markup {
+    let since_inclusion = |height: Height| height.saturating_sub(job.inclusion_height).0;
     // `height` is the chain's current height. Once a job has ended, `deadline` is the height at
     // which it ended.
-    let end = number(job, "height").min(number(job, "deadline"));
-    let blocks = end.saturating_sub(begin).max(1);
-    let row = |seat: &Value| {
-        // `number` gives 0 if the seat has not committed or revealed; its bar then runs to the end.
-        let blocks_until = |key: &str| match number(seat, key) {
-            0 => blocks,
-            height => height.saturating_sub(begin).min(blocks),
+    let blocks = since_inclusion(job.height.min(job.deadline)).max(1);
+    // The bar of a seat that has not committed or revealed runs to the end.
+    let until = |height: Option<Height>| height.map_or(blocks, since_inclusion).min(blocks);
+    let rows = job.seats.iter().map(|seat| {
+        let (commit, reveal) = (until(seat.commit_height), until(seat.reveal_height));
+        let result = match seat.declined {
+            Some(failure) => failure.name().format(),
+            None => seat.result_root.map(Id).format(),
         };
-        let (commit, reveal) = (blocks_until("commit_height"), blocks_until("reveal_height"));
-        let answer = if seat["declined"].is_null() { "result_root" } else { "declined" };
-        html!(
-            r#"<tr><td>{}<td>{}<td class="lane">{}<td class="n">{}<td class="n">{}<td>{}<td class="n">{}"#,
-            member(seat, "moniker"),
-            member(seat, "validator"),
-            lane(commit, reveal, blocks),
-            member(seat, "commit_height"),
-            member(seat, "reveal_height"),
-            member(seat, answer),
-            member(seat, "paid")
-        )
+        [
+            cell("moniker", &seat.moniker),
+            cell("validator", seat.validator),
+            cell("until commit, until reveal", Lane { commit, reveal, blocks }),
+            cell("commit", seat.commit_height),
+            cell("reveal", seat.reveal_height),
+            cell("result", result),
+            cell("paid", seat.paid),
+        ]
+    });
+    table("timeline", rows, "The job has no committee yet.")
+}
+
+fn event_row(event: &Event) -> [Cell; 6] {
+    let (seat, validator, amount, tx) = match event.fields {
+        EventFields::Staking(StakingEvent::Slashed { validator, amount, .. }) => {
+            (None, Some(validator), Some(amount), None)
+        }
+        EventFields::Escrow(
+            EscrowEvent::Locked { amount, .. } | EscrowEvent::Refunded { amount, .. },
+        ) => (None, None, Some(amount), None),
+        EventFields::Escrow(EscrowEvent::Released { seat, amount, .. }) => {
+            (Some(seat), None, Some(amount), None)
+        }
+        EventFields::Escrow(EscrowEvent::Burned { amount, tx, .. }) => {
+            (None, None, Some(amount), tx)
+        }
+        EventFields::Jobs(JobEvent::Queued { tx, .. }) => (None, None, None, Some(tx)),
+        EventFields::Execution(
+            ExecutionEvent::Committed { seat, validator, tx, .. }
+            | ExecutionEvent::Revealed { seat, validator, tx, .. },
+        ) => (Some(seat), Some(validator), None, Some(tx)),
+        EventFields::Execution(ExecutionEvent::Declined { seat, validator, .. }) => {
+            (Some(seat), Some(validator), None, None)
+        }
+        _ => (None, None, None, None),
     };
-    let head = html!(
-        r#"<th>moniker<th>validator<th>until commit, until reveal<th class="n">commit<th class="n">reveal<th>result<th class="n">paid"#
-    );
-    let empty = html!("The job has no committee yet.");
-    table_of("timeline", &head, &rows(job, "seats"), row, &empty)
+    [
+        cell("height", event.height),
+        cell("name", event.fields.name()),
+        cell("seat", seat),
+        cell("validator", validator),
+        cell("amount", amount),
+        cell("transaction", tx),
+    ]
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api::jobs::{JobListSchema, Level, Seat, SeatFailure};
+    use protocol::digest::Digest;
+    use protocol::units::Amount;
 
     use super::*;
+    use crate::pages::samples;
 
     /// The chain deletes the records of old jobs, so the page must not claim that no job ever ran.
     #[test]
     fn an_empty_list_has_no_recent_job() {
-        let page = list(&json!({"jobs": []})).into_string();
-        assert!(page.contains("No recent job"), "{page}");
+        let page = list(&JobList { schema: JobListSchema, jobs: Vec::new(), after: None });
+        assert!(page.0.contains("No recent job"), "{page:?}");
     }
 
     #[test]
     fn seats_have_lanes_from_inclusion_to_end() {
-        let job = json!({
-            "inclusion_height": 10, "height": 90, "deadline": 20, "result_root": "aa",
-            "seats": [
-                {
-                    "moniker": "<b>", "commit_height": 14, "reveal_height": 17,
-                    "result_root": "aa", "paid": "10000",
-                },
-                {"declined": "no_show"},
-            ],
-        });
-        let page = show(&job, &Value::Null).into_string();
+        let absent = Seat {
+            seat: 1,
+            level: Level::Committee,
+            validator: samples::validator_id(1),
+            moniker: None,
+            commit_height: None,
+            reveal_height: None,
+            result_root: None,
+            declined: Some(SeatFailure::NoShow),
+            paid: Amount::ZERO,
+        };
+        let paid = Seat {
+            moniker: Some("<b>".to_owned()),
+            commit_height: Some(Height(14)),
+            reveal_height: Some(Height(17)),
+            result_root: Some(Digest::ZERO),
+            declined: None,
+            paid: Amount(10_000),
+            ..absent
+        };
+        let job = Job {
+            inclusion_height: Height(10),
+            height: Height(90),
+            deadline: Height(20),
+            result_root: paid.result_root,
+            seats: vec![paid, absent],
+            ..samples::job()
+        };
+        let page = show(&job, &[]).into_string();
         for part in [
             "1 of 2 seats agree",
             "<svg viewBox=\"0 0 10 1\"",

@@ -33,7 +33,8 @@ function isInUse(element) {
 
 function onBlock(message) {
   const height = document.getElementById("height");
-  if (height) height.textContent = JSON.parse(message.data).height;
+  // The id of an event is `<height>-<index>`.
+  if (height) height.textContent = message.lastEventId.split("-")[0];
   timer ??= setTimeout(refresh, REFRESH_MS);
 }
 

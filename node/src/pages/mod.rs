@@ -1,11 +1,12 @@
-//! HTML rendering for the explorer, the node's web interface. Pages are rendered mostly from the
-//! JSON documents of the HTTP API; this module reads no node state itself.
+//! HTML rendering for the explorer, the node's web interface. Pages are rendered from the response
+//! types of the crate `api`; this module reads no node state itself.
 //!
 //! ```text
-//! route -> api::pages (fetches the JSON) -> a submodule (renders the body) -> page (adds the rest)
+//! route -> server::pages (calls the API) -> a submodule (renders the body) -> page (adds the rest)
 //! ```
-//! Each subject has a submodule that builds its page bodies from [`table`]s. [`mod@member`] formats
-//! each cell according to the name of its JSON member, and [`markup`] escapes all text. Pages work
+//! Each subject has a submodule that builds its page bodies from [`table`]s, in which the type of a
+//! value selects its [`format`](mod@format). Monikers, model names and peers' agent strings are
+//! untrusted: `maud` escapes all text, and [`page`] makes control characters visible. Pages work
 //! without JavaScript. After new blocks, `live.js` fetches the page again and updates the elements
 //! that have an HTML id.
 
@@ -16,110 +17,115 @@ pub(crate) mod blocks;
 mod chart;
 pub(crate) mod docs;
 pub(crate) mod evidence;
+mod format;
 pub(crate) mod jobs;
-mod markup;
-mod member;
 pub(crate) mod models;
 pub(crate) mod network;
 mod overview;
+#[cfg(test)]
+mod samples;
 pub(crate) mod sandbox;
 pub(crate) mod search;
 mod table;
 pub(crate) mod validators;
 
-use api::Problem;
-use assets::{SCRIPT, STYLE};
-use markup::html;
-use member::member;
-use serde_json::Value;
+use api::status::Status;
+use api::{Problem, printable};
+use maud::{DOCTYPE, Markup, html};
 
 pub(crate) use assets::Asset;
-pub(crate) use markup::Html;
+use assets::{SCRIPT, STYLE};
+use format::{Format as _, State};
 pub(crate) use overview::Overview;
 
-/// Wraps `body` in a complete HTML page. `source` is the API path of the page's JSON document.
-/// `status` is the response of `/v1/status`, or null on error pages.
-pub(crate) fn page(title: &str, source: &str, status: &Value, body: &Html) -> String {
-    let page = html!(
-        r#"<!doctype html>
-<html lang="en">
-<head>
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<title>{} · Palisade</title>
-<link rel="icon" href="data:,">
-<link rel="stylesheet" href="/assets/{}">
-<script src="/assets/{}" defer></script>
-</head>
-<body>
-<header>
-{}
-<form id="search" action="/search" role="search">
-<input type="search" name="q" aria-label="Height, id, address or moniker" placeholder="height, id, address, moniker">
-<button>Search</button>
-</form>
-<nav>
-<a href="/">Overview</a> <a href="/blocks">Blocks</a> <a href="/validators">Validators</a>
-<a href="/jobs">Jobs</a> <a href="/models">Models</a> <a href="/evidence">Evidence</a>
-<a href="/network">Network</a> <a href="/sandbox">Sandbox</a> <a href="/audit">Audit</a>
-<a href="/docs">API</a>
-</nav>
-</header>
-<main>
-<h1>{}</h1>
-{}
-</main>
-<footer><a href="{}">This page as JSON</a></footer>
-</body>
-</html>
-"#,
-        title,
-        STYLE.name,
-        SCRIPT.name,
-        chain_state(status),
-        title,
-        body,
-        source
-    );
-    page.into_string()
-}
+/// Paths and labels of the navigation links.
+const NAVIGATION: [(&str, &str); 10] = [
+    ("/", "Overview"),
+    ("/blocks", "Blocks"),
+    ("/validators", "Validators"),
+    ("/jobs", "Jobs"),
+    ("/models", "Models"),
+    ("/evidence", "Evidence"),
+    ("/network", "Network"),
+    ("/sandbox", "Sandbox"),
+    ("/audit", "Audit"),
+    ("/docs", "API"),
+];
 
-/// Renders the chain's name, its height and the sync state for the page header.
-fn chain_state(status: &Value) -> Html {
-    if status.is_null() {
-        return Html::default();
-    }
-    html!(
-        r#"<p>{} at height <b id="height">{}</b> <span id="health">{}</span></p>"#,
-        status["chain_name"],
-        status["height"],
-        member(&status["sync"], "state")
-    )
+/// Wraps `body` in a complete HTML page. `source` is the API path of the page's JSON document.
+/// Error pages have no `status`.
+pub(crate) fn page(title: &str, source: &str, status: Option<&Status>, body: &Markup) -> String {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Palisade" }
+                link rel="icon" href="data:,";
+                link rel="stylesheet" href={ "/assets/" (STYLE.name) };
+                script src={ "/assets/" (SCRIPT.name) } defer {}
+            }
+            body {
+                header {
+                    @if let Some(status) = status {
+                        p {
+                            (status.chain_name) " at height " b #height { (status.height.0) } " "
+                            span #health { (State(status.sync.name()).format()) }
+                        }
+                    }
+                    form #search action="/search" role="search" {
+                        input type="search" name="q" aria-label="Height, id, address or moniker"
+                            placeholder="height, id, address, moniker";
+                        button { "Search" }
+                    }
+                    nav {
+                        @for (path, label) in NAVIGATION { a href=(path) { (label) } " " }
+                    }
+                }
+                main { h1 { (title) } (body) }
+                footer { a href=(source) { "This page as JSON" } }
+            }
+        }
+    };
+    // The templates contain no control characters, so this changes only untrusted text.
+    printable(&page.into_string()) + "\n"
 }
 
 /// The page for a request that failed.
 pub(crate) fn error(problem: &Problem, request_id: &str) -> String {
-    let body = html!(
-        "<p>{}</p><p>{}</p><p>Code <code>{}</code>, request <code>{}</code></p>",
-        problem.detail,
-        problem.hint,
-        problem.code.as_str(),
-        request_id
-    );
+    let body = html! {
+        p { (problem.detail) }
+        p { (problem.hint) }
+        p { "Code " code { (problem.code.as_str()) } ", request " code { (request_id) } }
+    };
     // `kind` is the path `/v1/problems/{code}`, whose JSON document describes the error code.
-    page(&problem.title, &problem.kind, &Value::Null, &body)
+    page(&problem.title, &problem.kind, None, &body)
 }
 
-/// The string field `key` of a JSON object; empty if there is none.
-pub(crate) fn text<'a>(value: &'a serde_json::Value, key: &str) -> &'a str {
-    value.get(key).and_then(serde_json::Value::as_str).unwrap_or_default()
-}
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
 
-/// The field `key` of a JSON object, given as a number or a decimal string; 0 if there is none.
-pub(crate) fn number(value: &serde_json::Value, key: &str) -> u64 {
-    match value.get(key) {
-        Some(serde_json::Value::String(text)) => text.parse().unwrap_or_default(),
-        Some(other) => other.as_u64().unwrap_or_default(),
-        None => 0,
+    use super::*;
+
+    /// An unescaped right-to-left override would reverse the text after it.
+    #[test]
+    fn control_characters_are_visible_anywhere_on_a_page() {
+        let text = "a\u{202e}\x1b";
+        let page = page(text, text, None, &html! { (text) });
+        assert_eq!(page.matches("a\\u{202e}\\u{1b}").count(), 4, "{page}");
+    }
+
+    proptest! {
+        /// Goal: text can neither close an attribute nor open an element.
+        #[test]
+        fn text_never_becomes_markup(text in "(\\PC|[<>&\"'\n]){0,40}") {
+            let markup = |text: &str| {
+                let page = page(text, text, None, &text.format());
+                page.matches(['<', '>', '"', '\n']).collect::<String>()
+            };
+            prop_assert_eq!(markup(&text), markup(""));
+        }
     }
 }

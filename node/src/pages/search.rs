@@ -1,29 +1,28 @@
 //! Explorer page for the results of a search.
 
-use serde_json::Value;
+use api::search::SearchResult;
+use maud::{Markup, html};
 
-use super::markup::{Html, html};
-use super::table::{rows, table_of};
-use crate::pages::text;
+use super::format::Text;
+use super::table::{cell, table};
 
 /// Returns the explorer path for a search result, which is its API path without `/v1`.
-pub(crate) fn page_of(result: &Value) -> &str {
-    text(result, "path").trim_start_matches("/v1")
+pub(crate) fn page_of(result: &SearchResult) -> &str {
+    result.path.trim_start_matches("/v1")
 }
 
 /// Renders the matches for `query`, or a usage hint if `query` is empty.
-pub(crate) fn results(query: &str, document: &Value) -> Html {
-    if query.is_empty() {
-        return html!(
-            "<p>Search for a height, an id or its first eight digits, an address, or a moniker.</p>"
-        );
+pub(crate) fn results(query: &str, found: &[SearchResult]) -> Markup {
+    let rows = found.iter().map(|result| {
+        let link = html! { a href=(page_of(result)) { (result.id) } };
+        [cell("kind", Text(result.kind)), cell("id", link)]
+    });
+    html! {
+        @if query.is_empty() {
+            p { "Search for a height, an id or its first eight digits, an address, or a moniker." }
+        } @else {
+            p { "Results for " b { (query) } }
+            (table("results", rows, "No matching id or name."))
+        }
     }
-    let row = |result: &Value| {
-        let (kind, id) = (&result["kind"], &result["id"]);
-        html!(r#"<tr><td>{}<td><a href="{}">{}</a>"#, kind, page_of(result), id)
-    };
-    let found = rows(document, "results");
-    let nothing = html!("No matching id or name.");
-    let results = table_of("results", &html!("<th>kind<th>id"), &found, row, &nothing);
-    html!("<p>Results for <b>{}</b></p>{}", query, results)
 }

@@ -6,27 +6,18 @@
 use std::sync::Arc;
 
 use api::{ErrorCode, Problem};
+use maud::Markup;
 use protocol::keys::PublicKey;
-use protocol::units::Height;
-use serde_json::{Value, json};
 
 use super::api_state::ApiState;
 use super::request::{ApiRequest, parse_query};
-use super::response::{ApiResponse, ApiResult, IntoResponse};
+use super::response::{ApiResponse, ApiResult};
 use super::{
     accounts, audit, blocks, chain, evidence, jobs, models, network, sandbox, search, txs,
     validators,
 };
 use crate::history::index_problem;
-use crate::pages::{self, Asset, Html, Overview, number};
-
-/// Extracts the JSON document from the result of an API handler.
-fn document(response: Result<impl IntoResponse, Problem>) -> Result<Value, Problem> {
-    match response?.into_response()? {
-        ApiResponse::Json(document) | ApiResponse::Status(_, document) => Ok(document),
-        other => Err(Problem::new(ErrorCode::Internal, format!("no document: {other:?}"))),
-    }
-}
+use crate::pages::{self, Asset, Overview};
 
 /// Renders a page with the status of the chain in its header. `source` is the API path of the JSON
 /// that the page shows.
@@ -35,107 +26,99 @@ fn page_with_source(
     request: &ApiRequest,
     title: &str,
     source: &str,
-    body: &Html,
+    body: &Markup,
 ) -> ApiResult {
-    let status = document(chain::status(shared, request))?;
-    Ok(ApiResponse::Page(pages::page(title, source, &status, body)))
+    let status = chain::status(shared, request)?;
+    Ok(ApiResponse::Page(pages::page(title, source, Some(&status), body)))
 }
 
 /// Renders a page whose JSON source has the same path with the prefix `/v1`.
-fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Html) -> ApiResult {
+fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Markup) -> ApiResult {
     let source = format!("/v1{}", request.target);
     page_with_source(shared, request, title, &source, body)
 }
 
 /// `GET /`: the state of the chain and of this node.
 pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let status = document(chain::status(&shared, &request))?;
+    let status = chain::status(&shared, &request)?;
     let body = Overview {
         status: &status,
-        blocks: &document(blocks::list(shared.clone(), request.clone()).await)?,
-        validators: &document(validators::list(&shared, &request))?,
-        jobs: &document(jobs::list(&shared, &request))?,
-        slashes: &document(evidence::slashes(&shared, &request))?,
+        blocks: &blocks::list(shared.clone(), request.clone()).await?.blocks,
+        validators: &validators::list(&shared, &request)?.validators,
+        jobs: &jobs::list(&shared, &request)?.jobs,
+        slashes: &evidence::slashes(&shared, &request)?.slashes,
     }
     .show();
-    let page = pages::page("Overview", "/v1/status", &status, &body);
-    Ok(ApiResponse::Page(page))
+    Ok(ApiResponse::Page(pages::page("Overview", "/v1/status", Some(&status), &body)))
 }
 
 pub(crate) async fn validator_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let list = document(validators::list(&shared, &request))?;
-    let body = pages::validators::list(&list);
-    page(&shared, &request, "Validators", &body)
+    let list = validators::list(&shared, &request)?;
+    page(&shared, &request, "Validators", &pages::validators::list(&list.validators))
 }
 
 pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let validator = document(validators::show(&shared, &request))?;
-    let id = validators::validator_id(&request)?;
-    let snapshot = shared.snapshot();
+    let details = validators::show(&shared, &request)?;
+    let (id, snapshot) = (details.validator.id, shared.snapshot());
     let is_validator_key = |key: &PublicKey| snapshot.state.key_holder(key) == Some(id);
     let signed = shared.history.signed_blocks(is_validator_key);
-    let evidence = document(evidence::list(&shared, &request))?;
-    let slashes = document(evidence::slashes(&shared, &request))?;
-    let body = pages::validators::show(&validator, &signed, &evidence, &slashes);
+    let evidence = evidence::list(&shared, &request)?.evidence;
+    let slashes = evidence::slashes(&shared, &request)?.slashes;
+    let body = pages::validators::show(&details, &signed, &evidence, &slashes);
     page(&shared, &request, "Validator", &body)
 }
 
 pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let list = document(blocks::list(shared.clone(), request.clone()).await)?;
-    page(&shared, &request, "Blocks", &pages::blocks::list(&list))
+    let list = blocks::list(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Blocks", &pages::blocks::list(&list.blocks))
 }
 
 pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    // The page needs the block as JSON, whatever the `Accept` header asks for.
+    // The page needs the block as a document, whatever the `Accept` header asks for.
     let request = ApiRequest { wants_bytes: false, ..request };
-    let block = document(blocks::show(shared.clone(), request.clone()).await)?;
-    let height = number(&block, "height");
-    let set = shared.history.index().validator_set(Height(height)).map_err(index_problem)?;
-    let set = set.unwrap_or_default();
-    let members = set.members().iter().map(|member| member.id.to_text());
-    let members: Vec<String> = members.collect();
-    let body = pages::blocks::show(&block, &members);
-    page(&shared, &request, "Block", &body)
+    let block = blocks::show(shared.clone(), request.clone()).await?.document();
+    let block =
+        block.ok_or_else(|| Problem::new(ErrorCode::Internal, "no document of the block"))?;
+    let set = shared.history.index().validator_set(block.height).map_err(index_problem)?;
+    let members: Vec<_> =
+        set.unwrap_or_default().members().iter().map(|member| member.id).collect();
+    page(&shared, &request, "Block", &pages::blocks::show(&block, &members))
 }
 
 pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let list = document(jobs::list(&shared, &request))?;
+    let list = jobs::list(&shared, &request)?;
     page(&shared, &request, "Jobs", &pages::jobs::list(&list))
 }
 
 pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let job = document(jobs::show(&shared, &request))?;
+    let job = jobs::show(&shared, &request)?;
     // A new job may have no events yet, because the chain index lags slightly behind the state.
-    let events = document(jobs::events(&shared, &request)).unwrap_or_default();
+    let events = jobs::events(&shared, &request).map(|list| list.events).unwrap_or_default();
     page(&shared, &request, "Job", &pages::jobs::show(&job, &events))
 }
 
 pub(crate) async fn evidence_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let evidence = document(evidence::list(&shared, &request))?;
-    let slashes = document(evidence::slashes(&shared, &request))?;
-    let body = pages::evidence::list(&evidence, &slashes);
-    page(&shared, &request, "Evidence", &body)
+    let evidence = evidence::list(&shared, &request)?.evidence;
+    let slashes = evidence::slashes(&shared, &request)?.slashes;
+    page(&shared, &request, "Evidence", &pages::evidence::list(&evidence, &slashes))
 }
 
 pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let evidence = document(evidence::show(&shared, &request))?;
+    let evidence = evidence::show(&shared, &request)?.evidence;
     // The block that contains the two conflicting messages may have been pruned.
-    let messages = evidence::raw(shared.clone(), request.clone()).await;
-    let body = pages::evidence::show(&evidence, &document(messages).unwrap_or_default());
-    page(&shared, &request, "Evidence", &body)
+    let messages = evidence::raw(shared.clone(), request.clone()).await.ok();
+    page(&shared, &request, "Evidence", &pages::evidence::show(&evidence, messages.as_ref()))
 }
 
 pub(crate) async fn peers(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let network = document(network::network(&shared, &request))?;
-    let peers = document(network::peers(&shared, &request))?;
-    let body = pages::network::show(&network, &peers);
-    page(&shared, &request, "Network", &body)
+    let network = network::network(&shared, &request)?;
+    let peers = network::peers(&shared, &request)?;
+    page(&shared, &request, "Network", &pages::network::show(&network, &peers))
 }
 
 pub(crate) async fn sandbox_runs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let sandbox = document(sandbox::sandbox(&shared, &request))?;
-    let body = pages::sandbox::show(&sandbox);
-    page(&shared, &request, "Sandbox", &body)
+    let sandbox = sandbox::sandbox(&shared, &request)?;
+    page(&shared, &request, "Sandbox", &pages::sandbox::show(&sandbox))
 }
 
 /// `GET /audit`: the newest records, or those before the index `?before`.
@@ -144,38 +127,37 @@ pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) ->
     let before = request.query_number("before", size)?.min(size);
     let query = audit::query_before(before, request.page_limit()?);
     request.query = parse_query(&query)?;
-    let records = document(audit::records(shared.clone(), request.clone()).await)?;
+    let records = audit::records(shared.clone(), request.clone()).await?.records;
     let source = format!("/v1/audit/records?{query}");
-    let body = pages::audit::show(&records);
-    page_with_source(&shared, &request, "Audit log", &source, &body)
+    page_with_source(&shared, &request, "Audit log", &source, &pages::audit::show(&records))
 }
 
 pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let list = document(models::list(shared.clone(), request.clone()).await)?;
+    let list = models::list(shared.clone(), request.clone()).await?;
     page(&shared, &request, "Models", &pages::models::list(&list))
 }
 
 pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let model = document(models::show(shared.clone(), request.clone()).await)?;
+    let model = models::show(shared.clone(), request.clone()).await?;
     page(&shared, &request, "Model", &pages::models::show(&model))
 }
 
 pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let account = document(accounts::account(shared.clone(), request.clone()).await)?;
-    let txs = document(accounts::txs(shared.clone(), request.clone()).await);
-    // `check.sync` means that transactions cannot be listed yet. The balance is still shown.
-    let txs = txs.or_else(|problem| match problem.code {
-        ErrorCode::CheckSync => Ok(json!({"unavailable": problem.detail})),
-        _ => Err(problem),
-    })?;
-    let body = pages::accounts::account(&account, &txs);
+    let account = accounts::account(shared.clone(), request.clone()).await?;
+    let body = match accounts::txs(shared.clone(), request.clone()).await {
+        Ok(txs) => pages::accounts::account(&account, Ok(&txs)),
+        // Transactions cannot be listed yet. The balance is still shown.
+        Err(problem) if problem.code == ErrorCode::CheckSync => {
+            pages::accounts::account(&account, Err(&problem.detail))
+        }
+        Err(problem) => return Err(problem),
+    };
     page(&shared, &request, "Account", &body)
 }
 
 pub(crate) async fn transaction(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let tx = document(txs::show(shared.clone(), request.clone()).await)?;
-    let body = pages::accounts::transaction(&tx);
-    page(&shared, &request, "Transaction", &body)
+    let tx = txs::show(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Transaction", &pages::accounts::transaction(&tx))
 }
 
 /// `GET /search?q=TEXT`: redirects to the page of the only match, or lists all matches.
@@ -183,23 +165,20 @@ pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiReques
     // HTML forms encode spaces as `+`.
     let text = request.query.remove("q").unwrap_or_default();
     let text = text.replace('+', " ").trim().to_owned();
-    let mut found = Value::Null;
+    let mut found = Vec::new();
     if !text.is_empty() {
         request.query.insert("q".to_owned(), text.clone());
-        found = document(search::search(shared.clone(), request.clone()).await)?;
+        found = search::search(shared.clone(), request.clone()).await?.results;
     }
-    if let Some([only]) = found["results"].as_array().map(Vec::as_slice) {
-        let page = pages::search::page_of(only).to_owned();
-        return Ok(ApiResponse::SeeOther(page));
+    if let [only] = found.as_slice() {
+        return Ok(ApiResponse::SeeOther(pages::search::page_of(only).to_owned()));
     }
-    let body = pages::search::results(&text, &found);
-    page(&shared, &request, "Search", &body)
+    page(&shared, &request, "Search", &pages::search::results(&text, &found))
 }
 
 /// `GET /docs`: the routes of the API.
 pub(crate) async fn docs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let body = pages::docs::show();
-    page_with_source(&shared, &request, "HTTP API", "/openapi.json", &body)
+    page_with_source(&shared, &request, "HTTP API", "/openapi.json", &pages::docs::show())
 }
 
 /// `GET /assets/{name}`: the style sheet or the script of the pages.
@@ -211,6 +190,6 @@ pub(crate) async fn asset(_: Arc<ApiState>, request: ApiRequest) -> ApiResult {
 
 /// `GET /openapi.json`: the description of this API.
 pub(crate) fn openapi(_: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
-    let document = pages::docs::OPENAPI.to_owned();
+    let document = api::openapi::json().to_owned();
     Ok(ApiResponse::Text("application/json", document))
 }

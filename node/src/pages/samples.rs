@@ -1,0 +1,133 @@
+//! Responses of the API for the tests of the pages, which replace the members that matter to them.
+
+use api::blocks::{Block, BlockSchema};
+use api::evidence::{Evidence, EvidenceKind};
+use api::jobs::{Job, JobSchema, JobState};
+use api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
+use api::validators::{Validator, ValidatorState, ValidatorStateDetail};
+use protocol::digest::{Address, BlockId, ChainId, Digest, EvidenceId, JobId, ValidatorId};
+use protocol::keys::SecretKey;
+use protocol::units::{Amount, Fuel, Height, Round, TimeMs};
+use protocol::vrf::VrfSecretKey;
+
+pub(super) fn validator_id(number: u8) -> ValidatorId {
+    ValidatorId(Digest([number; 32]))
+}
+
+pub(super) fn validator(number: u8) -> Validator {
+    let key = SecretKey::from_bytes(&[number; 32]).unwrap().public();
+    Validator {
+        id: validator_id(number),
+        moniker: String::new(),
+        operator: key.address(),
+        state: ValidatorState::Active,
+        detail: ValidatorStateDetail::Active,
+        stake: Amount::ZERO,
+        active_stake: Amount::ZERO,
+        jailed_until: None,
+        jail_cause: None,
+        misses: 0,
+        active_from: Height::ZERO,
+        seat_locked: Amount::ZERO,
+        peer_id: String::new(),
+        consensus_pk: key,
+        session_pk: key,
+        vrf_pk: VrfSecretKey::from_bytes(&[number; 32]).public(),
+        next_keys_from: None,
+    }
+}
+
+/// Evidence against the validator with this number.
+pub(super) fn evidence(validator: u8) -> Evidence {
+    Evidence {
+        id: EvidenceId::ZERO,
+        kind: EvidenceKind::DoubleVote,
+        validator: validator_id(validator),
+        height: Height(2),
+        round: Some(Round::ZERO),
+        included_at: Height(3),
+        reporter: Address::default(),
+    }
+}
+
+pub(super) fn block(height: u64) -> Block {
+    Block {
+        schema: BlockSchema,
+        height: Height(height),
+        id: BlockId::ZERO,
+        parent: Digest::ZERO,
+        state_root: Digest::ZERO,
+        time_ms: TimeMs::ZERO,
+        builder: ValidatorId::ZERO,
+        round: Round::ZERO,
+        txs: Vec::new(),
+        signers: Vec::new(),
+    }
+}
+
+pub(super) fn job() -> Job {
+    Job {
+        schema: JobSchema,
+        id: JobId::ZERO,
+        height: Height::ZERO,
+        client: Address::default(),
+        payer: Address::default(),
+        state: JobState::Settled,
+        reason: None,
+        outcome: None,
+        result_root: None,
+        fuel: None,
+        engine: 2,
+        model_root: Digest::ZERO,
+        input: Digest::ZERO,
+        fuel_limit: Fuel::ZERO,
+        k: 3,
+        locked: Amount::ZERO,
+        paid: Amount::ZERO,
+        paid_from_slashes: Amount::ZERO,
+        refunded: Amount::ZERO,
+        fee: Amount::ZERO,
+        burned: Amount::ZERO,
+        compensated: Amount::ZERO,
+        inclusion_height: Height::ZERO,
+        deadline: Height::ZERO,
+        end_height: None,
+        seats: Vec::new(),
+    }
+}
+
+/// The status of a node. `checks` are names, each with whether that check passes.
+pub(super) fn status(moniker: &str, checks: &[(&str, bool)]) -> Status {
+    let check = |&(name, ok): &(&str, bool)| Check {
+        check: name.to_owned(),
+        scope: CheckScope::Votes,
+        ok,
+        code: None,
+        detail: String::new(),
+        fix: None,
+    };
+    Status {
+        schema: StatusSchema,
+        height: Height::ZERO,
+        block_id: BlockId::ZERO,
+        state_root: Digest::ZERO,
+        chain_id: ChainId::ZERO,
+        chain_name: String::new(),
+        moniker: moniker.to_owned(),
+        validator: None,
+        standing: None,
+        peer_id: String::new(),
+        signing: false,
+        sync: SyncStatus::Synced { height: Height::ZERO, lag: 0 },
+        can_earn: false,
+        votes: false,
+        seats: false,
+        reason: None,
+        checks: checks.iter().map(check).collect(),
+        sandbox: SandboxStatus { tier: String::new(), open: true },
+        byzantine: None,
+        quiet: false,
+        plain_off_loopback: false,
+        version: String::new(),
+    }
+}
