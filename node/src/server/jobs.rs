@@ -24,7 +24,7 @@ use storage::chain_index::IndexedJob;
 use super::api_state::ApiState;
 use super::events::api_event;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
+use super::response::ReceiptFile;
 use super::seat_pay::SeatPay;
 use crate::history::index_problem;
 use crate::panic::run_blocking;
@@ -222,11 +222,12 @@ pub(crate) fn events(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Job
 }
 
 /// `GET /v1/jobs/{id}/receipt`: the receipt file, as `palisade verify receipt` reads it.
-pub(crate) async fn receipt(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn receipt(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<ReceiptFile, Problem> {
     let id = find_job_id(&shared, request.path_param(0))?;
     let history = shared.history.clone();
     let parts = run_blocking(move || history.receipt(&id)).await?;
-    let text = String::from_utf8(Receipt::of(&parts).to_bytes())
-        .map_err(|_| Problem::new(ErrorCode::Internal, "the receipt is not UTF-8"))?;
-    Ok(ApiResponse::Text("application/json", text))
+    Ok(ReceiptFile(Receipt::of(&parts)))
 }

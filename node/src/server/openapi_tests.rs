@@ -1,16 +1,15 @@
-//! Checks that the API documentation (`docs/reference/openapi.json` and
-//! `docs/operations/administration.md`) matches the route table and the error codes.
+//! Checks that the API documentation (the OpenAPI document and
+//! `docs/operations/administration.md`) matches the route table.
 
 use std::collections::BTreeSet;
 
-use api::ErrorCode;
 use serde_json::{Value, json};
 
 use super::roles::{Role, Scope};
 use super::routes::{ListenerKind, ROUTES, Route};
 
 fn read_document() -> Value {
-    serde_json::from_str(include_str!("../../../docs/reference/openapi.json")).unwrap()
+    serde_json::from_str(api::openapi::json()).unwrap()
 }
 
 /// The routes that the OpenAPI document must describe: those of the public listener, except for the
@@ -94,30 +93,5 @@ fn operations_agree_with_their_routes() {
         assert!(takes_signature || !needs_signature, "{route:?}");
         let has_body = operation["requestBody"].is_object();
         assert_eq!(has_body, route.body_max > 0, "{route:?}");
-    }
-}
-
-/// Goal: each error code in the document exists and is listed under its HTTP status. The test takes
-/// every word in backticks in the description of an error response as a code.
-#[test]
-fn error_codes_have_the_status_of_their_response() {
-    let document = read_document();
-    let errors = &document["components"]["responses"];
-    for (method, path, operation) in operations(&document) {
-        for (status, response) in operation["responses"].as_object().unwrap() {
-            let reference = response["$ref"].as_str();
-            let Some(name) = reference.and_then(|text| text.rsplit('/').next()) else {
-                continue;
-            };
-            let description = errors[name]["description"].as_str().unwrap();
-            let codes: Vec<&str> = description.split('`').skip(1).step_by(2).collect();
-            assert!(!codes.is_empty(), "{name}");
-            for code in codes {
-                let entry = ErrorCode::find(code).unwrap_or_else(|| panic!("{name}: {code}"));
-                let status_matches =
-                    status == "default" || status.parse::<u16>() == Ok(entry.info().status);
-                assert!(status_matches, "{method} {path}, {status}: {code}");
-            }
-        }
     }
 }

@@ -7,6 +7,7 @@ use actix_web::http::header::{
     WWW_AUTHENTICATE,
 };
 use api::endpoints::NoDocument;
+use api::receipt::Receipt;
 use api::{ErrorCode, Problem, ProblemResponse};
 use serde::Serialize;
 use serde_json::Value;
@@ -19,7 +20,7 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
     connect-src 'self'; img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; \
     form-action 'self'";
 
-/// Result of a route handler.
+/// Result of a route handler that returns no typed document.
 pub(crate) type ApiResult = Result<ApiResponse, Problem>;
 
 /// A document with another status than 200, or its binary encoding. A handler that always returns a
@@ -69,15 +70,29 @@ impl<T: Serialize> IntoResponse for Reply<T> {
 
     fn into_response(self) -> ApiResult {
         let (status, document) = match self {
-            Self::Ok(document) => (200, document),
-            Self::Accepted(document) => (202, document),
-            Self::Unavailable(document) => (503, document),
+            Self::Ok(document) => (StatusCode::OK, document),
+            Self::Accepted(document) => (StatusCode::ACCEPTED, document),
+            Self::Unavailable(document) => (StatusCode::SERVICE_UNAVAILABLE, document),
             Self::Bytes(bytes) => return Ok(ApiResponse::Bytes(bytes)),
         };
         // A `Value` has the members of its objects in alphabetical order.
         let value = serde_json::to_value(document)
             .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-        Ok(ApiResponse::Status(status, value))
+        Ok(ApiResponse::Json(status, value))
+    }
+}
+
+/// A receipt in the one encoding that verifiers accept, whose members are not in alphabetical order.
+#[derive(Debug)]
+pub(crate) struct ReceiptFile(pub(crate) Receipt);
+
+impl IntoResponse for ReceiptFile {
+    type Document = Receipt;
+
+    fn into_response(self) -> ApiResult {
+        let text = String::from_utf8(self.0.to_bytes())
+            .map_err(|_| Problem::new(ErrorCode::Internal, "the receipt is not UTF-8"))?;
+        Ok(ApiResponse::Text("application/json", text))
     }
 }
 
@@ -92,10 +107,8 @@ impl IntoResponse for ApiResponse {
 /// Response of a route handler.
 #[derive(Debug)]
 pub(crate) enum ApiResponse {
-    /// Status 200 with a JSON document.
-    Json(Value),
-    /// Status 202 with a JSON document, for work that has been accepted but not finished.
-    Accepted(Value),
+    /// A JSON document with its status, made by [`IntoResponse`].
+    Json(StatusCode, Value),
     /// Status 201 without a body.
     Created,
     /// Status 200 with binary data (`application/octet-stream`).
@@ -109,8 +122,6 @@ pub(crate) enum ApiResponse {
     Asset(&'static Asset),
     /// Status 303, a redirect to this path.
     SeeOther(String),
-    /// The given status with a JSON document.
-    Status(u16, Value),
     /// A response that the handler has built itself, for a stream of server-sent events.
     Stream(HttpResponse),
 }
@@ -119,10 +130,8 @@ impl ApiResponse {
     /// Converts to an HTTP response with the headers that every response has.
     pub(crate) fn into_http(self) -> HttpResponse {
         let mut response = match self {
-            Self::Json(value) => json(StatusCode::OK, &value),
-            Self::Accepted(value) => json(StatusCode::ACCEPTED, &value),
-            Self::Status(status, value) => {
-                json(StatusCode::from_u16(status).unwrap_or(StatusCode::OK), &value)
+            Self::Json(status, value) => {
+                HttpResponse::build(status).content_type("application/json").body(value.to_string())
             }
             Self::Created => HttpResponse::Created().finish(),
             Self::Bytes(bytes) => {
@@ -144,10 +153,6 @@ impl ApiResponse {
         add_common_headers(&mut response);
         response
     }
-}
-
-fn json(status: StatusCode, value: &Value) -> HttpResponse {
-    HttpResponse::build(status).content_type("application/json").body(value.to_string())
 }
 
 fn page(status: StatusCode, html: String) -> HttpResponse {

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use api::endpoints::Method;
+use api::endpoints::{self, Endpoint, Method};
 use protocol::limits::SIGNED_TX_BYTES_MAX;
 use protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 
@@ -66,67 +66,97 @@ const TX_BODY_MAX: usize = SIGNED_TX_BYTES_MAX + KIB;
 
 // Builds `ROUTES`. A row has the fields of `Route`: method, path, listener, [roles], scope, cost
 // class and maximum body size, then the kind of the handler and the handler. The kind is `sync`
-// (a plain function), `async`, or `page` (an async handler of the explorer).
+// (a plain function), `async`, or `page` (an async handler of the explorer). A public row that is no
+// page ends with its type in `api::endpoints`, and compiles only if method, path and the handler's
+// document are those of that type.
 // `cli/tests/it/route_table.rs` parses the rows as text, so each must stay on one line.
 macro_rules! routes {
-    ($($method:ident $path:literal $listener:ident [$($role:ident)+] $scope:ident $class:ident $body:expr => $kind:ident $handler:path;)*) => {
+    ($($method:ident $path:literal $listener:ident [$($role:ident)+] $scope:ident $class:ident $body:expr => $kind:ident $handler:path $(as $endpoint:ident)?;)*) => {
         pub(crate) const ROUTES: &[Route] = &[$(Route {
             method: Method::$method, path: $path, listener: ListenerKind::$listener,
             roles: &[$(Role::$role),+], scope: Scope::$scope, class: CostClass::$class,
-            body_max: $body, is_page: routes!(@is_page $kind), handler: routes!(@ $kind $handler),
+            body_max: $body, is_page: routes!(@is_page $kind),
+            handler: routes!(@handler $kind $handler, routes!(@respond $listener $kind $($endpoint)?)),
         }),*];
+        $($(const _: () = assert!(is_route_of::<endpoints::$endpoint>(Method::$method, $path), $path);)?)*
     };
-    (@ sync $handler:path) => { |shared, request| Box::pin(std::future::ready($handler(&shared, &request).and_then(IntoResponse::into_response))) };
-    (@ page $handler:path) => { routes!(@ async $handler) };
     (@is_page page) => { true };
     (@is_page $other:ident) => { false };
-    (@ async $handler:path) => { |shared, request| Box::pin(async { $handler(shared, request).await?.into_response() }) };
+    (@handler sync $handler:path, $respond:expr) => {
+        |shared, request| Box::pin(std::future::ready($handler(&shared, &request).and_then($respond)))
+    };
+    (@handler $kind:ident $handler:path, $respond:expr) => {
+        |shared, request| Box::pin(async { $handler(shared, request).await.and_then($respond) })
+    };
+    (@respond Public page) => { IntoResponse::into_response };
+    (@respond Public $kind:ident $endpoint:ident) => { respond_as::<endpoints::$endpoint, _> };
+    (@respond Admin $kind:ident) => { IntoResponse::into_response };
+    (@respond Metrics $kind:ident) => { IntoResponse::into_response };
+}
+
+fn respond_as<E: Endpoint, R: IntoResponse<Document = E::Response>>(response: R) -> ApiResult {
+    response.into_response()
+}
+
+/// Whether `E` has this method and path, apart from the names of its parameters.
+const fn is_route_of<E: Endpoint>(method: Method, pattern: &str) -> bool {
+    let (mut pattern, mut path) = (pattern.as_bytes(), E::PATH.as_bytes());
+    loop {
+        match (pattern, path) {
+            ([], []) => return method as u8 == E::METHOD as u8,
+            ([a, pattern_rest @ ..], [b, path_rest @ ..]) if *a == *b => {
+                (pattern, path) = (pattern_rest, path_rest);
+            }
+            ([b'}', ..], [_, name_rest @ ..]) => path = name_rest,
+            _ => return false,
+        }
+    }
 }
 
 routes! {
-    GET "/v1/status" Public [Anyone] All Read 0 => sync chain::status;
-    GET "/v1/chain" Public [Anyone] All Heavy 0 => sync chain::chain;
-    GET "/v1/chain/params" Public [Anyone] All Read 0 => sync chain::params;
-    GET "/v1/genesis" Public [Anyone] All Read 0 => sync chain::genesis;
-    GET "/v1/problems/{}" Public [Anyone] All Read 0 => sync chain::problem;
-    GET "/v1/search" Public [Anyone] All Heavy 0 => async search::search;
-    GET "/v1/blocks" Public [Anyone] All Heavy 0 => async blocks::list;
-    GET "/v1/blocks/{}" Public [Anyone] All Read 0 => async blocks::show;
-    GET "/v1/blocks/{}/certificate" Public [Anyone] All Read 0 => async blocks::certificate;
-    GET "/v1/blocks/{}/proof" Public [Anyone] All Heavy 0 => async blocks::proof;
-    GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list;
-    GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show;
-    GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync duties::duties;
-    GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account;
-    GET "/v1/accounts/{}/txs" Public [Anyone] All Heavy 0 => async accounts::txs;
-    POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit;
-    POST "/v1/tx/simulate" Public [Anyone] All Heavy TX_BODY_MAX => async txs::simulate;
-    GET "/v1/tx/{}" Public [Anyone] All Read 0 => async txs::show;
-    GET "/v1/jobs" Public [Anyone] All Heavy 0 => sync jobs::list;
-    POST "/v1/jobs/estimate" Public [Anyone] All Heavy 64 * KIB => sync job_price::estimate;
-    GET "/v1/jobs/{}" Public [Anyone] All Read 0 => sync jobs::show;
-    GET "/v1/jobs/{}/events" Public [Anyone] All Read 0 => sync jobs::events;
-    GET "/v1/jobs/{}/receipt" Public [Anyone] All Heavy 0 => async jobs::receipt;
-    GET "/v1/jobs/{}/output" Public [Anyone] Own Blob 0 => async job_output::output;
-    PUT "/v1/blobs/{}" Public [Client Validator] All Blob CHUNK_BYTES => async blobs::put;
-    GET "/v1/blobs/{}" Public [Anyone] Own Blob 0 => async blobs::get;
-    POST "/v1/blobs/manifests" Public [Client Validator] All Blob MANIFEST_BYTES_MAX => async blobs::manifest;
-    GET "/v1/models" Public [Anyone] All Heavy 0 => async models::list;
-    GET "/v1/models/{}" Public [Anyone] All Read 0 => async models::show;
-    GET "/v1/evidence" Public [Anyone] All Heavy 0 => sync evidence::list;
-    GET "/v1/evidence/{}" Public [Anyone] All Read 0 => sync evidence::show;
-    GET "/v1/evidence/{}/raw" Public [Anyone] All Read 0 => async evidence::raw;
-    GET "/v1/slashes" Public [Anyone] All Heavy 0 => sync evidence::slashes;
-    GET "/v1/network" Public [Anyone] All Read 0 => sync network::network;
-    GET "/v1/sandbox" Public [Anyone] All Heavy 0 => sync sandbox::sandbox;
-    GET "/v1/peers" Public [Anyone] All Read 0 => sync network::peers;
-    GET "/v1/audit/checkpoint" Public [Anyone] All Read 0 => sync audit::checkpoint;
-    GET "/v1/audit/anchors" Public [Anyone] All Heavy 0 => sync audit::anchors;
-    GET "/v1/audit/records" Public [Anyone] All Heavy 0 => async audit::records;
-    GET "/v1/audit/proof" Public [Anyone] All Heavy 0 => async audit::proof;
-    GET "/v1/events" Public [Anyone] All Sse 0 => sync events::stream;
-    POST "/v1/faucet" Public [Anyone] Local Tx 4 * KIB => async faucet::pay;
-    GET "/openapi.json" Public [Anyone] All Read 0 => sync pages::openapi;
+    GET "/v1/status" Public [Anyone] All Read 0 => sync chain::status as GetStatus;
+    GET "/v1/chain" Public [Anyone] All Heavy 0 => sync chain::chain as GetChain;
+    GET "/v1/chain/params" Public [Anyone] All Read 0 => sync chain::params as GetChainParams;
+    GET "/v1/genesis" Public [Anyone] All Read 0 => sync chain::genesis as GetGenesis;
+    GET "/v1/problems/{}" Public [Anyone] All Read 0 => sync chain::problem as GetErrorCode;
+    GET "/v1/search" Public [Anyone] All Heavy 0 => async search::search as Search;
+    GET "/v1/blocks" Public [Anyone] All Heavy 0 => async blocks::list as ListBlocks;
+    GET "/v1/blocks/{}" Public [Anyone] All Read 0 => async blocks::show as GetBlock;
+    GET "/v1/blocks/{}/certificate" Public [Anyone] All Read 0 => async blocks::certificate as GetCertificate;
+    GET "/v1/blocks/{}/proof" Public [Anyone] All Heavy 0 => async blocks::proof as GetCertifiedHeader;
+    GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list as ListValidators;
+    GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show as GetValidator;
+    GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync duties::duties as GetDuties;
+    GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account as GetAccount;
+    GET "/v1/accounts/{}/txs" Public [Anyone] All Heavy 0 => async accounts::txs as ListAccountTransactions;
+    POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit as SubmitTransaction;
+    POST "/v1/tx/simulate" Public [Anyone] All Heavy TX_BODY_MAX => async txs::simulate as SimulateTransaction;
+    GET "/v1/tx/{}" Public [Anyone] All Read 0 => async txs::show as GetTransaction;
+    GET "/v1/jobs" Public [Anyone] All Heavy 0 => sync jobs::list as ListJobs;
+    POST "/v1/jobs/estimate" Public [Anyone] All Heavy 64 * KIB => sync job_price::estimate as EstimateJobPrice;
+    GET "/v1/jobs/{}" Public [Anyone] All Read 0 => sync jobs::show as GetJob;
+    GET "/v1/jobs/{}/events" Public [Anyone] All Read 0 => sync jobs::events as ListJobEvents;
+    GET "/v1/jobs/{}/receipt" Public [Anyone] All Heavy 0 => async jobs::receipt as GetReceipt;
+    GET "/v1/jobs/{}/output" Public [Anyone] Own Blob 0 => async job_output::output as GetOutput;
+    PUT "/v1/blobs/{}" Public [Client Validator] All Blob CHUNK_BYTES => async blobs::put as PutChunk;
+    GET "/v1/blobs/{}" Public [Anyone] Own Blob 0 => async blobs::get as GetChunk;
+    POST "/v1/blobs/manifests" Public [Client Validator] All Blob MANIFEST_BYTES_MAX => async blobs::manifest as PutManifest;
+    GET "/v1/models" Public [Anyone] All Heavy 0 => async models::list as ListModels;
+    GET "/v1/models/{}" Public [Anyone] All Read 0 => async models::show as GetModel;
+    GET "/v1/evidence" Public [Anyone] All Heavy 0 => sync evidence::list as ListEvidence;
+    GET "/v1/evidence/{}" Public [Anyone] All Read 0 => sync evidence::show as GetEvidence;
+    GET "/v1/evidence/{}/raw" Public [Anyone] All Read 0 => async evidence::raw as GetEvidenceMessages;
+    GET "/v1/slashes" Public [Anyone] All Heavy 0 => sync evidence::slashes as ListSlashes;
+    GET "/v1/network" Public [Anyone] All Read 0 => sync network::network as GetNetwork;
+    GET "/v1/sandbox" Public [Anyone] All Heavy 0 => sync sandbox::sandbox as GetSandbox;
+    GET "/v1/peers" Public [Anyone] All Read 0 => sync network::peers as ListPeers;
+    GET "/v1/audit/checkpoint" Public [Anyone] All Read 0 => sync audit::checkpoint as GetAuditCheckpoint;
+    GET "/v1/audit/anchors" Public [Anyone] All Heavy 0 => sync audit::anchors as ListAuditAnchors;
+    GET "/v1/audit/records" Public [Anyone] All Heavy 0 => async audit::records as ListAuditRecords;
+    GET "/v1/audit/proof" Public [Anyone] All Heavy 0 => async audit::proof as GetAuditProof;
+    GET "/v1/events" Public [Anyone] All Sse 0 => sync events::stream as StreamEvents;
+    POST "/v1/faucet" Public [Anyone] Local Tx 4 * KIB => async faucet::pay as RequestFaucet;
+    GET "/openapi.json" Public [Anyone] All Read 0 => sync pages::openapi as GetOpenApi;
     GET "/" Public [Anyone] All Heavy 0 => page pages::overview;
     GET "/validators" Public [Anyone] All Heavy 0 => page pages::validator_list;
     GET "/validators/{}" Public [Anyone] All Heavy 0 => page pages::validator;
@@ -147,9 +177,9 @@ routes! {
     GET "/search" Public [Anyone] All Heavy 0 => page pages::search_results;
     GET "/docs" Public [Anyone] All Heavy 0 => page pages::docs;
     GET "/assets/{}" Public [Anyone] All Read 0 => page pages::asset;
-    GET "/livez" Public [Anyone] All Health 0 => async health::live;
-    GET "/healthz" Public [Anyone] All Health 0 => async health::live;
-    GET "/readyz" Public [Anyone] All Health 0 => sync health::ready;
+    GET "/livez" Public [Anyone] All Health 0 => async health::live as GetLiveness;
+    GET "/healthz" Public [Anyone] All Health 0 => async health::live as GetHealth;
+    GET "/readyz" Public [Anyone] All Health 0 => sync health::ready as GetReadiness;
     GET "/metrics" Metrics [Anyone] All Health 0 => sync health::metrics;
     GET "/livez" Metrics [Anyone] All Health 0 => async health::live;
     GET "/healthz" Metrics [Anyone] All Health 0 => async health::live;
