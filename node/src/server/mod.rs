@@ -24,7 +24,6 @@ mod client_address;
 mod concurrency_limits;
 mod connections;
 mod dispatch;
-mod duties;
 mod events;
 mod evidence;
 mod faucet;
@@ -40,7 +39,6 @@ mod new_jobs;
 #[cfg(test)]
 mod openapi_tests;
 mod pages;
-mod peer_checks;
 mod peer_heights;
 mod rate_limits;
 mod request;

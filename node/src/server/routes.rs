@@ -15,8 +15,8 @@ use super::request::ApiRequest;
 use super::response::{ApiResult, IntoResponse};
 use super::roles::{Role, Scope};
 use super::{
-    accounts, admin, audit, blobs, blocks, chain, duties, events, evidence, faucet, health,
-    job_output, job_price, jobs, models, network, pages, sandbox, search, txs, validators,
+    accounts, admin, audit, blobs, blocks, chain, events, evidence, faucet, health, job_output,
+    job_price, jobs, models, network, pages, sandbox, search, txs, validators,
 };
 
 /// A handler's future. It is not `Send`, because it stays on the thread of its connection.
@@ -126,7 +126,7 @@ routes! {
     GET "/v1/blocks/{}/proof" Public [Anyone] All Heavy 0 => async blocks::proof as GetCertifiedHeader;
     GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list as ListValidators;
     GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show as GetValidator;
-    GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync duties::duties as GetDuties;
+    GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync validators::duties as GetDuties;
     GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account as GetAccount;
     GET "/v1/accounts/{}/txs" Public [Anyone] All Heavy 0 => async accounts::txs as ListAccountTransactions;
     POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit as SubmitTransaction;
