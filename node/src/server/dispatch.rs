@@ -21,15 +21,20 @@ use api::endpoints::Method;
 use api::{ErrorCode, Problem};
 use futures::FutureExt as _;
 
+use super::access::authorization::{
+    authorize, check_scope, record_change, role_of_connection, signing,
+};
+use super::access::browser;
+use super::access::roles::Caller;
+use super::access::signature::{self, RequestSignature, header};
 use super::api_state::ApiState;
-use super::authorization::{authorize, check_scope, record_change, role_of_connection, signing};
-use super::connections::{Connection, ConnectionHandle};
+use super::limits::body;
 use super::request::{ApiRequest, parse_query};
+use super::response;
 use super::response::ErrorFormat;
-use super::roles::Caller;
 use super::routes::{ListenerKind, Route, RouteMatch, find_route};
-use super::signature::{self, RequestSignature, header};
-use super::{body, browser, client_address, response};
+use super::transport::client_address;
+use super::transport::connections::{Connection, ConnectionHandle};
 use crate::clock;
 
 /// Applies only while a handler awaits something; a synchronous handler is never interrupted.

@@ -15,9 +15,9 @@ use prometheus::{
 use protocol::keys::PublicKey;
 use storage::disk;
 
+use super::access::roles::Role;
 use super::api_state::ApiState;
-use super::checks::HealthReport;
-use super::roles::Role;
+use super::health::checks::HealthReport;
 use super::routes::ROUTES;
 
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::roles::{Role, Scope};
+use super::access::roles::{Role, Scope};
 use super::routes::{ListenerKind, ROUTES, Route};
 
 fn read_document() -> Value {

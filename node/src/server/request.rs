@@ -8,8 +8,8 @@ use api::{ErrorCode, Problem};
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
-use super::connections::ConnectionHandle;
-use super::roles::Caller;
+use super::access::roles::Caller;
+use super::transport::connections::ConnectionHandle;
 
 /// The largest number in a query. The OpenAPI document declares these numbers as `int64`.
 const QUERY_NUMBER_MAX: u64 = i64::MAX.unsigned_abs();

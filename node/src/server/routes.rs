@@ -9,15 +9,15 @@ use api::endpoints::{self, Endpoint, Method};
 use protocol::limits::SIGNED_TX_BYTES_MAX;
 use protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 
+use super::access::roles::{Role, Scope};
 use super::api_state::ApiState;
-use super::rate_limits::CostClass;
-use super::request::ApiRequest;
-use super::response::{ApiResult, IntoResponse};
-use super::roles::{Role, Scope};
-use super::{
+use super::handlers::{
     accounts, admin, audit, blobs, blocks, chain, events, evidence, faucet, health, job_output,
     job_price, jobs, models, network, pages, sandbox, search, txs, validators,
 };
+use super::limits::rate_limits::CostClass;
+use super::request::ApiRequest;
+use super::response::{ApiResult, IntoResponse};
 
 /// A handler's future. It is not `Send`, because it stays on the thread of its connection.
 pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = ApiResult>>>;
@@ -39,7 +39,7 @@ pub(crate) struct Route {
     /// Path pattern; `{}` matches one segment.
     pub(crate) path: &'static str,
     pub(crate) listener: ListenerKind,
-    /// A caller needs one of these roles. [`authorization`](super::authorization) checks that.
+    /// A caller needs one of these roles. [`authorization`](super::access::authorization) checks that.
     pub(crate) roles: &'static [Role],
     pub(crate) scope: Scope,
     /// Selects the rate and concurrency limits. Admin routes have no class of their own: those
@@ -78,7 +78,7 @@ macro_rules! routes {
             body_max: $body, is_page: routes!(@is_page $kind),
             handler: routes!(@handler $kind $handler, routes!(@respond $listener $kind $($endpoint)?)),
         }),*];
-        $($(const _: () = assert!(is_route_of::<endpoints::$endpoint>(Method::$method, $path), $path);)?)*
+        $($(const _: () = assert!(is_route_of::<endpoints::$endpoint>(Method::$method, $path), "{}", $path);)?)*
     };
     (@is_page page) => { true };
     (@is_page $other:ident) => { false };

@@ -1,0 +1,147 @@
+//! Authorization of API requests, a step of `dispatch`.
+//!
+//! A caller gets its [`Role`]s from its connection (the unix user, or a TLS client certificate) and
+//! from the key that signed the request. It needs one of the roles that the route allows.
+
+use actix_web::HttpRequest;
+use api::endpoints::Method;
+use api::{ErrorCode, Problem};
+use protocol::digest::sha256;
+use protocol::keys::PublicKey;
+
+use super::roles::{Caller, Role, Scope};
+use crate::server::api_state::ApiState;
+use crate::server::metrics::ApiMetrics;
+use crate::server::routes::{ListenerKind, Route};
+
+const ROOT_UID: u32 = 0;
+/// Maximum length of a path in the audit log. Longer ones are truncated.
+const AUDITED_PATH_BYTES_MAX: usize = 256;
+
+/// User id of the process at the other end of a unix socket, read when it connected.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PeerUid(pub(crate) u32);
+
+/// The role in the client certificate of a TLS connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CertificateRole(pub(crate) Role);
+
+/// Whether a request has to be signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signing {
+    Required,
+    /// A signature is verified if there is one.
+    Optional,
+    /// The connection authenticates the caller; a signature is ignored.
+    Ignored,
+}
+
+/// The role that a connection to the admin listener proves; `None` on other listeners.
+pub(crate) fn role_of_connection(
+    request: &HttpRequest,
+    listener: ListenerKind,
+) -> Result<Option<Role>, Problem> {
+    if listener != ListenerKind::Admin {
+        return Ok(None);
+    }
+    if let Some(CertificateRole(role)) = request.conn_data() {
+        return Ok(Some(*role));
+    }
+    let node_uid = nix::unistd::geteuid().as_raw();
+    match request.conn_data() {
+        Some(PeerUid(uid)) if [node_uid, ROOT_UID].contains(uid) => Ok(Some(Role::Operator)),
+        _ => {
+            let text = "the caller is not the node's user and has no certificate with a role";
+            Err(Problem::new(ErrorCode::ApiForbidden, text))
+        }
+    }
+}
+
+/// Rejects a request for a route of local test chains, such as the faucet, on any other chain.
+pub(crate) fn check_scope(route: &Route, shared: &ApiState) -> Result<(), Problem> {
+    match route.scope {
+        Scope::Local if !shared.chain.genesis.is_local() => {
+            Err(Problem::new(ErrorCode::FaucetLocalOnly, "not a local chain"))
+        }
+        Scope::All | Scope::Own | Scope::Local => Ok(()),
+    }
+}
+
+/// Whether a request to this route has to be signed. A client certificate is not enough for admin
+/// requests other than `GET`, because a web page could make a browser send them with the
+/// certificate of its user.
+pub(crate) fn signing(route: &Route, request: &HttpRequest) -> Signing {
+    let has_certificate = request.conn_data::<CertificateRole>().is_some();
+    match route.listener {
+        ListenerKind::Admin if has_certificate && route.method != Method::GET => Signing::Required,
+        ListenerKind::Admin => Signing::Ignored,
+        _ if route.roles.contains(&Role::Anyone) => Signing::Optional,
+        _ => Signing::Required,
+    }
+}
+
+/// The roles that `key` gets by signing a request to `listener`. On the public listener, a
+/// validator's keys get none, except its current session key: a consensus key must not sign
+/// API requests.
+pub(crate) fn roles_of(key: &PublicKey, listener: ListenerKind, shared: &ApiState) -> Vec<Role> {
+    let is_key = |text: &String| text.parse::<PublicKey>().is_ok_and(|other| other == *key);
+    let is_listed = |keys: &[String]| keys.iter().any(is_key);
+    let api = &shared.config.api;
+    if listener == ListenerKind::Admin {
+        let role = is_listed(&api.operators).then_some(Role::Operator);
+        return role.into_iter().collect();
+    }
+    let snapshot = shared.snapshot();
+    let is_session_key = snapshot.session_holder(key).is_some();
+    if snapshot.state.key_holder(key).is_some() && !is_session_key {
+        return Vec::new();
+    }
+    let has_account = snapshot.state.accounts.contains(&key.address());
+    let roles = [
+        (Role::Client, has_account),
+        (Role::Validator, is_session_key),
+        (Role::Auditor, is_listed(&api.auditors)),
+    ];
+    let proved = roles.into_iter().filter(|(_, is_proved)| *is_proved);
+    proved.map(|(role, _)| role).collect()
+}
+
+/// Returns the caller if one of its roles may use the route. If the connection proves a role and
+/// the request is signed, the signing key must have that role, too; otherwise the caller has none.
+pub(crate) fn authorize(
+    route: &Route,
+    connection_role: Option<Role>,
+    signer: Option<Caller>,
+    metrics: &ApiMetrics,
+) -> Result<Caller, Problem> {
+    let caller = match (connection_role, signer) {
+        (Some(role), Some(signer)) if signer.has_any(&[role]) => signer,
+        (Some(_), Some(signer)) => Caller::new([], signer.key),
+        (None, Some(signer)) => signer,
+        (role, None) => Caller::new(role, None),
+    };
+    let is_allowed = caller.has_any(route.roles);
+    metrics.count_caller(caller.highest_role(), is_allowed);
+    if is_allowed {
+        return Ok(caller);
+    }
+    let names: Vec<&str> = route.roles.iter().map(|role| role.name()).collect();
+    let text = format!("this route requires the role {}", names.join(" or "));
+    Err(Problem::new(ErrorCode::AuthRole, text))
+}
+
+/// Records a state-changing admin request in the audit log, before its handler runs.
+pub(crate) fn record_change(
+    request: &HttpRequest,
+    caller: &Caller,
+    body: &[u8],
+    shared: &ApiState,
+) {
+    let account = caller.account().map(|account| account.to_string());
+    let actor = account.unwrap_or_else(|| "operator".to_owned());
+    let path = request.path();
+    let path = path.get(..AUDITED_PATH_BYTES_MAX).unwrap_or(path);
+    let subject = format!("{} {path}", request.method());
+    let audit = shared.node.audit();
+    audit.record(&actor, "admin_request", subject, sha256(body));
+}

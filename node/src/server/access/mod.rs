@@ -1,0 +1,6 @@
+//! Who may use a route: roles, request signatures, and protection against other sites.
+
+pub(super) mod authorization;
+pub(super) mod browser;
+pub(super) mod roles;
+pub(super) mod signature;

@@ -1,0 +1,101 @@
+//! Authenticates signed requests for `dispatch`; [`api::auth`] defines the signature format.
+//!
+//! [`parse`] runs early and makes the cheap checks of form, expiry and nonce. Verifying the
+//! signature is expensive, so [`RequestSignature::verify`] runs later. The body is read last, and
+//! [`RequestSignature::check_body`] compares it with the signed digest.
+
+use std::sync::{MutexGuard, PoisonError};
+
+use actix_web::HttpRequest;
+use actix_web::http::header::HeaderMap;
+use api::auth::{self, ParsedSignature, SignatureHeaders, UsedNonces};
+use api::{ErrorCode, Problem};
+
+use super::authorization::{Signing, roles_of};
+use super::roles::Caller;
+use crate::clock;
+use crate::server::api_state::ApiState;
+use crate::server::routes::ListenerKind;
+
+/// A well-formed signature that is not expired and has a new nonce, but is not verified yet.
+#[derive(Debug)]
+pub(crate) struct RequestSignature<'a> {
+    parsed: ParsedSignature,
+    /// The `Content-Digest` header, which the signature covers.
+    digest: &'a str,
+}
+
+/// The value of a header that must occur exactly once.
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, Problem> {
+    let mut values = headers.get_all(name);
+    match (values.next(), values.next()) {
+        (Some(value), None) => value
+            .to_str()
+            .map_err(|_| Problem::new(ErrorCode::AuthForm, format!("{name} is not text"))),
+        (None, _) => Err(Problem::new(ErrorCode::AuthRequired, format!("no {name}"))),
+        _ => Err(Problem::new(ErrorCode::AuthForm, format!("{name} appears twice"))),
+    }
+}
+
+fn nonces(shared: &ApiState) -> MutexGuard<'_, UsedNonces> {
+    shared.nonces.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Parses and checks the signature headers. Returns `None` if the route ignores signatures, or if a
+/// signature is optional and absent.
+pub(crate) fn parse<'a>(
+    signing: Signing,
+    headers: &'a HeaderMap,
+    shared: &ApiState,
+) -> Result<Option<RequestSignature<'a>>, Problem> {
+    match signing {
+        Signing::Ignored => return Ok(None),
+        Signing::Optional if !headers.contains_key("signature-input") => return Ok(None),
+        Signing::Optional | Signing::Required => {}
+    }
+    let digest = header(headers, "content-digest")?;
+    let signature_headers = SignatureHeaders {
+        input: header(headers, "signature-input")?.to_owned(),
+        signature: header(headers, "signature")?.to_owned(),
+    };
+    let parsed = ParsedSignature::parse(&signature_headers, &shared.chain.id)?;
+    nonces(shared).check(&parsed, clock::unix_seconds())?;
+    Ok(Some(RequestSignature { parsed, digest }))
+}
+
+impl RequestSignature<'_> {
+    /// Verifies the signature, records its nonce as used, and returns the signer. A key without a
+    /// role is rejected, even on a route that would accept the request unsigned.
+    pub(crate) fn verify(
+        &self,
+        request: &HttpRequest,
+        listener: ListenerKind,
+        host: &str,
+        shared: &ApiState,
+    ) -> Result<Caller, Problem> {
+        let components = auth::CoveredComponents {
+            method: request.method().as_str(),
+            authority: host,
+            path: request.path(),
+            query: request.query_string(),
+            digest: self.digest,
+        };
+        let key = self.parsed.verify(&components, &shared.chain.id)?;
+        let roles = roles_of(&key, listener, shared);
+        if roles.is_empty() {
+            return Err(Problem::new(ErrorCode::AuthRole, key));
+        }
+        // The nonce is recorded only now, so that forged signatures and unknown keys cannot fill
+        // the nonce table.
+        nonces(shared).take(&self.parsed, clock::unix_seconds())?;
+        Ok(Caller::new(roles, Some(key)))
+    }
+
+    /// Rejects a body whose digest is not the signed one.
+    pub(crate) fn check_body(&self, body: &[u8]) -> Result<(), Problem> {
+        if self.digest == auth::content_digest(body) {
+            return Ok(());
+        }
+        Err(Problem::new(ErrorCode::AuthForm, "Content-Digest does not match the body"))
+    }
+}

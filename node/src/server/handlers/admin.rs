@@ -1,0 +1,268 @@
+//! Routes under `/v1/admin`: validator keys, draining, bans and settings of the node.
+//!
+//! Only the admin listener serves them: the node's unix socket, or `api.admin_listen` for clients
+//! with a TLS certificate. The CLI calls them through `crate::admin`.
+
+use std::sync::Arc;
+
+use api::admin::{
+    self, BanList, BanListSchema, BanRequest, BanResult, BanResultSchema, Byzantine,
+    ByzantineRequest, ByzantineSchema, Drain, DrainRequest, DrainSchema, Heartbeat, LogLevel,
+    LogLevelRequest, LogLevelSchema, NodeConfig, NodeConfigSchema, NodeKey, NodeKeys,
+    NodeKeysSchema, Registration, RegistrationRequest, RegistrationSchema, Reload, ReloadSchema,
+    Reloaded, Rotation, RotationRequest, RotationSchema,
+};
+use api::{ErrorCode, Problem};
+use keystore::KeyRole;
+use keystore::file::{self, KeyFile};
+use ledger::TxError;
+use net::PeerId;
+use protocol::codec::encode;
+use protocol::digest::Address;
+use protocol::limits::VALID_UNTIL_BLOCKS_MAX;
+use protocol::tx::{NewKey, NewVrfKey, Registrant};
+use protocol::vrf::VrfSecretKey;
+
+use super::network;
+use crate::keys::rotation::ROTATED_ROLES;
+use crate::panic::run_blocking;
+use crate::server::api_state::ApiState;
+use crate::server::health::sync_state::SyncReport;
+use crate::server::request::ApiRequest;
+use crate::server::response::Reply;
+
+/// `POST /v1/admin/byzantine`: makes the node misbehave in the named way, such as `double-vote`, or
+/// behave correctly again. The route exists on local test chains only.
+pub(crate) fn byzantine(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+) -> Result<Byzantine, Problem> {
+    let body: ByzantineRequest = request.json()?;
+    let profile = body.profile.as_deref().filter(|name| *name != "off");
+    shared
+        .node
+        .set_byzantine_profile(profile.map(|name| (name, body.from_height)))
+        .map_err(|error| Problem::new(ErrorCode::ApiBadRequest, error))?;
+    tracing::warn!(
+        profile = profile.unwrap_or("off"),
+        from = body.from_height.0,
+        "byzantine_switched"
+    );
+    let profile = shared.node.byzantine_profile().map(str::to_owned);
+    Ok(Byzantine { schema: ByzantineSchema, profile })
+}
+
+/// `POST /v1/admin/heartbeat`: signs the newest block with each key of the validator. An `Unjail`
+/// transaction needs this heartbeat as proof that the node is running.
+pub(crate) fn heartbeat(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Heartbeat, Problem> {
+    let unregistered = || {
+        Problem::new(
+            ErrorCode::CheckRegistered,
+            "no validator has this node's keys, or the chain has no block yet",
+        )
+    };
+    shared.node.heartbeat().map(Heartbeat::from).ok_or_else(unregistered)
+}
+
+/// `POST /v1/admin/registration`: the encoded body of a transaction that registers this node as a
+/// validator. The caller fills in the stake. The proofs of possession in the body are bound to the
+/// account `operator` and its transaction nonce `nonce`.
+pub(crate) fn registration(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+) -> Result<Registration, Problem> {
+    let body: RegistrationRequest = request.json()?;
+    let operator = body.operator.parse::<Address>();
+    let registrant = Registrant {
+        chain: shared.chain.id,
+        operator: operator.map_err(|error| Problem::new(ErrorCode::AccountMalformed, error))?,
+        nonce: body.nonce,
+    };
+    let moniker = shared.config.node.moniker.clone();
+    let registration = shared.node.registration(&registrant, moniker);
+    let missing = || Problem::new(ErrorCode::CheckKeys, "this node has no validator keys");
+    let registration = encode(&registration.ok_or_else(missing)?);
+    Ok(Registration { schema: RegistrationSchema, registration })
+}
+
+/// `POST /v1/admin/rotation`: creates a new key for each of `roles`, with a proof of possession for
+/// the operator's `RotateKey` transaction with `nonce`. Further requests return the same keys until
+/// they are registered on the chain or the transaction has expired. The node switches to the new
+/// keys at the height that the chain sets.
+pub(crate) async fn rotation(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Rotation, Problem> {
+    let body: RotationRequest = request.json()?;
+    run_blocking(move || prepare_rotation(&shared, &body)).await
+}
+
+/// Checks that the validator may rotate its keys now, then creates the keys and hands them to the
+/// running node.
+fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotation, Problem> {
+    let snapshot = shared.snapshot();
+    let state = &snapshot.state;
+    let validator_id = shared.validator(&snapshot).ok_or_else(|| {
+        let text = "no validator has this node's keys";
+        Problem::new(ErrorCode::CheckRegistered, text)
+    })?;
+    let operator = body.operator.parse::<Address>();
+    let operator = operator.map_err(|error| Problem::new(ErrorCode::AccountMalformed, error))?;
+    let row = state.validators.get(&validator_id);
+    if row.is_none_or(|row| row.operator != operator) {
+        // The new keys never leave this host, so they are only of use to this node's validator.
+        let text = format!("{operator} does not operate the validator of this node");
+        return Err(Problem::new(ErrorCode::parse(TxError::NotOperator.code()), text));
+    }
+    let next_height = snapshot.height.next();
+    let allowed = state.check_rotation_rate(validator_id, next_height);
+    allowed.map_err(|error| Problem::new(ErrorCode::parse(error.code()), error))?;
+    let sync = SyncReport::new(shared, &snapshot);
+    if !sync.is_synced() {
+        // The node gives up new keys that no block has registered by `valid_until` (below). A node
+        // that is behind would set that height too low, and could give up keys that a later block
+        // still registers.
+        let (code, detail) = sync.describe();
+        return Err(Problem::new(code, detail));
+    }
+    let registrant = Registrant { chain: shared.chain.id, operator, nonce: body.nonce };
+    let current = state.keys_at(&validator_id, next_height);
+    // `serial` is the number of this rotation; the first one of a validator has number 1.
+    let serial = current.map_or(1, |keys| keys.serial.saturating_add(1));
+    let mut rotation =
+        Rotation { schema: RotationSchema, serial, consensus: None, session: None, vrf: None };
+    for role in body.roles.iter().copied().map(stored_role) {
+        if !ROTATED_ROLES.contains(&role) {
+            let text = format!("{role} keys cannot be rotated");
+            return Err(Problem::new(ErrorCode::ApiBadRequest, text));
+        }
+        let valid_until = next_height.plus(VALID_UNTIL_BLOCKS_MAX);
+        let key = shared.key_folder.next_key(role, valid_until)?;
+        let (public, is_registered) = if role == KeyRole::Vrf {
+            let key = VrfSecretKey::from_bytes(&key.expose());
+            let NewVrfKey { key: public, proof } = registrant.prove_vrf(&key);
+            shared.node.add_vrf_key(key);
+            rotation.vrf = Some(admin::NewVrfKey { key: public, proof });
+            (public.to_string(), state.is_vrf_key_taken(&public))
+        } else {
+            let NewKey { key: public, proof } = registrant.prove(&key);
+            shared.node.add_key(key);
+            let member = if role == KeyRole::Consensus {
+                &mut rotation.consensus
+            } else {
+                &mut rotation.session
+            };
+            *member = Some(admin::NewKey { key: public, proof });
+            (public.to_string(), state.key_holder(&public).is_some())
+        };
+        // The chain has this key from an earlier rotation, which the node has not finished yet.
+        if is_registered {
+            return Err(Problem::new(ErrorCode::KeyRotating, format!("{role} key {public}")));
+        }
+    }
+    Ok(rotation)
+}
+
+const fn stored_role(role: admin::KeyRole) -> KeyRole {
+    match role {
+        admin::KeyRole::Wallet => KeyRole::Wallet,
+        admin::KeyRole::Operator => KeyRole::Operator,
+        admin::KeyRole::Consensus => KeyRole::Consensus,
+        admin::KeyRole::Session => KeyRole::Session,
+        admin::KeyRole::Vrf => KeyRole::Vrf,
+        admin::KeyRole::Peer => KeyRole::Peer,
+    }
+}
+
+const fn api_role(role: KeyRole) -> admin::KeyRole {
+    match role {
+        KeyRole::Wallet => admin::KeyRole::Wallet,
+        KeyRole::Operator => admin::KeyRole::Operator,
+        KeyRole::Consensus => admin::KeyRole::Consensus,
+        KeyRole::Session => admin::KeyRole::Session,
+        KeyRole::Vrf => admin::KeyRole::Vrf,
+        KeyRole::Peer => admin::KeyRole::Peer,
+    }
+}
+
+/// `POST /v1/admin/quiesce`: starts or ends draining; a restart ends it, too. A draining node
+/// declines new committee seats, but still votes in consensus. The field `quiet` of the response
+/// says whether the node is draining. The path keeps the former name of `palisade drain`.
+pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Drain, Problem> {
+    let body: DrainRequest = request.json()?;
+    shared.set_draining(body.on);
+    Ok(Drain { schema: DrainSchema, quiet: body.on })
+}
+
+/// `GET /v1/admin/bans`: the banned peers, with the reason and the end of each ban.
+pub(crate) fn bans(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<BanList, Problem> {
+    Ok(BanList { schema: BanListSchema, bans: network::bans(shared) })
+}
+
+fn parse_peer_id(text: &str) -> Result<PeerId, Problem> {
+    text.parse()
+        .map_err(|_| Problem::new(ErrorCode::ApiBadRequest, format!("{text:?} is not a peer id")))
+}
+
+/// `POST /v1/admin/bans`: bans a peer for 15 minutes; repeated bans last longer, up to a day.
+pub(crate) fn ban(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+) -> Result<Reply<BanResult>, Problem> {
+    let body: BanRequest = request.json()?;
+    let peer = parse_peer_id(&body.peer_id)?;
+    shared.node.net().ban(peer).map_err(|error| Problem::new(ErrorCode::ApiOverloaded, error))?;
+    Ok(Reply::Accepted(BanResult { schema: BanResultSchema, peer_id: body.peer_id }))
+}
+
+/// `DELETE /v1/admin/bans/{id}`: lifts the ban of a peer.
+pub(crate) fn unban(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+) -> Result<Reply<BanResult>, Problem> {
+    let peer = parse_peer_id(request.path_param(0))?;
+    shared.node.net().unban(peer).map_err(|error| Problem::new(ErrorCode::ApiOverloaded, error))?;
+    Ok(Reply::Accepted(BanResult { schema: BanResultSchema, peer_id: peer.to_string() }))
+}
+
+/// `GET /v1/admin/config`: the settings with which the node was started.
+pub(crate) fn config(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<NodeConfig, Problem> {
+    let config = serde_json::to_value(&shared.config)
+        .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+    Ok(NodeConfig { schema: NodeConfigSchema, config })
+}
+
+/// `GET /v1/admin/keys`: the public keys in the node's key directory, with their roles.
+pub(crate) async fn keys(shared: Arc<ApiState>, _: ApiRequest) -> Result<NodeKeys, Problem> {
+    let key_files = run_blocking(move || file::list(&shared.home.keys_dir())).await?;
+    let keys = key_files.into_iter().map(|KeyFile { name, label, .. }| NodeKey {
+        name,
+        role: api_role(label.role),
+        public_key: label.public_key,
+        created: label.created,
+        dev: label.dev,
+        moved: label.moved,
+    });
+    Ok(NodeKeys { schema: NodeKeysSchema, keys: keys.collect() })
+}
+
+/// `POST /v1/admin/log-level`: sets the log filter until the node restarts.
+pub(crate) fn log_level(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<LogLevel, Problem> {
+    let body: LogLevelRequest = request.json()?;
+    let set = shared.log_filter.set(&body.filter);
+    let filter =
+        set.map_err(|error| Problem::new(ErrorCode::ApiBadRequest, format!("filter: {error}")))?;
+    tracing::info!(%filter, "log_filter_changed");
+    Ok(LogLevel { schema: LogLevelSchema, filter })
+}
+
+/// `POST /v1/admin/reload`: loads the certificate of the API again, as SIGHUP does.
+pub(crate) async fn reload(shared: Arc<ApiState>, _: ApiRequest) -> Result<Reload, Problem> {
+    let Some(certificate) = shared.certificate.clone() else {
+        let text = "there is no certificate to reload; node.toml is read when the node starts";
+        return Err(Problem::new(ErrorCode::ApiBadRequest, text));
+    };
+    run_blocking(move || certificate.reload()).await?;
+    tracing::info!("certificate_reloaded");
+    Ok(Reload { schema: ReloadSchema, reloaded: vec![Reloaded::Certificate] })
+}

@@ -1,0 +1,136 @@
+//! Routes for the audit log of this node (`storage::audit`): checkpoints, records and proofs.
+//!
+//! The records are the leaves of a Merkle tree, and a checkpoint signs its size and root. A
+//! validator publishes the hash of its newest checkpoint on the chain; that hash is its *anchor*.
+//! These routes are public: a record shows actor, action and subject, and only a hash of details.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use api::audit::{
+    AuditAnchor, AuditAnchors, AuditAnchorsSchema, AuditCheckpoint, AuditCheckpointSchema,
+    AuditProof, AuditProofSchema, AuditRecords, AuditRecordsSchema,
+};
+use api::{ErrorCode, Problem};
+use storage::audit::read::{self, RecordProof};
+use storage::audit::record::AuditRecord;
+
+use crate::panic::run_blocking;
+use crate::server::api_state::ApiState;
+use crate::server::request::ApiRequest;
+
+/// `GET /v1/audit/checkpoint`: the hash of the audit log's newest checkpoint.
+pub(crate) fn checkpoint(
+    shared: &Arc<ApiState>,
+    _: &ApiRequest,
+) -> Result<AuditCheckpoint, Problem> {
+    let anchor = shared.node.storage().audit_anchor();
+    Ok(AuditCheckpoint { schema: AuditCheckpointSchema, anchor })
+}
+
+/// `GET /v1/audit/anchors`: the anchor of each validator that has published one. An audit log that
+/// lacks the anchored checkpoint was truncated or rewritten.
+pub(crate) fn anchors(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<AuditAnchors, Problem> {
+    let snapshot = shared.snapshot();
+    let anchors = snapshot.state.validators.iter().filter_map(|(id, row)| {
+        Some(AuditAnchor { validator: *id, anchor: row.anchor?, peer_id: row.peer_id.clone() })
+    });
+    Ok(AuditAnchors {
+        schema: AuditAnchorsSchema,
+        height: snapshot.height,
+        anchors: anchors.collect(),
+    })
+}
+
+fn log_dir(shared: &ApiState) -> PathBuf {
+    shared.host.data.join(storage::paths::AUDIT)
+}
+
+fn unreadable(error: std::io::Error) -> Problem {
+    Problem::new(ErrorCode::Internal, format!("audit log: {error}"))
+}
+
+/// `GET /v1/audit/records`: the records from the first one on, or those after the index `?after`.
+pub(crate) async fn records(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<AuditRecords, Problem> {
+    let from = match request.query.contains_key("after") {
+        true => request.query_number("after", 0)?.saturating_add(1),
+        false => 0,
+    };
+    let limit = request.page_limit()?;
+    let (dir, chain) = (log_dir(&shared), shared.chain.id);
+    let page = run_blocking(move || read::records(&dir, chain, from, limit + 1)).await;
+    let mut page = page.map_err(unreadable)?;
+    let has_more = page.len() > limit;
+    page.truncate(limit);
+    let after = page.last().filter(|_| has_more).map(|record| record.seq);
+    Ok(AuditRecords {
+        schema: AuditRecordsSchema,
+        records: page.iter().map(api_record).collect(),
+        after,
+    })
+}
+
+/// Builds the query string with which [`records`] returns up to `limit` records that directly
+/// precede `index`. The explorer uses it to page backwards through the log.
+pub(crate) fn query_before(index: u64, limit: usize) -> String {
+    let count = u64::try_from(limit).map_or(index, |limit| limit.min(index));
+    match index.checked_sub(count + 1) {
+        Some(after) => format!("after={after}&limit={count}"),
+        None => format!("limit={count}"),
+    }
+}
+
+/// `GET /v1/audit/proof?record=N`: the Merkle inclusion proof of record `N`, against the first
+/// signed checkpoint that covers it.
+pub(crate) async fn proof(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<AuditProof, Problem> {
+    if !request.query.contains_key("record") {
+        return Err(Problem::new(ErrorCode::ApiBadRequest, "?record=INDEX is missing"));
+    }
+    let index = request.query_number("record", 0)?;
+    let (dir, chain) = (log_dir(&shared), shared.chain.id);
+    let found = run_blocking(move || read::prove(&dir, chain, index)).await;
+    let unknown = || Problem::new(ErrorCode::AuditUnknown, format!("?record={index}"));
+    let RecordProof { record, checkpoint, path } =
+        found.map_err(unreadable)?.ok_or_else(unknown)?;
+    Ok(AuditProof {
+        schema: AuditProofSchema,
+        record: api_record(&record),
+        leaf: record.encode(),
+        path,
+        checkpoint: String::from_utf8_lossy(&checkpoint).into_owned(),
+    })
+}
+
+fn api_record(record: &AuditRecord) -> api::audit::AuditRecord {
+    let entry = &record.entry;
+    api::audit::AuditRecord {
+        index: record.seq,
+        time_ms: entry.time,
+        actor: entry.actor.clone(),
+        action: entry.action.clone(),
+        subject: entry.subject.clone(),
+        body_hash: entry.body_hash,
+        prev_hash: record.prev_hash,
+        hash: record.leaf_hash(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_records_before_an_index_are_requested() {
+        for (index, expected) in
+            [(47, "after=26&limit=20"), (21, "after=0&limit=20"), (20, "limit=20"), (7, "limit=7")]
+        {
+            assert_eq!(query_before(index, 20), expected, "{index}");
+        }
+    }
+}

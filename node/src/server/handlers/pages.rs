@@ -1,0 +1,195 @@
+//! Route handlers of the explorer, the node's web interface.
+//!
+//! Most handlers call handlers of the JSON API and render their documents with [`crate::pages`].
+//! The pages of a validator and of a block also read the node's history.
+
+use std::sync::Arc;
+
+use api::{ErrorCode, Problem};
+use maud::Markup;
+use protocol::keys::PublicKey;
+
+use super::{
+    accounts, audit, blocks, chain, evidence, jobs, models, network, sandbox, search, txs,
+    validators,
+};
+use crate::history::index_problem;
+use crate::pages::{self, Asset, Overview};
+use crate::server::api_state::ApiState;
+use crate::server::request::{ApiRequest, parse_query};
+use crate::server::response::{ApiResponse, ApiResult};
+
+/// Renders a page with the status of the chain in its header. `source` is the API path of the JSON
+/// that the page shows.
+fn page_with_source(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+    title: &str,
+    source: &str,
+    body: &Markup,
+) -> ApiResult {
+    let status = chain::status(shared, request)?;
+    Ok(ApiResponse::Page(pages::page(title, source, Some(&status), body)))
+}
+
+/// Renders a page whose JSON source has the same path with the prefix `/v1`.
+fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Markup) -> ApiResult {
+    let source = format!("/v1{}", request.target);
+    page_with_source(shared, request, title, &source, body)
+}
+
+/// `GET /`: the state of the chain and of this node.
+pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let status = chain::status(&shared, &request)?;
+    let body = Overview {
+        status: &status,
+        blocks: &blocks::list(shared.clone(), request.clone()).await?.blocks,
+        validators: &validators::list(&shared, &request)?.validators,
+        jobs: &jobs::list(&shared, &request)?.jobs,
+        slashes: &evidence::slashes(&shared, &request)?.slashes,
+    }
+    .show();
+    Ok(ApiResponse::Page(pages::page("Overview", "/v1/status", Some(&status), &body)))
+}
+
+pub(crate) async fn validator_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = validators::list(&shared, &request)?;
+    page(&shared, &request, "Validators", &pages::validators::list(&list.validators))
+}
+
+pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let details = validators::show(&shared, &request)?;
+    let (id, snapshot) = (details.validator.id, shared.snapshot());
+    let is_validator_key = |key: &PublicKey| snapshot.state.key_holder(key) == Some(id);
+    let signed = shared.history.signed_blocks(is_validator_key);
+    let evidence = evidence::list(&shared, &request)?.evidence;
+    let slashes = evidence::slashes(&shared, &request)?.slashes;
+    let body = pages::validators::show(&details, &signed, &evidence, &slashes);
+    page(&shared, &request, "Validator", &body)
+}
+
+pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = blocks::list(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Blocks", &pages::blocks::list(&list.blocks))
+}
+
+pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    // The page needs the block as a document, whatever the `Accept` header asks for.
+    let request = ApiRequest { wants_bytes: false, ..request };
+    let block = blocks::show(shared.clone(), request.clone()).await?.document();
+    let block =
+        block.ok_or_else(|| Problem::new(ErrorCode::Internal, "no document of the block"))?;
+    let set = shared.history.index().validator_set(block.height).map_err(index_problem)?;
+    let members: Vec<_> =
+        set.unwrap_or_default().members().iter().map(|member| member.id).collect();
+    page(&shared, &request, "Block", &pages::blocks::show(&block, &members))
+}
+
+pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = jobs::list(&shared, &request)?;
+    page(&shared, &request, "Jobs", &pages::jobs::list(&list))
+}
+
+pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let job = jobs::show(&shared, &request)?;
+    // A new job may have no events yet, because the chain index lags slightly behind the state.
+    let events = jobs::events(&shared, &request).map(|list| list.events).unwrap_or_default();
+    page(&shared, &request, "Job", &pages::jobs::show(&job, &events))
+}
+
+pub(crate) async fn evidence_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let evidence = evidence::list(&shared, &request)?.evidence;
+    let slashes = evidence::slashes(&shared, &request)?.slashes;
+    page(&shared, &request, "Evidence", &pages::evidence::list(&evidence, &slashes))
+}
+
+pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let evidence = evidence::show(&shared, &request)?.evidence;
+    // The block that contains the two conflicting messages may have been pruned.
+    let messages = evidence::raw(shared.clone(), request.clone()).await.ok();
+    page(&shared, &request, "Evidence", &pages::evidence::show(&evidence, messages.as_ref()))
+}
+
+pub(crate) async fn peers(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let network = network::network(&shared, &request)?;
+    let peers = network::peers(&shared, &request)?;
+    page(&shared, &request, "Network", &pages::network::show(&network, &peers))
+}
+
+pub(crate) async fn sandbox_runs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let sandbox = sandbox::sandbox(&shared, &request)?;
+    page(&shared, &request, "Sandbox", &pages::sandbox::show(&sandbox))
+}
+
+/// `GET /audit`: the newest records, or those before the index `?before`.
+pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) -> ApiResult {
+    let size = shared.node.storage().audit_size();
+    let before = request.query_number("before", size)?.min(size);
+    let query = audit::query_before(before, request.page_limit()?);
+    request.query = parse_query(&query)?;
+    let records = audit::records(shared.clone(), request.clone()).await?.records;
+    let source = format!("/v1/audit/records?{query}");
+    page_with_source(&shared, &request, "Audit log", &source, &pages::audit::show(&records))
+}
+
+pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = models::list(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Models", &pages::models::list(&list))
+}
+
+pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let model = models::show(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Model", &pages::models::show(&model))
+}
+
+pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let account = accounts::account(shared.clone(), request.clone()).await?;
+    let body = match accounts::txs(shared.clone(), request.clone()).await {
+        Ok(txs) => pages::accounts::account(&account, Ok(&txs)),
+        // Transactions cannot be listed yet. The balance is still shown.
+        Err(problem) if problem.code == ErrorCode::CheckSync => {
+            pages::accounts::account(&account, Err(&problem.detail))
+        }
+        Err(problem) => return Err(problem),
+    };
+    page(&shared, &request, "Account", &body)
+}
+
+pub(crate) async fn transaction(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let tx = txs::show(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Transaction", &pages::accounts::transaction(&tx))
+}
+
+/// `GET /search?q=TEXT`: redirects to the page of the only match, or lists all matches.
+pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiRequest) -> ApiResult {
+    // HTML forms encode spaces as `+`.
+    let text = request.query.remove("q").unwrap_or_default();
+    let text = text.replace('+', " ").trim().to_owned();
+    let mut found = Vec::new();
+    if !text.is_empty() {
+        request.query.insert("q".to_owned(), text.clone());
+        found = search::search(shared.clone(), request.clone()).await?.results;
+    }
+    if let [only] = found.as_slice() {
+        return Ok(ApiResponse::SeeOther(pages::search::page_of(only).to_owned()));
+    }
+    page(&shared, &request, "Search", &pages::search::results(&text, &found))
+}
+
+/// `GET /docs`: the routes of the API.
+pub(crate) async fn docs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    page_with_source(&shared, &request, "HTTP API", "/openapi.json", &pages::docs::show())
+}
+
+/// `GET /assets/{name}`: the style sheet or the script of the pages.
+pub(crate) async fn asset(_: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let name = request.path_param(0);
+    let asset = Asset::find(name).ok_or_else(|| Problem::new(ErrorCode::ApiNotFound, name))?;
+    Ok(ApiResponse::Asset(asset))
+}
+
+/// `GET /openapi.json`: the description of this API.
+pub(crate) fn openapi(_: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+    let document = api::openapi::json().to_owned();
+    Ok(ApiResponse::Text("application/json", document))
+}

@@ -1,0 +1,208 @@
+//! Routes to submit, simulate and look up transactions.
+
+use std::sync::Arc;
+
+use actors::mempool::AdmissionResult;
+use api::events::EventFields;
+use api::id_prefix::{IdRange, LISTED_MAX, unique_match};
+use api::txs::{
+    Simulation, SimulationSchema, Transaction, TransactionId, TransactionIdSchema,
+    TransactionResult, TransactionSchema, TransactionStatus,
+};
+use api::{ErrorCode, Problem};
+use protocol::digest::{ChainId, Digest, JobId, TxId};
+use protocol::signed::{Signed, Verified};
+use protocol::tx::{Tx, TxBody};
+use storage::chain_index::IndexedTx;
+
+use super::blobs;
+use crate::history::index_problem;
+use crate::panic::run_blocking;
+use crate::server::api_state::ApiState;
+use crate::server::request::ApiRequest;
+use crate::server::response::Reply;
+
+pub(super) fn decode_tx(body: &[u8]) -> Result<Signed<Tx>, Problem> {
+    Signed::<Tx>::from_bytes(body)
+        .map_err(|error| Problem::new(ErrorCode::parse(error.code()), error))
+}
+
+async fn verify_tx(shared: &Arc<ApiState>, signed: Signed<Tx>) -> Result<Verified<Tx>, Problem> {
+    let chain = shared.chain.id;
+    let verified = run_blocking(move || signed.verify(&chain)).await;
+    verified
+        .map_err(|_| Problem::new(ErrorCode::TxBadSignature, "wrong signing key or wrong chain"))
+}
+
+/// `POST /v1/tx`: hands a signed transaction to the mempool. If it submits a job, the model and the
+/// input must be stored on this node already.
+pub(crate) async fn submit(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Reply<TransactionId>, Problem> {
+    let signed = decode_tx(&request.body)?;
+    // The files are not checked if the transaction is already in the mempool. A client that got no
+    // response may resend it to this node, which has it from gossip but lacks the files.
+    if let TxBody::SubmitJob(submit) = &signed.message.body
+        && !is_pending(&shared, &signed).await
+    {
+        let roots = [submit.spec.model_root(), submit.spec.input_root()];
+        let tx = verify_tx(&shared, signed.clone()).await?;
+        let state = shared.snapshot().state.clone();
+        let is_valid = run_blocking(move || state.admit(&tx).is_ok()).await;
+        // Look for the files only if the ledger would accept the job. Otherwise the mempool reports
+        // the reason, or that it has the transaction already.
+        if is_valid {
+            check_files_stored(&shared, roots).await?;
+        }
+    }
+    submit_to_mempool(&shared, signed).await
+}
+
+async fn is_pending(shared: &ApiState, signed: &Signed<Tx>) -> bool {
+    let pending = shared.node.pending_tx(signed.tx_id(&shared.chain.id));
+    pending.await.is_ok_and(|tx| tx.is_some())
+}
+
+async fn check_files_stored(shared: &Arc<ApiState>, roots: [Digest; 2]) -> Result<(), Problem> {
+    for root in roots {
+        if !blobs::is_stored(shared, root).await {
+            let text = format!("{root} is missing or incomplete");
+            return Err(Problem::new(ErrorCode::JobBlobMissing, text));
+        }
+    }
+    Ok(())
+}
+
+/// Hands a transaction to the mempool. A transaction that is already pending or included counts as
+/// accepted, so that a client can retry after a lost response.
+pub(crate) async fn submit_to_mempool(
+    shared: &ApiState,
+    signed: Signed<Tx>,
+) -> Result<Reply<TransactionId>, Problem> {
+    let document = |id| TransactionId { schema: TransactionIdSchema, id };
+    let id = signed.tx_id(&shared.chain.id);
+    match shared.node.submit(signed).await {
+        Ok(AdmissionResult::Admitted(id)) => Ok(Reply::Accepted(document(id))),
+        Ok(AdmissionResult::Known(id)) => Ok(Reply::Ok(document(id))),
+        Ok(AdmissionResult::Refused { code, .. })
+            if ErrorCode::parse(code) == ErrorCode::TxStaleNonce
+                && find_included(shared, &id).await?.is_some() =>
+        {
+            Ok(Reply::Ok(document(id)))
+        }
+        Ok(AdmissionResult::Refused { code, detail }) => {
+            Err(Problem::new(ErrorCode::parse(code), detail))
+        }
+        Err(error) => Err(Problem::new(ErrorCode::parse(error.code()), &error)),
+    }
+}
+
+/// `POST /v1/tx/simulate`: the events that a transaction would cause now, without submitting it.
+pub(crate) async fn simulate(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Simulation, Problem> {
+    let tx = verify_tx(&shared, decode_tx(&request.body)?).await?;
+    let state = shared.snapshot().state.clone();
+    let id = tx.tx_id(&shared.chain.id);
+    let events = run_blocking(move || state.simulate(&tx))
+        .await
+        .map_err(|error| Problem::new(ErrorCode::parse(error.code()), &error))?;
+    let events = events.iter().map(EventFields::from).collect();
+    Ok(Simulation { schema: SimulationSchema, id, events })
+}
+
+/// Parses a full transaction id, or finds the only included transaction with this id prefix.
+fn find_tx_id(shared: &ApiState, text: &str) -> Result<TxId, Problem> {
+    let range = IdRange::parse(text, ErrorCode::TxUnknown)?;
+    if range.is_single() {
+        return Ok(TxId(range.first));
+    }
+    let (first, last) = (TxId(range.first), TxId(range.last));
+    let index = shared.history.index();
+    // Fetch one extra match, so that the error for an ambiguous prefix can say that there are more.
+    let matches = index.txs_between(&first, &last, LISTED_MAX + 1).map_err(index_problem)?;
+    unique_match(text, matches)?.ok_or_else(|| {
+        let text = format!("no id of an included transaction begins with {text}");
+        Problem::new(ErrorCode::TxUnknown, text)
+            .hint("Pending transactions are found only by the whole id.")
+    })
+}
+
+/// `GET /v1/tx/{id}`: status of a transaction, by its id or, once it is included, a prefix of it.
+/// An unknown full id gets 200 with the status `unknown`; a prefix without a match gets 404.
+pub(crate) async fn show(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Transaction, Problem> {
+    let id = find_tx_id(&shared, request.path_param(0))?;
+    let mut included = shared.history.index().tx(&id).map_err(index_problem)?;
+    if included.is_none() {
+        if let Ok(Some(tx)) = shared.node.pending_tx(id).await {
+            let job = submitted_job(&shared.chain.id, tx.message());
+            return Ok(describe(id, TransactionStatus::Pending, None, job));
+        }
+        included = find_included(&shared, &id).await?;
+    }
+    let Some(tx) = included else {
+        return Ok(describe(id, TransactionStatus::Unknown, None, None));
+    };
+    let job = match tx.failure {
+        Some(_) => None,
+        None => included_job(&shared, id).await,
+    };
+    Ok(describe(id, TransactionStatus::Included, Some(&tx), job))
+}
+
+fn describe(
+    id: TxId,
+    status: TransactionStatus,
+    tx: Option<&IndexedTx>,
+    job: Option<JobId>,
+) -> Transaction {
+    Transaction {
+        schema: TransactionSchema,
+        id,
+        status,
+        height: tx.map(|tx| tx.height),
+        index: tx.map(|tx| tx.index),
+        result: tx.map(result_of),
+        job,
+    }
+}
+
+/// The id of the job that an included transaction has submitted, if any.
+async fn included_job(shared: &ApiState, id: TxId) -> Option<JobId> {
+    let history = shared.history.clone();
+    let bytes = run_blocking(move || history.tx_bytes(&id)).await?;
+    submitted_job(&shared.chain.id, &decode_tx(&bytes).ok()?.message)
+}
+
+/// The id of the job that `tx` submits; `None` for other kinds of transactions.
+fn submitted_job(chain: &ChainId, tx: &Tx) -> Option<JobId> {
+    let TxBody::SubmitJob(submit) = &tx.body else {
+        return None;
+    };
+    let client = tx.signer.address();
+    Some(submit.spec.job_id(chain, &client, tx.nonce))
+}
+
+/// Looks up a transaction in the chain index, after waiting for the index to reach the newest
+/// height. The wait is needed because a transaction leaves the mempool before it is indexed.
+async fn find_included(shared: &ApiState, id: &TxId) -> Result<Option<IndexedTx>, Problem> {
+    let newest = shared.snapshot().height;
+    shared.history.wait_until_indexed(newest).await;
+    shared.history.index().tx(id).map_err(index_problem)
+}
+
+/// The result of an included transaction.
+fn result_of(tx: &IndexedTx) -> TransactionResult {
+    match &tx.failure {
+        None => TransactionResult::Applied,
+        Some(failure) => TransactionResult::Failed {
+            code: ErrorCode::parse(&failure.code),
+            detail: failure.detail.clone(),
+        },
+    }
+}

@@ -1,0 +1,363 @@
+//! Health checks of this node, which `/v1/status`, `/readyz` and the metrics report.
+//!
+//! A validator earns money by voting in consensus and by taking seats, that is, places in the
+//! committees that run jobs. Each check belongs to one of the two. The checks only report: where a
+//! condition stops the node from voting or taking a seat, as draining does, other code enforces it.
+//!
+//! - voting: `keys`, `sync`, `peers`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
+//!   `doppelganger`, `signing`;
+//! - seats: `sandbox`, `models` (the processor can run them), `seat_bond`, `disk`, `quiesce` (the
+//!   node is not draining).
+//!
+//! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+use actors::snapshot::ChainSnapshot;
+use api::ErrorCode;
+use api::amount::format_pal;
+use api::status::{self, CheckScope};
+use ledger::staking::Validator;
+use net::PeerInfo;
+use protocol::keys::PublicKey;
+use protocol::units::Height;
+use storage::disk;
+
+use super::sync_state::SyncReport;
+use crate::server::api_state::ApiState;
+
+/// Number of recent blocks that are searched for a signature of this node.
+const SIGNING_BLOCKS: usize = 20;
+/// Tolerated lag of our clock, well below the one second at which the node's votes are delayed.
+const BEHIND_MS_MAX: i64 = 250;
+/// Tolerated lead of our clock, in block intervals. After failed rounds, a block can be this old
+/// when it is committed.
+const AHEAD_BLOCKS_MAX: i64 = 20;
+/// Lower bound of the tolerated lead, for chains with short block intervals.
+const AHEAD_MS_MIN: i64 = 10_000;
+
+/// Properties of this host, determined when the node starts.
+#[derive(Clone, Debug)]
+pub(crate) struct HostInfo {
+    /// Isolation tier of the sandbox: `full`, or what this host lacks, such as `no-cgroup`.
+    pub(crate) tier: String,
+    /// Why the sandbox cannot run jobs; `None` if it can.
+    pub(crate) sandbox_error: Option<String>,
+    /// Why this processor cannot run models; `None` if it can.
+    pub(crate) cpu_error: Option<String>,
+    /// The data directory, whose free space is checked.
+    pub(crate) data: PathBuf,
+}
+
+/// The result of one check.
+#[derive(Clone, Debug)]
+struct Check {
+    name: &'static str,
+    scope: CheckScope,
+    ok: bool,
+    /// The error code to report if the check fails. It also selects the hint for the operator.
+    code: ErrorCode,
+    detail: String,
+}
+
+/// Results of all checks at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct HealthReport {
+    checks: Vec<Check>,
+    /// Whether this node has signed one of the last [`SIGNING_BLOCKS`] blocks.
+    pub(crate) signing: bool,
+    pub(crate) sync: SyncReport,
+    /// Whether the node has a peer, or needs none because the chain has only one validator.
+    peers_ok: bool,
+}
+
+/// Runs all checks on the state of a snapshot.
+pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthReport {
+    let set = snapshot.next_validator_set();
+    let is_only_validator = set.len() <= 1;
+    let peers_ok = is_only_validator || !shared.node.network().peers.is_empty();
+    let signing = shared.validator(snapshot).is_some_and(|own| {
+        let is_own = |key: &PublicKey| snapshot.state.key_holder(key) == Some(own);
+        shared.history.signed_recently(is_own, SIGNING_BLOCKS)
+    });
+    let mut report = HealthReport {
+        checks: Vec::new(),
+        signing,
+        sync: SyncReport::new(shared, snapshot),
+        peers_ok,
+    };
+    report.add_voting_checks(shared, snapshot);
+    report.add_seat_checks(shared, snapshot);
+    report
+}
+
+impl HealthReport {
+    fn add(
+        &mut self,
+        scope: CheckScope,
+        name: &'static str,
+        code: ErrorCode,
+        ok: bool,
+        detail: impl Into<String>,
+    ) {
+        self.checks.push(Check { name, scope, ok, code, detail: detail.into() });
+    }
+
+    fn add_voting_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        use CheckScope::Votes;
+        let state = &snapshot.state;
+        let has_keys = shared.node.consensus_key().is_some() && shared.node.session_key().is_some();
+        self.add(Votes, "keys", ErrorCode::CheckKeys, has_keys, "consensus and session key");
+        let (is_synced, (code, detail)) = (self.sync.is_synced(), self.sync.describe());
+        self.add(Votes, "sync", code, is_synced, detail);
+        let peers = shared.node.network().peers.len();
+        self.add(Votes, "peers", ErrorCode::CheckPeers, self.peers_ok, format!("{peers} peers"));
+        let offset = shared.history.clock_offset_ms();
+        let (ok, detail) = check_clock(offset, self.sync.block_ms, is_synced);
+        self.add(Votes, "clock", ErrorCode::CheckClock, ok, detail);
+        let (ok, detail) = check_version(&shared.node.network().peers);
+        self.add(Votes, "version", ErrorCode::CheckVersion, ok, detail);
+        let own = shared.validator(snapshot).and_then(|id| state.validators.get(&id));
+        self.add(
+            Votes,
+            "registered",
+            ErrorCode::CheckRegistered,
+            own.is_some(),
+            "session key on the chain",
+        );
+        if let Some(validator) = own {
+            self.add_validator_checks(shared, snapshot, validator);
+        }
+        let detail = format!("last {SIGNING_BLOCKS} blocks");
+        self.add(Votes, "signing", ErrorCode::CheckSigning, self.signing, detail);
+    }
+
+    /// Adds the voting checks that apply only to a registered validator.
+    fn add_validator_checks(
+        &mut self,
+        shared: &ApiState,
+        snapshot: &ChainSnapshot,
+        validator: &Validator,
+    ) {
+        use CheckScope::Votes;
+        let min_bond = snapshot.state.params().self_bond_min;
+        let state_name = validator.state_name(min_bond);
+        let code = stake_error_code(state_name, ErrorCode::CheckStake);
+        let detail = format!("{} bonded, {min_bond} needed", validator.bonded);
+        self.add(Votes, "stake", code, validator.bonded >= min_bond, detail);
+        let is_excluded = matches!(state_name, "jailed" | "tombstoned" | "gone");
+        self.add(
+            Votes,
+            "active",
+            stake_error_code(state_name, ErrorCode::CheckActive),
+            validator.active_stake >= min_bond,
+            activation_detail(validator, snapshot.height),
+        );
+        self.add(Votes, "jail", ErrorCode::CheckJail, !is_excluded, state_name);
+        let passed = !shared.node.is_checking_for_doppelganger();
+        let detail = match passed {
+            true => "no other host signs with this key",
+            false => "not signing until others commit ten blocks, or none for a minute",
+        };
+        self.add(Votes, "doppelganger", ErrorCode::CheckDoppelganger, passed, detail);
+    }
+
+    fn add_seat_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        use CheckScope::Seats;
+        let error = shared.host.sandbox_error.clone();
+        let detail = error.clone().unwrap_or_else(|| format!("tier {}", shared.host.tier));
+        self.add(Seats, "sandbox", ErrorCode::CheckSandbox, error.is_none(), detail);
+        let error = shared.host.cpu_error.clone();
+        let detail = error.clone().unwrap_or_else(|| "this processor can run models".to_owned());
+        self.add(Seats, "models", ErrorCode::CheckModels, error.is_none(), detail);
+        // Each seat locks a part of the validator's stake until its job ends.
+        let own = shared.validator(snapshot).and_then(|id| snapshot.state.validators.get(&id));
+        let free = own.map(|row| row.free_seat_bond()).unwrap_or_default();
+        let seat_bond_min = snapshot.state.params().seat_bond_min;
+        self.add(
+            Seats,
+            "seat_bond",
+            ErrorCode::CheckSeatBond,
+            free >= seat_bond_min,
+            format!("{free} free, {seat_bond_min} needed for a seat"),
+        );
+        let space = disk::space(&shared.host.data).ok();
+        // If the free space cannot be determined, the check passes and shows 0 MiB.
+        let has_space = space.is_none_or(|space| space.free >= disk::FREE_SPACE_MIN);
+        let free_bytes = space.map_or(0, |space| space.free.0);
+        self.add(
+            Seats,
+            "disk",
+            ErrorCode::CheckDisk,
+            has_space,
+            format!("{} MiB free", free_bytes >> 20),
+        );
+        let draining = shared.draining.load(Ordering::SeqCst);
+        self.add(
+            Seats,
+            "quiesce",
+            ErrorCode::CheckQuiesce,
+            !draining,
+            if draining { "draining" } else { "not draining" },
+        );
+    }
+
+    /// Whether all checks for voting pass.
+    pub(crate) fn can_vote(&self) -> bool {
+        self.checks.iter().filter(|check| check.scope == CheckScope::Votes).all(|check| check.ok)
+    }
+
+    /// Whether all checks for taking seats pass.
+    pub(crate) fn can_take_seats(&self) -> bool {
+        self.checks.iter().filter(|check| check.scope == CheckScope::Seats).all(|check| check.ok)
+    }
+
+    /// Whether this node can earn money: it votes and can take seats.
+    pub(crate) fn can_earn(&self) -> bool {
+        self.can_vote() && self.can_take_seats()
+    }
+
+    /// The error code of the first check that failed.
+    pub(crate) fn first_failure(&self) -> Option<ErrorCode> {
+        self.checks.iter().find(|check| !check.ok).map(|check| check.code)
+    }
+
+    /// All checks as `/v1/status` lists them.
+    pub(crate) fn rows(&self) -> Vec<status::Check> {
+        let row = |check: &Check| status::Check {
+            check: check.name.to_owned(),
+            scope: check.scope,
+            ok: check.ok,
+            code: (!check.ok).then_some(check.code),
+            detail: check.detail.clone(),
+            fix: (!check.ok).then(|| check.code.info().hint.to_owned()),
+        };
+        self.checks.iter().map(row).collect()
+    }
+
+    /// Scope, name and result of each check, for the metrics.
+    pub(crate) fn results(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
+        self.checks.iter().map(|check| (check.scope.name(), check.name, check.ok))
+    }
+
+    /// Names of the checks that keep `/readyz` from returning 200.
+    pub(crate) fn failed_readiness_checks(&self) -> Vec<String> {
+        let all = [
+            ("sync", self.sync.is_synced()),
+            ("commit_age", self.sync.is_commit_fresh()),
+            ("peers", self.peers_ok),
+        ];
+        all.into_iter().filter(|(_, ok)| !ok).map(|(name, _)| name.to_owned()).collect()
+    }
+}
+
+/// The error code of a failed stake check: normally `code`. A validator that has left for good
+/// (`gone`) or is `tombstoned` gets a different code, because bonding more stake would not help it.
+fn stake_error_code(state_name: &str, code: ErrorCode) -> ErrorCode {
+    match state_name {
+        "gone" => ErrorCode::CheckLeft,
+        "tombstoned" => ErrorCode::CheckJail,
+        _ => code,
+    }
+}
+
+/// Describes how much of a validator's bonded stake has voting power, and when the rest gets it.
+/// Stake becomes active through a heartbeat, a transaction that proves that the node is running.
+fn activation_detail(row: &Validator, height: Height) -> String {
+    let (active, bonded) = (format_pal(row.active_stake.0), format_pal(row.bonded.0));
+    if row.active_stake == row.bonded {
+        format!("all of {bonded} is active")
+    } else if row.active_from > height {
+        let from = row.active_from;
+        format!("{active} of {bonded} is active; this node activates the rest at height {from}")
+    } else {
+        format!("{active} of {bonded} is active until a block includes this node's heartbeat")
+    }
+}
+
+/// Returns whether our clock agrees with the validators' clocks, and a description.
+///
+/// A node delays its vote while the time of a block is more than one second ahead of its clock.
+/// `offset_ms` is the time in a header minus our clock when the block was committed, as the median
+/// of the newest blocks. Until the node is synced, headers are old, so only a lag is reported.
+fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, String) {
+    let interval = i64::try_from(block_interval_ms).unwrap_or(i64::MAX);
+    let ahead_max = interval.saturating_mul(AHEAD_BLOCKS_MAX).max(AHEAD_MS_MIN);
+    let behind = offset_ms > BEHIND_MS_MAX;
+    let ahead = synced && offset_ms < -ahead_max;
+    let detail = match (behind, ahead) {
+        (true, _) => format!("{offset_ms} ms behind the newest header"),
+        (_, true) => format!("{} ms ahead of a fresh header", offset_ms.saturating_neg()),
+        _ => "agrees with the validators".to_owned(),
+    };
+    (!behind && !ahead, detail)
+}
+
+/// Returns whether this node's major release is recent enough, and a description. Agent names are
+/// unverified, so the check fails only if more than half of the validator peers report a newer
+/// release.
+fn check_version(peers: &[PeerInfo]) -> (bool, String) {
+    let own_release =
+        major_release(concat!("palisade/", env!("CARGO_PKG_VERSION_MAJOR"))).unwrap_or_default();
+    let peer_releases: Vec<u64> = peers
+        .iter()
+        .filter(|peer| peer.validator.is_some())
+        .filter_map(|peer| major_release(&peer.agent))
+        .collect();
+    compare_releases(own_release, &peer_releases)
+}
+
+fn compare_releases(own_release: u64, peer_releases: &[u64]) -> (bool, String) {
+    let newer = peer_releases.iter().filter(|release| **release > own_release).count();
+    let detail = format!(
+        "{newer} of {} validators among the peers run a newer release",
+        peer_releases.len()
+    );
+    (newer * 2 <= peer_releases.len(), detail)
+}
+
+/// The major version in an agent name, such as 1 for `palisade/1.2`; `None` for other software.
+fn major_release(agent: &str) -> Option<u64> {
+    let rest = agent.strip_prefix("palisade/")?;
+    rest.split('.').next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: for each cause of too little stake, the hint names a remedy that works.
+    #[test]
+    fn too_little_stake_has_a_remedy_for_each_cause() {
+        let remedy = |state_name| stake_error_code(state_name, ErrorCode::CheckStake).info().hint;
+        assert!(remedy("below_min_bond").contains("palisade validator bond"));
+        assert!(remedy("gone").contains("palisade --home NEW"));
+        assert!(remedy("tombstoned").contains("palisade validator status"));
+    }
+
+    #[test]
+    fn clock_lag_and_lead_are_distinguished() {
+        assert!(check_clock(0, 500, true).0);
+        assert!(check_clock(-900, 500, true).0, "a block takes a while to be decided");
+        let (ok, detail) = check_clock(400, 500, true);
+        assert!(!ok && detail.contains("behind"), "{detail}");
+        let (ok, detail) = check_clock(-60_000, 500, true);
+        assert!(!ok && detail.contains("ahead"), "{detail}");
+        // While a node catches up, blocks are old and say nothing about its clock.
+        assert!(check_clock(-86_400_000, 500, false).0);
+        assert!(!check_clock(1_000, 500, false).0);
+        assert!(check_clock(i64::MIN, u64::MAX, false).0);
+    }
+
+    #[test]
+    fn minority_of_newer_releases_is_ignored() {
+        assert!(compare_releases(0, &[]).0);
+        assert!(compare_releases(0, &[0, 0, 9]).0);
+        assert!(compare_releases(1, &[0, 0, 0]).0);
+        assert!(!compare_releases(0, &[1, 1, 0]).0);
+        assert_eq!(major_release("palisade/3.1"), Some(3));
+        assert_eq!(major_release("palisade/x"), None);
+        assert_eq!(major_release("other/3"), None);
+    }
+}

@@ -1,0 +1,6 @@
+//! The state of this node: its health checks, whether it is in sync, and whether it takes new jobs.
+
+pub(super) mod checks;
+pub(super) mod new_jobs;
+pub(super) mod peer_heights;
+pub(super) mod sync_state;

@@ -1,0 +1,257 @@
+//! Determines whether this node is in sync with the chain, for `/v1/status` and the health checks.
+//!
+//! The state follows from the node's height, the tip that its peers claim (`peer_heights`) and the
+//! age of the last block.
+
+use actors::snapshot::ChainSnapshot;
+use api::ErrorCode;
+use api::status::SyncStatus;
+use protocol::units::Height;
+
+use super::peer_heights;
+use crate::clock;
+use crate::server::api_state::ApiState;
+
+/// A node is in sync if it is at most this many blocks behind its peers.
+const LAG_MAX: u64 = 2;
+/// The chain has stalled after this many block intervals without a block, but not before
+/// `STALL_MS_MIN` has passed.
+const STALL_BLOCKS: u64 = 20;
+const STALL_MS_MIN: u64 = 60_000;
+/// The next block is late after this many block intervals plus `LATE_MS`. If the reachable voting
+/// power is below a quorum, a late block already counts as a stall.
+const LATE_BLOCKS: u64 = 10;
+const LATE_MS: u64 = 5_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum SyncState {
+    Synced,
+    /// Peers have blocks that this node lacks.
+    Behind,
+    /// The chain produces no blocks. The text gives the reason.
+    Stalled(String),
+    /// The first block has not been committed yet, or too few validators are connected to know the
+    /// height of the chain.
+    Unknown,
+}
+
+/// The sync state of this node at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct SyncReport {
+    state: SyncState,
+    height: Height,
+    /// Height of the chain according to the peers, at least the node's own.
+    highest: Height,
+    has_peers: bool,
+    /// Time since the last block, in milliseconds; `None` before the first.
+    commit_age_ms: Option<u64>,
+    /// Start of the chain in milliseconds since the Unix epoch, if it is in the future.
+    start_ms: Option<u64>,
+    /// The interval between the blocks of an idle chain, in milliseconds.
+    pub(crate) block_ms: u64,
+}
+
+impl SyncReport {
+    pub(crate) fn new(shared: &ApiState, snapshot: &ChainSnapshot) -> Self {
+        let network = shared.node.network();
+        let peers = &network.peers;
+        let (set, own) = (snapshot.next_validator_set(), shared.validator(snapshot));
+        let height = snapshot.height;
+        let highest = peer_heights::credible_tip(peers, &set).max(height);
+        // The history reports the time 0 before the first block.
+        let age_of = |ms: u64| (ms > 0).then(|| clock::unix_millis().saturating_sub(ms));
+        let commit_age_ms = age_of(shared.history.committed_ms());
+        let genesis = &shared.chain.genesis;
+        let block_ms = genesis.params.idle_block_interval_ms.0;
+        // The time in the newest header is signed by a quorum. If it is recent, this node is close
+        // to the tip, whichever peers it has.
+        let header_age_ms = age_of(shared.history.header_ms());
+        let is_tip_known = header_age_ms.is_some_and(|age| age <= late_time_ms(block_ms))
+            || peer_heights::can_know_tip(peers, &set, own);
+        let percent_below_quorum = peer_heights::percent_below_quorum(peers, &set, own);
+        let (now_ms, start_ms) = (clock::unix_millis(), genesis.time_ms.0);
+        let stalled = if height == Height::ZERO {
+            let chain_age_ms = now_ms.saturating_sub(start_ms);
+            missing_first_block(chain_age_ms, block_ms, percent_below_quorum)
+        } else {
+            stall_reason(commit_age_ms, block_ms, percent_below_quorum)
+        };
+        Self {
+            state: classify(height, highest, is_tip_known, stalled),
+            height,
+            highest,
+            has_peers: !peers.is_empty(),
+            commit_age_ms,
+            start_ms: (start_ms > now_ms).then_some(start_ms),
+            block_ms,
+        }
+    }
+
+    pub(crate) fn is_synced(&self) -> bool {
+        self.state == SyncState::Synced
+    }
+
+    /// Whether there is a last block, and it is no older than [`stall_time_ms`].
+    pub(crate) fn is_commit_fresh(&self) -> bool {
+        self.commit_age_ms.is_some_and(|age| age <= stall_time_ms(self.block_ms))
+    }
+
+    fn lag(&self) -> u64 {
+        self.highest.0.saturating_sub(self.height.0)
+    }
+
+    /// The field `sync` of `/v1/status`.
+    pub(crate) fn status(&self) -> SyncStatus {
+        let (height, lag) = (self.height, self.lag());
+        match &self.state {
+            SyncState::Synced => SyncStatus::Synced { height, lag },
+            SyncState::Stalled(reason) => SyncStatus::Stalled { reason: reason.clone(), lag },
+            SyncState::Behind | SyncState::Unknown => {
+                SyncStatus::Syncing { from: height, to: self.highest, lag }
+            }
+        }
+    }
+
+    /// Explains why the node is not in sync, as an error code and a description.
+    pub(crate) fn describe(&self) -> (ErrorCode, String) {
+        let has_no_block = self.height == Height::ZERO;
+        let detail = match &self.state {
+            SyncState::Stalled(reason) => reason.clone(),
+            SyncState::Synced | SyncState::Behind => format!("{} blocks behind", self.lag()),
+            SyncState::Unknown if has_no_block => match self.start_ms {
+                Some(start_ms) => {
+                    let start = clock::rfc3339(start_ms / 1_000);
+                    return (ErrorCode::CheckSync, format!("the chain starts at {start}"));
+                }
+                None => "no block yet".to_owned(),
+            },
+            SyncState::Unknown => {
+                let text = "the height of the chain is not known: too few reachable validators";
+                format!("{text}; this node is at {}", self.height)
+            }
+        };
+        let is_alone = !self.has_peers && (has_no_block || self.state == SyncState::Unknown);
+        let code = match &self.state {
+            _ if is_alone => ErrorCode::CheckPeers,
+            SyncState::Stalled(_) => ErrorCode::CheckCommitAge,
+            _ => ErrorCode::CheckSync,
+        };
+        (code, detail)
+    }
+}
+
+fn classify(
+    height: Height,
+    highest: Height,
+    is_tip_known: bool,
+    stalled: Option<String>,
+) -> SyncState {
+    match stalled {
+        _ if highest.0.saturating_sub(height.0) > LAG_MAX => SyncState::Behind,
+        Some(reason) => SyncState::Stalled(reason),
+        None if is_tip_known && height > Height::ZERO => SyncState::Synced,
+        None => SyncState::Unknown,
+    }
+}
+
+/// Why the chain has stalled; `None` if it has not. `age_ms` is the age of the last block.
+/// `percent_below_quorum` is the reachable share of the voting power if that is too small for a
+/// quorum; the stall is then reported earlier.
+fn stall_reason(
+    age_ms: Option<u64>,
+    block_ms: u64,
+    percent_below_quorum: Option<u64>,
+) -> Option<String> {
+    let age = age_ms?;
+    let seconds = age / 1_000;
+    let is_late = age > late_time_ms(block_ms);
+    if let Some(percent) = percent_below_quorum.filter(|_| is_late) {
+        let cause = missing_power(percent);
+        return Some(format!("no block for {seconds} s: {cause}"));
+    }
+    (age > stall_time_ms(block_ms)).then(|| format!("no block for {seconds} s"))
+}
+
+/// Why the first block is missing, if it is late and the reachable voting power is below a quorum.
+/// With a quorum, no stall is reported, because the validators may still be running their
+/// doppelganger check, during which they do not vote.
+fn missing_first_block(
+    chain_age_ms: u64,
+    block_ms: u64,
+    percent_below_quorum: Option<u64>,
+) -> Option<String> {
+    let is_late = chain_age_ms > late_time_ms(block_ms);
+    let percent = percent_below_quorum.filter(|_| is_late)?;
+    Some(format!("no block yet: {}", missing_power(percent)))
+}
+
+fn missing_power(percent: u64) -> String {
+    format!("{percent} % of the voting power is reachable, and blocks need more than two thirds")
+}
+
+/// Time without a block after which the next block counts as late. A late block is a stall only
+/// if the reachable voting power is below a quorum.
+const fn late_time_ms(block_ms: u64) -> u64 {
+    LATE_BLOCKS.saturating_mul(block_ms).saturating_add(LATE_MS)
+}
+
+/// Time without a block after which the chain counts as stalled even with a reachable quorum.
+const fn stall_time_ms(block_ms: u64) -> u64 {
+    let limit = block_ms.saturating_mul(STALL_BLOCKS);
+    if limit < STALL_MS_MIN { STALL_MS_MIN } else { limit }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_does_not_know_the_tip_is_not_synced() {
+        let state =
+            |highest, is_tip_known| classify(Height(240), Height(highest), is_tip_known, None);
+        assert_eq!(state(240, false), SyncState::Unknown);
+        assert_eq!(state(242, true), SyncState::Synced);
+        assert_eq!(state(2_164, false), SyncState::Behind);
+        let stalled = classify(Height(240), Height(240), false, Some("x".to_owned()));
+        assert_eq!(stalled, SyncState::Stalled("x".to_owned()));
+        assert_eq!(classify(Height(0), Height(0), true, None), SyncState::Unknown);
+    }
+
+    #[test]
+    fn stall_time_is_at_least_a_minute() {
+        assert_eq!(stall_time_ms(500), 60_000);
+        assert_eq!(stall_time_ms(10_000), 200_000);
+    }
+
+    #[test]
+    fn missing_voting_power_is_reported_early() {
+        let reason = |age, percent| stall_reason(Some(age), 500, percent);
+        assert_eq!(reason(10_000, Some(50)), None);
+        assert!(reason(11_000, Some(50)).unwrap().contains("11 s: 50 %"));
+        assert_eq!(reason(60_000, None), None);
+        assert_eq!(reason(61_000, None).unwrap(), "no block for 61 s");
+        assert_eq!(stall_reason(None, 500, Some(0)), None, "no block yet");
+    }
+
+    #[test]
+    fn missing_power_is_reported_before_the_first_block() {
+        let reason = |age, percent| missing_first_block(age, 500, percent);
+        assert_eq!(reason(10_000, Some(40)), None);
+        assert_eq!(reason(u64::MAX, None), None);
+        let reason = reason(11_000, Some(40)).unwrap();
+        assert!(reason.starts_with("no block yet: 40 % of"), "{reason}");
+        for (has_peers, code) in [(true, ErrorCode::CheckCommitAge), (false, ErrorCode::CheckPeers)]
+        {
+            let report = SyncReport {
+                state: SyncState::Stalled(reason.clone()),
+                height: Height::ZERO,
+                highest: Height::ZERO,
+                has_peers,
+                commit_age_ms: None,
+                start_ms: None,
+                block_ms: 500,
+            };
+            assert_eq!(report.describe(), (code, reason.clone()));
+        }
+    }
+}

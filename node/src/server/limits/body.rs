@@ -1,0 +1,169 @@
+//! Reads request bodies within limits on memory and time.
+//!
+//! `dispatch` checks the declared length ([`content_length`]), reserves that much memory
+//! ([`BodyBudget::reserve`]), and only then receives the body ([`read`]).
+
+use std::time::Duration;
+
+use actix_web::http::header::{CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
+use actix_web::web;
+use api::{ErrorCode, Problem};
+use futures::StreamExt as _;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout_at};
+
+use crate::clock;
+use crate::server::access::browser;
+use crate::server::routes::Route;
+use crate::server::transport::connections::{Activity, ConnectionHandle};
+
+/// Time limit for receiving a whole body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this time, the client must have sent one KiB for each further second.
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
+const KIB: usize = 1 << 10;
+/// Maximum total size of the bodies that are being read or handled. Unsigned requests have a
+/// separate budget, so that they cannot starve signed requests. Admin requests count as signed.
+const UNSIGNED_BYTES_MAX: usize = 16 << 20;
+const SIGNED_BYTES_MAX: usize = 48 << 20;
+
+/// Memory for request bodies, as semaphores with one permit for each KiB.
+#[derive(Debug)]
+pub(crate) struct BodyBudget {
+    unsigned_kib: Semaphore,
+    signed_kib: Semaphore,
+}
+
+impl Default for BodyBudget {
+    fn default() -> Self {
+        Self {
+            unsigned_kib: Semaphore::new(UNSIGNED_BYTES_MAX / KIB),
+            signed_kib: Semaphore::new(SIGNED_BYTES_MAX / KIB),
+        }
+    }
+}
+
+/// Returns the declared length of the body in bytes, after checking the route's size limit and the
+/// content type.
+pub(crate) fn content_length(route: &Route, headers: &HeaderMap) -> Result<usize, Problem> {
+    if headers.contains_key(TRANSFER_ENCODING) {
+        let text = "Transfer-Encoding is not supported; send a Content-Length";
+        return Err(Problem::new(ErrorCode::ApiLengthRequired, text));
+    }
+    let length = match headers.get(CONTENT_LENGTH) {
+        None if route.body_max == 0 => return Ok(0),
+        None => return Err(Problem::new(ErrorCode::ApiLengthRequired, "no Content-Length")),
+        Some(value) => value.to_str().ok().and_then(|text| text.parse().ok()),
+    };
+    let length: usize = length
+        .ok_or_else(|| Problem::new(ErrorCode::ApiBadRequest, "Content-Length is not a number"))?;
+    if length > route.body_max {
+        let text = format!("{length} bytes, at most {} allowed", route.body_max);
+        return Err(Problem::new(ErrorCode::ApiBodyTooLarge, text));
+    }
+    if route.body_max > 0 {
+        browser::check_content_type(headers)?;
+    }
+    Ok(length)
+}
+
+impl BodyBudget {
+    /// Reserves `length` bytes until the permit is dropped; an empty body needs no permit. If the
+    /// budget is used up, other connections that are sending a body may be closed to free it.
+    ///
+    /// `has_credentials` selects the budget of signed requests. `dispatch` verifies the signature
+    /// right after this call, so a forged one holds no memory while a body is read.
+    pub(crate) async fn reserve(
+        &self,
+        length: usize,
+        has_credentials: bool,
+        connection: Option<&ConnectionHandle>,
+    ) -> Result<Option<SemaphorePermit<'_>>, Problem> {
+        if length == 0 {
+            return Ok(None);
+        }
+        let budget = if has_credentials { &self.signed_kib } else { &self.unsigned_kib };
+        let kib = u32::try_from(length.div_ceil(KIB)).unwrap_or(u32::MAX);
+        let take = || budget.try_acquire_many(kib).ok();
+        let permit = match connection {
+            Some(connection) => connection.reserve(Activity::Reading, take).await,
+            None => take(),
+        };
+        let full = || Problem::new(ErrorCode::ApiOverloaded, "too many request bodies at once");
+        permit.map(Some).ok_or_else(full)
+    }
+}
+
+/// Reads a body of `length` bytes, for which budget was reserved.
+pub(crate) async fn read(
+    length: usize,
+    mut payload: web::Payload,
+    connection: Option<&ConnectionHandle>,
+) -> Result<Vec<u8>, Problem> {
+    let start = clock::instant();
+    let mut bytes = Vec::new();
+    while bytes.len() < length {
+        if let Some(connection) = connection {
+            connection.reading();
+        }
+        let extension = Duration::from_secs(u64::try_from(bytes.len() / KIB).unwrap_or(0));
+        let deadline = start + BODY_TIMEOUT.min(GRACE_PERIOD + extension);
+        let chunk = match timeout_at(Instant::from_std(deadline), payload.next()).await {
+            Ok(Some(Ok(chunk))) => chunk,
+            Ok(_) => return Err(Problem::new(ErrorCode::ApiBadRequest, "the body ended early")),
+            Err(_) => return Err(Problem::new(ErrorCode::ApiTimeout, "the body took too long")),
+        };
+        if bytes.len() + chunk.len() > length {
+            let text = "the body is longer than its Content-Length";
+            return Err(Problem::new(ErrorCode::ApiBadRequest, text));
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    if let Some(connection) = connection {
+        connection.serving();
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+
+    use super::*;
+    use crate::server::routes::{ListenerKind, RouteMatch, find_route};
+
+    #[test]
+    fn bodies_need_a_known_length_and_type() {
+        let route = |method: &str, path: &str| match find_route(ListenerKind::Public, method, path)
+        {
+            RouteMatch::Route(route, _) => route,
+            other => panic!("{other:?}"),
+        };
+        let (get, post) = (route("GET", "/v1/status"), route("POST", "/v1/faucet"));
+        let check = |route: &Route, pairs: &[(HeaderName, &str)]| {
+            let mut headers = HeaderMap::new();
+            for (name, value) in pairs {
+                headers.append(name.clone(), HeaderValue::from_str(value).unwrap());
+            }
+            content_length(route, &headers).map_err(|problem| problem.code)
+        };
+        let json = (CONTENT_TYPE, "application/json");
+        assert_eq!(check(get, &[]), Ok(0));
+        assert_eq!(check(get, &[(CONTENT_LENGTH, "0")]), Ok(0));
+        assert_eq!(check(post, &[(CONTENT_LENGTH, "7"), json.clone()]), Ok(7));
+        type Headers<'a> = &'a [(HeaderName, &'a str)];
+        let refused: [(&Route, Headers<'_>, ErrorCode); 8] = [
+            (get, &[(CONTENT_LENGTH, "1")], ErrorCode::ApiBodyTooLarge),
+            (get, &[(TRANSFER_ENCODING, "chunked")], ErrorCode::ApiLengthRequired),
+            (post, &[(TRANSFER_ENCODING, "chunked")], ErrorCode::ApiLengthRequired),
+            (post, &[], ErrorCode::ApiLengthRequired),
+            (post, &[(CONTENT_LENGTH, "99999999")], ErrorCode::ApiBodyTooLarge),
+            (post, &[(CONTENT_LENGTH, "x")], ErrorCode::ApiBadRequest),
+            (post, &[(CONTENT_LENGTH, "7")], ErrorCode::ApiContentType),
+            (post, &[(CONTENT_LENGTH, "0")], ErrorCode::ApiContentType),
+        ];
+        for (route, pairs, code) in refused {
+            assert_eq!(check(route, pairs).unwrap_err(), code, "{route:?} {pairs:?}");
+        }
+    }
+}
