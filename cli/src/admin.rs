@@ -15,7 +15,7 @@ use api::{ErrorCode, Problem, refuse};
 use node::home::Home;
 use serde_json::Value;
 
-use crate::client::node_client::{NodeClient, Signer};
+use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::global_options::Global;
 
@@ -25,7 +25,7 @@ const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// user's wallet if `signer` is `None`.
 pub(crate) fn post(
     context: &Context,
-    signer: Option<&Signer>,
+    signer: Option<&palisade_sdk::Wallet>,
     path: &str,
     body: &Value,
 ) -> Result<Value> {

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api::{ErrorCode, Problem, printable, refuse};
+use palisade_sdk::{Input as JobInput, Model};
 use protocol::codec::{decode_canonical, encode};
 use protocol::engine::ENGINE_ONNX;
 use protocol::job::{DeclineReason, JobParams};
-use protocol::manifest::{InputManifest, ModelManifest};
+use protocol::params::Params;
 use protocol::units::Fuel;
 use runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask};
 use sandbox::{
@@ -19,20 +20,6 @@ use sandbox::{
 
 use crate::cmd::Context;
 use crate::cmd::sandbox::TempDir;
-
-/// Model, input and limits of a trial run.
-#[derive(Debug)]
-pub(crate) struct TrialRun {
-    pub(crate) model: ModelManifest,
-    /// The bytes of the ONNX file.
-    pub(crate) file: Vec<u8>,
-    pub(crate) input: InputManifest,
-    /// The encoded input tensors.
-    pub(crate) bundle: Vec<u8>,
-    pub(crate) params: JobParams,
-    /// The run is stopped when it has used this much fuel.
-    pub(crate) fuel_limit: Fuel,
-}
 
 /// Result and resource usage of a trial run.
 #[derive(Debug, Default)]
@@ -62,15 +49,21 @@ impl Estimate {
     }
 }
 
-/// Runs the trial and converts the report of the runner.
-pub(crate) fn run(context: &Context, trial: &TrialRun) -> Result<Estimate> {
+/// Runs a model and converts the report of the runner. The run has the chain's maximum fuel, so the
+/// estimate also tells how much fuel a job needs that exceeds its own limit.
+pub(crate) fn run(
+    context: &Context,
+    model: &Model,
+    input: &JobInput,
+    params: &Params,
+) -> Result<Estimate> {
     context.output.progress("running the model once in a sandbox on this machine");
     let dir = TempDir::new()?;
     let mut config = SandboxConfig::new(dir.path());
     // Estimates also work on hosts that lack isolation layers which a validator needs. The model
     // then runs without those layers, so it is less isolated than on a validator.
     config.allow_degraded = sandbox::Degradation::ALL.to_vec();
-    let (report, usage) = run_model(trial, config)?;
+    let (report, usage) = run_model(model, input, params, config)?;
     // The remark can quote the model, which is untrusted.
     let remark = printable(&report.remark);
     let (outcome, fuel, blob) = match report.result {
@@ -106,20 +99,26 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
 
 /// Starts this binary in the sandbox as the runner, the process that executes models, and decodes
 /// its report from stdout.
-fn run_model(trial: &TrialRun, config: SandboxConfig) -> Result<(RunnerReport, Usage)> {
+fn run_model(
+    model: &Model,
+    input: &JobInput,
+    params: &Params,
+    config: SandboxConfig,
+) -> Result<(RunnerReport, Usage)> {
+    let JobParams { outputs, out_bytes, mem_bytes, .. } = JobParams::of(params);
     let request = RunnerTask::Run(Box::new(RunRequest {
-        model: trial.model.clone(),
-        input: trial.input.clone(),
-        outputs: trial.params.outputs.clone(),
-        fuel_limit: trial.fuel_limit,
-        out_bytes: trial.params.out_bytes,
-        mem_bytes: trial.params.mem_bytes,
+        model: model.manifest.clone(),
+        input: input.manifest.clone(),
+        outputs,
+        fuel_limit: params.job_fuel_max,
+        out_bytes,
+        mem_bytes,
     }));
     let engine = ENGINE_ONNX.to_string();
     let args = ["palisade", node::modes::RUNNER_MODE, &engine];
     let mut spec = RunSpec::new(Program::current()?, Profile::Runner, &args);
     spec.inputs =
-        vec![Input::new(&encode(&request))?, Input::new(&trial.file)?, Input::new(&trial.bundle)?];
+        vec![Input::new(&encode(&request))?, Input::new(&model.file)?, Input::new(&input.bundle)?];
     let run = run_in_sandbox(config, spec)?;
     match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
         (RunOutcome::Exited(0), Ok(report)) => Ok((report, run.usage)),

@@ -16,7 +16,6 @@ mod estimate;
 mod global_options;
 mod modes;
 mod output;
-mod receipt;
 mod usage;
 
 use std::ffi::OsString;

@@ -4,17 +4,15 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use api::{ErrorCode, Problem, refuse};
+use api::{ErrorCode, refuse};
 use keystore::file::read_user_file;
 use node::home::{Chain, Home};
-use serde_json::Value;
 use testnet::files::{NETS, check_name};
 
-use super::text;
 use crate::global_options::Global;
 
-/// Maximum size of a file with API URLs: a testnet's `endpoints.json` or the API file of a home.
-const ENDPOINTS_BYTES_MAX: u64 = 1 << 20;
+/// Maximum size of the file in which a running node writes its API URL.
+const API_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// URLs of the nodes that a command may use, the preferred one first. They come from the first of
 /// these sources that exists: `--api`, the API file that the home's running node has written, the
@@ -25,7 +23,8 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
         return Ok(urls.split(',').map(str::to_owned).collect());
     }
     if home.api_file().exists() {
-        let bytes = read_endpoints(&home.api_file())?;
+        let bytes =
+            read_user_file(&home.api_file(), API_FILE_BYTES_MAX, ErrorCode::ApiUnreachable)?;
         return Ok(vec![String::from_utf8_lossy(&bytes).into_owned()]);
     }
     if home.config_file().exists() {
@@ -35,7 +34,12 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
     if global.home.as_ref().is_some_and(|dir| !dir.exists()) {
         refuse!(ErrorCode::HomeMissing, "{} does not exist", home.root().display());
     }
-    testnet_nodes(&testnet_dir(global)?)
+    let dir = testnet_dir(global)?;
+    let endpoints = dir.join("endpoints.json");
+    if !endpoints.exists() {
+        refuse!(ErrorCode::ApiUnreachable, "no --api, no home and no {}", endpoints.display());
+    }
+    Ok(palisade_sdk::testnet::node_urls(&dir)?)
 }
 
 /// Reads the chain from the home's genesis file, or else from the testnet's.
@@ -54,52 +58,4 @@ pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
 fn testnet_dir(global: &Global) -> Result<PathBuf> {
     check_name("--net", &global.net)?;
     Ok(Path::new(NETS).join(&global.net))
-}
-
-fn read_endpoints(path: &Path) -> Result<Vec<u8>, Problem> {
-    read_user_file(path, ENDPOINTS_BYTES_MAX, ErrorCode::ApiUnreachable)
-}
-
-/// URLs of all nodes of a running testnet, in the order of its `endpoints.json`.
-fn testnet_nodes(dir: &Path) -> Result<Vec<String>> {
-    let path = dir.join("endpoints.json");
-    if !path.exists() {
-        refuse!(ErrorCode::ApiUnreachable, "no --api, no home and no {}", path.display());
-    }
-    let value: Value = serde_json::from_slice(&read_endpoints(&path)?).unwrap_or_default();
-    let nodes = value["nodes"].as_array().into_iter().flatten();
-    let urls: Vec<String> = nodes.map(|node| text(node, "api").to_owned()).collect();
-    if urls.is_empty() {
-        refuse!(ErrorCode::ApiUnreachable, "{} lists no API URL", path.display());
-    }
-    Ok(urls)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn all_nodes_of_a_testnet_are_known() {
-        let dir = tempfile::tempdir().unwrap();
-        let nodes = |text: &str| {
-            std::fs::write(dir.path().join("endpoints.json"), text).unwrap();
-            testnet_nodes(dir.path())
-        };
-        let found = nodes(r#"{"nodes": [{"api": "http://a"}, {"api": "http://b"}]}"#);
-        assert_eq!(found.unwrap(), ["http://a", "http://b"]);
-        for wrong in ["", "{}", r#"{"nodes": []}"#] {
-            let error = nodes(wrong).unwrap_err();
-            assert_eq!(node::problem::from_error(&error).code, ErrorCode::ApiUnreachable);
-        }
-    }
-
-    #[test]
-    fn oversized_endpoints_make_the_node_unreachable() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = std::fs::File::create(dir.path().join("endpoints.json")).unwrap();
-        file.set_len(ENDPOINTS_BYTES_MAX + 1).unwrap();
-        let error = testnet_nodes(dir.path()).unwrap_err();
-        assert_eq!(node::problem::from_error(&error).code, ErrorCode::ApiUnreachable);
-    }
 }

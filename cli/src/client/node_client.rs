@@ -6,25 +6,20 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Once, PoisonError};
-use std::time::Duration;
 
 use anyhow::Result;
+use api::status::Status;
 use api::{ErrorCode, Problem, printable, refuse};
 use keystore::{KeyRole, dev, file, password};
 use node::home::{Chain, Home};
+use palisade_sdk::{Client, Options, Tls, Transport, VerifiedReceipt, Wallet};
 use protocol::keys::{PublicKey, SecretKey};
-use serde_json::Value;
 
 use super::discovery::{known_nodes, local_chain};
-use super::sent_txs::SentDir;
-use super::{ApiClient, text};
+use super::untyped::ApiClient;
 use crate::global_options::Global;
 use crate::output::Output;
-
-/// Default of [`NodeClient::timeout`]. It is long enough for a node to restart.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Hint for a home without the operator's key. A new key would have neither money nor a validator.
 const OPERATOR_KEY_HINT: &str = "Run the command in the home that has the operator's key, which \
@@ -37,64 +32,52 @@ pub(crate) struct NodeClient {
     global: Global,
     home: Home,
     /// Cache of decrypted keys, so that a command asks for each password only once.
-    signers: Mutex<BTreeMap<PathBuf, Signer>>,
+    signers: Mutex<BTreeMap<PathBuf, Wallet>>,
     /// Ensures that the notice about using a development account is printed only once.
     dev_wallet_notice: Once,
-    /// This user's record of sent transactions that may not be in a block yet.
-    pub(super) sent: SentDir,
-    /// The greatest height at which a node has reported a transaction of this command as included.
-    pub(super) max_known_height: AtomicU64,
-    /// Time limit for finding a node that is in sync, and again for the inclusion of a transaction.
-    pub(super) timeout: Duration,
+    pub(crate) transport: Transport,
     pub(crate) api: ApiClient,
 }
 
-/// A decrypted key that signs transactions and requests.
-#[derive(Clone, Debug)]
-pub(crate) struct Signer {
-    pub(crate) key: Arc<SecretKey>,
-}
-
 impl NodeClient {
-    /// Creates a client for the nodes that the options, the home or a testnet name.
+    /// Creates a client for the nodes that the options, the home or a testnet name. For HTTPS it
+    /// trusts only the authorities of `--ca`, or else the system's and the one that
+    /// `palisade certs init` created in the home.
     pub(crate) fn new(global: &Global, home: &Home) -> Result<Self> {
+        let output = Output { format: global.output, quiet: global.quiet };
+        let home_authority = || Some(home.authority_file()).filter(|path| path.exists());
+        let mut options = Options {
+            tls: Tls {
+                authority: global.ca.clone().or_else(home_authority),
+                system_roots: global.ca.is_none(),
+                client_certificate: global.cert.clone(),
+            },
+            progress: Some(Arc::new(move |text| output.progress(text))),
+            ..Options::default()
+        };
+        if global.api.is_none() && home.genesis_file().exists() {
+            let home = home.clone();
+            options.status_check = Some(Arc::new(move |status| check_node_of_home(&home, status)));
+        }
+        let transport = Transport::new(&known_nodes(global, home)?, options)?;
         Ok(Self {
             global: global.clone(),
             home: home.clone(),
             signers: Mutex::default(),
             dev_wallet_notice: Once::new(),
-            sent: SentDir::of_user(),
-            max_known_height: AtomicU64::new(0),
-            timeout: TIMEOUT,
-            api: ApiClient::new(&known_nodes(global, home)?, global, home)?,
+            api: ApiClient(transport.clone()),
+            transport,
         })
     }
 
-    /// The output on which the progress of slow requests is printed.
-    pub(super) fn output(&self) -> Output {
-        Output { format: self.global.output, quiet: self.global.quiet }
+    /// The SDK's client, which verifies the answers of the nodes against this chain.
+    pub(crate) fn client(&self, chain: &Chain) -> Client {
+        Client::new(self.transport.clone(), chain.genesis.clone())
     }
 
-    /// Fetches the status of the node. If the URL came from a home, the node's peer id and chain
-    /// must match that home, because another node may use the port while the home's node is
-    /// stopped.
-    pub(crate) fn status(&self) -> Result<Value> {
-        let status = self.api.get("/v1/status")?;
-        if self.global.api.is_some() || !self.home.genesis_file().exists() {
-            return Ok(status);
-        }
-        let (chain, peer) = (self.home.chain()?.id.to_string(), self.home.peer_id()?);
-        let is_own = peer.is_none_or(|peer| text(&status, "peer_id") == peer);
-        if !is_own || text(&status, "chain_id") != chain {
-            refuse!(
-                ErrorCode::ApiUnreachable,
-                "the node of {} is not running; its address is used by {} on chain {}",
-                self.home.root().display(),
-                printable(text(&status, "moniker")),
-                printable(text(&status, "chain_name"))
-            );
-        }
-        Ok(status)
+    /// Fetches the status of the node. If the URL came from a home, it must be that home's node.
+    pub(crate) fn status(&self) -> Result<Status> {
+        Ok(self.transport.status()?)
     }
 
     /// Reads the chain from the home's genesis file, or else from the testnet's.
@@ -102,81 +85,53 @@ impl NodeClient {
         local_chain(&self.global, &self.home)
     }
 
-    /// Sends a request signed by [`Self::wallet`], as uploads require. If there is no usable
-    /// wallet, the session key of the home's validator signs, which the upload routes accept too.
-    pub(crate) fn request_as_wallet<T>(&self, send: impl Fn(&ApiClient) -> Result<T>) -> Result<T> {
-        self.request_signed_by(send, |chain| {
-            let wallet = self.wallet(chain);
-            wallet.or_else(|error| self.signer(chain, KeyRole::Session).map_err(|_| error))
+    /// A transport for uploads, signed by [`Self::wallet`]. If there is no usable wallet, the session
+    /// key of the home's validator signs, which the upload routes accept too. Without either it is
+    /// unsigned; the node's error then says what is missing.
+    pub(crate) fn uploader(&self, chain: &Chain) -> Result<Transport> {
+        let wallet = self.wallet(chain);
+        let wallet =
+            wallet.or_else(|error| self.signer(chain, KeyRole::Session).map_err(|_| error));
+        Ok(match if_present(wallet)? {
+            Some(wallet) => self.transport.signed_by(&wallet, chain.id),
+            None => self.transport.clone(),
         })
     }
 
-    /// Sends a request signed by the job's client or its sponsor (the account that pays for it).
-    /// Both may read the job's outputs.
-    pub(crate) fn request_as_job_party<T>(
+    /// The key with which to ask for the outputs of a job: the one that `--key` names, or else a
+    /// local key of the job's client or sponsor (the account that pays for it).
+    pub(crate) fn job_party(
         &self,
-        job: &Value,
-        send: impl Fn(&ApiClient) -> Result<T>,
-    ) -> Result<T> {
-        self.request_signed_by(send, |chain| self.job_party(chain, job))
-    }
-
-    /// Sends a signed request, or an unsigned one if there is no key; the node's error then says
-    /// what is missing.
-    fn request_signed_by<T>(
-        &self,
-        send: impl Fn(&ApiClient) -> Result<T>,
-        signer: impl Fn(&Chain) -> Result<Signer>,
-    ) -> Result<T> {
-        let signing_client = || -> Result<ApiClient> {
-            let chain = self.chain()?;
-            Ok(self.api.with_signer(signer(&chain)?.key, chain.id))
-        };
-        match signing_client() {
-            Ok(api) => send(&api),
-            Err(error) if is_missing_key_or_genesis(&error) => send(&self.api),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// The key that `--key` names, or else a local key of the job's client or sponsor.
-    fn job_party(&self, chain: &Chain, job: &Value) -> Result<Signer> {
+        chain: &Chain,
+        receipt: &VerifiedReceipt,
+    ) -> Result<Option<Wallet>> {
         if self.global.key.is_some() {
-            return self.wallet(chain);
+            return if_present(self.wallet(chain));
         }
-        let parties = [text(job, "client"), text(job, "payer")];
-        let is_party = |key: &PublicKey| parties.contains(&key.address().to_string().as_str());
+        let parties = [receipt.record().client, receipt.record().payer];
+        let is_party = |key: &PublicKey| parties.contains(&key.address());
         let is_local = chain.genesis.is_local();
         for key_file in file::list(&self.home.keys_dir())? {
             let key = key_file.label.public_key.parse();
             if key_file.label.role == KeyRole::Wallet && key.is_ok_and(|key| is_party(&key)) {
-                return self.open(&key_file, is_local);
+                return self.open(&key_file, is_local).map(Some);
             }
         }
         let find_dev_wallet = || {
             let mut wallets = (0..=dev::FAUCET_INDEX).filter_map(|index| dev::wallet(index).ok());
             wallets.find(|key| is_party(&key.public()))
         };
-        match is_local.then(find_dev_wallet).flatten() {
-            Some(key) => Ok(Signer { key: Arc::new(key) }),
-            None => {
-                refuse!(
-                    ErrorCode::KeyUnknown,
-                    "no key of the client or sponsor of job {}",
-                    text(job, "id")
-                )
-            }
-        }
+        Ok(is_local.then(find_dev_wallet).flatten().map(Wallet::new))
     }
 
     /// The key that signs as a client: `--key`, the home's only wallet, or a development account.
-    pub(crate) fn wallet(&self, chain: &Chain) -> Result<Signer> {
+    pub(crate) fn wallet(&self, chain: &Chain) -> Result<Wallet> {
         self.signer(chain, KeyRole::Wallet)
     }
 
     /// The key of the user's own account. This is the wallet; if the home has only an operator key,
     /// it is that key, whose account receives the validator's earnings.
-    pub(crate) fn account_key(&self, chain: &Chain) -> Result<Signer> {
+    pub(crate) fn account_key(&self, chain: &Chain) -> Result<Wallet> {
         let role = match self.find_key(KeyRole::Wallet)? {
             None if self.find_key(KeyRole::Operator)?.is_some() => KeyRole::Operator,
             _ => KeyRole::Wallet,
@@ -186,7 +141,7 @@ impl NodeClient {
 
     /// The home's only key of a role, or the one that `--key` names. On local chains, development
     /// accounts replace a missing wallet.
-    pub(crate) fn signer(&self, chain: &Chain, role: KeyRole) -> Result<Signer> {
+    pub(crate) fn signer(&self, chain: &Chain, role: KeyRole) -> Result<Wallet> {
         let is_local = chain.genesis.is_local();
         match self.find_key(role)? {
             Some(key_file) => self.open(&key_file, is_local),
@@ -210,7 +165,7 @@ impl NodeClient {
 
     /// The development account `client-0`, or the one that `--key` names. Fails with `key.unknown`
     /// unless the chain is local and `role` is the wallet.
-    fn dev_wallet(&self, role: KeyRole, is_local: bool) -> Result<Signer> {
+    fn dev_wallet(&self, role: KeyRole, is_local: bool) -> Result<Wallet> {
         let key_name = self.global.key.as_deref();
         let name = key_name.unwrap_or("client-0");
         let home = self.home.root().display();
@@ -232,15 +187,15 @@ impl NodeClient {
                 let text = format!(
                     "no wallet key in {home}: using the development account {name}, {address}"
                 );
-                self.output().progress(&text);
+                Output { format: self.global.output, quiet: self.global.quiet }.progress(&text);
             });
         }
-        Ok(Signer { key: Arc::new(key) })
+        Ok(Wallet::new(key))
     }
 
     /// Decrypts a key file, or takes the key from the cache. Development keys work only on local
     /// chains.
-    fn open(&self, key_file: &file::KeyFile, is_local: bool) -> Result<Signer> {
+    fn open(&self, key_file: &file::KeyFile, is_local: bool) -> Result<Wallet> {
         if key_file.label.dev && !is_local {
             refuse!(ErrorCode::KeyDev, "{} on a chain that is not local", key_file.name);
         }
@@ -248,7 +203,7 @@ impl NodeClient {
         if let Some(signer) = cache().get(&key_file.path) {
             return Ok(signer.clone());
         }
-        let signer = Signer { key: Arc::new(decrypt(key_file, &self.global, &self.home)?) };
+        let signer = Wallet::new(decrypt(key_file, &self.global, &self.home)?);
         cache().insert(key_file.path.clone(), signer.clone());
         Ok(signer)
     }
@@ -274,9 +229,27 @@ fn password_file(global: &Global, home: &Home) -> Result<Option<PathBuf>> {
     Ok(configured.password_file.map(|path| home.root().join(path)))
 }
 
-/// Whether an error means that a key or genesis does not exist, not that it is unusable.
-fn is_missing_key_or_genesis(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Problem>().is_some_and(|problem| {
-        [ErrorCode::KeyUnknown, ErrorCode::HomeMissing].contains(&problem.code)
-    })
+/// `None` if a key does not exist; an error if it exists but is unusable.
+fn if_present(wallet: Result<Wallet>) -> Result<Option<Wallet>> {
+    let code = |error: &anyhow::Error| error.downcast_ref::<Problem>().map(|problem| problem.code);
+    match wallet {
+        Err(error) if code(&error) == Some(ErrorCode::KeyUnknown) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Checks that a status has the peer id and chain of a home, because another node may use the port
+/// while the home's node is stopped.
+fn check_node_of_home(home: &Home, status: &Status) -> Result<(), Problem> {
+    let is_own = home.peer_id()?.is_none_or(|peer| status.peer_id == peer);
+    if !is_own || status.chain_id != home.chain()?.id {
+        refuse!(
+            ErrorCode::ApiUnreachable,
+            "the node of {} is not running; its address is used by {} on chain {}",
+            home.root().display(),
+            printable(&status.moniker),
+            printable(&status.chain_name)
+        );
+    }
+    Ok(())
 }

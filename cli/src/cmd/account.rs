@@ -5,6 +5,7 @@ use api::amount::{format_pal, parse_amount};
 use api::{ErrorCode, Exit, Problem, refuse};
 use clap::Subcommand;
 use keystore::dev;
+use palisade_sdk::{Inclusion, SignedTx};
 use protocol::digest::{Address, TxId};
 use protocol::tx::{Transfer, TxBody};
 use protocol::units::Amount;
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 use super::Context;
 use super::chain::list_lines;
 use crate::client::node_client::NodeClient;
-use crate::client::signed_tx::SignedTx;
 use crate::client::{number, text};
 
 #[derive(Subcommand, Debug)]
@@ -148,6 +148,31 @@ fn transfer(context: &Context, node: &NodeClient, to: &str, amount: u64) -> Resu
         )
     });
     Ok(Exit::Ok)
+}
+
+/// What commands print about an included transaction.
+#[derive(serde::Serialize)]
+pub(crate) struct IncludedTx {
+    schema: &'static str,
+    tx: String,
+    nonce: u64,
+    fee: String,
+    height: u64,
+    result: Option<api::txs::TransactionResult>,
+}
+
+impl IncludedTx {
+    pub(crate) fn new(schema: &'static str, tx: &SignedTx, inclusion: &Inclusion) -> Self {
+        let (height, result) = (inclusion.height.0, inclusion.result.clone());
+        Self {
+            schema,
+            tx: tx.id.to_string(),
+            nonce: tx.nonce,
+            fee: tx.fee.to_string(),
+            height,
+            result,
+        }
+    }
 }
 
 /// The JSON document that commands print about an included transaction.

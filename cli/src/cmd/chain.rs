@@ -39,7 +39,7 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
             node.api.get(&format!("/v1/blocks/{block}"))?
         }
         ChainCommand::Block { block: None } => {
-            let height = number(&node.status()?, "height");
+            let height = number(&node.api.status()?, "height");
             node.api.get(&format!("/v1/blocks/{height}"))?
         }
         ChainCommand::Validators => node.api.get("/v1/validators")?,

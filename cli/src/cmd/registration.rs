@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::Context;
 use crate::admin;
-use crate::client::node_client::{Signer, decrypt};
+use crate::client::node_client::decrypt;
 use crate::client::text;
 
 /// The decrypted hot keys of a validator, which are stored on the host of its node. Of the peer
@@ -64,7 +64,7 @@ impl ValidatorKeys {
 /// host. The caller sets `self_bond`.
 pub(super) fn fetch(
     context: &Context,
-    operator: &Signer,
+    operator: &palisade_sdk::Wallet,
     registrant: &Registrant,
 ) -> Result<RegisterValidator> {
     let path = "/v1/admin/registration";

@@ -46,7 +46,7 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     if args.watch {
         return watch(context, &node, args);
     }
-    let status = node.status()?;
+    let status = node.api.status()?;
     context.output.document(&status, || format_status(&status, args.why));
     let can_earn = status["can_earn"].as_bool() == Some(true);
     Ok(match args.check && !can_earn {
@@ -120,7 +120,7 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
     }
     let mut last_height = None;
     loop {
-        let status = node.status()?;
+        let status = node.api.status()?;
         let height = number(&status, "height");
         if last_height != Some(height) {
             context.output.event(&status, &format_status(&status, args.why));

@@ -4,21 +4,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use api::id_prefix::IdRange;
-use api::{ErrorCode, Exit, Problem, refuse};
+use api::txs::{Transaction, TransactionStatus};
+use api::{ErrorCode, Exit, Problem};
 use clap::Subcommand;
 use keystore::file::read_user_file;
-use node::home::Chain;
-use protocol::digest::{JobId, TxId};
 use protocol::limits::SIGNED_TX_BYTES_MAX;
-use serde_json::Value;
 
 use super::Context;
 use crate::client::node_client::NodeClient;
-use crate::client::text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TxCommand {
-    /// Show the status of a transaction.
+    /// Show the status of a transaction, as the node reports it.
     Show {
         /// Id of the transaction; once it is included, its first 8 digits are enough.
         id: String,
@@ -42,63 +39,55 @@ pub(crate) enum TxCommand {
 
 pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
     let node = context.node_client()?;
-    let (document, text_output) = match command {
-        TxCommand::Show { id, wait } => {
-            let path = format!("/v1/tx/{}", check_id(id, ErrorCode::TxUnknown)?);
-            let found = match *wait {
-                true => wait_for(&node, &node.chain()?, id)?,
-                false => node.api.get(&path)?,
-            };
-            if text(&found, "status") == "unknown" {
-                let id = id.parse().map_err(|_| Problem::new(ErrorCode::TxUnknown, id))?;
-                return Err(node.unknown_tx_error(&id));
-            }
-            let text_output = format_tx(&found);
-            (found, text_output)
+    match command {
+        TxCommand::Show { id, wait: false } => print_tx(context, &look_up(&node, id)?),
+        TxCommand::Show { id, wait: true } => {
+            check_id(id, ErrorCode::TxUnknown)?;
+            print_tx(context, &node.client(&node.chain()?).resume(id)?);
         }
         TxCommand::Simulate { file } => {
-            let response = node.api.post("/v1/tx/simulate", &read_tx(file)?)?;
-            let text_output = format!("{} would be admitted now", text(&response, "id"));
-            (response, text_output)
+            let bytes = read_tx(file)?;
+            let simulation = node.client(&node.chain()?).simulate(&bytes)?;
+            context
+                .output
+                .document(&simulation, || format!("{} would be admitted now", simulation.id));
         }
         TxCommand::Send { file } => {
-            let response = node.send_signed(&read_tx(file)?)?;
-            let text_output = format!(
-                "{id} accepted\nnext: palisade tx show {id} --wait",
-                id = text(&response, "id")
-            );
-            (response, text_output)
+            let bytes = read_tx(file)?;
+            let sent = node.client(&node.chain()?).send_signed(&bytes)?;
+            let id = sent.id;
+            context
+                .output
+                .document(&sent, || format!("{id} accepted\nnext: palisade tx show {id} --wait"));
         }
-    };
-    context.output.document(&document, || text_output);
+    }
     Ok(Exit::Ok)
 }
 
-/// Waits for the transaction with this id or id prefix, and fails unless it took effect. A node
-/// finds only included transactions by a prefix.
-pub(crate) fn wait_for(node: &NodeClient, chain: &Chain, prefix: &str) -> Result<Value> {
-    if let Ok(id) = prefix.parse::<TxId>() {
-        return node.resume(chain, &id);
+/// Looks up a transaction by its id or a prefix of it. One that the node does not know is an error.
+fn look_up(node: &NodeClient, id: &str) -> Result<Transaction, Problem> {
+    let found = node.transport.tx_with_job(id)?;
+    if found.status != TransactionStatus::Unknown {
+        return Ok(found);
     }
-    let range = IdRange::parse(prefix, ErrorCode::TxUnknown)?;
-    let found = node.api.get(&format!("/v1/tx/{prefix}"))?;
-    match text(&found, "id").parse::<TxId>() {
-        Ok(id) if range.contains(&id.0) => node.resume(chain, &id),
-        _ => {
-            refuse!(ErrorCode::TxUnknown, "the node returned a different transaction for {prefix}")
-        }
-    }
+    Err(match node.chain() {
+        Ok(chain) => node.client(&chain).unknown_tx_error(&found.id),
+        Err(_) => Problem::new(ErrorCode::TxUnknown, found.id),
+    })
+}
+
+fn print_tx(context: &Context, tx: &Transaction) {
+    context.output.document(tx, || format_tx(tx));
 }
 
 /// Formats the status of a transaction as text. If the transaction has submitted a job, a second
 /// line suggests `palisade job watch`.
-fn format_tx(tx: &Value) -> String {
-    let status = format!("{} {}", text(tx, "id"), text(tx, "status"));
-    let Some(height) = tx["height"].as_u64() else {
+fn format_tx(tx: &Transaction) -> String {
+    let status = format!("{} {}", tx.id, tx.status);
+    let Some(height) = tx.height else {
         return status;
     };
-    let job = text(tx, "job").parse::<JobId>().ok();
-    let next = job.map(|job| format!("\nnext: palisade job watch {job}"));
+    let next = tx.job.map(|job| format!("\nnext: palisade job watch {job}"));
     format!("{status} at height {height}{}", next.unwrap_or_default())
 }
 
@@ -142,21 +131,24 @@ pub(super) fn read_signed_message(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api::txs::TransactionSchema;
+    use protocol::digest::{JobId, TxId};
+    use protocol::units::Height;
 
     use super::*;
 
     #[test]
     fn after_an_included_job_the_next_command_is_named() {
-        let job = JobId::ZERO.to_string();
-        let next = format!("ab included at height 7\nnext: palisade job watch {job}");
+        let (id, job) = (TxId::ZERO, JobId::ZERO);
+        let next = format!("included at height 7\nnext: palisade job watch {job}");
         for (status, height, job, expected) in [
-            ("included", Some(7), Some(job.as_str()), next.as_str()),
-            ("included", Some(7), None, "ab included at height 7"),
-            ("pending", None, Some(job.as_str()), "ab pending"),
+            (TransactionStatus::Included, Some(Height(7)), Some(job), next.as_str()),
+            (TransactionStatus::Included, Some(Height(7)), None, "included at height 7"),
+            (TransactionStatus::Pending, None, Some(job), "pending"),
         ] {
-            let tx = json!({"id": "ab", "status": status, "height": height, "job": job});
-            assert_eq!(format_tx(&tx), expected);
+            let (schema, index, result) = (TransactionSchema, None, None);
+            let tx = Transaction { schema, id, status, height, index, result, job };
+            assert_eq!(format_tx(&tx), format!("{id} {expected}"));
         }
     }
 

@@ -21,7 +21,7 @@ use super::account::included_tx_document;
 use super::chain::key_value_lines;
 use super::registration::{self, ValidatorKeys, check_self_bond};
 use crate::admin;
-use crate::client::node_client::{NodeClient, Signer};
+use crate::client::node_client::NodeClient;
 use crate::client::{number, text};
 
 #[derive(Subcommand, Debug)]
@@ -104,7 +104,7 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
 
 /// Creates an `Unjail` transaction with a [`Heartbeat`]: the node's signatures of a recent block,
 /// which prove that it is running.
-fn unjail_body(context: &Context, operator: &Signer) -> Result<TxBody> {
+fn unjail_body(context: &Context, operator: &palisade_sdk::Wallet) -> Result<TxBody> {
     let response = admin::post(context, Some(operator), "/v1/admin/heartbeat", &json!({}))?;
     let bytes = |key: &str| hex::decode(text(&response, key));
     let signature = |key: &str| -> Result<Signature> { Ok(Signature::from_slice(&bytes(key)?)?) };
@@ -127,7 +127,7 @@ fn join(
     yes: bool,
 ) -> Result<Exit> {
     let chain = node.chain()?;
-    let status = node.status()?;
+    let status = node.api.status()?;
     if text(&status["sync"], "state") != "synced" {
         refuse!(ErrorCode::CheckSync, "the node is {}", text(&status["sync"], "state"));
     }
@@ -221,7 +221,7 @@ fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) ->
 }
 
 fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit> {
-    let status = node.status()?;
+    let status = node.api.status()?;
     let id = match id {
         Some(id) => Some(id.to_owned()),
         None => own_id(context, node, &status)?,

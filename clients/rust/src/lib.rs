@@ -1,4 +1,30 @@
-//! Client of a Palisade network.
+#![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
-pub use {api, keystore, protocol};
+mod client;
+mod clock;
+mod jobs;
+mod models;
+mod payments;
+mod receipt;
+pub mod testnet;
+mod transport;
+mod wallet;
+
+pub use api::{self, ErrorCode, Problem};
+pub use ledger::jobs::{JobAnswer, JobHead, Phase};
+pub use protocol;
+pub use runner::npy;
+
+pub use self::client::Client;
+pub use self::jobs::{EXPIRY_BLOCKS, EndedJob, JobOrder, SubmittedJob};
+pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
+pub use self::payments::{Inclusion, SignedTx};
+pub use self::receipt::{CheckResult, Demand, JobResult, ReceiptChecks, VerifiedReceipt};
+pub use self::transport::{
+    Options, Progress, StatusCheck, Timeouts, Tls, Transport, is_withheld, optional,
+};
+pub use self::wallet::Wallet;
+
+/// The result of an operation of this crate. Every error has a stable code and a hint.
+pub type Result<T, E = Problem> = std::result::Result<T, E>;

@@ -14,7 +14,7 @@ pub(super) fn rows(node: &anyhow::Result<NodeClient>) -> Vec<CheckRow> {
         request(node).map_err(|error| error.to_string())
     };
     vec![
-        can_earn(&fetch(NodeClient::status)),
+        can_earn(&fetch(|node| node.api.status())),
         validators(&fetch(|node| node.api.get("/v1/validators"))),
         CheckRow::manual(
             "P2 exposure",

@@ -3,11 +3,10 @@
 use anyhow::Result;
 use api::amount::format_pal;
 use api::{ErrorCode, Problem};
+use palisade_sdk::EXPIRY_BLOCKS;
 use protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use protocol::params::Params;
 use protocol::units::{Amount, Fuel};
-
-use super::expiry::EXPIRY_BLOCKS;
 
 /// The command that explains the arguments, used as a hint in errors.
 pub(super) const HELP: &str = "palisade job submit --help";

@@ -1,5 +1,4 @@
-//! Downloads and verifies the output tensors of a job, and formats them as text, JSON or `.npy`
-//! files. `palisade job` and `palisade model run` use this module.
+//! Formats output tensors as text, JSON or `.npy` files, for `palisade job` and `palisade model run`.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -7,14 +6,11 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::Result;
-use api::{ErrorCode, Problem, printable, refuse};
-use protocol::digest::Digest;
-use protocol::result::{Dtype, OutputTensor, decode_blob, root_of_blob, string_elements};
+use api::{ErrorCode, Problem, printable};
+use protocol::digest::JobId;
+use protocol::result::{Dtype, OutputTensor, string_elements};
 use runner::npy;
-use serde_json::{Value, json};
-
-use crate::client::node_client::NodeClient;
-use crate::client::text;
+use serde::Serialize;
 
 /// Maximum number of elements for which the values of an output are printed.
 const PRINTED_ELEMENTS_MAX: u64 = 64;
@@ -24,41 +20,30 @@ const NAME_CHARS_MAX: usize = 64;
 /// in an inode, so the write fails on a full disk.
 const TEST_FILE_BYTES: usize = 64 << 10;
 
-/// Downloads the outputs of a job and verifies them against the result root in `job`, the node's
-/// JSON about it. A lying node could forge both: only the job's receipt, which is not checked here,
-/// proves that this root is on the chain.
-pub(super) fn fetch(node: &NodeClient, job: &Value) -> Result<Vec<OutputTensor>> {
-    let path = format!("/v1/jobs/{}/output", text(job, "id"));
-    let blob = node.request_as_job_party(job, |api| api.get_bytes(&path))?;
-    let actual = root_of_blob(&blob).map_err(|error| Problem::new(ErrorCode::BlobDigest, error))?;
-    let expected = job["result_root"].as_str().and_then(|root| root.parse::<Digest>().ok());
-    if expected != Some(actual) {
-        refuse!(
-            ErrorCode::BlobDigest,
-            "the node's output has root {actual}, which is not the job's result root"
-        );
-    }
-    decode_blob(&blob).map_err(|error| Problem::new(ErrorCode::BlobDigest, error).into())
+/// An output in a JSON document. JSON cannot represent NaN and infinities, so they become null.
+#[derive(Serialize)]
+pub(in crate::cmd) struct OutputDocument {
+    name: String,
+    dtype: String,
+    dims: Vec<u64>,
+    /// The elements, if they are few.
+    values: Option<Vec<Element>>,
 }
 
-/// An output as JSON, with its elements if they are few. JSON cannot represent NaN and infinities,
-/// so they become null.
-pub(in crate::cmd) fn to_json(output: &OutputTensor) -> Value {
-    let values = elements(output, |element| match element {
-        Element::F32(value) => json!(value),
-        Element::F64(value) => json!(value),
-        Element::Signed(value) => json!(value),
-        Element::Unsigned(value) => json!(value),
-        Element::Bool(value) => json!(value),
-        Element::Text(value) => json!(value),
-    });
-    json!({
-        "name": output.name, "dtype": output.dtype.to_string(), "dims": output.dims,
-        "values": values,
-    })
+impl From<&OutputTensor> for OutputDocument {
+    fn from(output: &OutputTensor) -> Self {
+        Self {
+            name: output.name.clone(),
+            dtype: output.dtype.to_string(),
+            dims: output.dims.clone(),
+            values: elements(output, |element| element),
+        }
+    }
 }
 
 /// One element of an output.
+#[derive(Serialize)]
+#[serde(untagged)]
 enum Element {
     F32(f32),
     F64(f64),
@@ -187,7 +172,7 @@ pub(in crate::cmd) fn write(
     dir: &Path,
     name: &str,
     output: &OutputTensor,
-    job: Option<&str>,
+    job: Option<JobId>,
 ) -> Result<String> {
     let path = dir.join(format!("{name}.npy"));
     let file = npy::write(&npy::Array::from(output)).map_err(|error| {
@@ -228,6 +213,10 @@ mod tests {
         OutputTensor { name: "a".to_owned(), dtype: Dtype::U8, dims: vec![1], elements: vec![7] }
     }
 
+    fn to_json(output: &OutputTensor) -> serde_json::Value {
+        serde_json::to_value(OutputDocument::from(output)).unwrap()
+    }
+
     fn problem(error: anyhow::Error) -> Problem {
         error.downcast::<Problem>().unwrap()
     }
@@ -249,15 +238,18 @@ mod tests {
     #[test]
     fn write_errors_name_the_path_and_the_command_to_repeat() {
         let home = tempfile::tempdir().unwrap();
-        let written = write(home.path(), "a", &tensor(), Some("ab12")).unwrap();
+        let written = write(home.path(), "a", &tensor(), Some(JobId::ZERO)).unwrap();
         let array = npy::read(&fs::read(&written).unwrap()).unwrap();
         assert_eq!(array, npy::Array::from(&tensor()));
         fs::create_dir(home.path().join("b.npy")).unwrap();
-        let refused = problem(write(home.path(), "b", &tensor(), Some("ab12")).unwrap_err());
+        let refused = problem(write(home.path(), "b", &tensor(), Some(JobId::ZERO)).unwrap_err());
         assert_eq!(refused.code, ErrorCode::StorageFailed);
         assert!(refused.detail.contains("b.npy"), "{}", refused.detail);
-        for command in ["job watch ab12 --output-dir", "receipt fetch ab12"] {
-            assert!(refused.hint.contains(command), "{}", refused.hint);
+        for command in [
+            format!("job watch {} --output-dir", JobId::ZERO),
+            format!("receipt fetch {}", JobId::ZERO),
+        ] {
+            assert!(refused.hint.contains(&command), "{}", refused.hint);
         }
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 2);
     }

@@ -2,10 +2,10 @@
 //! enough validators. A seat is one validator's place in the committee that runs a job.
 
 use anyhow::Result;
+use api::validators::ValidatorState;
 use api::{ErrorCode, Problem, refuse};
 use protocol::digest::Address;
 use protocol::params::Params;
-use serde_json::Value;
 
 use super::limits::HELP;
 
@@ -24,16 +24,16 @@ pub(super) fn seat_count(params: &Params, wanted: Option<u16>) -> Result<u16> {
 
 /// Rejects a job of `k` seats if there are too few active validators besides the client's own: its
 /// price would stay locked until it expires. The ledger has further conditions, such as free stake,
-/// so a job that passes may still expire. `validators` is the response to `GET /v1/validators`.
+/// so a job that passes may still expire. `validators` has the operator and state of each.
 pub(super) fn check_enough_validators(
     params: &Params,
     k: u16,
     client: &Address,
-    validators: &Value,
+    validators: impl IntoIterator<Item = (Address, ValidatorState)>,
 ) -> Result<()> {
-    let client = client.to_string();
-    let rows = validators["validators"].as_array().into_iter().flatten();
-    let eligible = rows.filter(|row| row["state"] == "active" && row["operator"] != client);
+    let eligible = validators
+        .into_iter()
+        .filter(|(operator, state)| *state == ValidatorState::Active && operator != client);
     let (active, needed) = (eligible.count() as u64, params.candidates_min(k));
     if active < needed {
         refuse!(
@@ -46,8 +46,6 @@ pub(super) fn check_enough_validators(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -79,18 +77,18 @@ mod tests {
     #[test]
     fn too_few_validators_are_rejected_with_the_numbers() {
         let client = Address([7; 20]);
-        let row = |operator: Address, state: &str| json!({"operator": operator.to_string(), "state": state});
+        use ValidatorState::{Active, Jailed};
         let rows = [
-            row(Address([1; 20]), "active"),
-            row(Address([2; 20]), "active"),
-            row(Address([3; 20]), "jailed"),
-            row(Address([4; 20]), "active"),
-            row(client, "active"),
+            (Address([1; 20]), Active),
+            (Address([2; 20]), Active),
+            (Address([3; 20]), Jailed),
+            (Address([4; 20]), Active),
+            (client, Active),
         ];
-        let (params, response) = (Params::local(), json!({"validators": rows}));
-        assert!(check_enough_validators(&params, 3, &client, &response).is_ok());
-        assert!(check_enough_validators(&params, 4, &Address([8; 20]), &response).is_ok());
-        let refused = check_enough_validators(&params, 4, &client, &response).unwrap_err();
+        let params = Params::local();
+        assert!(check_enough_validators(&params, 3, &client, rows).is_ok());
+        assert!(check_enough_validators(&params, 4, &Address([8; 20]), rows).is_ok());
+        let refused = check_enough_validators(&params, 4, &client, rows).unwrap_err();
         let refused = refused.downcast::<Problem>().unwrap();
         assert_eq!(refused.code, ErrorCode::JobTooFewValidators);
         assert!(refused.detail.ends_with("need 4 active validators besides your own, there are 3"));

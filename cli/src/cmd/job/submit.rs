@@ -4,28 +4,22 @@
 //! (metered computation). The fuel and the number of seats (committee members) determine the price.
 //! `submit` then uploads model and input to a node and sends the `SubmitJob` transaction.
 
-use std::path::Path;
-
 use anyhow::Result;
 use api::amount::{format_pal, parse_amount};
 use api::{ErrorCode, Exit, Problem, printable, refuse};
 use node::home::Chain;
-use protocol::digest::JobId;
+use palisade_sdk::{Input, JobOrder, Model, SubmittedJob};
 use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
-use protocol::job::{JobParams, JobSpec, input_proof};
-use protocol::manifest::{InputManifest, ModelManifest};
 use protocol::params::Params;
-use protocol::tx::{SubmitJob, TxBody};
 use protocol::units::{Amount, Fuel};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::super::account::included_tx_document;
-use super::super::{Context, model};
-use super::expiry::default_expiry;
 use super::limits::{HELP, check_limits, check_max_price};
-use super::{inputs, seats};
+use super::{inputs, probe, seats};
 use crate::client::node_client::NodeClient;
-use crate::estimate::{self, Estimate, TrialRun};
+use crate::cmd::Context;
+use crate::cmd::account::IncludedTx;
+use crate::estimate::{self, Estimate};
 
 /// Arguments of `job estimate` and `job submit`.
 #[derive(clap::Args, Debug)]
@@ -63,12 +57,8 @@ pub(crate) struct SubmitArgs {
 /// A job whose model and input are known, but not its price.
 struct PreparedJob {
     engine: u16,
-    model: ModelManifest,
-    /// The ONNX file of the model.
-    file: Vec<u8>,
-    input: InputManifest,
-    /// The encoded input tensors.
-    bundle: Vec<u8>,
+    model: Model,
+    input: Input,
 }
 
 /// The price of a job, with the limits that determine it.
@@ -100,79 +90,73 @@ impl JobPrice {
     }
 }
 
-/// Runs `job estimate`: prices a job without submitting it.
+/// The output of `job estimate`.
+#[derive(Serialize)]
+struct EstimateDocument {
+    schema: &'static str,
+    model: String,
+    input: String,
+    engine: u16,
+    fuel_limit: u64,
+    seats: u16,
+    max_price: String,
+    outcome: Option<&'static str>,
+    remark: Option<String>,
+}
+
+/// The output of `job submit`. The id appears under two keys, because scripts may read either.
+#[derive(Serialize)]
+pub(super) struct SubmitDocument {
+    #[serde(flatten)]
+    tx: IncludedTx,
+    job: String,
+    job_id: String,
+    plan: EstimateDocument,
+}
+
+/// Runs `job estimate`: prices a job without submitting it. Prices come from the local genesis.
 pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Exit> {
     let chain = node.chain()?;
-    check_limits(&chain.genesis.params, args.fuel_limit, args.expiry)?;
+    let params = &chain.genesis.params;
     let job = prepare(context, node, &chain, args)?;
-    check_sizes(&chain.genesis.params, &job)?;
-    let seats = seats::seat_count(&chain.genesis.params, args.seats)?;
-    let price = compute_price(context, &chain, &job, args, seats)?;
-    let document = estimate_document(&job, &price);
-    context.output.document(&document, || price.to_text());
+    let price = compute_price(context, params, &job, args, seats::seat_count(params, args.seats)?)?;
+    context.output.document(&estimate_document(&job, &price), || price.to_text());
     Ok(Exit::Ok)
 }
 
-/// Runs `job submit`; returns the job's id and the document to print.
+/// Runs `job submit`; returns the job and the document to print.
 pub(super) fn submit(
     context: &Context,
     node: &NodeClient,
     args: &SubmitArgs,
-) -> Result<(JobId, Value)> {
+) -> Result<(SubmittedJob, SubmitDocument)> {
     let chain = node.chain()?;
-    check_limits(&chain.genesis.params, args.fuel_limit, args.expiry)?;
+    let params = &chain.genesis.params;
     let job = prepare(context, node, &chain, args)?;
-    check_sizes(&chain.genesis.params, &job)?;
-    let signer = node.wallet(&chain)?;
-    let client = signer.key.public().address();
-    // Select a ready node now, so that the uploads and the transaction go to the same node.
-    node.wait_until_ready()?;
-    let seats = seats::seat_count(&chain.genesis.params, args.seats)?;
-    let validators = node.api.get("/v1/validators")?;
-    seats::check_enough_validators(&chain.genesis.params, seats, &client, &validators)?;
-    let price = compute_price(context, &chain, &job, args, seats)?;
+    let wallet = node.wallet(&chain)?;
+    node.transport.wait_until_ready()?;
+    let seats = seats::seat_count(params, args.seats)?;
+    let validators = node.transport.validators()?.validators;
+    let validators = validators.iter().map(|validator| (validator.operator, validator.state));
+    seats::check_enough_validators(params, seats, &wallet.address(), validators)?;
+    let price = compute_price(context, params, &job, args, seats)?;
     check_estimate(&price)?;
-    model::upload_model(context, node, &job.model, &job.file)?;
-    model::upload_input(context, node, &job.input, &job.bundle)?;
-    let file_bytes = job.model.file.size.saturating_add(job.input.bundle.size);
-    let expiry = match args.expiry {
-        Some(expiry) => expiry,
-        None => default_expiry(node, price.fuel_limit, seats, file_bytes)?,
-    };
-    let expiry = node.height(&chain)?.plus(expiry);
-    let spec = JobSpec {
-        model: job.model.reference(),
-        engine: job.engine,
-        input: job.input.reference(),
-        input_proof: input_proof(&client, &job.bundle),
-        params: JobParams::of(&chain.genesis.params),
+    let order = JobOrder {
+        model: &job.model,
+        input: &job.input,
         fuel_limit: price.fuel_limit,
-        k: price.seats,
-        max_price: price.max_price,
-        expiry,
+        seats: Some(seats),
+        max_price: Some(price.max_price),
+        expiry_blocks: args.expiry,
     };
-    let (tx, included) = node.transact(&chain, &signer, |nonce| {
-        let id = spec.job_id(&chain.id, &client, nonce);
-        context.output.progress(&format!("job {id}"));
-        Ok(TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }))
-    })?;
-    let id = spec.job_id(&chain.id, &client, tx.nonce);
-    let mut document = included_tx_document("palisade.job-submit/1", &tx, &included);
-    // The id appears under two keys, because scripts may read either.
-    document["job"] = json!(id.to_string());
-    document["job_id"] = document["job"].clone();
-    document["plan"] = estimate_document(&job, &price);
-    Ok((id, document))
-}
-
-/// Checks size limits that the ledger would enforce, before anything is run or sent.
-fn check_sizes(params: &Params, job: &PreparedJob) -> Result<()> {
-    model::check_size(params, &job.model)?;
-    let (bytes, max) = (job.input.bundle.size, params.input_bytes_max);
-    if bytes > max {
-        refuse!(ErrorCode::InputRefused, "{bytes} bytes of inputs, this chain allows {max}");
-    }
-    Ok(())
+    let submitted = node.client(&chain).submit(&wallet, &order)?;
+    let document = SubmitDocument {
+        tx: IncludedTx::new("palisade.job-submit/1", &submitted.tx, &submitted.inclusion),
+        job: submitted.id.to_string(),
+        job_id: submitted.id.to_string(),
+        plan: estimate_document(&job, &price),
+    };
+    Ok((submitted, document))
 }
 
 /// Rejects a job whose local run failed. Runs are deterministic, so the client would pay the
@@ -186,23 +170,30 @@ fn check_estimate(price: &JobPrice) -> Result<()> {
     }
 }
 
-fn estimate_document(job: &PreparedJob, price: &JobPrice) -> Value {
-    json!({
-        "schema": "palisade.job-estimate/1", "model": job.model.root().to_string(),
-        "input": job.input.root().to_string(), "engine": job.engine,
-        "fuel_limit": price.fuel_limit.0, "seats": price.seats, "max_price": price.max_price.to_string(),
-        "outcome": price.estimate.as_ref().map(|estimate| estimate.outcome),
-        "remark": price.estimate.as_ref().map(|estimate| estimate.remark.as_str()),
-    })
+fn estimate_document(job: &PreparedJob, price: &JobPrice) -> EstimateDocument {
+    EstimateDocument {
+        schema: "palisade.job-estimate/1",
+        model: job.model.root().to_string(),
+        input: job.input.root().to_string(),
+        engine: job.engine,
+        fuel_limit: price.fuel_limit.0,
+        seats: price.seats,
+        max_price: price.max_price.to_string(),
+        outcome: price.estimate.as_ref().map(|estimate| estimate.outcome),
+        remark: price.estimate.as_ref().map(|estimate| estimate.remark.clone()),
+    }
 }
 
-/// Reads the input and reads or downloads the model that the arguments name.
+/// Reads the input and reads or downloads the model that the arguments name. Checks the limits that
+/// the ledger would enforce, before anything is run or sent.
 fn prepare(
     context: &Context,
     node: &NodeClient,
     chain: &Chain,
     args: &SubmitArgs,
 ) -> Result<PreparedJob> {
+    let params = &chain.genesis.params;
+    check_limits(params, args.fuel_limit, args.expiry)?;
     if args.engine == "probe" || args.probe_attack.is_some() {
         return prepare_probe(chain, args);
     }
@@ -211,21 +202,19 @@ fn prepare(
         return Err(Problem::new(ErrorCode::Usage, text).hint(HELP).into());
     }
     let name_or_file = args.model.as_deref().unwrap_or_default();
-    let (model, file) = if name_or_file.ends_with(".onnx") {
-        model::read_model(Path::new(name_or_file), None, model::LICENCE_UNKNOWN)?
+    let model = if name_or_file.ends_with(".onnx") {
+        Model::read(name_or_file)?
     } else {
-        let manifest = model::fetch_manifest(node, &model::find_root(node, name_or_file)?)?;
-        let file = model::fetch_file(node, &manifest.file)?;
-        (manifest, file)
+        Model::download(&node.transport, name_or_file)?
     };
-    let (input, bundle) = inputs::read(&model, &args.input)?;
-    let name = printable(&model.name);
-    context.output.progress(&format!("model {name} ({} bytes)", model.file.size));
-    Ok(PreparedJob { engine: ENGINE_ONNX, model, file, input, bundle })
+    let input = inputs::read(&model.manifest, &args.input)?;
+    let name = printable(&model.manifest.name);
+    context.output.progress(&format!("model {name} ({} bytes)", model.file.len()));
+    model.check_size(params)?;
+    input.check_size(params)?;
+    Ok(PreparedJob { engine: ENGINE_ONNX, model, input })
 }
 
-/// Prepares a job for the probe engine, which tests the sandbox by attacking it from inside. The
-/// model file of such a job contains only the name of the attack.
 fn prepare_probe(chain: &Chain, args: &SubmitArgs) -> Result<PreparedJob> {
     if !chain.genesis.is_local() {
         refuse!(ErrorCode::ConfigChain, "the probe engine is for local chains");
@@ -234,37 +223,25 @@ fn prepare_probe(chain: &Chain, args: &SubmitArgs) -> Result<PreparedJob> {
         let text = "the probe engine needs --probe-attack";
         return Err(Problem::new(ErrorCode::Usage, text).hint(HELP).into());
     };
-    let (model, file) = model::attack_model(attack);
-    // Every job has an input; the probe reads none.
-    let bundle = vec![0];
-    let input = InputManifest {
-        version: protocol::manifest::MANIFEST_VERSION,
-        inputs: vec![protocol::manifest::InputTensor {
-            name: "none".to_owned(),
-            dtype: protocol::result::Dtype::U8,
-            dims: vec![1],
-            offset: 0,
-        }],
-        bundle: protocol::manifest::FileDigest::of(&bundle),
-    };
-    Ok(PreparedJob { engine: ENGINE_PROBE, model, file, input, bundle })
+    Ok(PreparedJob { engine: ENGINE_PROBE, model: probe::model(attack), input: probe::input() })
 }
 
 /// Determines fuel limit and price, from a run on this machine unless `--no-estimate` is given.
 fn compute_price(
     context: &Context,
-    chain: &Chain,
+    params: &Params,
     job: &PreparedJob,
     args: &SubmitArgs,
     seats: u16,
 ) -> Result<JobPrice> {
-    let params = &chain.genesis.params;
     // If both are given, a price that is too low can be rejected without waiting for the run.
     if let (Some(fuel_limit), Some(max_price)) = (args.fuel_limit, args.max_price) {
         check_max_price(params, seats, Fuel(fuel_limit), Amount(max_price))?;
     }
     let mut estimate = match job.engine {
-        ENGINE_ONNX if !args.no_estimate => Some(run_estimate(context, job, params)?),
+        ENGINE_ONNX if !args.no_estimate => {
+            Some(estimate::run(context, &job.model, &job.input, params)?)
+        }
         _ => None,
     };
     if let (Some(estimate), Some(limit)) = (&mut estimate, args.fuel_limit) {
@@ -279,20 +256,6 @@ fn compute_price(
         check_max_price(params, seats, fuel_limit, max_price)?;
     }
     Ok(JobPrice { fuel_limit, seats, max_price, estimate })
-}
-
-/// Runs the job with the chain's maximum fuel, not with `--fuel-limit`, so the estimate also tells
-/// how much fuel a job needs that exceeds its limit.
-fn run_estimate(context: &Context, job: &PreparedJob, params: &Params) -> Result<Estimate> {
-    let trial = TrialRun {
-        model: job.model.clone(),
-        file: job.file.clone(),
-        input: job.input.clone(),
-        bundle: job.bundle.clone(),
-        params: JobParams::of(params),
-        fuel_limit: params.job_fuel_max,
-    };
-    estimate::run(context, &trial)
 }
 
 #[cfg(test)]

@@ -1,51 +1,70 @@
 //! `palisade job watch` and `job submit --watch`: polls a node and prints the events of a job.
-//! When the job has ended, it prints a summary and saves the outputs and the receipt.
-
-use std::time::Duration;
+//! The events are the node's word. When the job has ended, its receipt and outputs are verified, and
+//! only then is a summary printed or a file written.
 
 use anyhow::Result;
-use api::{ErrorCode, Exit, Problem, printable};
-use node::problem::from_error;
+use api::jobs::Job;
+use api::{Exit, Problem};
+use palisade_sdk::{EndedJob, JobResult, VerifiedReceipt, is_withheld};
 use protocol::digest::JobId;
-use protocol::result::OutputTensor;
-use serde_json::{Value, json};
+use serde::Serialize;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
-use super::super::{Context, receipt};
-use super::{SaveArgs, format_job, outputs};
+use super::SaveArgs;
+use super::outputs::{self, OutputDocument};
+use super::text::{format_event, format_job};
 use crate::client::node_client::NodeClient;
-use crate::client::{is_withheld, number, text};
+use crate::cmd::{Context, receipt};
 
-/// Interval between requests to the node.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The output of `job watch`. The id also appears under the two keys of `job submit`.
+#[derive(Serialize)]
+struct WatchDocument<'a> {
+    #[serde(flatten)]
+    report: &'a Job,
+    /// Replaces the member of `report`, because it is serialised later.
+    schema: &'static str,
+    job: String,
+    job_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outputs: Option<Vec<OutputDocument>>,
+    receipt: Option<ReceiptDocument>,
+}
 
-/// Prints a job's events until it ends, then its result. If the node becomes unavailable, requests
-/// are retried and go to other known nodes.
-pub(super) fn run(context: &Context, node: &NodeClient, id: &str, save: &SaveArgs) -> Result<Exit> {
+#[derive(Serialize)]
+struct ReceiptDocument {
+    file: String,
+    result: Option<String>,
+    /// Always true, because no other receipt is saved.
+    verified: bool,
+}
+
+/// Prints a job's events until it ends, then its verified result. The exit code is `JobFailed` if
+/// the receipt proves that there are no outputs.
+pub(super) fn run(
+    context: &Context,
+    node: &NodeClient,
+    id: JobId,
+    save: &SaveArgs,
+) -> Result<Exit> {
     print_command_on_interrupt(context, id);
-    let mut printed = 0;
-    let job = loop {
-        // The state is read before the events, so that the last events are printed before the end.
-        let state = node.repeat(|| node.api.get(&format!("/v1/jobs/{id}")))?;
-        let events = node.repeat(|| node.api.get(&format!("/v1/jobs/{id}/events")))?;
-        let events = events["events"].as_array().cloned().unwrap_or_default();
-        for event in events.iter().skip(printed) {
-            context.output.event(event, &format_event(event));
-        }
-        // After a switch to a node that lags behind, the list can be shorter than before.
-        printed = printed.max(events.len());
-        if is_ended(text(&state, "state")) {
-            break state;
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    };
-    finish(context, node, &job, save)
+    let chain = node.chain()?;
+    let client = node.client(&chain);
+    let job = client.wait(&id, |event| context.output.event(event, &format_event(event)))?;
+    if !job.receipt().has_outputs() {
+        finish(context, &job, None, "", save)?;
+        return Ok(Exit::JobFailed);
+    }
+    match client.result(job.receipt(), node.job_party(&chain, job.receipt())?.as_ref()) {
+        Ok(result) => finish(context, &job, Some(&result), "", save)?,
+        Err(problem) => finish(context, &job, None, &missing_outputs_note(problem, save)?, save)?,
+    }
+    Ok(Exit::Ok)
 }
 
 /// Makes Ctrl-C print the command that resumes watching the job, before it ends this process.
-fn print_command_on_interrupt(context: &Context, id: &str) {
+fn print_command_on_interrupt(context: &Context, id: JobId) {
     let output = context.output;
     let text = format!("\nnext: palisade job watch {id}");
     let Ok(mut signals) = Signals::new([SIGINT]) else {
@@ -59,86 +78,37 @@ fn print_command_on_interrupt(context: &Context, id: &str) {
     });
 }
 
-/// Converts an error that occurred while watching a job that this command has submitted. Errors
-/// with the exit codes `NotFound`, `Unavailable` and `Rejected` become `job.in_doubt`, because a
-/// script would retry on those codes and pay for a second job.
-pub(super) fn in_doubt(job: &JobId, error: anyhow::Error) -> anyhow::Error {
-    let problem = from_error(&error);
-    let exit = Exit::of(problem.exit_code);
-    if !matches!(exit, Exit::NotFound | Exit::Unavailable | Exit::Rejected) {
-        return error;
-    }
-    let detail = format!("job {job}: {}", problem.detail);
-    let hint = format!("Do not submit it again: palisade job watch {job}");
-    Problem::new(ErrorCode::JobInDoubt, detail).hint(hint).into()
-}
-
-/// Whether a job in this state has ended; the state never changes again.
-pub(crate) fn is_ended(state: &str) -> bool {
-    ["settled", "resolved", "ambiguous", "cancelled", "expired", "failed"].contains(&state)
-}
-
-/// Formats an event as one line of text.
-pub(super) fn format_event(event: &Value) -> String {
-    let fields = event.as_object().into_iter().flatten();
-    let shown: Vec<String> = fields
-        .filter(|(key, _)| {
-            !["schema", "height", "index", "name", "job", "domain"].contains(&key.as_str())
-        })
-        .map(|(key, value)| format!("{key} {}", shorten(value)))
-        .collect();
-    format!("{:>6}  {:<14} {}", number(event, "height"), text(event, "name"), shown.join(", "))
-}
-
-/// Formats a value of an event. Texts of more than 24 bytes, such as hashes, are cut to 16
-/// characters.
-fn shorten(value: &Value) -> String {
-    match value {
-        Value::String(text) if text.len() > 24 => {
-            let start: String = text.chars().take(16).collect();
-            format!("{}…", printable(&start))
-        }
-        Value::String(text) => printable(text),
-        Value::Array(items) => items.iter().map(shorten).collect::<Vec<_>>().join(" "),
-        other => printable(&other.to_string()),
-    }
-}
-
-/// Prints the summary of an ended job and saves its outputs and receipt. The exit code is
-/// `JobFailed` unless the job was paid and its outcome is `ok`.
-fn finish(context: &Context, node: &NodeClient, job: &Value, save: &SaveArgs) -> Result<Exit> {
-    // A job is `settled` if its committee agreed, and `resolved` if all validators had to vote.
-    let is_paid = ["settled", "resolved"].contains(&text(job, "state"));
-    let is_ok = is_paid && text(job, "outcome") == "ok";
-    let mut summary = job.clone();
-    summary["schema"] = json!("palisade.job-watch/1");
-    // The id appears under the same two keys as in the output of `job submit`.
-    summary["job"] = job["id"].clone();
-    summary["job_id"] = job["id"].clone();
-    let mut shown = format_job(job);
-    if is_ok {
-        match node.repeat(|| outputs::fetch(node, job)) {
-            Ok(tensors) => {
-                summary["outputs"] = tensors.iter().map(outputs::to_json).collect();
-                shown.push_str(&write_outputs(&tensors, text(job, "id"), save)?);
-            }
-            Err(error) => shown.push_str(&missing_outputs_note(error, save)?),
-        }
-    }
-    let (receipt, lines) = save_receipt(context, node, text(job, "id"), save);
-    summary["receipt"] = receipt;
-    shown.push_str(&lines);
-    context.output.document(&summary, || shown);
-    Ok(if is_ok { Exit::Ok } else { Exit::JobFailed })
+/// Saves the outputs and the receipt of an ended job, and prints its summary with `note`.
+fn finish(
+    context: &Context,
+    job: &EndedJob,
+    result: Option<&JobResult>,
+    note: &str,
+    save: &SaveArgs,
+) -> Result<()> {
+    let outputs = result.map(|result| write_outputs(result, save)).transpose()?.unwrap_or_default();
+    let (receipt, receipt_lines) = save_receipt(job.receipt(), result, save);
+    let id = job.receipt().job().to_string();
+    let document = WatchDocument {
+        report: job.report(),
+        schema: "palisade.job-watch/1",
+        job: id.clone(),
+        job_id: id,
+        outputs: result.map(|result| result.outputs().iter().map(OutputDocument::from).collect()),
+        receipt,
+    };
+    let text = || format!("{}{outputs}{note}{receipt_lines}", format_job(job.report()));
+    context.output.document(&document, text);
+    Ok(())
 }
 
 /// Writes the outputs to files if asked to, and formats them as text.
-fn write_outputs(tensors: &[OutputTensor], id: &str, save: &SaveArgs) -> Result<String> {
+fn write_outputs(result: &JobResult, save: &SaveArgs) -> Result<String> {
     let mut lines = String::new();
-    for (output, name) in tensors.iter().zip(outputs::file_names(tensors)) {
+    for (output, name) in result.outputs().iter().zip(outputs::file_names(result.outputs())) {
         lines.push_str(&format!("\noutput {}", outputs::to_text(output)));
         if let Some(dir) = &save.output_dir {
-            let path = outputs::write(dir, &name, output, Some(id))?;
+            let path = outputs::write(dir, &name, output, Some(result.receipt().job()))?;
             lines.push_str(&format!("\n  written to {path}"));
         }
     }
@@ -147,84 +117,55 @@ fn write_outputs(tensors: &[OutputTensor], id: &str, save: &SaveArgs) -> Result<
 
 /// The text to print if the outputs are not accessible. Anybody may watch a job, but the node
 /// restricts access to its outputs. It is an error only if output files were requested.
-fn missing_outputs_note(error: anyhow::Error, save: &SaveArgs) -> Result<String> {
-    if save.output_dir.is_some() || !is_withheld(&error) {
-        return Err(error);
+fn missing_outputs_note(problem: Problem, save: &SaveArgs) -> Result<String, Problem> {
+    if save.output_dir.is_some() || !is_withheld(&problem) {
+        return Err(problem);
     }
-    Ok(format!("\nno outputs: {error:#}"))
+    Ok(format!("\nno outputs: {problem}"))
 }
 
-/// Saves and verifies the receipt, an offline proof of the job's result. Returns its description
-/// for the JSON output, and lines for the text output. A receipt that is missing or does not verify
-/// is reported there, but does not change the exit code, because the job has ended anyway.
+/// Saves the receipt, an offline proof of the job's result. Returns its description for the JSON
+/// output, and lines for the text output. A file that cannot be written is reported there, but does
+/// not fail the command: the result is verified, and the receipt can be fetched again.
 fn save_receipt(
-    context: &Context,
-    node: &NodeClient,
-    id: &str,
+    receipt: &VerifiedReceipt,
+    result: Option<&JobResult>,
     save: &SaveArgs,
-) -> (Value, String) {
+) -> (Option<ReceiptDocument>, String) {
+    let id = receipt.job().to_string();
     let fetch_hint = format!("\nnext: palisade receipt fetch {id}");
     if save.no_receipt {
-        return (Value::Null, fetch_hint);
+        return (None, fetch_hint);
     }
-    let name = format!("receipt-{}.json", id.get(..12).unwrap_or(id));
-    let dir = save.output_dir.clone().unwrap_or_default();
-    let saved = match receipt::save(node, id, &dir.join(name), None) {
+    let path = save.output_dir.clone().unwrap_or_default().join(format!("receipt-{id:.12}.json"));
+    let saved = match receipt::save(receipt, result, &path, None) {
         Ok(saved) => saved,
-        Err(error) => {
-            return (Value::Null, format!("\nno receipt yet: {error:#}{fetch_hint}"));
-        }
+        Err(error) => return (None, format!("\nreceipt not saved: {error:#}{fetch_hint}")),
     };
-    // Any error is shown as a missing genesis, also a saved file that cannot be read or parsed.
-    let is_valid = receipt::verify_saved(context, &saved).ok();
-    let verdict = match is_valid {
-        Some(true) => "it verifies",
-        Some(false) => "it does NOT verify",
-        None => "not checked: no genesis found",
-    };
-    let file = saved.receipt.display().to_string();
-    let next = saved.verify_command();
-    let lines = format!("\nreceipt {file}: {verdict}\nnext: {next}");
+    let file = path.display().to_string();
+    let lines = format!("\nreceipt {file}: it verifies\nnext: {}", saved.verify_command());
     let result = saved.result.map(|path| path.display().to_string());
-    (json!({"file": file, "result": result, "verified": is_valid}), lines)
+    (Some(ReceiptDocument { file, result, verified: true }), lines)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use api::ErrorCode;
 
-    /// Goal: once a job is paid for, the exit code never suggests that it is safe to submit again.
-    #[test]
-    fn a_submitted_job_without_an_answer_is_in_doubt() {
-        let job = JobId::ZERO;
-        let error_for =
-            |code: ErrorCode| from_error(&in_doubt(&job, Problem::new(code, "gone").into()));
-        for code in [ErrorCode::ApiUnreachable, ErrorCode::JobUnknown, ErrorCode::BlobDigest] {
-            let problem = error_for(code);
-            assert_eq!(
-                (problem.code, problem.exit_code),
-                (ErrorCode::JobInDoubt, Exit::InDoubt.code())
-            );
-            assert_eq!(problem.detail, format!("job {job}: gone"));
-            let command = format!("palisade job watch {job}");
-            assert!(problem.hint.ends_with(&command), "{}", problem.hint);
-        }
-        // Outputs that cannot be written have their own hint.
-        assert_eq!(error_for(ErrorCode::StorageFailed).code, ErrorCode::StorageFailed);
-    }
+    use super::*;
 
     /// Goal: watching the job of another client succeeds, with a note on why there are no outputs.
     #[test]
     fn outputs_of_others_are_an_error_only_if_files_were_requested() {
-        let note = |code: ErrorCode, dir: Option<&str>| {
+        let note = |code, dir: Option<&str>| {
             let save = SaveArgs { output_dir: dir.map(Into::into), no_receipt: false };
-            missing_outputs_note(Problem::new(code, "job ab12").into(), &save)
+            missing_outputs_note(Problem::new(code, "job ab12"), &save)
         };
         for code in [ErrorCode::AuthRequired, ErrorCode::AuthRole, ErrorCode::BlobMissing] {
             assert!(note(code, None).unwrap().contains("job ab12"), "{code}");
             assert!(note(code, Some("out")).is_err(), "{code}");
         }
-        for code in [ErrorCode::BlobDigest, ErrorCode::ApiUnreachable] {
+        for code in [ErrorCode::ReceiptFalse, ErrorCode::ApiUnreachable] {
             assert!(note(code, None).is_err(), "{code}");
         }
     }

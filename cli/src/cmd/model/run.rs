@@ -6,15 +6,15 @@ use std::path::PathBuf;
 use anyhow::Result;
 use api::amount::format_pal;
 use api::{ErrorCode, Exit, Problem, refuse};
-use protocol::job::JobParams;
+use palisade_sdk::Model;
 use protocol::params::Params;
 use protocol::result::{OutputTensor, decode_blob, root_of_blob};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::super::Context;
-use super::super::job::{inputs, outputs};
-use super::{LICENCE_UNKNOWN, read_model};
-use crate::estimate::{self, Estimate, TrialRun};
+use crate::cmd::Context;
+use crate::cmd::job::inputs;
+use crate::cmd::job::outputs::{self, OutputDocument};
+use crate::estimate::{self, Estimate};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RunArgs {
@@ -28,23 +28,30 @@ pub(crate) struct RunArgs {
     output_dir: Option<PathBuf>,
 }
 
+/// The output of `model run`.
+#[derive(Serialize)]
+struct RunDocument<'a> {
+    schema: &'static str,
+    model: String,
+    outputs: Vec<OutputDocument>,
+    files: &'a [String],
+    result_root: String,
+    fuel: u64,
+    cpu_ms: u128,
+    memory_bytes: u64,
+    seats: u16,
+    max_price: String,
+}
+
 /// Runs the model once and prints its outputs, resource usage and price. No chain is involved, so
 /// limits, prices and the committee size `k` are those of the preset `Params::network`.
 pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let dir = args.output_dir.as_deref();
     dir.map(outputs::create_writable_dir).transpose()?;
-    let (model, file) = read_model(&args.file, None, LICENCE_UNKNOWN)?;
-    let (input, bundle) = inputs::read(&model, &args.input)?;
-    let (root, params) = (model.root(), Params::network());
-    let trial = TrialRun {
-        model,
-        file,
-        input,
-        bundle,
-        params: JobParams::of(&params),
-        fuel_limit: params.job_fuel_max,
-    };
-    let estimate = estimate::run(context, &trial)?;
+    let model = Model::read(&args.file)?;
+    let input = inputs::read(&model.manifest, &args.input)?;
+    let params = Params::network();
+    let estimate = estimate::run(context, &model, &input, &params)?;
     let Some(blob) = &estimate.blob else {
         refuse!(ErrorCode::ModelRefused, "{}: {}", estimate.outcome, estimate.remark)
     };
@@ -60,13 +67,18 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     // Like `job submit` by default, this takes the lowest allowed price as the job's `max_price`,
     // the amount locked in escrow.
     let price = params.price_min(params.k, estimate.fuel);
-    let document = json!({
-        "schema": "palisade.model-run/1", "model": root.to_string(),
-        "outputs": tensors.iter().map(outputs::to_json).collect::<Vec<Value>>(), "files": files,
-        "result_root": result_root.to_string(), "fuel": estimate.fuel.0,
-        "cpu_ms": estimate.cpu.as_millis(), "memory_bytes": estimate.memory_bytes,
-        "seats": params.k, "max_price": price.to_string(),
-    });
+    let document = RunDocument {
+        schema: "palisade.model-run/1",
+        model: model.root().to_string(),
+        outputs: tensors.iter().map(OutputDocument::from).collect(),
+        files: &files,
+        result_root: result_root.to_string(),
+        fuel: estimate.fuel.0,
+        cpu_ms: estimate.cpu.as_millis(),
+        memory_bytes: estimate.memory_bytes,
+        seats: params.k,
+        max_price: price.to_string(),
+    };
     context.output.document(&document, || {
         let usage = format_usage(&estimate);
         let price = format_pal(price.0);

@@ -1,4 +1,4 @@
-//! The decisions of `transact`, without I/O: which nonce a transaction gets, what to do if a node
+//! The decisions of `payments`, without I/O: which nonce a transaction gets, what to do if a node
 //! does not know a sent transaction, and which errors are final. A sent transaction moves through
 //! these states:
 //!
@@ -110,7 +110,7 @@ pub(super) fn after_send_error(problem: &Problem) -> SendError {
 
 /// Whether the same request may succeed later, or at another node. `is_ready` says whether the node
 /// is in sync. If it is not, "not found" is retried too, because the node lacks the newest blocks.
-pub(super) fn is_retryable(problem: &Problem, is_ready: bool) -> bool {
+pub(crate) fn is_retryable(problem: &Problem, is_ready: bool) -> bool {
     let is_misconfigured = [ErrorCode::ApiScheme, ErrorCode::ApiUntrusted].contains(&problem.code);
     let is_behind = problem.code == ErrorCode::CheckSync;
     let is_unavailable = problem.exit_code == Exit::Unavailable.code() && !is_misconfigured;

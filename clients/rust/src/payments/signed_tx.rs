@@ -14,21 +14,22 @@ const VALID_BLOCKS: u64 = 200;
 
 /// A signed transaction with its encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SignedTx {
-    pub(crate) id: TxId,
-    pub(crate) signer: PublicKey,
-    pub(crate) nonce: u64,
-    pub(crate) fee: Amount,
+pub struct SignedTx {
+    pub id: TxId,
+    pub signer: PublicKey,
+    pub nonce: u64,
+    pub fee: Amount,
     /// The last height that may include it.
-    pub(crate) valid_until: Height,
+    pub valid_until: Height,
     /// Canonical encoding of the `Signed<Tx>`.
-    pub(crate) bytes: Vec<u8>,
+    pub bytes: Vec<u8>,
 }
 
 impl SignedTx {
-    /// Signs a transaction that pays the minimum fee and is valid for [`VALID_BLOCKS`] blocks after
+    /// Signs a transaction that pays the minimum fee and is valid for 200 blocks after
     /// `height`.
-    pub(super) fn sign(
+    #[must_use]
+    pub fn sign(
         chain: &ChainId,
         key: &SecretKey,
         nonce: u64,

@@ -1,4 +1,4 @@
-//! On-disk record of the transactions that were sent and may not be in a block yet. `transact`
+//! On-disk record of the transactions that were sent and may not be in a block yet. `payments`
 //! writes it, and all processes of a user share it.
 //!
 //! ```text
@@ -31,7 +31,7 @@ const CHAIN_DIGITS: usize = 16;
 
 /// The directory `palisade/sent` with the lock files and transaction files of all accounts.
 #[derive(Clone, Debug)]
-pub(super) struct SentDir(PathBuf);
+pub(crate) struct SentDir(PathBuf);
 
 /// The sent transactions of one account on one chain. It holds the account's lock, so no other
 /// process can send a transaction of the account until it is dropped.
@@ -45,7 +45,7 @@ pub(super) struct SentTxs {
 
 impl SentDir {
     /// The directory of this user, which does not depend on the home of a node.
-    pub(super) fn of_user() -> Self {
+    pub(crate) fn of_user() -> Self {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
         let base = variable("XDG_STATE_HOME").map(PathBuf::from);
         let base = base.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
@@ -53,8 +53,7 @@ impl SentDir {
         Self(base.join("palisade/sent"))
     }
 
-    #[cfg(test)]
-    pub(super) fn at(path: &Path) -> Self {
+    pub(crate) fn at(path: &Path) -> Self {
         Self(path.to_owned())
     }
 

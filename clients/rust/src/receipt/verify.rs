@@ -1,100 +1,31 @@
-//! Verifies a job's [`Receipt`] offline, trusting only the genesis file.
+//! The single checks of a job's [`Receipt`], which trust only the genesis file.
 //!
-//! The trust path (the signed changes of the validator set since genesis, see `certified_header`)
+//! The trust path (the signed changes of the validator set since genesis)
 //! yields a validator set, whose certificate proves a header. The header's state root proves the
 //! job's record. The record holds the session key of each seat (a validator's place in the job's
-//! committee), and these keys verify the commits and reveals. [`ReceiptChecks`] reports each step
-//! separately.
+//! committee), and these keys verify the commits and reveals.
 //!
 //! The age of a validator set is not checked. Whoever holds the keys of more than two thirds of any
 //! past set can forge a receipt, even after the stake was withdrawn (a long-range attack).
 
 use std::collections::BTreeMap;
 
+use api::receipt::{Receipt, decode_hex};
 use ledger::jobs::{JobHead, Phase};
 use ledger::receipt::verify_job_record;
 use ledger::root::Proof;
 use protocol::block::Header;
 use protocol::digest::{ChainId, Digest, JobId};
-use protocol::genesis::Genesis;
 use protocol::job::{CommitPreimage, JobSpec, Outcome, SeatRef};
 use protocol::result::{root_of_blob, root_of_reference};
 use protocol::signed::Signed;
 use protocol::tx::{KeyKind, RevealResult, RevealedOutput, Tx, TxBody};
 
-use super::Receipt;
-use api::receipt::{decode_hex, follow_trust_path, verify_certificate};
-
-/// Result of one check; the error says why it failed.
-pub(crate) type CheckResult = Result<(), String>;
-
-/// Results of all checks of a receipt.
-#[derive(Clone, Debug)]
-pub(crate) struct ReceiptChecks {
-    /// Commits and reveals are signed by the seats' keys and match each other and the record.
-    pub(crate) signatures: CheckResult,
-    /// Validators with more than two thirds of the voting power signed the header.
-    pub(crate) certificate: CheckResult,
-    /// The Merkle proof links the record to the header's state root, and the job has ended.
-    pub(crate) inclusion: CheckResult,
-    /// The trust path leads from genesis to the validator set that signed.
-    pub(crate) trust: CheckResult,
-    /// The caller's result file matches the record; `None` if the caller passed no result.
-    pub(crate) result: Option<CheckResult>,
-    /// The job's record, if the check `inclusion` passed. It is authentic only if `trust` and
-    /// `certificate` passed too.
-    pub(crate) record: Option<JobHead>,
-}
-
-impl ReceiptChecks {
-    pub(crate) fn ok(&self) -> bool {
-        self.first_failed().is_none()
-    }
-
-    /// Name and error of the first failed check.
-    pub(crate) fn first_failed(&self) -> Option<(&'static str, &str)> {
-        let mut checks = vec![
-            ("trust", &self.trust),
-            ("certificate", &self.certificate),
-            ("inclusion", &self.inclusion),
-            ("signatures", &self.signatures),
-        ];
-        checks.extend(self.result.as_ref().map(|check| ("result", check)));
-        checks.into_iter().find_map(|(name, check)| Some((name, check.as_ref().err()?.as_str())))
-    }
-}
-
-/// Verifies a receipt against a genesis, and a result against the receipt.
-pub(crate) fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>) -> ReceiptChecks {
-    let trusted =
-        follow_trust_path(&receipt.chain_id, &receipt.trust_path, &receipt.header, genesis);
-    let header = decode_hex::<Header>(&receipt.header, "header");
-    let record = verify_record(receipt, header.as_ref());
-    let certificate = match (&header, &trusted) {
-        (Ok(header), Ok(trusted)) => verify_certificate(header, &receipt.certificate, trusted),
-        (Err(error), _) => Err(error.clone()),
-        (_, Err(_)) => Err("no trusted set to check it with".to_owned()),
-    };
-    let signatures = match &record {
-        Ok(record) => verify_signatures(receipt, record, &genesis.chain_id),
-        Err(_) => Err("no record to check them with".to_owned()),
-    };
-    let result = result.map(|blob| match &record {
-        Ok(record) => verify_result(record, blob),
-        Err(_) => Err("no record to check it with".to_owned()),
-    });
-    ReceiptChecks {
-        signatures,
-        certificate,
-        inclusion: record.as_ref().map(drop).map_err(Clone::clone),
-        trust: trusted.map(drop),
-        result,
-        record: record.ok(),
-    }
-}
-
 /// Verifies the Merkle proof of the job's record, and that the job has ended.
-fn verify_record(receipt: &Receipt, header: Result<&Header, &String>) -> Result<JobHead, String> {
+pub(super) fn verify_record(
+    receipt: &Receipt,
+    header: Result<&Header, &String>,
+) -> Result<(JobId, JobHead), String> {
     let header = header.map_err(String::clone)?;
     let job: JobId = receipt.job_id.parse().map_err(|_| "the job's id is malformed".to_owned())?;
     let bytes = hex::decode(&receipt.record).map_err(|error| error.to_string())?;
@@ -104,11 +35,16 @@ fn verify_record(receipt: &Receipt, header: Result<&Header, &String>) -> Result<
     if !record.phase.is_end() {
         return Err(format!("the job has not ended: {}", record.phase.name()));
     }
-    Ok(record)
+    Ok((job, record))
 }
 
-/// Verifies the signatures of commits and reveals with the keys in the proven record.
-fn verify_signatures(receipt: &Receipt, record: &JobHead, chain: &ChainId) -> Result<(), String> {
+/// Verifies the signatures of commits and reveals with the keys in the proven record. Returns the
+/// job's specification, whose hash the record holds.
+pub(super) fn verify_signatures(
+    receipt: &Receipt,
+    record: &JobHead,
+    chain: &ChainId,
+) -> Result<JobSpec, String> {
     let spec = hex::decode(&receipt.spec).map_err(|error| error.to_string())?;
     let spec = JobSpec::from_bytes(&spec).map_err(|error| format!("spec: {error}"))?;
     if spec.hash() != record.spec_hash {
@@ -131,7 +67,8 @@ fn verify_signatures(receipt: &Receipt, record: &JobHead, chain: &ChainId) -> Re
         verify_reveal(record, chain, &reveal, commits.get(&seat))?;
         insert_in_order(&mut reveals, seat, reveal)?;
     }
-    check_agreement(record, &reveals)
+    check_agreement(record, &reveals)?;
+    Ok(spec)
 }
 
 /// Adds the message of a seat. Seats must be in ascending order without duplicates.
@@ -228,7 +165,7 @@ fn check_agreement(record: &JobHead, reveals: &BTreeMap<u16, RevealResult>) -> R
 }
 
 /// Verifies that `blob` hashes to the result root in the record.
-fn verify_result(record: &JobHead, blob: &[u8]) -> Result<(), String> {
+pub(super) fn verify_result(record: &JobHead, blob: &[u8]) -> Result<(), String> {
     let answer = record.answer.filter(|answer| answer.outcome == Outcome::Ok);
     let Some(answer) = answer else {
         return Err("the job has no result".to_owned());

@@ -1,20 +1,24 @@
-//! Reads and parses the responses of nodes for `ApiClient`. A node is not trusted, so bodies have a
+//! Reads and parses the responses of nodes for `Transport`. A node is not trusted, so bodies have a
 //! size limit and error texts are escaped. A malformed response has no error code of its own, and
 //! is reported as `api.bad_request`.
 
 use std::io::Read as _;
 
-use anyhow::Result;
+use api::receipt::RECEIPT_BYTES_MAX;
 use api::{ErrorCode, Problem, printable, refuse};
 use protocol::limits::OUTPUT_BYTES_MAX;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use ureq::{Body, http};
 
-use crate::receipt::RECEIPT_BYTES_MAX;
+use crate::Result;
 
 /// Maximum size of a response. Receipts are the largest, because they grow with the chain.
 const RESPONSE_BYTES_MAX: u64 = RECEIPT_BYTES_MAX;
 const _: () = assert!(OUTPUT_BYTES_MAX < RESPONSE_BYTES_MAX);
+
+/// Hint for a response that no correct node sends.
+pub(crate) const FAULTY_NODE_HINT: &str =
+    "The node is faulty or runs another release. Ask another node: palisade --api URL.";
 
 pub(super) type Response = http::Response<Body>;
 
@@ -30,9 +34,11 @@ pub(super) fn read_body(response: Response) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-pub(super) fn parse_json(bytes: &[u8]) -> Result<Value> {
+pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     serde_json::from_slice(bytes).map_err(|error| {
-        Problem::new(ErrorCode::ApiBadRequest, format!("response is not JSON: {error}")).into()
+        let fault = if error.is_data() { "is malformed" } else { "is not JSON" };
+        Problem::new(ErrorCode::ApiBadRequest, format!("response {fault}: {error}"))
+            .hint(FAULTY_NODE_HINT)
     })
 }
 

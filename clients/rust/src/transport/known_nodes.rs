@@ -1,4 +1,4 @@
-//! The list of nodes that an `ApiClient` may use, with round-robin failover.
+//! The list of nodes that a `Transport` may use, with round-robin failover.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -16,8 +16,8 @@ impl KnownNodes {
     ///
     /// # Errors
     /// If `urls` is empty, or a URL does not start with `http://` or `https://`.
-    pub(super) fn new(urls: &[String]) -> Result<Self, Problem> {
-        let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned());
+    pub(super) fn new(urls: &[impl AsRef<str>]) -> Result<Self, Problem> {
+        let urls = urls.iter().map(|url| url.as_ref().trim_end_matches('/').to_owned());
         let urls: Vec<String> = urls.collect();
         let is_url = |url: &String| url.starts_with("http://") || url.starts_with("https://");
         if urls.is_empty() || !urls.iter().all(is_url) {

@@ -10,9 +10,10 @@ use node::keys::new_label;
 use node::problem::from_error;
 use protocol::keys::{PublicKey, SecretKey};
 
-use super::GENESIS;
 use crate::cli::Cli;
 use crate::client::node_client::NodeClient;
+
+const GENESIS: &[u8] = include_bytes!("../../tests/data/genesis.toml");
 
 /// Adds a key named `main` with an empty password. Its secret is `byte`, repeated.
 fn add_key(home: &Home, role: KeyRole, byte: u8) -> PublicKey {

@@ -7,58 +7,59 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::Result;
+use api::status::Readiness;
 use api::{ErrorCode, Problem, refuse};
-use node::problem::from_error;
 use protocol::units::Height;
-use serde_json::Value;
-use testnet::clock::Deadline;
 
-use super::decisions::is_retryable;
-use super::node_client::NodeClient;
-use super::number;
+use super::Transport;
+use crate::Result;
+use crate::clock::Deadline;
+use crate::payments::is_retryable;
 
 /// Interval between repeated requests.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(150);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
-impl NodeClient {
+impl Transport {
     /// Fails if the current node does not answer, is not in sync with the chain, or is below the
-    /// height at which a transaction of this command was included.
-    pub(super) fn check_ready(&self) -> Result<()> {
-        let (status, body) = self.api.get_any_status("/readyz")?;
+    /// height at which a transaction of this client was included.
+    pub(crate) fn check_ready(&self) -> Result<()> {
+        let (status, body) = self.get_any_status("/readyz")?;
+        let url = self.url();
         if status != 200 {
-            let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-            let base = self.api.base();
-            refuse!(ErrorCode::ApiNotReady, "{base} fails checks {}", body["failing"]);
+            match serde_json::from_slice(&body) {
+                Ok(Readiness { failing, .. }) => {
+                    refuse!(ErrorCode::ApiNotReady, "{url} fails checks {failing:?}")
+                }
+                Err(_) => refuse!(ErrorCode::ApiNotReady, "{url} responded with status {status}"),
+            }
         }
-        let height = number(&self.status()?, "height");
-        let known = self.max_known_height();
-        if height < known.0 {
-            let base = self.api.base();
-            refuse!(ErrorCode::ApiNotReady, "{base} is at height {height} of {known}");
+        let height = self.status()?.height;
+        let known = Height(self.max_known_height.load(Ordering::Relaxed));
+        if height < known {
+            refuse!(ErrorCode::ApiNotReady, "{url} is at height {height} of {known}");
         }
         Ok(())
     }
 
     /// Waits until a known node is ready, and makes it the current node. Fails at once if no node
-    /// answers at all, so it is meant for commands that have not sent a transaction yet.
-    pub(crate) fn wait_until_ready(&self) -> Result<()> {
-        let deadline = Deadline::after(self.timeout);
+    /// answers at all, so it is meant for callers that have not sent a transaction yet.
+    pub fn wait_until_ready(&self) -> Result<()> {
+        let deadline = Deadline::after(self.timeouts().retry);
         loop {
             let mut errors = Vec::new();
-            for _ in 0..self.api.nodes.count() {
+            for _ in 0..self.node_count() {
                 match self.check_ready() {
                     Ok(()) => return Ok(()),
-                    Err(error) => errors.push(from_error(&error)),
+                    Err(error) => errors.push(error),
                 }
-                self.api.nodes.advance();
+                self.advance();
             }
             // Only a node that answers but is not ready is worth waiting for. If the wait fails,
             // its error is reported in preference to the errors of unreachable nodes.
             let is_not_ready = |problem: &Problem| problem.code == ErrorCode::ApiNotReady;
             let not_ready_index = errors.iter().position(is_not_ready);
             if not_ready_index.is_none() || deadline.passed() {
-                return Err(errors.swap_remove(not_ready_index.unwrap_or(0)).into());
+                return Err(errors.swap_remove(not_ready_index.unwrap_or(0)));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -66,8 +67,8 @@ impl NodeClient {
 
     /// Repeats a read-only request until it succeeds, fails with a final error, or the timeout has
     /// passed. Switches to the next known node while the current node is not ready.
-    pub(crate) fn repeat<T>(&self, request: impl Fn() -> Result<T>) -> Result<T> {
-        let deadline = Deadline::after(self.timeout);
+    pub fn repeat<T>(&self, request: impl Fn() -> Result<T>) -> Result<T> {
+        let deadline = Deadline::after(self.timeouts().retry);
         let mut is_reported = false;
         loop {
             let error = match request() {
@@ -75,14 +76,14 @@ impl NodeClient {
                 Err(error) => error,
             };
             let readiness = self.check_ready();
-            if !is_retryable(&from_error(&error), readiness.is_ok()) || deadline.passed() {
+            if !is_retryable(&error, readiness.is_ok()) || deadline.passed() {
                 return Err(error);
             }
             if !std::mem::replace(&mut is_reported, true) {
-                self.output().progress(&format!("waiting: {error:#}"));
+                self.progress(&format!("waiting: {error}"));
             }
             if readiness.is_err() {
-                self.api.nodes.advance();
+                self.advance();
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -90,11 +91,7 @@ impl NodeClient {
 
     /// Records the height of the block that has included a transaction. From now on, nodes below
     /// this height count as not ready.
-    pub(super) fn record_height(&self, height: Height) {
+    pub(crate) fn record_height(&self, height: Height) {
         self.max_known_height.fetch_max(height.0, Ordering::Relaxed);
-    }
-
-    fn max_known_height(&self) -> Height {
-        Height(self.max_known_height.load(Ordering::Relaxed))
     }
 }

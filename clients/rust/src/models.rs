@@ -1,0 +1,313 @@
+//! Models and inputs: reading them from files, and uploading and downloading them.
+//!
+//! A model is its ONNX file plus a manifest, which lists the hashes of the file and the model's
+//! name, licence, inputs and outputs. Its root, a hash derived from the manifest, identifies the
+//! model, so the same file under another name is another model. Inputs have manifests and roots too.
+
+use std::path::Path;
+
+use api::{ErrorCode, Problem, printable, refuse};
+use keystore::file::read_user_file;
+use protocol::codec::{decode_canonical, encode};
+use protocol::digest::{Digest, sha256};
+use protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
+use protocol::manifest::{CHUNK_BYTES, InputManifest, InputSpec, ModelManifest};
+use protocol::params::Params;
+use runner::{describe, external, npy};
+
+use crate::{Result, Transport};
+
+/// SPDX's expression for a licence that is not stated.
+pub const LICENCE_UNKNOWN: &str = "NOASSERTION";
+/// Minimum number of digits to select a model by the start of its root.
+const ROOT_PREFIX_MIN: usize = 4;
+/// Maximum size of an input file: the elements and a header.
+const NPY_BYTES_MAX: u64 = INPUT_BYTES_MAX + (64 << 10);
+/// Bytes between two progress messages of an upload; must be a multiple of `CHUNK_BYTES`.
+const PROGRESS_BYTES: usize = 32 << 20;
+
+/// A model with its file.
+#[derive(Clone, Debug)]
+pub struct Model {
+    pub manifest: ModelManifest,
+    /// The ONNX file, with its external data inlined.
+    pub file: Vec<u8>,
+}
+
+/// The input tensors of a job.
+#[derive(Clone, Debug)]
+pub struct Input {
+    pub manifest: InputManifest,
+    /// The elements of all tensors, in the order of the model's inputs.
+    pub bundle: Vec<u8>,
+}
+
+impl Model {
+    /// Reads an ONNX file with its external data. The model is named after the file.
+    ///
+    /// # Errors
+    /// `model.refused` if the engine cannot run it.
+    pub fn read(path: impl AsRef<Path>) -> Result<Self> {
+        Self::read_as(path.as_ref(), None, LICENCE_UNKNOWN)
+    }
+
+    /// As [`Self::read`], with a name and an SPDX licence expression, which are part of the root.
+    pub fn read_as(path: &Path, name: Option<&str>, licence: &str) -> Result<Self> {
+        let refused = |error: String| Problem::new(ErrorCode::ModelRefused, printable(&error));
+        let file = read_user_file(path, MODEL_BYTES_MAX, ErrorCode::ModelRefused)?;
+        let file = external::inline_external_data(path, file)
+            .map_err(|error| refused(error.to_string()))?;
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let name = name.unwrap_or(&stem);
+        let manifest = describe::create_manifest(&file, name, licence, describe::FREE_AXIS_MAX)
+            .map_err(|error| refused(error.to_string()))?;
+        Ok(Self { manifest, file })
+    }
+
+    /// Downloads the manifest of a stored model, by its root, the first digits of the root, or its
+    /// name. The manifest is verified to have that root or name.
+    ///
+    /// Only a whole root identifies a model. Anybody can upload a model under any name, so with a
+    /// name or a prefix the node chooses among the models that match.
+    ///
+    /// # Errors
+    /// `model.unknown` unless the node lists exactly one such model.
+    pub fn find(transport: &Transport, wanted: &str) -> Result<ModelManifest> {
+        if let Ok(root) = wanted.parse() {
+            return fetch_manifest(transport, &root);
+        }
+        let mut listed = transport.models()?;
+        listed.retain(|model| matches(&model.name, &model.root, wanted));
+        let root = match &listed[..] {
+            [only] => only.root,
+            [] => refuse!(ErrorCode::ModelUnknown, "{wanted}"),
+            _ => refuse!(ErrorCode::ModelUnknown, "{wanted} matches several models; give the root"),
+        };
+        let manifest = fetch_manifest(transport, &root)?;
+        if !matches(&manifest.name, &root, wanted) {
+            refuse!(
+                ErrorCode::ApiBadRequest,
+                "the node returned a different model for {wanted}: {root}"
+            );
+        }
+        transport
+            .progress(&format!("{wanted} is {root} on this node; only a root names one model"));
+        Ok(manifest)
+    }
+
+    /// Finds a stored model as [`Self::find`] does, downloads its file and verifies the hash.
+    pub fn download(transport: &Transport, wanted: &str) -> Result<Self> {
+        // A node keeps a bounded set of public files, and the request for a manifest adds its file.
+        let manifest = Self::find(transport, wanted)?;
+        let (size, hash) = (manifest.file.size, manifest.file.sha256);
+        if size > MODEL_BYTES_MAX {
+            refuse!(
+                ErrorCode::ModelRefused,
+                "a file of {size} bytes, at most {MODEL_BYTES_MAX} allowed"
+            );
+        }
+        let mut file = Vec::new();
+        while (file.len() as u64) < size {
+            let part = transport.blob(&hash, file.len())?;
+            if part.is_empty() {
+                refuse!(
+                    ErrorCode::BlobMissing,
+                    "the node sent {} of {size} bytes of {hash}",
+                    file.len()
+                );
+            }
+            file.extend(part);
+        }
+        if !manifest.file.matches(&file) {
+            refuse!(ErrorCode::BlobDigest, "the node sent the wrong file for {hash}");
+        }
+        Ok(Self { manifest, file })
+    }
+
+    /// The hash that identifies the model.
+    #[must_use]
+    pub fn root(&self) -> Digest {
+        self.manifest.root()
+    }
+
+    /// Rejects a model that is larger than a chain allows.
+    pub fn check_size(&self, params: &Params) -> Result<()> {
+        let (bytes, max) = (self.manifest.file.size, params.model_bytes_max);
+        if bytes > max {
+            refuse!(ErrorCode::ModelRefused, "a file of {bytes} bytes, this chain allows {max}");
+        }
+        Ok(())
+    }
+
+    /// Uploads the model to the current node. Anybody can then download it. Nodes accept uploads
+    /// only from a transport that signs its requests.
+    pub fn upload(&self, transport: &Transport) -> Result<()> {
+        upload(transport, &self.root(), &encode(&self.manifest), &self.file)
+    }
+}
+
+impl Input {
+    /// Encodes arrays as the input of a model. The name can be omitted if it has only one input.
+    ///
+    /// # Errors
+    /// `input.refused` if names, types or shapes do not fit the model.
+    pub fn new(model: &ModelManifest, arrays: Vec<(Option<String>, npy::Array)>) -> Result<Self> {
+        let (manifest, bundle) = npy::bundle(model, arrays).map_err(|error| {
+            let text = format!("{error}; the model takes {}", describe_inputs(model));
+            Problem::new(ErrorCode::InputRefused, printable(&text))
+        })?;
+        Ok(Self { manifest, bundle })
+    }
+
+    /// Reads a `.npy` file as the input of a model that has only one.
+    pub fn read(model: &Model, path: impl AsRef<Path>) -> Result<Self> {
+        Self::new(&model.manifest, vec![(None, read_array(path.as_ref())?)])
+    }
+
+    /// The hash that identifies the input.
+    #[must_use]
+    pub fn root(&self) -> Digest {
+        self.manifest.root()
+    }
+
+    /// Rejects an input that is larger than a chain allows.
+    pub fn check_size(&self, params: &Params) -> Result<()> {
+        let (bytes, max) = (self.manifest.bundle.size, params.input_bytes_max);
+        if bytes > max {
+            refuse!(ErrorCode::InputRefused, "{bytes} bytes of inputs, this chain allows {max}");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn upload(&self, transport: &Transport) -> Result<()> {
+        upload(transport, &self.root(), &encode(&self.manifest), &self.bundle)
+    }
+}
+
+/// Reads a `.npy` file.
+///
+/// # Errors
+/// `input.refused` if it is malformed, too large, or of a type that models cannot take.
+pub fn read_array(path: &Path) -> Result<npy::Array> {
+    npy::read(&read_user_file(path, NPY_BYTES_MAX, ErrorCode::InputRefused)?).map_err(|error| {
+        Problem::new(ErrorCode::InputRefused, format!("{}: {error}", path.display()))
+    })
+}
+
+/// Describes the inputs of a model for an error message.
+fn describe_inputs(model: &ModelManifest) -> String {
+    let input = |input: &InputSpec| {
+        let dims: Vec<String> = input.dims.iter().map(ToString::to_string).collect();
+        format!("{:?} {}[{}]", input.name, input.dtype, dims.join(", "))
+    };
+    let inputs: Vec<String> = model.inputs.iter().map(input).collect();
+    if inputs.is_empty() { "no input".to_owned() } else { inputs.join(", ") }
+}
+
+/// Whether a model has the name `wanted`, or a root that starts with these digits.
+fn matches(name: &str, root: &Digest, wanted: &str) -> bool {
+    let is_prefix = || root.to_string().starts_with(&wanted.to_ascii_lowercase());
+    name == wanted || (wanted.len() >= ROOT_PREFIX_MIN && is_prefix())
+}
+
+/// Downloads the manifest of a model and verifies it against its root.
+fn fetch_manifest(transport: &Transport, root: &Digest) -> Result<ModelManifest> {
+    let manifest: ModelManifest = decode_canonical(&transport.model(root)?.manifest)
+        .map_err(|error| Problem::new(ErrorCode::ApiBadRequest, format!("manifest: {error}")))?;
+    if manifest.root() != *root {
+        refuse!(ErrorCode::ApiBadRequest, "the node sent the wrong manifest for {root}");
+    }
+    Ok(manifest)
+}
+
+/// Uploads a file and its manifest. The node stores a manifest only if it has all chunks, so the
+/// manifest is sent again after the missing ones.
+fn upload(transport: &Transport, root: &Digest, manifest: &[u8], file: &[u8]) -> Result<()> {
+    let missing = transport.post_manifest(root, manifest)?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let mut sent = 0_usize;
+    for chunk in file.chunks(CHUNK_BYTES) {
+        let digest = sha256(chunk);
+        if missing.contains(&digest) {
+            transport.put_chunk(&digest, chunk)?;
+        }
+        sent += chunk.len();
+        if sent.is_multiple_of(PROGRESS_BYTES) {
+            transport.progress(&format!("{} of {} MiB sent", sent >> 20, file.len() >> 20));
+        }
+    }
+    transport.progress(&format!("{} chunks sent to {}", missing.len(), transport.url()));
+    match transport.post_manifest(root, manifest)?.len() {
+        0 => Ok(()),
+        left => {
+            refuse!(ErrorCode::BlobMissing, "{left} chunks are still missing after sending them")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::Exit;
+    use protocol::manifest::DimSpec;
+    use protocol::result::Dtype;
+
+    use super::*;
+
+    #[test]
+    fn models_are_found_by_exact_name_or_case_insensitive_root_prefix() {
+        let root = format!("{:0<64}", "ab12cd34").parse().unwrap();
+        for (wanted, expected) in [
+            ("Digits", true),
+            ("digits", false),
+            ("ab12", true),
+            ("AB12C", true),
+            ("ab1", false),
+            ("b12c", false),
+        ] {
+            assert_eq!(matches("Digits", &root, wanted), expected, "{wanted}");
+        }
+    }
+
+    #[test]
+    fn invalid_npy_files_are_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.npy");
+        // Magic, version 1.0, header length as a little-endian u16, header, and no elements.
+        let file = |header: &str| {
+            let length = u8::try_from(header.len()).unwrap();
+            [&b"\x93NUMPY\x01\0"[..], &[length, 0], header.as_bytes()].concat()
+        };
+        let longest = usize::try_from(NPY_BYTES_MAX).unwrap();
+        for bad in [
+            Vec::new(),
+            b"\x80\x04a pickle".to_vec(),
+            file("{'descr': '<c8', 'fortran_order': False, 'shape': (0,), }"),
+            file("{'descr': '|O', 'fortran_order': False, 'shape': (0,), }"),
+            file("{'descr': '<f4', 'fortran_order': True, 'shape': (0,), }"),
+            file("{'descr': '<f4', 'fortran_order': False, 'shape': (2,), }"),
+            vec![0; longest + 1],
+        ] {
+            std::fs::write(&path, bad).unwrap();
+            let refused = read_array(&path).unwrap_err();
+            assert!(refused.detail.contains("x.npy"), "{}", refused.detail);
+            assert_eq!(refused.code, ErrorCode::InputRefused);
+            assert_eq!(refused.exit_code, Exit::Rejected.code());
+        }
+        let missing = read_array(Path::new("nowhere.npy")).unwrap_err();
+        assert_eq!(missing.code, ErrorCode::FileUnreadable);
+        assert!(missing.detail.contains("nowhere.npy"), "{}", missing.detail);
+    }
+
+    #[test]
+    fn inputs_are_described_with_type_and_shape() {
+        let mut model = Model::read("../../examples/demo/echo.onnx").unwrap().manifest;
+        model.inputs.clear();
+        assert_eq!(describe_inputs(&model), "no input");
+        let input = |name: &str, dims| InputSpec { name: name.to_owned(), dtype: Dtype::F32, dims };
+        model.inputs =
+            vec![input("x", vec![DimSpec::UpTo(16), DimSpec::Fixed(8)]), input("\x1b[2J", vec![])];
+        assert_eq!(describe_inputs(&model), r#""x" f32[0..16, 8], "\u{1b}[2J" f32[]"#);
+    }
+}

@@ -1,0 +1,97 @@
+//! Finds the nodes and the genesis of a local testnet, which `palisade testnet up` has started.
+
+use std::path::Path;
+
+use api::{ErrorCode, Problem, refuse};
+use keystore::file::read_user_file;
+use protocol::genesis::Genesis;
+use protocol::limits::GENESIS_BYTES_MAX;
+use serde::Deserialize;
+
+use crate::{Client, Options, Result, Transport};
+
+/// The folder, below the working directory, that has a folder for each testnet.
+const NETS: &str = "palisade-testnet";
+/// Maximum size of `endpoints.json`.
+const ENDPOINTS_BYTES_MAX: u64 = 1 << 20;
+
+/// The part of `endpoints.json` that a client needs.
+#[derive(Deserialize)]
+struct Endpoints {
+    nodes: Vec<Endpoint>,
+}
+
+#[derive(Deserialize)]
+struct Endpoint {
+    api: String,
+}
+
+impl Client {
+    /// A client for the testnet of this name in the working directory. The name is `default` unless
+    /// the testnet was started with `--name`.
+    ///
+    /// # Errors
+    /// `api.unreachable` if there is no such testnet.
+    pub fn testnet(name: &str) -> Result<Self> {
+        Self::testnet_at(&Path::new(NETS).join(name))
+    }
+
+    /// A client for the testnet in the folder `dir`.
+    ///
+    /// # Errors
+    /// `api.unreachable` if the folder has no testnet.
+    pub fn testnet_at(dir: &Path) -> Result<Self> {
+        let transport = Transport::new(&node_urls(dir)?, Options::default())?;
+        let path = dir.join("genesis.toml");
+        let bytes = read_user_file(&path, GENESIS_BYTES_MAX as u64, ErrorCode::ConfigInvalid)?;
+        let genesis = Genesis::parse(&bytes).map_err(|error| {
+            Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
+        })?;
+        Ok(Self::new(transport, genesis))
+    }
+}
+
+/// URLs of all nodes of the testnet in the folder `dir`, in the order of its `endpoints.json`.
+///
+/// # Errors
+/// `api.unreachable` if that file is missing or lists no node.
+pub fn node_urls(dir: &Path) -> Result<Vec<String>> {
+    let path = dir.join("endpoints.json");
+    if !path.exists() {
+        refuse!(ErrorCode::ApiUnreachable, "no testnet: {} does not exist", path.display());
+    }
+    let bytes = read_user_file(&path, ENDPOINTS_BYTES_MAX, ErrorCode::ApiUnreachable)?;
+    match serde_json::from_slice(&bytes) {
+        Ok(Endpoints { nodes }) if !nodes.is_empty() => {
+            Ok(nodes.into_iter().map(|node| node.api).collect())
+        }
+        _ => refuse!(ErrorCode::ApiUnreachable, "{} lists no API URL", path.display()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_nodes_of_a_testnet_are_known() {
+        let dir = tempfile::tempdir().unwrap();
+        let nodes = |text: &str| {
+            std::fs::write(dir.path().join("endpoints.json"), text).unwrap();
+            node_urls(dir.path())
+        };
+        let found = nodes(r#"{"nodes": [{"api": "http://a"}, {"api": "http://b"}]}"#);
+        assert_eq!(found.unwrap(), ["http://a", "http://b"]);
+        for wrong in ["", "{}", r#"{"nodes": []}"#] {
+            assert_eq!(nodes(wrong).unwrap_err().code, ErrorCode::ApiUnreachable);
+        }
+    }
+
+    #[test]
+    fn oversized_endpoints_make_the_node_unreachable() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = std::fs::File::create(dir.path().join("endpoints.json")).unwrap();
+        file.set_len(ENDPOINTS_BYTES_MAX + 1).unwrap();
+        assert_eq!(node_urls(dir.path()).unwrap_err().code, ErrorCode::ApiUnreachable);
+    }
+}

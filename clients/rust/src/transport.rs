@@ -1,0 +1,319 @@
+//! [`Transport`]: single HTTP requests to a list of nodes.
+//!
+//! `routes` has a typed method for each route, and `readiness` fails over to a node that is in sync.
+
+mod known_nodes;
+mod readiness;
+mod response;
+mod routes;
+mod trust;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use api::status::Status;
+use api::{ErrorCode, Problem, auth};
+use keystore::format::random;
+use protocol::digest::ChainId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use ureq::{Agent, RequestBuilder};
+
+use self::known_nodes::KnownNodes;
+pub(crate) use self::readiness::POLL_INTERVAL;
+pub(crate) use self::response::FAULTY_NODE_HINT;
+use self::response::{Response, parse_json, parse_problem, read_body};
+pub use self::trust::Tls;
+use crate::clock::{self, Deadline};
+use crate::{Result, Wallet};
+
+const JSON: &str = "application/json";
+const BINARY: &str = "application/octet-stream";
+
+/// Time limits of a [`Transport`].
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// For opening a connection.
+    pub connect: Duration,
+    /// For a request that transfers no file. The connect timeout is not enough, because a testnet's
+    /// supervisor keeps the port of a killed node open.
+    pub answer: Duration,
+    /// For a request that transfers a file.
+    pub file: Duration,
+    /// For a health check.
+    pub health: Duration,
+    /// How long a rate-limited request is retried.
+    pub rate_limit: Duration,
+    /// For each wait of several requests: for a node that is in sync, for the inclusion of a
+    /// transaction, and for the receipt of an ended job.
+    pub retry: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Self {
+            connect: Duration::from_secs(3),
+            // Twice the node's own timeout for a handler.
+            answer: Duration::from_secs(20),
+            file: Duration::from_secs(60),
+            // A node answers health checks within 5 s.
+            health: Duration::from_secs(6),
+            rate_limit: Duration::from_secs(60),
+            // Long enough for a node to restart.
+            retry: Duration::from_secs(60),
+        }
+    }
+}
+
+impl Timeouts {
+    /// The same limit for everything, at most a second to connect, and no retries of rate-limited
+    /// requests. It suits callers that poll nodes on the same machine.
+    #[must_use]
+    pub fn within(limit: Duration) -> Self {
+        Self {
+            connect: limit.min(Duration::from_secs(1)),
+            answer: limit,
+            file: limit,
+            health: limit,
+            rate_limit: Duration::ZERO,
+            retry: limit,
+        }
+    }
+}
+
+/// Receives messages for people about slow operations, and the ids of what is about to be sent.
+pub type Progress = Arc<dyn Fn(&str) + Send + Sync>;
+/// Rejects a node by its status, such as another node that has taken over the expected one's port.
+pub type StatusCheck = Arc<dyn Fn(&Status) -> Result<()> + Send + Sync>;
+
+/// Settings of a [`Transport`].
+#[derive(Clone, Default)]
+pub struct Options {
+    pub timeouts: Timeouts,
+    pub tls: Tls,
+    pub progress: Option<Progress>,
+    /// Applied to every status that a node reports.
+    pub status_check: Option<StatusCheck>,
+}
+
+impl fmt::Debug for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut options = f.debug_struct("Options");
+        options.field("timeouts", &self.timeouts).field("tls", &self.tls).finish_non_exhaustive()
+    }
+}
+
+/// HTTP client for the API of nodes. Clones share the choice of the current node.
+///
+/// **What it returns is the word of one node.** A response is checked only for its form, and for
+/// being about what was requested. [`Client`](crate::Client) verifies results.
+///
+/// Every request fails with the problem that the node reports, with `api.unreachable` if there is
+/// no answer, and with `api.bad_request` if the answer is malformed or lacks a field.
+#[derive(Clone, Debug)]
+pub struct Transport {
+    nodes: Arc<KnownNodes>,
+    /// The greatest height at which a node has reported a transaction of this client as included.
+    max_known_height: Arc<AtomicU64>,
+    agent: Agent,
+    options: Options,
+    signer: Option<(Wallet, ChainId)>,
+}
+
+impl Transport {
+    /// Creates a transport for nodes with URLs such as `http://host:port` or `https://host:port`.
+    /// The first is used until it fails. Nothing is sent yet.
+    ///
+    /// # Errors
+    /// If there is no URL, or a URL or a file of [`Tls`] is invalid.
+    pub fn new(urls: &[impl AsRef<str>], options: Options) -> Result<Self> {
+        let nodes = KnownNodes::new(urls)?;
+        let mut config = Agent::config_builder();
+        if nodes.any_uses_tls() {
+            config = config.tls_config(options.tls.config()?);
+        }
+        // Only the named node gets signed requests: there are no redirects, and no proxy from the
+        // environment is used.
+        let config = config
+            .http_status_as_error(false)
+            .timeout_connect(Some(options.timeouts.connect))
+            .max_redirects(0)
+            .proxy(None)
+            .build();
+        Ok(Self {
+            nodes: Arc::new(nodes),
+            max_known_height: Arc::default(),
+            agent: config.new_agent(),
+            options,
+            signer: None,
+        })
+    }
+
+    /// Returns a clone that signs its requests with `wallet`, as uploads and private outputs require.
+    #[must_use]
+    pub fn signed_by(&self, wallet: &Wallet, chain: ChainId) -> Self {
+        Self { signer: Some((wallet.clone(), chain)), ..self.clone() }
+    }
+
+    /// URL of the current node.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        self.nodes.current()
+    }
+
+    pub(crate) fn node_count(&self) -> usize {
+        self.nodes.count()
+    }
+
+    /// Makes the next known node the current one.
+    pub(crate) fn advance(&self) {
+        self.nodes.advance();
+    }
+
+    pub(crate) fn timeouts(&self) -> &Timeouts {
+        &self.options.timeouts
+    }
+
+    pub(crate) fn progress(&self, text: &str) {
+        if let Some(progress) = &self.options.progress {
+            progress(text);
+        }
+    }
+
+    /// Sends a `GET` request for a path that has no method of its own, and parses the response.
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+        parse_json(&self.fetch(path, JSON, self.timeouts().answer)?)
+    }
+
+    /// Sends a `GET` request for a text, such as `/metrics`.
+    pub fn get_text(&self, path: &str) -> Result<String> {
+        let bytes = self.fetch(path, "*/*", self.timeouts().answer)?;
+        String::from_utf8(bytes).map_err(|error| Problem::new(ErrorCode::ApiBadRequest, error))
+    }
+
+    /// Sends a `GET` request for the contents of a file.
+    pub fn get_bytes(&self, path: &str) -> Result<Vec<u8>> {
+        self.fetch(path, "*/*", self.timeouts().file)
+    }
+
+    /// Sends an unsigned `GET` request to a health route. Returns the status and the body, even if
+    /// the status is an error.
+    pub fn get_any_status(&self, path: &str) -> Result<(u16, Vec<u8>)> {
+        let request = self.agent.get(format!("{}{path}", self.url())).config();
+        let response = request.timeout_global(Some(self.timeouts().health)).build().call();
+        let response = response.map_err(|error| self.transport_problem(&error))?;
+        Ok((response.status().as_u16(), read_body(response)?))
+    }
+
+    /// Sends a `POST` request with a JSON body, and parses the response.
+    pub fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T> {
+        let body =
+            serde_json::to_vec(body).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+        parse_json(&self.post_bytes(path, JSON, &body, self.timeouts().file)?)
+    }
+
+    fn fetch(&self, path: &str, accept: &str, timeout: Duration) -> Result<Vec<u8>> {
+        self.exchange(|url| {
+            let request = self.agent.get(format!("{url}{path}")).header("accept", accept);
+            Ok(self.prepare(request, "GET", path, &[], timeout)?.call())
+        })
+    }
+
+    fn post_bytes(
+        &self,
+        path: &str,
+        kind: &str,
+        body: &[u8],
+        timeout: Duration,
+    ) -> Result<Vec<u8>> {
+        self.exchange(|url| {
+            let request = self.agent.post(format!("{url}{path}")).header("content-type", kind);
+            Ok(self.prepare(request, "POST", path, body, timeout)?.send(body))
+        })
+    }
+
+    fn put_bytes(&self, path: &str, body: &[u8]) -> Result<Vec<u8>> {
+        self.exchange(|url| {
+            let request = self.agent.put(format!("{url}{path}")).header("content-type", BINARY);
+            Ok(self.prepare(request, "PUT", path, body, self.timeouts().file)?.send(body))
+        })
+    }
+
+    /// Sets the timeout of a request, and signs it if this transport has a wallet.
+    fn prepare<B>(
+        &self,
+        request: RequestBuilder<B>,
+        method: &str,
+        path: &str,
+        body: &[u8],
+        timeout: Duration,
+    ) -> Result<RequestBuilder<B>> {
+        let request = request.config().timeout_global(Some(timeout)).build();
+        let Some((wallet, chain)) = &self.signer else {
+            return Ok(request);
+        };
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let authority = self.url().split_once("://").map_or("", |(_, authority)| authority);
+        let (authority, digest) = (authority.to_ascii_lowercase(), auth::content_digest(body));
+        let covered =
+            auth::CoveredComponents { method, authority: &authority, path, query, digest: &digest };
+        let headers = auth::sign(&covered, &wallet.key, chain, clock::unix_seconds(), random()?);
+        Ok(request
+            .header("content-digest", digest)
+            .header("signature-input", headers.input)
+            .header("signature", headers.signature))
+    }
+
+    /// Calls `send` with the URL of the current node, and returns the body of the response. Converts
+    /// an error status to a [`Problem`], and retries while the request is rate-limited.
+    fn exchange(
+        &self,
+        send: impl Fn(&str) -> Result<Result<Response, ureq::Error>>,
+    ) -> Result<Vec<u8>> {
+        let deadline = Deadline::after(self.timeouts().rate_limit);
+        loop {
+            let response = send(self.url())?.map_err(|error| self.transport_problem(&error))?;
+            let status = response.status().as_u16();
+            let body = read_body(response)?;
+            if status < 400 {
+                return Ok(body);
+            }
+            let problem = parse_problem(status, &body, self.url());
+            if problem.code != ErrorCode::ApiRate || deadline.passed() {
+                return Err(problem);
+            }
+            std::thread::sleep(Duration::from_millis(250));
+        }
+    }
+
+    /// Distinguishes a wrong URL scheme and an untrusted certificate from an unreachable node.
+    fn transport_problem(&self, error: &ureq::Error) -> Problem {
+        let text = format!("{}: {error}", self.url());
+        let is_https = self.url().starts_with("https://");
+        // A plain HTTP request to a TLS port fails as a protocol error; TLS to a plain port fails
+        // with rustls's `InvalidContentType`.
+        let code = match error {
+            ureq::Error::Protocol(_) if !is_https => ErrorCode::ApiScheme,
+            _ if is_https && text.contains("certificate") => ErrorCode::ApiUntrusted,
+            _ if is_https && text.contains("InvalidContentType") => ErrorCode::ApiScheme,
+            _ => ErrorCode::ApiUnreachable,
+        };
+        Problem::new(code, text)
+    }
+}
+
+/// Turns an error with status 404 into `None`.
+pub fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
+    match answer {
+        Err(problem) if problem.status == 404 => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Whether an error means that something does not exist or is not accessible to this client.
+#[must_use]
+pub fn is_withheld(problem: &Problem) -> bool {
+    matches!(problem.status, 401 | 403 | 404)
+}

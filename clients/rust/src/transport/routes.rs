@@ -1,0 +1,325 @@
+//! A typed method for each public route that clients use.
+//!
+//! A response that names its subject must name the requested one. Where the request determines an
+//! id, the id is computed here and the node's answer is only compared with it.
+
+use std::fmt::Display;
+
+use api::accounts::{Account, AccountTransactionList, FaucetRequest, Payment};
+use api::audit::{AuditAnchors, AuditCheckpoint};
+use api::blocks::{Block, BlockList};
+use api::chain::{Chain, ChainParams};
+use api::endpoints::{
+    Endpoint, EstimateJobPrice, GetAccount, GetAuditCheckpoint, GetBlock, GetCertifiedHeader,
+    GetChain, GetChainParams, GetChunk, GetDuties, GetEvidence, GetJob, GetModel, GetNetwork,
+    GetOutput, GetReceipt, GetSandbox, GetStatus, GetTransaction, GetValidator,
+    ListAccountTransactions, ListAuditAnchors, ListBlocks, ListEvidence, ListJobEvents, ListJobs,
+    ListModels, ListPeers, ListSlashes, ListValidators, PutChunk, PutManifest, RequestFaucet,
+    Search, SimulateTransaction, SubmitTransaction,
+};
+use api::evidence::{EvidenceItem, EvidenceList, SlashList};
+use api::id_prefix::IdRange;
+use api::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
+use api::models::{ManifestResult, Model, ModelDetails};
+use api::network::{Network, PeerList};
+use api::receipt::CertifiedHeader;
+use api::sandbox::Sandbox;
+use api::search::SearchResults;
+use api::status::Status;
+use api::txs::{Simulation, Transaction, TransactionId};
+use api::validators::{Duties, ValidatorDetails, ValidatorList};
+use api::{ErrorCode, Problem, refuse};
+use protocol::digest::{Address, Digest, JobId, TxId};
+use protocol::units::Height;
+use serde::de::DeserializeOwned;
+
+use super::response::parse_json;
+use super::{BINARY, FAULTY_NODE_HINT, Transport};
+use crate::Result;
+
+/// Maximum number of pages of a list that are read, so that a node cannot make a list endless.
+const PAGES_MAX: usize = 10_000;
+
+impl Transport {
+    fn read<E: Endpoint<Response: DeserializeOwned>>(
+        &self,
+        parameter: impl Display,
+        query: &str,
+    ) -> Result<E::Response> {
+        self.get(&path::<E>(parameter, query))
+    }
+
+    /// `GET /v1/status`.
+    pub fn status(&self) -> Result<Status> {
+        let status = self.read::<GetStatus>("", "")?;
+        if let Some(check) = &self.options.status_check {
+            check(&status)?;
+        }
+        Ok(status)
+    }
+
+    /// `GET /v1/chain`.
+    pub fn chain(&self) -> Result<Chain> {
+        self.read::<GetChain>("", "")
+    }
+
+    /// `GET /v1/chain/params`.
+    pub fn params(&self) -> Result<ChainParams> {
+        self.read::<GetChainParams>("", "")
+    }
+
+    /// `GET /v1/search`.
+    pub fn search(&self, text: &str) -> Result<SearchResults> {
+        self.read::<Search>("", &format!("?q={}", escape(text)))
+    }
+
+    /// `GET /v1/blocks`: the newest blocks.
+    pub fn blocks(&self, limit: u8) -> Result<BlockList> {
+        self.read::<ListBlocks>("", &format!("?limit={limit}"))
+    }
+
+    /// `GET /v1/blocks/{height}`.
+    pub fn block(&self, height: Height) -> Result<Block> {
+        let block = self.read::<GetBlock>(height, "")?;
+        require_same("block", height, block.height)?;
+        Ok(block)
+    }
+
+    /// `GET /v1/blocks/{height}` in the canonical encoding, which includes the transactions.
+    pub(crate) fn canonical_block(&self, height: Height) -> Result<protocol::block::Block> {
+        let bytes = self.fetch(&path::<GetBlock>(height, ""), BINARY, self.timeouts().answer)?;
+        let block = protocol::block::Block::from_bytes(&bytes)
+            .map_err(|error| Problem::new(ErrorCode::ApiBadRequest, format!("block: {error}")))?;
+        require_same("block", height, block.header.height)?;
+        Ok(block)
+    }
+
+    pub(crate) fn block_proof(&self, height: Height) -> Result<CertifiedHeader> {
+        self.read::<GetCertifiedHeader>(height, "")
+    }
+
+    /// `GET /v1/validators`.
+    pub fn validators(&self) -> Result<ValidatorList> {
+        self.read::<ListValidators>("", "")
+    }
+
+    /// `GET /v1/validators/{id}`.
+    pub fn validator(&self, id: &str) -> Result<ValidatorDetails> {
+        self.read::<GetValidator>(escape(id), "")
+    }
+
+    /// `GET /v1/validators/{id}/duties`.
+    pub fn duties(&self, id: &str) -> Result<Duties> {
+        self.read::<GetDuties>(escape(id), "")
+    }
+
+    /// `GET /v1/accounts/{address}`.
+    pub fn account(&self, address: &Address) -> Result<Account> {
+        let account = self.read::<GetAccount>(address, "")?;
+        require_same("account", address, &account.address)?;
+        Ok(account)
+    }
+
+    /// `GET /v1/accounts/{address}/txs`: the transactions older than `after`, newest first.
+    pub fn account_txs(
+        &self,
+        address: &Address,
+        limit: u8,
+        after: Option<TxId>,
+    ) -> Result<AccountTransactionList> {
+        let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
+        let list =
+            self.read::<ListAccountTransactions>(address, &format!("?limit={limit}{after}"))?;
+        require_same("account", address, &list.address)?;
+        Ok(list)
+    }
+
+    /// `POST /v1/faucet`, which only local chains have.
+    pub fn faucet(&self, address: &Address) -> Result<Payment> {
+        let payment: Payment = self.post(
+            &path::<RequestFaucet>("", ""),
+            &FaucetRequest { address: address.to_string() },
+        )?;
+        require_same("account", address, &payment.to)?;
+        Ok(payment)
+    }
+
+    /// `GET /v1/tx/{id}`. Once the transaction is included, a prefix of its id is enough.
+    pub fn tx(&self, id: &str) -> Result<Transaction> {
+        let range = IdRange::parse(id, ErrorCode::TxUnknown)?;
+        let tx = self.read::<GetTransaction>(id, "")?;
+        require_in("transaction", id, range, &tx.id.0)?;
+        Ok(tx)
+    }
+
+    /// `POST /v1/tx`. Sending the same bytes again has no further effect.
+    pub(crate) fn send_tx(&self, id: &TxId, bytes: &[u8]) -> Result<TransactionId> {
+        let answer = self.post_bytes(
+            &path::<SubmitTransaction>("", ""),
+            BINARY,
+            bytes,
+            self.timeouts().answer,
+        )?;
+        let answer = parse_json(&answer).and_then(|answer: TransactionId| {
+            require_same("transaction", id, &answer.id).map(|()| answer)
+        });
+        // A wrong response does not mean a rejection: it may come from a proxy, and the node may
+        // have accepted the transaction.
+        answer.map_err(|problem| Problem::new(ErrorCode::ApiUnreachable, problem.detail))
+    }
+
+    pub(crate) fn simulate_tx(&self, id: &TxId, bytes: &[u8]) -> Result<Simulation> {
+        let answer = self.post_bytes(
+            &path::<SimulateTransaction>("", ""),
+            BINARY,
+            bytes,
+            self.timeouts().file,
+        )?;
+        let simulation: Simulation = parse_json(&answer)?;
+        require_same("transaction", id, &simulation.id)?;
+        Ok(simulation)
+    }
+
+    /// `GET /v1/jobs`: the newest jobs.
+    pub fn jobs(&self, limit: u8) -> Result<JobList> {
+        self.read::<ListJobs>("", &format!("?limit={limit}"))
+    }
+
+    /// `GET /v1/jobs/{id}`, by the id or a prefix of it.
+    pub fn job(&self, id: &str) -> Result<Job> {
+        let range = IdRange::parse(id, ErrorCode::JobUnknown)?;
+        let job = self.read::<GetJob>(id, "")?;
+        require_in("job", id, range, &job.id.0)?;
+        Ok(job)
+    }
+
+    /// `GET /v1/jobs/{id}/events`.
+    pub fn job_events(&self, id: &JobId) -> Result<JobEvents> {
+        self.read::<ListJobEvents>(id, "")
+    }
+
+    /// `POST /v1/jobs/estimate`.
+    pub fn job_price(&self, request: &PriceRequest) -> Result<JobPrice> {
+        self.post(&path::<EstimateJobPrice>("", ""), request)
+    }
+
+    // Receipts and outputs are not public here, so that callers get them only after verification.
+    pub(crate) fn job_receipt(&self, id: &JobId) -> Result<Vec<u8>> {
+        self.get_bytes(&path::<GetReceipt>(id, ""))
+    }
+
+    pub(crate) fn job_output(&self, id: &JobId) -> Result<Vec<u8>> {
+        self.get_bytes(&path::<GetOutput>(id, ""))
+    }
+
+    /// `GET /v1/models`: all pages.
+    pub fn models(&self) -> Result<Vec<Model>> {
+        let mut query = "?limit=100".to_owned();
+        let mut models = Vec::new();
+        for _ in 0..PAGES_MAX {
+            let page = self.read::<ListModels>("", &query)?;
+            models.extend(page.models);
+            let Some(after) = page.after else {
+                return Ok(models);
+            };
+            query = format!("?limit=100&after={after}");
+        }
+        refuse!(ErrorCode::ApiBadRequest, "the list of models has more than {PAGES_MAX} pages")
+    }
+
+    pub(crate) fn model(&self, root: &Digest) -> Result<ModelDetails> {
+        self.read::<GetModel>(root, "")
+    }
+
+    /// Offers the manifest with this root. Returns the hashes of the chunks that this account still
+    /// has to upload; the node stores the manifest only if there are none.
+    pub(crate) fn post_manifest(&self, root: &Digest, manifest: &[u8]) -> Result<Vec<Digest>> {
+        let answer =
+            self.post_bytes(&path::<PutManifest>("", ""), BINARY, manifest, self.timeouts().file)?;
+        let answer: ManifestResult = parse_json(&answer)?;
+        require_same("manifest", root, &answer.root)?;
+        Ok(answer.missing)
+    }
+
+    pub(crate) fn put_chunk(&self, sha256: &Digest, chunk: &[u8]) -> Result<()> {
+        self.put_bytes(&path::<PutChunk>(sha256, ""), chunk).map(drop)
+    }
+
+    /// A part of a stored file, from `offset` on.
+    pub(crate) fn blob(&self, sha256: &Digest, offset: usize) -> Result<Vec<u8>> {
+        self.get_bytes(&path::<GetChunk>(sha256, &format!("?offset={offset}")))
+    }
+
+    /// `GET /v1/evidence`.
+    pub fn evidence_list(&self) -> Result<EvidenceList> {
+        self.read::<ListEvidence>("", "")
+    }
+
+    /// `GET /v1/evidence/{id}`.
+    pub fn evidence(&self, id: &str) -> Result<EvidenceItem> {
+        self.read::<GetEvidence>(escape(id), "")
+    }
+
+    /// `GET /v1/slashes`.
+    pub fn slashes(&self) -> Result<SlashList> {
+        self.read::<ListSlashes>("", "")
+    }
+
+    /// `GET /v1/network`.
+    pub fn network(&self) -> Result<Network> {
+        self.read::<GetNetwork>("", "")
+    }
+
+    /// `GET /v1/peers`.
+    pub fn peers(&self) -> Result<PeerList> {
+        self.read::<ListPeers>("", "")
+    }
+
+    /// `GET /v1/sandbox`.
+    pub fn sandbox(&self) -> Result<Sandbox> {
+        self.read::<GetSandbox>("", "")
+    }
+
+    /// `GET /v1/audit/checkpoint`.
+    pub fn audit_checkpoint(&self) -> Result<AuditCheckpoint> {
+        self.read::<GetAuditCheckpoint>("", "")
+    }
+
+    /// `GET /v1/audit/anchors`.
+    pub fn audit_anchors(&self) -> Result<AuditAnchors> {
+        self.read::<ListAuditAnchors>("", "")
+    }
+}
+
+/// The path of a route with its parameter, if it has one, followed by the query.
+fn path<E: Endpoint>(parameter: impl Display, query: &str) -> String {
+    match (E::PATH.split_once('{'), E::PATH.split_once('}')) {
+        (Some((before, _)), Some((_, after))) => format!("{before}{parameter}{after}{query}"),
+        _ => format!("{}{query}", E::PATH),
+    }
+}
+
+fn require_same<T: PartialEq + Display>(subject: &str, asked: T, answered: T) -> Result<()> {
+    if asked == answered { Ok(()) } else { Err(other_subject(subject, asked, answered)) }
+}
+
+fn require_in(subject: &str, prefix: &str, range: IdRange, answered: &Digest) -> Result<()> {
+    if range.contains(answered) { Ok(()) } else { Err(other_subject(subject, prefix, answered)) }
+}
+
+fn other_subject(subject: &str, asked: impl Display, answered: impl Display) -> Problem {
+    let text = format!("the node returned a different {subject} for {asked}: {answered}");
+    Problem::new(ErrorCode::ApiBadRequest, text).hint(FAULTY_NODE_HINT)
+}
+
+/// Percent-encodes a text, so that it stays one segment of a path or one value of a query.
+fn escape(text: &str) -> String {
+    let escape = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"-_".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+    text.bytes().map(escape).collect()
+}
