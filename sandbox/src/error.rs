@@ -28,7 +28,7 @@ pub enum RunSpecError {
     #[error("{bytes} bytes of arguments and environment, at most {max}")]
     ArgumentBytes { bytes: usize, max: usize },
     /// The name of an environment entry is not allowed.
-    #[error("environment entry {index} is not on the allow-list: {}", crate::spec::ENVIRONMENT_ALLOWED.join(", "))]
+    #[error("environment entry {index} is not on the allow-list: {}", crate::job::spec::ENVIRONMENT_ALLOWED.join(", "))]
     Environment { index: usize },
     /// Standard input is longer than its limit.
     #[error("{bytes} bytes of stdin, at most {max}")]

@@ -7,10 +7,10 @@ use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::collect::collect;
-use crate::plan::{self, CStringArray};
+use crate::jail::plan::{self, CStringArray};
+use crate::job::spec::Scratch;
 use crate::seccomp;
-use crate::spec::Scratch;
+use crate::supervisor::collect::collect;
 use crate::wire::{self, Reply, Request};
 
 /// Decodes the bytes as messages between the node and its launcher process (`wire.rs`). A message

@@ -6,7 +6,7 @@
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::limits::INPUTS_MAX;
+use crate::job::limits::INPUTS_MAX;
 use crate::sys;
 
 /// The first descriptor after standard input, output and error.

@@ -10,17 +10,17 @@ use std::sync::Arc;
 
 use crate::cgroup::Cgroups;
 use crate::error::SandboxError;
-use crate::landlock::{ABI_FULL, ABI_MIN};
-use crate::layers::Layers;
-use crate::outcome::RunOutcome;
+use crate::host::selftest::{self, SelfTest};
+use crate::host::tier::{Degradation, Tier};
+use crate::host::userns_check;
+use crate::jail::landlock::{ABI_FULL, ABI_MIN};
+use crate::jail::stage::SetupError;
+use crate::job::layers::Layers;
+use crate::job::outcome::RunOutcome;
+use crate::job::spec::Profile;
 use crate::seccomp;
-use crate::selftest::{self, SelfTest};
-use crate::slot::{Slot, SlotConfig};
-use crate::spec::Profile;
-use crate::stage::SetupError;
+use crate::supervisor::slot::{Slot, SlotConfig};
 use crate::sys;
-use crate::tier::{Degradation, Tier};
-use crate::userns_check;
 
 /// Settings of the sandbox on one host.
 #[derive(Debug, Clone)]

@@ -25,10 +25,10 @@ use nix::sys::socket::{
     setsockopt, socketpair, sockopt,
 };
 
-use crate::layers::Layers;
-use crate::limits::{ARGUMENT_BYTES_MAX, INPUTS_MAX, Limits};
-use crate::spec::Profile;
-use crate::stage::{SetupError, SetupStage};
+use crate::jail::stage::{SetupError, SetupStage};
+use crate::job::layers::Layers;
+use crate::job::limits::{ARGUMENT_BYTES_MAX, INPUTS_MAX, Limits};
+use crate::job::spec::Profile;
 use crate::sys::{self, RawUsage};
 
 /// Maximum size of a message. All arguments of a job and the other fields must fit.

@@ -19,10 +19,10 @@ const UNSAFE_FILES: [&str; 8] = [
     "node/src/heap.rs",
     "onnx/src/kernels/instructions.rs",
     "onnx/tests/it/allocation.rs",
-    "sandbox/src/child.rs",
-    "sandbox/src/init.rs",
-    "sandbox/src/privilege.rs",
-    "sandbox/src/root.rs",
+    "sandbox/src/jail/child.rs",
+    "sandbox/src/jail/init.rs",
+    "sandbox/src/jail/privilege.rs",
+    "sandbox/src/jail/root.rs",
     "sandbox/src/sys.rs",
 ];
 

@@ -4,175 +4,106 @@
 //! table; [`Operator`] describes a row. Modules without `OPERATORS` hold helpers. Loading a model
 //! fails if it uses an operator that has no row and that the model does not define as a function.
 
-mod activation;
-mod affine_grid;
-mod arithmetic;
 mod attention;
-mod batch_norm;
-mod cast;
-mod causal_conv;
-mod char_set;
-mod col2im;
-mod comparison;
-mod compress;
-mod concat;
-mod constant;
-mod contraction;
-mod control;
-mod conv_transpose;
 mod convolution;
-mod cum_sum;
-mod deform_conv;
-mod diagonal;
-mod distances;
-mod einsum;
 mod elementwise;
-mod expand;
 mod expansion;
-mod fold_windows;
+mod flow;
 mod fused;
-mod fused_attention;
-mod gated;
-mod gather;
-mod generate;
-mod grid_sample;
-mod grouped_matmul;
-mod heads;
-mod identity;
-mod index_offsets;
-mod integer;
-mod interpolate;
-mod iteration;
-mod linear_attention;
-mod logic;
+mod generators;
+mod image;
+mod indexing;
+mod layout;
+mod linear_algebra;
 mod lookup;
-mod matmul;
-mod merged_axes;
-mod microsoft;
 mod ml;
-mod murmur_hash;
-mod ngrams;
-mod non_max_suppression;
-mod normalize;
-mod offset_tables;
-mod pad;
-mod pairs;
-mod pool;
-mod power;
-mod product_cost;
-mod quantization_scales;
-mod quantize;
-mod quantized_products;
-mod quantized_rows;
-mod random;
+mod pooling;
+mod quantized;
 mod recurrent;
-mod reduce;
-mod resample;
-mod reshape;
-mod resize;
-mod resize_axes;
-mod roi_pool;
-mod rotary;
-mod scan;
-mod scatter;
-mod sequence;
-mod slice;
-mod softmax;
-mod spectrum;
-mod text;
-mod tokens;
-mod top_k;
-mod transcendental;
-mod transpose;
-mod unary;
-mod unique;
-mod unpool;
-mod view;
-mod visible_keys;
-mod window;
-mod window_layout;
+mod reduction;
+mod strings;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use crate::operator::{Domain, Operator};
 
-pub(crate) use constant::constant_of;
-pub(crate) use sequence::stacked;
+pub(crate) use flow::sequence::stacked;
+pub(crate) use generators::constant::constant_of;
 
 /// The operator table: the rows of each family.
 pub(crate) const FAMILIES: &[&[Operator]] = &[
-    activation::OPERATORS,
-    affine_grid::OPERATORS,
-    arithmetic::OPERATORS,
-    attention::OPERATORS,
-    cast::OPERATORS,
-    causal_conv::OPERATORS,
-    batch_norm::OPERATORS,
-    col2im::OPERATORS,
-    comparison::OPERATORS,
-    concat::OPERATORS,
-    constant::OPERATORS,
-    control::OPERATORS,
-    convolution::OPERATORS,
-    deform_conv::OPERATORS,
-    non_max_suppression::OPERATORS,
-    diagonal::OPERATORS,
-    distances::OPERATORS,
-    einsum::OPERATORS,
-    expand::OPERATORS,
+    elementwise::activation::OPERATORS,
+    image::affine_grid::OPERATORS,
+    elementwise::arithmetic::OPERATORS,
+    attention::standard::OPERATORS,
+    elementwise::cast::OPERATORS,
+    convolution::causal_conv::OPERATORS,
+    reduction::batch_norm::OPERATORS,
+    convolution::col2im::OPERATORS,
+    elementwise::comparison::OPERATORS,
+    layout::concat::OPERATORS,
+    generators::constant::OPERATORS,
+    flow::control::OPERATORS,
+    convolution::conv::OPERATORS,
+    convolution::deform_conv::OPERATORS,
+    image::non_max_suppression::OPERATORS,
+    layout::diagonal::OPERATORS,
+    linear_algebra::distances::OPERATORS,
+    linear_algebra::einsum::OPERATORS,
+    layout::expand::OPERATORS,
     fused::OPERATORS,
-    fused_attention::OPERATORS,
-    transcendental::OPERATORS,
-    gated::OPERATORS,
-    gather::OPERATORS,
-    generate::OPERATORS,
-    grid_sample::OPERATORS,
-    grouped_matmul::OPERATORS,
-    identity::OPERATORS,
-    integer::OPERATORS,
-    linear_attention::OPERATORS,
-    logic::OPERATORS,
-    matmul::OPERATORS,
-    microsoft::OPERATORS,
+    attention::fused::OPERATORS,
+    elementwise::transcendental::OPERATORS,
+    elementwise::gated::OPERATORS,
+    indexing::gather::OPERATORS,
+    generators::generate::OPERATORS,
+    image::grid_sample::OPERATORS,
+    linear_algebra::grouped_matmul::OPERATORS,
+    layout::identity::OPERATORS,
+    quantized::integer::OPERATORS,
+    attention::linear::OPERATORS,
+    elementwise::logic::OPERATORS,
+    linear_algebra::matmul::OPERATORS,
+    quantized::microsoft::OPERATORS,
     ml::columns::OPERATORS,
     ml::encoders::OPERATORS,
     ml::ensemble::OPERATORS,
     ml::features::OPERATORS,
     ml::linear::OPERATORS,
     ml::svm::OPERATORS,
-    murmur_hash::OPERATORS,
-    ngrams::OPERATORS,
-    normalize::OPERATORS,
-    top_k::OPERATORS,
-    cum_sum::OPERATORS,
-    pad::OPERATORS,
-    pool::OPERATORS,
-    power::OPERATORS,
-    quantize::OPERATORS,
-    quantized_products::OPERATORS,
-    quantized_rows::OPERATORS,
-    random::OPERATORS,
+    strings::murmur_hash::OPERATORS,
+    strings::ngrams::OPERATORS,
+    reduction::normalize::OPERATORS,
+    reduction::top_k::OPERATORS,
+    reduction::cum_sum::OPERATORS,
+    layout::pad::OPERATORS,
+    pooling::pool::OPERATORS,
+    elementwise::power::OPERATORS,
+    quantized::quantize::OPERATORS,
+    quantized::products::OPERATORS,
+    quantized::rows::OPERATORS,
+    generators::random::OPERATORS,
     recurrent::OPERATORS,
-    reduce::OPERATORS,
-    roi_pool::OPERATORS,
-    rotary::OPERATORS,
-    reshape::OPERATORS,
-    resize::OPERATORS,
-    scan::OPERATORS,
-    scatter::OPERATORS,
-    sequence::OPERATORS,
-    compress::OPERATORS,
-    slice::OPERATORS,
-    softmax::OPERATORS,
-    spectrum::OPERATORS,
-    text::OPERATORS,
-    tokens::OPERATORS,
-    transpose::OPERATORS,
-    conv_transpose::OPERATORS,
-    unary::OPERATORS,
-    unique::OPERATORS,
-    unpool::OPERATORS,
+    reduction::reduce::OPERATORS,
+    pooling::roi_pool::OPERATORS,
+    attention::rotary::OPERATORS,
+    layout::reshape::OPERATORS,
+    image::resize::OPERATORS,
+    flow::scan::OPERATORS,
+    indexing::scatter::OPERATORS,
+    flow::sequence::OPERATORS,
+    indexing::compress::OPERATORS,
+    layout::slice::OPERATORS,
+    reduction::softmax::OPERATORS,
+    linear_algebra::spectrum::OPERATORS,
+    strings::text::OPERATORS,
+    strings::tokens::OPERATORS,
+    layout::transpose::OPERATORS,
+    convolution::conv_transpose::OPERATORS,
+    elementwise::unary::OPERATORS,
+    indexing::unique::OPERATORS,
+    pooling::unpool::OPERATORS,
 ];
 
 /// Finds an operator's row for an operator set of its domain; `None` if it is not supported.

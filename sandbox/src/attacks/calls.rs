@@ -13,7 +13,7 @@ use std::os::unix::net::{SocketAddr, UnixStream};
 use std::time::Duration;
 
 use super::Attempt;
-use crate::privilege::CAPABILITY_VERSION_3;
+use crate::jail::privilege::CAPABILITY_VERSION_3;
 use crate::sys::{self, Arg};
 
 /// The process to signal if no target is given. It need not exist on the host, so only a real
@@ -184,7 +184,7 @@ pub(super) fn stray_descriptor(_: &str) -> Attempt {
 pub(super) fn stray_environment(_: &str) -> Attempt {
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
-        if !crate::spec::ENVIRONMENT_ALLOWED.contains(&name.as_ref()) {
+        if !crate::job::spec::ENVIRONMENT_ALLOWED.contains(&name.as_ref()) {
             return Attempt::Allowed(format!("variable {name}"));
         }
     }

@@ -16,7 +16,7 @@ mod table;
 
 use std::fmt;
 
-use crate::spec::Profile;
+use crate::job::spec::Profile;
 
 pub use probe::{PROBE_MODE, probe_main};
 pub use run::{AttackError, AttackReport, run, run_as_runner};

@@ -4,11 +4,11 @@
 use std::io;
 
 use super::{Attack, AttackKind, PROBE_MODE};
-use crate::cancel::CancelToken;
-use crate::outcome::RunOutcome;
-use crate::report::RunReport;
-use crate::slot::Slot;
-use crate::spec::{Profile, RunSpec, Scratch};
+use crate::job::outcome::RunOutcome;
+use crate::job::report::RunReport;
+use crate::job::spec::{Profile, RunSpec, Scratch};
+use crate::supervisor::cancel::CancelToken;
+use crate::supervisor::slot::Slot;
 
 use super::probe::{EXIT_ALLOWED, EXIT_REFUSED};
 

@@ -16,8 +16,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::clock;
-use crate::limits::Limits;
-use crate::spec::Profile;
+use crate::job::limits::Limits;
+use crate::job::spec::Profile;
 use crate::wire::LimitedBy;
 
 pub(crate) use v1::V1;

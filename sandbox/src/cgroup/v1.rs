@@ -11,8 +11,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{CgroupUsage, LAUNCHER_BYTES, orphans, parse_field, remove, task_limit};
-use crate::limits::Limits;
-use crate::spec::Profile;
+use crate::job::limits::Limits;
+use crate::job::spec::Profile;
 
 /// Part of each group's name, because a slot can be created again before its old group is removed.
 static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);

@@ -16,8 +16,8 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
 use super::{CgroupUsage, orphans, read_field, read_number, remove, task_limit};
-use crate::limits::Limits;
-use crate::spec::Profile;
+use crate::job::limits::Limits;
+use crate::job::spec::Profile;
 
 /// Required controllers. No limit is written for `cpu`. Enabling it gives the node and each slot
 /// the same default weight when they compete for the processor.

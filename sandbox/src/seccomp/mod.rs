@@ -33,8 +33,8 @@ use seccompiler::{BpfProgram, TargetArch};
 use serde_json::Value;
 
 use crate::error::SealError;
-use crate::limits::Limits;
-use crate::spec::Profile;
+use crate::job::limits::Limits;
+use crate::job::spec::Profile;
 use merge::ProfileParts;
 
 /// Profile of the ONNX runner.

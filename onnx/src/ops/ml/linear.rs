@@ -7,11 +7,11 @@ use crate::error::{Result, bad_model, trap, unsupported};
 use crate::graph::Node;
 use crate::kernels::{Matrix, multiply};
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
+use crate::ops::linear_algebra::product_cost::reserve_products;
 use crate::ops::ml::scores::{
     FirstScore, TRANSFORM_MILLIFUEL, Transform, argmax, labels_of, select_labels,
 };
 use crate::ops::ml::{NUMBERS, Rows};
-use crate::ops::product_cost::reserve_products;
 use crate::{Dtype, Tensor};
 
 pub(in crate::ops) const OPERATORS: &[Operator] = &[

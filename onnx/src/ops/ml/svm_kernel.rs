@@ -8,8 +8,8 @@ use crate::convert::Number;
 use crate::error::{Result, bad_model, trap, unsupported};
 use crate::kernels::{Matrix, multiply, vectorised};
 use crate::math::{exp, tanh};
+use crate::ops::linear_algebra::product_cost::reserve_products;
 use crate::ops::ml::Rows;
-use crate::ops::product_cost::reserve_products;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum KernelKind {

@@ -7,7 +7,7 @@ use std::slice::Iter;
 use crate::call::Call;
 use crate::error::{Result, trap, unsupported};
 use crate::math::Real;
-use crate::ops::activation::{
+use crate::ops::elementwise::activation::{
     elu, hard_sigmoid, leaky_relu, rectified, softplus, softsign, thresholded_relu,
 };
 

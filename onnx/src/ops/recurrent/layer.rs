@@ -10,7 +10,7 @@ use crate::Dtype;
 use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
 use crate::kernels::{Matrix, vectorised};
-use crate::ops::product_cost::reserve_products;
+use crate::ops::linear_algebra::product_cost::reserve_products;
 use crate::shape::volume;
 
 /// Price of computing one gate of one hidden unit in one time step, besides the matrix products.

@@ -9,8 +9,8 @@ use crate::error::{Result, trap, unsupported_type};
 use crate::kernels::{BytePanels, ByteProduct, ByteRow, ByteStrips, Matrix, byte_rows, pack_bytes};
 use crate::math::nearest;
 use crate::operator::Claim;
-use crate::ops::integer::stored_zeros;
-use crate::ops::quantize::scale_for_range;
+use crate::ops::quantized::integer::stored_zeros;
+use crate::ops::quantized::quantize::scale_for_range;
 use crate::tensor::by_type;
 
 /// A quantised weight matrix. `multiply` quantises its left operand as `DynamicQuantizeLinear`

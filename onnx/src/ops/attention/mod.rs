@@ -1,0 +1,8 @@
+//! Attention and the position encodings that go with it.
+
+pub(crate) mod fused;
+pub(crate) mod heads;
+pub(crate) mod linear;
+pub(crate) mod rotary;
+pub(crate) mod standard;
+pub(crate) mod visible_keys;

@@ -1,0 +1,109 @@
+//! The fuel that matrix products and convolutions cost. Their operators call these functions before
+//! they run a kernel.
+//!
+//! A kernel first packs both operands (copies them into its own layout), and then computes the
+//! output in whole tiles, including their padding. Small and narrow products therefore cost more
+//! per multiplication. `steps` is the length of the inner (summed) dimension.
+
+use crate::Dtype;
+use crate::call::Call;
+use crate::error::Result;
+use crate::kernels::{Strips, padded_multiplications};
+use crate::ops::convolution::window_layout::WindowLayout;
+
+/// Price of one multiply-add in the f32 kernel.
+const MULTIPLY_MILLIFUEL: u64 = 20;
+/// Price of packing one element of an operand.
+const PACK_MILLIFUEL: u64 = 200;
+/// Writing an output row is charged per `WRITE_CHUNK` elements, the width of the widest tile.
+const WRITE_CHUNK: usize = 64;
+const WRITE_MILLIFUEL: u64 = 8_000;
+/// Price of starting a product, however small.
+const PRODUCT_MILLIFUEL: u64 = 300_000;
+
+/// Prices for types without a packed kernel, which are multiplied row by row: per multiplication, and per element of
+/// the left operand (each starts a pass over one row of the right operand).
+const PLAIN_MILLIFUEL: u64 = 150;
+const ROW_MILLIFUEL: u64 = 5_000;
+
+/// The smallest number of adjacent windows to which the kernel applies a sliding filter at once.
+const BLOCK: usize = 16;
+/// Price of starting one block of windows.
+const BLOCK_MILLIFUEL: u64 = 6_000;
+/// Price of applying one filter weight (tap) to one block.
+const TAP_MILLIFUEL: u64 = 600;
+
+/// For each weight, the inputs of `RUN` adjacent windows are read at once; the price is per such read.
+const RUN: usize = 16;
+const RUN_MILLIFUEL: u64 = 500;
+
+/// Charges for `count` products of a `[rows, steps]` and a `[steps, columns]` matrix. For 8-bit products, callers pass
+/// `Dtype::F32`, as the price is the same.
+pub(crate) fn charge_products(
+    call: &Call<'_>,
+    dtype: Dtype,
+    count: usize,
+    [rows, steps, columns]: [usize; 3],
+) -> Result<()> {
+    let total = |lengths: &[usize]| lengths.iter().copied().fold(count, usize::saturating_mul);
+    call.charge(count, PRODUCT_MILLIFUEL)?;
+    if dtype != Dtype::F32 {
+        call.charge(total(&[rows, steps]), ROW_MILLIFUEL)?;
+        return call.charge(total(&[rows, steps, columns]), PLAIN_MILLIFUEL);
+    }
+    call.charge(total(&[steps, padded_multiplications(rows, columns)]), MULTIPLY_MILLIFUEL)?;
+    call.charge(total(&[rows, steps]), PACK_MILLIFUEL)?;
+    call.charge(total(&[steps, columns]), PACK_MILLIFUEL)?;
+    call.charge(total(&[rows, columns.div_ceil(WRITE_CHUNK)]), WRITE_MILLIFUEL)
+}
+
+/// As [`charge_products`], and reserves memory for one f32 product: the packed left operand, and
+/// a slice for each row of the output.
+pub(crate) fn reserve_products(
+    call: &Call<'_>,
+    dtype: Dtype,
+    count: usize,
+    [rows, steps, columns]: [usize; 3],
+) -> Result<()> {
+    // Without columns the output is empty and the kernel allocates nothing, however many rows
+    // there are.
+    if dtype == Dtype::F32 && columns > 0 {
+        call.reserve_scratch(Strips::elements(rows, steps), dtype)?;
+        call.reserve_list::<&[f32]>(rows)?;
+    }
+    charge_products(call, dtype, count, [rows, steps, columns])
+}
+
+/// Charges for applying `count` filters of `steps` weights to every window directly, for a
+/// convolution that is not computed as a matrix product.
+pub(crate) fn charge_slides(
+    call: &Call<'_>,
+    dtype: Dtype,
+    count: usize,
+    steps: usize,
+    layout: &WindowLayout,
+) -> Result<()> {
+    // The windows are laid out as `lines` lines of `width` adjacent windows.
+    let [lines, width] = layout.lines();
+    let blocks = lines.saturating_mul(width.div_ceil(BLOCK));
+    let blocks = count.saturating_mul(blocks);
+    call.charge(blocks, BLOCK_MILLIFUEL)?;
+    // `TAP_MILLIFUEL` is the price for 4-byte elements, and scales with their width.
+    let price = TAP_MILLIFUEL * dtype.width() as u64 / 4;
+    call.charge(blocks.saturating_mul(steps), price)
+}
+
+/// Charges for `count` f32 or 8-bit convolutions, each computed as a `[filters, steps]` by `[steps, windows]` product.
+pub(crate) fn charge_windows(
+    call: &Call<'_>,
+    count: usize,
+    [filters, steps]: [usize; 2],
+    layout: &WindowLayout,
+) -> Result<()> {
+    let windows = layout.count();
+    charge_products(call, Dtype::F32, count, [filters, steps, windows])?;
+    // Packing reads `RUN` windows at a time, plus at most one partial read for each line of windows.
+    let runs = windows / RUN + layout.lines()[0];
+    let runs = count.saturating_mul(steps).saturating_mul(runs);
+    call.charge(runs, RUN_MILLIFUEL)
+}

@@ -1,0 +1,155 @@
+//! `GatherBlockQuantized`: gathers and dequantises rows of a block-quantised table, such as the token
+//! embeddings of a language model.
+
+use super::quantize::dequantize;
+use crate::attributes::AttributeValue;
+use crate::call::Call;
+use crate::dtype::Types;
+use crate::error::{Result, trap, unsupported};
+use crate::graph::Node;
+use crate::operator::{Kind, Operator, Prepared, attribute, operator};
+use crate::ops::indexing::gather::gather_slices;
+use crate::shape::volume;
+use crate::{Dtype, Tensor};
+
+pub(crate) const OPERATORS: &[Operator] = &[operator("GatherBlockQuantized", gather_rows)
+    .microsoft()
+    // 4-bit constants are loaded as one i8 per value. A u8 tensor holds two values per byte if `bits` is 4.
+    .types(Types::of(&[Dtype::I8, Dtype::U8]))
+    .inputs(3, 4)
+    .millifuel_per_write(400)
+    .attributes(&[
+        attribute("bits", Kind::Int),
+        attribute("block_size", Kind::Int),
+        attribute("gather_axis", Kind::Int),
+        attribute("quantize_axis", Kind::Int),
+    ])
+    .prepare(prepare_blocks)];
+
+/// onnxruntime's default for the attribute `block_size`.
+const DEFAULT_BLOCK_SIZE: i64 = 128;
+
+/// Price of unpacking one 4-bit value.
+const NIBBLE_MILLIFUEL: u64 = 1_000;
+
+/// Checks the axes, and sets the attributes that `dequantize` reads when it runs on the gathered rows.
+fn prepare_blocks(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+    let attributes = &mut node.attributes;
+    let axes = ["gather_axis", "quantize_axis"].map(|name| attributes.int(name));
+    // The table must be gathered along its first axis and quantised along its second.
+    if !matches!(axes, [None | Some(0 | -2), None | Some(1 | -1)]) {
+        return Err(unsupported("gather_axis != 0 or quantize_axis != 1"));
+    }
+    if attributes.int("block_size").is_none() {
+        attributes.insert("block_size", AttributeValue::Int(DEFAULT_BLOCK_SIZE))?;
+    }
+    attributes.insert("axis", AttributeValue::Int(-1))?;
+    Ok(None)
+}
+
+/// Gathers the same rows from the table (input 0), its scales (2) and its optional zero points (3),
+/// by the indices in input 1, and dequantises them.
+fn gather_rows(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    let is_u8 = call.input(0)?.dtype() == Dtype::U8;
+    let bits = call.int("bits").unwrap_or(4);
+    if is_u8 && ![4, 8].contains(&bits) {
+        return Err(unsupported(format!("{bits}-bit quantization")));
+    }
+    let rows = |at: usize| match call.input(at)? {
+        table if table.rank() == 2 => gather_slices(call, table, call.input(1)?, 0),
+        other => Err(trap(format!("expected rank 2, got shape {:?}", other.dims()))),
+    };
+    let (mut values, scales) = (rows(0)?, rows(2)?);
+    let mut zeros = call.optional(3).map(|_| rows(3)).transpose()?;
+    if is_u8 && bits == 4 {
+        let width = width_of(&values).saturating_mul(2);
+        values = unpacked(call, &values, width)?;
+        let unpack = |zeros: Tensor| unpacked(call, &zeros, width_of(&scales));
+        zeros = zeros.map(unpack).transpose()?;
+    }
+    if is_u8 && zeros.is_none() {
+        call.reserve_scratch(scales.len(), Dtype::U8)?;
+        // As in onnxruntime, the default zero point is the middle of the range only for a u8 table.
+        // It is 0 for an i8 table, including one loaded from an unsigned 4-bit constant.
+        let middle = if bits == 4 { 8_u8 } else { 128 };
+        zeros = Some(Tensor::new(scales.dims(), vec![middle; scales.len()])?);
+    }
+    // Replaces the inputs by those that `DequantizeLinear` expects.
+    call.inputs = vec![Some(values), Some(scales), zeros];
+    dequantize(call)
+}
+
+fn width_of(rows: &Tensor) -> usize {
+    rows.dims().last().copied().unwrap_or(0)
+}
+
+/// Unpacks two 4-bit values from each byte, low nibble first, into rows of `width` values.
+fn unpacked(call: &Call<'_>, rows: &Tensor, width: usize) -> Result<Tensor> {
+    let bytes = width_of(rows);
+    if bytes != width.div_ceil(2) {
+        return Err(trap(format!("{bytes} bytes do not match {width} nibbles")));
+    }
+    let mut dims = rows.dims().to_vec();
+    dims.pop();
+    dims.push(width);
+    let elements = volume(&dims)?;
+    call.reserve_scratch(elements, Dtype::U8)?;
+    call.charge(elements, NIBBLE_MILLIFUEL)?;
+    let mut out: Vec<u8> = Vec::with_capacity(elements);
+    for row in rows.elements::<u8>()?.chunks(bytes.max(1)) {
+        let nibbles = row.iter().flat_map(|byte| [*byte & 15, *byte >> 4]);
+        out.extend(nibbles.take(width));
+    }
+    Tensor::new(dims, out)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{Case, node, tensor};
+    use crate::{ErrorKind, Tensor};
+
+    fn rows() -> Case {
+        node("GatherBlockQuantized").domain("com.microsoft")
+    }
+
+    /// Gathers the second of two rows. Each row is one block; the second has the scale 0.5.
+    fn gather_second_row(
+        case: Case,
+        table: Tensor,
+        zeros: Option<Tensor>,
+    ) -> Result<Tensor, ErrorKind> {
+        let inputs = [tensor(&[1], [1_i64]), tensor(&[2, 1], [1.0_f32, 0.5])];
+        let [index, scales] = inputs.map(Some);
+        let outputs = case.run(vec![Some(table), index, scales, zeros]);
+        outputs.map(|mut outputs| outputs.remove(0)).map_err(|error| error.kind)
+    }
+
+    #[test]
+    fn packed_and_unpacked_tables_are_dequantised() {
+        let packed = || tensor(&[2, 2], [0_u8, 0, 0x2f, 0x08]);
+        let unpacked = tensor(&[2, 4], [0_i8, 0, 0, 0, 15, 2, 8, 0]);
+        let expected = Ok(tensor(&[1, 4], [6.0_f32, -0.5, 2.5, -1.5]));
+        let zeros = tensor(&[2, 1], [0x10_u8, 0x13]);
+        assert_eq!(gather_second_row(rows(), packed(), Some(zeros)), expected);
+        let zeros = tensor(&[2, 1], [0_i8, 3]);
+        assert_eq!(gather_second_row(rows(), unpacked, Some(zeros)), expected);
+        let middle = Ok(tensor(&[1, 4], [3.5_f32, -3.0, 0.0, -4.0]));
+        assert_eq!(gather_second_row(rows(), packed(), None), middle);
+        let bytes = Ok(tensor(&[1, 2], [-40.5_f32, -60.0]));
+        assert_eq!(gather_second_row(rows().int("bits", 8), packed(), None), bytes);
+    }
+
+    #[test]
+    fn unsupported_bits_axes_and_shapes_are_rejected() {
+        let table = |dims: &[usize]| tensor(dims, [0_u8; 4]);
+        let kind = |case: Case, table: Tensor| gather_second_row(case, table, None).unwrap_err();
+        let unsupported = ErrorKind::UnsupportedOperator;
+        assert_eq!(kind(rows().int("bits", 2), table(&[2, 2])), unsupported);
+        let columns = rows().int("gather_axis", 1);
+        assert_eq!(kind(columns, table(&[2, 2])), unsupported);
+        assert_eq!(kind(rows(), table(&[4])), ErrorKind::Trap);
+        let short = tensor(&[2, 0], Vec::<u8>::new());
+        let refused = gather_second_row(rows(), table(&[2, 2]), Some(short));
+        assert_eq!(refused, Err(ErrorKind::Trap));
+    }
+}

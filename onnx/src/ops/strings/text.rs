@@ -1,0 +1,120 @@
+//! Operators on string tensors: `StringConcat` and `StringNormalizer`. The operators that split
+//! strings are in `tokens`.
+
+use std::collections::HashSet;
+
+use super::tokens::READ_BYTE_MILLIFUEL;
+use crate::call::Call;
+use crate::dtype::STRING;
+use crate::error::{Result, trap, unsupported};
+use crate::graph::Node;
+use crate::operator::{Kind, Operator, Prepared, attribute, operator};
+use crate::shape::{broadcast, broadcast_strides, gather};
+use crate::{Dtype, Tensor};
+
+pub(crate) const OPERATORS: &[Operator] = &[
+    operator("StringConcat", concat).since(20).types(STRING).inputs(2, 2),
+    operator("StringNormalizer", normalize)
+        .since(10)
+        .types(STRING)
+        .attributes(&[
+            attribute("case_change_action", Kind::String),
+            attribute("is_case_sensitive", Kind::Int),
+            attribute("locale", Kind::String),
+            attribute("stopwords", Kind::Strings),
+        ])
+        .prepare(prepare_stop_words),
+];
+
+/// `StringConcat`: concatenates the texts of two tensors element by element, with broadcasting.
+fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    let (left, right) = (call.input(0)?, call.input(1)?);
+    let dims = broadcast(left.dims(), right.dims())?;
+    let len = call.reserve_output(&dims, Dtype::String)?;
+    let reserve_and_strides = |side: &Tensor| {
+        call.reserve_texts(len, side)?;
+        // Reserves 8 bytes for a reference to each text, before and after broadcasting.
+        call.reserve_scratch(side.len() + len, Dtype::I64)?;
+        Ok(broadcast_strides(side.dims(), &dims))
+    };
+    let (left_steps, right_steps) = (reserve_and_strides(left)?, reserve_and_strides(right)?);
+    let left: Vec<&String> = left.elements()?.iter().collect();
+    let right: Vec<&String> = right.elements()?.iter().collect();
+    let left = gather(&left, &dims, 0, &left_steps);
+    let right = gather(&right, &dims, 0, &right_steps);
+    let joined = left.iter().zip(&right).map(|(left, right)| [left.as_str(), right].concat());
+    Ok(vec![Tensor::new(dims, joined.collect::<Vec<_>>())?])
+}
+
+/// The texts that `StringNormalizer` removes, in lower case if the comparison ignores case.
+struct StopWords {
+    words: HashSet<String>,
+    case_sensitive: bool,
+}
+
+/// Builds the stop word set at load time. Only the C and US English locales are accepted, because
+/// case conversion uses Unicode's locale-independent rules.
+fn prepare_stop_words(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+    let attributes = &node.attributes;
+    let locale = attributes.text("locale").unwrap_or("en_US");
+    if !["", "C", "C.UTF-8", "en_US", "en_US.UTF-8", "en-US"].contains(&locale) {
+        return Err(unsupported(format!("the locale {locale:?}")));
+    }
+    let case_sensitive = attributes.int("is_case_sensitive").is_some_and(|flag| flag != 0);
+    let words = attributes.text_list("stopwords").unwrap_or_default().iter();
+    let words = words.map(|word| if case_sensitive { word.clone() } else { word.to_lowercase() });
+    Ok(Some(Box::new(StopWords { words: words.collect(), case_sensitive })))
+}
+
+/// `StringNormalizer`: removes stop words and applies `case_change_action` to the other texts. If
+/// no text is left, the output is one empty text.
+fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    let StopWords { words, case_sensitive } = call.prepared()?;
+    let input = call.input(0)?;
+    let ([_] | [1, _]) = input.dims() else {
+        return Err(trap(format!(
+            "the input must have shape [C] or [1, C], got {:?}",
+            input.dims()
+        )));
+    };
+    call.budget().charge(input.bytes(), READ_BYTE_MILLIFUEL)?;
+    call.reserve_output(&[input.len().max(1)], Dtype::String)?;
+    // Changing the case can triple a text's bytes. Room for 4 more texts covers the buffer that
+    // grows while one text is converted.
+    call.reserve_texts(input.len().saturating_mul(3).saturating_add(4), input)?;
+    let is_stop_word = |text: &&String| match case_sensitive {
+        true => words.contains(*text),
+        false => !words.is_empty() && words.contains(&text.to_lowercase()),
+    };
+    let change: fn(&String) -> String = match call.text("case_change_action").unwrap_or("NONE") {
+        "NONE" => String::clone,
+        "LOWER" => |text| text.to_lowercase(),
+        "UPPER" => |text| text.to_uppercase(),
+        other => return Err(unsupported(format!("the case_change_action {other:?}"))),
+    };
+    let texts = input.elements::<String>()?.iter().filter(|text| !is_stop_word(text));
+    // Allocates exact sizes, because the budget counts an output by length, not by capacity.
+    let mut kept = Vec::with_capacity(texts.clone().count());
+    for mut text in texts.map(change) {
+        text.shrink_to_fit();
+        kept.push(text);
+    }
+    if kept.is_empty() {
+        kept.push(String::new());
+    }
+    let mut dims = input.dims().to_vec();
+    dims[input.rank() - 1] = kept.len();
+    Ok(vec![Tensor::new(dims, kept)?])
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{node, tensor};
+
+    #[test]
+    fn empty_input_gives_one_empty_string() {
+        let empty = tensor::<String>(&[0], []);
+        let outputs = node("StringNormalizer").run(vec![Some(empty)]);
+        assert_eq!(outputs, Ok(vec![tensor(&[1], [String::new()])]));
+    }
+}

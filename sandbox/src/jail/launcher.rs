@@ -1,0 +1,300 @@
+//! The launcher: a small single-threaded process for each slot, which clones the job processes.
+//!
+//! A `Slot` is the node's handle for running one job at a time. It exchanges these messages with
+//! its launcher (see `wire.rs`):
+//!
+//! ```text
+//! Setup -> Ready -> ( [Prepare ->] Start -> Started [-> Scratch] -> Ended )*  until end of file
+//! ```
+//! Most of the setup does not depend on the job and is done in advance: `Prepare` creates a *spare*, a
+//! process that waits inside its namespaces and receives the next `Start` itself. If the spare is
+//! discarded or dies before that, the launcher receives the `Start` and clones another process.
+//!
+//! The launcher holds no keys or files of the node, only its socket and the two root directories of
+//! jobs. It exits on an invalid message; the slot then reports `LauncherLost` and starts another.
+
+use std::fs::{self, File};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::path::Path;
+
+use nix::sys::socket::MsgFlags;
+
+use super::child::{self, ChildContext, JOB_UID, SharedStageTimes};
+use super::request::{self, FD_FLOOR, Job};
+use super::running::RunningProcess;
+use super::stage::{SetupError, SetupStage};
+use crate::job::layers::Layers;
+use crate::seccomp::{self, CompiledFilters};
+use crate::sys::{self, RawUsage};
+use crate::wire::{
+    self, JOB_FDS, JobEnd, LauncherSetup, LimitedBy, MESSAGE_BYTES_MAX, Reply, Request,
+    SpareConfig, WireError,
+};
+
+/// Namespaces whose removal by the kernel noticeably delays the end of a process.
+const SLOW_TO_REMOVE: [&str; 2] = ["mnt", "net"];
+
+/// Main function of a process started with the argument [`crate::LAUNCHER_MODE`]. Never returns.
+pub fn launcher_main() -> ! {
+    let code = match run() {
+        Ok(()) | Err(WireError::Closed) => 0,
+        Err(_) => 1,
+    };
+    std::process::exit(code)
+}
+
+struct Launcher {
+    /// Connection to the slot.
+    socket: OwnedFd,
+    empty_root: OwnedFd,
+    /// Root directory for jobs with a scratch directory; all others get `empty_root`.
+    scratch_root: OwnedFd,
+    layers: Layers,
+    filters: &'static CompiledFilters,
+    stage_times: SharedStageTimes,
+    /// Control group for the next job, if each job has its own.
+    job_cgroup: Option<OwnedFd>,
+    buffer: Vec<u8>,
+}
+
+/// Receives requests until the slot closes the socket.
+fn run() -> Result<(), WireError> {
+    sys::close_from(3).map_err(WireError::Os)?;
+    sys::prctl(libc::PR_SET_PDEATHSIG, kill_signal()).map_err(WireError::Os)?;
+    // The slot passes the socket as standard input. Move it away, and put `/dev/null` in its place.
+    let socket = sys::duplicate_above(std::io::stdin().as_fd(), FD_FLOOR).map_err(WireError::Os)?;
+    let null = File::open("/dev/null").map_err(|_| WireError::Invalid("no /dev/null"))?;
+    sys::replace_stdio(null.as_fd(), 0).map_err(WireError::Os)?;
+    drop(null);
+    let mut launcher = set_up(socket)?;
+    loop {
+        let flags = MsgFlags::empty();
+        let (request, fds) =
+            wire::receive::<Request>(launcher.socket.as_fd(), &mut launcher.buffer, flags)?;
+        match request {
+            Request::Prepare(config) => launcher.run_spare(config, fds)?,
+            Request::Start(start) => launcher.run_job((start, fds))?,
+            // A spare normally reads this message. The launcher gets it if the spare has ended.
+            Request::Discard => {}
+            Request::Setup(_) => return Err(WireError::Invalid("second Setup")),
+        }
+    }
+}
+
+fn kill_signal() -> libc::c_ulong {
+    libc::c_ulong::from(libc::SIGKILL.unsigned_abs())
+}
+
+/// Receives the first message, drops privileges, and replies whether jobs can be started.
+fn set_up(socket: OwnedFd) -> Result<Launcher, WireError> {
+    let mut buffer = Vec::new();
+    let (request, fds) = wire::receive::<Request>(socket.as_fd(), &mut buffer, MsgFlags::empty())?;
+    let Request::Setup(setup) = request else {
+        return Err(WireError::Invalid("no Setup"));
+    };
+    let [empty_root, scratch_root] =
+        <[OwnedFd; 2]>::try_from(fds).map_err(|_| WireError::Invalid("Setup needs two roots"))?;
+    let move_up = |fd: OwnedFd| sys::duplicate_above(fd.as_fd(), FD_FLOOR).map_err(WireError::Os);
+    let (empty_root, scratch_root) = (move_up(empty_root)?, move_up(scratch_root)?);
+    if let Err(errno) = drop_privileges(&setup) {
+        let refused = Reply::Refused { stage: SetupStage::Identity, errno };
+        wire::send(socket.as_fd(), &refused, &[])?;
+        return Err(WireError::Os(errno));
+    }
+    sys::change_directory(empty_root.as_fd()).map_err(WireError::Os)?;
+    let filters = seccomp::compiled().map_err(|_| WireError::Invalid("profiles"))?;
+    let stage_times = SharedStageTimes::new().map_err(WireError::Os)?;
+    wire::send(socket.as_fd(), &Reply::Ready, &[])?;
+    Ok(Launcher {
+        socket,
+        empty_root,
+        scratch_root,
+        layers: setup.layers,
+        filters,
+        stage_times,
+        job_cgroup: None,
+        buffer,
+    })
+}
+
+/// Switches to the user of the slot if the node runs as root. The switch clears the parent-death
+/// signal and the dumpable flag, so both are set again. Without the flag, root would own
+/// `/proc/<pid>/uid_map` of the launcher's children, and the launcher could not write it.
+fn drop_privileges(setup: &LauncherSetup) -> sys::SysResult<()> {
+    if let Some(uid) = setup.uid {
+        sys::become_user(uid)?;
+    }
+    sys::prctl(libc::PR_SET_DUMPABLE, 1)?;
+    sys::prctl(libc::PR_SET_PDEATHSIG, kill_signal())?;
+    sys::prctl(libc::PR_SET_NO_NEW_PRIVS, 1)?;
+    Ok(())
+}
+
+impl Launcher {
+    /// Creates a spare and waits until its process has ended, with or without a job.
+    fn run_spare(&mut self, config: SpareConfig, mut fds: Vec<OwnedFd>) -> Result<(), WireError> {
+        // Allocate before the clone, so that the spare copies only the pages that a message uses.
+        let mut buffer = vec![0u8; MESSAGE_BYTES_MAX];
+        self.job_cgroup = fds.pop();
+        let launched = self.spawn_child(config, |launcher, context| {
+            let job = request::receive_job(context, &launcher.socket, &mut buffer);
+            request::execute_job(context, launcher.filters, job)
+        });
+        // Without a spare, `run_job` clones again and reports the error if it persists.
+        let Ok(mut running) = launched else {
+            return Ok(());
+        };
+        self.watch(&mut running)?;
+        // `watch` sets the deadline when the spare reports that it has received a job.
+        let received_job = running.deadline.is_some();
+        let ended = self.reap(&running)?;
+        // With an init, the spare is the child of init. It counts as killed unless init has
+        // reported a normal exit.
+        let killed = match (config.init, ended.init_status, ended.siginfo) {
+            (true, status, _) => !status.is_some_and(|status| libc::WIFEXITED(status)),
+            (false, _, siginfo) => siginfo.is_some_and(|(code, _)| code != libc::CLD_EXITED),
+        };
+        // A killed spare may have read a `Start` without reporting it, so the slot must be told.
+        // That cannot have happened before the spare had completed its setup.
+        let last_stage = if config.init { SetupStage::Init } else { SetupStage::Capabilities };
+        let was_ready = self.stage_times.passed(last_stage);
+        if received_job {
+            wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
+        } else if killed && was_ready {
+            wire::send(self.socket.as_fd(), &Reply::SpareLost, &[])
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Runs one job to its end. A failed setup of the job is not an error: `Ended` reports it.
+    fn run_job(&mut self, (start, mut fds): Job) -> Result<(), WireError> {
+        let config = SpareConfig::of(start.profile, start.scratch.is_some());
+        // If the message carries no control group, the job uses the group that came with `Prepare`.
+        let has_cgroup = fds.len() == JOB_FDS + usize::from(start.inputs) + 1;
+        if start.limited_by == LimitedBy::JobCgroup && has_cgroup {
+            self.job_cgroup = fds.pop();
+        }
+        let deadline = RunningProcess::backup_deadline(start.limits.wall());
+        let launched = self.spawn_child(config, |launcher, context| {
+            request::execute_job(context, launcher.filters, (start, fds))
+        });
+        let mut running = match launched {
+            Ok(running) => running,
+            Err(setup_error) => {
+                let ended = JobEnd {
+                    siginfo: None,
+                    init_status: None,
+                    overdue: false,
+                    usage: RawUsage::default(),
+                    setup_error: Some(setup_error),
+                    stage_times: self.stage_times.read(),
+                };
+                return wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[]);
+            }
+        };
+        running.deadline = Some(deadline);
+        running.send_started(&self.socket)?;
+        self.watch(&mut running)?;
+        let ended = self.reap(&running)?;
+        wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
+    }
+
+    /// Waits for the end of the process, and kills it if the slot is gone.
+    fn watch(&self, running: &mut RunningProcess) -> Result<(), WireError> {
+        running.watch(&self.socket).inspect_err(|_| running.kill())
+    }
+
+    /// Reaps the ended process and collects the facts that the slot needs about its end.
+    fn reap(&self, running: &RunningProcess) -> Result<JobEnd, WireError> {
+        let exit = sys::wait_pidfd(running.pidfd.as_fd()).map_err(WireError::Os)?;
+        Ok(JobEnd {
+            siginfo: Some((exit.code, exit.status)),
+            init_status: running.init_status,
+            overdue: running.overdue,
+            usage: exit.usage,
+            setup_error: running.setup_error,
+            stage_times: self.stage_times.read(),
+        })
+    }
+
+    /// Clones a process and writes its id maps (the stages `Clone` and `IdMap`). The new process
+    /// performs the setup that does not depend on the job, and then calls `serve`.
+    fn spawn_child(
+        &self,
+        config: SpareConfig,
+        serve: impl FnOnce(&Launcher, &ChildContext<'_>),
+    ) -> Result<RunningProcess, SetupError> {
+        let (launcher_end, child_end) =
+            status_pair().map_err(|errno| (SetupStage::Clone, errno))?;
+        // The child inherits the working directory, which `root::enter` makes its root.
+        let root = if config.scratch { &self.scratch_root } else { &self.empty_root };
+        sys::change_directory(root.as_fd()).map_err(|e| (SetupStage::Root, e))?;
+        let context = ChildContext {
+            layers: self.layers,
+            has_scratch: config.scratch,
+            init_filter: config.init.then_some(self.filters.init()),
+            status: child_end.as_raw_fd(),
+            launcher_end: launcher_end.as_raw_fd(),
+            stage_times: self.stage_times.reset(),
+        };
+        let cgroup = self.job_cgroup.as_ref().map(AsFd::as_fd);
+        let cloned = child::spawn(&context, cgroup, |context| serve(self, context));
+        let (pid, pidfd) = cloned.map_err(|e| (SetupStage::Clone, e))?;
+        child::record_stage(&context, SetupStage::Clone);
+        drop(child_end);
+        let mut running = RunningProcess {
+            pidfd,
+            status: launcher_end,
+            deadline: None,
+            setup_error: None,
+            init_status: None,
+            overdue: false,
+            namespaces: Vec::new(),
+        };
+        if let Err(setup_error) = self.release_child(pid, &running) {
+            running.kill();
+            return Err(setup_error);
+        }
+        child::record_stage(&context, SetupStage::IdMap);
+        if self.layers.namespaces {
+            running.namespaces = open_namespaces(pid);
+        }
+        Ok(running)
+    }
+
+    /// Writes the id maps, then sends the byte that the child waits for.
+    fn release_child(&self, pid: libc::pid_t, running: &RunningProcess) -> Result<(), SetupError> {
+        let launcher_uid = sys::effective_uid();
+        if self.layers.namespaces {
+            let map = |file: &str, text: String| {
+                fs::write(format!("/proc/{pid}/{file}"), text)
+                    .map_err(|e| (SetupStage::IdMap, e.raw_os_error().unwrap_or(libc::EIO)))
+            };
+            map("setgroups", "deny".to_owned())?;
+            map("gid_map", format!("{JOB_UID} {} 1", nix::unistd::getegid()))?;
+            map("uid_map", format!("{JOB_UID} {launcher_uid} 1"))?;
+        }
+        // If the control group runs out of memory, the kernel must kill the job, not the launcher.
+        fs::write(format!("/proc/{pid}/oom_score_adj"), "1000").ok();
+        nix::sys::socket::send(running.status.as_raw_fd(), &[1], MsgFlags::MSG_NOSIGNAL)
+            .map(|_| ())
+            .map_err(|e| (SetupStage::IdMap, e as i32))
+    }
+}
+
+/// Creates the socket pair on which a child reports to the launcher. Returns the end of the
+/// launcher and that of the child, both above the descriptor numbers that a job uses.
+fn status_pair() -> Result<(OwnedFd, OwnedFd), i32> {
+    let (launcher_end, child_end) = wire::small_socket_pair().map_err(|_| libc::EMFILE)?;
+    let launcher_end = sys::duplicate_above(launcher_end.as_fd(), FD_FLOOR)?;
+    let child_end = sys::duplicate_above(child_end.as_fd(), FD_FLOOR)?;
+    Ok((launcher_end, child_end))
+}
+
+/// Opens the [`SLOW_TO_REMOVE`] namespaces of a process, which keeps them alive until the end of
+/// the job has been reported. Otherwise the job's last process would wait for their removal.
+fn open_namespaces(pid: libc::pid_t) -> Vec<OwnedFd> {
+    let open = |kind: &str| File::open(Path::new("/proc").join(format!("{pid}/ns/{kind}")));
+    SLOW_TO_REMOVE.iter().filter_map(|kind| open(kind).ok().map(OwnedFd::from)).collect()
+}

@@ -1,0 +1,220 @@
+//! Standard streams of a job: captures its output up to a limit, and writes its input.
+//!
+//! The pipes are non-blocking, because the poll loop in `supervise.rs` serves all of them.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::time::Duration;
+
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::unistd::pipe2;
+
+use crate::clock;
+use crate::job::outcome::Stream;
+
+/// Maximum size of one read. A capture reads and discards at most this much beyond its limit.
+const CHUNK_BYTES: usize = 16 * 1024;
+
+/// Result of one read from an output stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadStatus {
+    /// The stream is still open.
+    Open,
+    LimitExceeded,
+    /// The job has closed the stream.
+    Closed,
+}
+
+/// An output stream of the job, read up to its limit.
+#[derive(Debug)]
+pub(crate) struct OutputCapture {
+    pipe: Option<File>,
+    bytes: Vec<u8>,
+    limit: usize,
+}
+
+fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
+    Ok(pipe2(OFlag::O_CLOEXEC)?)
+}
+
+fn nonblocking(fd: OwnedFd) -> io::Result<File> {
+    fcntl(&fd, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+    Ok(File::from(fd))
+}
+
+impl OutputCapture {
+    /// Returns the capture and the end of the pipe that the job writes to.
+    pub(crate) fn new(limit: u64) -> io::Result<(Self, OwnedFd)> {
+        let (read, write) = pipe()?;
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        Ok((OutputCapture { pipe: Some(nonblocking(read)?), bytes: Vec::new(), limit }, write))
+    }
+
+    /// An empty capture whose stream is already closed.
+    pub(crate) fn closed() -> Self {
+        OutputCapture { pipe: None, bytes: Vec::new(), limit: 0 }
+    }
+
+    pub(crate) fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.pipe.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Reads available data without blocking.
+    pub(crate) fn read(&mut self) -> ReadStatus {
+        let Some(pipe) = &mut self.pipe else {
+            return ReadStatus::Closed;
+        };
+        // The buffer is on the stack, because allocating it would cost more than reading a small output.
+        let mut chunk = [0u8; CHUNK_BYTES];
+        let status = match pipe.read(&mut chunk) {
+            Ok(0) => ReadStatus::Closed,
+            Ok(count) => {
+                self.bytes.extend_from_slice(chunk.get(..count).unwrap_or_default());
+                if self.bytes.len() > self.limit {
+                    ReadStatus::LimitExceeded
+                } else {
+                    ReadStatus::Open
+                }
+            }
+            Err(e)
+                if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) =>
+            {
+                return ReadStatus::Open;
+            }
+            Err(_) => ReadStatus::Closed,
+        };
+        match status {
+            ReadStatus::Open => {}
+            ReadStatus::LimitExceeded => {
+                self.bytes.truncate(self.limit);
+                self.pipe = None;
+            }
+            ReadStatus::Closed => self.pipe = None,
+        }
+        status
+    }
+
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+/// Writes the standard input of the job.
+#[derive(Debug)]
+pub(crate) struct StdinFeed {
+    pipe: Option<File>,
+    bytes: Vec<u8>,
+    written: usize,
+}
+
+impl StdinFeed {
+    /// Returns the feed and the end of the pipe that the job reads from. Without input, the job sees end of
+    /// file immediately.
+    pub(crate) fn new(bytes: Vec<u8>) -> io::Result<(Self, OwnedFd)> {
+        let (read, write) = pipe()?;
+        let pipe = if bytes.is_empty() { None } else { Some(nonblocking(write)?) };
+        Ok((StdinFeed { pipe, bytes, written: 0 }, read))
+    }
+
+    pub(crate) fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.pipe.as_ref().map(AsFd::as_fd)
+    }
+
+    pub(crate) fn written(&self) -> usize {
+        self.written
+    }
+
+    /// Writes as much as possible without blocking. Ignores errors, because a job need not read its input.
+    pub(crate) fn write(&mut self) {
+        let Some(pipe) = &mut self.pipe else { return };
+        let rest = self.bytes.get(self.written..).unwrap_or_default();
+        match pipe.write(rest) {
+            Ok(count) => self.written += count,
+            Err(e)
+                if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
+            Err(_) => self.pipe = None,
+        }
+        if self.written == self.bytes.len() {
+            self.pipe = None;
+        }
+    }
+}
+
+/// Reads what remains in the pipes of a job that has ended, and returns the first stream that exceeds its limit.
+///
+/// `timeout` limits only the wait for a stream to close. Data that is there already is always read, so a busy host
+/// does not truncate an output.
+pub(crate) fn drain(
+    stdout: &mut OutputCapture,
+    stderr: &mut OutputCapture,
+    timeout: Duration,
+) -> Option<Stream> {
+    let deadline = clock::now() + timeout;
+    let mut exceeded = None;
+    loop {
+        let open = [stdout.fd(), stderr.fd()].into_iter().flatten();
+        let mut fds: Vec<_> = open.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        let left = deadline.saturating_duration_since(clock::now());
+        let left = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
+        if fds.is_empty() || matches!(poll(&mut fds, left), Ok(0) | Err(_)) {
+            return exceeded;
+        }
+        drop(fds);
+        for (capture, stream) in [(&mut *stdout, Stream::Stdout), (&mut *stderr, Stream::Stderr)] {
+            if capture.read() == ReadStatus::LimitExceeded {
+                exceeded.get_or_insert(stream);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buffered_output_is_drained_after_the_timeout() {
+        let (mut stdout, stdout_end) = OutputCapture::new(1 << 20).unwrap();
+        let (mut stderr, stderr_end) = OutputCapture::new(1000).unwrap();
+        let mut ends = [stdout_end, stderr_end].map(File::from);
+        for end in &mut ends {
+            end.write_all(&[7u8; 3 * CHUNK_BYTES]).unwrap();
+        }
+        let exceeded = drain(&mut stdout, &mut stderr, Duration::ZERO);
+        assert_eq!(stdout.len(), 3 * CHUNK_BYTES);
+        assert_eq!(exceeded, Some(Stream::Stderr));
+    }
+
+    #[test]
+    fn excess_output_is_truncated_at_the_limit() {
+        let (mut capture, write) = OutputCapture::new(1000).unwrap();
+        File::from(write).write_all(&[7u8; 1001]).unwrap();
+        assert_eq!(capture.read(), ReadStatus::LimitExceeded);
+        assert_eq!(capture.into_bytes(), vec![7u8; 1000]);
+    }
+
+    #[test]
+    fn output_of_exactly_the_limit_is_accepted() {
+        let (mut capture, write) = OutputCapture::new(1000).unwrap();
+        File::from(write).write_all(&[7u8; 1000]).unwrap();
+        assert_eq!(capture.read(), ReadStatus::Open);
+        assert_eq!(capture.read(), ReadStatus::Closed);
+        assert_eq!(capture.len(), 1000);
+    }
+
+    #[test]
+    fn the_feed_ends_when_the_reader_closes_the_pipe() {
+        let (mut feed, read) = StdinFeed::new(vec![1u8; 1 << 20]).unwrap();
+        feed.write();
+        assert!(feed.written() > 0 && feed.fd().is_some());
+        drop(read);
+        feed.write();
+        assert!(feed.fd().is_none());
+    }
+}
