@@ -10,12 +10,10 @@
 //! signature covers the chain id and the payload ([`crate::tx`]), and the header repeats their
 //! signer and, as `height`, their `valid_until`.
 
-mod encoding;
-
 use thiserror::Error;
 
-use crate::codec::{Canonical, CodecError, decode_canonical};
-use crate::digest::{BlockId, Digest, Tag};
+use crate::codec::{Canonical, CodecError, decode_canonical, encode};
+use crate::digest::{BlockId, ChainId, Digest, Tag, tagged_hash};
 use crate::keys::{KeyError, PublicKey, Signature};
 use crate::limits::{
     BLOCK_BYTES_MAX, CERTIFICATE_BYTES_MAX, ENVELOPE_HEADER_BYTES, PAYLOAD_BYTES_MAX,
@@ -25,8 +23,6 @@ use crate::units::{Height, Round};
 use crate::vote::{
     BodyPlace, Certificate, Proposal, RelayedCertificate, RelayedPair, Vote, VoteKind,
 };
-
-pub use encoding::{Preimage, seal_certificate, seal_pair, seal_proposal, seal_tx, seal_vote};
 
 /// First bytes of every envelope.
 pub const MAGIC: [u8; 4] = *b"PLS1";
@@ -350,6 +346,261 @@ impl<'a> Envelope<'a> {
     }
 }
 
+/// An envelope without magic, signature and body. Except for transactions, this is the signed part.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Preimage {
+    kind: EnvelopeKind,
+    flags: u8,
+    signer: PublicKey,
+    height: Height,
+    round: Round,
+    payload: Vec<u8>,
+}
+
+impl Preimage {
+    pub(crate) fn of_vote(vote: &Vote) -> Self {
+        let kind = match vote.kind {
+            VoteKind::Prevote => EnvelopeKind::Prevote,
+            VoteKind::Precommit => EnvelopeKind::Precommit,
+        };
+        let payload = vote.block.map_or_else(
+            || vec![0; VOTE_PAYLOAD_BYTES],
+            |block| [&[1], block.as_bytes().as_slice()].concat(),
+        );
+        let (height, round, signer) = (vote.height, vote.round, vote.signer);
+        Self { kind, flags: 0, signer, height, round, payload }
+    }
+
+    pub(crate) fn of_proposal(proposal: &Proposal) -> Self {
+        let (has_pol, pol) = proposal.pol_round.map_or((0, 0), |round| (1, round.0));
+        let payload =
+            [&[has_pol], pol.to_be_bytes().as_slice(), proposal.block.as_bytes()].concat();
+        Self {
+            kind: EnvelopeKind::Proposal,
+            flags: match proposal.body {
+                BodyPlace::Separate => 0,
+                BodyPlace::Inline => FLAG_BODY,
+            },
+            signer: proposal.signer,
+            height: proposal.height,
+            round: proposal.round,
+            payload,
+        }
+    }
+
+    pub(crate) fn of_certificate(relayed: &RelayedCertificate) -> Self {
+        Self {
+            kind: EnvelopeKind::Certificate,
+            flags: 0,
+            signer: relayed.signer,
+            height: relayed.certificate.height(),
+            round: relayed.certificate.round(),
+            payload: encode(&relayed.certificate),
+        }
+    }
+
+    pub(crate) fn of_pair(pair: &RelayedPair) -> Self {
+        let payload = PairPayload { first: pair.first.clone(), second: pair.second.clone() };
+        Self {
+            kind: EnvelopeKind::Pair,
+            flags: 0,
+            signer: pair.signer,
+            height: pair.height,
+            round: pair.round,
+            payload: encode(&payload),
+        }
+    }
+
+    /// Encodes the header without the magic, followed by the payload.
+    fn bytes(&self) -> Vec<u8> {
+        let len = u32::try_from(self.payload.len()).unwrap_or(u32::MAX);
+        let mut bytes = vec![self.kind.code(), self.flags, 0, 0];
+        bytes.extend_from_slice(self.signer.as_bytes());
+        bytes.extend_from_slice(&self.height.0.to_be_bytes());
+        bytes.extend_from_slice(&self.round.0.to_be_bytes());
+        bytes.extend_from_slice(&len.to_be_bytes());
+        bytes.extend_from_slice(&self.payload);
+        bytes
+    }
+
+    /// The digest that the signer signs.
+    #[must_use]
+    pub fn digest(&self, chain: &ChainId) -> Digest {
+        tagged_hash(self.kind.tag(), &[chain.as_ref(), &self.bytes()])
+    }
+
+    fn seal(&self, signature: &Signature, body: &[u8]) -> Vec<u8> {
+        let mut bytes = MAGIC.to_vec();
+        bytes.extend_from_slice(&self.bytes());
+        bytes.extend_from_slice(&signature.0);
+        bytes.extend_from_slice(body);
+        bytes
+    }
+}
+
+/// Encodes a signed vote as an envelope.
+#[must_use]
+pub fn seal_vote(vote: &Signed<Vote>) -> Vec<u8> {
+    Preimage::of_vote(&vote.message).seal(&vote.signature, &[])
+}
+
+/// Encodes a proposal, with `block` appended if the proposal says [`BodyPlace::Inline`]. For
+/// evidence, callers pass an empty `block`.
+#[must_use]
+pub fn seal_proposal(proposal: &Signed<Proposal>, block: &[u8]) -> Vec<u8> {
+    let body = match proposal.message.body {
+        BodyPlace::Separate => &[],
+        BodyPlace::Inline => block,
+    };
+    Preimage::of_proposal(&proposal.message).seal(&proposal.signature, body)
+}
+
+/// Encodes a relayed certificate.
+#[must_use]
+pub fn seal_certificate(relayed: &Signed<RelayedCertificate>) -> Vec<u8> {
+    Preimage::of_certificate(&relayed.message).seal(&relayed.signature, &[])
+}
+
+/// Encodes a relayed pair.
+#[must_use]
+pub fn seal_pair(pair: &Signed<RelayedPair>) -> Vec<u8> {
+    Preimage::of_pair(&pair.message).seal(&pair.signature, &[])
+}
+
+/// Encodes a transaction from `tx`, its canonical bytes without the signature. `kind` is `Tx` or
+/// `ValidatorTx`; `signer` and `valid_until` must equal the transaction's fields.
+#[must_use]
+pub fn seal_tx(
+    kind: EnvelopeKind,
+    tx: &[u8],
+    signer: PublicKey,
+    valid_until: Height,
+    signature: &Signature,
+) -> Vec<u8> {
+    let payload = tx.to_vec();
+    let preimage =
+        Preimage { kind, flags: 0, signer, height: valid_until, round: Round::ZERO, payload };
+    preimage.seal(signature, &[])
+}
+
 #[cfg(test)]
-#[path = "envelope_tests.rs"]
-mod tests;
+mod tests {
+    use super::*;
+    use crate::digest::sha256;
+    use crate::keys::SecretKey;
+    use crate::limits::VOTE_ENVELOPE_BYTES;
+    use crate::vote::CommitCertificate;
+
+    fn chain() -> ChainId {
+        ChainId::of_genesis(b"palisade-local")
+    }
+
+    fn key() -> SecretKey {
+        SecretKey::from_bytes(&[1; 32]).unwrap()
+    }
+
+    fn vote() -> Signed<Vote> {
+        let vote = Vote {
+            kind: VoteKind::Prevote,
+            height: Height(3),
+            round: Round(2),
+            block: Some(BlockId(sha256(b"b"))),
+            signer: key().public(),
+        };
+        Signed::sign(vote, &key(), &chain())
+    }
+
+    fn proposal(body: BodyPlace) -> Signed<Proposal> {
+        let proposal = Proposal {
+            height: Height(3),
+            round: Round(2),
+            pol_round: Some(Round(0)),
+            block: BlockId(sha256(b"b")),
+            body,
+            signer: key().public(),
+        };
+        Signed::sign(proposal, &key(), &chain())
+    }
+
+    #[test]
+    fn votes_round_trip() {
+        let bytes = seal_vote(&vote());
+        assert_eq!(bytes.len(), VOTE_ENVELOPE_BYTES);
+        let decoded = Envelope::parse(&bytes).unwrap().to_vote().unwrap();
+        assert_eq!(decoded, vote());
+        assert!(decoded.verify(&chain()).is_ok());
+    }
+
+    #[test]
+    fn every_flipped_bit_is_refused() {
+        let bytes = seal_vote(&vote());
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let accepted = Envelope::parse(&flipped)
+                .and_then(|envelope| envelope.to_vote())
+                .is_ok_and(|vote| vote.verify(&chain()).is_ok());
+            assert!(!accepted, "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn inline_blocks_can_neither_be_stripped_nor_added() {
+        let inline = seal_proposal(&proposal(BodyPlace::Inline), b"block");
+        let envelope = Envelope::parse(&inline).unwrap();
+        assert_eq!(envelope.body, b"block");
+        assert_eq!(envelope.to_proposal().unwrap(), proposal(BodyPlace::Inline));
+
+        let mut separate = seal_proposal(&proposal(BodyPlace::Separate), b"ignored");
+        assert_eq!(Envelope::parse(&separate).unwrap().body, b"");
+        separate.push(0);
+        assert_eq!(Envelope::parse(&separate), Err(EnvelopeError::Trailing(1)));
+
+        let mut stripped = inline;
+        // Byte 5 holds the flag that announces a body.
+        stripped[5] = 0;
+        assert_eq!(Envelope::parse(&stripped), Err(EnvelopeError::Trailing(5)));
+    }
+
+    #[test]
+    fn certificates_and_pairs_round_trip() {
+        let certificate = Certificate::Commit(CommitCertificate {
+            height: Height(3),
+            round: Round(0),
+            block: BlockId(sha256(b"b")),
+            signatures: Vec::new(),
+        });
+        let relayed = RelayedCertificate { certificate, signer: key().public() };
+        let relayed = Signed::sign(relayed, &key(), &chain());
+        let bytes = seal_certificate(&relayed);
+        assert_eq!(Envelope::parse(&bytes).unwrap().to_certificate(), Ok(relayed));
+
+        let pair = RelayedPair {
+            height: Height(3),
+            round: Round(2),
+            first: seal_vote(&vote()),
+            second: seal_vote(&vote()),
+            signer: key().public(),
+        };
+        let pair = Signed::sign(pair, &key(), &chain());
+        let bytes = seal_pair(&pair);
+        assert_eq!(Envelope::parse(&bytes).unwrap().to_pair(), Ok(pair));
+    }
+
+    #[test]
+    fn lengths_are_checked_before_anything_is_read() {
+        let mut bytes = seal_vote(&vote());
+        // Bytes 53 to 56 hold the payload length.
+        bytes[53..57].copy_from_slice(&u32::MAX.to_be_bytes());
+        assert!(matches!(Envelope::parse(&bytes), Err(EnvelopeError::PayloadLength { .. })));
+        assert!(matches!(Envelope::parse(&bytes[..20]), Err(EnvelopeError::Truncated(20))));
+    }
+
+    #[test]
+    fn decoding_as_another_kind_fails() {
+        let bytes = seal_vote(&vote());
+        let envelope = Envelope::parse(&bytes).unwrap();
+        assert_eq!(envelope.to_proposal(), Err(EnvelopeError::Kind(1)));
+        assert_eq!(envelope.to_tx_bytes(), Err(EnvelopeError::Kind(1)));
+    }
+}
