@@ -144,11 +144,16 @@ impl BlockSync {
     /// Length of a tick: enough to transfer a full answer of blocks like the last one, doubled for
     /// every few requests lost since.
     pub(crate) fn tick_length(&self) -> Duration {
-        let bytes = u64::try_from(self.last_delivered_bytes).unwrap_or(u64::MAX);
-        let bytes = bytes.saturating_mul(SYNC_BLOCKS_PER_ANSWER).min(SYNC_ANSWER_BYTES_MAX);
+        let bytes = u64::try_from(self.last_delivered_bytes)
+            .unwrap_or(u64::MAX)
+            .saturating_mul(SYNC_BLOCKS_PER_ANSWER)
+            .min(SYNC_ANSWER_BYTES_MAX);
         let transfer_ms = bytes.checked_div(SYNC_BYTES_PER_MS).unwrap_or(0);
-        let doublings = self.lost_requests.checked_div(SYNC_LOST_PER_DOUBLING);
-        let doublings = doublings.unwrap_or(0).min(SYNC_DOUBLINGS_MAX);
+        let doublings = self
+            .lost_requests
+            .checked_div(SYNC_LOST_PER_DOUBLING)
+            .unwrap_or(0)
+            .min(SYNC_DOUBLINGS_MAX);
         let length = SYNC_TICK_MS.saturating_add(transfer_ms);
         Duration::from_millis(length.saturating_mul(1 << doublings))
     }

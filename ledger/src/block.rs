@@ -53,8 +53,8 @@ pub fn verify_body(state: &State, body: &Body) -> Result<Vec<Verified<Tx>>, Bloc
         return Err(BlockInvalid::TooMany(body.0.len()));
     }
     let decode = |(index, bytes): (usize, &Vec<u8>)| {
-        let signed = Signed::<Tx>::from_bytes(bytes);
-        let signed = signed.map_err(|error| BlockInvalid::Decode { index, error })?;
+        let signed = Signed::<Tx>::from_bytes(bytes)
+            .map_err(|error| BlockInvalid::Decode { index, error })?;
         signed.verify(&state.chain_id()).map_err(|_| BlockInvalid::Signature { index })
     };
     body.0.iter().enumerate().map(decode).collect()

@@ -70,9 +70,12 @@ impl Context {
         id: ValidatorId,
         change: impl FnOnce(&mut Validator),
     ) -> Result<(), InvariantBroken> {
-        let row = self.state.validators.get(&id);
-        let mut row =
-            row.cloned().ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
+        let mut row = self
+            .state
+            .validators
+            .get(&id)
+            .cloned()
+            .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
         change(&mut row);
         self.state.validators.put(id, row);
         Ok(())
@@ -83,9 +86,12 @@ impl Context {
         id: JobId,
         change: impl FnOnce(&mut JobHead),
     ) -> Result<(), InvariantBroken> {
-        let row = self.state.jobs.get(&id);
-        let mut row =
-            row.cloned().ok_or_else(|| InvariantBroken(format!("job {id} is missing")))?;
+        let mut row = self
+            .state
+            .jobs
+            .get(&id)
+            .cloned()
+            .ok_or_else(|| InvariantBroken(format!("job {id} is missing")))?;
         change(&mut row);
         self.state.jobs.put(id, row);
         Ok(())

@@ -66,8 +66,7 @@ pub(crate) fn submit(
     {
         return Err(TxError::EvidenceExpired);
     }
-    let member = ctx.state.member_at(height, &key);
-    let member = member.ok_or(TxError::NotMember)?;
+    let member = ctx.state.member_at(height, &key).ok_or(TxError::NotMember)?;
     let row = ctx.state.validators.get(&member.id).ok_or(TxError::NotMember)?;
     if matches!(row.exit, Some(Exit::Tombstoned(_))) {
         return Err(TxError::AlreadyTombstoned);

@@ -37,8 +37,7 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
         let why = format!("{name:?} has {} axes, at most {RANK_MAX} allowed", proto.dims.len());
         return Err(ModelError::new(ErrorKind::LimitExceeded, why));
     }
-    let dims = proto.dims.iter().map(|dim| usize::try_from(*dim));
-    let dims = dims.collect::<Result<Vec<_>, _>>();
+    let dims = proto.dims.iter().map(|dim| usize::try_from(*dim)).collect::<Result<Vec<_>, _>>();
     let dims = dims.map_err(|_| bad_model(format!("{name:?} has a negative dimension")))?;
     // 4-bit elements are read as bytes first, and unpacked below.
     let code = match is_4_bit(proto) {
@@ -211,8 +210,10 @@ mod tests {
         for (nodes, output) in [(vec![cast()], "y"), (Vec::new(), "z")] {
             let mut branch = graph("x", nodes, output);
             branch.input.clear();
-            let choice = node("If").graph("then_branch", branch.clone());
-            let choice = choice.graph("else_branch", branch).wired("x", "y");
+            let choice = node("If")
+                .graph("then_branch", branch.clone())
+                .graph("else_branch", branch)
+                .wired("x", "y");
             assert_eq!(load_error(choice), ErrorKind::UnsupportedOperator);
         }
         // `QuantizeLinear` takes its output type from its zero point, so these operators must not

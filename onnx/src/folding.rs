@@ -31,8 +31,7 @@ impl Builder<'_> {
             Some(_) => None,
             None => Some(None),
         };
-        let inputs = node.inputs.iter().map(constant);
-        let inputs = inputs.collect::<Option<Vec<_>>>()?;
+        let inputs = node.inputs.iter().map(constant).collect::<Option<Vec<_>>>()?;
         let memory = self.limits.memory.saturating_sub(self.bytes);
         let budget = Budget::new(self.folding_fuel_left, memory);
         let outputs = run_alone(node, inputs, &budget);

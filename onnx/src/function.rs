@@ -85,9 +85,11 @@ impl Builder<'_> {
             return Err(ModelError::new(ErrorKind::LimitExceeded, why));
         }
         self.functions.depth += 1;
-        let inputs = call.inputs.iter();
-        let inputs = inputs.map(|(name, input)| Ok(((*name).to_owned(), scope.resolve(input)?)));
-        let inputs = inputs.collect::<Result<_>>()?;
+        let inputs = call
+            .inputs
+            .iter()
+            .map(|(name, input)| Ok(((*name).to_owned(), scope.resolve(input)?)))
+            .collect::<Result<_>>()?;
         let outer_names = replace(&mut scope.names, inputs);
         let outer_opsets = replace(&mut self.opsets, opsets_of(&function.opset_import)?);
         for node in &function.node {
@@ -95,10 +97,13 @@ impl Builder<'_> {
             self.add_node(scope, &call.substituted(node), depth)
                 .map_err(|error| error.at(describe))?;
         }
-        let outputs = function.output.iter().zip(&node.output);
-        let outputs = outputs.filter(|(_, output)| !output.is_empty());
-        let outputs = outputs.map(|(name, output)| Ok((output, scope.resolve(name)?)));
-        let outputs = outputs.collect::<Result<Vec<_>>>()?;
+        let outputs = function
+            .output
+            .iter()
+            .zip(&node.output)
+            .filter(|(_, output)| !output.is_empty())
+            .map(|(name, output)| Ok((output, scope.resolve(name)?)))
+            .collect::<Result<Vec<_>>>()?;
         self.functions.depth -= 1;
         self.opsets = outer_opsets;
         scope.names = outer_names;
@@ -198,8 +203,7 @@ mod tests {
         functions: Vec<proto::Function>,
         inputs: Vec<Tensor>,
     ) -> Result<Tensor, ErrorKind> {
-        let names = node.input.iter().filter(|name| !name.is_empty());
-        let names: Vec<_> = names.cloned().collect();
+        let names: Vec<_> = node.input.iter().filter(|name| !name.is_empty()).cloned().collect();
         let graph = graph(&names.join(" "), vec![node], "out");
         let run = |model: crate::Model| model.run(inputs, &mut Budget::new(1 << 30, 1 << 30));
         let outputs = model(graph, functions).and_then(run);

@@ -182,8 +182,11 @@ impl Builder<'_> {
             let describe = || format!("{} {:?}", node.op_type, node.name);
             self.add_node(&mut scope, node, depth).map_err(|error| error.at(describe))?;
         }
-        let outputs = proto.output.iter().map(|output| scope.resolve(&output.name));
-        let outputs = outputs.collect::<Result<Vec<_>>>()?;
+        let outputs = proto
+            .output
+            .iter()
+            .map(|output| scope.resolve(&output.name))
+            .collect::<Result<Vec<_>>>()?;
         if outputs.iter().any(|source| scope.is_4_bit(*source)) {
             return Err(unsupported_4_bit());
         }
@@ -234,15 +237,14 @@ impl Builder<'_> {
             let body = expand(proto, &attributes)?;
             return self.inline(scope, proto, Function::new(&body), depth);
         }
-        let inputs = inputs_within(proto, operator.inputs.1).iter();
-        let inputs = inputs.map(|name| match name.as_str() {
-            "" => Ok(None),
-            name => scope.resolve(name).map(Some),
-        });
+        let inputs =
+            inputs_within(proto, operator.inputs.1).iter().map(|name| match name.as_str() {
+                "" => Ok(None),
+                name => scope.resolve(name).map(Some),
+            });
         let inputs = inputs.collect::<Result<_>>()?;
         // Slot 0 is a placeholder; the real slots are assigned below unless the node is folded.
-        let outputs = proto.output.iter();
-        let outputs = outputs.map(|name| (!name.is_empty()).then_some(0));
+        let outputs = proto.output.iter().map(|name| (!name.is_empty()).then_some(0));
         let mut node = Node {
             operator,
             name: proto.name.clone(),
@@ -356,8 +358,8 @@ fn unsupported_4_bit() -> ModelError {
 
 /// A graph's inputs. Older ONNX files also list their initializers as inputs; those are skipped.
 pub(crate) fn inputs_of(graph: &proto::Graph) -> impl Iterator<Item = &proto::ValueInfo> {
-    let constants = graph.initializer.iter();
-    let constants: BTreeSet<&str> = constants.map(|constant| constant.name.as_str()).collect();
+    let constants: BTreeSet<&str> =
+        graph.initializer.iter().map(|constant| constant.name.as_str()).collect();
     let inputs = graph.input.iter();
     inputs.filter(move |input| !constants.contains(input.name.as_str()))
 }
@@ -395,8 +397,7 @@ fn mark_last_reads(graph: &mut Graph) {
     // double, so a count of 1 means that the node uses the slot once and nothing reads it later.
     let mut touches = vec![0_usize; graph.slots];
     for node in graph.nodes.iter_mut().rev() {
-        let inputs = node.inputs.iter().flatten();
-        let inputs = inputs.filter_map(|source| match source {
+        let inputs = node.inputs.iter().flatten().filter_map(|source| match source {
             ValueSource::Slot(slot) => Some(*slot),
             _ => None,
         });

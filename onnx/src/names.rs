@@ -39,8 +39,8 @@ pub(crate) fn free_names<'m>(
     let inputs = graph.input.iter().map(|input| input.name.as_str());
     let constants = graph.initializer.iter().map(|constant| constant.name.as_str());
     let written = graph.node.iter().flat_map(|node| &node.output);
-    let defined = inputs.chain(constants).chain(written.map(String::as_str));
-    let defined: BTreeSet<&str> = defined.collect();
+    let defined: BTreeSet<&str> =
+        inputs.chain(constants).chain(written.map(String::as_str)).collect();
     let mut read: BTreeSet<&str> = BTreeSet::new();
     for node in &graph.node {
         read.extend(names_read(node, nesting, visits_left)?);
@@ -76,8 +76,10 @@ pub(crate) fn sorted_topologically<'m>(
     nesting: usize,
     visits_left: &mut usize,
 ) -> Result<Vec<&'m proto::Node>> {
-    let outputs = nodes.iter().enumerate();
-    let outputs = outputs.flat_map(|(at, node)| node.output.iter().map(move |name| (name, at)));
+    let outputs = nodes
+        .iter()
+        .enumerate()
+        .flat_map(|(at, node)| node.output.iter().map(move |name| (name, at)));
     let producers: HashMap<&str, usize> = outputs.map(|(name, at)| (name.as_str(), at)).collect();
     let mut ordered = Vec::with_capacity(nodes.len());
     let (mut entered, mut done) = (vec![false; nodes.len()], vec![false; nodes.len()]);
@@ -116,8 +118,8 @@ mod tests {
             let inputs = vec![tensor(&[1], [1.0_f32])];
             model.run(inputs, &mut Budget::new(1 << 30, 1 << 30))
         };
-        let outputs = model(graph("x", nodes, "y"), Vec::new()).and_then(run);
-        let outputs = outputs.map_err(|error| error.kind)?;
+        let outputs =
+            model(graph("x", nodes, "y"), Vec::new()).and_then(run).map_err(|error| error.kind)?;
         Ok(outputs[0].elements().unwrap().to_vec())
     }
 

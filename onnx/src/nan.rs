@@ -29,8 +29,8 @@ pub(crate) fn canonicalize_nans(tensor: Tensor) -> Result<Tensor> {
         Data::F16(elements) => canonical!(elements, f16::from_bits(0x7e00)),
         Data::BF16(elements) => canonical!(elements, bf16::from_bits(0x7fc0)),
         Data::Sequence(sequence) => {
-            let tensors = sequence.tensors().iter().cloned();
-            let tensors = tensors.map(canonicalize_nans).collect::<Result<_>>()?;
+            let tensors =
+                sequence.tensors().iter().cloned().map(canonicalize_nans).collect::<Result<_>>()?;
             return Tensor::sequence(tensors);
         }
         other => other,

@@ -42,10 +42,12 @@ impl Builder<'_> {
                 Some(ValueSource::Constant(at)) if readers[*at] == 1 => Some(*at),
                 _ => None,
             };
-            let indices = node.inputs.iter().map(exclusive);
-            let indices =
-                indices.map(|index| index.filter(|at| !constants[*at].data().is_shared()));
-            let indices: Vec<Option<usize>> = indices.collect();
+            let indices: Vec<Option<usize>> = node
+                .inputs
+                .iter()
+                .map(exclusive)
+                .map(|index| index.filter(|at| !constants[*at].data().is_shared()))
+                .collect();
             // Move these constants out of the graph. `pack` takes those that it packs, and the rest
             // are put back below.
             let mut take = |at: usize| std::mem::replace(&mut constants[at], Tensor::scalar(0_u8));

@@ -65,8 +65,8 @@ pub(crate) fn run(
         let inputs = node
             .inputs
             .iter()
-            .map(|source| source.and_then(|source| read_input(graph, source, &mut values)));
-        let inputs = inputs.collect();
+            .map(|source| source.and_then(|source| read_input(graph, source, &mut values)))
+            .collect();
         let frame = Frame { values: &values, budget, observer };
         let outputs = run_node(node, inputs, &frame);
         let describe = || format!("{} {:?}", node.operator.name, node.name);

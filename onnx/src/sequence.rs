@@ -38,8 +38,7 @@ impl Tensor {
         if let Some(wrong) = types.find(is_wrong) {
             return Err(unsupported_type(wrong));
         }
-        let bytes = tensors.iter().map(Self::bytes);
-        let bytes = bytes.fold(0, u64::saturating_add);
+        let bytes = tensors.iter().map(Self::bytes).fold(0, u64::saturating_add);
         let dims = [tensors.len()];
         let data = Data::Sequence(Arc::new(Sequence { tensors, bytes }));
         Self::from_data(dims, data)

@@ -337,8 +337,9 @@ fn check_unique<T: Ord + Copy + std::fmt::Display>(
 fn read_params(table: &toml::Table) -> Result<Params, GenesisError> {
     let mut entries = Vec::new();
     for (name, value) in table {
-        let number = value.as_integer().and_then(|number| u64::try_from(number).ok());
-        let number = number
+        let number = value
+            .as_integer()
+            .and_then(|number| u64::try_from(number).ok())
             .ok_or_else(|| ParamsError::Value { name: name.clone(), value: value.to_string() })?;
         entries.push((name.as_str(), number));
     }

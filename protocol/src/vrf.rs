@@ -179,8 +179,10 @@ impl VrfSecretKey {
             return invalid;
         };
         let gamma = hashed.mul(&**scalar);
-        let nonce = Sha512::new().chain_update(prefix.as_slice());
-        let nonce = nonce.chain_update(hashed.compress().0).finalize();
+        let nonce = Sha512::new()
+            .chain_update(prefix.as_slice())
+            .chain_update(hashed.compress().0)
+            .finalize();
         let nonce = Zeroizing::new(Scalar::from_bytes_mod_order_wide(&nonce.into()));
         let (u, v) = (EdwardsPoint::mul_base(&nonce), hashed.mul(&*nonce));
         let challenge = challenge_of(&[key, hashed, gamma, u, v]);
@@ -221,8 +223,10 @@ const fn big_endian(first: u8, between: u8, last: u8) -> [u8; 32] {
 
 /// Try-and-increment (section 5.4.1.1): the first hash that is a point, multiplied by the cofactor.
 fn encode_to_curve(key: &VrfPublicKey, alpha: &[u8]) -> Option<EdwardsPoint> {
-    let hasher = Sha512::new().chain_update([SUITE, ENCODE_TO_CURVE]);
-    let hasher = hasher.chain_update(key.0).chain_update(alpha);
+    let hasher = Sha512::new()
+        .chain_update([SUITE, ENCODE_TO_CURVE])
+        .chain_update(key.0)
+        .chain_update(alpha);
     (0..=u8::MAX).find_map(|counter| {
         let hash: [u8; 64] =
             hasher.clone().chain_update([counter, SEPARATOR_BACK]).finalize().into();
@@ -244,8 +248,9 @@ fn challenge_of(points: &[EdwardsPoint; 5]) -> Scalar {
 
 /// Derives the output from the proof's point (section 5.2).
 fn output_of(gamma: &EdwardsPoint) -> VrfOutput {
-    let hasher = Sha512::new().chain_update([SUITE, PROOF_TO_HASH]);
-    let hasher = hasher.chain_update(gamma.mul_by_cofactor().compress().0);
+    let hasher = Sha512::new()
+        .chain_update([SUITE, PROOF_TO_HASH])
+        .chain_update(gamma.mul_by_cofactor().compress().0);
     VrfOutput(hasher.chain_update([SEPARATOR_BACK]).finalize().into())
 }
 

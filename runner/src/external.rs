@@ -51,8 +51,11 @@ pub fn inline_external_data(path: &Path, file: Vec<u8>) -> Result<Vec<u8>, Exter
 /// It can name any other file in these places, so keep it in a folder of its own.
 fn resolve_location(model: &Path, location: &str) -> io::Result<Option<PathBuf>> {
     // Paths are compared after `canonicalize`, because a symbolic link can lead out of a folder.
-    let folder = model.parent().filter(|folder| *folder != Path::new(""));
-    let folder = folder.unwrap_or(Path::new(".")).canonicalize()?;
+    let folder = model
+        .parent()
+        .filter(|folder| *folder != Path::new(""))
+        .unwrap_or(Path::new("."))
+        .canonicalize()?;
     let link_target = model.canonicalize()?;
     let mut parts = Path::new(location).components();
     if !parts.all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
@@ -79,8 +82,9 @@ fn read_external(
 ) -> Result<Vec<u8>, ExternalDataError> {
     let location = &external.location;
     let unreadable = |error| ExternalDataError::Unreadable { location: location.clone(), error };
-    let path = resolve_location(model, location).map_err(unreadable)?;
-    let path = path.ok_or_else(|| ExternalDataError::OutsideFolder(location.clone()))?;
+    let path = resolve_location(model, location)
+        .map_err(unreadable)?
+        .ok_or_else(|| ExternalDataError::OutsideFolder(location.clone()))?;
     let read = || {
         let mut file = File::open(&path)?;
         file.seek(SeekFrom::Start(external.offset))?;

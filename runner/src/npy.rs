@@ -135,8 +135,8 @@ fn decode_texts(data: &[u8], width: usize) -> Result<Vec<u8>, NpyError> {
         let (characters, _) = text.as_chunks();
         let text = characters
             .iter()
-            .map(|bytes| char::from_u32(u32::from_le_bytes(*bytes)).ok_or(NpyError::Text));
-        let text = text.collect::<Result<String, _>>()?;
+            .map(|bytes| char::from_u32(u32::from_le_bytes(*bytes)).ok_or(NpyError::Text))
+            .collect::<Result<String, _>>()?;
         push_text(text.trim_end_matches('\0'), &mut out);
     }
     Ok(out)
@@ -178,8 +178,12 @@ fn header_value<'a>(header: &'a str, key: &str) -> Option<&'a str> {
 fn parse_element_type(header: &str) -> Result<NpyType, NpyError> {
     let missing = NpyError::Header("descr");
     let value = header_value(header, "descr").ok_or(missing.clone())?;
-    let text = value.strip_prefix(['\'', '"']).ok_or(missing.clone())?;
-    let text = text.split(['\'', '"']).next().ok_or(missing)?;
+    let text = value
+        .strip_prefix(['\'', '"'])
+        .ok_or(missing.clone())?
+        .split(['\'', '"'])
+        .next()
+        .ok_or(missing)?;
     let unsupported = || NpyError::Dtype(text.to_owned());
     let code = text.strip_prefix(['<', '|']).ok_or_else(unsupported)?;
     if let Some(characters) = code.strip_prefix('U') {
@@ -281,8 +285,10 @@ pub fn bundle(
     let mut inputs = Vec::new();
     let mut bytes = Vec::new();
     for spec in &model.inputs {
-        let index = arrays.iter().position(|(name, _)| name.as_ref() == Some(&spec.name));
-        let index = index.ok_or_else(|| BundleError::MissingInput(spec.name.clone()))?;
+        let index = arrays
+            .iter()
+            .position(|(name, _)| name.as_ref() == Some(&spec.name))
+            .ok_or_else(|| BundleError::MissingInput(spec.name.clone()))?;
         let (_, array) = arrays.swap_remove(index);
         inputs.push(InputTensor {
             name: spec.name.clone(),

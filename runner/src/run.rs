@@ -73,8 +73,10 @@ pub(crate) fn run(
     match catch_unwind(AssertUnwindSafe(|| run_metered(request, model, bundle))) {
         Ok((result, remark)) => RunnerReport::new(engine, result, &remark),
         Err(panic) => {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+            let text = panic
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or_else(|| panic.downcast_ref::<&str>().copied());
             let remark = format!("the engine panicked: {}", text.unwrap_or("unknown reason"));
             RunnerReport::declined(engine, DeclineReason::EnginePanic, &remark)
         }
@@ -193,8 +195,11 @@ fn requested_outputs<'r>(
     let refused = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
     let mut requested: Vec<(usize, &str)> = Vec::new();
     for name in names {
-        let index = model.outputs().iter().position(|output| output.name == *name);
-        let index = index.ok_or_else(|| refused(format!("unknown output {name:?}")))?;
+        let index = model
+            .outputs()
+            .iter()
+            .position(|output| output.name == *name)
+            .ok_or_else(|| refused(format!("unknown output {name:?}")))?;
         if requested.iter().any(|(other, _)| *other == index) {
             return Err(refused(format!("output {name:?} is requested twice")));
         }

@@ -38,11 +38,14 @@ pub(crate) fn decode_inputs(
             let remark = format!("input {:?}: {error}", spec.name);
             RunFailure::refused(RefusalReason::ShapeMismatch, remark)
         };
-        let dtype = onnx::Dtype::from_code(spec.dtype.code().into());
-        let dtype = dtype.ok_or_else(|| refused("unsupported element type"))?;
-        let dims = spec.dims.iter().map(|dim| usize::try_from(*dim));
-        let dims =
-            dims.collect::<Result<Vec<_>, _>>().map_err(|_| refused("an axis is too long"))?;
+        let dtype = onnx::Dtype::from_code(spec.dtype.code().into())
+            .ok_or_else(|| refused("unsupported element type"))?;
+        let dims = spec
+            .dims
+            .iter()
+            .map(|dim| usize::try_from(*dim))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|_| refused("an axis is too long"))?;
         let tensor = Tensor::read(dtype, dims, &mut rest);
         tensors.push(tensor.map_err(|error| refused(&error.why))?);
     }

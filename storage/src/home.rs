@@ -123,8 +123,10 @@ impl HomeLock {
             signed: field(&text, "signed") == Some("true"),
             file_id: field(&text, "file").unwrap_or_default().to_owned(),
         });
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        let boot_id = boot_id.trim().to_owned();
+        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")
+            .unwrap_or_default()
+            .trim()
+            .to_owned();
         let mut lock = Self { file, boot_id, previous };
         lock.write("").map_err(io_error("write", &path))?;
         Ok(lock)

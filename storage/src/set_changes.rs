@@ -82,8 +82,7 @@ impl SetChanges {
         if after >= through {
             return Vec::new();
         }
-        let heights = self.0.heights.read();
-        let heights = heights.unwrap_or_else(PoisonError::into_inner);
+        let heights = self.0.heights.read().unwrap_or_else(PoisonError::into_inner);
         let range = (Bound::Excluded(after), Bound::Included(through));
         heights.range(range).take(limit).copied().collect()
     }
@@ -99,8 +98,8 @@ impl SetChanges {
         limit: usize,
     ) -> Result<Vec<CertifiedSet>, SetChangeError> {
         let read = |height: Height| {
-            let bytes = fs::read(self.0.dir.join(height.to_string()));
-            let bytes = bytes.map_err(|source| SetChangeError::Io { height, source })?;
+            let bytes = fs::read(self.0.dir.join(height.to_string()))
+                .map_err(|source| SetChangeError::Io { height, source })?;
             decode_canonical(&bytes).map_err(|error| SetChangeError::Codec { height, error })
         };
         let heights = self.heights_between(after, through, limit);
@@ -154,8 +153,7 @@ impl SetChanges {
         fs::create_dir_all(dir)
             .and_then(|()| durable_file::replace(dir, &height.to_string(), &encode(change)))
             .map_err(|source| SetChangeError::Io { height, source })?;
-        let heights = self.0.heights.write();
-        let mut heights = heights.unwrap_or_else(PoisonError::into_inner);
+        let mut heights = self.0.heights.write().unwrap_or_else(PoisonError::into_inner);
         heights.insert(height);
         Ok(())
     }

@@ -107,8 +107,7 @@ impl World {
         let first = *self.signed.entry((signer, point)).or_insert(digest);
         assert_eq!(first, digest, "O3: two values signed at {point:?}");
         if signer == secret(node).public() && delivery == Delivery::First {
-            let last = self.nodes[node].last_signed;
-            let last = last.expect("W: no sign mark is durable");
+            let last = self.nodes[node].last_signed.expect("W: no sign mark is durable");
             assert!(last.point >= point, "W: sent above the sign mark");
         }
     }

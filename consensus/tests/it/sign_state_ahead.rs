@@ -113,8 +113,7 @@ fn node_is_silent_for_the_height_if_the_log_lacks_the_last_signature() {
 }
 
 fn own_vote(height: Height, round: u32) -> Input {
-    let vote = vote(3, VoteKind::Precommit, (height, round), None);
-    let vote = vote.verify(&chain()).unwrap();
+    let vote = vote(3, VoteKind::Precommit, (height, round), None).verify(&chain()).unwrap();
     Input::Message(peer(1), ReceivedMessage::Vote(vote))
 }
 

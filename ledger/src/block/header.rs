@@ -90,8 +90,10 @@ impl State {
         verified.map_err(|_| BlockInvalid::BuilderSignature)?;
         let previous = self.beacon();
         let alpha = beacon::alpha(&chain, header.height, &previous);
-        let output = row.vrf_pk.verify(alpha.as_ref(), &header.proof);
-        let output = output.map_err(|_| BlockInvalid::BeaconProof)?;
+        let output = row
+            .vrf_pk
+            .verify(alpha.as_ref(), &header.proof)
+            .map_err(|_| BlockInvalid::BeaconProof)?;
         Ok(beacon::next(&previous, &output))
     }
 

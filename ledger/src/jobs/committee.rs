@@ -58,8 +58,11 @@ pub(super) fn assign_seats(
         // escalated jobs is limited.
         let is_full = level == Level::Committee && !ctx.state.has_committee_capacity(id, work);
         let head = ctx.job(job)?;
-        let row = ctx.state.validators.get(id);
-        let row = row.ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
+        let row = ctx
+            .state
+            .validators
+            .get(id)
+            .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
         let lacks_stake = row.free_seat_bond() < bond;
         let is_no_show = is_full || lacks_stake || row.jail.is_some() || row.exit.is_some();
         let session_pk = row.session_pk;

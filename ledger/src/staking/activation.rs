@@ -19,8 +19,7 @@ pub(crate) fn activate(
     validator: ValidatorId,
     heartbeat: &Heartbeat,
 ) -> Result<(), TxError> {
-    let row = ctx.state.validators.get(&validator).cloned();
-    let row = row.ok_or(TxError::UnknownSession)?;
+    let row = ctx.state.validators.get(&validator).cloned().ok_or(TxError::UnknownSession)?;
     check_not_exited(&row)?;
     if let Some(jail) = row.jail {
         return Err(TxError::Jailed { until: jail.until });

@@ -131,8 +131,10 @@ fn check_new_keys(
 pub(crate) fn apply_rotations(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let next = ctx.block.height.next();
     while let Some((from, id)) = ctx.state.first_scheduled_keys().filter(|(at, _)| *at <= next) {
-        let keys = ctx.state.keys_at(&id, from);
-        let keys = keys.ok_or_else(|| InvariantBroken(format!("keys of {id} are missing")))?;
+        let keys = ctx
+            .state
+            .keys_at(&id, from)
+            .ok_or_else(|| InvariantBroken(format!("keys of {id} are missing")))?;
         ctx.state.unschedule_keys((from, id));
         ctx.update_validator(id, |row| {
             row.consensus_pk = keys.consensus_pk;

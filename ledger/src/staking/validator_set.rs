@@ -133,8 +133,7 @@ impl State {
         let keys = self.signing_keys.iter().map(|((_, from), _)| *from);
         let first_heights: BTreeSet<Height> =
             powers.chain(keys).map(|from| from.max(oldest)).collect();
-        let sets = first_heights.into_iter();
-        let sets = sets.filter_map(|from| Some((from, self.set_at(from)?)));
+        let sets = first_heights.into_iter().filter_map(|from| Some((from, self.set_at(from)?)));
         let mut history: Vec<_> = sets.collect();
         // A rotation of only the session or VRF key leaves the set unchanged.
         history.dedup_by(|(_, later), (_, earlier)| later == earlier);

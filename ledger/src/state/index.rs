@@ -121,8 +121,11 @@ impl State {
     /// Adds a row of voting power. Its height must exceed those of the validator's other rows.
     pub(crate) fn add_power(&mut self, key: PeriodKey, row: Power) {
         let (validator, _) = key;
-        let previous = self.powers.last_up_to(&key).map(|(previous, _)| *previous);
-        let previous = previous.filter(|(owner, _)| *owner == validator);
+        let previous = self
+            .powers
+            .last_up_to(&key)
+            .map(|(previous, _)| *previous)
+            .filter(|(owner, _)| *owner == validator);
         self.index.index_power(key, previous, row.power);
         self.powers.put(key, row);
     }

@@ -199,8 +199,13 @@ impl State {
     /// can process.
     #[must_use]
     pub fn jobs_drawn_at(&self, height: Height) -> Vec<JobId> {
-        let due = self.index.jobs.due.range((height, JobId::ZERO)..);
-        let due = due.take_while(|(at, _)| *at == height).map(|(_, job)| *job);
+        let due = self
+            .index
+            .jobs
+            .due
+            .range((height, JobId::ZERO)..)
+            .take_while(|(at, _)| *at == height)
+            .map(|(_, job)| *job);
         let frozen = |job: &JobId| {
             let head = self.jobs.get(job);
             head.is_some_and(|head| head.phase == Phase::Frozen)

@@ -28,13 +28,18 @@ impl State {
     /// All leaves, by key. They are encoded one at a time, so that reading them takes little memory.
     pub fn leaves(&self) -> impl Iterator<Item = Leaf> {
         let chain = self.chain.leaves().chain(self.blocks.leaves());
-        let staking = self.validators.leaves();
-        let staking = staking.chain(self.unbonding.leaves());
-        let staking = staking.chain(self.powers.leaves());
-        let staking = staking.chain(self.signing_keys.leaves());
-        let jobs = self.jobs.leaves().chain(self.requests.leaves());
-        let jobs = jobs.chain(self.candidate_lists.leaves());
-        let jobs = jobs.chain(self.cohorts.leaves());
+        let staking = self
+            .validators
+            .leaves()
+            .chain(self.unbonding.leaves())
+            .chain(self.powers.leaves())
+            .chain(self.signing_keys.leaves());
+        let jobs = self
+            .jobs
+            .leaves()
+            .chain(self.requests.leaves())
+            .chain(self.candidate_lists.leaves())
+            .chain(self.cohorts.leaves());
         chain
             .chain(self.accounts.leaves())
             .chain(staking)

@@ -116,8 +116,10 @@ fn a_burst_on_sixteen_validators_causes_few_no_shows() {
     run_until_jobs_end(&mut world);
     let settled = jobs.iter().filter(|job| world.phase(**job) == Phase::Settled);
     assert_eq!(settled.count(), 400);
-    let no_shows = jobs.iter().flat_map(|job| world.seats(*job));
-    let no_shows = no_shows.filter(|(_, seat)| seat.state == SeatState::NoShow);
+    let no_shows = jobs
+        .iter()
+        .flat_map(|job| world.seats(*job))
+        .filter(|(_, seat)| seat.state == SeatState::NoShow);
     assert!(no_shows.count() < 12, "no-shows must stay below 1 % of the seats");
     assert_no_misses(&world, &names.iter().map(String::as_str).collect::<Vec<_>>());
 }

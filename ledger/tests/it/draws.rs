@@ -97,8 +97,7 @@ fn a_burst_beyond_all_stake_waits_its_turn() {
     let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("d", 1_000)];
     let mut world = World::with(params, &stakes);
     let jobs = flood(&mut world, 60);
-    let frozen = jobs.iter().filter(|job| world.phase(**job) == Phase::Frozen);
-    let frozen = frozen.count();
+    let frozen = jobs.iter().filter(|job| world.phase(**job) == Phase::Frozen).count();
     // 2,000 PAL are free for bonds, and a committee needs 150. With m lists frozen, another one
     // needs 150 + 2 * 150 * m PAL, which fits up to m = 6.
     assert_eq!(frozen, 7);

@@ -67,8 +67,8 @@ fn run_blocks(world: &mut World) {
         world.block(&[]);
         let after = phases_and_deadlines(world);
         let height = world.height();
-        let moved = after.iter().filter(|(job, now)| before.get(*job) != Some(now));
-        let moved: Vec<_> = moved.collect();
+        let moved: Vec<_> =
+            after.iter().filter(|(job, now)| before.get(*job) != Some(now)).collect();
         assert!(moved.len() <= TRANSITIONS_PER_BLOCK, "{}", moved.len());
         let froze = moved.iter().any(|(_, (phase, _))| *phase == Phase::Frozen);
         let overdue = world.state.jobs_past_deadline();

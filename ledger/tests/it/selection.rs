@@ -120,8 +120,7 @@ fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
     ];
     let selection = choose(&world, &pool, 1 << 20);
     assert_eq!(selection.taken, [3]);
-    let dropped = selection.dropped.iter();
-    let dropped: Vec<_> = dropped.map(|(at, error)| (*at, error.code())).collect();
+    let dropped: Vec<_> = selection.dropped.iter().map(|(at, error)| (*at, error.code())).collect();
     let gap = "tx.nonce_gap";
     assert_eq!(dropped, [(0, "tx.insufficient_balance"), (1, gap), (2, gap)]);
     world.block(&[pool[3].clone()]);

@@ -331,8 +331,7 @@ fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
 fn anchors_are_kept_per_validator() {
     let mut world = World::new();
     let anchor = Some(sha256(b"checkpoint"));
-    let tx = world.transfer("alice/operator", "x", Amount(1));
-    let mut tx = tx.message().clone();
+    let mut tx = world.transfer("alice/operator", "x", Amount(1)).message().clone();
     tx.anchor = anchor;
     tx.fee = Amount(5_000);
     let tx = world.sign("alice/operator", tx);

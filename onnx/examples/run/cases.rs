@@ -47,8 +47,10 @@ pub(crate) fn order_inputs(
     mut named_inputs: Vec<(String, Tensor)>,
 ) -> io::Result<Vec<Tensor>> {
     let input = |declared: &ValueInfo| {
-        let index = named_inputs.iter().position(|(name, _)| *name == declared.name);
-        let index = index.ok_or_else(|| io::Error::other(format!("no input {}", declared.name)))?;
+        let index = named_inputs
+            .iter()
+            .position(|(name, _)| *name == declared.name)
+            .ok_or_else(|| io::Error::other(format!("no input {}", declared.name)))?;
         Ok(named_inputs.swap_remove(index).1)
     };
     model.inputs().iter().map(input).collect()

@@ -34,8 +34,10 @@ fn read_tensor(bytes: &mut &[u8]) -> io::Result<(String, Tensor)> {
         bytes.read_exact(&mut buffer)?;
         dims.push(usize::try_from(u64::from_le_bytes(buffer)).map_err(io::Error::other)?);
     }
-    let dtype = i64::try_from(code).ok().and_then(Dtype::from_code);
-    let dtype = dtype.ok_or_else(|| io::Error::other(format!("type {code}")))?;
+    let dtype = i64::try_from(code)
+        .ok()
+        .and_then(Dtype::from_code)
+        .ok_or_else(|| io::Error::other(format!("type {code}")))?;
     let tensor = Tensor::read(dtype, dims, bytes).map_err(io::Error::other)?;
     Ok((name, tensor))
 }

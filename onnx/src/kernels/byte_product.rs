@@ -54,10 +54,8 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
             return;
         }
         let columns = out.len() / self.left.rows;
-        let rows_per_thread = self.left.rows.div_ceil(threads.max(1));
-        let rows_per_thread = rows_per_thread.next_multiple_of(BYTE_STRIP);
-        let pieces = out.chunks_mut(rows_per_thread * columns);
-        let pieces: Vec<_> = pieces.enumerate().collect();
+        let rows_per_thread = self.left.rows.div_ceil(threads.max(1)).next_multiple_of(BYTE_STRIP);
+        let pieces: Vec<_> = out.chunks_mut(rows_per_thread * columns).enumerate().collect();
         share_pieces(pieces, threads.max(1), |pieces| {
             for (at, out) in pieces {
                 let first = at * rows_per_thread;

@@ -82,8 +82,8 @@ fn products_match_the_reference() {
             for out in products(left, right, None) {
                 assert_eq!(out, expected, "{rows} x {steps} x {columns}");
             }
-            let biased = expected.iter().enumerate().map(|(at, sum)| sum + bias[at / columns]);
-            let biased: Vec<f32> = biased.collect();
+            let biased: Vec<f32> =
+                expected.iter().enumerate().map(|(at, sum)| sum + bias[at / columns]).collect();
             for out in products(left, right, Some(&bias)) {
                 assert_eq!(out, biased, "{rows} x {steps} x {columns}");
             }

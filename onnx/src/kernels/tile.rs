@@ -82,8 +82,7 @@ impl Tile<'_, '_> {
     #[inline(always)]
     fn add<const R: usize, const P: usize>(self) {
         let mut sums = [[[0.0_f32; PANEL_WIDTH]; P]; R];
-        let width = self.rows.first().map_or(0, |row| row.len() - self.column);
-        let width = width.min(P * PANEL_WIDTH);
+        let width = self.rows.first().map_or(0, |row| row.len() - self.column).min(P * PANEL_WIDTH);
         if !self.is_first_block {
             for (sums, row) in sums.iter_mut().zip(&*self.rows) {
                 copy::<P>(&row[self.column..], sums.as_flattened_mut(), width);

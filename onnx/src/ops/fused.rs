@@ -226,9 +226,12 @@ fn with_activation(
     inputs: &str,
 ) -> Result<proto::Function> {
     let mut body = Expansion::default();
-    let forwarded = node.attribute.iter();
-    let forwarded: Vec<_> =
-        forwarded.filter(|attribute| !attribute.name.starts_with("activation")).cloned().collect();
+    let forwarded: Vec<_> = node
+        .attribute
+        .iter()
+        .filter(|attribute| !attribute.name.starts_with("activation"))
+        .cloned()
+        .collect();
     // `z` is added afterwards, so it is not an input of `operator`.
     let (operands, _) = inputs.split_once(" z").unwrap_or((inputs, ""));
     body.add(operator, operands, "result", &forwarded);
@@ -307,9 +310,12 @@ fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
         body.add("Squeeze", "past_values first", "past_value", &[]);
         inputs += " past_key past_value";
     }
-    let forwarded = node.attribute.iter();
-    let forwarded: Vec<_> =
-        forwarded.filter(|attribute| attribute.name != "qkv_hidden_sizes").cloned().collect();
+    let forwarded: Vec<_> = node
+        .attribute
+        .iter()
+        .filter(|attribute| attribute.name != "qkv_hidden_sizes")
+        .cloned()
+        .collect();
     let has_present = has_output(node, 1);
     let outputs = if has_present { "y present_key present_value" } else { "y" };
     body.add_microsoft("MultiHeadAttention", &inputs, outputs, &forwarded);

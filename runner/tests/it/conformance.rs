@@ -43,8 +43,8 @@ fn environment_variables_do_not_change_results() {
         ("RUST_BACKTRACE", "full"),
     ];
     let mut command = Command::new(example_path());
-    let output = command.env_clear().envs(hostile).output();
-    let output = output.expect("the example is built with the tests");
+    let output =
+        command.env_clear().envs(hostile).output().expect("the example is built with the tests");
     assert!(output.status.success(), "{}", stderr(&output));
     assert_eq!(String::from_utf8_lossy(&output.stdout), EXPECTED);
 }

@@ -110,8 +110,7 @@ fn strings(list: &[&str]) -> Vec<String> {
 }
 
 fn other_sandboxes(work: &Path) -> Vec<LaunchMethod<'static>> {
-    let file = testbed();
-    let file = file.to_str().unwrap();
+    let file = testbed().to_str().unwrap();
     let bundle = bundle(work);
     let crun = ["--cgroup-manager=disabled", "run", "-b", &bundle, "bench"];
     let nsjail = ["-Mo", "--quiet", "--chroot", "/", "--", file, "exit", "0"];

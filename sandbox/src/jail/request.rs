@@ -71,8 +71,7 @@ fn prepare_and_execute(
     let program = fds.remove(0);
     let argv = CStringArray::new(&start.args).map_err(failed)?;
     let envp = CStringArray::new(&start.env).map_err(failed)?;
-    let scratch = start.scratch.map(plan::scratch_options).transpose();
-    let scratch = scratch.map_err(failed)?;
+    let scratch = start.scratch.map(plan::scratch_options).transpose().map_err(failed)?;
     let program_path = plan::program_path(&start.program_path).map_err(failed)?;
     child::record_stage(context, SetupStage::Request);
     let ruleset = landlock::ruleset(program.as_fd()).map_err(|e| (SetupStage::Landlock, e))?;

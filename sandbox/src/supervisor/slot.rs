@@ -168,8 +168,7 @@ impl Slot {
             }
         };
         let spare_config = run.spare_config();
-        let spare = self.spare.take();
-        let spare = spare.filter(|_| launcher.is_spare_alive(&mut self.buffer));
+        let spare = self.spare.take().filter(|_| launcher.is_spare_alive(&mut self.buffer));
         match spare {
             Some(spare) if spare == spare_config => run.use_spare(),
             Some(_) => {

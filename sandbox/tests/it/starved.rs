@@ -27,8 +27,8 @@ fn outcome_of_a_starved_node(profile: &str) -> String {
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines();
-    let launcher = lines.next().unwrap().unwrap();
-    let launcher: u32 = launcher.strip_prefix("launcher ").unwrap().parse().unwrap();
+    let launcher: u32 =
+        lines.next().unwrap().unwrap().strip_prefix("launcher ").unwrap().parse().unwrap();
     wait_while(|| !children_now(launcher).into_iter().any(runs_sleep_job));
     let pid = Pid::from_raw(node.id().cast_signed());
     kill(pid, Signal::SIGSTOP).unwrap();

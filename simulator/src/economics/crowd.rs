@@ -51,8 +51,7 @@ impl Batch {
         job: JobId,
         busy: &mut BTreeSet<ValidatorId>,
     ) -> Result<Vec<Verified<Tx>>, String> {
-        let head = self.chain.state.jobs.get(&job).cloned();
-        let head = head.ok_or("job not found")?;
+        let head = self.chain.state.jobs.get(&job).cloned().ok_or("job not found")?;
         let (Phase::Commit(level) | Phase::Reveal(level)) = head.phase else {
             return Ok(Vec::new());
         };

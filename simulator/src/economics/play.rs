@@ -201,8 +201,7 @@ impl Batch {
 
     /// Returns the transactions that a job's seats send for the next block.
     fn messages(&mut self, job: JobId) -> Result<Vec<Verified<Tx>>, String> {
-        let head = self.chain.state.jobs.get(&job).cloned();
-        let head = head.ok_or("job not found")?;
+        let head = self.chain.state.jobs.get(&job).cloned().ok_or("job not found")?;
         let (Phase::Commit(level) | Phase::Reveal(level)) = head.phase else {
             return Ok(Vec::new());
         };

@@ -204,8 +204,7 @@ pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
     let clients = &shared.clients;
     let wallets = clients.wallets.iter().chain(&clients.operators);
     let pending_txs = wallets.filter_map(|wallet| wallet.describe_oldest_pending(state));
-    let reports = clients.delayed_reports.iter();
-    let reports = reports.filter(|report| !report.is_done()).count();
+    let reports = clients.delayed_reports.iter().filter(|report| !report.is_done()).count();
     let mut parts: Vec<String> = jobs.chain(pending_txs).collect();
     parts.push(format!(
         "{} actions, {} jobs in bulk and {reports} reports left at {}",

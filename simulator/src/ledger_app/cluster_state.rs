@@ -224,8 +224,11 @@ impl ClusterState {
         let genesis = genesis(plan, keys, &scenario);
         let ids = genesis.validators.iter();
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
-        let honest = validators.iter().zip(&byzantine);
-        let honest = honest.filter(|(_, is_byzantine)| !**is_byzantine).map(|(id, _)| *id);
+        let honest = validators
+            .iter()
+            .zip(&byzantine)
+            .filter(|(_, is_byzantine)| !**is_byzantine)
+            .map(|(id, _)| *id);
         // `State::genesis` always accepts a genesis of this size.
         let genesis_state =
             State::genesis(&genesis).unwrap_or_else(|error| panic!("genesis: {error}"));

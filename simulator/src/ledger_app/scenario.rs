@@ -170,8 +170,8 @@ impl Scenario {
     /// Draws a scenario whose actions fall within the first `span_ms` of the run. `byzantine` tells which members
     /// may misbehave; they hold less than a third of the stake.
     pub(super) fn draw(byzantine: &[bool], span_ms: u64, rng: &mut Rng) -> Self {
-        let hosts = byzantine.iter().map(|is_byzantine| HostPlan::draw(*is_byzantine, rng));
-        let hosts: Vec<HostPlan> = hosts.collect();
+        let hosts: Vec<HostPlan> =
+            byzantine.iter().map(|is_byzantine| HostPlan::draw(*is_byzantine, rng)).collect();
         let mut actions = Vec::new();
         let mut add = |rng: &mut Rng, action| actions.push((rng.between(100, span_ms), action));
         let member = |rng: &mut Rng| rng.index(byzantine.len());

@@ -267,8 +267,11 @@ impl LedgerApp {
         for order in open.iter().filter(is_newly_drawn) {
             self.workflows.liveness.seat_assigned(shared, cx, order);
         }
-        let upcoming = own.map(|own| orders::upcoming_jobs(&state, own, &job_events));
-        let upcoming = upcoming.into_iter().flatten().map(jobs::Input::UpcomingJob);
+        let upcoming = own
+            .map(|own| orders::upcoming_jobs(&state, own, &job_events))
+            .into_iter()
+            .flatten()
+            .map(jobs::Input::UpcomingJob);
         let mut queue: MessageQueue = upcoming.map(WorkflowMessage::Jobs).collect();
         queue.extend(committed_messages(&state, height, own, events, open));
         self.run_workflows(shared, cx, queue);

@@ -158,8 +158,7 @@ fn add_bad_disks(plan: &mut Plan, rng: &mut Rng) {
     // Only one file per node fails, because a node whose WAL and sign-state are both damaged can
     // sign twice. That is a known limit of the design (docs/simulator.md).
     for node in bad {
-        let kind = kinds.get(rng.index(kinds.len())).copied();
-        let kind = kind.unwrap_or(CrashKind::Power);
+        let kind = kinds.get(rng.index(kinds.len())).copied().unwrap_or(CrashKind::Power);
         let crash = draw_crash(plan, rng, node, kind);
         plan.crashes.push(crash);
         if matches!(kind, CrashKind::IgnoreSync(_)) {

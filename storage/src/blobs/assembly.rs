@@ -61,12 +61,13 @@ impl BlobStore {
                 checked => return checked.map(|()| Vec::new()),
             }
         }
-        let absent = file
+        let absent: Vec<Digest> = file
             .chunks
             .iter()
             .enumerate()
-            .filter(|(index, chunk)| self.length_of(chunk) != Some(chunk_bytes(file, *index)));
-        let absent: Vec<Digest> = absent.map(|(_, chunk)| *chunk).collect();
+            .filter(|(index, chunk)| self.length_of(chunk) != Some(chunk_bytes(file, *index)))
+            .map(|(_, chunk)| *chunk)
+            .collect();
         if !absent.is_empty() {
             self.references.start_upload(file, &absent, requester);
         }

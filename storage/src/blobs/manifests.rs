@@ -59,8 +59,7 @@ impl BlobStore {
     /// evicted. Until the first call, no blob is evicted.
     pub fn pin(&mut self, mut roots: BTreeSet<Digest>) {
         let files: Vec<Digest> = roots.iter().filter_map(|root| self.file_of(root)).collect();
-        let missing = roots.iter().filter(|root| !self.has_file_of(root)).copied();
-        let missing = missing.collect();
+        let missing = roots.iter().filter(|root| !self.has_file_of(root)).copied().collect();
         roots.extend(files);
         self.references.set_jobs(roots, missing);
     }

@@ -93,9 +93,10 @@ impl BlockIndex {
     /// The closed segments whose blocks are all below `height`, as pairs of segment number and
     /// highest height.
     pub(super) fn closed_below(&self, height: Height) -> Vec<(u32, Height)> {
-        let closed = self.closed.iter();
-        let closed =
-            closed.filter_map(|segment| Some((segment.ordinal, segment.heights.highest()?)));
+        let closed = self
+            .closed
+            .iter()
+            .filter_map(|segment| Some((segment.ordinal, segment.heights.highest()?)));
         closed.filter(|(_, highest)| *highest < height).collect()
     }
 

@@ -254,8 +254,11 @@ mod tests {
         assert_eq!(find(&kv, &entry(9).id), None);
         let ids: Vec<TxId> = model.keys().copied().collect();
         for (first, last, limit) in [(0, 9, 99), (3, 700, 40), (5, 5, 1), (1_000, 1_150, 1_000)] {
-            let found = between::<TxEntry>(&kv, (ids[first], ids[last]), limit).unwrap();
-            let found: Vec<TxId> = found.iter().map(|entry| entry.id).collect();
+            let found: Vec<TxId> = between::<TxEntry>(&kv, (ids[first], ids[last]), limit)
+                .unwrap()
+                .iter()
+                .map(|entry| entry.id)
+                .collect();
             assert_eq!(found, ids[first..=last][..limit.min(last + 1 - first)]);
         }
     }

@@ -64,8 +64,7 @@ fn path_of(dir: &Path, ordinal: u32) -> PathBuf {
 /// Length and change time of a file. Unlike the modification time, the change time cannot be set.
 fn stamp(path: &Path) -> io::Result<[u64; 2]> {
     let metadata = fs::metadata(path)?;
-    let changed = metadata.ctime().wrapping_mul(1_000_000_000);
-    let changed = changed.wrapping_add(metadata.ctime_nsec());
+    let changed = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
     Ok([metadata.len(), changed.cast_unsigned()])
 }
 

@@ -62,8 +62,8 @@ fn records_are_read_and_proved_across_segments() {
     let dir = dir.path();
     let _log = write_log(dir);
     for from in [0, 1, 63, 64, 150, RECORDS - 1, RECORDS] {
-        let found = records(dir, chain(), from, 40).unwrap();
-        let found: Vec<u64> = found.iter().map(|record| record.seq).collect();
+        let found: Vec<u64> =
+            records(dir, chain(), from, 40).unwrap().iter().map(|record| record.seq).collect();
         let expected: Vec<u64> = (from..RECORDS).take(40).collect();
         assert_eq!(found, expected);
     }

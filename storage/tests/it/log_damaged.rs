@@ -173,8 +173,7 @@ fn a_fold_restarts_when_a_segment_is_set_aside() {
     drop(log);
     let (_, report) = open(dir.path(), OnDamage::SetAside).unwrap();
     assert!(report.set_aside.is_empty());
-    let collected = report.records.into_iter();
-    let collected = collected.map(|found| (found.at, found.seq, found.payload));
+    let collected = report.records.into_iter().map(|found| (found.at, found.seq, found.payload));
     assert_eq!(folded, collected.collect::<Vec<_>>());
     assert!(folded.len() < 40, "no records were dropped");
 }

@@ -52,8 +52,13 @@ fn opener() {
     let (audit, blocks) = open(Path::new(&dir));
     let tip = blocks.reader().tip().unwrap();
     let status = fs::read_to_string("/proc/self/status").unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let peak = peak.unwrap().split_whitespace().next().unwrap();
+    let peak = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:"))
+        .unwrap()
+        .split_whitespace()
+        .next()
+        .unwrap();
     println!("\nopened {} {} peak {peak}", audit.size(), tip.height);
 }
 

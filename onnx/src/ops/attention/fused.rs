@@ -197,8 +197,8 @@ fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     });
     let (present_key, present_value) = (present_key?, present_value?);
     // The sliding window: how many of the latest keys a query can see, including the one at its own position.
-    let window = call.int("local_window_size").filter(|size| *size > 0);
-    let window = window.map_or(Ok(usize::MAX), to_usize)?;
+    let window =
+        call.int("local_window_size").filter(|size| *size > 0).map_or(Ok(usize::MAX), to_usize)?;
     let attention = Attention {
         query: Heads::new(&query, None)?,
         key: Heads::new(&present_key, None)?,
@@ -271,8 +271,10 @@ mod tests {
         let [query, key] = batches.map(new);
         let lengths = tensor(&[batches[0]], vec![seqlen; batches[0]]);
         let total = tensor(&[1], [2_i32]);
-        let case = node("GroupQueryAttention").domain("com.microsoft");
-        let case = case.int("num_heads", 1).int("kv_num_heads", 1);
+        let case = node("GroupQueryAttention")
+            .domain("com.microsoft")
+            .int("num_heads", 1)
+            .int("kv_num_heads", 1);
         let inputs = vec![query, key.clone(), key, None, None, Some(lengths), Some(total)];
         case.run(inputs)
     }

@@ -70,8 +70,7 @@ impl Heads {
 
 /// Reads an attribute that holds a head count or a rotary dimension; `None` if it is absent or 0.
 pub(crate) fn count(call: &Call<'_>, name: &str) -> Result<Option<usize>> {
-    let count = call.int(name).filter(|count| *count != 0);
-    let count = count.map(to_usize).transpose()?;
+    let count = call.int(name).filter(|count| *count != 0).map(to_usize).transpose()?;
     if count.is_some_and(|count| count > COUNT_MAX) {
         return Err(unsupported(format!("a {name} above {COUNT_MAX}")));
     }
@@ -89,8 +88,7 @@ pub(crate) fn appended(
 ) -> Result<Tensor> {
     let [batch, heads, added, size] = new.dims;
     // Bring `new` into the layout of the cache: batch, head, token (`t`), element (`d`).
-    let new = new.view(None, ['t', 'd']);
-    let new = new.in_order(call, &['b', 'h', 't', 'd'])?.tensor;
+    let new = new.view(None, ['t', 'd']).in_order(call, &['b', 'h', 't', 'd'])?.tensor;
     let dims = [batch, heads, length, size];
     let past_length = past.map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
     let fits = past.is_none_or(|past| past.dims() == [batch, heads, past_length, size]);

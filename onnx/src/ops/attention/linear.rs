@@ -249,8 +249,10 @@ mod tests {
 
     /// A node with these head counts. `values` = 0 selects the default: as many as `keys`.
     fn attention(rule: &str, [queries, keys, values]: [i64; 3]) -> Case {
-        let case = node("LinearAttention").text("update_rule", rule);
-        let case = case.int("q_num_heads", queries).int("kv_num_heads", keys);
+        let case = node("LinearAttention")
+            .text("update_rule", rule)
+            .int("q_num_heads", queries)
+            .int("kv_num_heads", keys);
         case.int("v_num_heads", values).float("scale", 1.0)
     }
 

@@ -190,8 +190,7 @@ fn weights(
     by_type!(data, [F32 F64], scores => {
         let mut scores = unshared(scores);
         let saved_scores = weights_in_place(call, &mut scores, dims, attention)?;
-        let saved_scores = attention.scores_mode.map(|_| Tensor::new(dims, saved_scores));
-        let saved_scores = saved_scores.transpose()?;
+        let saved_scores = attention.scores_mode.map(|_| Tensor::new(dims, saved_scores)).transpose()?;
         Ok((Tensor::new(dims, scores)?, saved_scores))
     })
 }
@@ -212,9 +211,11 @@ fn weights_in_place<T: Real>(
     let (scale, cap) = (T::from_f64(scale), T::from_f64(attention.softcap.into()));
     let neg_infinity = T::from_f64(f64::NEG_INFINITY);
     let covered = [batch, heads, queries, attention.mask_length];
-    let masks = attention.masks.iter();
-    let masks = masks.map(|mask| additive_mask(call, mask, covered));
-    let masks = masks.collect::<Result<Vec<Mask<'_, T>>>>()?;
+    let masks = attention
+        .masks
+        .iter()
+        .map(|mask| additive_mask(call, mask, covered))
+        .collect::<Result<Vec<Mask<'_, T>>>>()?;
     let mut saved_scores = Vec::with_capacity(attention.scores_mode.map_or(0, |_| scores.len()));
     let mut save = |mode: i64, row: &[T]| {
         if attention.scores_mode == Some(mode) {
@@ -313,8 +314,7 @@ mod tests {
         let run = |heads: [i64; 2], keys: &[usize]| {
             let [query, key] = [&[1, 2, 6][..], keys]
                 .map(|dims| Some(tensor(dims, vec![1.0_f32; dims.iter().product()])));
-            let case = node("Attention").int("q_num_heads", heads[0]);
-            let case = case.int("kv_num_heads", heads[1]);
+            let case = node("Attention").int("q_num_heads", heads[0]).int("kv_num_heads", heads[1]);
             case.run(vec![query, key.clone(), key]).map_err(|error| error.kind)
         };
         assert!(run([6, 2], &[1, 3, 2]).is_ok());

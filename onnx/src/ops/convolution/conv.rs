@@ -75,8 +75,9 @@ impl Group {
 
     /// Packs the filters of each group as the left operand of a matrix product, `[filters, steps]`.
     fn pack(self, weights: &[f32], steps: usize) -> Vec<Strips<'_>> {
-        let groups = weights.chunks_exact((self.filters * steps).max(1));
-        let groups = groups.map(|weights| Matrix::new(weights, self.filters, steps));
+        let groups = weights
+            .chunks_exact((self.filters * steps).max(1))
+            .map(|weights| Matrix::new(weights, self.filters, steps));
         groups.map(Strips::new).collect()
     }
 }
@@ -99,8 +100,7 @@ fn pack_filters(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>)
     }
     let steps = volume(&tensor.dims()[1..]).ok()?;
     claim(group.packed_elements(groups, steps), Dtype::F32).ok()?;
-    let groups = group.pack(elements, steps);
-    let groups = groups.into_iter().map(Strips::into_owned).collect();
+    let groups = group.pack(elements, steps).into_iter().map(Strips::into_owned).collect();
     let dims = tensor.dims().to_vec();
     *weights = None;
     Some(Box::new(Filters { dims, groups }))

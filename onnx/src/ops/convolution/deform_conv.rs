@@ -53,8 +53,9 @@ fn convolve<T: Real + MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<
     let taps = Taps::<T>::new(call, &sizes)?;
     if !out.is_empty() {
         let block_windows = (BLOCK / sizes.steps).clamp(1, taps.windows);
-        let product_count = sizes.dims[0].saturating_mul(sizes.groups);
-        let product_count = product_count.saturating_mul(taps.windows.div_ceil(block_windows));
+        let product_count = sizes.dims[0]
+            .saturating_mul(sizes.groups)
+            .saturating_mul(taps.windows.div_ceil(block_windows));
         let product_sizes = [sizes.group.filters, sizes.steps, block_windows];
         reserve_products(call, T::DTYPE, product_count, product_sizes)?;
         call.reserve_scratch(
@@ -198,8 +199,8 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
                     neighbours[axis_index] = Neighbours::new(coordinate, axis.input);
                     (tap, at) = (tap / axis.kernel, at / axis.output);
                 }
-                let mask = self.mask.get(row * self.windows + window);
-                let mask = mask.copied().unwrap_or(T::from_f64(1.0));
+                let mask =
+                    self.mask.get(row * self.windows + window).copied().unwrap_or(T::from_f64(1.0));
                 corners.extend((0..1_usize << axes.len()).map(|corner| {
                     let start = (0, mask);
                     (0..axes.len()).fold(start, |(at, weight), axis_index| {

@@ -73,8 +73,7 @@ fn run_loop(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(_) => call.scalar(1)?,
         None => true,
     };
-    let states = (2..call.inputs.len()).map(|at| call.take(at));
-    let states = states.collect::<Result<_>>()?;
+    let states = (2..call.inputs.len()).map(|at| call.take(at)).collect::<Result<_>>()?;
     let body = call.node.attributes.graph("body")?;
     let scan_outputs = vec![ScanAxis::default(); body.outputs.len() + 1 - body.inputs.len()];
     let mut iterations = Iterations::new(call, body, states, scan_outputs);

@@ -55,12 +55,12 @@ impl<'a> Iterations<'a> {
         scan_outputs: Vec<ScanAxis>,
     ) -> Self {
         let declared = &body.outputs[body.outputs.len() - scan_outputs.len()..];
-        let scan_outputs = scan_outputs.into_iter().zip(declared);
-        let scan_outputs = scan_outputs.map(|(stacked_along, declared)| ScanOutput {
-            stacked_along,
-            slices: Vec::new(),
-            declared,
-        });
+        let scan_outputs =
+            scan_outputs.into_iter().zip(declared).map(|(stacked_along, declared)| ScanOutput {
+                stacked_along,
+                slices: Vec::new(),
+                declared,
+            });
         Self {
             call,
             state_count: states.len(),
@@ -151,8 +151,7 @@ fn interleave<T: Element>(
             "a scan output changes shape between iterations: {dims:?} and {other:?}"
         )));
     }
-    let parts = parts.iter().map(Tensor::elements::<T>);
-    let parts = parts.collect::<Result<Vec<_>>>()?;
+    let parts = parts.iter().map(Tensor::elements::<T>).collect::<Result<Vec<_>>>()?;
     let len = parts[0].len();
     let mut out = Vec::with_capacity(parts.len() * len);
     let inner = len.checked_div(outer).unwrap_or(0);

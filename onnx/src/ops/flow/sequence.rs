@@ -84,8 +84,7 @@ fn position(call: &Call<'_>, input: usize, length: usize, end: usize) -> Result<
 }
 
 fn construct(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let tensors = (0..call.inputs.len()).map(|at| call.take(at));
-    let tensors = tensors.collect::<Result<Vec<_>>>()?;
+    let tensors = (0..call.inputs.len()).map(|at| call.take(at)).collect::<Result<Vec<_>>>()?;
     build_sequence(call, &[tensors.as_slice()])
 }
 
@@ -143,8 +142,7 @@ fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         output.reserve_exact(length);
     }
     for at in 0..length {
-        let inputs = call.inputs.iter().flatten();
-        let inputs = inputs.map(|input| match input.data() {
+        let inputs = call.inputs.iter().flatten().map(|input| match input.data() {
             Data::Sequence(sequence) => {
                 let tensor = sequence.tensors().get(at).cloned();
                 tensor.ok_or_else(|| trap("the sequences have different lengths"))
@@ -196,8 +194,7 @@ fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if part_length != Some(1) || call.flag("keepdims", true) {
         return Ok(vec![Tensor::sequence(tensors)?]);
     }
-    let tensors = tensors.into_iter();
-    let tensors = tensors.map(|tensor| tensor.reshaped(dims_without_axis.as_slice()));
+    let tensors = tensors.into_iter().map(|tensor| tensor.reshaped(dims_without_axis.as_slice()));
     Ok(vec![Tensor::sequence(tensors.collect::<Result<_>>()?)?])
 }
 

@@ -34,9 +34,12 @@ pub(crate) const OPERATORS: &[Operator] = &[
 ];
 
 fn constant_of_shape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let dims = call.short_list(0)?.elements::<i64>()?.iter();
-    let dims = dims.map(|length| to_usize(*length));
-    let dims = dims.collect::<Result<Vec<_>>>()?;
+    let dims = call
+        .short_list(0)?
+        .elements::<i64>()?
+        .iter()
+        .map(|length| to_usize(*length))
+        .collect::<Result<Vec<_>>>()?;
     let zero = Tensor::scalar(0_f32);
     let value = call.tensor("value").unwrap_or(&zero);
     let elements = call.reserve_output(&dims, value.dtype())?;

@@ -84,8 +84,10 @@ fn draw(call: &Call<'_>, f: impl Fn(u64, u64) -> f64) -> Result<Vec<Tensor>> {
 /// and repeat in every call of a function.
 fn stream_seed(call: &Call<'_>) -> u64 {
     let seed = call.float("seed").unwrap_or(0.0).to_bits().to_le_bytes();
-    let iterations = Some(call.budget().iterations()).filter(|iterations| *iterations > 0);
-    let iterations = iterations.into_iter().flat_map(u64::to_le_bytes);
+    let iterations = Some(call.budget().iterations())
+        .filter(|iterations| *iterations > 0)
+        .into_iter()
+        .flat_map(u64::to_le_bytes);
     let node_index = call.node.number.to_le_bytes().into_iter();
     let bytes = node_index.chain(seed).chain(iterations);
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {

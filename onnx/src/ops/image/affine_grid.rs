@@ -20,9 +20,12 @@ pub(crate) const OPERATORS: &[Operator] = &[operator("AffineGrid", affine_grid)
 /// Products are added in ascending order in f64 and rounded once.
 fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let theta = call.input(0)?;
-    let size = call.short_list(1)?.elements::<i64>()?.iter();
-    let size = size.map(|length| to_usize(*length));
-    let size = size.collect::<Result<Vec<_>>>()?;
+    let size = call
+        .short_list(1)?
+        .elements::<i64>()?
+        .iter()
+        .map(|length| to_usize(*length))
+        .collect::<Result<Vec<_>>>()?;
     let misfit = || trap(format!("theta shape {:?} does not match size {size:?}", theta.dims()));
     let [batch, _, lengths @ ..] = size.as_slice() else {
         return Err(misfit());
@@ -51,8 +54,10 @@ fn transform_pixels<T: Number>(matrix: &[T], lengths: &[usize], aligned: bool, o
         let coordinate_on =
             |at: usize| coordinate(pixel / steps[at] % lengths[at], lengths[at], aligned);
         out.extend(matrix.chunks_exact(axes + 1).map(|row| {
-            let products = row.iter().zip((0..axes).rev().map(coordinate_on).chain([1.0]));
-            let products = products.map(|(factor, value)| factor.to_f64() * value);
+            let products = row
+                .iter()
+                .zip((0..axes).rev().map(coordinate_on).chain([1.0]))
+                .map(|(factor, value)| factor.to_f64() * value);
             T::from_f64(products.fold(0.0, |sum, product| sum + product))
         }));
     }

@@ -129,15 +129,9 @@ pub(crate) fn axes(call: &Call<'_>) -> Result<Vec<Axis>> {
     let lengths: Vec<usize> = resized.iter().map(|at| input.dims()[*at]).collect();
     let sizes = sizes(call, &lengths)?;
     let regions = regions(call, resized.len())?;
-    let axes = resized.into_iter().zip(lengths).zip(sizes).zip(regions);
-    let axes = axes.map(|(((at, from), (to, scale)), region)| Axis {
-        at,
-        from,
-        to,
-        scale,
-        region,
-        coordinates,
-    });
+    let axes = resized.into_iter().zip(lengths).zip(sizes).zip(regions).map(
+        |(((at, from), (to, scale)), region)| Axis { at, from, to, scale, region, coordinates },
+    );
     Ok(axes.collect())
 }
 
@@ -200,8 +194,7 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
             .collect();
     }
     let sizes = sizes.iter().map(|size| to_usize(*size)).collect::<Result<Vec<_>>>()?;
-    let ratios = sizes.iter().zip(lengths);
-    let ratios = ratios.map(|(to, from)| Scale::Ratio(*to as f64, *from as f64));
+    let ratios = sizes.iter().zip(lengths).map(|(to, from)| Scale::Ratio(*to as f64, *from as f64));
     // The ratio of an empty input axis is not finite, so it cannot be the common scale.
     let finite = ratios.clone().filter(|ratio| ratio.factor().is_finite());
     let order = |one: &Scale, other: &Scale| one.factor().total_cmp(&other.factor());

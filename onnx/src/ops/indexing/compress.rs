@@ -76,8 +76,7 @@ fn non_zero_indices<T: Element>(call: &Call<'_>, elements: &[T]) -> Result<Vec<u
     let zero = T::default();
     let count = elements.iter().filter(|element| **element != zero).count();
     call.reserve_scratch(count, Dtype::I64)?;
-    let non_zeros = elements.iter().enumerate();
-    let non_zeros = non_zeros.filter(|(_, element)| **element != zero);
+    let non_zeros = elements.iter().enumerate().filter(|(_, element)| **element != zero);
     let mut indices = Vec::with_capacity(count);
     indices.extend(non_zeros.map(|(index, _)| index));
     Ok(indices)

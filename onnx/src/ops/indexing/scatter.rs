@@ -65,8 +65,11 @@ fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (data, indices, updates) = (call.input(0)?, call.input(1)?, call.input(2)?);
     let (width, tuple_dims) =
         indices.dims().split_last().ok_or_else(|| shape_mismatch(indices, updates))?;
-    let block_dims = data.dims().get(*width..).filter(|_| *width > 0);
-    let block_dims = block_dims.ok_or_else(|| shape_mismatch(indices, data))?;
+    let block_dims = data
+        .dims()
+        .get(*width..)
+        .filter(|_| *width > 0)
+        .ok_or_else(|| shape_mismatch(indices, data))?;
     if [tuple_dims, block_dims].concat() != updates.dims() {
         return Err(shape_mismatch(indices, updates));
     }
@@ -209,10 +212,11 @@ fn means<T: Number>(
     let sums = data.iter().map(|x| (to_i128(*x), 1)).collect();
     let add = |(sum, count): &(i128, i128), x: &T| (sum + to_i128(*x), count + 1);
     let sums = apply_updates(sums, updates, offsets, block, add)?;
-    let means = sums.iter().map(|(sum, count)| sum.div_euclid(*count));
-    let means = means.map(|mean| match i64::try_from(mean) {
-        Ok(mean) => T::from_i64(mean),
-        Err(_) => T::from_u64(u64::try_from(mean).unwrap_or_default()),
+    let means = sums.iter().map(|(sum, count)| sum.div_euclid(*count)).map(|mean| {
+        match i64::try_from(mean) {
+            Ok(mean) => T::from_i64(mean),
+            Err(_) => T::from_u64(u64::try_from(mean).unwrap_or_default()),
+        }
     });
     Ok(means.collect())
 }

@@ -15,9 +15,12 @@ pub(crate) const OPERATORS: &[Operator] = &[
 
 /// Broadcasts the first input against the shape in the second input.
 fn expand(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let shape = call.short_list(1)?.elements::<i64>()?.iter();
-    let shape = shape.map(|length| to_usize(*length));
-    let shape = shape.collect::<Result<Vec<_>>>()?;
+    let shape = call
+        .short_list(1)?
+        .elements::<i64>()?
+        .iter()
+        .map(|length| to_usize(*length))
+        .collect::<Result<Vec<_>>>()?;
     let input = call.input(0)?;
     let dims = broadcast(input.dims(), &shape)?;
     if dims == input.dims() {

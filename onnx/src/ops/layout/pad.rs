@@ -65,8 +65,8 @@ impl Pads {
 /// pads list the amount before each axis, then the amount after each axis.
 fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let pad_list = call.ints_of("pads", 1)?;
-    let pad_list = pad_list.ok_or_else(|| bad_model("the attribute pads is missing"))?;
+    let pad_list =
+        call.ints_of("pads", 1)?.ok_or_else(|| bad_model("the attribute pads is missing"))?;
     let axes = match call.optional(3) {
         Some(_) => call.ints(3)?,
         None => (0..to_i64(input.rank())?).collect(),

@@ -92,8 +92,12 @@ fn squeeze(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if let Some(axis) = (0..dims.len()).find(|axis| removed[*axis] && dims[*axis] != 1) {
         return Err(trap(format!("cannot squeeze axis {axis} of {dims:?}")));
     }
-    let kept = dims.iter().zip(removed).filter(|(_, removed)| !removed);
-    let kept = kept.map(|(length, _)| *length).collect();
+    let kept = dims
+        .iter()
+        .zip(removed)
+        .filter(|(_, removed)| !removed)
+        .map(|(length, _)| *length)
+        .collect();
     reshaped(call, kept)
 }
 
@@ -123,9 +127,12 @@ fn shape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(at) => normalize_axis(at, dims.len()).unwrap_or(dims.len()),
     };
     let (start, end) = (position("start", 0), position("end", dims.len()));
-    let lengths = dims.get(start..end).unwrap_or_default();
-    let lengths = lengths.iter().map(|length| to_i64(*length));
-    let lengths = lengths.collect::<Result<Vec<_>>>()?;
+    let lengths = dims
+        .get(start..end)
+        .unwrap_or_default()
+        .iter()
+        .map(|length| to_i64(*length))
+        .collect::<Result<Vec<_>>>()?;
     call.reserve_output(&[lengths.len()], crate::Dtype::I64)?;
     Ok(vec![Tensor::new([lengths.len()], lengths)?])
 }

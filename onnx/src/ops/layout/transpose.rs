@@ -67,8 +67,8 @@ fn permute_axes(
 /// The input's dimensions `[batch, channels, height, width]`, and the attribute `blocksize`.
 fn dims_and_block_size(call: &Call<'_>) -> Result<([usize; 4], usize)> {
     let dims = call.input(0)?.dims();
-    let image = dims.try_into();
-    let image = image.map_err(|_| trap(format!("expected rank 4, got shape {dims:?}")))?;
+    let image =
+        dims.try_into().map_err(|_| trap(format!("expected rank 4, got shape {dims:?}")))?;
     let side = call.int("blocksize").ok_or_else(|| bad_model("blocksize is missing"))?;
     match to_usize(side)? {
         0 => Err(trap("blocksize is 0")),

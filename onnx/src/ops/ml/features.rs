@@ -139,8 +139,7 @@ fn binarize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let threshold = f64::from(call.float("threshold").unwrap_or(0.0));
     call.reserve_output(input.dims(), input.dtype())?;
     by_type!(input.data(), [F32 F64 I32 I64], elements => {
-        let bits = elements.iter().map(|x| Number::from_i64(i64::from(x.to_f64() > threshold)));
-        let bits = bits.collect::<Vec<_>>();
+        let bits = elements.iter().map(|x| Number::from_i64(i64::from(x.to_f64() > threshold))).collect::<Vec<_>>();
         Ok(vec![tensor_like(elements, input.dims(), bits)?])
     })
 }

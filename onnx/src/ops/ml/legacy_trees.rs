@@ -134,9 +134,9 @@ impl<'a> Nodes<'a> {
             return Ok(guess);
         }
         let nodes = &self.order[tree.clone()];
-        let found = nodes.binary_search_by_key(&id, |at| self.ids[*at as usize]);
-        let found =
-            found.map_err(|_| bad_model(format!("a branch leads to the missing node {id}")))?;
+        let found = nodes
+            .binary_search_by_key(&id, |at| self.ids[*at as usize])
+            .map_err(|_| bad_model(format!("a branch leads to the missing node {id}")))?;
         Ok(tree.start + found)
     }
 }

@@ -88,8 +88,11 @@ fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     }
     let kernel = SvmKernel::of(attributes, floats(attributes, "support_vectors"), vectors)?;
     let (coefficients, rho) = (floats(attributes, "coefficients"), floats(attributes, "rho"));
-    let sigmoids = floats(attributes, "prob_a").iter().zip(floats(attributes, "prob_b"));
-    let sigmoids: Vec<_> = sigmoids.map(|(a, b)| [*a, *b]).collect();
+    let sigmoids: Vec<_> = floats(attributes, "prob_a")
+        .iter()
+        .zip(floats(attributes, "prob_b"))
+        .map(|(a, b)| [*a, *b])
+        .collect();
     let pairs = classes * (classes - 1) / 2;
     let fits = classes > 1
         && ends.len() == classes

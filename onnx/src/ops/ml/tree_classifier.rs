@@ -129,8 +129,8 @@ mod tests {
     }
 
     fn predict(case: Case) -> Result<(i64, Vec<f32>), ErrorKind> {
-        let outputs = case.run(vec![Some(tensor(&[1, 1], [0.0_f32]))]);
-        let outputs = outputs.map_err(|error| error.kind)?;
+        let outputs =
+            case.run(vec![Some(tensor(&[1, 1], [0.0_f32]))]).map_err(|error| error.kind)?;
         let scores = outputs[1].elements::<f32>().unwrap().to_vec();
         Ok((outputs[0].elements::<i64>().unwrap()[0], scores))
     }

@@ -114,8 +114,9 @@ impl<'a> Branches<'a> {
                 children,
             });
         }
-        let mode = MODES.get(usize::from(mode));
-        let mode = mode.ok_or_else(|| unsupported("a value of nodes_modes above 6"))?;
+        let mode = MODES
+            .get(usize::from(mode))
+            .ok_or_else(|| unsupported("a value of nodes_modes above 6"))?;
         Ok(branch(*mode, self.splits[at], feature, missing, children))
     }
 }

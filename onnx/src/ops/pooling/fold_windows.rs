@@ -125,8 +125,9 @@ fn fold_axis<T: Copy>(
 /// Lists, for each tap, the windows in which it reads input rather than padding, and the input
 /// index that it reads in the first of them. Taps that read only padding are omitted.
 fn taps(axis: &Axis) -> Vec<(Range<usize>, usize)> {
-    let taps = (0..axis.kernel).map(|tap| (axis.windows(tap), tap * axis.dilation));
-    let taps = taps.filter(|(windows, _)| !windows.is_empty());
+    let taps = (0..axis.kernel)
+        .map(|tap| (axis.windows(tap), tap * axis.dilation))
+        .filter(|(windows, _)| !windows.is_empty());
     let mut spans = Vec::with_capacity(axis.kernel.min(axis.reads()));
     spans.extend(taps.map(|(windows, offset)| {
         let index = windows.start * axis.stride + offset - axis.before;

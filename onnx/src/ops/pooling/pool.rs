@@ -128,8 +128,11 @@ fn indices_of_largest<T: Number>(
     }
     // A window that lies in the padding of one axis reads nothing, but the search still loops over
     // the preceding axes. So each axis counts at least one read per window.
-    let reads = window.axes.iter().map(|axis| axis.reads().max(axis.output));
-    let reads = reads.fold(planes, usize::saturating_mul);
+    let reads = window
+        .axes
+        .iter()
+        .map(|axis| axis.reads().max(axis.output))
+        .fold(planes, usize::saturating_mul);
     call.charge(reads.saturating_add(largest.len()), SEARCH_MILLIFUEL)?;
 
     let input_dims: Vec<usize> = window.axes.iter().map(|axis| axis.input).collect();

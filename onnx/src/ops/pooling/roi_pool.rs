@@ -62,8 +62,10 @@ impl<'a, T: Real> FeatureMaps<'a, T> {
 
     /// Iterates over the channels of image `at`, each a plane of `height · width` elements.
     fn image(&self, at: i64) -> Result<impl Iterator<Item = &'a [T]>> {
-        let at = to_usize(at).ok().filter(|at| *at < self.images);
-        let at = at.ok_or_else(|| trap("the batch index of an ROI is out of range"))?;
+        let at = to_usize(at)
+            .ok()
+            .filter(|at| *at < self.images)
+            .ok_or_else(|| trap("the batch index of an ROI is out of range"))?;
         // An empty tensor may have huge axes. So the products saturate, and no channel is visited
         // if the output is empty.
         let plane = self.sizes[0].saturating_mul(self.sizes[1]);

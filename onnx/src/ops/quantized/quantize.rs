@@ -68,8 +68,7 @@ const RANGE_LANES: usize = 32;
 fn quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, scale_dtype) = (call.take(0)?, call.input(1)?.dtype());
     let zero_dtype = call.optional(2).map(Tensor::dtype);
-    let to = call.dtype("output_dtype")?.or(zero_dtype);
-    let to = to.unwrap_or(Dtype::U8);
+    let to = call.dtype("output_dtype")?.or(zero_dtype).unwrap_or(Dtype::U8);
     if !INTEGERS.contains(to) || zero_dtype.is_some_and(|dtype| dtype != to) {
         return Err(unsupported_type(to));
     }

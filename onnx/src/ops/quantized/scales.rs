@@ -59,9 +59,12 @@ pub(crate) fn read_scales(
         Some(zeros) => cast(zeros.clone(), Dtype::I32)?,
         None => Tensor::new(scale.dims(), vec![0_i32; scale.len()])?,
     };
-    let scales =
-        rounded.elements::<f32>()?.iter().copied().zip(zeros.elements::<i32>()?.iter().copied());
-    let scales: Vec<ScaleAndZero> = scales.collect();
+    let scales: Vec<ScaleAndZero> = rounded
+        .elements::<f32>()?
+        .iter()
+        .copied()
+        .zip(zeros.elements::<i32>()?.iter().copied())
+        .collect();
     if scales.len() == 1 {
         return Ok((Vec::new(), scales));
     }

@@ -44,8 +44,11 @@ impl<T: Real> Activation<T> {
         let mut alphas = call.float_list("activation_alpha").unwrap_or_default().iter();
         let mut betas = call.float_list("activation_beta").unwrap_or_default().iter();
         let next = |values: &mut Iter<'_, f32>, default: Option<f32>| {
-            let value = values.next().copied().or(default);
-            let value = value.ok_or_else(|| unsupported("an activation without its parameters"))?;
+            let value = values
+                .next()
+                .copied()
+                .or(default)
+                .ok_or_else(|| unsupported("an activation without its parameters"))?;
             Ok(T::from_f64(value.into()))
         };
         let mut alpha = |default| next(&mut alphas, default);

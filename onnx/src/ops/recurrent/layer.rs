@@ -164,8 +164,7 @@ impl<'a, T: StateElement> Layer<'a, T> {
     /// of its row in `self.sums`.
     fn active_rows(&self, step: usize, reverse: bool) -> Vec<(usize, usize)> {
         let lengths = self.lengths.iter().enumerate();
-        let rows = lengths.filter(|(_, length)| step < **length);
-        let rows = rows.map(|(sequence, length)| {
+        let rows = lengths.filter(|(_, length)| step < **length).map(|(sequence, length)| {
             let time = if reverse { length - 1 - step } else { step };
             (sequence, self.sizes.row(time, sequence) * self.sizes.gates)
         });

@@ -55,8 +55,7 @@ impl StateElement for f64 {
         claim: Claim<'_>,
     ) -> Result<Box<dyn PackedMatrix<Self>>> {
         claim(matrix.rows.saturating_mul(matrix.columns), Dtype::F64)?;
-        let rows = matrix.data.chunks_exact(matrix.columns.max(1));
-        let rows = rows.take(matrix.rows);
+        let rows = matrix.data.chunks_exact(matrix.columns.max(1)).take(matrix.rows);
         let by_column = (0..matrix.columns).flat_map(|at| rows.clone().map(move |row| row[at]));
         let columns = matrix.rows;
         let mut data = Vec::with_capacity(matrix.columns * columns);

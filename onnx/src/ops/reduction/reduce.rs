@@ -207,8 +207,7 @@ fn reduce(call: &Call<'_>, f: impl FnOnce(&Data, Lines) -> Result<Data>) -> Resu
     let input = call.input(0)?;
     let reduced = reduced_axes(call, input.rank())?;
     let keep = call.flag("keepdims", true);
-    let dims = input.dims().iter().zip(&reduced);
-    let dims = dims.filter_map(|(dim, reduced)| match reduced {
+    let dims = input.dims().iter().zip(&reduced).filter_map(|(dim, reduced)| match reduced {
         true => keep.then_some(1),
         false => Some(*dim),
     });

@@ -22,8 +22,7 @@ impl CharSet {
             let set = parse_expression(expression);
             set.ok_or_else(|| unsupported(format!("the regular expression {expression:?}")))
         };
-        let sets = expressions.into_iter().map(set);
-        let sets = sets.collect::<Result<Vec<_>>>()?;
+        let sets = expressions.into_iter().map(set).collect::<Result<Vec<_>>>()?;
         Ok(Self::union(sets.into_iter().flat_map(|set| set.ranges)))
     }
 

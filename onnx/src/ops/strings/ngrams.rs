@@ -62,14 +62,20 @@ fn prepare_vocabulary(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let size_attribute = |name: &str| to_usize(attributes.int(name).unwrap_or(0));
     let wanted_lengths =
         size_attribute("min_gram_length")?.max(1)..=size_attribute("max_gram_length")?;
-    let starts = attributes.int_list("ngram_counts").unwrap_or_default();
-    let starts = starts.iter().map(|start| to_usize(*start)).collect::<Result<Vec<_>>>()?;
+    let starts = attributes
+        .int_list("ngram_counts")
+        .unwrap_or_default()
+        .iter()
+        .map(|start| to_usize(*start))
+        .collect::<Result<Vec<_>>>()?;
     // Despite its name, `ngram_counts[i - 1]` is the pool offset at which n-grams of i items begin.
     let ends = starts.iter().skip(1).copied().chain([item_indices.len()]);
     let (mut ngrams, mut lengths, mut count) = (HashMap::new(), Vec::new(), 0);
     for (length, (start, end)) in (1..).zip(starts.iter().zip(ends)) {
-        let part = item_indices.get(*start..end).filter(|part| part.len().is_multiple_of(length));
-        let part = part.ok_or_else(|| {
+        let part = item_indices
+            .get(*start..end)
+            .filter(|part| part.len().is_multiple_of(length))
+            .ok_or_else(|| {
             let why = format!("ngram_counts: invalid range {start} to {end} for {length}-grams");
             bad_model(why)
         })?;
@@ -123,10 +129,9 @@ fn columns_of(attributes: &Attributes) -> Result<(Vec<(usize, f32)>, bool)> {
         let why = format!("{} weights given for {} n-grams", weights.len(), columns.len());
         return Err(bad_model(why));
     }
-    let weights = weights.iter().copied().filter(|_| weighted);
-    let weights = weights.chain(std::iter::repeat(1.0));
-    let pairs = columns.iter().zip(weights);
-    let pairs = pairs.map(|(column, weight)| Ok((to_usize(*column)?, weight)));
+    let weights = weights.iter().copied().filter(|_| weighted).chain(std::iter::repeat(1.0));
+    let pairs =
+        columns.iter().zip(weights).map(|(column, weight)| Ok((to_usize(*column)?, weight)));
     Ok((pairs.collect::<Result<_>>()?, ignores_repeats))
 }
 

@@ -61,8 +61,11 @@ fn prepare_stop_words(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         return Err(unsupported(format!("the locale {locale:?}")));
     }
     let case_sensitive = attributes.int("is_case_sensitive").is_some_and(|flag| flag != 0);
-    let words = attributes.text_list("stopwords").unwrap_or_default().iter();
-    let words = words.map(|word| if case_sensitive { word.clone() } else { word.to_lowercase() });
+    let words = attributes
+        .text_list("stopwords")
+        .unwrap_or_default()
+        .iter()
+        .map(|word| if case_sensitive { word.clone() } else { word.to_lowercase() });
     Ok(Some(Box::new(StopWords { words: words.collect(), case_sensitive })))
 }
 

@@ -221,8 +221,8 @@ mod tests {
 
     fn parts(case: Case, texts: &[&str]) -> Result<Vec<String>, ErrorKind> {
         let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
-        let outputs = case.run(vec![Some(tensor(&[texts.len()], texts))]);
-        let outputs = outputs.map_err(|error| error.kind)?;
+        let outputs =
+            case.run(vec![Some(tensor(&[texts.len()], texts))]).map_err(|error| error.kind)?;
         Ok(outputs[0].elements::<String>().unwrap().to_vec())
     }
 

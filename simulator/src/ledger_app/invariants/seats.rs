@@ -149,8 +149,12 @@ impl Seats {
         })?;
         let head = view.after().jobs.get(&job).ok_or_else(|| missing(job))?;
         let seed = committee_seed(&view.after().chain_id(), &beacon_of(view)?, &job, attempt);
-        let members = list.members.iter().filter(|member| member.eligible);
-        let members: Vec<_> = members.map(|m| (m.validator, m.stake.0)).collect();
+        let members: Vec<_> = list
+            .members
+            .iter()
+            .filter(|member| member.eligible)
+            .map(|m| (m.validator, m.stake.0))
+            .collect();
         let expected = draw(&seed, &members, head.k);
         ensure(expected == seats, "J2", || {
             format!("job {job} has committee {seats:?}, its frozen list gives {expected:?}")
@@ -277,8 +281,8 @@ fn beacon_of(view: &BlockView<'_>) -> Result<Digest, Violation> {
     let previous = view.before.beacon();
     let alpha = beacon::alpha(&chain, header.height, &previous);
     let row = view.before.validators.get(&header.builder);
-    let output = row.and_then(|row| row.vrf_pk.verify(alpha.as_ref(), &header.proof).ok());
-    let output =
-        output.ok_or_else(|| Violation::new("J2", "the block's beacon proof is invalid"))?;
+    let output = row
+        .and_then(|row| row.vrf_pk.verify(alpha.as_ref(), &header.proof).ok())
+        .ok_or_else(|| Violation::new("J2", "the block's beacon proof is invalid"))?;
     Ok(beacon::next(&previous, &output))
 }

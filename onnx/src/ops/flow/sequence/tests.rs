@@ -86,8 +86,7 @@ fn split_takes_one_length_or_a_list_of_lengths() {
     for wrong in [each(0), each(-1), listed(&[1, 1]), listed(&[4, -1])] {
         assert_eq!(split(wrong.clone(), 1), Err(ErrorKind::Trap), "{wrong:?}");
     }
-    let columns = node("SplitToSequence").int("axis", -1).int("keepdims", 0);
-    let columns = columns.output(&[table]);
+    let columns = node("SplitToSequence").int("axis", -1).int("keepdims", 0).output(&[table]);
     assert_eq!(columns, tensor(&[2, 3], [0.0_f32, 2.0, 4.0, 1.0, 3.0, 5.0]));
 }
 
@@ -160,8 +159,9 @@ fn sequences_pass_through_loop_and_if() {
         branch.input.clear();
         branch
     };
-    let choice = node("If").graph("then_branch", branch("Identity"));
-    let choice = choice.graph("else_branch", branch("SequenceErase"));
+    let choice = node("If")
+        .graph("then_branch", branch("Identity"))
+        .graph("else_branch", branch("SequenceErase"));
     let nodes = vec![
         node("SequenceEmpty").wired("", "none"),
         node("Loop").graph("body", body).wired("n _ none", "all"),

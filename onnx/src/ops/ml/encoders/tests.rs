@@ -40,8 +40,8 @@ fn mismatched_attributes_and_input_types_are_rejected() {
     assert_eq!(error_kind(keys().ints("values_int64s", &[1]), input()), ErrorKind::BadModel);
     let encoder = keys().ints("values_int64s", &[1, 2]);
     assert_eq!(error_kind(encoder, texts(&["1"])), ErrorKind::UnsupportedType);
-    let encoder = keys().ints("values_int64s", &[1, 2]);
-    let encoder = encoder.bytes("default_tensor", Dtype::F32, vec![0; 4]);
+    let encoder =
+        keys().ints("values_int64s", &[1, 2]).bytes("default_tensor", Dtype::F32, vec![0; 4]);
     assert_eq!(error_kind(encoder, input()), ErrorKind::UnsupportedType);
 }
 

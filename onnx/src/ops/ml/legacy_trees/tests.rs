@@ -37,8 +37,9 @@ fn stump(mode: &'static str, missing: i64) -> TreeAttributes {
 }
 
 fn regress(tree: &TreeAttributes, rows: Tensor) -> Result<Vec<f32>, ErrorKind> {
-    let trees = node("TreeEnsembleRegressor").ml().ml_opset(3);
-    let trees = trees
+    let trees = node("TreeEnsembleRegressor")
+        .ml()
+        .ml_opset(3)
         .ints("nodes_treeids", &tree.trees)
         .ints("nodes_nodeids", &tree.ids)
         .ints("nodes_featureids", &tree.features)

@@ -49,8 +49,10 @@ impl Filters {
         let (groups, Group { filters, .. }) = Group::new(groups, &dims)?;
         let steps = volume(&dims[1..])?;
         // Each group stores its packed filters and the sum of each filter.
-        let packed = ByteStrips::elements(filters, steps).saturating_add(filters);
-        let packed = packed.saturating_add(GROUP_OVERHEAD).saturating_mul(groups);
+        let packed = ByteStrips::elements(filters, steps)
+            .saturating_add(filters)
+            .saturating_add(GROUP_OVERHEAD)
+            .saturating_mul(groups);
         // Packing also needs a temporary row of `steps` i16, which is half as many i32.
         claim(packed.saturating_add(steps.div_ceil(2)), Dtype::I32)?;
         let groups = by_type!(weights.data(), [I8 U8], elements => {
@@ -171,8 +173,7 @@ fn weights_minus_zero_points(call: &Call<'_>, operands: Operands) -> Result<Vec<
     call.reserve_scratch(weights.len(), Dtype::I32)?;
     let steps = weights.len() / filters;
     by_type!(weights.data(), [I8 U8], elements => {
-        let rows = elements.chunks_exact(steps.max(1)).enumerate();
-        let rows = rows.flat_map(|(at, row)| {
+        let rows = elements.chunks_exact(steps.max(1)).enumerate().flat_map(|(at, row)| {
             let zero = i32::from(zero_at(&zeros, at));
             row.iter().map(move |weight| i32::from(*weight) - zero)
         });
