@@ -19,8 +19,10 @@ fn interrupted_watch_prints_how_to_resume() {
     listener.set_nonblocking(true).unwrap();
     let node = format!("http://{}", listener.local_addr().unwrap());
     let job = "ab".repeat(32);
+    std::fs::write(dir.path().join("genesis.toml"), include_bytes!("../data/genesis.toml"))
+        .unwrap();
     let child = palisade(dir.path())
-        .args(["--api", &node, "job", "watch", &job])
+        .args(["--home", ".", "--api", &node, "job", "watch", &job])
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();

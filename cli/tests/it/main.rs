@@ -23,6 +23,7 @@ mod init_and_receipts;
 mod interrupted_watch;
 mod key_files;
 mod long_chains;
+mod lying_node;
 mod malformed_requests;
 mod manifest_uploads;
 #[path = "../shared/manifests.rs"]

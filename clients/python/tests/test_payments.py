@@ -366,7 +366,7 @@ def test_a_forked_process_does_not_keep_the_lock() -> None:
 
 
 def test_a_nonce_is_chosen_as_on_the_command_line() -> None:
-    """The rows of the test `a_nonce_is_used_once` in cli/src/client/decisions.rs."""
+    """The rows of the test `a_nonce_is_used_once` in clients/rust/src/payments/decisions.rs."""
 
     def sent(nonce: int) -> SignedTransaction:
         return SignedTransaction(b"", nonce, 0, 0, b"")

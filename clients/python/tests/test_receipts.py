@@ -95,7 +95,7 @@ def test_the_broken_part_is_named() -> None:
 
 
 def test_errors_read_as_those_of_the_binary() -> None:
-    """Compares with the texts in cli/src/receipt/verify.rs."""
+    """Compares with the texts in clients/rust/src/receipt/verify.rs."""
     whole, other = json.loads(SETTLED), json.loads(RESOLVED)
     link = whole["trust_path"][0]
     changes: dict[str, dict[str, object]] = {

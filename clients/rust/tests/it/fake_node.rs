@@ -1,5 +1,9 @@
-//! A fake node for the client's tests: an HTTP server with the routes that a payment needs. It
-//! behaves correctly, except for the faults that a test sets in its [`FakeState`].
+//! A fake node for tests of the SDK and the command line: an HTTP server with the routes that
+//! payments and jobs need, on the chain of [`super::recorded`]. It behaves correctly, except for the
+//! faults that a test sets in its [`FakeState`].
+//!
+//! It stores the example models `digits` and `echo`, and knows the two recorded jobs. It includes
+//! the transactions of new jobs, but cannot run them.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -7,71 +11,92 @@ use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use api::ErrorCode;
-use node::home::Chain;
+use api::accounts::{Account, AccountSchema};
+use api::jobs::{Job, JobEvents, JobEventsSchema, JobSchema, JobState};
+use api::models::{ManifestResult, ManifestResultSchema, ModelDetails, ModelList, ModelListSchema};
+use api::receipt::CertifiedHeader;
+use api::status::{Readiness, ReadinessSchema, SandboxStatus, Status, StatusSchema, SyncStatus};
+use api::txs::{
+    Transaction, TransactionId, TransactionIdSchema, TransactionResult, TransactionSchema,
+    TransactionStatus,
+};
+use api::validators::{
+    Validator, ValidatorList, ValidatorListSchema, ValidatorState, ValidatorStateDetail,
+};
+use api::{ErrorCode, Problem};
+use palisade_sdk::{Model, VerifiedReceipt};
 use protocol::block::{Block, Body, HEADER_VERSION, Header};
+use protocol::codec::decode_canonical;
 use protocol::digest::{Digest, ValidatorId};
-use protocol::keys::Signature;
+use protocol::genesis::Genesis;
+use protocol::keys::{SecretKey, Signature};
 use protocol::light_client::{CertifiedSet, TrustedSet};
+use protocol::manifest::{InputManifest, ModelManifest};
 use protocol::signed::Signed;
-use protocol::tx::Tx;
-use protocol::units::{Height, Round, TimeMs};
-use protocol::vrf::VrfProof;
-use serde_json::{Value, json};
+use protocol::tx::{Tx, TxBody};
+use protocol::units::{Amount, Height, Round, TimeMs};
+use protocol::vrf::{VrfProof, VrfSecretKey};
+use serde::Serialize;
+use serde_json::Value;
 
-use crate::receipt::CertifiedHeader;
-use crate::receipt::tests::{VALIDATORS, certify};
+use super::recorded::{RESOLVED, RESULT, SETTLED, VALIDATORS, certify, genesis, verified};
 
 /// The encoded transactions of each block, from height 1 on. All come from the same account.
-pub(super) type Blocks = Arc<Mutex<Vec<Vec<Vec<u8>>>>>;
+pub(crate) type Blocks = Arc<Mutex<Vec<Vec<Vec<u8>>>>>;
 
-pub(super) struct FakeNode {
-    pub(super) url: String,
+pub(crate) struct FakeNode {
+    pub(crate) url: String,
     state: Arc<Mutex<FakeState>>,
 }
 
 /// The chain data of a fake node, and the faults to inject.
-pub(super) struct FakeState {
-    chain: Chain,
+pub(crate) struct FakeState {
+    genesis: Genesis,
+    receipts: [VerifiedReceipt; 2],
     blocks: Blocks,
     /// The mempool, by nonce. The next request for the status of a transaction moves the executable
     /// transactions into a new block.
     pending: BTreeMap<u64, Vec<u8>>,
     /// The node closes connections without a response.
-    pub(super) is_down: bool,
+    pub(crate) is_down: bool,
     /// The node accepts the next transaction, and stops before it responds.
-    pub(super) stops_after_send: bool,
+    pub(crate) stops_after_send: bool,
     /// Number of readiness checks that will still fail. While it is not zero, the node knows no
     /// blocks.
-    pub(super) unready_checks: u32,
+    pub(crate) unready_checks: u32,
     /// Error code with which the node rejects the next transaction.
-    pub(super) rejection_code: Option<ErrorCode>,
+    pub(crate) rejection_code: Option<ErrorCode>,
     /// Error code with which the node reports that included transactions had no effect.
-    pub(super) failure_code: Option<ErrorCode>,
+    pub(crate) failure_code: Option<ErrorCode>,
     /// Path at which the node creates a directory when it receives the next transaction, so that
     /// the client fails to write a file there.
-    pub(super) blocked_path: Option<PathBuf>,
+    pub(crate) blocked_path: Option<PathBuf>,
     /// A transaction that the node includes instead of the next one that it receives.
-    pub(super) conflicting_tx: Option<Vec<u8>>,
+    pub(crate) conflicting_tx: Option<Vec<u8>>,
     /// The node serves block proofs without signatures.
-    pub(super) forges_proofs: bool,
+    pub(crate) forges_proofs: bool,
     /// The node accepts the next transaction, but responds with this status and an HTML page, as a
     /// proxy in front of it might.
-    pub(super) proxy_status: Option<u16>,
+    pub(crate) proxy_status: Option<u16>,
     /// The node reports at least this value as its height and as the account's nonce, and serves
     /// empty blocks above its real height.
-    pub(super) claimed_height: u64,
+    pub(crate) claimed_height: u64,
+    /// Replacements of responses, each for the requests whose path contains the text.
+    lies: Vec<(String, Lie)>,
 }
 
 /// Status and body of an HTTP response.
-type Response = (u16, Vec<u8>);
+pub(crate) type Response = (u16, Vec<u8>);
+/// Makes a false response from the path of a request and the true response.
+type Lie = Box<dyn Fn(&str, Response) -> Response + Send>;
 
 impl FakeNode {
-    pub(super) fn start(chain: &Chain, blocks: &Blocks) -> Self {
+    pub(crate) fn start(blocks: &Blocks) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let state = Arc::new(Mutex::new(FakeState {
-            chain: chain.clone(),
+            genesis: genesis(),
+            receipts: [SETTLED, RESOLVED].map(verified),
             blocks: blocks.clone(),
             pending: BTreeMap::new(),
             is_down: false,
@@ -84,6 +109,7 @@ impl FakeNode {
             forges_proofs: false,
             proxy_status: None,
             claimed_height: 0,
+            lies: Vec::new(),
         }));
         let shared = state.clone();
         std::thread::spawn(move || {
@@ -95,12 +121,52 @@ impl FakeNode {
         Self { url, state }
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, FakeState> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, FakeState> {
         self.state.lock().unwrap()
     }
 
+    /// Replaces the responses for paths that contain `part`. Earlier lies are applied first.
+    pub(crate) fn lie(
+        &self,
+        part: &str,
+        lie: impl Fn(&str, Response) -> Response + Send + 'static,
+    ) {
+        self.state().lies.push((part.to_owned(), Box::new(lie)));
+    }
+
+    /// Responds with these bytes for paths that contain `part`.
+    pub(crate) fn replace(&self, part: &str, status: u16, body: &[u8]) {
+        let body = body.to_vec();
+        self.lie(part, move |_, _| (status, body.clone()));
+    }
+
+    /// Changes the JSON documents that have this `schema`.
+    pub(crate) fn edit(&self, schema: &'static str, edit: impl Fn(&mut Value) + Send + 'static) {
+        self.lie("/", move |_, response| match serde_json::from_slice::<Value>(&response.1) {
+            Ok(mut document) if document["schema"] == schema => {
+                edit(&mut document);
+                json_response(response.0, &document)
+            }
+            _ => response,
+        });
+    }
+
+    /// Answers every question about a job with the true receipt, output and description of the
+    /// recorded job `SETTLED`, in which only the id is changed to the requested one.
+    pub(crate) fn pass_off_another_job(&self) {
+        let other = describe(&verified(SETTLED));
+        self.lie("/v1/jobs/", move |path, response| {
+            match path.split('/').collect::<Vec<_>>()[3..] {
+                [id] => json_response(200, &Job { id: id.parse().unwrap(), ..other.clone() }),
+                [_, "receipt"] => (200, SETTLED.to_vec()),
+                [_, "output"] => (200, RESULT.to_vec()),
+                _ => response,
+            }
+        });
+    }
+
     /// Restarts the node, which loses its mempool.
-    pub(super) fn restart(&self) {
+    pub(crate) fn restart(&self) {
         let mut state = self.state();
         state.pending.clear();
         (state.is_down, state.unready_checks) = (false, 2);
@@ -129,6 +195,9 @@ fn serve(mut stream: TcpStream, state: &Mutex<FakeState>) {
         true => return,
         false => state.respond(method, path, body),
     };
+    let lies = state.lies.iter().filter(|(part, _)| path.contains(part));
+    let (status, response) =
+        lies.fold((status, response), |response, (_, lie)| lie(path, response));
     if state.is_down {
         return;
     }
@@ -142,24 +211,31 @@ fn serve(mut stream: TcpStream, state: &Mutex<FakeState>) {
 
 impl FakeState {
     fn respond(&mut self, method: &str, path: &str, body: Vec<u8>) -> Response {
-        let parts: Vec<&str> = path.split('/').skip(1).collect();
+        let parts: Vec<&str> = path.split(['/', '?']).skip(1).collect();
         let blocks = self.blocks.lock().unwrap().clone();
         let blocks = if self.unready_checks == 0 { blocks } else { Vec::new() };
         let nonce = count_txs(&blocks).max(self.claimed_height);
         match (method, &parts[..]) {
             ("get", ["readyz"]) if self.unready_checks > 0 => {
                 self.unready_checks -= 1;
-                json_response(503, &json!({"failing": ["sync"]}))
+                let failing = vec!["sync".to_owned()];
+                json_response(503, &Readiness { schema: ReadinessSchema, ok: false, failing })
             }
-            ("get", ["readyz"]) => json_response(200, &json!({"failing": []})),
+            ("get", ["readyz"]) => json_response(
+                200,
+                &Readiness { schema: ReadinessSchema, ok: true, failing: Vec::new() },
+            ),
             ("get", ["v1", "status"]) => {
-                let chain = self.chain.id.to_string();
                 let height = self.claimed_height.max(blocks.len().try_into().unwrap());
-                json_response(200, &json!({"height": height, "chain_id": chain}))
+                json_response(200, &self.status(Height(height)))
             }
-            ("get", ["v1", "accounts", _]) => {
-                let next = (nonce..).find(|nonce| !self.pending.contains_key(nonce));
-                json_response(200, &json!({"nonce": nonce, "next_nonce": next}))
+            ("get", ["v1", "accounts", address]) => {
+                let next_nonce = (nonce..).find(|nonce| !self.pending.contains_key(nonce)).unwrap();
+                let (schema, address) = (AccountSchema, address.parse().unwrap());
+                json_response(
+                    200,
+                    &Account { schema, address, balance: Amount(7), nonce, next_nonce },
+                )
             }
             ("post", ["v1", "tx"]) => {
                 let response = self.submit_tx(body);
@@ -173,11 +249,56 @@ impl FakeState {
             }
             ("get", ["v1", "blocks", height, "proof"]) => {
                 let proof = self.prove(height.parse().unwrap(), &blocks);
-                json_response(200, &json!(proof))
+                json_response(200, &proof)
             }
-            // Any other request is treated as a query for a job.
-            _ if blocks.is_empty() => json_response(404, &problem(ErrorCode::JobUnknown)),
-            _ => json_response(200, &json!({"state": "settled"})),
+            ("get", ["v1", "validators"]) => json_response(200, &active_validators()),
+            ("post", ["v1", "blobs", "manifests"]) => {
+                let model = decode_canonical::<ModelManifest>(&body).map(|model| model.root());
+                let input = |_| decode_canonical::<InputManifest>(&body).unwrap().root();
+                let (schema, root) = (ManifestResultSchema, model.unwrap_or_else(input));
+                json_response(200, &ManifestResult { schema, root, missing: Vec::new() })
+            }
+            ("get", ["v1", "models", rest] | ["v1", "blobs", rest, _]) => serve_model(rest),
+            ("get", ["v1", "jobs", _, "events"]) => {
+                json_response(200, &JobEvents { schema: JobEventsSchema, events: Vec::new() })
+            }
+            ("get", ["v1", "jobs", id, rest @ ..]) => {
+                let mut receipts = self.receipts.iter().filter(|_| !blocks.is_empty());
+                match (receipts.find(|receipt| receipt.job().to_string().starts_with(id)), rest) {
+                    (None, _) => problem(ErrorCode::JobUnknown),
+                    (Some(receipt), ["receipt"]) => (200, receipt.as_bytes().to_vec()),
+                    (Some(_), ["output"]) => (200, RESULT.to_vec()),
+                    (Some(receipt), _) => json_response(200, &describe(receipt)),
+                }
+            }
+            _ => problem(ErrorCode::ApiNotFound),
+        }
+    }
+
+    fn status(&self, height: Height) -> Status {
+        Status {
+            schema: StatusSchema,
+            height,
+            block_id: protocol::digest::BlockId::ZERO,
+            state_root: Digest::ZERO,
+            chain_id: self.genesis.chain_id,
+            chain_name: self.genesis.chain_name.clone(),
+            moniker: "fake".to_owned(),
+            validator: None,
+            standing: None,
+            peer_id: String::new(),
+            signing: false,
+            sync: SyncStatus::Synced { height, lag: 0 },
+            can_earn: false,
+            votes: false,
+            seats: false,
+            reason: None,
+            checks: Vec::new(),
+            sandbox: SandboxStatus { tier: String::new(), open: false },
+            byzantine: None,
+            quiet: false,
+            plain_off_loopback: false,
+            version: String::new(),
         }
     }
 
@@ -186,18 +307,19 @@ impl FakeState {
             std::fs::create_dir(path).unwrap();
         }
         if let Some(code) = self.rejection_code.take() {
-            return json_response(422, &problem(code));
+            return problem(code);
         }
         if let Some(conflicting_tx) = self.conflicting_tx.take() {
             self.blocks.lock().unwrap().push(vec![conflicting_tx]);
-            return json_response(422, &problem(ErrorCode::TxStaleNonce));
+            return problem(ErrorCode::TxStaleNonce);
         }
         let signed = Signed::<Tx>::from_bytes(&tx).unwrap();
         if signed.message.nonce >= count_txs(&self.blocks.lock().unwrap()) {
             self.pending.insert(signed.message.nonce, tx);
         }
         self.is_down = std::mem::take(&mut self.stops_after_send);
-        json_response(202, &json!({"id": signed.tx_id(&self.chain.id).to_string()}))
+        let id = signed.tx_id(&self.genesis.chain_id);
+        json_response(202, &TransactionId { schema: TransactionIdSchema, id })
     }
 
     fn tx_status(&mut self, prefix: &str) -> Response {
@@ -207,21 +329,28 @@ impl FakeState {
         if !block.is_empty() {
             blocks.push(block);
         }
-        let id_of = |tx: &Vec<u8>| {
-            let signed = Signed::<Tx>::from_bytes(tx).unwrap();
-            signed.tx_id(&self.chain.id).to_string()
+        let chain = self.genesis.chain_id;
+        let heights = (1..).map(Height).zip(blocks.iter()).filter(|_| self.unready_checks == 0);
+        let found = heights
+            .flat_map(|(height, block)| {
+                block.iter().map(move |tx| (height, Signed::<Tx>::from_bytes(tx).unwrap()))
+            })
+            .find(|(_, tx)| tx.tx_id(&chain).to_string().starts_with(prefix));
+        let (height, tx) = found.unzip();
+        let job = tx.as_ref().and_then(|Signed { message: tx, .. }| match &tx.body {
+            TxBody::SubmitJob(job) => Some(job.spec.job_id(&chain, &tx.signer.address(), tx.nonce)),
+            _ => None,
+        });
+        let failed = |code| TransactionResult::Failed { code, detail: String::new() };
+        let tx = Transaction {
+            schema: TransactionSchema,
+            id: tx.map_or_else(|| prefix.parse().unwrap(), |tx| tx.tx_id(&chain)),
+            status: height.map_or(TransactionStatus::Unknown, |_| TransactionStatus::Included),
+            height,
+            index: None,
+            result: self.failure_code.map(failed),
+            job,
         };
-        let mut ids = blocks.iter().flatten().map(id_of);
-        let id = ids.find(|id| id.starts_with(prefix));
-        let id = id.unwrap_or_else(|| prefix.to_owned());
-        let has_id = |tx: &Vec<u8>| id_of(tx) == id;
-        let found = blocks.iter().position(|block| block.iter().any(has_id));
-        let (status, height) = match found {
-            Some(index) if self.unready_checks == 0 => ("included", Some(index + 1)),
-            _ => ("unknown", None),
-        };
-        let result = self.failure_code.map(|code| json!({"applied": false, "code": code}));
-        let tx = json!({"id": id, "status": status, "height": height, "result": result});
         json_response(200, &tx)
     }
 
@@ -234,7 +363,7 @@ impl FakeState {
             parent: Digest::ZERO,
             state_root: Digest::ZERO,
             body_hash: body.hash(),
-            next_set: TrustedSet::of_genesis(&self.chain.genesis).set().digest(),
+            next_set: TrustedSet::of_genesis(&self.genesis).set().digest(),
             builder: ValidatorId::ZERO,
             build_round: Round::ZERO,
             proof: VrfProof([0; VrfProof::LEN]),
@@ -246,11 +375,11 @@ impl FakeState {
     /// Builds the proof of a block, signed by all validators unless `forges_proofs` is set.
     fn prove(&self, height: usize, blocks: &[Vec<Vec<u8>>]) -> CertifiedHeader {
         let voters: &[&str] = if self.forges_proofs { &[] } else { &VALIDATORS };
-        let genesis = &self.chain.genesis;
+        let genesis = &self.genesis;
         let certified = |height| certify(genesis, self.block(height, blocks).header, voters);
         let parent = (1..height).next_back().map(certified);
         let CertifiedSet { header, certificate, .. } = certified(height);
-        CertifiedHeader::new(&self.chain.id, &header, &certificate, parent.as_slice())
+        CertifiedHeader::new(&self.genesis.chain_id, &header, &certificate, parent.as_slice())
     }
 }
 
@@ -260,11 +389,97 @@ fn count_txs(blocks: &[Vec<Vec<u8>>]) -> u64 {
     count.try_into().unwrap()
 }
 
-fn json_response(status: u16, value: &Value) -> Response {
-    (status, value.to_string().into_bytes())
+/// An example model of the repository, such as `demo/echo`.
+pub(crate) fn example_model(name: &str) -> Model {
+    Model::read(example_file(&format!("{name}.onnx"))).unwrap()
 }
 
-/// The JSON body of an error response.
-fn problem(code: ErrorCode) -> Value {
-    json!(api::Problem::new(code, "as the test wants"))
+/// The path of a file in the repository's folder `examples`.
+pub(crate) fn example_file(name: &str) -> PathBuf {
+    let packages = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    let mut files = packages.map(|dir| dir.join("examples").join(name));
+    files.find(|file| file.exists()).unwrap()
+}
+
+/// The model with this root, the file with this hash, or else the list of models.
+fn serve_model(hash: &str) -> Response {
+    let models = ["digits/digits", "demo/echo"].map(example_model);
+    for model in &models {
+        if model.root().to_string() == hash {
+            return json_response(200, &ModelDetails::from(&model.manifest));
+        }
+        if model.manifest.file.sha256.to_string() == hash {
+            return (200, model.file.clone());
+        }
+    }
+    let models = models.iter().map(|model| (&model.manifest).into()).collect();
+    json_response(200, &ModelList { schema: ModelListSchema, models, after: None })
+}
+
+/// Four validators that can take a job.
+fn active_validators() -> ValidatorList {
+    let key = SecretKey::from_bytes(&[1; 32]).unwrap();
+    let validator = Validator {
+        id: ValidatorId::ZERO,
+        moniker: String::new(),
+        operator: key.public().address(),
+        state: ValidatorState::Active,
+        detail: ValidatorStateDetail::Active,
+        stake: Amount::ZERO,
+        active_stake: Amount::ZERO,
+        jailed_until: None,
+        jail_cause: None,
+        misses: 0,
+        active_from: Height(0),
+        seat_locked: Amount::ZERO,
+        peer_id: String::new(),
+        consensus_pk: key.public(),
+        session_pk: key.public(),
+        vrf_pk: VrfSecretKey::from_bytes(&[1; 32]).public(),
+        next_keys_from: None,
+    };
+    ValidatorList { schema: ValidatorListSchema, validators: vec![validator; 4] }
+}
+
+/// The description of an ended job, without its seats.
+fn describe(receipt: &VerifiedReceipt) -> Job {
+    let (record, spec) = (receipt.record(), receipt.spec());
+    Job {
+        schema: JobSchema,
+        id: receipt.job(),
+        height: record.deadline,
+        client: record.client,
+        payer: record.payer,
+        state: JobState::from_name(record.phase.name()).unwrap(),
+        reason: None,
+        outcome: record.answer.map(|answer| answer.outcome),
+        result_root: record.answer.map(|answer| answer.result_root),
+        fuel: record.answer.map(|answer| answer.fuel),
+        engine: spec.engine,
+        model_root: spec.model_root(),
+        input: spec.input_root(),
+        fuel_limit: spec.fuel_limit,
+        k: record.k,
+        locked: record.amounts.locked,
+        paid: record.amounts.paid,
+        paid_from_slashes: Amount::ZERO,
+        refunded: record.amounts.refunded,
+        fee: record.amounts.fee,
+        burned: record.amounts.burned,
+        compensated: record.amounts.compensated,
+        inclusion_height: record.submitted,
+        deadline: record.deadline,
+        end_height: Some(record.deadline),
+        seats: Vec::new(),
+    }
+}
+
+pub(crate) fn json_response(status: u16, document: &impl Serialize) -> Response {
+    (status, serde_json::to_vec(document).unwrap())
+}
+
+/// An error response.
+pub(crate) fn problem(code: ErrorCode) -> Response {
+    let problem = Problem::new(code, "as the test wants");
+    json_response(problem.status, &problem)
 }

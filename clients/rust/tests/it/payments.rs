@@ -1,69 +1,65 @@
-//! Goal: each payment is made exactly once, and the command reports its outcome correctly. Method:
+//! Goal: each payment is made exactly once, and the client reports its outcome correctly. Method:
 //! run the client against fake nodes that lose responses, restart, lag behind or send false data.
 //!
 //! A payment is *in doubt* if it was sent and the client cannot tell whether a block includes it.
 
-mod fake_node;
-mod key_selection;
-
 use std::time::Duration;
 
+use api::txs::TransactionStatus;
 use api::{ErrorCode, Exit, Problem};
-use clap::Parser as _;
-use node::home::{Chain, Home};
-use node::problem::from_error;
+use palisade_sdk::{Client, Options, SignedTx, Timeouts, Transport, Wallet};
 use protocol::tx::{Transfer, TxBody};
 use protocol::units::{Amount, Height};
 
-use self::fake_node::{Blocks, FakeNode};
-use super::node_client::NodeClient;
-use super::sent_txs::SentDir;
-use super::signed_tx::SignedTx;
-use crate::cli::Cli;
-
-const GENESIS: &[u8] = include_bytes!("../../../tests/data/genesis.toml");
+use crate::fake_node::{Blocks, FakeNode};
+use crate::recorded::{SETTLED, genesis, verified};
 
 /// A chain with two nodes that share their blocks, but not their mempools.
-struct Net {
+pub(crate) struct Net {
     dir: tempfile::TempDir,
-    chain: Chain,
     blocks: Blocks,
-    nodes: [FakeNode; 2],
+    pub(crate) nodes: [FakeNode; 2],
 }
 
 impl Net {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("genesis.toml"), GENESIS).unwrap();
-        let chain = Chain::read(&dir.path().join("genesis.toml")).unwrap();
         let blocks = Blocks::default();
         blocks.lock().unwrap().push(Vec::new());
-        let nodes = [(); 2].map(|()| FakeNode::start(&chain, &blocks));
-        Self { dir, chain, blocks, nodes }
+        let nodes = [(); 2].map(|()| FakeNode::start(&blocks));
+        Self { dir, blocks, nodes }
     }
 
     /// Creates a client for these nodes, as a new command would. All clients share the record of
     /// sent transactions.
-    fn client(&self, nodes: &[&FakeNode]) -> NodeClient {
+    pub(crate) fn client(&self, nodes: &[&FakeNode]) -> Client {
+        self.client_with(nodes, Timeouts::default())
+    }
+
+    /// A client that gives up after one or two requests to each node.
+    pub(crate) fn impatient_client(&self, nodes: &[&FakeNode]) -> Client {
+        self.client_with(nodes, Timeouts { retry: Duration::from_millis(1), ..Timeouts::default() })
+    }
+
+    fn client_with(&self, nodes: &[&FakeNode], timeouts: Timeouts) -> Client {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
-        let urls = urls.join(",");
-        let cli = Cli::parse_from(["palisade", "--quiet", "--api", urls.as_str(), "status"]);
-        let mut client = NodeClient::new(&cli.global, &Home::at(self.dir.path())).unwrap();
-        client.sent = SentDir::at(&self.dir.path().join("sent"));
-        client
+        let transport = Transport::new(&urls, Options { timeouts, ..Options::default() }).unwrap();
+        Client::new(transport, genesis()).with_sent_dir(&self.dir.path().join("sent"))
     }
 
     /// Transfers 5 upal and waits until a block includes the transaction.
-    fn pay(&self, client: &NodeClient) -> Result<SignedTx, Problem> {
-        let signer = client.wallet(&self.chain).unwrap();
-        let paid = client.transact(&self.chain, &signer, |_| Ok(transfer(5)));
-        paid.map(|(tx, _)| tx).map_err(|error| from_error(&error))
+    pub(crate) fn pay(&self, client: &Client) -> Result<SignedTx, Problem> {
+        client.transact(&wallet(), |_| Ok(transfer(5))).map(|(tx, _)| tx)
     }
 
     /// All transactions of all blocks.
     fn included(&self) -> Vec<Vec<u8>> {
         self.blocks.lock().unwrap().concat()
     }
+}
+
+pub(crate) fn wallet() -> Wallet {
+    Wallet::dev("client-0").unwrap()
 }
 
 fn transfer(amount: u64) -> TxBody {
@@ -73,12 +69,6 @@ fn transfer(amount: u64) -> TxBody {
 /// The transaction id in the hint of a `tx.in_doubt` error, where it is the second to last word.
 fn tx_id_in_hint(problem: &Problem) -> &str {
     problem.hint.split(' ').rev().nth(1).unwrap()
-}
-
-/// Makes the client give up after one or two requests to each node.
-fn with_short_timeout(mut client: NodeClient) -> NodeClient {
-    client.timeout = Duration::from_millis(1);
-    client
 }
 
 #[test]
@@ -126,10 +116,10 @@ fn waiting_for_an_id_prefix_reports_the_outcome() {
     let node = &net.nodes[0];
     let client = net.client(&[node]);
     let id = net.pay(&client).unwrap().id.to_string();
-    let wait = || crate::cmd::tx::wait_for(&client, &net.chain, &id[..8]);
-    assert_eq!(wait().unwrap()["id"], id);
+    let wait = || client.resume(&id[..8]);
+    assert_eq!(wait().unwrap().id.to_string(), id);
     node.state().failure_code = Some(ErrorCode::TxStaleNonce);
-    assert_eq!(from_error(&wait().unwrap_err()).code, ErrorCode::TxStaleNonce);
+    assert_eq!(wait().unwrap_err().code, ErrorCode::TxStaleNonce);
 }
 
 #[test]
@@ -137,26 +127,25 @@ fn a_payment_in_doubt_is_resumed_by_its_id() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    let problem = net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    let problem = net.pay(&net.impatient_client(&[first])).unwrap_err();
     assert_eq!((problem.code, problem.exit_code), (ErrorCode::TxInDoubt, Exit::InDoubt.code()));
     let id = tx_id_in_hint(&problem);
     assert!(problem.detail.contains(id), "{}", problem.detail);
     assert_eq!(net.included().len(), 0);
     // If no node knows the payment, it is still in doubt, because the next command resends it. The
     // error `tx.unknown` would make the user pay again.
-    let unknown =
-        |id: &str| from_error(&net.client(&[first]).unknown_tx_error(&id.parse().unwrap())).code;
+    let unknown = |id: &str| net.client(&[first]).unknown_tx_error(&id.parse().unwrap()).code;
     assert_eq!(unknown(id), ErrorCode::TxInDoubt);
     assert_eq!(unknown(&"ab".repeat(32)), ErrorCode::TxUnknown);
     // The node loses the transaction. A new command resends it from the record of sent
     // transactions.
     first.restart();
-    let found = net.client(&[first]).resume(&net.chain, &id.parse().unwrap());
-    assert_eq!(found.unwrap()["id"], id);
+    let found = net.client(&[first]).resume(id);
+    assert_eq!(found.unwrap().id.to_string(), id);
     assert_eq!(net.included().len(), 1);
     // Once the transaction is included, the other node reports it too.
-    let found = net.client(&[second]).resume(&net.chain, &id.parse().unwrap());
-    assert_eq!(found.unwrap()["status"], "included");
+    let found = net.client(&[second]).resume(id);
+    assert_eq!(found.unwrap().status, TransactionStatus::Included);
 }
 
 #[test]
@@ -164,7 +153,7 @@ fn a_later_payment_does_not_compete_with_one_in_doubt() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    net.pay(&net.impatient_client(&[first])).unwrap_err();
     let tx = net.pay(&net.client(&[second])).unwrap();
     assert_eq!(tx.nonce, 1);
     assert_eq!(net.included().len(), 2, "both are made");
@@ -178,22 +167,21 @@ fn nonces_come_from_ready_nodes_only() {
     // The first node knows no block yet, so it would report a used nonce as free.
     first.state().unready_checks = u32::MAX;
     assert_eq!(net.pay(&net.client(&[first, second])).unwrap().nonce, 1);
-    let problem = net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    let problem = net.pay(&net.impatient_client(&[first])).unwrap_err();
     assert_eq!((problem.code, problem.exit_code), (ErrorCode::ApiNotReady, 4));
     assert_eq!(net.included().len(), 2, "nothing was sent");
 }
 
 /// A transaction with nonce 0, as another host with the same key might send it.
-fn conflicting_tx(net: &Net, client: &NodeClient) -> Vec<u8> {
-    let key = client.wallet(&net.chain).unwrap().key;
-    SignedTx::sign(&net.chain.id, &key, 0, Height(1), transfer(1)).bytes
+fn conflicting_tx() -> Vec<u8> {
+    SignedTx::sign(&genesis().chain_id, &wallet().key, 0, Height(1), transfer(1)).bytes
 }
 
 #[test]
 fn a_payment_is_signed_again_after_proof_that_its_nonce_is_used() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
-    let conflicting_tx = conflicting_tx(&net, &client);
+    let conflicting_tx = conflicting_tx();
     net.nodes[0].state().conflicting_tx = Some(conflicting_tx.clone());
     let tx = net.pay(&client).unwrap();
     assert_eq!(tx.nonce, 1);
@@ -203,8 +191,8 @@ fn a_payment_is_signed_again_after_proof_that_its_nonce_is_used() {
 #[test]
 fn without_proof_a_payment_is_not_signed_again() {
     let net = Net::start();
-    let client = with_short_timeout(net.client(&[&net.nodes[0]]));
-    let conflicting_tx = conflicting_tx(&net, &client);
+    let client = net.impatient_client(&[&net.nodes[0]]);
+    let conflicting_tx = conflicting_tx();
     net.nodes[0].state().conflicting_tx = Some(conflicting_tx.clone());
     net.nodes[0].state().forges_proofs = true;
     let problem = net.pay(&client).unwrap_err();
@@ -218,12 +206,12 @@ fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let net = Net::start();
     let node = &net.nodes[0];
     node.state().stops_after_send = true;
-    let problem = net.pay(&with_short_timeout(net.client(&[node]))).unwrap_err();
+    let problem = net.pay(&net.impatient_client(&[node])).unwrap_err();
     let id = tx_id_in_hint(&problem);
     node.restart();
     node.state().claimed_height = 20_000;
-    let resumed = net.client(&[node]).resume(&net.chain, &id.parse().unwrap());
-    assert_eq!(from_error(&resumed.unwrap_err()).code, ErrorCode::TxExpired);
+    let resumed = net.client(&[node]).resume(id);
+    assert_eq!(resumed.unwrap_err().code, ErrorCode::TxExpired);
     // The next payment reuses the nonce, so at most one of the two is included even if the node's
     // claim was false.
     let tx = net.pay(&net.client(&[&net.nodes[1]])).unwrap();
@@ -237,15 +225,15 @@ fn one_node_alone_cannot_make_a_payment_fail() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    let problem = net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    let problem = net.pay(&net.impatient_client(&[first])).unwrap_err();
     let id = tx_id_in_hint(&problem);
     first.restart();
     first.state().unready_checks = 0;
     first.state().claimed_height = 20_000;
     second.state().unready_checks = 2;
     let client = net.client(&[first, second]);
-    let found = client.resume(&net.chain, &id.parse().unwrap());
-    assert_eq!(found.unwrap()["status"], "included");
+    let found = client.resume(id);
+    assert_eq!(found.unwrap().status, TransactionStatus::Included);
 
     first.state().claimed_height = 0;
     first.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
@@ -272,7 +260,7 @@ fn two_nodes_must_refuse_an_earlier_payment() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    net.pay(&net.impatient_client(&[first])).unwrap_err();
     first.restart();
     first.state().unready_checks = 0;
     first.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
@@ -299,8 +287,8 @@ fn a_rejection_names_the_transaction_and_frees_its_nonce() {
 fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
-    let account = client.wallet(&net.chain).unwrap().key.public().address();
-    let (chain, process) = (net.chain.id.to_string(), std::process::id());
+    let account = wallet().address();
+    let (chain, process) = (genesis().chain_id.to_string(), std::process::id());
     let temporary = format!("sent/.{account}-{}.txt.tmp-{process}", &chain[..16]);
     let mut state = net.nodes[0].state();
     state.rejection_code = Some(ErrorCode::TxInsufficientBalance);
@@ -315,16 +303,15 @@ fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
 fn an_answer_counts_only_if_its_node_is_ready() {
     let net = Net::start();
     let [first, second] = &net.nodes;
-    let get_job = |client: &NodeClient| {
-        let found = client.repeat(|| client.api.get("/v1/jobs/ab12"));
-        found.map_err(|error| from_error(&error))
-    };
+    let id = verified(SETTLED).job();
+    let get_job =
+        |client: &Client| client.transport().repeat(|| client.transport().job(&id.to_string()));
     first.state().unready_checks = 3;
-    assert_eq!(get_job(&net.client(&[first])).unwrap()["state"], "settled");
+    assert_eq!(get_job(&net.client(&[first])).unwrap().id, id);
     first.state().unready_checks = u32::MAX;
-    assert_eq!(get_job(&net.client(&[first, second])).unwrap()["state"], "settled");
+    assert_eq!(get_job(&net.client(&[first, second])).unwrap().id, id);
     first.state().is_down = true;
-    assert_eq!(get_job(&net.client(&[first, second])).unwrap()["state"], "settled");
-    let problem = get_job(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    assert_eq!(get_job(&net.client(&[first, second])).unwrap().id, id);
+    let problem = get_job(&net.impatient_client(&[first])).unwrap_err();
     assert_eq!(problem.code, ErrorCode::ApiUnreachable);
 }

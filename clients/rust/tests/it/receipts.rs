@@ -1,66 +1,40 @@
-//! Goal: a valid receipt verifies, and any change makes it invalid. The fixtures come from a
-//! testnet of four validators, one of them faulty.
+//! Goal: a valid receipt verifies, and any change makes it invalid.
 
 use api::ErrorCode;
+use api::receipt::{CertifiedHeader, Receipt, decode_hex};
+use palisade_sdk::{Demand, ReceiptChecks, VerifiedReceipt};
 use proptest::prelude::*;
-use protocol::genesis::Genesis;
-use protocol::keys::SecretKey;
-use protocol::light_client::TrustedSet;
-use protocol::signed::Message as _;
-use protocol::units::{Height, Round};
-use protocol::vote::CertificateSignature;
-use testnet::home::{KeySource, NodeKeys};
-
-use super::*;
-use api::receipt::decode_hex;
 use protocol::block::Header;
+use protocol::digest::Digest;
+use protocol::genesis::Genesis;
 use protocol::light_client::CertifiedSet;
-use protocol::vote::CommitCertificate;
+use protocol::units::Height;
 
-const GENESIS: &[u8] = include_bytes!("../../tests/data/genesis.toml");
-/// Receipt of a job that settled after the faulty validator was jailed. The validator set had
-/// changed by then, so the trust path has one entry.
-const SETTLED: &[u8] = include_bytes!("../../tests/data/receipt.json");
-/// Receipt of the job in which the faulty validator revealed a wrong result. A vote of all
-/// validators resolved the dispute.
-const RESOLVED: &[u8] = include_bytes!("../../tests/data/resolved.json");
-/// The result of both jobs.
-const RESULT: &[u8] = include_bytes!("../../tests/data/result.bin");
+use crate::recorded::{GENESIS, RESOLVED, RESULT, SETTLED, VALIDATORS, certify, genesis, verified};
 
-/// Names of the validators in `GENESIS`.
-pub(crate) const VALIDATORS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
-
-fn genesis() -> Genesis {
-    Genesis::parse(GENESIS).unwrap()
+fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>) -> ReceiptChecks {
+    ReceiptChecks::of(receipt, genesis, &Demand { result, ..Demand::ANY_JOB })
 }
 
 fn is_valid(receipt: &[u8], genesis: &Genesis, result: Option<&[u8]>) -> bool {
-    Receipt::parse(receipt).is_ok_and(|receipt| verify(&receipt, genesis, result).ok())
+    VerifiedReceipt::verify(receipt, genesis, &Demand { result, ..Demand::ANY_JOB }).is_ok()
 }
 
-/// Creates a commit certificate for `header`, signed by the validators named in `voters`. The
-/// header names the genesis validators as the next validator set.
-pub(crate) fn certify(genesis: &Genesis, mut header: Header, voters: &[&str]) -> CertifiedSet {
-    let next_set = TrustedSet::of_genesis(genesis).set().clone();
-    header.next_set = next_set.digest();
-    let mut certificate = CommitCertificate {
-        height: header.height,
-        round: Round::ZERO,
-        block: header.id(),
-        signatures: Vec::new(),
-    };
-    for name in voters {
-        // Derive the keys of the fixtures' testnet, whose seed is 42. The operator key is not used.
-        let operator = SecretKey::from_bytes(&[1; 32]).unwrap();
-        let keys = NodeKeys::make(KeySource::Dev(42), name, operator).unwrap();
-        let vote = certificate.vote(keys.consensus.public());
-        certificate.signatures.push(CertificateSignature {
-            signer: vote.signer,
-            signature: keys.consensus.sign(&vote.signing_digest(&genesis.chain_id)),
-        });
+#[test]
+fn a_receipt_must_be_for_the_demanded_job_model_and_input() {
+    let (receipt, other_job) = (verified(SETTLED), verified(RESOLVED).job());
+    let (model, input) = (receipt.spec().model_root(), receipt.spec().input_root());
+    let all = Demand { model: Some(model), input: Some(input), ..Demand::job(receipt.job()) };
+    assert!(VerifiedReceipt::verify(SETTLED, &genesis(), &all).is_ok());
+    for (demand, cause) in [
+        (Demand { job: Some(other_job), ..all }, "job"),
+        (Demand { model: Some(Digest::ZERO), ..all }, "model"),
+        (Demand { input: Some(Digest::ZERO), ..all }, "input"),
+    ] {
+        let problem = VerifiedReceipt::verify(SETTLED, &genesis(), &demand).unwrap_err();
+        assert_eq!(problem.code, ErrorCode::ReceiptFalse);
+        assert!(problem.detail.starts_with(&format!("{cause}: the receipt is for ")), "{problem}");
     }
-    certificate.signatures.sort_by_key(|part| part.signer);
-    CertifiedSet { header, certificate, next_set }
 }
 
 #[test]

@@ -1,0 +1,260 @@
+//! Goal: no lie of a node is printed or written as a result. Method: the SDK's fake node serves
+//! recorded jobs with one lie. The command must fail for that reason, print no result and leave the
+//! working directory as it was.
+
+#[expect(dead_code, reason = "the faults for tests of payments are used in the SDK")]
+#[path = "../../../clients/rust/tests/it/fake_node.rs"]
+mod fake_node;
+#[path = "../../../clients/rust/tests/it/recorded.rs"]
+mod recorded;
+
+use std::path::PathBuf;
+use std::process::Output;
+
+use api::ErrorCode;
+use palisade_sdk::{SignedTx, Wallet};
+use protocol::digest::{Digest, JobId};
+use protocol::tx::{CancelJob, TxBody};
+use protocol::units::Height;
+use serde_json::{Value, json};
+
+use self::fake_node::{Blocks, FakeNode, example_file, example_model};
+use self::recorded::{GENESIS, RESOLVED, RESULT, SETTLED, genesis, verified};
+use crate::{assert_contains, assert_fails, palisade, problem, stdout};
+
+const WALLET: &str = "the user's own file";
+
+/// A fake node, and a user who has its genesis and a file `wallet.json` in the working directory.
+struct Setup {
+    dir: tempfile::TempDir,
+    node: FakeNode,
+    /// The id of the recorded job `SETTLED`.
+    job: String,
+}
+
+impl Setup {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        for (path, content) in
+            [("home/genesis.toml", GENESIS), ("work/wallet.json", WALLET.as_bytes())]
+        {
+            let path = dir.path().join(path);
+            std::fs::create_dir(path.parent().unwrap()).unwrap();
+            std::fs::write(path, content).unwrap();
+        }
+        let node = FakeNode::start(&Blocks::new(vec![Vec::new()].into()));
+        Self { dir, node, job: verified(SETTLED).job().to_string() }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn run(&self, args: &[&str]) -> Output {
+        let mut command = palisade(self.dir.path());
+        command.current_dir(self.path("work")).args(["--home", "../home", "--api", &self.node.url]);
+        command.args(args).output().unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns its document.
+    #[track_caller]
+    fn json(&self, args: &[&str]) -> Value {
+        let output = self.run(&[&["--output", "json"], args].concat());
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    /// Asserts that a command fails like this in every output format, and prints and writes nothing.
+    #[track_caller]
+    fn assert_refused(&self, args: &[&str], code: &str, exit: i32, reason: &str) {
+        for format in ["human", "json"] {
+            let output = self.run(&[&["--output", format], args].concat());
+            assert_contains(&assert_fails(&output, code, exit), "detail", reason);
+        }
+        self.assert_nothing_written();
+    }
+
+    #[track_caller]
+    fn assert_nothing_written(&self) {
+        let names = |dir: &str| -> Vec<_> {
+            let entries = std::fs::read_dir(self.path(dir)).into_iter().flatten();
+            entries.map(|entry| entry.unwrap().file_name()).collect()
+        };
+        assert_eq!(names("work"), ["wallet.json"]);
+        assert_eq!(std::fs::read_to_string(self.path("work/wallet.json")).unwrap(), WALLET);
+        assert!(names("out").is_empty());
+    }
+
+    /// Asserts that every command that reports the result of `job` fails like this.
+    #[track_caller]
+    fn assert_no_result(&self, job: &str, code: &str, exit: i32, reason: &str) {
+        for options in [&[][..], &["--no-receipt"], &["--output-dir", "../out"]] {
+            self.assert_refused(&[&["job", "watch", job], options].concat(), code, exit, reason);
+        }
+    }
+}
+
+#[test]
+fn an_honest_node_yields_outputs_and_a_receipt() {
+    let setup = Setup::new();
+    let job = setup.json(&["job", "watch", &setup.job[..8], "--output-dir", "../out"]);
+    assert_eq!((&job["schema"], &job["id"]), (&json!("palisade.job-watch/1"), &json!(setup.job)));
+    assert_eq!(job["receipt"]["verified"], true);
+    let read =
+        |file: &Value| std::fs::read(setup.path("work").join(file.as_str().unwrap())).unwrap();
+    assert_eq!(read(&job["receipt"]["file"]), SETTLED);
+    assert_eq!(read(&job["receipt"]["result"]), RESULT);
+    let output = job["outputs"][0]["name"].as_str().unwrap();
+    assert!(setup.path(&format!("out/{output}.npy")).exists());
+    assert_eq!(setup.json(&["job", "show", &setup.job])["verified"], true);
+    assert_eq!(setup.json(&["receipt", "fetch", &setup.job])["job"], setup.job);
+}
+
+#[test]
+fn a_true_receipt_of_another_job_fails_the_command() {
+    let setup = Setup::new();
+    setup.node.pass_off_another_job();
+    let reason = format!("job: the receipt is for {}", setup.job);
+    let other = verified(RESOLVED).job().to_string();
+    setup.assert_no_result(&other, "receipt.false", 8, &reason);
+    for command in [["receipt", "fetch"], ["job", "show"], ["job", "explain"]] {
+        setup.assert_refused(&[command[0], command[1], &other], "receipt.false", 8, &reason);
+    }
+
+    let (model, input) = (example_file("demo/echo.onnx"), example_file("demo/echo-x.npy"));
+    let mut submit = vec!["job", "submit", "--model", model.to_str().unwrap()];
+    submit.extend(["--input", input.to_str().unwrap(), "--no-estimate", "--fuel-limit", "1000"]);
+    submit.extend(["--expiry", "50", "--watch"]);
+    let output = setup.run(&submit);
+    assert_eq!(output.status.code(), Some(8), "{}", problem(&output));
+    assert_contains(&problem(&output), "detail", &reason);
+    assert_contains(&problem(&output), "hint", "Do not submit it again");
+    let printed = stdout(&output);
+    assert!(printed.starts_with("submitted ") && printed.lines().count() == 1, "{printed}");
+    setup.assert_nothing_written();
+}
+
+#[test]
+fn no_path_comes_from_a_response() {
+    let setup = Setup::new();
+    setup.node.edit("palisade.job/1", |job| job["id"] = json!("/../wallet"));
+    for job in [&setup.job, &setup.job[..8]] {
+        setup.assert_no_result(job, "api.bad_request", 2, "response is malformed");
+    }
+}
+
+#[test]
+fn forged_outputs_fail_the_command() {
+    let setup = Setup::new();
+    let mut forged = RESULT.to_vec();
+    *forged.last_mut().unwrap() ^= 1;
+    setup.node.replace("/output", 200, &forged);
+    setup.assert_no_result(&setup.job, "receipt.false", 8, "result: the result has root");
+    setup.assert_refused(&["receipt", "fetch", &setup.job], "receipt.false", 8, "result: ");
+}
+
+#[test]
+fn a_forged_certificate_fails_the_command() {
+    let setup = Setup::new();
+    let mut forged = api::receipt::Receipt::parse(SETTLED).unwrap();
+    forged.certificate = api::receipt::Receipt::parse(RESOLVED).unwrap().certificate;
+    setup.node.replace("/receipt", 200, &forged.to_bytes());
+    setup.assert_no_result(&setup.job, "receipt.false", 8, "certificate: ");
+    setup.assert_refused(&["receipt", "fetch", &setup.job], "receipt.false", 8, "certificate: ");
+}
+
+#[test]
+fn an_inflated_cost_fails_the_command() {
+    let setup = Setup::new();
+    setup.node.edit("palisade.job/1", |job| job["paid"] = json!("999000000"));
+    setup.assert_no_result(&setup.job, "receipt.false", 8, "paid: ");
+    setup.assert_refused(&["job", "show", &setup.job], "receipt.false", 8, "paid: ");
+}
+
+#[test]
+fn an_end_without_a_receipt_is_not_a_result() {
+    let setup = Setup::new();
+    setup.node.lie("/receipt", |_, _| fake_node::problem(ErrorCode::ReceiptNoPath));
+    setup.assert_no_result(&setup.job, "receipt.no_path", 3, "");
+    assert_eq!(setup.json(&["job", "show", &setup.job])["verified"], false);
+    assert!(stdout(&setup.run(&["job", "show", &setup.job])).contains("\nnot verified: "));
+}
+
+#[test]
+fn a_response_that_lacks_a_field_fails_the_command() {
+    let setup = Setup::new();
+    let show = ["account", "show", "client-0"];
+    assert_eq!(setup.json(&show)["balance"], "7");
+    for (schema, member) in [("palisade.account/1", "balance"), ("palisade.job/1", "paid")] {
+        setup.node.edit(schema, move |all| drop(all.as_object_mut().unwrap().remove(member)));
+    }
+    setup.assert_refused(&show, "api.bad_request", 2, "missing field `balance`");
+    setup.assert_no_result(&setup.job, "api.bad_request", 2, "missing field `paid`");
+}
+
+#[test]
+fn the_id_of_a_sent_transaction_is_computed_locally() {
+    let setup = Setup::new();
+    let (wallet, body) =
+        (Wallet::dev("client-0").unwrap(), TxBody::CancelJob(CancelJob { job: JobId::ZERO }));
+    let tx = SignedTx::sign(&genesis().chain_id, &wallet.key, 0, Height(1), body);
+    std::fs::write(setup.path("tx"), &tx.bytes).unwrap();
+    let (send, id) = (["tx", "send", "../tx"], tx.id.to_string());
+    assert_eq!(setup.json(&send)["id"], id);
+    setup.node.edit("palisade.tx-submit/1", |sent| sent["id"] = json!(Digest::ZERO.to_string()));
+    let in_doubt = api::Exit::InDoubt.code().into();
+    setup.assert_refused(&send, "tx.in_doubt", in_doubt, &format!("transaction {id} may be"));
+}
+
+#[test]
+fn another_model_under_a_name_fails_the_command() {
+    let setup = Setup::new();
+    let show = ["model", "show", "echo"];
+    setup.node.edit("palisade.model/1", |model| model["licence"] = json!("forged"));
+    assert_eq!(setup.json(&show)["licence"], "NOASSERTION", "the manifest is shown");
+    let digits = example_model("digits/digits").root().to_string();
+    setup.node.edit("palisade.models/1", move |list| list["models"][1]["root"] = json!(digits));
+    setup.assert_refused(&show, "api.bad_request", 2, "different model");
+}
+
+#[test]
+fn verify_receipt_names_and_demands_job_model_and_input() {
+    let setup = Setup::new();
+    std::fs::write(setup.path("receipt.json"), SETTLED).unwrap();
+    let verify = ["verify", "receipt", "../receipt.json"];
+    let spec = verified(SETTLED).spec().clone();
+    let (model, input) = (spec.model_root().to_string(), spec.input_root().to_string());
+    let demands = ["--job", &setup.job, "--model", &model, "--input", &input];
+    let (verdict, text) =
+        (setup.json(&[&verify[..], &demands].concat()), stdout(&setup.run(&verify)));
+    for (member, value) in [("job", &setup.job), ("model", &model), ("input", &input)] {
+        assert_eq!(verdict[member], *value);
+        assert!(text.contains(&format!("\n{member:<6} {value}")), "{text}");
+    }
+
+    let file = |name| example_file(name).display().to_string();
+    let (digits, echo) = (file("digits/digits.onnx"), file("demo/echo.onnx"));
+    let (sample, other_sample) =
+        (file("digits/samples/digit-00.npy"), file("digits/samples/digit-19.npy"));
+    assert_eq!(
+        setup.json(&[&verify[..], &["--model", &digits, "--input", &sample]].concat()),
+        verdict
+    );
+    let other_job = verified(RESOLVED).job().to_string();
+    for (demand, cause) in [
+        (&["--job", &other_job][..], "job"),
+        (&["--model", &echo], "model"),
+        (&["--model", &input], "model"),
+        (&["--input", &model], "input"),
+        (&["--model", &digits, "--input", &other_sample], "input"),
+    ] {
+        let output = setup.run(&[&["--output", "json"], &verify[..], demand].concat());
+        assert_eq!(
+            (output.status.code(), &problem(&output)["code"]),
+            (Some(8), &json!("receipt.false"))
+        );
+        let verdict: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!((&verdict["ok"], &verdict["cause"]), (&json!(false), &json!(cause)));
+        assert!(verdict["result_root"].is_null() && verdict["paid"].is_null(), "{verdict}");
+    }
+}

@@ -1,0 +1,59 @@
+//! Data recorded from a testnet of four validators, one of them faulty, and the keys to sign more
+//! blocks of its chain.
+
+use palisade_sdk::{Demand, VerifiedReceipt};
+use protocol::block::Header;
+use protocol::digest::{Tag, tagged_hash};
+use protocol::genesis::Genesis;
+use protocol::keys::SecretKey;
+use protocol::light_client::{CertifiedSet, TrustedSet};
+use protocol::signed::Message as _;
+use protocol::units::Round;
+use protocol::vote::{CertificateSignature, CommitCertificate};
+
+pub(crate) const GENESIS: &[u8] = include_bytes!("../../../../cli/tests/data/genesis.toml");
+/// Receipt of a job that settled after the faulty validator was jailed. The validator set had
+/// changed by then, so the trust path has one entry.
+pub(crate) const SETTLED: &[u8] = include_bytes!("../../../../cli/tests/data/receipt.json");
+/// Receipt of the job in which the faulty validator revealed a wrong result. A vote of all
+/// validators resolved the dispute.
+pub(crate) const RESOLVED: &[u8] = include_bytes!("../../../../cli/tests/data/resolved.json");
+/// The result of both jobs.
+pub(crate) const RESULT: &[u8] = include_bytes!("../../../../cli/tests/data/result.bin");
+
+/// Names of the validators in `GENESIS`.
+pub(crate) const VALIDATORS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
+/// The seed from which the testnet derived the keys of its validators.
+const SEED: u64 = 42;
+
+pub(crate) fn genesis() -> Genesis {
+    Genesis::parse(GENESIS).unwrap()
+}
+
+/// Verifies `SETTLED` or `RESOLVED`.
+pub(crate) fn verified(receipt: &[u8]) -> VerifiedReceipt {
+    VerifiedReceipt::verify(receipt, &genesis(), &Demand::ANY_JOB).unwrap()
+}
+
+/// Creates a commit certificate for `header`, signed by the validators named in `voters`. The
+/// header names the genesis validators as the next validator set.
+pub(crate) fn certify(genesis: &Genesis, mut header: Header, voters: &[&str]) -> CertifiedSet {
+    let next_set = TrustedSet::of_genesis(genesis).set().clone();
+    header.next_set = next_set.digest();
+    let mut certificate = CommitCertificate {
+        height: header.height,
+        round: Round::ZERO,
+        block: header.id(),
+        signatures: Vec::new(),
+    };
+    for name in voters {
+        let role = format!("{name}/consensus");
+        let secret = tagged_hash(Tag::DevKey, &[&SEED.to_be_bytes(), role.as_bytes()]);
+        let key = SecretKey::from_bytes(secret.as_bytes()).unwrap();
+        let vote = certificate.vote(key.public());
+        let signature = key.sign(&vote.signing_digest(&genesis.chain_id));
+        certificate.signatures.push(CertificateSignature { signer: vote.signer, signature });
+    }
+    certificate.signatures.sort_by_key(|part| part.signer);
+    CertifiedSet { header, certificate, next_set }
+}
