@@ -11,8 +11,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use prometheus::core::Collector;
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use palisade_metrics::{IntCounter, IntCounterVec, Registry};
 use protocol::digest::Digest;
 use protocol::units::Height;
 use storage::audit::record::AuditEntry;
@@ -81,20 +80,25 @@ impl AuditTrail {
         storage: StorageHandle,
         supervisor: Supervisor,
         registry: &Registry,
-    ) -> Result<Self, prometheus::Error> {
-        let records = IntCounterVec::new(
-            Opts::new("palisade_audit_records_total", "Audit records written"),
-            &["kind"],
+    ) -> Result<Self, palisade_metrics::Error> {
+        let (records, failures) = Self::register_metrics(registry)?;
+        Ok(Self { queue: Arc::default(), storage, supervisor, records, failures })
+    }
+
+    /// The counters of written records and of failed writes.
+    pub(crate) fn register_metrics(
+        registry: &Registry,
+    ) -> Result<(IntCounterVec, IntCounter), palisade_metrics::Error> {
+        let records = registry.counters(
+            "palisade_audit_records_total",
+            "Audit records written",
+            &[("kind", &[])],
         )?;
-        let failures = IntCounter::new(
+        let failures = registry.counter(
             "palisade_audit_write_failures_total",
             "Audit records that could not be written",
         )?;
-        let all: [Box<dyn Collector>; 2] = [Box::new(records.clone()), Box::new(failures.clone())];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        Ok(Self { queue: Arc::default(), storage, supervisor, records, failures })
+        Ok((records, failures))
     }
 
     /// Records that `actor` did `action` to `subject`; `actor` names a part of the node or a

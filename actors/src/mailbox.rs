@@ -26,7 +26,7 @@ use std::time::Instant;
 
 use actix::dev::channel::{AddressReceiver, channel};
 use actix::{Actor, Addr, ArbiterHandle, AsyncContext as _, Context, Handler, Message};
-use prometheus::{Histogram, IntCounterVec, IntGauge};
+use palisade_metrics::{Histogram, IntCounterVec, IntGauge};
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 

@@ -13,6 +13,7 @@ mod uploads;
 
 pub use build::{NodeParts, StartError, start};
 pub use handle::{NodeHandle, SubmitError};
+pub use metrics::register_metrics;
 pub use uploads::{BlobAccessError, ManifestPut};
 
 pub use crate::mailbox::AskError;

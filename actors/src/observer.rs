@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use prometheus::core::Collector;
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
+use palisade_metrics::{HistogramVec, IntCounterVec, Registry};
 use storage::exit::ExitKind;
 use storage::request::{Observer, SnapshotOutcome, StorePart};
 
@@ -42,27 +41,23 @@ impl StorageObserver {
     ///
     /// # Errors
     /// If the registry already has a metric with one of these names.
-    pub fn new(supervisor: Supervisor, registry: &Registry) -> Result<Self, prometheus::Error> {
-        let options = HistogramOpts::new(
+    pub fn new(
+        supervisor: Supervisor,
+        registry: &Registry,
+    ) -> Result<Self, palisade_metrics::Error> {
+        let flush = registry.histograms(
             "palisade_storage_flush_seconds",
             "Duration of a sync to disk, by store",
-        )
-        .buckets(vec![0.0002, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 1.0]);
-        let flush = HistogramVec::new(options, &["store"])?;
-        let collector: Box<dyn Collector> = Box::new(flush.clone());
-        registry.register(collector)?;
-        let options = Opts::new(
+            &[0.0002, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 1.0],
+            &[("store", &[])],
+        )?;
+        let outcomes =
+            [SnapshotOutcome::Written, SnapshotOutcome::Skipped, SnapshotOutcome::Failed];
+        let snapshots = registry.counters(
             "palisade_storage_snapshots_total",
             "Snapshots of the state that were due, by outcome",
-        );
-        let snapshots = IntCounterVec::new(options, &["outcome"])?;
-        let collector: Box<dyn Collector> = Box::new(snapshots.clone());
-        registry.register(collector)?;
-        // Creates each series, so that it is exported with the value zero from the start.
-        for outcome in [SnapshotOutcome::Written, SnapshotOutcome::Skipped, SnapshotOutcome::Failed]
-        {
-            snapshots.with_label_values(&[outcome_label(outcome)]);
-        }
+            &[("outcome", &outcomes.map(outcome_label))],
+        )?;
         Ok(Self { supervisor, flush, snapshots })
     }
 }

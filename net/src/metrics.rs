@@ -1,9 +1,7 @@
 //! Prometheus metrics of the network. Every combination of labels is created at zero on start, so
 //! that `rate()` also sees the first increment.
 
-use prometheus::{
-    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-};
+use palisade_metrics::{HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 use crate::bans::OPERATOR;
 use crate::event_queues::QUEUE_NAMES;
@@ -79,192 +77,105 @@ pub struct Metrics {
 /// Buckets of all histograms, in seconds.
 const BUCKETS: [f64; 10] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0];
 
-/// Creates metrics with all their label values, and registers them.
-struct MetricBuilder<'a>(&'a Registry);
-
-impl MetricBuilder<'_> {
-    fn counters(
-        &self,
-        name: &str,
-        help: &str,
-        labels: &[&str],
-        values: &[&[&str]],
-    ) -> prometheus::Result<IntCounterVec> {
-        let counters = IntCounterVec::new(Opts::new(name, help), labels)?;
-        for combination in combinations(values) {
-            counters.with_label_values(&combination);
-        }
-        self.0.register(Box::new(counters.clone()))?;
-        Ok(counters)
-    }
-
-    fn gauges(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-        values: &[&str],
-    ) -> prometheus::Result<IntGaugeVec> {
-        let gauges = IntGaugeVec::new(Opts::new(name, help), &[label])?;
-        for value in values {
-            gauges.with_label_values(&[*value]);
-        }
-        self.0.register(Box::new(gauges.clone()))?;
-        Ok(gauges)
-    }
-
-    fn histograms(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-        values: &[&str],
-    ) -> prometheus::Result<HistogramVec> {
-        let opts = HistogramOpts::new(name, help).buckets(BUCKETS.to_vec());
-        let histograms = HistogramVec::new(opts, &[label])?;
-        for value in values {
-            histograms.with_label_values(&[*value]);
-        }
-        self.0.register(Box::new(histograms.clone()))?;
-        Ok(histograms)
-    }
-
-    fn counter(&self, name: &str, help: &str) -> prometheus::Result<IntCounter> {
-        let counter = IntCounter::new(name, help)?;
-        self.0.register(Box::new(counter.clone()))?;
-        Ok(counter)
-    }
-}
-
-/// All combinations of label values, with one value from each list.
-fn combinations<'a>(values: &[&[&'a str]]) -> Vec<Vec<&'a str>> {
-    values.iter().fold(vec![Vec::new()], |prefixes, column| {
-        prefixes
-            .iter()
-            .flat_map(|prefix| {
-                column.iter().map(|value| {
-                    let mut row = prefix.clone();
-                    row.push(*value);
-                    row
-                })
-            })
-            .collect()
-    })
-}
-
 impl Metrics {
     /// Creates and registers all metrics.
     ///
     /// # Errors
     /// If one of the metric names is already registered.
-    pub fn new(registry: &Registry) -> prometheus::Result<Self> {
-        let build = MetricBuilder(registry);
+    pub fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         let topics = Topic::ALL.map(Topic::name);
         let protocols = RequestProtocol::ALL.map(RequestProtocol::name);
+        let directions = [INBOUND, OUTBOUND];
         let mut reasons: Vec<&str> = Offence::ALL.map(Offence::name).to_vec();
         reasons.push(OPERATOR);
-        let banned_peers =
-            IntGauge::new("palisade_p2p_banned_peers", "Peers that are currently banned.")?;
-        registry.register(Box::new(banned_peers.clone()))?;
         Ok(Self {
-            peers: build.gauges(
+            peers: registry.gauges(
                 "palisade_p2p_peers",
                 "Peers that completed the handshake, by connection direction.",
-                "direction",
-                &[INBOUND, OUTBOUND],
+                &[("direction", &directions)],
             )?,
-            flooding_peers: build.gauges(
+            flooding_peers: registry.gauges(
                 "palisade_p2p_flooding_peers",
                 "Connected peers muted or quarantined for excessive or invalid gossip.",
-                "standing",
-                &FLOODING_STANDINGS,
+                &[("standing", &FLOODING_STANDINGS)],
             )?,
-            mesh_peers: build.gauges(
+            mesh_peers: registry.gauges(
                 "palisade_p2p_gossip_mesh_peers",
                 "Peers in the gossip mesh.",
-                "topic",
-                &topics,
+                &[("topic", &topics)],
             )?,
-            messages: build.counters(
+            messages: registry.counters(
                 "palisade_p2p_messages_total",
                 "Gossip messages by outcome.",
-                &["topic", "direction", "outcome"],
-                &[&topics, &[INBOUND, OUTBOUND], &MESSAGE_OUTCOMES],
+                &[("topic", &topics), ("direction", &directions), ("outcome", &MESSAGE_OUTCOMES)],
             )?,
-            bytes: build.counters(
+            bytes: registry.counters(
                 "palisade_p2p_bytes_total",
                 "Payload bytes of gossip and requests.",
-                &["direction"],
-                &[&[INBOUND, OUTBOUND]],
+                &[("direction", &directions)],
             )?,
-            rate_limited: build.counters(
+            rate_limited: registry.counters(
                 "palisade_p2p_rate_limited_total",
                 "Messages and requests above a rate limit.",
-                &["scope"],
-                &[&RATE_SCOPES],
+                &[("scope", &RATE_SCOPES)],
             )?,
-            bans: build.counters(
+            bans: registry.counters(
                 "palisade_p2p_bans_total",
                 "Bans of peers, including short ones (refusals), by reason.",
-                &["reason"],
-                &[&reasons],
+                &[("reason", &reasons)],
             )?,
-            banned_peers,
-            handshake_failures: build.counters(
+            banned_peers: registry
+                .gauge("palisade_p2p_banned_peers", "Peers that are currently banned.")?,
+            handshake_failures: registry.counters(
                 "palisade_p2p_handshake_failures_total",
                 "Connections that failed before the handshake was complete.",
-                &["transport", "reason"],
-                &[&TRANSPORTS, &HANDSHAKE_FAILURES],
+                &[("transport", &TRANSPORTS), ("reason", &HANDSHAKE_FAILURES)],
             )?,
-            validation_seconds: build.histograms(
+            validation_seconds: registry.histograms(
                 "palisade_p2p_message_validation_seconds",
                 "Time from the receipt of a message to its validation result.",
-                "topic",
-                &topics,
+                &BUCKETS,
+                &[("topic", &topics)],
             )?,
-            connections_refused: build.counters(
+            connections_refused: registry.counters(
                 "palisade_p2p_connections_refused_total",
                 "Inbound connections refused, or evicted for others.",
-                &["reason"],
-                &[&REFUSAL_REASONS],
+                &[("reason", &REFUSAL_REASONS)],
             )?,
-            queue_dropped: build.counters(
+            queue_dropped: registry.counters(
                 "palisade_p2p_lane_dropped_total",
                 "Events dropped because their queue was full.",
-                &["lane"],
-                &[&QUEUE_NAMES],
+                &[("lane", &QUEUE_NAMES)],
             )?,
-            queue_depth: build.gauges(
+            queue_depth: registry.gauges(
                 "palisade_p2p_lane_depth",
                 "Events waiting in a queue.",
-                "lane",
-                &QUEUE_NAMES,
+                &[("lane", &QUEUE_NAMES)],
             )?,
-            requests: build.counters(
+            requests: registry.counters(
                 "palisade_p2p_requests_total",
                 "Requests made and served.",
-                &["protocol", "outcome"],
-                &[&protocols, &REQUEST_OUTCOMES],
+                &[("protocol", &protocols), ("outcome", &REQUEST_OUTCOMES)],
             )?,
-            request_seconds: build.histograms(
+            request_seconds: registry.histograms(
                 "palisade_p2p_request_seconds",
                 "Time from sending a request to its response or failure.",
-                "protocol",
-                &protocols,
+                &BUCKETS,
+                &[("protocol", &protocols)],
             )?,
-            gossip_redials: build.counter(
+            gossip_redials: registry.counter(
                 "palisade_p2p_gossip_redials_total",
                 "Connections closed because gossip had stopped on them.",
             )?,
-            pull_repairs: build.counter(
+            pull_repairs: registry.counter(
                 "palisade_p2p_pull_repairs_total",
                 "Votes and proposals that gossip did not deliver and a request recovered.",
             )?,
-            verify_wait_seconds: build.histograms(
+            verify_wait_seconds: registry.histograms(
                 "palisade_p2p_verify_wait_seconds",
                 "Time a message spent in the signature verification pool.",
-                "lane",
-                &topics,
+                &BUCKETS,
+                &[("lane", &topics)],
             )?,
         })
     }

@@ -29,3 +29,5 @@ pub mod problem;
 pub mod run;
 mod server;
 pub mod tls;
+
+pub use server::metric_families;

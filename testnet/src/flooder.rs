@@ -56,7 +56,7 @@ impl Flooder {
             config.static_peers.push(node.p2p.parse().context("a node's address")?);
         }
         let node = NodeInterface::without_chain(Arc::new(NullPeerStore));
-        let metrics = Metrics::new(&prometheus::Registry::new())?;
+        let metrics = Metrics::new(&palisade_metrics::Registry::new())?;
         let (handle, queues) = ::net::start(config, node, metrics)?;
         Ok(Self { handle, key, chain, _queues: queues })
     }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use ledger::AppliedBlock;
-use prometheus::core::Collector;
-use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntGauge, Registry};
+use palisade_metrics::{Gauge, Histogram, IntCounter, IntGauge, Registry};
 use protocol::block::Header;
 use protocol::digest::ValidatorId;
 use protocol::units::{Height, Round, TimeMs};
@@ -50,48 +49,34 @@ fn to_seconds(time: TimeMs) -> f64 {
 }
 
 impl ConsensusMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let interval = HistogramOpts::new(
-            "palisade_consensus_commit_interval_seconds",
-            "Time between consecutive blocks, by their header timestamps",
-        )
-        .buckets(vec![0.1, 0.25, 0.5, 0.75, 1.0, 2.0, 5.0, 10.0, 30.0]);
-        let metrics = Self {
-            height: IntGauge::new("palisade_consensus_height", "Current consensus height")?,
-            round: IntGauge::new("palisade_consensus_round", "Current consensus round")?,
-            committed_at: Gauge::new(
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        Ok(Self {
+            height: registry.gauge("palisade_consensus_height", "Current consensus height")?,
+            round: registry.gauge("palisade_consensus_round", "Current consensus round")?,
+            committed_at: registry.float_gauge(
                 "palisade_consensus_last_commit_timestamp_seconds",
                 "Time when this node committed its last block",
             )?,
-            interval: Histogram::with_opts(interval)?,
-            rounds_failed: IntCounter::new(
+            interval: registry.histogram(
+                "palisade_consensus_commit_interval_seconds",
+                "Time between consecutive blocks, by their header timestamps",
+                &[0.1, 0.25, 0.5, 0.75, 1.0, 2.0, 5.0, 10.0, 30.0],
+            )?,
+            rounds_failed: registry.counter(
                 "palisade_consensus_rounds_failed_total",
                 "Rounds that ended without a decision",
             )?,
-            online_stake: Gauge::new(
+            online_stake: registry.float_gauge(
                 "palisade_consensus_online_stake_ratio",
                 "Share of the voting power that recently signed a commit or built a block",
             )?,
-            missed_signatures: IntCounter::new(
+            missed_signatures: registry.counter(
                 "palisade_consensus_missed_signatures_total",
                 "Commits without this validator's signature while it was in the set",
             )?,
             last_header_time: None,
             last_seen: BTreeMap::new(),
-        };
-        let all: [Box<dyn Collector>; 7] = [
-            Box::new(metrics.height.clone()),
-            Box::new(metrics.round.clone()),
-            Box::new(metrics.committed_at.clone()),
-            Box::new(metrics.interval.clone()),
-            Box::new(metrics.rounds_failed.clone()),
-            Box::new(metrics.online_stake.clone()),
-            Box::new(metrics.missed_signatures.clone()),
-        ];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        Ok(metrics)
+        })
     }
 
     pub(crate) fn set_round(&self, height: Height, round: Round) {

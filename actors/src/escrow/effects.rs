@@ -1,7 +1,6 @@
 //! Effects of the escrow actor: writes audit records and updates metrics.
 
-use prometheus::core::Collector;
-use prometheus::{IntCounterVec, Opts, Registry};
+use palisade_metrics::{IntCounterVec, Registry};
 use protocol::digest::Address;
 use protocol::events::Event;
 use protocol::units::Amount;
@@ -21,27 +20,17 @@ pub(crate) struct EscrowMetrics {
 }
 
 impl EscrowMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counters = |name: &str, help: &str, kinds: &[&str]| {
-            let counters = IntCounterVec::new(Opts::new(name, help), &["kind"])?;
-            let collector: Box<dyn Collector> = Box::new(counters.clone());
-            registry.register(collector)?;
-            // Create each series, so that it is exported as zero before its first event.
-            for kind in kinds {
-                counters.with_label_values(&[*kind]);
-            }
-            Ok::<_, prometheus::Error>(counters)
-        };
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         Ok(Self {
-            flow: counters(
+            flow: registry.counters(
                 "palisade_escrow_flow_upal_total",
                 "Amount that has passed through escrow since the node started",
-                &["locked", "released", "refunded", "burned"],
+                &[("kind", &["locked", "released", "refunded", "burned"])],
             )?,
-            own: counters(
+            own: registry.counters(
                 "palisade_escrow_own_upal_total",
                 "Amount locked by, paid to or refunded to the operator since the node started",
-                &["locked", "released", "refunded"],
+                &[("kind", &["locked", "released", "refunded"])],
             )?,
         })
     }

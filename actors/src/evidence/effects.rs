@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use prometheus::core::Collector;
-use prometheus::{IntCounterVec, IntGauge, Opts, Registry};
+use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use protocol::digest::{Digest, EvidenceId};
 use protocol::signed::Signed;
 use protocol::units::Height;
@@ -27,28 +26,19 @@ pub(crate) struct EvidenceMetrics {
 }
 
 impl EvidenceMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let metrics = Self {
-            evidence: IntCounterVec::new(
-                Opts::new(
-                    "palisade_slashing_evidence_total",
-                    "Evidence of equivocation that this node stored or submitted",
-                ),
-                &["offence", "outcome"],
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        Ok(Self {
+            evidence: registry.counters(
+                "palisade_slashing_evidence_total",
+                "Evidence of equivocation that this node stored or submitted",
+                &[
+                    ("offence", &["double_vote", "double_proposal"]),
+                    ("outcome", &["kept", "submitted"]),
+                ],
             )?,
-            open: IntGauge::new("palisade_evidence_open", "Evidence not yet included in a block")?,
-        };
-        let all: [Box<dyn Collector>; 2] =
-            [Box::new(metrics.evidence.clone()), Box::new(metrics.open.clone())];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        for offence in ["double_vote", "double_proposal"] {
-            for outcome in ["kept", "submitted"] {
-                metrics.evidence.with_label_values(&[offence, outcome]);
-            }
-        }
-        Ok(metrics)
+            open: registry
+                .gauge("palisade_evidence_open", "Evidence not yet included in a block")?,
+        })
     }
 }
 

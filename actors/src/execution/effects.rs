@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use prometheus::core::Collector;
-use prometheus::{Histogram, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+use palisade_metrics::{Histogram, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use protocol::digest::{Digest, sha256};
 use protocol::job::SeatRef;
 
@@ -42,54 +41,37 @@ pub(crate) struct ExecutionMetrics {
 }
 
 impl ExecutionMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let histogram = |name, help, buckets: &[f64]| {
-            Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.to_vec()))
-        };
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
         let mib = f64::from(1 << 20);
-        let metrics = Self {
-            executions: IntCounterVec::new(
-                Opts::new("palisade_sandbox_executions_total", "Model runs by outcome"),
-                &["outcome"],
+        Ok(Self {
+            executions: registry.counters(
+                "palisade_sandbox_executions_total",
+                "Model runs by outcome",
+                &[("outcome", &OUTCOMES)],
             )?,
-            seconds: histogram(
+            seconds: registry.histogram(
                 "palisade_sandbox_execution_seconds",
                 "Elapsed time of a run",
                 &[0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 100.0],
             )?,
-            setup: histogram(
+            setup: registry.histogram(
                 "palisade_sandbox_setup_seconds",
                 "Time from the request until the sandboxed program starts",
                 &[0.001, 0.002, 0.005, 0.01, 0.05, 0.5],
             )?,
-            memory: histogram(
+            memory: registry.histogram(
                 "palisade_sandbox_peak_memory_bytes",
                 "Peak memory usage of a run",
                 &[16.0 * mib, 64.0 * mib, 128.0 * mib, 256.0 * mib, 512.0 * mib, 2_048.0 * mib],
             )?,
-            running: IntGauge::new("palisade_sandbox_running", "Runs queued or in progress")?,
-            slots: IntGauge::new("palisade_sandbox_slots", "Maximum concurrent runs")?,
-            tier: IntGaugeVec::new(
-                Opts::new("palisade_sandbox_tier", "1 for the isolation tier in use"),
-                &["tier"],
+            running: registry.gauge("palisade_sandbox_running", "Runs queued or in progress")?,
+            slots: registry.gauge("palisade_sandbox_slots", "Maximum concurrent runs")?,
+            tier: registry.gauges(
+                "palisade_sandbox_tier",
+                "1 for the isolation tier in use",
+                &[("tier", &[])],
             )?,
-        };
-        let all: [Box<dyn Collector>; 7] = [
-            Box::new(metrics.executions.clone()),
-            Box::new(metrics.seconds.clone()),
-            Box::new(metrics.setup.clone()),
-            Box::new(metrics.memory.clone()),
-            Box::new(metrics.running.clone()),
-            Box::new(metrics.slots.clone()),
-            Box::new(metrics.tier.clone()),
-        ];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        for outcome in OUTCOMES {
-            metrics.executions.with_label_values(&[outcome]);
-        }
-        Ok(metrics)
+        })
     }
 
     /// Sets the number of slots and the sandbox tier, which is the level of isolation in use.

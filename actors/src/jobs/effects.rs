@@ -7,8 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use prometheus::core::Collector;
-use prometheus::{IntCounterVec, IntGauge, Opts, Registry};
+use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use protocol::digest::{Digest, JobId, ValidatorId, sha256};
 use protocol::events::Event;
 use protocol::job::SeatRef;
@@ -42,41 +41,25 @@ pub(crate) struct JobsMetrics {
 }
 
 impl JobsMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let metrics = Self {
-            stages: IntCounterVec::new(
-                Opts::new("palisade_jobs_total", "Jobs that entered a stage"),
-                &["stage"],
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        Ok(Self {
+            stages: registry.counters(
+                "palisade_jobs_total",
+                "Jobs that entered a stage",
+                &[("stage", &["queued", "assigned", "whole_set"])],
             )?,
-            settled: IntCounterVec::new(
-                Opts::new("palisade_jobs_settled_total", "Jobs that ended"),
-                &["outcome"],
+            settled: registry.counters(
+                "palisade_jobs_settled_total",
+                "Jobs that ended",
+                &[("outcome", &["paid", "refunded", "failed"])],
             )?,
-            queue: IntGauge::new(
+            queue: registry.gauge(
                 "palisade_jobs_queue_depth",
                 "Committee seats of this validator that wait for files or a sandbox slot",
             )?,
-            past_deadline: IntGauge::new(
-                "palisade_jobs_past_deadline",
-                "Open jobs whose deadline has passed",
-            )?,
-        };
-        let all: [Box<dyn Collector>; 4] = [
-            Box::new(metrics.stages.clone()),
-            Box::new(metrics.settled.clone()),
-            Box::new(metrics.queue.clone()),
-            Box::new(metrics.past_deadline.clone()),
-        ];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        for stage in ["queued", "assigned", "whole_set"] {
-            metrics.stages.with_label_values(&[stage]);
-        }
-        for outcome in ["paid", "refunded", "failed"] {
-            metrics.settled.with_label_values(&[outcome]);
-        }
-        Ok(metrics)
+            past_deadline: registry
+                .gauge("palisade_jobs_past_deadline", "Open jobs whose deadline has passed")?,
+        })
     }
 
     pub(crate) fn set_waiting(&self, count: usize) {

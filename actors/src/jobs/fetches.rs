@@ -64,7 +64,7 @@ impl FetchRequests {
 
 #[cfg(test)]
 mod tests {
-    use prometheus::Registry;
+    use palisade_metrics::Registry;
     use protocol::digest::Digest;
 
     use super::*;

@@ -1,7 +1,6 @@
 //! Prometheus metrics of the actors' mailboxes: depth, dropped messages and latency, by actor.
 
-use prometheus::core::Collector;
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};
+use palisade_metrics::{HistogramVec, IntCounterVec, IntGaugeVec, Label, Registry};
 
 /// Metrics of all mailboxes of one node.
 #[derive(Clone, Debug)]
@@ -14,38 +13,33 @@ pub(crate) struct MailboxMetrics {
 }
 
 impl MailboxMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let actor = &["actor"];
-        let seconds = vec![0.0001, 0.001, 0.01, 0.1, 1.0, 10.0];
-        let histogram = |name, help| {
-            HistogramVec::new(HistogramOpts::new(name, help).buckets(seconds.clone()), actor)
-        };
-        let metrics = Self {
-            depth: IntGaugeVec::new(
-                Opts::new("palisade_actor_mailbox_depth", "Messages waiting"),
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        let actor: &[Label<'_>] = &[("actor", &[])];
+        let seconds = &[0.0001, 0.001, 0.01, 0.1, 1.0, 10.0];
+        Ok(Self {
+            depth: registry.gauges("palisade_actor_mailbox_depth", "Messages waiting", actor)?,
+            capacity: registry.gauges(
+                "palisade_actor_mailbox_capacity",
+                "Messages that may wait",
                 actor,
             )?,
-            capacity: IntGaugeVec::new(
-                Opts::new("palisade_actor_mailbox_capacity", "Messages that may wait"),
+            shed: registry.counters(
+                "palisade_actor_shed_total",
+                "Messages dropped by a full mailbox",
+                &[("actor", &[]), ("message", &[])],
+            )?,
+            wait: registry.histograms(
+                "palisade_actor_wait_seconds",
+                "Time from sending to handling",
+                seconds,
                 actor,
             )?,
-            shed: IntCounterVec::new(
-                Opts::new("palisade_actor_shed_total", "Messages dropped by a full mailbox"),
-                &["actor", "message"],
+            handle: registry.histograms(
+                "palisade_actor_handle_seconds",
+                "Time in the handler",
+                seconds,
+                actor,
             )?,
-            wait: histogram("palisade_actor_wait_seconds", "Time from sending to handling")?,
-            handle: histogram("palisade_actor_handle_seconds", "Time in the handler")?,
-        };
-        let all: [Box<dyn Collector>; 5] = [
-            Box::new(metrics.depth.clone()),
-            Box::new(metrics.capacity.clone()),
-            Box::new(metrics.shed.clone()),
-            Box::new(metrics.wait.clone()),
-            Box::new(metrics.handle.clone()),
-        ];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        Ok(metrics)
+        })
     }
 }

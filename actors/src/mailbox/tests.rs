@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::mpsc as std_mpsc;
 
 use actix::{Arbiter, System};
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use prometheus::core::Collector as _;
 use tokio::sync::mpsc;
 

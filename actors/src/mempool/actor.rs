@@ -9,8 +9,7 @@ use std::time::Instant;
 
 use consensus::Load;
 use net::TxEvent;
-use prometheus::core::Collector;
-use prometheus::{IntCounterVec, IntGauge, Opts, Registry};
+use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use protocol::digest::TxId;
 use protocol::signed::Verified;
 use protocol::tx::{Tx, TxKind};
@@ -37,28 +36,16 @@ impl MempoolMetrics {
     ///
     /// # Errors
     /// If a metric of the same name is registered already.
-    pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let metrics = Self {
-            waiting: IntGauge::new("palisade_mempool_transactions", "Transactions waiting")?,
-            admissions: IntCounterVec::new(
-                Opts::new(
-                    "palisade_mempool_admissions_total",
-                    "Transactions offered to the mempool, by source and outcome",
-                ),
-                &["source", "outcome"],
+    pub fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        let sources = [TxSource::Api, TxSource::Actor, TxSource::Peer].map(TxSource::name);
+        Ok(Self {
+            waiting: registry.gauge("palisade_mempool_transactions", "Transactions waiting")?,
+            admissions: registry.counters(
+                "palisade_mempool_admissions_total",
+                "Transactions offered to the mempool, by source and outcome",
+                &[("source", &sources), ("outcome", &["admitted", "known", "refused"])],
             )?,
-        };
-        let all: [Box<dyn Collector>; 2] =
-            [Box::new(metrics.waiting.clone()), Box::new(metrics.admissions.clone())];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        for source in [TxSource::Api, TxSource::Actor, TxSource::Peer] {
-            for outcome in ["admitted", "known", "refused"] {
-                metrics.admissions.with_label_values(&[source.name(), outcome]);
-            }
-        }
-        Ok(metrics)
+        })
     }
 
     fn count(&self, source: TxSource, admission: &AdmissionResult) {

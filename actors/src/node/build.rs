@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::{EventQueues, PeerStore};
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use protocol::genesis::Genesis;
 use protocol::keys::KeyError;
 use protocol::light_client::Checkpoint;
@@ -90,7 +90,7 @@ pub enum StartError {
     Net(#[from] net::StartError),
     /// A metric is registered twice.
     #[error("metrics: {0}")]
-    Metrics(#[from] prometheus::Error),
+    Metrics(#[from] palisade_metrics::Error),
     #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
     #[error(transparent)]

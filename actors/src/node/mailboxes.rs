@@ -3,7 +3,7 @@
 //! A mailbox without room for a vital message stops the node (see `MessageClass`). Messages of
 //! peers use none of this capacity: they wait in the queues of the network.
 
-use prometheus::Registry;
+use palisade_metrics::Registry;
 
 use crate::agreement::actor::ConsensusActor;
 use crate::blob_fetch::actor::BlobFetchActor;
@@ -79,7 +79,7 @@ pub(super) struct Mailboxes {
 pub(super) fn create(
     registry: &Registry,
     supervisor: &Supervisor,
-) -> Result<(ActorHandles, Mailboxes), prometheus::Error> {
+) -> Result<(ActorHandles, Mailboxes), palisade_metrics::Error> {
     let factory = MailboxFactory::new(MailboxMetrics::new(registry)?, supervisor.clone());
     let (consensus, consensus_mailbox) = factory.mailbox("consensus", CONSENSUS);
     let (mempool, mempool_mailbox) = factory.mailbox("mempool", MEMPOOL);

@@ -1,14 +1,18 @@
 //! Registration of the actors' metrics.
 
-use prometheus::{Error, Registry};
+use palisade_metrics::{Error, Registry};
 
 use crate::agreement::metrics::ConsensusMetrics;
+use crate::audit::AuditTrail;
 use crate::escrow::effects::EscrowMetrics;
 use crate::evidence::effects::EvidenceMetrics;
 use crate::execution::effects::ExecutionMetrics;
 use crate::jobs::effects::JobsMetrics;
+use crate::mailbox::MailboxMetrics;
 use crate::mempool::actor::MempoolMetrics;
+use crate::observer::StorageObserver;
 use crate::staking::effects::StakingMetrics;
+use crate::supervisor::Supervisor;
 
 pub(super) struct Metrics {
     pub(super) consensus: ConsensusMetrics,
@@ -34,4 +38,17 @@ impl Metrics {
             net: net::Metrics::new(registry)?,
         })
     }
+}
+
+/// Registers the metrics of the actors, the network and storage without starting a node, so that
+/// they can be listed.
+///
+/// # Errors
+/// If a metric of the same name is registered already.
+pub fn register_metrics(registry: &Registry) -> Result<(), Error> {
+    Metrics::new(registry)?;
+    MailboxMetrics::new(registry)?;
+    AuditTrail::register_metrics(registry)?;
+    StorageObserver::new(Supervisor::new(), registry)?;
+    Ok(())
 }

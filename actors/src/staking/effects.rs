@@ -2,8 +2,7 @@
 //! writes audit records and sends heartbeats.
 
 use net::{NetHandle, ValidatorIdentity};
-use prometheus::core::Collector;
-use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+use palisade_metrics::{IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use protocol::digest::ValidatorId;
 use protocol::events::JailCause;
 use protocol::tx::TxBody;
@@ -27,62 +26,32 @@ pub(crate) struct StakingMetrics {
 }
 
 impl StakingMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let metrics = Self {
-            state: IntGaugeVec::new(
-                Opts::new(
-                    "palisade_validator_state",
-                    "1 for the current state of this node's validator",
-                ),
-                &["state"],
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        let offences = ["double_vote", "double_proposal", "wrong_result", "wrong_juror"];
+        Ok(Self {
+            state: registry.gauges(
+                "palisade_validator_state",
+                "1 for the current state of this node's validator",
+                &[("state", &[])],
             )?,
-            stake: IntGauge::new(
-                "palisade_validator_stake_upal",
-                "Bonded stake of this node's validator",
+            stake: registry
+                .gauge("palisade_validator_stake_upal", "Bonded stake of this node's validator")?,
+            last_jail: registry.gauges(
+                "palisade_validator_last_jail",
+                "1 for the cause of this validator's last jailing since the node started",
+                &[("cause", &JAIL_CAUSES.map(JailCause::name))],
             )?,
-            last_jail: IntGaugeVec::new(
-                Opts::new(
-                    "palisade_validator_last_jail",
-                    "1 for the cause of this validator's last jailing since the node started",
-                ),
-                &["cause"],
+            slashes: registry.counters(
+                "palisade_slashing_slashes_total",
+                "Slashes of any validator in committed blocks",
+                &[("offence", &offences), ("self", &["true", "false"])],
             )?,
-            slashes: IntCounterVec::new(
-                Opts::new(
-                    "palisade_slashing_slashes_total",
-                    "Slashes of any validator in committed blocks",
-                ),
-                &["offence", "self"],
+            slashed: registry.counters(
+                "palisade_slashing_slashed_upal_total",
+                "Stake slashed from any validator in committed blocks",
+                &[("offence", &offences)],
             )?,
-            slashed: IntCounterVec::new(
-                Opts::new(
-                    "palisade_slashing_slashed_upal_total",
-                    "Stake slashed from any validator in committed blocks",
-                ),
-                &["offence"],
-            )?,
-        };
-        let all: [Box<dyn Collector>; 5] = [
-            Box::new(metrics.state.clone()),
-            Box::new(metrics.stake.clone()),
-            Box::new(metrics.last_jail.clone()),
-            Box::new(metrics.slashes.clone()),
-            Box::new(metrics.slashed.clone()),
-        ];
-        for collector in all {
-            registry.register(collector)?;
-        }
-        // Creates each series, so that it is exported with the value zero from the start.
-        for cause in JAIL_CAUSES {
-            metrics.last_jail.with_label_values(&[cause.name()]);
-        }
-        for offence in ["double_vote", "double_proposal", "wrong_result", "wrong_juror"] {
-            metrics.slashed.with_label_values(&[offence]);
-            for own in ["true", "false"] {
-                metrics.slashes.with_label_values(&[offence, own]);
-            }
-        }
-        Ok(metrics)
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
 use actors::observer::StorageObserver;
 use actors::supervisor::Supervisor;
 use net::{JsonPeerStore, Multiaddr, NodeKey, Role};
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use protocol::digest::sha256;
 use protocol::genesis::Genesis;
 use protocol::keys::SecretKey;

@@ -14,7 +14,7 @@ use net::{
     BlobRequest, Config, ConsensusEvent, EventQueues, Metrics, Multiaddr, NetHandle, NetworkView,
     NodeInterface, NodeKey, PeerProof, Role, TcpSecurity, Topic, ValidatorIdentity, start,
 };
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use protocol::block::Header;
 use protocol::codec::encode;
 use protocol::digest::{BlockId, Digest, Tag, ValidatorId, sha256, tagged_hash};

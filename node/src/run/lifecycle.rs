@@ -17,7 +17,7 @@ use api::{ErrorCode, Exit, Problem};
 use clap::ColorChoice;
 use keystore::file;
 use net::JsonPeerStore;
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use protocol::keys::PublicKey;
 use storage::Storage;
 use storage::open::Recovered;

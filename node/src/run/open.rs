@@ -12,7 +12,7 @@ use anyhow::Result;
 use api::{ErrorCode, Exit, Problem, refuse};
 use keystore::file::KeyFile;
 use keystore::{KeyRole, file, password};
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use protocol::keys::SecretKey;
 use protocol::vrf::VrfSecretKey;
 use sandbox::{Degradation, Program, Sandbox, SandboxConfig};

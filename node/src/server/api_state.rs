@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use actors::node::NodeHandle;
 use actors::snapshot::ChainSnapshot;
 use api::auth::UsedNonces;
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use protocol::digest::ValidatorId;
 use protocol::params::Params;
 

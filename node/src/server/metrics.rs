@@ -8,9 +8,9 @@ use std::time::Duration;
 use actors::snapshot::ChainSnapshot;
 use actors::supervisor::HaltReason;
 use api::ErrorCode;
-use prometheus::{
-    Gauge, GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
-    Opts, Registry,
+use palisade_metrics::{
+    DEFAULT_BUCKETS, Family, Gauge, GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGauge,
+    IntGaugeVec, Registry,
 };
 use protocol::keys::PublicKey;
 use storage::disk;
@@ -51,150 +51,99 @@ const SYNC_STATES: [&str; 3] = ["synced", "syncing", "stalled"];
 const VALIDATOR_STATES: [&str; 6] =
     ["active", "jailed", "tombstoned", "gone", "activating", "below_min_bond"];
 
-fn gauge_vec(
-    registry: &Registry,
-    name: &str,
-    help: &str,
-    labels: &[&str],
-) -> prometheus::Result<IntGaugeVec> {
-    let metric = IntGaugeVec::new(Opts::new(name, help), labels)?;
-    registry.register(Box::new(metric.clone()))?;
-    Ok(metric)
-}
-
-fn gauge(registry: &Registry, name: &str, help: &str) -> prometheus::Result<Gauge> {
-    let metric = Gauge::new(name, help)?;
-    registry.register(Box::new(metric.clone()))?;
-    Ok(metric)
-}
-
-fn int_gauge(registry: &Registry, name: &str, help: &str) -> prometheus::Result<IntGauge> {
-    let metric = IntGauge::new(name, help)?;
-    registry.register(Box::new(metric.clone()))?;
-    Ok(metric)
-}
-
-fn counter_vec(
-    registry: &Registry,
-    name: &str,
-    help: &str,
-    labels: &[&str],
-) -> prometheus::Result<IntCounterVec> {
-    let metric = IntCounterVec::new(Opts::new(name, help), labels)?;
-    registry.register(Box::new(metric.clone()))?;
-    Ok(metric)
+/// Describes every metric of a node, in the order of their names.
+///
+/// # Errors
+/// If a metric has an invalid name, or two have the same name.
+pub fn metric_families() -> Result<Vec<Family>, palisade_metrics::Error> {
+    let registry = Registry::new();
+    actors::node::register_metrics(&registry)?;
+    ApiMetrics::new(&registry)?;
+    Ok(registry.families())
 }
 
 impl ApiMetrics {
     /// Registers the metrics. The series of known routes and reasons start at zero, because
     /// Prometheus computes no increase for the first sample of a series.
-    pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
-        let request_seconds = HistogramVec::new(
-            HistogramOpts::new("palisade_http_request_seconds", "Time to answer a request"),
-            &["route"],
-        )?;
-        registry.register(Box::new(request_seconds.clone()))?;
-        let panics = IntCounter::new("palisade_http_panics_total", "Handlers that panicked")?;
-        registry.register(Box::new(panics.clone()))?;
-        let build = gauge_vec(registry, "palisade_build_info", "Build info", &["version"])?;
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        let build = registry.gauges("palisade_build_info", "Build info", &[("version", &[])])?;
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         let metrics = Self {
-            requests: counter_vec(
-                registry,
+            requests: registry.counters(
                 "palisade_http_requests_total",
                 "Requests answered",
-                &["method", "route", "status_class"],
+                &[("method", &[]), ("route", &[]), ("status_class", &[])],
             )?,
-            request_seconds,
-            streams: int_gauge(registry, "palisade_http_sse_clients", "Event streams open")?,
-            throttled: counter_vec(
-                registry,
+            request_seconds: registry.histograms(
+                "palisade_http_request_seconds",
+                "Time to answer a request",
+                DEFAULT_BUCKETS,
+                &[("route", &[])],
+            )?,
+            streams: registry.gauge("palisade_http_sse_clients", "Event streams open")?,
+            throttled: registry.counters(
                 "palisade_http_throttled_total",
                 "Requests rejected by the rate limit of their IP address",
-                &["route"],
+                &[("route", &[])],
             )?,
-            panics,
-            auth_requests: counter_vec(
-                registry,
+            panics: registry.counter("palisade_http_panics_total", "Handlers that panicked")?,
+            auth_requests: registry.counters(
                 "palisade_auth_requests_total",
                 "Requests by the highest role of the caller",
-                &["role", "outcome"],
+                &[("role", &[]), ("outcome", &[])],
             )?,
-            signature_failures: counter_vec(
-                registry,
+            signature_failures: registry.counters(
                 "palisade_auth_signature_failures_total",
                 "Requests whose signature was rejected",
-                &["reason"],
+                &[("reason", &SIGNATURE_FAILURES)],
             )?,
-            checks: gauge_vec(
-                registry,
+            checks: registry.gauges(
                 "palisade_check_ok",
                 "1 if this check of `palisade status` passes",
-                &["scope", "check"],
+                &[("scope", &[]), ("check", &[])],
             )?,
-            sync: gauge_vec(
-                registry,
+            sync: registry.gauges(
                 "palisade_sync_state",
                 "1 for the current sync state of this node",
-                &["state"],
+                &[("state", &[])],
             )?,
-            lag: int_gauge(registry, "palisade_consensus_height_lag", "Blocks behind the peers")?,
-            halted: gauge_vec(
-                registry,
+            lag: registry.gauge("palisade_consensus_height_lag", "Blocks behind the peers")?,
+            halted: registry.gauges(
                 "palisade_halted",
                 "1 for the reason this node halted",
-                &["reason"],
+                &[("reason", &HaltReason::ALL.map(HaltReason::name))],
             )?,
-            chain: gauge_vec(
-                registry,
+            chain: registry.gauges(
                 "palisade_chain_info",
                 "Always 1; the labels name the chain and this node's role",
-                &["chain_name", "chain_id", "role"],
+                &[("chain_name", &[]), ("chain_id", &[]), ("role", &[])],
             )?,
-            block_time: gauge(
-                registry,
+            block_time: registry.float_gauge(
                 "palisade_chain_block_time_seconds",
                 "Block interval of the chain while it is idle",
             )?,
-            validators: gauge_vec(
-                registry,
+            validators: registry.gauges(
                 "palisade_staking_validators",
                 "Validators by state",
-                &["state"],
+                &[("state", &[])],
             )?,
-            stake: GaugeVec::new(
-                Opts::new("palisade_staking_stake_upal", "Bonded stake by state"),
-                &["state"],
+            stake: registry.float_gauges(
+                "palisade_staking_stake_upal",
+                "Bonded stake by state",
+                &[("state", &[])],
             )?,
-            escrow: gauge(registry, "palisade_escrow_locked_upal", "Money held in escrow")?,
-            supply_ok: int_gauge(
-                registry,
-                "palisade_economy_supply_invariant_ok",
-                "1 if all money is accounted for",
-            )?,
-            disk_free: gauge(
-                registry,
-                "palisade_storage_disk_free_bytes",
-                "Free space of the data volume",
-            )?,
-            disk_size: gauge(
-                registry,
-                "palisade_storage_disk_size_bytes",
-                "Size of the data volume",
-            )?,
-            missed_blocks: int_gauge(
-                registry,
+            escrow: registry.float_gauge("palisade_escrow_locked_upal", "Money held in escrow")?,
+            supply_ok: registry
+                .gauge("palisade_economy_supply_invariant_ok", "1 if all money is accounted for")?,
+            disk_free: registry
+                .float_gauge("palisade_storage_disk_free_bytes", "Free space of the data volume")?,
+            disk_size: registry
+                .float_gauge("palisade_storage_disk_size_bytes", "Size of the data volume")?,
+            missed_blocks: registry.gauge(
                 "palisade_validator_missed_recent",
                 "Recent blocks without this node's signature",
             )?,
         };
-        registry.register(Box::new(metrics.stake.clone()))?;
-        for reason in HaltReason::ALL {
-            metrics.halted.with_label_values(&[reason.name()]);
-        }
-        for reason in SIGNATURE_FAILURES {
-            metrics.signature_failures.with_label_values(&[reason]);
-        }
         for route in ROUTES {
             metrics.throttled.with_label_values(&[route.path]);
             for class in ["2xx", "5xx"] {

@@ -28,4 +28,5 @@ pub(crate) use handlers::models::ModelList;
 pub(crate) use health::checks::HostInfo;
 pub(crate) use limits::rate_limits::RateLimits;
 pub(crate) use metrics::ApiMetrics;
+pub use metrics::metric_families;
 pub(crate) use transport::listeners::{Listeners, admin_socket, serve};

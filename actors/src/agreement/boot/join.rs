@@ -13,7 +13,7 @@ use net::{
     BlobRequest, ChunkEvent, ConsensusEvent, EventQueues, FetchFailure, NetHandle, NodeInterface,
     Offence, PeerId, PeerStore, SnapshotEvent,
 };
-use prometheus::Registry;
+use palisade_metrics::Registry;
 use protocol::genesis::Genesis;
 use protocol::light_client::{Checkpoint, TrustedSet};
 use protocol::snapshot::SnapshotManifest;
