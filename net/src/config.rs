@@ -9,12 +9,12 @@ use libp2p::{Multiaddr, PeerId};
 use protocol::digest::ChainId;
 
 use crate::clock::Clock;
-use crate::connection_limits::ConnectionLimits;
-use crate::ip_guard::IpGuardLimits;
-use crate::node_key::NodeKey;
-use crate::peer_proof::PeerProof;
+use crate::connections::connection_limits::ConnectionLimits;
+use crate::connections::ip_guard::IpGuardLimits;
+use crate::identity::node_key::NodeKey;
+use crate::identity::peer_proof::PeerProof;
+use crate::identity::role::Role;
 use crate::rate_limits::RateLimits;
-use crate::role::Role;
 
 /// Settings of the network, passed to [`crate::start()`].
 #[derive(Clone, Debug)]
@@ -121,7 +121,7 @@ impl Config {
         }
     }
 
-    /// Whether this node keeps connections to the nodes of validators ([`crate::dial_targets`]).
+    /// Whether this node keeps connections to the nodes of validators ([`crate::connections::dial_targets`]).
     pub(crate) fn dials_validators(&self) -> bool {
         matches!(self.role, Role::Validator | Role::Sentry) && self.sentries.is_empty()
     }

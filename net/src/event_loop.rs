@@ -5,7 +5,7 @@
 //! resolved DNS names, bulk commands. [`commands`] describes the two kinds of commands.
 //!
 //! All connections stall while the swarm is not polled, so nothing here may block:
-//! [`crate::verify`] checks signatures on its own threads, and disk reads run on blocking threads.
+//! [`crate::gossip::verify`] checks signatures on its own threads, and disk reads run on blocking threads.
 
 mod commands;
 mod connections;
@@ -48,27 +48,27 @@ use protocol::units::{Height, Round};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior, Sleep};
 
-use crate::address_book::{AddressBook, KnownPeer};
-use crate::bans::{Ban, BanTable};
-use crate::behaviour::Behaviour;
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::dial_targets::{Dial, DialTargets};
-use crate::event::EventQueues;
-use crate::event_queues::EventSenders;
-use crate::handle::{BulkCommand, NetworkView, UrgentCommand};
-use crate::messages::InstanceId;
+use crate::connections::behaviour::Behaviour;
+use crate::connections::dial_targets::{Dial, DialTargets};
+use crate::connections::peers::Peers;
+use crate::discovery::address_book::{AddressBook, KnownPeer};
+use crate::gossip::topic::{Topic, Topics};
+use crate::gossip::verify::{VerifyPool, VerifyResult};
+use crate::identity::peer_proof::PeerProof;
+use crate::interface::event::EventQueues;
+use crate::interface::event_queues::EventSenders;
+use crate::interface::handle::{BulkCommand, NetworkView, UrgentCommand};
+use crate::interface::node_interface::NodeInterface;
 use crate::metrics::Metrics;
-use crate::node_interface::NodeInterface;
-use crate::peer_proof::PeerProof;
-use crate::peer_score::PeerScores;
-use crate::peers::Peers;
+use crate::penalties::bans::{Ban, BanTable};
+use crate::penalties::peer_score::PeerScores;
 use crate::rate_limits::per_signer::SignerBuckets;
 use crate::rate_limits::token_bucket::TokenBuckets;
 use crate::rate_limits::{RateLimits, RequestLimits, blob_rate};
-use crate::request_protocol::RequestProtocol;
-use crate::topic::{Topic, Topics};
-use crate::verify::{VerifyPool, VerifyResult};
+use crate::requests::messages::InstanceId;
+use crate::requests::request_protocol::RequestProtocol;
 
 use self::discovery::Discovery;
 use self::forwarding::DelayedForwards;
@@ -165,7 +165,7 @@ pub(crate) struct EventLoop {
     registered_peers: HashSet<PeerId>,
     /// For each validator, one peer that has proved to belong to it, connected or not.
     validator_peers: BTreeMap<ValidatorId, PeerId>,
-    /// Last IP addresses of the peers that are exempt from [`crate::connection_limits`].
+    /// Last IP addresses of the peers that are exempt from [`crate::connections::connection_limits`].
     protected_ips: HashMap<PeerId, IpAddr>,
     /// Proof that this node belongs to a validator.
     proof: Option<PeerProof>,

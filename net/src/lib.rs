@@ -29,68 +29,47 @@
 //! `ledger` do.
 #![forbid(unsafe_code)]
 
-mod abortable_upgrade;
-mod address_book;
-mod bans;
-mod behaviour;
 mod clock;
 mod config;
-mod connection_limits;
-mod dial_targets;
-mod dns;
-mod event;
+mod connections;
+mod discovery;
 mod event_loop;
-mod event_queues;
-mod frame;
 mod gossip;
-mod handle;
-mod ip_guard;
-mod messages;
+mod identity;
+mod interface;
 mod metrics;
-mod node_address;
-mod node_interface;
-mod node_key;
-mod peer_proof;
-mod peer_record;
-mod peer_score;
-mod peer_store;
-mod peers;
+mod penalties;
 mod rate_limits;
-mod request_protocol;
-mod role;
+mod requests;
 mod start;
-mod topic;
-mod transport;
-mod verify;
-mod wire;
 
 pub use libp2p::{Multiaddr, PeerId};
 
-pub use address_book::KnownPeer;
-pub use bans::{Ban, banned_addresses};
 pub use clock::Clock;
 pub use config::{Config, NoisePrologue, TcpSecurity};
-pub use connection_limits::ConnectionLimits;
-pub use event::{
+pub use connections::connection_limits::ConnectionLimits;
+pub use connections::ip_guard::IpGuardLimits;
+pub use connections::peers::{Direction, PeerInfo, ValidatorIdentity};
+pub use discovery::address_book::KnownPeer;
+pub use discovery::node_address::NODE_ADDRESSES_MAX;
+pub use discovery::peer_record::PeerRecord;
+pub use gossip::settings::PAYLOAD_BYTES_MAX;
+pub use gossip::topic::Topic;
+pub use identity::node_key::{NodeKey, NodeKeyError};
+pub use identity::peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof, PeerProofError};
+pub use identity::role::Role;
+pub use interface::event::{
     ChunkEvent, ConsensusEvent, EventQueues, EvidenceEvent, FetchFailure, SnapshotEvent, TxEvent,
 };
-pub use gossip::PAYLOAD_BYTES_MAX;
-pub use handle::{CommandError, NetHandle, NetworkView};
-pub use ip_guard::IpGuardLimits;
-pub use messages::{BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, SYNC_BLOCKS_MAX, Tip};
-pub use metrics::Metrics;
-pub use node_address::NODE_ADDRESSES_MAX;
-pub use node_interface::{
+pub use interface::handle::{CommandError, NetHandle, NetworkView};
+pub use interface::node_interface::{
     Admission, AdmissionPolicy, BlobAccess, Blobs, Chain, NodeInterface, PeerStore,
 };
-pub use node_key::{NodeKey, NodeKeyError};
-pub use peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof, PeerProofError};
-pub use peer_record::PeerRecord;
-pub use peer_score::Offence;
-pub use peer_store::JsonPeerStore;
-pub use peers::{Direction, PeerInfo, ValidatorIdentity};
+pub use interface::peer_store::JsonPeerStore;
+pub use metrics::Metrics;
+pub use penalties::bans::{Ban, banned_addresses};
+pub use penalties::peer_score::Offence;
 pub use rate_limits::{Rate, RateLimits, RequestLimits, TopicLimits};
-pub use request_protocol::RequestProtocol;
-pub use role::Role;
+pub use requests::messages::{BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, SYNC_BLOCKS_MAX, Tip};
+pub use requests::request_protocol::RequestProtocol;
 pub use start::{StartError, start};
-pub use topic::Topic;

@@ -3,11 +3,11 @@
 
 use palisade_metrics::{HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
-use crate::bans::OPERATOR;
-use crate::event_queues::QUEUE_NAMES;
-use crate::peer_score::Offence;
-use crate::request_protocol::RequestProtocol;
-use crate::topic::Topic;
+use crate::gossip::topic::Topic;
+use crate::interface::event_queues::QUEUE_NAMES;
+use crate::penalties::bans::OPERATOR;
+use crate::penalties::peer_score::Offence;
+use crate::requests::request_protocol::RequestProtocol;
 
 /// Labels for the direction of a connection or message.
 pub(crate) const INBOUND: &str = "in";

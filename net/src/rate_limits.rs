@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use protocol::limits::{SUBMITTER_TXS_BURST, SUBMITTER_TXS_PER_SECOND};
 
-use crate::request_protocol::RequestProtocol;
-use crate::topic::Topic;
+use crate::gossip::topic::Topic;
+use crate::requests::request_protocol::RequestProtocol;
 
 /// Parameters of a token bucket: `count` tokens are added in the time `per`, up to `burst`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

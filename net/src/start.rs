@@ -10,16 +10,16 @@ use libp2p::{Multiaddr, TransportError};
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 
-use crate::abortable_upgrade::LatestUpgrade;
-use crate::behaviour::Behaviour;
 use crate::config::Config;
-use crate::event::EventQueues;
+use crate::connections::abortable_upgrade::LatestUpgrade;
+use crate::connections::behaviour::Behaviour;
+use crate::connections::transport;
 use crate::event_loop::{Channels, EventLoop};
-use crate::handle::{BULK_COMMANDS_MAX, NetHandle, NetworkView, URGENT_COMMANDS_MAX};
+use crate::gossip::topic::Topics;
+use crate::interface::event::EventQueues;
+use crate::interface::handle::{BULK_COMMANDS_MAX, NetHandle, NetworkView, URGENT_COMMANDS_MAX};
+use crate::interface::node_interface::NodeInterface;
 use crate::metrics::Metrics;
-use crate::node_interface::NodeInterface;
-use crate::topic::Topics;
-use crate::transport;
 
 /// Maximal number of worker threads of the runtime.
 const WORKERS_MAX: usize = 2;

@@ -7,8 +7,8 @@ use libp2p::swarm::dial_opts::DialOpts;
 
 use super::EventLoop;
 use super::outbound_requests::RequestKind;
-use crate::handle::{BulkCommand, UrgentCommand};
-use crate::messages::{encode_block_request, encode_height_request};
+use crate::interface::handle::{BulkCommand, UrgentCommand};
+use crate::requests::messages::{encode_block_request, encode_height_request};
 
 impl EventLoop {
     pub(super) fn on_urgent_command(&mut self, command: UrgentCommand) {

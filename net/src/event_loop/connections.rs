@@ -8,17 +8,17 @@ use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, gossipsub, identify, memory_connection_limits};
 
 use super::EventLoop;
-use crate::behaviour::BehaviourEvent;
-use crate::connection_limits::TooManyConnections;
-use crate::event::ConsensusEvent;
+use crate::connections::behaviour::BehaviourEvent;
+use crate::connections::connection_limits::TooManyConnections;
+use crate::connections::ip_guard::{IpRefused, ip_address};
+use crate::connections::peers::{Connection, Direction, transport_label};
 use crate::gossip::filter::FilterEvent;
-use crate::ip_guard::{IpRefused, ip_address};
-use crate::peers::{Connection, Direction, transport_label};
-use crate::request_protocol::RequestProtocol;
+use crate::interface::event::ConsensusEvent;
+use crate::requests::request_protocol::RequestProtocol;
 
 /// Two connections to one peer that open within this time are treated as simultaneous dials by both
 /// sides. A peer that restarts within this time is recognised by its
-/// [`InstanceId`](crate::messages::InstanceId) instead.
+/// [`InstanceId`](crate::requests::messages::InstanceId) instead.
 const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(1);
 
 impl EventLoop {

@@ -1,4 +1,4 @@
-//! Dials the peers that [`crate::dial_targets`] reports as due. DNS names in their addresses are
+//! Dials the peers that [`crate::connections::dial_targets`] reports as due. DNS names in their addresses are
 //! resolved first, without blocking the event loop.
 
 use std::time::Duration;
@@ -8,9 +8,9 @@ use libp2p::PeerId;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 
 use super::EventLoop;
-use crate::dial_targets::Dial;
-use crate::dns;
-use crate::role::Role;
+use crate::connections::dial_targets::Dial;
+use crate::connections::dns;
+use crate::identity::role::Role;
 
 impl EventLoop {
     pub(super) fn dial_due_peers(&mut self, now: Duration) {

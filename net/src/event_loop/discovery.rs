@@ -16,12 +16,12 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::EventLoop;
 use super::outbound_requests::RequestKind;
-use crate::messages::{PeersRequest, RECORDS_MAX, encode_records};
-use crate::node_address::{NODE_ADDRESSES_MAX, NodeAddress, own_addresses};
-use crate::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
-use crate::peers::Direction;
-use crate::role::Role;
-use crate::wire::WireError;
+use crate::connections::peers::Direction;
+use crate::discovery::node_address::{NODE_ADDRESSES_MAX, NodeAddress, own_addresses};
+use crate::discovery::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
+use crate::identity::role::Role;
+use crate::requests::messages::{PeersRequest, RECORDS_MAX, encode_records};
+use crate::requests::wire::WireError;
 
 const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(300);

@@ -18,9 +18,9 @@ use tokio::time::Sleep;
 
 use super::EventLoop;
 use super::validation_results::ValidatedMessage;
+use crate::gossip::topic::Topic;
 use crate::gossip::tx_bundle;
 use crate::gossip::vote_slots::has_slot;
-use crate::topic::Topic;
 
 /// How long validated consensus messages are collected before they are forwarded together. It adds
 /// to the latency of each hop between validators that have no direct connection.

@@ -2,7 +2,7 @@
 //!
 //! 1. [`crate::gossip::filter`]: topic, size, whether the peer may gossip, and its rate limits.
 //! 2. `validate`: header, admission policy, rate limit of the signer, duplicates.
-//! 3. [`crate::verify`]: the signature.
+//! 3. [`crate::gossip::verify`]: the signature.
 //! 4. `on_verify_result`: duplicates again, rate limit of the signer, delivery to the node, forwarding.
 //!
 //! Invalid messages are reported to gossipsub as ignored, not as rejected, because gossipsub would
@@ -22,18 +22,18 @@ use protocol::vote::BodyPlace;
 
 use super::EventLoop;
 use super::message_history::message_digest;
-use crate::event::{ConsensusEvent, EvidenceEvent, TxEvent};
-use crate::event_queues::SendResult;
-use crate::gossip::PAYLOAD_BYTES_MAX;
+use crate::gossip::settings::PAYLOAD_BYTES_MAX;
+use crate::gossip::topic::Topic;
 use crate::gossip::tx_bundle;
-use crate::gossip::vote_slots::SlotState;
-use crate::metrics::INBOUND;
-use crate::node_interface::Admission;
-use crate::peer_score::Offence;
-use crate::topic::Topic;
-use crate::verify::{
+use crate::gossip::verify::{
     EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyResult, topic_of,
 };
+use crate::gossip::vote_slots::SlotState;
+use crate::interface::event::{ConsensusEvent, EvidenceEvent, TxEvent};
+use crate::interface::event_queues::SendResult;
+use crate::interface::node_interface::Admission;
+use crate::metrics::INBOUND;
+use crate::penalties::peer_score::Offence;
 
 /// Minimal time between two [`ConsensusEvent::PeerAhead`] events about one peer.
 const PEER_AHEAD_INTERVAL: Duration = Duration::from_millis(250);
@@ -138,7 +138,7 @@ impl EventLoop {
     }
 
     /// Checks an envelope (one signed message in its wire format) except for its signature, and
-    /// queues it for [`crate::verify`]. Returns `Err` with the final result if it was not queued.
+    /// queues it for [`crate::gossip::verify`]. Returns `Err` with the final result if it was not queued.
     fn validate(
         &mut self,
         topic: Topic,
@@ -220,7 +220,7 @@ impl EventLoop {
         is_allowed
     }
 
-    /// Handles a result of [`crate::verify`].
+    /// Handles a result of [`crate::gossip::verify`].
     pub(super) fn on_verify_result(&mut self, result: VerifyResult) {
         let VerifyResult { mut job, outcome, duration } = result;
         let histogram = &self.metrics.verify_wait_seconds;

@@ -14,15 +14,15 @@ use protocol::digest::ValidatorId;
 
 use super::EventLoop;
 use crate::config::{NoisePrologue, TcpSecurity};
-use crate::event::ConsensusEvent;
-use crate::event_queues::SendResult;
-use crate::gossip::application_score;
-use crate::ip_guard::{host_prefix, ip_address};
-use crate::messages::{Hello, InstanceId, Tip};
-use crate::peer_proof::PeerProof;
-use crate::peer_score::Offence;
-use crate::peers::{Direction, Handshake, peer_transport_label};
-use crate::role::Role;
+use crate::connections::ip_guard::{host_prefix, ip_address};
+use crate::connections::peers::{Direction, Handshake, peer_transport_label};
+use crate::gossip::settings::application_score;
+use crate::identity::peer_proof::PeerProof;
+use crate::identity::role::Role;
+use crate::interface::event::ConsensusEvent;
+use crate::interface::event_queues::SendResult;
+use crate::penalties::peer_score::Offence;
+use crate::requests::messages::{Hello, InstanceId, Tip};
 
 /// Time after which a connected peer without a handshake is disconnected.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

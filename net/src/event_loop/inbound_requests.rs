@@ -14,19 +14,19 @@ use protocol::envelope::EnvelopeHeader;
 
 use super::EventLoop;
 use super::message_history::signed_part;
-use crate::frame::Request;
 use crate::gossip::vote_slots::has_slot;
-use crate::messages::{
+use crate::interface::node_interface::BlobAccess;
+use crate::metrics::{INBOUND, OUTBOUND};
+use crate::penalties::peer_score::Offence;
+use crate::rate_limits::token_bucket::Taken;
+use crate::requests::frame::Request;
+use crate::requests::messages::{
     BlobRequest, Hello, PeersRequest, SYNC_BLOCKS_MAX, VoteKey, VotesetRequest,
     decode_block_request, decode_height_request, decode_tip, encode_blob_response,
     encode_block_response, encode_sync_response, encode_tip, encode_voteset_response,
 };
-use crate::metrics::{INBOUND, OUTBOUND};
-use crate::node_interface::BlobAccess;
-use crate::peer_score::Offence;
-use crate::rate_limits::token_bucket::Taken;
-use crate::request_protocol::RequestProtocol;
-use crate::wire::WireError;
+use crate::requests::request_protocol::RequestProtocol;
+use crate::requests::wire::WireError;
 
 /// Maximal number of simultaneous disk reads for one peer.
 const DISK_READS_PER_PEER_MAX: usize = 4;

@@ -12,10 +12,10 @@ use protocol::envelope::EnvelopeHeader;
 use protocol::units::{Height, Round};
 
 use super::EventLoop;
-use crate::messages::OFFERED_MAX;
-use crate::request_protocol::RequestProtocol;
-use crate::topic::Topic;
-use crate::verify::topic_of;
+use crate::gossip::topic::Topic;
+use crate::gossip::verify::topic_of;
+use crate::requests::messages::OFFERED_MAX;
+use crate::requests::request_protocol::RequestProtocol;
 
 /// Maximal number of rounds marked as incomplete; the lowest rounds are dropped first.
 const INCOMPLETE_ROUNDS_MAX: usize = 64;

@@ -10,13 +10,13 @@ use protocol::envelope::EnvelopeHeader;
 use protocol::units::{Height, Round};
 
 use super::EventLoop;
-use crate::event::{ChunkEvent, ConsensusEvent, FetchFailure, SnapshotEvent};
-use crate::event_queues::SendResult;
-use crate::frame::Request;
-use crate::messages::{BlobRequest, VoteKey, VotesetRequest, encode_tip};
+use crate::interface::event::{ChunkEvent, ConsensusEvent, FetchFailure, SnapshotEvent};
+use crate::interface::event_queues::SendResult;
 use crate::metrics::OUTBOUND;
 use crate::rate_limits::token_bucket::Taken;
-use crate::request_protocol::RequestProtocol;
+use crate::requests::frame::Request;
+use crate::requests::messages::{BlobRequest, VoteKey, VotesetRequest, encode_tip};
+use crate::requests::request_protocol::RequestProtocol;
 
 /// The kind of a request, with the arguments that the event for its response or failure needs.
 #[derive(Clone, Debug)]

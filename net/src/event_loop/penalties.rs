@@ -1,8 +1,8 @@
 //! Consequences of offences: muting, quarantine and bans.
 //!
 //! A peer that exceeds a gossip rate limit is *muted*: its gossip is dropped for a few seconds.
-//! Offences also lower its score ([`crate::peer_score`]), and can get it banned or *refused*, which
-//! is a short ban ([`crate::bans`]).
+//! Offences also lower its score ([`crate::penalties::peer_score`]), and can get it banned or *refused*, which
+//! is a short ban ([`crate::penalties::bans`]).
 //!
 //! A peer that belongs to a validator is banned only by the operator, because automatic bans could
 //! stop the chain. It is *quarantined* instead: for a while it may gossip only consensus messages.
@@ -13,12 +13,12 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::EventLoop;
-use crate::bans::{OPERATOR, REFUSAL_DURATION, Sanction};
+use crate::connections::ip_guard::{host_prefix, ip_address};
 use crate::gossip::filter::DropReason;
-use crate::ip_guard::{host_prefix, ip_address};
+use crate::gossip::topic::Topic;
 use crate::metrics::INBOUND;
-use crate::peer_score::Offence;
-use crate::topic::Topic;
+use crate::penalties::bans::{OPERATOR, REFUSAL_DURATION, Sanction};
+use crate::penalties::peer_score::Offence;
 
 /// How long gossip of a peer is dropped after it exceeded a rate limit.
 const MUTE_DURATION: Duration = Duration::from_secs(10);
@@ -229,7 +229,7 @@ impl EventLoop {
         self.metrics.banned_peers.set(i64::try_from(banned).unwrap_or(i64::MAX));
     }
 
-    /// Passes the current set of banned IP addresses to [`crate::ip_guard`].
+    /// Passes the current set of banned IP addresses to [`crate::connections::ip_guard`].
     fn refresh_ip_bans(&mut self) {
         let banned = self.bans.banned_ips(self.now_ms());
         self.swarm.behaviour_mut().ip_guard.set_banned(banned);

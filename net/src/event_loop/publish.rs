@@ -14,11 +14,11 @@ use protocol::envelope::EnvelopeHeader;
 use super::message_history::message_digest;
 use super::{BUNDLE_DELAY, EventLoop};
 use crate::clock::Clock;
+use crate::gossip::topic::Topic;
 use crate::gossip::tx_bundle;
 use crate::metrics::OUTBOUND;
 use crate::rate_limits::TopicLimits;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::topic::Topic;
 
 /// Maximal number of messages that wait for our rate limit, for each topic. Further messages are
 /// dropped, which only a metric shows.

@@ -26,10 +26,10 @@ use super::EventLoop;
 use super::outbound_requests::RequestKind;
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::event::FetchFailure;
-use crate::messages::{BlobRequest, encode_blob_response};
+use crate::interface::event::FetchFailure;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::request_protocol::RequestProtocol;
+use crate::requests::messages::{BlobRequest, encode_blob_response};
+use crate::requests::request_protocol::RequestProtocol;
 
 /// Maximal number of requests of a peer that are remembered, to recognise repeated ones.
 const ASKED_MAX: usize = 512;
@@ -206,8 +206,8 @@ mod tests {
     use protocol::digest::{ChainId, sha256};
 
     use super::*;
-    use crate::node_key::NodeKey;
-    use crate::role::Role;
+    use crate::identity::node_key::NodeKey;
+    use crate::identity::role::Role;
 
     /// The source of the last chunk is normally asked first. A repeated request must go to another
     /// source, or a peer that always sends invalid data would block the download.

@@ -8,17 +8,17 @@ use libp2p::request_response::{self, InboundFailure, Message, OutboundFailure, O
 
 use super::EventLoop;
 use super::outbound_requests::{InFlight, RequestKind};
-use crate::event::{ChunkEvent, ConsensusEvent, FetchFailure, SnapshotEvent};
-use crate::event_queues::SendResult;
-use crate::frame::Request;
-use crate::messages::{
+use crate::interface::event::{ChunkEvent, ConsensusEvent, FetchFailure, SnapshotEvent};
+use crate::interface::event_queues::SendResult;
+use crate::metrics::INBOUND;
+use crate::penalties::peer_score::Offence;
+use crate::requests::frame::Request;
+use crate::requests::messages::{
     Hello, decode_blob_response, decode_block_response, decode_records, decode_sync_response,
     decode_tip, decode_voteset_response,
 };
-use crate::metrics::INBOUND;
-use crate::peer_score::Offence;
-use crate::request_protocol::RequestProtocol;
-use crate::wire::WireError;
+use crate::requests::request_protocol::RequestProtocol;
+use crate::requests::wire::WireError;
 
 impl EventLoop {
     pub(super) fn on_request_event(

@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use libp2p::PeerId;
 
 use super::EventLoop;
-use crate::peer_proof::PeerProof;
-use crate::role::Role;
+use crate::identity::peer_proof::PeerProof;
+use crate::identity::role::Role;
 
 impl EventLoop {
     /// Replaces the proofs of this node and of its sentries, and repeats the handshake with all

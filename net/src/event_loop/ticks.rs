@@ -7,10 +7,10 @@ use libp2p::PeerId;
 
 use super::EventLoop;
 use super::handshake::HANDSHAKE_TIMEOUT;
+use crate::connections::peers::{Direction, peer_transport_label};
+use crate::gossip::topic::Topic;
+use crate::identity::role::Role;
 use crate::metrics::{INBOUND, OUTBOUND};
-use crate::peers::{Direction, peer_transport_label};
-use crate::role::Role;
-use crate::topic::Topic;
 
 /// Interval at which bans expire, peers are discovered, metrics are updated and changes are stored.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);

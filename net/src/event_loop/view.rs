@@ -6,10 +6,10 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::EventLoop;
+use crate::connections::peers::{Peer, PeerInfo};
 use crate::gossip::filter::PeerStanding;
-use crate::handle::NetworkView;
+use crate::interface::handle::NetworkView;
 use crate::metrics::FLOODING_STANDINGS;
-use crate::peers::{Peer, PeerInfo};
 
 impl EventLoop {
     /// Publishes a new [`NetworkView`], and updates the gauges of muted and quarantined peers.

@@ -20,10 +20,10 @@ use libp2p::swarm::{
 };
 use libp2p::{Multiaddr, PeerId};
 
+use crate::gossip::settings::{PAYLOAD_BYTES_MAX, SCORE_SILENCED, SubscriptionFilter};
+use crate::gossip::topic::{Topic, Topics};
 use crate::gossip::tx_bundle;
-use crate::gossip::{PAYLOAD_BYTES_MAX, SCORE_SILENCED, SubscriptionFilter};
 use crate::rate_limits::per_peer::PeerBuckets;
-use crate::topic::{Topic, Topics};
 
 /// Gossipsub without compression, restricted to our topics.
 pub(crate) type Gossip = gossipsub::Behaviour<IdentityTransform, SubscriptionFilter>;

@@ -9,8 +9,10 @@
 //! `event_loop::publish` sends transactions that arrive close together in one message. Each
 //! transaction has its own envelope and signature, and counts as a message in all rate limits.
 
-use crate::gossip::PAYLOAD_BYTES_MAX;
-use crate::wire::{COUNT_BYTES, LENGTH_BYTES, Reader, WireError, put_count, put_var_bytes};
+use crate::gossip::settings::PAYLOAD_BYTES_MAX;
+use crate::requests::wire::{
+    COUNT_BYTES, LENGTH_BYTES, Reader, WireError, put_count, put_var_bytes,
+};
 
 /// Maximal number of transactions in a bundle.
 pub(crate) const TXS_MAX: usize = 64;

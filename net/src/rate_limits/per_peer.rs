@@ -7,9 +7,9 @@
 use libp2p::PeerId;
 
 use crate::clock::Clock;
+use crate::gossip::topic::Topic;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::{Rate, RateLimits};
-use crate::topic::Topic;
 
 /// The quarantine limit is the limit of [`Topic::Consensus`] divided by this number.
 const QUARANTINE_DIVISOR: u32 = 10;

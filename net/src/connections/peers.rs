@@ -1,0 +1,303 @@
+//! The event loop's table of connected peers, with their handshakes and connections.
+//!
+//! A peer *belongs* to a validator if it is the validator's node or one of its sentries. This
+//! table counts only peers that have shown that with a [`PeerProof`]. Points in time are readings
+//! of [`crate::Clock`].
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use libp2p::multiaddr::Protocol;
+use libp2p::swarm::ConnectionId;
+use libp2p::{Multiaddr, PeerId};
+use protocol::digest::ValidatorId;
+use protocol::keys::PublicKey;
+
+use crate::gossip::filter::PeerStanding;
+use crate::gossip::topic::Topic;
+use crate::identity::peer_proof::PeerProof;
+use crate::identity::role::Role;
+use crate::requests::messages::{InstanceId, Tip};
+
+/// The data by which the network recognises the peers of a validator. The node passes it to
+/// [`crate::NetHandle::set_validators`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValidatorIdentity {
+    pub validator: ValidatorId,
+    /// The key that signs the [`PeerProof`]s of the validator.
+    pub session_key: PublicKey,
+    /// The node that the validator has registered on the chain. It is protected from bans even
+    /// without a proof.
+    pub peer: Option<PeerId>,
+}
+
+/// Whether the peer (inbound) or this node (outbound) opened a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    Inbound,
+    Outbound,
+}
+
+/// State of a connected peer, as the API reports it at `/v1/peers`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PeerInfo {
+    pub peer: PeerId,
+    pub address: Multiaddr,
+    pub direction: Direction,
+    /// The effective role. A validator or sentry without a valid proof counts as a full node.
+    pub role: Role,
+    /// The validator that it has proved to belong to.
+    pub validator: Option<ValidatorId>,
+    /// Agent string, as received: printable ASCII.
+    pub agent: String,
+    /// The last block that it claims to have.
+    pub tip: Tip,
+    pub connected_seconds: u64,
+    /// Peer score: 0, or less after offences.
+    pub score: f64,
+    /// Number of messages and requests above a rate limit.
+    pub rate_limited: u64,
+    /// Number of gossip topics that it subscribes to.
+    pub topics: usize,
+    /// The restrictions on its gossip: `open` (none), `muted` (all is dropped) or `quarantined`
+    /// (consensus messages only).
+    pub standing: &'static str,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Connection {
+    pub(crate) id: ConnectionId,
+    pub(crate) address: Multiaddr,
+    pub(crate) direction: Direction,
+    pub(crate) since: Duration,
+}
+
+/// Contents of a peer's last handshake message, and the result of their verification.
+#[derive(Clone, Debug)]
+pub(crate) struct Handshake {
+    pub(crate) instance: InstanceId,
+    pub(crate) claimed_role: Role,
+    pub(crate) agent: String,
+    pub(crate) tip: Tip,
+    pub(crate) proof: Option<PeerProof>,
+    /// The validator that `proof` names. It is set only if the proof was valid at its last check
+    /// and the validator is among those passed to [`crate::NetHandle::set_validators`].
+    pub(crate) validator: Option<ValidatorId>,
+}
+
+impl Handshake {
+    /// The effective role. A validator or sentry without a valid proof counts as a full node.
+    pub(crate) fn role(&self) -> Role {
+        match (self.validator, &self.proof, self.claimed_role) {
+            (Some(_), Some(proof), _) => proof.role,
+            (_, _, Role::Validator | Role::Sentry) => Role::Full,
+            (_, _, claimed) => claimed,
+        }
+    }
+}
+
+/// State of a connected peer.
+#[derive(Debug)]
+pub(crate) struct Peer {
+    pub(crate) connections: Vec<Connection>,
+    /// Time of the first connection.
+    pub(crate) since: Duration,
+    pub(crate) handshake: Option<Handshake>,
+    pub(crate) hello_sent: bool,
+    pub(crate) muted_until: Option<Duration>,
+    pub(crate) quarantined_until: Option<Duration>,
+    /// Number of messages and requests above a rate limit.
+    pub(crate) rate_limited: u64,
+    /// Number of responses to this peer that are being read from disk.
+    pub(crate) disk_reads: usize,
+    /// Number of consecutive silence windows without gossip ([`crate::Config::silence_window`]).
+    pub(crate) silent_windows: u32,
+    /// The gossip topics that the peer subscribes to.
+    pub(crate) topics: BTreeSet<Topic>,
+    /// The IP address at which the peer sees this node.
+    pub(crate) observed_ip: Option<IpAddr>,
+    /// Earliest time of the next [`crate::ConsensusEvent::PeerAhead`] about this peer.
+    pub(crate) next_ahead_event_at: Duration,
+}
+
+impl Peer {
+    /// A quarantine overrides the stricter mute: only peers that belong to a validator are
+    /// quarantined, and their consensus messages must still pass.
+    pub(crate) fn standing(&self) -> PeerStanding {
+        if self.handshake.is_none() {
+            PeerStanding::NoHandshake
+        } else if self.quarantined_until.is_some() {
+            PeerStanding::Quarantined
+        } else if self.muted_until.is_some() {
+            PeerStanding::Muted
+        } else {
+            PeerStanding::Open
+        }
+    }
+
+    /// The validator that the peer has proved to belong to.
+    pub(crate) fn validator(&self) -> Option<ValidatorId> {
+        self.handshake.as_ref().and_then(|handshake| handshake.validator)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Peers {
+    connected: HashMap<PeerId, Peer>,
+    /// End of the quarantine of each peer that disconnected during one. Every new connection
+    /// removes the expired entries, which bounds the map.
+    quarantines: HashMap<PeerId, Duration>,
+}
+
+impl Peers {
+    /// Adds a connection. A peer that reconnects before the end of its quarantine stays in it.
+    pub(crate) fn add_connection(&mut self, peer: PeerId, connection: Connection, now: Duration) {
+        self.quarantines.retain(|_, until| *until > now);
+        let entry = self.connected.entry(peer).or_insert_with(|| Peer {
+            connections: Vec::new(),
+            since: now,
+            handshake: None,
+            hello_sent: false,
+            muted_until: None,
+            quarantined_until: self.quarantines.remove(&peer),
+            rate_limited: 0,
+            disk_reads: 0,
+            silent_windows: 0,
+            topics: BTreeSet::new(),
+            observed_ip: None,
+            next_ahead_event_at: Duration::ZERO,
+        });
+        entry.connections.push(connection);
+    }
+
+    /// Removes a connection; returns the peer if that was its last one.
+    pub(crate) fn remove_connection(
+        &mut self,
+        peer: &PeerId,
+        connection: ConnectionId,
+    ) -> Option<Peer> {
+        let entry = self.connected.get_mut(peer)?;
+        entry.connections.retain(|open| open.id != connection);
+        if !entry.connections.is_empty() {
+            return None;
+        }
+        if let Some(until) = entry.quarantined_until {
+            self.quarantines.insert(*peer, until);
+        }
+        self.connected.remove(peer)
+    }
+
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<&Peer> {
+        self.connected.get(peer)
+    }
+
+    pub(crate) fn get_mut(&mut self, peer: &PeerId) -> Option<&mut Peer> {
+        self.connected.get_mut(peer)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, &Peer)> {
+        self.connected.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut Peer)> {
+        self.connected.iter_mut()
+    }
+
+    pub(crate) fn is_connected(&self, peer: &PeerId) -> bool {
+        self.connected.contains_key(peer)
+    }
+
+    pub(crate) fn is_handshaked(&self, peer: &PeerId) -> bool {
+        self.connected.get(peer).is_some_and(|peer| peer.handshake.is_some())
+    }
+
+    /// Peers whose handshake is complete, those that belong to validators first.
+    pub(crate) fn handshaked(&self) -> Vec<PeerId> {
+        let mut peers: Vec<(&PeerId, &Peer)> =
+            self.connected.iter().filter(|(_, peer)| peer.handshake.is_some()).collect();
+        peers.sort_by_key(|(id, peer)| (peer.validator().is_none(), **id));
+        peers.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    /// Whether any peer with a complete handshake subscribes to a topic.
+    pub(crate) fn has_subscriber(&self, topic: Topic) -> bool {
+        let subscribes = |peer: &Peer| peer.handshake.is_some() && peer.topics.contains(&topic);
+        self.connected.values().any(subscribes)
+    }
+
+    /// The IP address of this node that its outbound peers report most often. Inbound peers do not
+    /// count, because an attacker can run any number of them.
+    pub(crate) fn observed_ip(&self) -> Option<IpAddr> {
+        let dialled = self.connected.values().filter(|peer| {
+            let mut connections = peer.connections.iter();
+            connections.any(|connection| connection.direction == Direction::Outbound)
+        });
+        let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        for ip in dialled.filter_map(|peer| peer.observed_ip) {
+            *counts.entry(ip).or_default() += 1;
+        }
+        let most_reported = counts.into_iter().max_by_key(|(_, count)| *count);
+        most_reported.map(|(ip, _)| ip)
+    }
+
+    /// Connected peers with a valid [`PeerProof`]. Being registered on the chain is not enough.
+    pub(crate) fn validators(&self) -> HashSet<PeerId> {
+        let peers = self.connected.iter().filter(|(_, peer)| peer.validator().is_some());
+        peers.map(|(id, _)| *id).collect()
+    }
+}
+
+/// Label of a peer's transport in metrics.
+pub(crate) fn peer_transport_label(peer: &Peer) -> &'static str {
+    peer.connections.first().map_or("tcp", |connection| transport_label(&connection.address))
+}
+
+/// Label of the transport of an address in metrics.
+pub(crate) fn transport_label(address: &Multiaddr) -> &'static str {
+    let quic = address.iter().any(|part| matches!(part, Protocol::QuicV1));
+    if quic { "quic" } else { "tcp" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connect(peers: &mut Peers, peer: PeerId, id: usize, now: Duration) {
+        let connection = Connection {
+            id: ConnectionId::new_unchecked(id),
+            address: Multiaddr::empty(),
+            direction: Direction::Inbound,
+            since: now,
+        };
+        peers.add_connection(peer, connection, now);
+    }
+
+    fn disconnect(peers: &mut Peers, peer: PeerId, id: usize) {
+        let removed = peers.remove_connection(&peer, ConnectionId::new_unchecked(id));
+        assert!(removed.is_some());
+    }
+
+    /// Goal: reconnecting neither lifts nor extends a quarantine, and an expired one is forgotten
+    /// even if its peer never returns.
+    #[test]
+    fn reconnecting_does_not_lift_a_quarantine() {
+        let mut peers = Peers::default();
+        let (offender, other) = (PeerId::random(), PeerId::random());
+        let until = Duration::from_secs(60);
+        connect(&mut peers, offender, 0, Duration::ZERO);
+        peers.get_mut(&offender).unwrap().quarantined_until = Some(until);
+        disconnect(&mut peers, offender, 0);
+
+        connect(&mut peers, other, 1, Duration::from_secs(1));
+        assert_eq!(peers.get(&other).unwrap().quarantined_until, None);
+        connect(&mut peers, offender, 2, Duration::from_secs(59));
+        assert_eq!(peers.get(&offender).unwrap().quarantined_until, Some(until));
+        disconnect(&mut peers, offender, 2);
+
+        connect(&mut peers, other, 3, until);
+        assert!(peers.quarantines.is_empty());
+        connect(&mut peers, offender, 4, until);
+        assert_eq!(peers.get(&offender).unwrap().quarantined_until, None);
+    }
+}

@@ -1,0 +1,125 @@
+//! Events that the network delivers to the rest of the node, in one bounded queue per consumer.
+//! If a message came by gossip, `peer` is the peer that forwarded it, not its author.
+
+use libp2p::PeerId;
+use protocol::digest::{BlockId, ValidatorId};
+use protocol::signed::Verified;
+use protocol::tx::Tx;
+use protocol::units::Height;
+use protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
+use tokio::sync::mpsc;
+
+use crate::identity::role::Role;
+use crate::requests::messages::{BlobRequest, Chunk, DecidedBlock, Tip};
+
+/// Receivers of all queues. Events for a full or closed queue are dropped and counted.
+#[derive(Debug)]
+pub struct EventQueues {
+    /// Votes and proposals that did not fit into this queue are requested from peers later.
+    pub consensus: mpsc::Receiver<ConsensusEvent>,
+    pub evidence: mpsc::Receiver<EvidenceEvent>,
+    /// Transactions signed with a validator's session key.
+    pub validator_tx: mpsc::Receiver<TxEvent>,
+    /// Transactions signed by wallets.
+    pub tx: mpsc::Receiver<TxEvent>,
+    /// Chunks that this node has requested: of models, job inputs and outputs, or state snapshots.
+    pub bulk: mpsc::Receiver<ChunkEvent>,
+    /// Offers of state snapshots. Only a node that is joining the chain requests them.
+    pub snapshot: mpsc::Receiver<SnapshotEvent>,
+}
+
+/// An event for consensus.
+#[derive(Clone, Debug)]
+pub enum ConsensusEvent {
+    /// A vote, possibly of an earlier height.
+    Vote { peer: PeerId, vote: Verified<Vote> },
+    Proposal {
+        peer: PeerId,
+        proposal: Verified<Proposal>,
+        /// The block, if it came with the proposal.
+        block: Option<Vec<u8>>,
+    },
+    /// A certificate that a validator relays. That validator's signature is verified, but the votes
+    /// inside are not.
+    Certificate { peer: PeerId, certificate: Verified<RelayedCertificate> },
+    /// The handshake with a peer is complete, or the validator that it belongs to has changed.
+    PeerUp {
+        peer: PeerId,
+        role: Role,
+        /// The validator that the peer has proved to belong to.
+        validator: Option<ValidatorId>,
+        /// The last block that the peer claims to have.
+        tip: Tip,
+    },
+    /// A peer disconnected after its handshake.
+    PeerDown { peer: PeerId },
+    /// The last block that a peer claims to have, reported every few seconds.
+    PeerStatus { peer: PeerId, tip: Tip },
+    /// A peer sent a message of a later height than we accept. Its signature is not verified.
+    PeerAhead { peer: PeerId, height: Height },
+    /// Response to [`crate::NetHandle::fetch_block`], one for each request unless the queue is full.
+    Block {
+        peer: PeerId,
+        block: BlockId,
+        /// Header and body, not verified; `None` if the peer has no such block or the request failed.
+        bytes: Option<Vec<u8>>,
+    },
+    /// Response to [`crate::NetHandle::fetch_decided_blocks`], one for each request unless the queue is
+    /// full.
+    DecidedBlocks {
+        peer: PeerId,
+        from: Height,
+        /// Blocks in order, not verified; empty if the peer has none or the request failed.
+        blocks: Vec<DecidedBlock>,
+    },
+}
+
+/// Evidence of double signing.
+#[derive(Clone, Debug)]
+pub struct EvidenceEvent {
+    pub peer: PeerId,
+    /// Two conflicting votes or proposals of one signer. Only the signature of the pair's publisher is
+    /// verified, not the two inside.
+    pub pair: Verified<RelayedPair>,
+}
+
+/// A transaction received by gossip, with a verified signature.
+#[derive(Clone, Debug)]
+pub struct TxEvent {
+    pub peer: PeerId,
+    pub tx: Verified<Tx>,
+}
+
+/// Response to [`crate::NetHandle::fetch_chunk`], one for each request unless the queue is full.
+#[derive(Clone, Debug)]
+pub struct ChunkEvent {
+    pub peer: PeerId,
+    pub request: BlobRequest,
+    /// The hash of the chunk is not verified.
+    pub outcome: Result<Chunk, FetchFailure>,
+}
+
+/// Response to [`crate::NetHandle::fetch_snapshot_offer`], one for each request unless the queue is full.
+#[derive(Clone, Debug)]
+pub struct SnapshotEvent {
+    pub peer: PeerId,
+    /// The lowest snapshot height that the request asked for.
+    pub from: Height,
+    /// An encoded [`SnapshotOffer`](protocol::snapshot::SnapshotOffer), not verified; `None` if the
+    /// request failed. The receiver decodes it, because decoding would delay the event loop.
+    pub offer: Option<Vec<u8>>,
+}
+
+/// Why a chunk was not received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FetchFailure {
+    /// The peer does not have the chunk, or does not allow this node to read it.
+    #[error("the peer does not provide the chunk")]
+    NotHeld,
+    /// No connection, a timeout, an interrupted stream, or more requests than the peer accepts.
+    #[error("no response")]
+    NoAnswer,
+    #[error("malformed response")]
+    Malformed,
+}

@@ -1,0 +1,114 @@
+//! The sending side of [`EventQueues`], through which the event loop passes events to the rest of
+//! the node. Sending never waits: an event for a full or closed queue is dropped and counted.
+
+use tokio::sync::mpsc;
+
+use crate::interface::event::{
+    ChunkEvent, ConsensusEvent, EventQueues, EvidenceEvent, SnapshotEvent, TxEvent,
+};
+use crate::metrics::Metrics;
+
+/// Names of the queues in metric labels. Dashboards depend on them, so the queue of validator
+/// transactions keeps the label `duty`.
+pub(crate) const QUEUE_NAMES: [&str; 6] = [CONSENSUS, EVIDENCE, VALIDATOR_TX, TX, BULK, SNAPSHOT];
+const CONSENSUS: &str = "consensus";
+const EVIDENCE: &str = "evidence";
+const VALIDATOR_TX: &str = "duty";
+const TX: &str = "tx";
+const BULK: &str = "bulk";
+const SNAPSHOT: &str = "snapshot";
+
+const CONSENSUS_EVENTS_MAX: usize = 1_024;
+const EVIDENCE_EVENTS_MAX: usize = 128;
+const VALIDATOR_TX_EVENTS_MAX: usize = 512;
+const TX_EVENTS_MAX: usize = 2_048;
+const BULK_EVENTS_MAX: usize = 64;
+/// This queue is short because a snapshot offer can be 4 MiB long, and a joining node requests only
+/// one at a time.
+const SNAPSHOT_EVENTS_MAX: usize = 4;
+
+/// Whether an event was added to its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SendResult {
+    Queued,
+    Dropped,
+}
+
+#[derive(Debug)]
+pub(crate) struct EventSenders {
+    consensus: mpsc::Sender<ConsensusEvent>,
+    evidence: mpsc::Sender<EvidenceEvent>,
+    validator_tx: mpsc::Sender<TxEvent>,
+    tx: mpsc::Sender<TxEvent>,
+    bulk: mpsc::Sender<ChunkEvent>,
+    snapshot: mpsc::Sender<SnapshotEvent>,
+    metrics: Metrics,
+}
+
+impl EventSenders {
+    pub(crate) fn new(metrics: Metrics) -> (Self, EventQueues) {
+        let (consensus, consensus_rx) = mpsc::channel(CONSENSUS_EVENTS_MAX);
+        let (evidence, evidence_rx) = mpsc::channel(EVIDENCE_EVENTS_MAX);
+        let (validator_tx, validator_tx_rx) = mpsc::channel(VALIDATOR_TX_EVENTS_MAX);
+        let (tx, tx_rx) = mpsc::channel(TX_EVENTS_MAX);
+        let (bulk, bulk_rx) = mpsc::channel(BULK_EVENTS_MAX);
+        let (snapshot, snapshot_rx) = mpsc::channel(SNAPSHOT_EVENTS_MAX);
+        let queues = EventQueues {
+            consensus: consensus_rx,
+            evidence: evidence_rx,
+            validator_tx: validator_tx_rx,
+            tx: tx_rx,
+            bulk: bulk_rx,
+            snapshot: snapshot_rx,
+        };
+        (Self { consensus, evidence, validator_tx, tx, bulk, snapshot, metrics }, queues)
+    }
+
+    pub(crate) fn consensus(&self, event: ConsensusEvent) -> SendResult {
+        self.send(&self.consensus, event, CONSENSUS)
+    }
+
+    pub(crate) fn evidence(&self, event: EvidenceEvent) -> SendResult {
+        self.send(&self.evidence, event, EVIDENCE)
+    }
+
+    pub(crate) fn validator_tx(&self, event: TxEvent) -> SendResult {
+        self.send(&self.validator_tx, event, VALIDATOR_TX)
+    }
+
+    pub(crate) fn tx(&self, event: TxEvent) -> SendResult {
+        self.send(&self.tx, event, TX)
+    }
+
+    pub(crate) fn bulk(&self, event: ChunkEvent) -> SendResult {
+        self.send(&self.bulk, event, BULK)
+    }
+
+    pub(crate) fn snapshot(&self, event: SnapshotEvent) -> SendResult {
+        self.send(&self.snapshot, event, SNAPSHOT)
+    }
+
+    fn send<T>(&self, queue: &mpsc::Sender<T>, event: T, name: &str) -> SendResult {
+        if queue.try_send(event).is_ok() {
+            return SendResult::Queued;
+        }
+        self.metrics.queue_dropped.with_label_values(&[name]).inc();
+        SendResult::Dropped
+    }
+
+    /// Sets the metrics of the number of events in each queue.
+    pub(crate) fn update_depth_gauges(&self) {
+        self.update_depth_gauge(&self.consensus, CONSENSUS);
+        self.update_depth_gauge(&self.evidence, EVIDENCE);
+        self.update_depth_gauge(&self.validator_tx, VALIDATOR_TX);
+        self.update_depth_gauge(&self.tx, TX);
+        self.update_depth_gauge(&self.bulk, BULK);
+        self.update_depth_gauge(&self.snapshot, SNAPSHOT);
+    }
+
+    fn update_depth_gauge<T>(&self, queue: &mpsc::Sender<T>, name: &str) {
+        let waiting = queue.max_capacity() - queue.capacity();
+        let gauge = self.metrics.queue_depth.with_label_values(&[name]);
+        gauge.set(i64::try_from(waiting).unwrap_or(i64::MAX));
+    }
+}

@@ -1,0 +1,88 @@
+//! Commands from [`super::NetHandle`] to the event loop. They use two bounded queues, so that
+//! requests to peers ([`BulkCommand`]) cannot delay votes and other [`UrgentCommand`]s.
+
+use libp2p::{Multiaddr, PeerId};
+use protocol::digest::BlockId;
+use protocol::units::{Height, Round};
+use thiserror::Error;
+use tokio::sync::mpsc;
+
+use crate::connections::peers::ValidatorIdentity;
+use crate::gossip::topic::Topic;
+use crate::identity::peer_proof::PeerProof;
+use crate::penalties::peer_score::Offence;
+use crate::requests::messages::BlobRequest;
+
+/// Size of the queue of urgent commands. If it is full, the event loop is stuck.
+pub(crate) const URGENT_COMMANDS_MAX: usize = 256;
+/// Number of slots in the urgent queue that wallet transactions may not use. Otherwise a burst of
+/// transactions could fill the queue, and the event loop would seem to be stuck.
+const URGENT_COMMANDS_RESERVED: usize = URGENT_COMMANDS_MAX / 4;
+/// Size of the queue of bulk commands.
+pub(crate) const BULK_COMMANDS_MAX: usize = 64;
+
+/// Why a command was not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum CommandError {
+    /// The event loop does not make progress. The caller should end the process with the exit code
+    /// for a stuck component, 69.
+    #[error("network loop is stuck: {URGENT_COMMANDS_MAX} urgent commands waiting")]
+    Stuck,
+    /// The queue has no room for this command now. The caller may retry later.
+    #[error("network is busy")]
+    Busy,
+    #[error("network has ended")]
+    Ended,
+    /// The envelope does not fit into a gossip message.
+    #[error("envelope of {len} bytes, at most {max} allowed")]
+    TooLarge { len: usize, max: usize },
+}
+
+/// Checks that the queue has room for a transaction.
+///
+/// # Errors
+/// [`CommandError::Busy`] if at most [`URGENT_COMMANDS_RESERVED`] slots are free.
+pub(super) fn check_room_for_tx(urgent: &mpsc::Sender<UrgentCommand>) -> Result<(), CommandError> {
+    if urgent.capacity() > URGENT_COMMANDS_RESERVED { Ok(()) } else { Err(CommandError::Busy) }
+}
+
+/// Commands that must not be delayed by requests to peers.
+#[derive(Debug)]
+pub(crate) enum UrgentCommand {
+    #[cfg(feature = "hostile")]
+    PublishRaw {
+        topic: Topic,
+        bytes: Vec<u8>,
+    },
+    Publish {
+        topic: Topic,
+        bytes: Vec<u8>,
+    },
+    ExchangeVotes {
+        height: Height,
+        round: Round,
+    },
+    SetValidators(Vec<ValidatorIdentity>),
+    SetProofs {
+        own: PeerProof,
+        sentries: Vec<PeerProof>,
+    },
+    ReportOffence {
+        peer: PeerId,
+        offence: Offence,
+    },
+    Ban(PeerId),
+    Unban(PeerId),
+    Shutdown,
+}
+
+/// Requests to peers, and dials.
+#[derive(Debug)]
+pub(crate) enum BulkCommand {
+    FetchBlock { peer: PeerId, block: BlockId },
+    FetchDecidedBlocks { peer: PeerId, from: Height },
+    FetchSnapshotOffer { peer: PeerId, from: Height },
+    FetchChunk { peer: PeerId, request: BlobRequest },
+    Dial(Multiaddr),
+}

@@ -1,0 +1,164 @@
+//! Traits through which the network calls the rest of the node: admission policy, peer store, blobs
+//! and chain. The node passes their implementations to [`crate::start()`].
+
+use std::io;
+use std::sync::Arc;
+
+use protocol::digest::BlockId;
+use protocol::envelope::EnvelopeHeader;
+use protocol::snapshot::SnapshotOffer;
+use protocol::units::{Height, Round};
+
+use crate::discovery::address_book::KnownPeer;
+use crate::penalties::bans::Ban;
+use crate::requests::messages::{BlobRequest, Chunk, DecidedBlock, Tip};
+
+/// Implementations of all interfaces that the network needs.
+#[derive(Clone)]
+pub struct NodeInterface {
+    pub admission: Arc<dyn AdmissionPolicy>,
+    pub peer_store: Arc<dyn PeerStore>,
+    pub blobs: Arc<dyn Blobs>,
+    pub chain: Arc<dyn Chain>,
+}
+
+impl std::fmt::Debug for NodeInterface {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeInterface").finish_non_exhaustive()
+    }
+}
+
+impl NodeInterface {
+    /// The interfaces of a peer without a chain: it serves nothing, and drops all gossip.
+    #[must_use]
+    pub fn without_chain(peer_store: Arc<dyn PeerStore>) -> Self {
+        let without_chain = Arc::new(WithoutChain);
+        Self {
+            admission: without_chain.clone(),
+            peer_store,
+            blobs: without_chain.clone(),
+            chain: without_chain,
+        }
+    }
+}
+
+struct WithoutChain;
+
+impl AdmissionPolicy for WithoutChain {
+    fn admit(&self, _: &EnvelopeHeader) -> Admission {
+        Admission::Ignore
+    }
+}
+
+impl Blobs for WithoutChain {
+    fn chunk(&self, _: BlobRequest, _: BlobAccess) -> Option<Chunk> {
+        None
+    }
+}
+
+impl Chain for WithoutChain {
+    fn tip(&self) -> Tip {
+        Tip::default()
+    }
+
+    fn round_messages(&self, _: Height, _: Round) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    fn block(&self, _: &BlockId) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn decided_blocks(&self, _: Height, _: usize) -> Vec<DecidedBlock> {
+        Vec::new()
+    }
+
+    fn snapshot_offer(&self, _: Height) -> SnapshotOffer {
+        SnapshotOffer::default()
+    }
+}
+
+/// Decides which gossip messages are worth verifying.
+pub trait AdmissionPolicy: Send + Sync + 'static {
+    /// Classifies a message by its header. Its signature is not verified yet. Must not block.
+    fn admit(&self, header: &EnvelopeHeader) -> Admission;
+}
+
+/// What to do with a gossip message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Verify the message, deliver it to the node and forward it.
+    Admit,
+    /// The message is too late for consensus, but may be evidence of double signing. Verify and
+    /// deliver it, but do not forward it.
+    Late,
+    /// The message is of a later height or round than we accept. Drop it and report that the peer
+    /// may be ahead.
+    FutureHeight,
+    /// Drop the message without a penalty, for example because its validator set is not known yet.
+    Ignore,
+    /// The message is redundant, such as an expired transaction. Drop it without a penalty.
+    Duplicate,
+    /// The signer is not in the validator set, or sent a proposal without being the proposer. Drop
+    /// the message and penalize the peer.
+    UnknownSigner,
+}
+
+/// Persistent storage of bans and known peers. Called on threads that may block.
+pub trait PeerStore: Send + Sync + 'static {
+    /// Loads the stored bans.
+    ///
+    /// # Errors
+    /// If the bans cannot be read. A store that was never written returns an empty list.
+    fn load_bans(&self) -> io::Result<Vec<Ban>>;
+    /// Replaces the stored bans.
+    ///
+    /// # Errors
+    /// If they cannot be written.
+    fn store_bans(&self, bans: &[Ban]) -> io::Result<()>;
+    /// Loads the stored address book.
+    ///
+    /// # Errors
+    /// As [`Self::load_bans`].
+    fn load_peers(&self) -> io::Result<Vec<KnownPeer>>;
+    /// Replaces the stored address book.
+    ///
+    /// # Errors
+    /// As [`Self::store_bans`].
+    fn store_peers(&self, peers: &[KnownPeer]) -> io::Result<()>;
+}
+
+/// Files that peers may request, such as models and job inputs. Called on threads that may block.
+pub trait Blobs: Send + Sync + 'static {
+    /// Reads at most [`CHUNK_BYTES`](crate::CHUNK_BYTES) bytes of a blob from the requested offset.
+    /// `None` if this node does not have the blob, or the peer has no access to it.
+    fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk>;
+}
+
+/// Access rights of the requesting peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlobAccess {
+    /// Any peer may read models, state snapshots and the inputs of escalated jobs. A job is
+    /// escalated when its result is disputed and all validators run it.
+    Public,
+    /// A peer that belongs to a validator may also read the inputs and outputs of all jobs.
+    Validator,
+}
+
+/// Read access to the chain.
+pub trait Chain: Send + Sync + 'static {
+    /// The last committed block. Must not block.
+    fn tip(&self) -> Tip;
+    /// The votes and the proposal of a round, each encoded as a `protocol::envelope::Envelope`. The
+    /// proposed block is left out. Must not block.
+    fn round_messages(&self, height: Height, round: Round) -> Vec<Vec<u8>>;
+    /// Header and body of a block that consensus holds in memory, for the current height or the
+    /// next. Older blocks come from [`Self::decided_blocks`]. Must not block.
+    fn block(&self, block: &BlockId) -> Option<Vec<u8>>;
+    /// At most `count_max` decided blocks in order, from this height on. May block.
+    fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock>;
+    /// Describes the newest snapshot of the state, with the headers that lead to it from the height
+    /// `from`. If the headers do not all fit, the offer holds the first ones and no snapshot. It is
+    /// empty if there is no snapshot at or after `from`. May block.
+    fn snapshot_offer(&self, from: Height) -> SnapshotOffer;
+}

@@ -1,0 +1,119 @@
+//! The request-response protocols, with their size limits, timeouts and numbers of streams.
+//!
+//! Each is a libp2p protocol of its own. `crate::requests::messages` has the requests and responses.
+
+use std::time::Duration;
+
+/// A request-response protocol between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum RequestProtocol {
+    /// Exchange of handshake messages, before all other requests.
+    Hello,
+    /// Exchange of the height and id of the last committed block, every ten seconds.
+    Status,
+    /// Exchange of the votes and proposal of one round.
+    Voteset,
+    /// Request for a whole block by id. Its name on the wire is `body`.
+    Block,
+    /// Request for decided blocks with their certificates, by height.
+    Sync,
+    /// Request for one chunk of a blob (a job's model, input or output) or of a state snapshot.
+    Blob,
+    /// Exchange of signed address records, for peer discovery.
+    Peers,
+    /// Request for the description of a snapshot of the state, with its proof.
+    Snapshot,
+}
+
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+
+impl RequestProtocol {
+    pub const ALL: [Self; 8] = [
+        Self::Hello,
+        Self::Status,
+        Self::Voteset,
+        Self::Block,
+        Self::Sync,
+        Self::Blob,
+        Self::Peers,
+        Self::Snapshot,
+    ];
+
+    /// The name in the protocol id and in metrics. Peers and dashboards depend on it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Hello => "hello",
+            Self::Status => "status",
+            Self::Voteset => "voteset",
+            Self::Block => "body",
+            Self::Sync => "sync",
+            Self::Blob => "blob",
+            Self::Peers => "peers",
+            Self::Snapshot => "snapshot",
+        }
+    }
+
+    /// Maximal length of a request, checked before anything is allocated.
+    #[must_use]
+    pub const fn request_bytes_max(self) -> usize {
+        match self {
+            Self::Hello => KIB,
+            Self::Status | Self::Snapshot => 64,
+            Self::Voteset => 16 * KIB,
+            Self::Block | Self::Blob => 128,
+            Self::Sync | Self::Peers => 256,
+        }
+    }
+
+    /// Maximal length of a response, checked before anything is allocated. A block has at most
+    /// 1 MiB and a chunk 256 KiB; their limits add room for the other fields of the response.
+    #[must_use]
+    pub const fn response_bytes_max(self) -> usize {
+        match self {
+            Self::Hello => KIB,
+            Self::Status => 128,
+            Self::Voteset => 64 * KIB,
+            Self::Block => MIB + KIB,
+            Self::Sync | Self::Snapshot => 4 * MIB,
+            Self::Blob => 256 * KIB + 64,
+            Self::Peers => 16 * KIB,
+        }
+    }
+
+    /// Time limit from the request to the end of the response.
+    #[must_use]
+    pub const fn timeout(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Hello | Self::Status | Self::Block => 3,
+            Self::Voteset => 2,
+            Self::Peers => 5,
+            Self::Sync | Self::Snapshot => 15,
+            Self::Blob => 10,
+        })
+    }
+
+    /// Maximal number of simultaneous requests in each direction of a connection.
+    pub(crate) const fn streams_max(self) -> usize {
+        match self {
+            Self::Hello | Self::Status | Self::Peers | Self::Snapshot => 1,
+            Self::Voteset | Self::Block | Self::Sync => 2,
+            Self::Blob => 4,
+        }
+    }
+
+    /// The position in [`Self::ALL`], for arrays with one entry for each protocol.
+    pub(crate) const fn index(self) -> usize {
+        match self {
+            Self::Hello => 0,
+            Self::Status => 1,
+            Self::Voteset => 2,
+            Self::Block => 3,
+            Self::Sync => 4,
+            Self::Blob => 5,
+            Self::Peers => 6,
+            Self::Snapshot => 7,
+        }
+    }
+}
