@@ -1,10 +1,420 @@
-//! Connections to peers: transports, limits and dialling.
+//! Connections to peers. [`Connections`] owns the libp2p swarm and the table of connected peers. It
+//! tracks connections as they open, close or fail, and closes those that are of no use.
+//!
+//! [`ip_guard`] and [`connection_limits`] decide which inbound connections are accepted, and
+//! [`dialer`] which peers are dialled.
 
 pub(crate) mod abortable_upgrade;
 pub(crate) mod behaviour;
 pub(crate) mod connection_limits;
 pub(crate) mod dial_targets;
-pub(crate) mod dns;
+mod dialer;
+mod dns;
 pub(crate) mod ip_guard;
 pub(crate) mod peers;
 pub(crate) mod transport;
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::StreamExt;
+use libp2p::core::ConnectedPoint;
+use libp2p::gossipsub::TopicHash;
+use libp2p::swarm::dial_opts::DialOpts;
+use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
+use libp2p::{Multiaddr, PeerId, Swarm, memory_connection_limits};
+
+use self::behaviour::{Behaviour, BehaviourEvent};
+use self::connection_limits::TooManyConnections;
+use self::dial_targets::Dial;
+use self::dialer::Dialer;
+use self::ip_guard::{IpRefused, ip_address};
+use self::peers::{Connection, Direction, Handshake, Peers, peer_transport_label, transport_label};
+use crate::discovery::address_book::KnownPeer;
+use crate::environment::Environment;
+use crate::gossip::settings::application_score;
+use crate::gossip::topic::Topic;
+use crate::interface::event::ConsensusEvent;
+use crate::metrics::{INBOUND, OUTBOUND};
+use crate::requests::messages::Tip;
+
+/// Two connections to one peer that open within this time are treated as simultaneous dials by both
+/// sides. A peer that restarts within this time is recognised by its
+/// [`InstanceId`](crate::requests::messages::InstanceId) instead.
+const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(1);
+/// Time after which a connected peer without a handshake is disconnected.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which a seed disconnects a peer, to have room for others.
+const SEED_CONNECTION_TIME: Duration = Duration::from_secs(60);
+/// Number of consecutive silence windows without gossip after which a validator is redialled.
+const SILENT_WINDOWS_MAX: u32 = 3;
+
+/// The swarm, the connected peers, and the peers to dial.
+pub(crate) struct Connections {
+    env: Arc<Environment>,
+    swarm: Swarm<Behaviour>,
+    peers: Peers,
+    dialer: Dialer,
+    listening: Vec<Multiaddr>,
+}
+
+impl Connections {
+    pub(crate) fn new(
+        env: Arc<Environment>,
+        swarm: Swarm<Behaviour>,
+        known: Vec<KnownPeer>,
+    ) -> Self {
+        let dialer = Dialer::new(Arc::clone(&env), known);
+        Self { env, swarm, peers: Peers::default(), dialer, listening: Vec::new() }
+    }
+
+    pub(crate) const fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    pub(crate) const fn peers_mut(&mut self) -> &mut Peers {
+        &mut self.peers
+    }
+
+    pub(crate) const fn dialer(&self) -> &Dialer {
+        &self.dialer
+    }
+
+    pub(crate) const fn dialer_mut(&mut self) -> &mut Dialer {
+        &mut self.dialer
+    }
+
+    pub(crate) fn behaviour(&self) -> &Behaviour {
+        self.swarm.behaviour()
+    }
+
+    pub(crate) fn behaviour_mut(&mut self) -> &mut Behaviour {
+        self.swarm.behaviour_mut()
+    }
+
+    /// The addresses that this node listens on, with the actual ports.
+    pub(crate) fn listening(&self) -> &[Multiaddr] {
+        &self.listening
+    }
+
+    pub(crate) fn poll_swarm(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<SwarmEvent<BehaviourEvent>>> {
+        self.swarm.poll_next_unpin(cx)
+    }
+
+    pub(crate) fn on_new_listen_address(&mut self, address: Multiaddr) {
+        tracing::info!(event = "listening", %address);
+        self.listening.push(address);
+    }
+
+    pub(crate) fn on_expired_listen_address(&mut self, address: &Multiaddr) {
+        self.listening.retain(|known| known != address);
+        self.disconnect_from_lost_ip(address);
+    }
+
+    /// Disconnects the peers that see this node at an IP address that the host has lost. Nothing
+    /// arrives on these connections any more, but QUIC's idle timeout would take 30 s to end them.
+    fn disconnect_from_lost_ip(&mut self, lost: &Multiaddr) {
+        let Some(lost) = ip_address(lost) else {
+            return;
+        };
+        let peers: Vec<PeerId> = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.observed_ip == Some(lost))
+            .map(|(id, _)| *id)
+            .collect();
+        for peer in peers {
+            self.disconnect(&peer);
+        }
+    }
+
+    /// Adds a connection. Returns whether this node must start the handshake on it.
+    #[must_use]
+    pub(crate) fn on_connected(
+        &mut self,
+        peer: PeerId,
+        id: ConnectionId,
+        endpoint: &ConnectedPoint,
+    ) -> bool {
+        let direction = match endpoint {
+            ConnectedPoint::Dialer { .. } => Direction::Outbound,
+            ConnectedPoint::Listener { .. } => Direction::Inbound,
+        };
+        let address = endpoint.get_remote_address().clone();
+        let now = self.env.now();
+        self.peers.add_connection(peer, Connection { id, address, direction, since: now }, now);
+        self.close_stale_connections(peer);
+        let hello_sent = self.peers.get(&peer).is_none_or(|peer| peer.hello_sent);
+        direction == Direction::Outbound && !hello_sent
+    }
+
+    /// Disconnects a peer that has reconnected. Nodes do not dial connected peers, so a second
+    /// connection means that the peer has lost the first, for example by a restart. The new
+    /// connection is closed too, because gossipsub sends its subscriptions only on the first one.
+    ///
+    /// Simultaneous dials are the exception: they produce one inbound and one outbound connection
+    /// within [`SIMULTANEOUS_DIAL_WINDOW`], and both stay open.
+    fn close_stale_connections(&mut self, peer: PeerId) {
+        let Some(entry) = self.peers.get(&peer) else {
+            return;
+        };
+        let now = self.env.now();
+        let connections = &entry.connections;
+        let is_old = |open: &Connection| now.saturating_sub(open.since) > SIMULTANEOUS_DIAL_WINDOW;
+        let inbound = connections.iter().filter(|open| open.direction == Direction::Inbound);
+        let reconnected = inbound.count() > 1 || connections.iter().any(is_old);
+        if connections.len() > 1 && reconnected {
+            tracing::info!(event = "peer_came_back", %peer);
+            self.disconnect(&peer);
+        }
+    }
+
+    /// Removes a connection. Returns whether it was the last one of a peer with a handshake.
+    #[must_use]
+    pub(crate) fn on_closed(&mut self, peer: PeerId, id: ConnectionId) -> bool {
+        let Some(removed) = self.peers.remove_connection(&peer, id) else {
+            return false;
+        };
+        let Some(handshake) = removed.handshake else {
+            self.dialer.on_closed_before_handshake(peer);
+            return false;
+        };
+        self.dialer.on_disconnected(peer, handshake.role());
+        tracing::info!(event = "peer_down", %peer);
+        self.env.send_to_consensus(ConsensusEvent::PeerDown { peer });
+        true
+    }
+
+    /// Counts a failed or denied inbound connection in the metrics.
+    pub(crate) fn on_inbound_error(&self, remote: &Multiaddr, error: ListenError) {
+        let failure = match error {
+            ListenError::Denied { cause } => {
+                let reason = if cause.downcast_ref::<IpRefused>().is_some() {
+                    "ip_guard"
+                } else if cause.downcast_ref::<TooManyConnections>().is_some() {
+                    "limit"
+                } else if cause
+                    .downcast_ref::<memory_connection_limits::MemoryUsageLimitExceeded>()
+                    .is_some()
+                {
+                    "memory"
+                } else if cause.downcast_ref::<libp2p::allow_block_list::Blocked>().is_some() {
+                    "banned"
+                } else if cause.downcast_ref::<libp2p::allow_block_list::NotAllowed>().is_some() {
+                    "no_sentry"
+                } else {
+                    "other"
+                };
+                self.env.metrics.connections_refused.with_label_values(&[reason]).inc();
+                "denied"
+            }
+            ListenError::WrongPeerId { .. } => "wrong_peer",
+            ListenError::Transport(_) => "transport",
+            _ => "other",
+        };
+        self.env.metrics.count_handshake_failure(transport_label(remote), failure);
+    }
+
+    pub(crate) fn on_dial_error(&mut self, peer: Option<PeerId>, error: &DialError) {
+        tracing::debug!(event = "dial_failed", ?peer, %error);
+        if let (
+            Some(peer),
+            DialError::WrongPeerId { address, .. } | DialError::LocalPeerId { address },
+        ) = (peer, error)
+        {
+            self.dialer.on_wrong_peer(peer, address);
+        }
+        // An error that names no address is counted under the label `tcp`.
+        let (transport, reason) = match error {
+            DialError::WrongPeerId { address, .. } => (transport_label(address), "wrong_peer"),
+            DialError::Transport(errors) => {
+                let transport =
+                    errors.first().map_or("tcp", |(address, _)| transport_label(address));
+                (transport, "transport")
+            }
+            DialError::Denied { .. } => ("tcp", "denied"),
+            _ => return,
+        };
+        self.env.metrics.count_handshake_failure(transport, reason);
+    }
+
+    /// Records the address at which a peer sees this node.
+    pub(crate) fn on_observed_address(&mut self, peer: &PeerId, observed: &Multiaddr) {
+        if let Some(entry) = self.peers.get_mut(peer) {
+            entry.observed_ip = ip_address(observed);
+        }
+    }
+
+    /// Records a subscription. Returns `false` if the peer or the topic is unknown.
+    pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: &TopicHash) -> bool {
+        let (Some(topic), Some(entry)) = (self.env.topics.find(topic), self.peers.get_mut(peer))
+        else {
+            return false;
+        };
+        entry.topics.insert(topic);
+        true
+    }
+
+    pub(crate) fn on_unsubscribed(&mut self, peer: &PeerId, topic: &TopicHash) {
+        if let (Some(topic), Some(entry)) = (self.env.topics.find(topic), self.peers.get_mut(peer))
+        {
+            entry.topics.remove(&topic);
+        }
+    }
+
+    /// Records the last block that a peer claims to have, and reports it to consensus.
+    pub(crate) fn update_tip(&mut self, peer: PeerId, tip: Tip) {
+        if let Some(handshake) = self.peers.get_mut(&peer).and_then(|peer| peer.handshake.as_mut())
+        {
+            handshake.tip = tip;
+            self.env.send_to_consensus(ConsensusEvent::PeerStatus { peer, tip });
+        }
+    }
+
+    /// Passes a peer's standing (whether it has handshaked, or is muted or quarantined) and its
+    /// gossipsub application score to the gossip filter.
+    pub(crate) fn update_standing(&mut self, peer: PeerId) {
+        let Some(entry) = self.peers.get(&peer) else {
+            return;
+        };
+        let standing = entry.standing();
+        let is_static = self.dialer.targets().is_static(&peer);
+        let role = entry.handshake.as_ref().map(Handshake::role);
+        let score = role.map_or(0.0, |role| application_score(role, is_static));
+        let gossip_filter = &mut self.swarm.behaviour_mut().gossip_filter;
+        gossip_filter.set_standing(&peer, standing, score);
+    }
+
+    /// Dials the peers that are due, except banned ones.
+    pub(crate) fn dial_due_peers(&mut self, now: Duration, is_banned: impl Fn(&PeerId) -> bool) {
+        for dial in self.dialer.take_due_dials(&self.peers, now, is_banned) {
+            self.dial_peer(&dial);
+        }
+    }
+
+    pub(crate) fn dial_peer(&mut self, dial: &Dial) {
+        if let Some(options) = self.dialer.options(dial) {
+            self.dial(options);
+        }
+    }
+
+    pub(crate) fn dial(&mut self, options: DialOpts) {
+        if let Err(error) = self.swarm.dial(options) {
+            tracing::debug!(event = "dial_refused", %error);
+        }
+    }
+
+    pub(crate) fn disconnect(&mut self, peer: &PeerId) {
+        if self.swarm.disconnect_peer_id(*peer).is_err() {
+            tracing::debug!(event = "already_disconnected", %peer);
+        }
+    }
+
+    /// Disconnects peers that have not completed the handshake within [`HANDSHAKE_TIMEOUT`].
+    pub(crate) fn disconnect_without_handshake(&mut self, now: Duration) {
+        let timed_out: Vec<(PeerId, &'static str)> = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| {
+                peer.handshake.is_none() && now.saturating_sub(peer.since) >= HANDSHAKE_TIMEOUT
+            })
+            .map(|(id, peer)| (*id, peer_transport_label(peer)))
+            .collect();
+        for (peer, transport) in timed_out {
+            self.env.metrics.count_handshake_failure(transport, "hello_timeout");
+            self.disconnect(&peer);
+        }
+    }
+
+    /// For seeds: disconnects the peers that have been connected for `SEED_CONNECTION_TIME`.
+    pub(crate) fn disconnect_old_peers(&mut self, now: Duration) {
+        let is_old = |since: Duration| now.saturating_sub(since) >= SEED_CONNECTION_TIME;
+        let old_peers: Vec<PeerId> =
+            self.peers.iter().filter(|(_, peer)| is_old(peer.since)).map(|(id, _)| *id).collect();
+        for peer in old_peers {
+            self.disconnect(&peer);
+        }
+    }
+
+    /// Disconnects validators that send no gossip while other validators do. The normal redial
+    /// logic then opens a new connection. This check runs once per `Config::silence_window`.
+    ///
+    /// Gossip can stop working on a connection that still answers pings: gossipsub disables itself
+    /// on a connection once it has had to open five streams there.
+    pub(crate) fn redial_silent_validators(&mut self) {
+        let validators = self.peers.validators();
+        let gossip_filter = &mut self.swarm.behaviour_mut().gossip_filter;
+        let event_counts: Vec<(PeerId, u64)> = validators
+            .into_iter()
+            .map(|peer| (peer, gossip_filter.take_event_count(&peer)))
+            .collect();
+        // If no validator sends anything, the chain is idle and no single connection is suspect.
+        let all_silent = event_counts.iter().all(|(_, count)| *count == 0);
+        for (peer, count) in event_counts {
+            let Some(entry) = self.peers.get_mut(&peer) else {
+                continue;
+            };
+            // Every validator subscribes to topics, so an empty set means that its subscription
+            // messages were lost.
+            let is_subscribed = !entry.topics.is_empty();
+            if is_subscribed && (count > 0 || all_silent) {
+                entry.silent_windows = 0;
+                continue;
+            }
+            entry.silent_windows += 1;
+            if entry.silent_windows >= SILENT_WINDOWS_MAX {
+                tracing::warn!(event = "gossip_died", %peer);
+                self.env.metrics.gossip_redials.inc();
+                self.disconnect(&peer);
+            }
+        }
+    }
+
+    /// Frees the rate limit buckets that are no longer needed.
+    pub(crate) fn prune(&self) {
+        self.swarm.behaviour().gossip_filter.prune();
+        self.swarm.behaviour().ip_guard.prune();
+    }
+
+    /// Stores the known peers on a blocking thread if they have changed.
+    pub(crate) fn store_changes(&mut self) {
+        self.dialer.store_changes(&self.peers);
+    }
+
+    /// Stores the known peers. Blocks the thread.
+    pub(crate) fn store(&self) {
+        self.dialer.store(&self.peers);
+    }
+
+    pub(crate) fn update_metrics(&mut self) {
+        let bytes = self.swarm.behaviour_mut().gossip_filter.take_dropped_bytes();
+        self.env.metrics.count_bytes(INBOUND, bytes);
+        let behaviour = self.swarm.behaviour_mut();
+        let evicted =
+            behaviour.ip_guard.take_evicted() + behaviour.connection_limiter.take_evicted();
+        // The label `gave_way` counts connections that were evicted in favour of other connections.
+        let refused = &self.env.metrics.connections_refused;
+        refused.with_label_values(&["gave_way"]).inc_by(evicted);
+        for topic in Topic::ALL {
+            let gossip = &self.swarm.behaviour().gossip_filter.gossip;
+            let count = gossip.mesh_peers(self.env.topics.hash(topic)).count();
+            let gauge = self.env.metrics.mesh_peers.with_label_values(&[topic.name()]);
+            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+        for (label, direction) in [(INBOUND, Direction::Inbound), (OUTBOUND, Direction::Outbound)] {
+            let count = self
+                .peers
+                .iter()
+                .filter(|(_, peer)| peer.handshake.is_some())
+                .filter_map(|(_, peer)| peer.connections.first())
+                .filter(|connection| connection.direction == direction)
+                .count();
+            let gauge = self.env.metrics.peers.with_label_values(&[label]);
+            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+    }
+}

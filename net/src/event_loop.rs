@@ -1,90 +1,62 @@
-//! The event loop: one task owns the swarm and all tables, and never awaits.
+//! The event loop: one task owns all parts of the network, and never awaits.
+//!
+//! Each part owns its state and takes what it needs of the others as arguments. The loop only
+//! selects the next event and dispatches it. A part that finds an offence returns it, and the loop
+//! passes it to [`Penalties`].
 //!
 //! Each call of [`EventLoop::turn`] handles at most [`ITEMS_PER_TURN`] items of each kind, in this
 //! order: verified messages, urgent commands, swarm events, responses read from disk, timers,
-//! resolved DNS names, bulk commands. [`commands`] describes the two kinds of commands.
+//! resolved DNS names, bulk commands. Commands arrive on two channels, so that bulk commands
+//! (fetches and dials) cannot delay urgent ones, such as publishing a vote.
 //!
 //! All connections stall while the swarm is not polled, so nothing here may block:
-//! [`crate::gossip::verify`] checks signatures on its own threads, and disk reads run on blocking threads.
+//! [`crate::gossip::verify`] checks signatures on its own threads, and disk reads run on blocking
+//! threads.
 
-mod commands;
-mod connections;
-mod dialling;
-mod discovery;
-mod forwarding;
-mod gossip_validation;
-mod handshake;
-mod inbound_requests;
-mod message_history;
-mod missing_votes;
-mod outbound_requests;
-mod penalties;
-mod publish;
-mod relayed_blobs;
-mod responses;
-mod sentry_proofs;
-mod silent_validators;
 mod ticks;
-mod validation_results;
-mod view;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
-use std::future::Future;
 use std::io;
-use std::net::IpAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-use libp2p::request_response::OutboundRequestId;
-use libp2p::{Multiaddr, PeerId, Swarm};
-use protocol::digest::ValidatorId;
-use protocol::keys::PublicKey;
-use protocol::units::{Height, Round};
+use libp2p::request_response::{self, Message, OutboundFailure, OutboundRequestId};
+use libp2p::swarm::SwarmEvent;
+use libp2p::{PeerId, Swarm, gossipsub, identify};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Interval, MissedTickBehavior, Sleep};
 
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::connections::behaviour::Behaviour;
-use crate::connections::dial_targets::{Dial, DialTargets};
-use crate::connections::peers::Peers;
-use crate::discovery::address_book::{AddressBook, KnownPeer};
-use crate::gossip::topic::{Topic, Topics};
-use crate::gossip::verify::{VerifyPool, VerifyResult};
-use crate::identity::peer_proof::PeerProof;
-use crate::interface::event::EventQueues;
-use crate::interface::event_queues::EventSenders;
+use self::ticks::{Task, Ticks};
+use crate::connections::Connections;
+use crate::connections::behaviour::{Behaviour, BehaviourEvent};
+use crate::discovery::Discovery;
+use crate::discovery::address_book::KnownPeer;
+use crate::environment::Environment;
+use crate::gossip::Gossip;
+use crate::gossip::filter::{DropReason, FilterEvent};
+use crate::gossip::verify::VerifyResult;
+use crate::identity::handshake::{Handshakes, Refused};
+use crate::identity::role::Role;
+use crate::identity::validator_peers::ValidatorPeers;
+use crate::interface::event::FetchFailure;
 use crate::interface::handle::{BulkCommand, NetworkView, UrgentCommand};
-use crate::interface::node_interface::NodeInterface;
-use crate::metrics::Metrics;
-use crate::penalties::bans::{Ban, BanTable};
-use crate::penalties::peer_score::PeerScores;
-use crate::rate_limits::per_signer::SignerBuckets;
-use crate::rate_limits::token_bucket::TokenBuckets;
-use crate::rate_limits::{RateLimits, RequestLimits, blob_rate};
-use crate::requests::messages::InstanceId;
+use crate::interface::view;
+use crate::metrics::INBOUND;
+use crate::penalties::bans::Ban;
+use crate::penalties::peer_score::Offence;
+use crate::penalties::{Penalties, Penalty, end_mutes_and_quarantines};
+use crate::requests::blob_relay::BlobRelay;
+use crate::requests::fetch::Fetch;
+use crate::requests::frame::Request;
+use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmission, Responder};
+use crate::requests::messages::{
+    BlobRequest, Hello, PeersRequest, VotesetRequest, decode_block_request, decode_height_request,
+    decode_records, decode_tip, decode_voteset_response, encode_tip,
+};
+use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::requests::request_protocol::RequestProtocol;
-
-use self::discovery::Discovery;
-use self::forwarding::DelayedForwards;
-use self::inbound_requests::PreparedResponse;
-use self::message_history::MessageHistory;
-use self::outbound_requests::{InFlight, QueuedRequest};
-use self::publish::PublishQueue;
-use self::relayed_blobs::RelayedRequests;
+use crate::requests::wire::WireError;
 
 /// Maximal number of items of each kind that one turn handles.
 const ITEMS_PER_TURN: usize = 32;
-/// Interval of the periodic tasks ([`ticks`]).
-const TICK: Duration = Duration::from_millis(100);
-/// Wallet transactions are gossiped in bundles. After a bundle, the next one waits this long to
-/// fill up.
-const BUNDLE_DELAY: Duration = Duration::from_millis(20);
 
 /// The event loop's ends of the channels to [`crate::NetHandle`].
 pub(crate) struct Channels {
@@ -93,225 +65,74 @@ pub(crate) struct Channels {
     pub(crate) view: watch::Sender<Arc<NetworkView>>,
 }
 
-/// Rate limits of one request protocol, for each peer.
-struct RequestBuckets {
-    /// Requests that the peer sends.
-    inbound: TokenBuckets<PeerId>,
-    /// Requests that we send. This limit is lower than the one that the peer enforces.
-    outbound: TokenBuckets<PeerId>,
-    /// Bytes of our responses.
-    response_bytes: TokenBuckets<PeerId>,
-}
-
-impl RequestBuckets {
-    /// The limits of all protocols, by [`RequestProtocol::index`].
-    fn of_all_protocols(limits: &RateLimits, clock: &Clock) -> [Self; 8] {
-        RequestProtocol::ALL.map(|protocol| Self::new(limits.protocol(protocol), clock))
-    }
-
-    fn new(limits: &RequestLimits, clock: &Clock) -> Self {
-        Self {
-            inbound: TokenBuckets::new(limits.requests, clock),
-            outbound: TokenBuckets::new(limits.requests.sending(), clock),
-            response_bytes: TokenBuckets::new(limits.response_bytes, clock),
-        }
-    }
-}
-
-/// The event loop with the swarm and all state of the network.
+/// The event loop with all parts of the network.
 pub(crate) struct EventLoop {
-    config: Config,
-    instance: InstanceId,
-    node: NodeInterface,
-    metrics: Metrics,
-    swarm: Swarm<Behaviour>,
-    topics: Topics,
+    env: Arc<Environment>,
+    connections: Connections,
     channels: Channels,
-    events: EventSenders,
-    /// Declared before `verify_pool` so that it is dropped first: dropping the pool joins its threads, which may be
-    /// blocked on sending to this channel.
-    verify_results: mpsc::Receiver<VerifyResult>,
-    verify_pool: VerifyPool,
-    /// Blocking threads send the responses that they have read from disk through this channel.
-    prepared_sender: mpsc::Sender<PreparedResponse>,
-    prepared_responses: mpsc::Receiver<PreparedResponse>,
-    tick: Interval,
-    periodic: ticks::PeriodicTasks,
-    peers: Peers,
-    address_book: AddressBook,
-    dial_targets: DialTargets,
-    /// Dials whose DNS names are being resolved.
-    resolving: FuturesUnordered<BoxFuture<'static, Dial>>,
+    ticks: Ticks,
+    handshakes: Handshakes,
+    validators: ValidatorPeers,
+    penalties: Penalties,
     discovery: Discovery,
-    bans: BanTable,
-    scores: PeerScores,
-    history: MessageHistory,
-    /// Rate limits for each signer of gossip messages, by [`Topic::index`].
-    signer_limits: [SignerBuckets; 4],
-    /// Rate limits for each peer, by [`RequestProtocol::index`].
-    request_limits: [RequestBuckets; 8],
-    /// Rate limit on the bytes of blobs (models, job data, snapshots) sent to all peers together.
-    uplink: TokenBuckets<()>,
-    /// This node's messages that wait to be gossiped, by [`Topic::index`].
-    publish_queues: [PublishQueue; 4],
-    /// Started when a bundle is sent. Only full bundles are sent until it elapses or the next tick
-    /// occurs.
-    bundle_timer: Option<Pin<Box<Sleep>>>,
-    delayed_forwards: DelayedForwards,
-    /// Keys that sign the peer proofs of the admitted validators: those passed to
-    /// [`crate::NetHandle::set_validators`].
-    session_keys: HashMap<ValidatorId, PublicKey>,
-    /// Nodes that the admitted validators have registered on the chain.
-    registered_peers: HashSet<PeerId>,
-    /// For each validator, one peer that has proved to belong to it, connected or not.
-    validator_peers: BTreeMap<ValidatorId, PeerId>,
-    /// Last IP addresses of the peers that are exempt from [`crate::connections::connection_limits`].
-    protected_ips: HashMap<PeerId, IpAddr>,
-    /// Proof that this node belongs to a validator.
-    proof: Option<PeerProof>,
-    /// Proofs that the sentries of this node's validator belong to it.
-    sentry_proofs: HashMap<PeerId, PeerProof>,
-    /// Rounds whose votes are requested again, because this node has dropped some.
-    incomplete_rounds: BTreeSet<(Height, Round)>,
-    /// Counts the requests for incomplete rounds, so that each goes to different peers.
-    incomplete_round_requests: usize,
-    in_flight: HashMap<(RequestProtocol, OutboundRequestId), InFlight>,
-    queued_requests: HashMap<(PeerId, RequestProtocol), VecDeque<QueuedRequest>>,
-    relayed_requests: RelayedRequests,
-    /// Number of responses that are being read from disk.
-    disk_reads: usize,
-    listening: Vec<Multiaddr>,
-    /// Whether the bans have changed since they were last stored.
-    bans_changed: bool,
-    /// Whether the address book is to be stored at the next opportunity.
-    address_book_changed: bool,
+    gossip: Gossip,
+    outbound: OutboundRequests,
+    inbound: InboundRequests,
+    relay: BlobRelay,
     stopping: bool,
 }
 
 impl EventLoop {
-    #[expect(clippy::too_many_arguments, reason = "called once, from start")]
+    /// Creates the parts, with the bans and known peers that were stored.
     pub(crate) fn new(
-        config: Config,
-        node: NodeInterface,
-        metrics: Metrics,
+        env: Environment,
         swarm: Swarm<Behaviour>,
-        topics: Topics,
         channels: Channels,
         bans: Vec<Ban>,
         known: Vec<KnownPeer>,
-    ) -> io::Result<(Self, EventQueues)> {
-        let clock = config.clock.clone();
-        let limits = &config.limits;
-        let (verify_pool, verify_results) = VerifyPool::start(config.chain, limits, &clock)?;
-        let (prepared_sender, prepared_responses) = mpsc::channel(inbound_requests::PREPARED_MAX);
-        let (events, queues) = EventSenders::new(metrics.clone());
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let signer_limits =
-            Topic::ALL.map(|topic| SignerBuckets::new(limits.topic(topic).signer_messages, &clock));
-        let publish_queues = Topic::ALL.map(|topic| PublishQueue::new(limits.topic(topic), &clock));
-        let mut event_loop = Self {
-            instance: InstanceId::random(),
-            uplink: TokenBuckets::new(blob_rate(config.uplink_bytes_per_second), &clock),
-            dial_targets: DialTargets::new(&config.static_peers, &known),
-            address_book: AddressBook::new(known, config.allow_private),
-            resolving: FuturesUnordered::new(),
-            discovery: Discovery::new(*swarm.local_peer_id()),
-            proof: config.proof.clone(),
-            sentry_proofs: sentry_proofs::by_peer(config.sentry_proofs.clone()),
-            bans: BanTable::restore(bans),
-            node,
-            metrics,
-            swarm,
-            topics,
+    ) -> io::Result<Self> {
+        let env = Arc::new(env);
+        let mut connections = Connections::new(Arc::clone(&env), swarm, known);
+        let validators = ValidatorPeers::new(Arc::clone(&env));
+        let mut penalties = Penalties::new(Arc::clone(&env), bans);
+        penalties.block_banned_peers(&mut connections);
+        penalties.update_protected_peers(&mut connections, &validators);
+        Ok(Self {
+            connections,
             channels,
-            events,
-            verify_pool,
-            verify_results,
-            prepared_sender,
-            prepared_responses,
-            tick,
-            periodic: ticks::PeriodicTasks::default(),
-            peers: Peers::default(),
-            scores: PeerScores::default(),
-            history: MessageHistory::default(),
-            signer_limits,
-            request_limits: RequestBuckets::of_all_protocols(&config.limits, &clock),
-            publish_queues,
-            bundle_timer: None,
-            delayed_forwards: DelayedForwards::default(),
-            session_keys: HashMap::new(),
-            registered_peers: HashSet::new(),
-            validator_peers: BTreeMap::new(),
-            protected_ips: HashMap::new(),
-            incomplete_rounds: BTreeSet::new(),
-            incomplete_round_requests: 0,
-            in_flight: HashMap::new(),
-            queued_requests: HashMap::new(),
-            relayed_requests: RelayedRequests::new(&config, &clock),
-            disk_reads: 0,
-            listening: Vec::new(),
-            bans_changed: false,
-            address_book_changed: false,
+            ticks: Ticks::new(env.config.silence_window),
+            handshakes: Handshakes::new(Arc::clone(&env)),
+            validators,
+            penalties,
+            discovery: Discovery::new(Arc::clone(&env)),
+            gossip: Gossip::start(Arc::clone(&env))?,
+            outbound: OutboundRequests::new(Arc::clone(&env)),
+            inbound: InboundRequests::new(Arc::clone(&env)),
+            relay: BlobRelay::new(Arc::clone(&env)),
             stopping: false,
-            config,
-        };
-        event_loop.block_banned_peers();
-        event_loop.update_protected_peers();
-        Ok((event_loop, queues))
-    }
-
-    fn now(&self) -> Duration {
-        self.config.clock.now()
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.config.clock.unix_ms()
+            env,
+        })
     }
 
     /// Runs one turn. Returns `Poll::Ready` when the network must shut down.
     pub(crate) fn turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut has_more = drain(
-            self,
-            |event_loop| event_loop.verify_results.poll_recv(cx),
-            Self::on_verify_result,
-        );
-        let poll_urgent = |event_loop: &mut Self| {
-            let command = event_loop.channels.urgent.poll_recv(cx);
-            // The channel is closed when all handles have been dropped.
-            event_loop.stopping |= matches!(command, Poll::Ready(None));
-            command
-        };
-        has_more |= drain(self, poll_urgent, Self::on_urgent_command);
+        let mut has_more =
+            self.drain(|this| this.gossip.poll_verify_result(cx), Self::on_verify_result);
+        has_more |= self.drain(|this| this.poll_urgent(cx), Self::on_urgent_command);
         if self.stopping {
             return Poll::Ready(());
         }
-        has_more |=
-            drain(self, |event_loop| event_loop.swarm.poll_next_unpin(cx), Self::on_swarm_event);
-        has_more |= drain(
-            self,
-            |event_loop| event_loop.prepared_responses.poll_recv(cx),
-            Self::on_prepared_response,
-        );
-        if let Some(bundle_timer) = &mut self.bundle_timer
-            && bundle_timer.as_mut().poll(cx).is_ready()
-        {
-            self.bundle_timer = None;
-            self.publish_bundles();
-        }
-        if self.delayed_forwards.is_due(cx) {
-            self.forward_delayed();
-        }
-        while self.tick.poll_tick(cx).is_ready() {
+        has_more |= self.drain(|this| this.connections.poll_swarm(cx), Self::on_swarm_event);
+        has_more |= self.drain(|this| this.inbound.poll_prepared(cx), Self::on_prepared_response);
+        self.gossip.poll_timers(&mut self.connections, cx);
+        while self.ticks.poll_tick(cx) {
             self.on_tick();
         }
-        has_more |= drain(
-            self,
-            |event_loop| event_loop.resolving.poll_next_unpin(cx),
-            |event_loop, dial| event_loop.dial_peer(&dial),
+        has_more |= self.drain(
+            |this| this.connections.dialer_mut().poll_resolved(cx),
+            |this, dial| this.connections.dial_peer(&dial),
         );
-        has_more |=
-            drain(self, |event_loop| event_loop.channels.bulk.poll_recv(cx), Self::on_bulk_command);
+        has_more |= self.drain(|this| this.channels.bulk.poll_recv(cx), Self::on_bulk_command);
         if has_more {
             cx.waker().wake_by_ref();
         }
@@ -320,27 +141,474 @@ impl EventLoop {
 
     /// Stores bans and known peers at shutdown. Blocks the thread.
     pub(crate) fn store_bans_and_peers(&self) {
-        if let Err(error) = self.node.peer_store.store_bans(&self.bans.all()) {
-            tracing::warn!(event = "bans_not_stored", %error);
-        }
-        let known = self.address_book.known_peers(&self.anchors());
-        if let Err(error) = self.node.peer_store.store_peers(&known) {
-            tracing::warn!(event = "peers_not_stored", %error);
+        self.penalties.store();
+        self.connections.store();
+    }
+
+    /// Handles the items that `poll` returns, at most [`ITEMS_PER_TURN`]. Returns whether there may
+    /// be more.
+    fn drain<T>(
+        &mut self,
+        mut poll: impl FnMut(&mut Self) -> Poll<Option<T>>,
+        handle: impl Fn(&mut Self, T),
+    ) -> bool {
+        (0..ITEMS_PER_TURN).all(|_| match poll(self) {
+            Poll::Ready(Some(item)) => {
+                handle(self, item);
+                true
+            }
+            Poll::Ready(None) | Poll::Pending => false,
+        })
+    }
+
+    fn poll_urgent(&mut self, cx: &mut Context<'_>) -> Poll<Option<UrgentCommand>> {
+        let command = self.channels.urgent.poll_recv(cx);
+        // The channel is closed when all handles have been dropped.
+        self.stopping |= matches!(command, Poll::Ready(None));
+        command
+    }
+
+    fn on_urgent_command(&mut self, command: UrgentCommand) {
+        let Self { connections, outbound, gossip, .. } = self;
+        match command {
+            UrgentCommand::Publish { topic, bytes } => gossip.publish(connections, topic, bytes),
+            #[cfg(feature = "hostile")]
+            UrgentCommand::PublishRaw { topic, bytes } => {
+                gossip.publish_raw(connections, topic, bytes)
+            }
+            UrgentCommand::ExchangeVotes { height, round } => {
+                gossip.missing_votes().exchange_votes(connections, outbound, height, round);
+            }
+            UrgentCommand::SetValidators(identities) => {
+                self.validators.set_validators(&identities);
+                self.recheck_proofs();
+            }
+            UrgentCommand::SetProofs { own, sentries } => {
+                self.handshakes.set_proofs(connections, outbound, own, sentries);
+            }
+            UrgentCommand::ReportOffence { peer, offence } => self.penalize(peer, offence, 1),
+            UrgentCommand::Ban(peer) => {
+                let penalty = self.penalties.ban_by_operator(connections, peer);
+                self.on_penalty(peer, penalty);
+            }
+            UrgentCommand::Unban(peer) => self.penalties.unban(connections, &peer),
+            UrgentCommand::Shutdown => self.stopping = true,
         }
     }
-}
 
-/// Handles the items that `poll` returns, at most [`ITEMS_PER_TURN`]. Returns whether there may be more.
-fn drain<T>(
-    event_loop: &mut EventLoop,
-    mut poll: impl FnMut(&mut EventLoop) -> Poll<Option<T>>,
-    handle: impl Fn(&mut EventLoop, T),
-) -> bool {
-    (0..ITEMS_PER_TURN).all(|_| match poll(event_loop) {
-        Poll::Ready(Some(item)) => {
-            handle(event_loop, item);
-            true
+    fn on_bulk_command(&mut self, command: BulkCommand) {
+        let (peer, fetch) = match command {
+            BulkCommand::FetchBlock { peer, block } => (peer, Fetch::Block { block }),
+            BulkCommand::FetchDecidedBlocks { peer, from } => (peer, Fetch::Sync { from }),
+            BulkCommand::FetchSnapshotOffer { peer, from } => (peer, Fetch::Snapshot { from }),
+            BulkCommand::FetchChunk { peer, request } => (peer, Fetch::Blob { request }),
+            BulkCommand::Dial(address) => return self.connections.dial(address.into()),
+        };
+        self.outbound.fetch(&mut self.connections, peer, fetch);
+    }
+
+    /// Runs the tasks of every tick, and those with a longer interval that are due.
+    fn on_tick(&mut self) {
+        let now = self.env.now();
+        self.connections.disconnect_without_handshake(now);
+        if self.env.config.role == Role::Seed {
+            self.connections.disconnect_old_peers(now);
         }
-        Poll::Ready(None) | Poll::Pending => false,
-    })
+        end_mutes_and_quarantines(&mut self.connections, now);
+        self.gossip.on_tick(&mut self.connections, &mut self.outbound, now);
+        self.outbound.send_queued_requests(&mut self.connections);
+        self.connections.dial_due_peers(now, |peer| self.penalties.is_banned(peer));
+        if self.ticks.take_due(Task::Housekeeping, now) {
+            self.penalties.expire_bans(&mut self.connections);
+            self.penalties.update_protected_peers(&mut self.connections, &self.validators);
+            self.discovery.discover_peers(&mut self.connections, &mut self.outbound, now);
+            self.refresh_view();
+            self.env.events.update_depth_gauges();
+            self.connections.update_metrics();
+            self.penalties.store_changes();
+            self.connections.store_changes();
+        }
+        if self.ticks.take_due(Task::Status, now) {
+            self.outbound.request_status(&mut self.connections);
+        }
+        if self.ticks.take_due(Task::SilenceCheck, now) {
+            self.connections.redial_silent_validators();
+        }
+        if self.ticks.take_due(Task::Prune, now) {
+            self.connections.prune();
+            self.gossip.prune(now);
+            self.inbound.prune();
+            self.outbound.prune();
+            self.relay.prune(self.connections.peers());
+            self.penalties.prune(now);
+            self.recheck_proofs();
+            self.connections.dialer_mut().save_learned_addresses();
+        }
+    }
+
+    fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
+        let connections = &mut self.connections;
+        match event {
+            SwarmEvent::Behaviour(event) => self.on_behaviour_event(event),
+            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+                let starts_handshake = connections.on_connected(peer_id, connection_id, &endpoint);
+                if starts_handshake {
+                    self.handshakes.send_hello(connections, &mut self.outbound, peer_id);
+                }
+            }
+            SwarmEvent::ConnectionClosed { peer_id, connection_id, cause, .. } => {
+                tracing::debug!(event = "connection_closed", peer = %peer_id, ?cause);
+                if connections.on_closed(peer_id, connection_id) {
+                    self.discovery.request_soon();
+                    self.refresh_view();
+                }
+            }
+            SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
+                connections.on_inbound_error(&send_back_addr, error);
+            }
+            SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
+                connections.on_dial_error(peer_id, &error);
+            }
+            SwarmEvent::NewListenAddr { address, .. } => {
+                connections.on_new_listen_address(address);
+                self.refresh_view();
+            }
+            SwarmEvent::ExpiredListenAddr { address, .. } => {
+                connections.on_expired_listen_address(&address);
+            }
+            SwarmEvent::ListenerClosed { addresses, reason, .. } => {
+                tracing::error!(event = "listener_closed", ?addresses, ?reason);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_behaviour_event(&mut self, event: BehaviourEvent) {
+        let (protocol, event) = match event {
+            BehaviourEvent::GossipFilter(event) => return self.on_filter_event(event),
+            BehaviourEvent::Identify(identify::Event::Received { peer_id, info, .. }) => {
+                return self.connections.on_observed_address(&peer_id, &info.observed_addr);
+            }
+            BehaviourEvent::Hello(event) => (RequestProtocol::Hello, event),
+            BehaviourEvent::Status(event) => (RequestProtocol::Status, event),
+            BehaviourEvent::Voteset(event) => (RequestProtocol::Voteset, event),
+            BehaviourEvent::Block(event) => (RequestProtocol::Block, event),
+            BehaviourEvent::Sync(event) => (RequestProtocol::Sync, event),
+            BehaviourEvent::Blob(event) => (RequestProtocol::Blob, event),
+            BehaviourEvent::Peers(event) => (RequestProtocol::Peers, event),
+            BehaviourEvent::Snapshot(event) => (RequestProtocol::Snapshot, event),
+            // Events of the other behaviours are not needed.
+            _ => return,
+        };
+        self.on_request_event(protocol, event);
+    }
+
+    fn on_filter_event(&mut self, event: FilterEvent) {
+        match event {
+            FilterEvent::Gossip(event) => self.on_gossip_event(event),
+            FilterEvent::Dropped { peer, topic, reason, count } => {
+                self.gossip.on_filter_drop(topic, reason, count);
+                match reason {
+                    DropReason::NoHandshake | DropReason::Quarantined => {}
+                    DropReason::Overflow => self.on_rate_limit_exceeded(peer, "relayer", count),
+                    DropReason::Malformed => self.penalize(peer, Offence::Malformed, count),
+                }
+            }
+        }
+    }
+
+    fn on_gossip_event(&mut self, event: gossipsub::Event) {
+        let Self { connections, penalties, gossip, .. } = self;
+        match event {
+            gossipsub::Event::Message { propagation_source: peer, message_id, message } => {
+                let offences = gossip.on_message(connections, penalties, peer, message_id, message);
+                self.penalize_each(peer, offences);
+            }
+            gossipsub::Event::Subscribed { peer_id, topic } => {
+                if connections.on_subscribed(&peer_id, &topic) {
+                    self.refresh_view();
+                }
+            }
+            // The view shows this after the next periodic refresh.
+            gossipsub::Event::Unsubscribed { peer_id, topic } => {
+                connections.on_unsubscribed(&peer_id, &topic)
+            }
+            gossipsub::Event::GossipsubNotSupported { .. } | gossipsub::Event::SlowPeer { .. } => {}
+        }
+    }
+
+    fn on_verify_result(&mut self, result: VerifyResult) {
+        let peer = result.job.peer;
+        let offence = self.gossip.on_verify_result(&mut self.connections, result);
+        self.penalize_each(peer, offence);
+    }
+
+    fn on_request_event(
+        &mut self,
+        protocol: RequestProtocol,
+        event: request_response::Event<Request, Vec<u8>>,
+    ) {
+        match event {
+            request_response::Event::Message { peer, message, .. } => match message {
+                Message::Request { request, channel, .. } => {
+                    self.on_request(Responder { protocol, peer, channel }, &request);
+                }
+                Message::Response { request_id, response } => {
+                    self.on_response(protocol, request_id, &response);
+                }
+            },
+            request_response::Event::OutboundFailure { request_id, error, .. } => {
+                self.on_outbound_failure(protocol, request_id, &error);
+            }
+            request_response::Event::InboundFailure { error, .. } => {
+                self.inbound.on_inbound_failure(protocol, &error);
+            }
+            request_response::Event::ResponseSent { .. } => {
+                self.env.metrics.count_request(protocol, "served");
+            }
+        }
+    }
+
+    fn on_request(&mut self, responder: Responder, request: &Request) {
+        let Responder { protocol, peer, .. } = responder;
+        match self.inbound.admit(self.connections.peers(), protocol, peer, request) {
+            RequestAdmission::Admitted => {}
+            RequestAdmission::NoHandshake => return,
+            RequestAdmission::RateLimited => {
+                return self.on_rate_limit_exceeded(peer, "request", 1);
+            }
+        }
+        let served = match request {
+            Request::Bytes(bytes) => self.dispatch_request(responder, bytes),
+            Request::Malformed => Err(WireError::Frame),
+        };
+        if let Err(error) = served {
+            tracing::debug!(event = "broken_request", %peer, protocol = protocol.name(), %error);
+            self.env.metrics.count_request(protocol, "broken");
+            self.penalize(peer, Offence::BrokenRequest, 1);
+        }
+    }
+
+    /// Decodes a request and passes it to the part that answers it.
+    fn dispatch_request(&mut self, responder: Responder, bytes: &[u8]) -> Result<(), WireError> {
+        let Self { connections, inbound, .. } = self;
+        let peer = responder.peer;
+        match responder.protocol {
+            RequestProtocol::Hello => {
+                let hello = Hello::decode(bytes)?;
+                inbound.respond(connections, responder, self.handshakes.own_hello(&peer).encode());
+                self.on_hello(peer, hello);
+            }
+            RequestProtocol::Status => {
+                connections.update_tip(peer, decode_tip(bytes)?);
+                inbound.respond(connections, responder, encode_tip(&self.env.node.chain.tip()));
+            }
+            RequestProtocol::Voteset => {
+                let request = VotesetRequest::decode(bytes)?;
+                let served = self.gossip.missing_votes().serve_voteset(request)?;
+                self.on_votes(peer, served.offered);
+                self.inbound.respond(&mut self.connections, responder, served.response);
+            }
+            RequestProtocol::Peers => {
+                let request = PeersRequest::decode(bytes)?;
+                let records = self.discovery.serve_records(connections, peer, request)?;
+                inbound.respond(connections, responder, records);
+            }
+            RequestProtocol::Block => {
+                inbound.serve_block(connections, responder, &decode_block_request(bytes)?);
+            }
+            RequestProtocol::Sync => {
+                inbound.serve_sync(
+                    connections.peers_mut(),
+                    responder,
+                    decode_height_request(bytes)?,
+                );
+            }
+            RequestProtocol::Blob => {
+                inbound.serve_blob(connections.peers_mut(), responder, BlobRequest::decode(bytes)?);
+            }
+            RequestProtocol::Snapshot => {
+                let from = decode_height_request(bytes)?;
+                inbound.serve_snapshot(connections.peers_mut(), responder, from);
+            }
+        }
+        Ok(())
+    }
+
+    fn on_prepared_response(&mut self, prepared: PreparedResponse) {
+        let Self { connections, outbound, inbound, relay, .. } = self;
+        if let Some((responder, request)) = inbound.on_prepared_response(connections, prepared) {
+            relay.relay(connections, outbound, inbound, responder, request);
+        }
+    }
+
+    fn on_response(&mut self, protocol: RequestProtocol, id: OutboundRequestId, bytes: &[u8]) {
+        let Some((peer, kind)) = self.end_request(protocol, id) else {
+            return;
+        };
+        self.env.metrics.count_bytes(INBOUND, bytes.len() as u64);
+        let outcome = match self.dispatch_response(peer, kind, bytes) {
+            Ok(()) => "ok",
+            Err(error) => {
+                tracing::debug!(event = "broken_answer", %peer, protocol = protocol.name(), %error);
+                self.penalize(peer, Offence::BrokenRequest, 1);
+                self.dispatch_failure(peer, kind, FetchFailure::Malformed);
+                "broken"
+            }
+        };
+        self.env.metrics.count_request(protocol, outcome);
+    }
+
+    /// Decodes a response and passes it to the part that has made the request.
+    fn dispatch_response(
+        &mut self,
+        peer: PeerId,
+        kind: RequestKind,
+        bytes: &[u8],
+    ) -> Result<(), WireError> {
+        let Self { connections, outbound, inbound, .. } = self;
+        match kind {
+            RequestKind::Hello => {
+                self.on_hello(peer, Hello::decode(bytes)?);
+                // The peer has completed its handshake, so it accepts other requests.
+                if self.connections.peers().is_handshaked(&peer) {
+                    self.discovery.request_records(&mut self.connections, &mut self.outbound, peer);
+                }
+            }
+            RequestKind::Status => connections.update_tip(peer, decode_tip(bytes)?),
+            RequestKind::Voteset => self.on_votes(peer, decode_voteset_response(bytes)?),
+            RequestKind::Peers => self.discovery.on_records(connections, decode_records(bytes)?)?,
+            RequestKind::Fetch(fetch) => fetch.deliver(&self.env.events, peer, bytes)?,
+            RequestKind::RelayedBlob { relay_id } => {
+                self.relay.on_response(connections, outbound, inbound, relay_id, peer, bytes)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn on_outbound_failure(
+        &mut self,
+        protocol: RequestProtocol,
+        id: OutboundRequestId,
+        error: &OutboundFailure,
+    ) {
+        let Some((peer, kind)) = self.end_request(protocol, id) else {
+            return;
+        };
+        let outcome = match error {
+            OutboundFailure::Timeout => "timeout",
+            error if is_malformed(error) => {
+                self.penalize(peer, Offence::BrokenRequest, 1);
+                "broken"
+            }
+            _ => "failed",
+        };
+        self.env.metrics.count_request(protocol, outcome);
+        tracing::debug!(event = "request_failed", %peer, protocol = protocol.name(), %error);
+        match kind {
+            RequestKind::Hello => {
+                let Self { handshakes, connections, outbound, .. } = self;
+                let offence = handshakes.on_hello_failure(connections, outbound, peer, error);
+                self.penalize_each(peer, offence);
+            }
+            kind => self.dispatch_failure(peer, kind, FetchFailure::NoAnswer),
+        }
+    }
+
+    /// Removes a request that has ended, and lets the next one to that peer use its stream.
+    fn end_request(
+        &mut self,
+        protocol: RequestProtocol,
+        id: OutboundRequestId,
+    ) -> Option<(PeerId, RequestKind)> {
+        let (peer, kind) = self.outbound.take_in_flight(protocol, id)?;
+        for failed in self.outbound.send_next_request(&mut self.connections, peer, protocol) {
+            self.dispatch_failure(peer, failed, FetchFailure::NoAnswer);
+        }
+        Some((peer, kind))
+    }
+
+    /// Reports a failed request to the component that waits for its response, if there is one.
+    fn dispatch_failure(&mut self, peer: PeerId, kind: RequestKind, failure: FetchFailure) {
+        let Self { connections, outbound, inbound, .. } = self;
+        match kind {
+            RequestKind::Hello
+            | RequestKind::Status
+            | RequestKind::Voteset
+            | RequestKind::Peers => {}
+            RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, failure),
+            RequestKind::RelayedBlob { relay_id } => {
+                self.relay.on_failure(connections, outbound, inbound, relay_id, failure);
+            }
+        }
+    }
+
+    /// Handles the handshake message of a peer, from a request or a response.
+    fn on_hello(&mut self, peer: PeerId, mut hello: Hello) {
+        if let Err(Refused(offence)) =
+            self.handshakes.check_hello(&mut self.connections, peer, &hello)
+        {
+            return self.penalize_each(peer, offence);
+        }
+        let sentry_proof = hello.sentry_proof.take();
+        if self.handshakes.complete(&mut self.connections, &self.validators, peer, hello) {
+            self.update_validator_peers();
+            self.refresh_view();
+        }
+        if let Some(proof) = sentry_proof {
+            let Self { handshakes, connections, outbound, .. } = self;
+            handshakes.accept_sentry_proof(connections, outbound, peer, proof);
+        }
+    }
+
+    /// Handles the envelopes of a `Voteset` request or response. An offence is penalized at once,
+    /// so that a ban keeps the remaining envelopes from being verified.
+    fn on_votes(&mut self, peer: PeerId, envelopes: Vec<Vec<u8>>) {
+        for bytes in envelopes {
+            let offence =
+                self.gossip.validate_requested(&mut self.connections, &self.penalties, peer, bytes);
+            self.penalize_each(peer, offence);
+        }
+    }
+
+    fn recheck_proofs(&mut self) {
+        self.validators.recheck_proofs(&mut self.connections);
+        self.update_validator_peers();
+    }
+
+    fn update_validator_peers(&mut self) {
+        self.validators.update(&mut self.connections);
+        self.penalties.unban_validators(&mut self.connections, &self.validators);
+        self.penalties.update_protected_peers(&mut self.connections, &self.validators);
+    }
+
+    fn penalize_each(&mut self, peer: PeerId, offences: impl IntoIterator<Item = Offence>) {
+        for offence in offences {
+            self.penalize(peer, offence, 1);
+        }
+    }
+
+    fn penalize(&mut self, peer: PeerId, offence: Offence, count: u32) {
+        let Self { penalties, connections, validators, .. } = self;
+        let penalty = penalties.penalize(connections, validators, peer, offence, count);
+        self.on_penalty(peer, penalty);
+    }
+
+    fn on_rate_limit_exceeded(&mut self, peer: PeerId, scope: &str, count: u32) {
+        let Self { penalties, connections, validators, .. } = self;
+        let penalty = penalties.on_rate_limit_exceeded(connections, validators, peer, scope, count);
+        self.on_penalty(peer, penalty);
+    }
+
+    fn on_penalty(&mut self, peer: PeerId, penalty: Penalty) {
+        if penalty == Penalty::NewBan {
+            self.gossip.discard_queued(&mut self.connections, &peer);
+            self.refresh_view();
+        }
+    }
+
+    fn refresh_view(&self) {
+        let view = view::current(&self.env, &self.connections, &self.penalties);
+        self.channels.view.send_replace(Arc::new(view));
+    }
 }

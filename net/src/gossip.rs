@@ -1,9 +1,477 @@
-//! Gossip of signed messages.
+//! Gossip of signed messages. [`Gossip`] validates those that peers send, and has [`forwarding`]
+//! pass them on. [`publish`] sends this node's own messages.
+//!
+//! Validation runs the cheapest checks first:
+//! 1. [`crate::gossip::filter`]: topic, size, whether the peer may gossip, and its rate limits.
+//! 2. `validate`: header, admission policy, rate limit of the signer, duplicates.
+//! 3. [`crate::gossip::verify`]: the signature.
+//! 4. `on_verify_result`: duplicates again, rate limit of the signer, delivery to the node, forwarding.
+//!
+//! Invalid messages are reported to gossipsub as ignored, not as rejected, because gossipsub would
+//! blame every peer that has forwarded a copy. [`crate::penalties`] penalizes only the peer
+//! whose copy was validated.
+//!
+//! If a consensus message is dropped because of load or a ban, its round is marked as incomplete,
+//! so that [`missing_votes`] requests the round's messages again.
 
 pub(crate) mod filter;
-pub(crate) mod seen_cache;
+mod forwarding;
+mod message_history;
+mod missing_votes;
+mod publish;
+mod seen_cache;
 pub(crate) mod settings;
 pub(crate) mod topic;
 pub(crate) mod tx_bundle;
+mod validation_results;
 pub(crate) mod verify;
 pub(crate) mod vote_slots;
+
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use libp2p::PeerId;
+use libp2p::gossipsub::{Message, MessageAcceptance, MessageId};
+use protocol::envelope::{EnvelopeHeader, EnvelopeKind};
+use protocol::units::Height;
+use protocol::vote::BodyPlace;
+use tokio::sync::mpsc;
+
+use self::filter::DropReason;
+use self::forwarding::{Forwarder, report_validation};
+use self::message_history::{MessageHistory, message_digest};
+use self::missing_votes::MissingVotes;
+use self::publish::Publisher;
+use self::settings::PAYLOAD_BYTES_MAX;
+use self::topic::Topic;
+use self::verify::{
+    EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyPool, VerifyResult, topic_of,
+};
+use self::vote_slots::SlotState;
+use crate::connections::Connections;
+use crate::environment::Environment;
+use crate::interface::event::{ConsensusEvent, EvidenceEvent, TxEvent};
+use crate::interface::event_queues::SendResult;
+use crate::interface::node_interface::Admission;
+use crate::metrics::INBOUND;
+use crate::penalties::Penalties;
+use crate::penalties::peer_score::Offence;
+use crate::rate_limits::per_signer::SignerBuckets;
+use crate::requests::outbound::OutboundRequests;
+
+/// Minimal time between two [`ConsensusEvent::PeerAhead`] events about one peer.
+const PEER_AHEAD_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Validation result of one part of a message: a transaction of a bundle, or the whole message.
+struct PartResult {
+    /// Label of the `messages` metric.
+    outcome: &'static str,
+    offence: Option<Offence>,
+}
+
+impl PartResult {
+    const ACCEPTED: Self = Self::without_offence("accepted");
+
+    const fn without_offence(outcome: &'static str) -> Self {
+        Self { outcome, offence: None }
+    }
+
+    const fn rejected(offence: Offence) -> Self {
+        Self { outcome: "rejected", offence: Some(offence) }
+    }
+}
+
+/// The state of gossip. Its methods return the offences of peers, and the caller penalizes them.
+pub(crate) struct Gossip {
+    env: Arc<Environment>,
+    /// Declared before `verify_pool` so that it is dropped first: dropping the pool joins its
+    /// threads, which may be blocked on sending to this channel.
+    verify_results: mpsc::Receiver<VerifyResult>,
+    verify_pool: VerifyPool,
+    history: MessageHistory,
+    /// Rate limits for each signer, by [`Topic::index`].
+    signer_limits: [SignerBuckets; 4],
+    publisher: Publisher,
+    forwarder: Forwarder,
+    missing_votes: MissingVotes,
+}
+
+impl Gossip {
+    /// Starts the threads that verify signatures.
+    pub(crate) fn start(env: Arc<Environment>) -> io::Result<Self> {
+        let (limits, clock) = (&env.config.limits, &env.config.clock);
+        let (verify_pool, verify_results) = VerifyPool::start(env.config.chain, limits, clock)?;
+        Ok(Self {
+            verify_results,
+            verify_pool,
+            history: MessageHistory::default(),
+            signer_limits: Topic::ALL
+                .map(|topic| SignerBuckets::new(limits.topic(topic).signer_messages, clock)),
+            publisher: Publisher::new(Arc::clone(&env)),
+            forwarder: Forwarder::default(),
+            missing_votes: MissingVotes::new(Arc::clone(&env)),
+            env,
+        })
+    }
+
+    pub(crate) const fn missing_votes(&self) -> &MissingVotes {
+        &self.missing_votes
+    }
+
+    /// Publishes an envelope of this node.
+    pub(crate) fn publish(&mut self, connections: &mut Connections, topic: Topic, bytes: Vec<u8>) {
+        self.publisher.publish(connections, &mut self.history.seen, topic, bytes);
+    }
+
+    /// Publishes any bytes, regardless of rate limits.
+    #[cfg(feature = "hostile")]
+    pub(crate) fn publish_raw(&self, connections: &mut Connections, topic: Topic, bytes: Vec<u8>) {
+        self.publisher.publish_now(connections, topic, bytes);
+    }
+
+    /// Sends the bundles and forwards the messages whose delay is over.
+    pub(crate) fn poll_timers(&mut self, connections: &mut Connections, cx: &mut Context<'_>) {
+        self.publisher.poll_timer(connections, &mut self.history.seen, cx);
+        self.forwarder.poll_timer(connections, &self.publisher, cx);
+    }
+
+    /// Publishes the messages that have waited for our rate limits, and requests missing votes.
+    pub(crate) fn on_tick(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        now: Duration,
+    ) {
+        for topic in [Topic::Evidence, Topic::ValidatorTx] {
+            self.publisher.publish_queued(connections, topic);
+        }
+        self.publisher.publish_bundles(connections, &mut self.history.seen);
+        self.history.rotate(now);
+        self.missing_votes.request_missing_votes(connections, outbound);
+    }
+
+    /// Frees the rate limit buckets that are no longer needed.
+    pub(crate) fn prune(&mut self, now: Duration) {
+        self.signer_limits.iter_mut().for_each(|buckets| buckets.prune(now));
+    }
+
+    /// Counts messages that the [`filter`] has dropped.
+    pub(crate) fn on_filter_drop(&mut self, topic: Option<Topic>, reason: DropReason, count: u32) {
+        let outcome = match reason {
+            DropReason::NoHandshake => "early",
+            DropReason::Overflow | DropReason::Quarantined => "overflow",
+            DropReason::Malformed => "malformed",
+        };
+        if let Some(topic) = topic {
+            self.env.metrics.count_messages(topic, INBOUND, outcome, count);
+        }
+        if topic == Some(Topic::Consensus) && outcome == "overflow" {
+            self.missing_votes.mark_next_height_incomplete();
+        }
+    }
+
+    /// Validates the parts of a message that gossipsub has received for the first time. Returns the
+    /// offences of the peer, at most one for each part.
+    #[must_use]
+    pub(crate) fn on_message(
+        &mut self,
+        connections: &mut Connections,
+        penalties: &Penalties,
+        peer: PeerId,
+        id: MessageId,
+        message: Message,
+    ) -> Vec<Offence> {
+        let bytes = message.data;
+        self.env.metrics.count_bytes(INBOUND, bytes.len() as u64);
+        let Some(topic) = self.env.topics.find(&message.topic) else {
+            report_validation(connections, &id, &peer, MessageAcceptance::Ignore);
+            return Vec::new();
+        };
+        let parts = match topic {
+            Topic::Tx => tx_bundle::decode(&bytes),
+            Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => Ok(vec![bytes]),
+        };
+        // A malformed bundle counts as one part.
+        let part_count = parts.as_ref().map_or(1, Vec::len);
+        self.history.pending.add(&id, part_count, self.env.now());
+        let source = EnvelopeSource::Gossip(id);
+        let Ok(parts) = parts else {
+            let result = PartResult::rejected(Offence::Malformed);
+            self.finish_part(connections, topic, peer, &source, result.outcome, None);
+            return Vec::from_iter(result.offence);
+        };
+        let mut offences = Vec::new();
+        for bytes in parts {
+            if let Err(result) =
+                self.validate(connections, penalties, topic, peer, source.clone(), bytes)
+            {
+                self.finish_part(connections, topic, peer, &source, result.outcome, None);
+                offences.extend(result.offence);
+            }
+        }
+        offences
+    }
+
+    /// Finishes one part of a message: counts its outcome, and forwards the message after its last
+    /// part. `forwardable` is the part itself if it was accepted.
+    fn finish_part(
+        &mut self,
+        connections: &mut Connections,
+        topic: Topic,
+        peer: PeerId,
+        source: &EnvelopeSource,
+        outcome: &str,
+        forwardable: Option<Vec<u8>>,
+    ) {
+        self.env.metrics.count_messages(topic, INBOUND, outcome, 1);
+        if let EnvelopeSource::Gossip(id) = source
+            && let Some(validated) = self.history.pending.finish_part(id, forwardable)
+        {
+            let duration = self.env.now().saturating_sub(validated.received_at);
+            let histogram = &self.env.metrics.validation_seconds;
+            histogram.with_label_values(&[topic.name()]).observe(duration.as_secs_f64());
+            self.forwarder.forward(
+                connections,
+                &self.publisher,
+                topic,
+                peer,
+                id.clone(),
+                validated,
+            );
+        }
+    }
+
+    /// Validates an envelope of a `Voteset` exchange, whether we have asked for it or the peer has
+    /// offered it. A valid one is delivered to the node, but not forwarded.
+    #[must_use]
+    pub(crate) fn validate_requested(
+        &mut self,
+        connections: &mut Connections,
+        penalties: &Penalties,
+        peer: PeerId,
+        bytes: Vec<u8>,
+    ) -> Option<Offence> {
+        let source = EnvelopeSource::Request;
+        self.validate(connections, penalties, Topic::Consensus, peer, source, bytes).err()?.offence
+    }
+
+    /// Drops a banned peer's messages that still wait for verification, except wallet transactions.
+    pub(crate) fn discard_queued(&mut self, connections: &mut Connections, peer: &PeerId) {
+        for job in self.verify_pool.remove_peer(peer) {
+            self.missing_votes.mark_round_incomplete(&job.header);
+            self.finish_part(connections, job.topic, job.peer, &job.source, "ignored", None);
+        }
+    }
+
+    /// Checks an envelope (one signed message in its wire format) except for its signature, and
+    /// queues it for [`crate::gossip::verify`]. Returns `Err` with the final result if it was not queued.
+    fn validate(
+        &mut self,
+        connections: &mut Connections,
+        penalties: &Penalties,
+        topic: Topic,
+        peer: PeerId,
+        source: EnvelopeSource,
+        bytes: Vec<u8>,
+    ) -> Result<(), PartResult> {
+        let malformed = || PartResult::rejected(Offence::Malformed);
+        if bytes.len() > PAYLOAD_BYTES_MAX {
+            return Err(malformed());
+        }
+        let header = EnvelopeHeader::parse(&bytes).map_err(|_| malformed())?;
+        if topic_of(header.kind) != topic {
+            return Err(malformed());
+        }
+        let admission = self.env.node.admission.admit(&header);
+        match admission {
+            Admission::Admit | Admission::Late => {}
+            Admission::UnknownSigner => return Err(malformed()),
+            Admission::Duplicate => return Err(PartResult::without_offence("duplicate")),
+            Admission::Ignore => return Err(PartResult::without_offence("ignored")),
+            Admission::FutureHeight => {
+                self.report_peer_ahead(connections, peer, header.height);
+                return Err(PartResult::without_offence("ignored"));
+            }
+        }
+        // Drop what a banned peer has sent before its connection closed. Wallet transactions are
+        // exempt: one invalid transaction in a bundle must not suppress the others.
+        if topic != Topic::Tx && penalties.is_banned(&peer) {
+            self.missing_votes.mark_round_incomplete(&header);
+            return Err(PartResult::without_offence("ignored"));
+        }
+        if !self.signer_limits[topic.index()].may_send(&header.signer, self.env.now()) {
+            return Err(self.signer_limit_exceeded(&header));
+        }
+        let digest = message_digest(&header, &bytes).ok_or_else(malformed)?;
+        let requested = matches!(source, EnvelopeSource::Request);
+        match self.history.lookup(&header, digest) {
+            SlotState::Open => {}
+            // A requested duplicate passes, because consensus may have missed the first copy.
+            SlotState::Known if requested => {}
+            SlotState::Known => return Err(PartResult::without_offence("duplicate")),
+            SlotState::Full => return Err(PartResult::without_offence("ignored")),
+        }
+        let job = VerifyJob {
+            topic,
+            peer,
+            source,
+            header,
+            admission,
+            digest,
+            bytes,
+            submitted_at: self.env.now(),
+        };
+        self.verify_pool.submit(job).map_err(|job| {
+            self.missing_votes.mark_round_incomplete(&job.header);
+            PartResult::without_offence("overflow")
+        })
+    }
+
+    /// Counts a message above the limit of its signer. The peer that forwarded it is not penalized.
+    fn signer_limit_exceeded(&mut self, header: &EnvelopeHeader) -> PartResult {
+        self.env.metrics.count_rate_limited("signer", 1);
+        self.missing_votes.mark_round_incomplete(header);
+        PartResult::without_offence("overflow")
+    }
+
+    /// Counts a new verified message against the limit of its signer; `false` if it exceeds it.
+    fn charge_signer(&mut self, job: &VerifyJob) -> bool {
+        let (now, topic_index) = (self.env.now(), job.topic.index());
+        let is_allowed = self.signer_limits[topic_index].charge(&job.header.signer);
+        // Remember the message so that a repetition is not charged again. Votes need no entry,
+        // because `history.slots` records them. Proposals do, because `history.slots` omits those
+        // that arrive without their block.
+        if is_allowed && !matches!(job.header.kind, EnvelopeKind::Prevote | EnvelopeKind::Precommit)
+        {
+            self.history.charged[topic_index].insert(&job.digest, now);
+        }
+        is_allowed
+    }
+
+    /// The next result of [`verify`].
+    pub(crate) fn poll_verify_result(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<VerifyResult>> {
+        self.verify_results.poll_recv(cx)
+    }
+
+    /// Handles a result of [`crate::gossip::verify`]. Returns the offence of the peer, if any.
+    #[must_use]
+    pub(crate) fn on_verify_result(
+        &mut self,
+        connections: &mut Connections,
+        result: VerifyResult,
+    ) -> Option<Offence> {
+        let VerifyResult { mut job, outcome, duration } = result;
+        let histogram = &self.env.metrics.verify_wait_seconds;
+        histogram.with_label_values(&[job.topic.name()]).observe(duration.as_secs_f64());
+        let result = match outcome {
+            VerifyOutcome::Verified(message) => self.on_verified(connections, &job, *message),
+            VerifyOutcome::Invalid(offence) => PartResult::rejected(offence),
+            VerifyOutcome::Expired => {
+                self.missing_votes.mark_round_incomplete(&job.header);
+                PartResult::without_offence("expired")
+            }
+        };
+        let is_accepted = result.outcome == PartResult::ACCEPTED.outcome;
+        let forwardable = is_accepted.then(|| std::mem::take(&mut job.bytes));
+        self.finish_part(
+            connections,
+            job.topic,
+            job.peer,
+            &job.source,
+            result.outcome,
+            forwardable,
+        );
+        result.offence
+    }
+
+    /// Delivers a verified message to the node, unless it is a duplicate or above a limit.
+    fn on_verified(
+        &mut self,
+        connections: &mut Connections,
+        job: &VerifyJob,
+        message: VerifiedMessage,
+    ) -> PartResult {
+        let requested = matches!(job.source, EnvelopeSource::Request);
+        let state = self.history.lookup(&job.header, job.digest);
+        match state {
+            SlotState::Full => return PartResult::without_offence("ignored"),
+            SlotState::Known if !requested => return PartResult::without_offence("duplicate"),
+            SlotState::Known | SlotState::Open => {}
+        }
+        let charged = &self.history.charged[job.topic.index()];
+        let is_new = state == SlotState::Open && !charged.contains(&job.digest);
+        if is_new && !self.charge_signer(job) {
+            return self.signer_limit_exceeded(&job.header);
+        }
+        let lacks_block = lacks_block(&message);
+        if self.deliver(job.peer, job.topic, message) == SendResult::Dropped {
+            self.missing_votes.mark_round_incomplete(&job.header);
+            return PartResult::without_offence("overflow");
+        }
+        if job.topic == Topic::Tx {
+            let now = self.env.now();
+            self.history.seen.insert(&job.digest, now);
+        }
+        // Useful peers are evicted last. Wallet transactions do not make a peer useful, because
+        // anybody can create them.
+        if is_new && job.topic != Topic::Tx {
+            connections.behaviour_mut().connection_limiter.mark_useful(&job.peer);
+        }
+        // A later copy with the block must not count as a duplicate.
+        if !lacks_block {
+            self.history.slots.insert(&job.header, job.digest);
+        }
+        if requested && state == SlotState::Open {
+            self.env.metrics.pull_repairs.inc();
+        }
+        match job.admission {
+            Admission::Late => PartResult::without_offence("late"),
+            _ => PartResult::ACCEPTED,
+        }
+    }
+
+    /// Sends a verified message to the event queue of its consumer.
+    fn deliver(&self, peer: PeerId, topic: Topic, message: VerifiedMessage) -> SendResult {
+        match message {
+            VerifiedMessage::Vote(vote) => {
+                self.env.events.consensus(ConsensusEvent::Vote { peer, vote })
+            }
+            VerifiedMessage::Proposal(proposal, block) => {
+                self.env.events.consensus(ConsensusEvent::Proposal { peer, proposal, block })
+            }
+            VerifiedMessage::Certificate(certificate) => {
+                self.env.events.consensus(ConsensusEvent::Certificate { peer, certificate })
+            }
+            VerifiedMessage::Pair(pair) => self.env.events.evidence(EvidenceEvent { peer, pair }),
+            VerifiedMessage::Tx(tx) if topic == Topic::ValidatorTx => {
+                self.env.events.validator_tx(TxEvent { peer, tx: *tx })
+            }
+            VerifiedMessage::Tx(tx) => self.env.events.tx(TxEvent { peer, tx: *tx }),
+        }
+    }
+
+    /// Reports to consensus that a peer may be ahead of us, at most once per
+    /// [`PEER_AHEAD_INTERVAL`].
+    fn report_peer_ahead(&self, connections: &mut Connections, peer: PeerId, height: Height) {
+        let now = self.env.now();
+        let Some(entry) = connections.peers_mut().get_mut(&peer) else {
+            return;
+        };
+        if entry.next_ahead_event_at > now {
+            return;
+        }
+        entry.next_ahead_event_at = now + PEER_AHEAD_INTERVAL;
+        self.env.send_to_consensus(ConsensusEvent::PeerAhead { peer, height });
+    }
+}
+
+/// Whether `message` is a proposal that declares its block as inline but arrived without it.
+fn lacks_block(message: &VerifiedMessage) -> bool {
+    matches!(message, VerifiedMessage::Proposal(proposal, None)
+        if proposal.message().body == BodyPlace::Inline)
+}

@@ -3,22 +3,21 @@
 //! Authenticated and encrypted connections over libp2p, gossip of signed messages, and requests
 //! between nodes, with limits on everything that a peer can send.
 //!
-//! A message passes through these modules, most of which are in `event_loop`:
+//! One task, `event_loop`, owns the parts of the network and dispatches events to them. A message
+//! passes through these modules:
 //! ```text
-//! from peers: ip_guard, connection_limits ─▶ handshake ─▶ gossip::filter ─▶ gossip_validation
-//!               ─▶ verify ─▶ EventQueues
-//! to peers:   NetHandle ─▶ commands ─▶ publish (gossip), outbound_requests
+//! from peers: connections ─▶ identity::handshake ─▶ gossip::filter ─▶ gossip ─▶ gossip::verify
+//!               ─▶ EventQueues
+//! to peers:   NetHandle ─▶ gossip::publish, requests::outbound
 //! ```
 //! Reading order: [`Config`], [`NodeInterface`], [`ConsensusEvent`] and the other events,
-//! [`NetHandle`]; then `event_loop`, `event_loop::gossip_validation`, `verify`, `peer_score`,
-//! `bans`.
+//! [`NetHandle`]; then `event_loop`, `gossip`, `penalties`.
 //!
 //! Invariants: messages in event queues are `Verified<..>` unless their documentation says
 //! otherwise; the event loop never awaits; every queue and table is bounded; every topic and
 //! request protocol has rate limits; gossipsub gets one validation result for each message.
 //!
-//! Nodes find each other by exchanging signed address records: `event_loop::discovery`,
-//! `address_book` and `dial_targets`.
+//! Nodes find each other by exchanging signed address records: `discovery`.
 //!
 //! A peer *belongs* to a validator if it is the validator's node or one of its sentries; it shows
 //! that with a [`PeerProof`]. The *admitted* validators are those passed to
@@ -33,6 +32,7 @@ mod clock;
 mod config;
 mod connections;
 mod discovery;
+mod environment;
 mod event_loop;
 mod gossip;
 mod identity;

@@ -34,7 +34,7 @@ pub(crate) const MESSAGE_OUTCOMES: [&str; 11] = [
 /// `request`: requests from one peer. `egress`: our responses. `forward`: gossip that we forward.
 const RATE_SCOPES: [&str; 5] = ["relayer", "signer", "request", "egress", "forward"];
 /// Labels of peers whose gossip is restricted after an offence. Peers that belong to validators are
-/// quarantined, and other peers are muted (`event_loop::penalties`).
+/// quarantined, and other peers are muted (`penalties`).
 pub(crate) const FLOODING_STANDINGS: [&str; 2] = ["muted", "quarantined"];
 const TRANSPORTS: [&str; 2] = ["tcp", "quic"];
 const HANDSHAKE_FAILURES: [&str; 6] =

@@ -1,4 +1,332 @@
-//! Scores and bans of peers.
+//! Consequences of offences: muting, quarantine and bans.
+//!
+//! A peer that exceeds a gossip rate limit is *muted*: its gossip is dropped for a few seconds.
+//! Offences also lower its score ([`crate::penalties::peer_score`]), and can get it banned or *refused*, which
+//! is a short ban ([`crate::penalties::bans`]).
+//!
+//! A peer that belongs to a validator is banned only by the operator, because automatic bans could
+//! stop the chain. It is *quarantined* instead: for a while it may gossip only consensus messages.
+//! A quarantine continues if the peer reconnects. A mute does not, but the lowered score remains.
 
 pub(crate) mod bans;
 pub(crate) mod peer_score;
+
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use libp2p::PeerId;
+
+use self::bans::{Ban, BanTable, OPERATOR, REFUSAL_DURATION, Sanction};
+use self::peer_score::{Offence, PeerScores};
+use crate::connections::Connections;
+use crate::connections::ip_guard::{host_prefix, ip_address};
+use crate::connections::peers::Peers;
+use crate::environment::Environment;
+use crate::identity::validator_peers::ValidatorPeers;
+
+/// How long gossip of a peer is dropped after it exceeded a rate limit.
+const MUTE_DURATION: Duration = Duration::from_secs(10);
+/// Length of the quarantine, from the last offence.
+const QUARANTINE_DURATION: Duration = Duration::from_secs(60);
+
+/// Whether a penalty has banned the peer. Its messages that wait for verification must then be
+/// dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum Penalty {
+    NewBan,
+    NoNewBan,
+}
+
+/// Scores and bans of peers, and the peers that are protected from bans and limits.
+pub(crate) struct Penalties {
+    env: Arc<Environment>,
+    scores: PeerScores,
+    bans: BanTable,
+    /// Whether the bans have changed since they were last stored.
+    bans_changed: bool,
+    /// Last IP addresses of the peers that are exempt from the connection limits.
+    protected_ips: HashMap<PeerId, IpAddr>,
+}
+
+impl Penalties {
+    pub(crate) fn new(env: Arc<Environment>, bans: Vec<Ban>) -> Self {
+        Self {
+            env,
+            scores: PeerScores::default(),
+            bans: BanTable::restore(bans),
+            bans_changed: false,
+            protected_ips: HashMap::new(),
+        }
+    }
+
+    pub(crate) fn is_banned(&self, peer: &PeerId) -> bool {
+        self.bans.is_banned(peer, self.env.now_ms())
+    }
+
+    pub(crate) fn active_bans(&self) -> Vec<Ban> {
+        self.bans.active(self.env.now_ms()).cloned().collect()
+    }
+
+    pub(crate) fn score(&self, peer: &PeerId, now: Duration) -> f64 {
+        self.scores.score(peer, now)
+    }
+
+    /// Penalizes a peer that has exceeded a rate limit `count` times. `scope` is the metric label
+    /// of the limit: `relayer` for gossip messages, `request` for requests.
+    pub(crate) fn on_rate_limit_exceeded(
+        &mut self,
+        connections: &mut Connections,
+        validators: &ValidatorPeers,
+        peer: PeerId,
+        scope: &str,
+        count: u32,
+    ) -> Penalty {
+        self.env.metrics.count_rate_limited(scope, u64::from(count));
+        let now = self.env.now();
+        let Some(entry) = connections.peers_mut().get_mut(&peer) else {
+            return Penalty::NoNewBan;
+        };
+        entry.rate_limited = entry.rate_limited.saturating_add(u64::from(count));
+        // A peer that has shown a `PeerProof` is never muted. Other peers that belong to a
+        // validator are marked as muted, but can still gossip consensus messages: `penalize`
+        // quarantines them below, and a quarantine overrides a mute.
+        let has_proof = entry.validator().is_some();
+        if !has_proof && scope == "relayer" && entry.muted_until.is_none() {
+            entry.muted_until = Some(now + MUTE_DURATION);
+            tracing::info!(event = "peer_muted", %peer);
+            connections.update_standing(peer);
+        }
+        // Excess requests have been refused already, and are no reason to quarantine a validator.
+        if scope == "request" && validators.belongs_to_validator(connections.peers(), &peer) {
+            return Penalty::NoNewBan;
+        }
+        self.penalize(connections, validators, peer, Offence::Overflow, count)
+    }
+
+    /// Penalizes a peer for `count` offences. A burst of invalid messages has the effect of one,
+    /// because a peer that is refused or banned already is not penalized again.
+    pub(crate) fn penalize(
+        &mut self,
+        connections: &mut Connections,
+        validators: &ValidatorPeers,
+        peer: PeerId,
+        offence: Offence,
+        count: u32,
+    ) -> Penalty {
+        if validators.belongs_to_validator(connections.peers(), &peer) {
+            self.quarantine(connections, peer, offence);
+            return Penalty::NoNewBan;
+        }
+        let (now, now_ms) = (self.env.now(), self.env.now_ms());
+        if self.bans.is_banned(&peer, now_ms) {
+            return Penalty::NoNewBan;
+        }
+        let reason = offence.name();
+        // The peer may only have relayed an invalid gossip message. It is then refused for a while,
+        // but its score and its IP address are not affected.
+        let ban = if offence.is_relayed() {
+            let duration = self.scores.next_refusal(peer, now);
+            self.bans.refuse(peer, reason, now_ms, duration)
+        } else {
+            match self.scores.charge(peer, offence, count, now) {
+                Sanction::None => return Penalty::NoNewBan,
+                Sanction::Refuse => self.bans.refuse(peer, reason, now_ms, REFUSAL_DURATION),
+                Sanction::Ban => self.bans.ban(peer, reason, now_ms),
+            }
+        };
+        tracing::warn!(event = "peer_banned", %peer, reason, until_ms = ban.until_ms);
+        if !offence.is_relayed() {
+            self.count_towards_ip_ban(connections.peers(), peer);
+        }
+        self.enforce_ban(connections, peer, reason)
+    }
+
+    /// Quarantines a peer that belongs to a validator: all its gossip except consensus messages is
+    /// dropped. Only gossip offences lead to a quarantine. Other offences are just logged, because
+    /// an invalid chunk or block may be the fault of another node.
+    fn quarantine(&self, connections: &mut Connections, peer: PeerId, offence: Offence) {
+        let until = self.env.now() + QUARANTINE_DURATION;
+        let Some(entry) = connections.peers_mut().get_mut(&peer) else {
+            return;
+        };
+        if !(offence.is_relayed() || offence == Offence::Overflow) {
+            tracing::debug!(event = "validator_at_fault", %peer, offence = offence.name());
+            return;
+        }
+        if entry.quarantined_until.replace(until).is_none() {
+            tracing::warn!(event = "validator_quarantined", %peer, reason = offence.name());
+            connections.update_standing(peer);
+        }
+    }
+
+    pub(crate) fn ban_by_operator(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+    ) -> Penalty {
+        let now_ms = self.env.now_ms();
+        self.bans.ban(peer, OPERATOR, now_ms);
+        self.count_towards_ip_ban(connections.peers(), peer);
+        self.enforce_ban(connections, peer, OPERATOR)
+    }
+
+    /// Counts a banned peer towards a ban of its IP address.
+    fn count_towards_ip_ban(&mut self, peers: &Peers, peer: PeerId) {
+        let ip = peers
+            .get(&peer)
+            .and_then(|peer| peer.connections.first())
+            .and_then(|connection| ip_address(&connection.address))
+            .filter(|ip| !self.env.config.ip_exempt.contains(ip));
+        if let Some(ip) = ip {
+            self.bans.set_ip(&peer, host_prefix(ip));
+        }
+    }
+
+    /// Disconnects a banned peer.
+    fn enforce_ban(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        reason: &str,
+    ) -> Penalty {
+        self.env.metrics.bans.with_label_values(&[reason]).inc();
+        self.bans_changed = true;
+        // Closes all connections and refuses new ones in both directions.
+        connections.behaviour_mut().blocked.block_peer(peer);
+        self.refresh_ip_bans(connections);
+        Penalty::NewBan
+    }
+
+    /// Lifts a ban. The peer does not count towards a ban of its IP address any more.
+    pub(crate) fn unban(&mut self, connections: &mut Connections, peer: &PeerId) {
+        self.bans_changed |= self.bans.lift(peer);
+        connections.behaviour_mut().blocked.unblock_peer(*peer);
+        self.refresh_ip_bans(connections);
+    }
+
+    /// Lifts the automatic bans of peers that turn out to belong to validators.
+    pub(crate) fn unban_validators(
+        &mut self,
+        connections: &mut Connections,
+        validators: &ValidatorPeers,
+    ) {
+        let banned = self.bans.automatically_banned(self.env.now_ms(), |peer| {
+            validators.belongs_to_validator(connections.peers(), peer)
+        });
+        for peer in banned {
+            tracing::info!(event = "validator_unbanned", %peer);
+            self.unban(connections, &peer);
+        }
+    }
+
+    /// Updates the peers and IP addresses that connection limits do not apply to.
+    pub(crate) fn update_protected_peers(
+        &mut self,
+        connections: &mut Connections,
+        validators: &ValidatorPeers,
+    ) {
+        let mut protected = connections.dialer().targets().static_peers();
+        protected.extend(validators.known());
+        protected.extend(connections.peers().validators());
+        protected.extend(&self.env.config.private_peers);
+        for peer in &protected {
+            let connection =
+                connections.peers().get(peer).and_then(|peer| peer.connections.first());
+            if let Some(ip) = connection.and_then(|connection| ip_address(&connection.address)) {
+                self.protected_ips.insert(*peer, host_prefix(ip));
+            }
+        }
+        self.protected_ips.retain(|peer, _| protected.contains(peer));
+        let mut ips: HashSet<IpAddr> = self.protected_ips.values().copied().collect();
+        ips.extend(connections.dialer().targets().static_ips());
+        ips.extend(connections.dialer().address_book().reached_ips(&protected));
+        // Exempting protected addresses in `ip_guard` is not enough: a firewall may also enforce
+        // the stored bans, so the addresses are removed from the ban table too.
+        self.bans_changed |= self.bans.release_ips(&ips);
+        let behaviour = connections.behaviour_mut();
+        behaviour.connection_limiter.set_protected(protected);
+        behaviour.ip_guard.set_protected(ips);
+    }
+
+    /// Blocks the peers and IP addresses of the stored bans when the network starts.
+    pub(crate) fn block_banned_peers(&self, connections: &mut Connections) {
+        let now_ms = self.env.now_ms();
+        let banned: Vec<PeerId> = self.bans.active(now_ms).map(|ban| ban.peer).collect();
+        for peer in banned {
+            connections.behaviour_mut().blocked.block_peer(peer);
+        }
+        self.refresh_ip_bans(connections);
+    }
+
+    /// Unblocks the peers and IP addresses whose bans have expired.
+    pub(crate) fn expire_bans(&mut self, connections: &mut Connections) {
+        let now_ms = self.env.now_ms();
+        let expired: Vec<PeerId> = connections
+            .behaviour()
+            .blocked
+            .blocked_peers()
+            .iter()
+            .filter(|peer| !self.bans.is_banned(peer, now_ms))
+            .copied()
+            .collect();
+        for peer in expired {
+            connections.behaviour_mut().blocked.unblock_peer(peer);
+        }
+        self.bans.prune(now_ms);
+        self.refresh_ip_bans(connections);
+        let banned = self.bans.active(now_ms).count();
+        self.env.metrics.banned_peers.set(i64::try_from(banned).unwrap_or(i64::MAX));
+    }
+
+    /// Passes the current set of banned IP addresses to [`crate::connections::ip_guard`].
+    fn refresh_ip_bans(&self, connections: &mut Connections) {
+        let banned = self.bans.banned_ips(self.env.now_ms());
+        connections.behaviour_mut().ip_guard.set_banned(banned);
+    }
+
+    /// Forgets the scores that have become negligible.
+    pub(crate) fn prune(&mut self, now: Duration) {
+        self.scores.prune(now);
+    }
+
+    /// Stores the bans on a blocking thread if they have changed.
+    pub(crate) fn store_changes(&mut self) {
+        if std::mem::take(&mut self.bans_changed) {
+            drop(tokio::task::spawn_blocking(self.store_task()));
+        }
+    }
+
+    /// Stores the bans. Blocks the thread.
+    pub(crate) fn store(&self) {
+        self.store_task()();
+    }
+
+    /// A blocking task that stores the bans as they are now.
+    fn store_task(&self) -> impl FnOnce() + Send + use<> {
+        let (store, bans) = (Arc::clone(&self.env.node.peer_store), self.bans.all());
+        move || {
+            if let Err(error) = store.store_bans(&bans) {
+                tracing::warn!(event = "bans_not_stored", %error);
+            }
+        }
+    }
+}
+
+/// Ends the mutes and quarantines whose time is over.
+pub(crate) fn end_mutes_and_quarantines(connections: &mut Connections, now: Duration) {
+    let mut changed = Vec::new();
+    for (id, peer) in connections.peers_mut().iter_mut() {
+        for until in [&mut peer.muted_until, &mut peer.quarantined_until] {
+            if until.is_some_and(|until| until <= now) {
+                *until = None;
+                changed.push(*id);
+            }
+        }
+    }
+    for peer in changed {
+        connections.update_standing(peer);
+    }
+}

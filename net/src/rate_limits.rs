@@ -2,7 +2,7 @@
 //!
 //! [`per_peer`] and [`per_signer`] enforce the gossip limits, and the event loop enforces the
 //! request limits. A peer that exceeds its gossip limits is muted, or quarantined if it belongs to
-//! a validator (`crate::event_loop::penalties`). A message above the limit of its signer is
+//! a validator (`crate::penalties`). A message above the limit of its signer is
 //! dropped, and the peer that forwarded it is not penalized.
 
 pub(crate) mod per_peer;

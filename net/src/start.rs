@@ -14,9 +14,11 @@ use crate::config::Config;
 use crate::connections::abortable_upgrade::LatestUpgrade;
 use crate::connections::behaviour::Behaviour;
 use crate::connections::transport;
+use crate::environment::Environment;
 use crate::event_loop::{Channels, EventLoop};
 use crate::gossip::topic::Topics;
 use crate::interface::event::EventQueues;
+use crate::interface::event_queues::EventSenders;
 use crate::interface::handle::{BULK_COMMANDS_MAX, NetHandle, NetworkView, URGENT_COMMANDS_MAX};
 use crate::interface::node_interface::NodeInterface;
 use crate::metrics::Metrics;
@@ -79,9 +81,10 @@ pub fn start(
     let (ended, ended_rx) = watch::channel(false);
     let peer_id = *swarm.local_peer_id();
     let channels = Channels { urgent: urgent_rx, bulk: bulk_rx, view };
-    let (mut event_loop, queues) =
-        EventLoop::new(config, node, metrics, swarm, topics, channels, bans, known)
-            .map_err(StartError::Thread)?;
+    let (events, queues) = EventSenders::new(metrics.clone());
+    let env = Environment { config, local: peer_id, topics, node, events, metrics };
+    let mut event_loop =
+        EventLoop::new(env, swarm, channels, bans, known).map_err(StartError::Thread)?;
     drop(runtime_guard);
     let runtime_handle = runtime.handle().clone();
     // The loop shares the workers with the connection tasks, which saves a wake-up for each event.

@@ -1,5 +1,5 @@
 //! Address record: the addresses of a node, signed with its node key. Nodes pass these records on
-//! to find each other (`event_loop::discovery`).
+//! to find each other (`discovery`).
 //!
 //! ```text
 //! version (1) | node key (33) | issued (8) | count (1) | count addresses (19 each) | signature (64)

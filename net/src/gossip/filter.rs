@@ -30,7 +30,7 @@ pub(crate) type Gossip = gossipsub::Behaviour<IdentityTransform, SubscriptionFil
 type HandlerEvent =
     <<Gossip as NetworkBehaviour>::ConnectionHandler as ConnectionHandler>::ToBehaviour;
 
-/// Determines which gossip messages a peer may send. `event_loop::penalties` mutes and quarantines
+/// Determines which gossip messages a peer may send. `penalties` mutes and quarantines
 /// peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PeerStanding {

@@ -127,7 +127,7 @@ pub(crate) fn score_params(
 /// The score parameters of every topic. The penalties for few deliveries in the mesh (P3 and P3b in
 /// the specification) are off, because they affect honest peers on topics with little traffic. The
 /// penalty for invalid messages (P4) is off because it affects every peer that forwarded one,
-/// including validators; `event_loop::penalties` replaces it.
+/// including validators; `penalties` replaces it.
 fn topic_score() -> TopicScoreParams {
     TopicScoreParams {
         topic_weight: 1.0,

@@ -6,7 +6,7 @@
 //! An envelope is one signed transaction in its wire format (`protocol::envelope`).
 //!
 //! Each gossip message has a fixed overhead that is large compared with one transaction, so
-//! `event_loop::publish` sends transactions that arrive close together in one message. Each
+//! `gossip::publish` sends transactions that arrive close together in one message. Each
 //! transaction has its own envelope and signature, and counts as a message in all rate limits.
 
 use crate::gossip::settings::PAYLOAD_BYTES_MAX;

@@ -1,7 +1,7 @@
 //! Verification of signatures on a pool of two threads, consensus messages first.
 //!
 //! The event loop submits a [`VerifyJob`] for each envelope (a signed message with its header, see
-//! `protocol::envelope`) that has passed the cheap checks of `event_loop::gossip_validation`.
+//! `protocol::envelope`) that has passed the cheap checks of `gossip`.
 //! Gossipsub needs a result for each message, so the pool never drops a job: the loop gets either a
 //! [`VerifyResult`] or the job itself back ([`VerifyPool::remove_peer`]). Jobs expire after a
 //! second, so that a backlog does not delay newer messages.

@@ -9,7 +9,7 @@
 //! |3 peers at one IP banned, or refused for their score|the IP is refused while these bans last|
 //!
 //! Peers that belong to a validator are banned only by the operator, and never refused. IPs of
-//! validators and static peers are never banned. `crate::event_loop::penalties` applies the rules.
+//! validators and static peers are never banned. `crate::penalties` applies the rules.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;

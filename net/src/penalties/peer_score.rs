@@ -1,6 +1,6 @@
 //! Peer scores. An [`Offence`] lowers the score of a peer, and [`crate::penalties::bans`] defines which scores
 //! lead to a ban or to a *refusal* (a short ban). These scores are separate from gossipsub's.
-//! Peers that belong to validators are not scored (`event_loop::penalties`).
+//! Peers that belong to validators are not scored (`penalties`).
 //!
 //! Scores start at 0, and the sum of the penalties halves every 600 s. The first 49 messages above
 //! a rate limit within 10 s cost no points, because honest peers send bursts. Independently of the

@@ -2,7 +2,7 @@
 //!
 //! The gossip filter (`crate::gossip::filter`) checks them before gossipsub sees a message. A
 //! validator that has sent excessive or invalid gossip is quarantined instead of banned
-//! (`crate::event_loop::penalties`), and must then also stay within a much lower limit.
+//! (`crate::penalties`), and must then also stay within a much lower limit.
 
 use libp2p::PeerId;
 

@@ -1,7 +1,7 @@
 //! Rate limits of gossip for each signing key, whichever peers relay its messages.
 //!
 //! Only verified messages take tokens, so that a forged header cannot use up another key's limit.
-//! `event_loop::gossip_validation` therefore calls [`SignerBuckets::may_send`] before it checks a
+//! `gossip` therefore calls [`SignerBuckets::may_send`] before it checks a
 //! signature, and [`SignerBuckets::charge`] afterwards.
 
 use std::collections::HashMap;

@@ -1,5 +1,5 @@
 //! Encoding of [`Hello`], the message that two nodes exchange first on a new connection
-//! (`event_loop::handshake`).
+//! (`identity::handshake`).
 
 use std::hash::{BuildHasher, RandomState};
 

@@ -18,18 +18,22 @@
 //! limits each peer whose requests it relays.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use libp2p::PeerId;
-use libp2p::request_response::ResponseChannel;
 
-use super::EventLoop;
-use super::outbound_requests::RequestKind;
+use super::inbound::{InboundRequests, Responder};
+use super::messages::{BlobRequest, decode_blob_response, encode_blob_response};
+use super::outbound::{OutboundRequests, RequestKind};
+use super::request_protocol::RequestProtocol;
+use super::wire::WireError;
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::connections::Connections;
+use crate::connections::peers::Peers;
+use crate::environment::Environment;
 use crate::interface::event::FetchFailure;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::requests::messages::{BlobRequest, encode_blob_response};
-use crate::requests::request_protocol::RequestProtocol;
 
 /// Maximal number of requests of a peer that are remembered, to recognise repeated ones.
 const ASKED_MAX: usize = 512;
@@ -38,9 +42,8 @@ const ASKED_MAX: usize = 512;
 #[derive(Debug)]
 struct RelayedRequest {
     /// The peer that sent the request and waits for the response.
-    peer: PeerId,
+    responder: Responder,
     request: BlobRequest,
-    channel: ResponseChannel<Vec<u8>>,
     /// Peers that were not asked yet. The next one to ask is at the end.
     sources: Vec<PeerId>,
     /// Whether all peers so far have responded that they do not have the blob.
@@ -74,130 +77,159 @@ impl Requester {
     }
 }
 
-/// The relay state of a sentry.
+/// Each validator's share of a source's rate limit, keyed by `(validator, source)`.
 #[derive(Debug)]
-pub(super) struct RelayedRequests {
+struct Shares(TokenBuckets<(PeerId, PeerId)>);
+
+impl Shares {
+    fn new(config: &Config, clock: &Clock) -> Self {
+        let validator_count = u32::try_from(config.private_peers.len()).unwrap_or(u32::MAX);
+        let outbound_limit = config.limits.blob.requests.sending();
+        Self(TokenBuckets::new(outbound_limit.part(validator_count), clock))
+    }
+
+    /// Counts a request of a validator behind this sentry; `false` if it has used up its share at
+    /// this source.
+    fn take(&self, validator: PeerId, source: PeerId) -> bool {
+        self.0.take(&(validator, source), 1) == Taken::Yes
+    }
+}
+
+/// The relay state of a sentry.
+pub(crate) struct BlobRelay {
+    env: Arc<Environment>,
     /// Requests that wait for a response from a source, by relay id.
     waiting: HashMap<u64, RelayedRequest>,
     last_relay_id: u64,
     requesters: HashMap<PeerId, Requester>,
-    /// Each validator's share of a source's rate limit, keyed by `(validator, source)`.
-    shares: TokenBuckets<(PeerId, PeerId)>,
+    shares: Shares,
 }
 
-impl RelayedRequests {
-    pub(super) fn new(config: &Config, clock: &Clock) -> Self {
-        let validator_count = u32::try_from(config.private_peers.len()).unwrap_or(u32::MAX);
-        let outbound_limit = config.limits.blob.requests.sending();
-        Self {
-            waiting: HashMap::new(),
-            last_relay_id: 0,
-            requesters: HashMap::new(),
-            shares: TokenBuckets::new(outbound_limit.part(validator_count), clock),
-        }
+impl BlobRelay {
+    pub(crate) fn new(env: Arc<Environment>) -> Self {
+        let shares = Shares::new(&env.config, &env.config.clock);
+        Self { env, waiting: HashMap::new(), last_relay_id: 0, requesters: HashMap::new(), shares }
     }
 
-    /// Counts a request of a validator behind this sentry; `false` if it has used up its share at this source.
-    fn take_share(&self, validator: PeerId, source: PeerId) -> bool {
-        self.shares.take(&(validator, source), 1) == Taken::Yes
+    /// Relays a request for a blob that this node does not have. If no source has it, responds
+    /// that it is missing. A node that is not a sentry has no sources, so it responds at once.
+    pub(crate) fn relay(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        inbound: &InboundRequests,
+        responder: Responder,
+        request: BlobRequest,
+    ) {
+        let sources = self.blob_sources(connections.peers(), &responder.peer, request);
+        let relayed = RelayedRequest { responder, request, sources, is_missing: true };
+        self.last_relay_id += 1;
+        self.waiting.insert(self.last_relay_id, relayed);
+        self.ask_next_source(connections, outbound, inbound, self.last_relay_id);
     }
 
-    /// Forgets peers that are not connected.
-    pub(super) fn prune(&mut self, is_connected: impl Fn(&PeerId) -> bool) {
-        self.requesters.retain(|peer, _| is_connected(peer));
-        self.shares.prune();
-    }
-}
-
-impl EventLoop {
     /// The peers to ask for a blob on behalf of `peer`; none if this node does not relay its requests.
-    fn blob_sources(&self, peer: &PeerId, request: BlobRequest) -> Vec<PeerId> {
-        let private = &self.config.private_peers;
+    fn blob_sources(&self, peers: &Peers, peer: &PeerId, request: BlobRequest) -> Vec<PeerId> {
+        let private = &self.env.config.private_peers;
         let is_private = private.contains(peer);
-        let belongs_to_validator =
-            self.peers.get(peer).is_some_and(|entry| entry.validator().is_some());
+        let belongs_to_validator = peers.get(peer).is_some_and(|entry| entry.validator().is_some());
         if !is_private && !belongs_to_validator {
             return Vec::new();
         }
-        let mut sources = self.peers.handshaked();
+        let mut sources = peers.handshaked();
         // Relay only across the sentry: from a private peer to outside peers, or the reverse.
         sources.retain(|source| source != peer && private.contains(source) != is_private);
         // `handshaked` lists the peers that belong to validators first, and `sources` is asked
         // from its end.
         sources.reverse();
-        if let Some(requester) = self.relayed_requests.requesters.get(peer) {
+        if let Some(requester) = self.requesters.get(peer) {
             requester.sort(&mut sources, request);
         }
         sources
     }
 
-    /// Relays a request for a blob that this node does not have. If no source has it, responds
-    /// that it is missing. A node that is not a sentry has no sources, so it responds at once.
-    pub(super) fn relay_blob_request(
-        &mut self,
-        peer: PeerId,
-        request: BlobRequest,
-        channel: ResponseChannel<Vec<u8>>,
-    ) {
-        let relayed = RelayedRequest {
-            peer,
-            request,
-            channel,
-            sources: self.blob_sources(&peer, request),
-            is_missing: true,
-        };
-        self.relayed_requests.last_relay_id += 1;
-        let relay_id = self.relayed_requests.last_relay_id;
-        self.relayed_requests.waiting.insert(relay_id, relayed);
-        self.ask_next_source(relay_id);
-    }
-
     /// Sends a relayed request to its next source, or ends the request if no source is left.
-    fn ask_next_source(&mut self, relay_id: u64) {
-        let Some(relayed) = self.relayed_requests.waiting.get_mut(&relay_id) else {
+    fn ask_next_source(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        inbound: &InboundRequests,
+        relay_id: u64,
+    ) {
+        let Some(relayed) = self.waiting.get_mut(&relay_id) else {
             return;
         };
         // The request has timed out or the requester has disconnected, so stop asking.
-        if !relayed.channel.is_open() {
+        if !relayed.responder.channel.is_open() {
             relayed.sources.clear();
         }
         if let Some(source) = relayed.sources.pop() {
-            let (peer, request) = (relayed.peer, relayed.request);
-            let requester = self.relayed_requests.requesters.entry(peer).or_default();
+            let (peer, request) = (relayed.responder.peer, relayed.request);
+            let requester = self.requesters.entry(peer).or_default();
             requester.record_asked(request, source);
-            if self.config.private_peers.contains(&peer)
-                && !self.relayed_requests.take_share(peer, source)
-            {
-                self.metrics.count_request(RequestProtocol::Blob, "held_back");
-                return self.on_relayed_blob_failure(relay_id, FetchFailure::NoAnswer);
-            }
             let kind = RequestKind::RelayedBlob { relay_id };
-            return self.request(source, request.encode(), kind);
+            if self.env.config.private_peers.contains(&peer) && !self.shares.take(peer, source) {
+                self.env.metrics.count_request(RequestProtocol::Blob, "held_back");
+            } else if outbound.try_request(connections, source, request.encode(), kind).is_ok() {
+                return;
+            }
+            return self.on_failure(
+                connections,
+                outbound,
+                inbound,
+                relay_id,
+                FetchFailure::NoAnswer,
+            );
         }
         // Respond "missing" only if every source did. Otherwise the blob may exist, and dropping
         // the channel makes the request fail.
-        if let Some(relayed) = self.relayed_requests.waiting.remove(&relay_id)
+        if let Some(relayed) = self.waiting.remove(&relay_id)
             && relayed.is_missing
         {
             let missing = encode_blob_response(None);
-            self.respond(RequestProtocol::Blob, relayed.peer, missing, relayed.channel);
+            inbound.respond(connections, relayed.responder, missing);
         }
     }
 
-    /// Passes a response on to the peer that has requested the blob.
-    pub(super) fn on_relayed_blob(&mut self, relay_id: u64, source: PeerId, response: Vec<u8>) {
-        if let Some(relayed) = self.relayed_requests.waiting.remove(&relay_id) {
-            let requester = self.relayed_requests.requesters.entry(relayed.peer);
-            requester.or_default().last_source = Some(source);
-            self.respond(RequestProtocol::Blob, relayed.peer, response, relayed.channel);
+    /// Passes the response of a source on to the peer that has requested the blob, or asks the next
+    /// source if this one does not have it.
+    pub(crate) fn on_response(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        inbound: &InboundRequests,
+        relay_id: u64,
+        source: PeerId,
+        response: &[u8],
+    ) -> Result<(), WireError> {
+        if decode_blob_response(response)?.is_none() {
+            self.on_failure(connections, outbound, inbound, relay_id, FetchFailure::NotHeld);
+        } else if let Some(relayed) = self.waiting.remove(&relay_id) {
+            self.requesters.entry(relayed.responder.peer).or_default().last_source = Some(source);
+            inbound.respond(connections, relayed.responder, response.to_vec());
         }
+        Ok(())
     }
 
-    pub(super) fn on_relayed_blob_failure(&mut self, relay_id: u64, failure: FetchFailure) {
-        if let Some(relayed) = self.relayed_requests.waiting.get_mut(&relay_id) {
+    /// Asks the next source after one has failed.
+    pub(crate) fn on_failure(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        inbound: &InboundRequests,
+        relay_id: u64,
+        failure: FetchFailure,
+    ) {
+        if let Some(relayed) = self.waiting.get_mut(&relay_id) {
             relayed.is_missing &= failure == FetchFailure::NotHeld;
         }
-        self.ask_next_source(relay_id);
+        self.ask_next_source(connections, outbound, inbound, relay_id);
+    }
+
+    /// Forgets peers that are not connected.
+    pub(crate) fn prune(&mut self, peers: &Peers) {
+        self.requesters.retain(|peer, _| peers.is_connected(peer));
+        self.shares.0.prune();
     }
 }
 
@@ -234,9 +266,9 @@ mod tests {
         let key = NodeKey::from_bytes([1; 32]).unwrap();
         let mut config = Config::new(ChainId::of_genesis(b"sentry"), key, Role::Sentry);
         config.private_peers = [greedy, other].into();
-        let relayed = RelayedRequests::new(&config, &Clock::manual());
+        let shares = Shares::new(&config, &Clock::manual());
         let share_of = |validator| {
-            let taken = (0..100).filter(|_| relayed.take_share(validator, source));
+            let taken = (0..100).filter(|_| shares.take(validator, source));
             u32::try_from(taken.count()).unwrap()
         };
         let (first, second) = (share_of(greedy), share_of(other));

@@ -1,4 +1,4 @@
-//! Duplicate detection for received messages. [`super::gossip_validation`] looks each message up
+//! Duplicate detection for received messages. [`super::Gossip`] looks each message up
 //! here before its signature is verified, and records the message afterwards.
 
 use std::time::Duration;

@@ -1,0 +1,242 @@
+//! The handshake: both sides exchange [`Hello`] messages after a connection is established.
+//!
+//! The dialling side sends its `Hello` as a request, and the other side responds with its own. Each
+//! side checks the chain id and, if the peer claims to belong to a validator, its [`PeerProof`]. A
+//! peer's gossip is dropped until its handshake is complete.
+//!
+//! The handshake also distributes the proofs of sentries. A validator's node signs one proof for
+//! each of its sentries and sends it to that sentry. The sentry then presents the proof to its
+//! other peers, to show that it belongs to the validator.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use libp2p::PeerId;
+use libp2p::request_response::OutboundFailure;
+
+use super::peer_proof::PeerProof;
+use super::role::Role;
+use super::validator_peers::ValidatorPeers;
+use crate::config::{NoisePrologue, TcpSecurity};
+use crate::connections::Connections;
+use crate::connections::peers::{Direction, Handshake, Peers, peer_transport_label};
+use crate::environment::Environment;
+use crate::interface::event::ConsensusEvent;
+use crate::penalties::peer_score::Offence;
+use crate::requests::messages::{Hello, InstanceId};
+use crate::requests::outbound::{OutboundRequests, RequestKind};
+
+/// A handshake was refused. If that is an offence, the peer is to be penalized.
+#[derive(Debug)]
+pub(crate) struct Refused(pub(crate) Option<Offence>);
+
+/// This node's side of the handshake.
+pub(crate) struct Handshakes {
+    env: Arc<Environment>,
+    instance: InstanceId,
+    /// Proof that this node belongs to a validator.
+    proof: Option<PeerProof>,
+    /// Proofs that the sentries of this node's validator belong to it.
+    sentry_proofs: HashMap<PeerId, PeerProof>,
+}
+
+impl Handshakes {
+    pub(crate) fn new(env: Arc<Environment>) -> Self {
+        Self {
+            instance: InstanceId::random(),
+            proof: env.config.proof.clone(),
+            sentry_proofs: by_peer(env.config.sentry_proofs.clone()),
+            env,
+        }
+    }
+
+    /// The handshake message of this node for a peer.
+    pub(crate) fn own_hello(&self, peer: &PeerId) -> Hello {
+        Hello {
+            chain: self.env.config.chain,
+            instance: self.instance,
+            role: self.env.config.role,
+            tip: self.env.node.chain.tip(),
+            agent: self.env.config.agent.clone(),
+            proof: self.proof.clone(),
+            sentry_proof: self.sentry_proofs.get(peer).cloned(),
+        }
+    }
+
+    pub(crate) fn send_hello(
+        &self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        peer: PeerId,
+    ) {
+        if let Some(entry) = connections.peers_mut().get_mut(&peer) {
+            entry.hello_sent = true;
+        }
+        let hello = self.own_hello(&peer).encode();
+        outbound.request(connections, peer, hello, RequestKind::Hello);
+    }
+
+    /// Checks the handshake message of a peer. A peer of another chain, or one that has restarted,
+    /// is disconnected.
+    pub(crate) fn check_hello(
+        &self,
+        connections: &mut Connections,
+        peer: PeerId,
+        hello: &Hello,
+    ) -> Result<(), Refused> {
+        if !connections.peers().is_connected(&peer) {
+            return Err(Refused(None));
+        }
+        if hello.chain != self.env.config.chain {
+            return Err(Refused(self.on_wrong_chain(connections, peer)));
+        }
+        if let Some(proof) = &hello.proof
+            && let Err(error) = proof.check_peer(peer)
+        {
+            tracing::warn!(event = "foreign_proof", %peer, %error);
+            return Err(Refused(Some(Offence::ForeignProof)));
+        }
+        if has_restarted(connections.peers(), peer, hello.instance) {
+            tracing::info!(event = "peer_came_back", %peer);
+            connections.disconnect(&peer);
+            return Err(Refused(None));
+        }
+        Ok(())
+    }
+
+    /// Completes the handshake with a peer whose message has passed [`Self::check_hello`], or
+    /// updates it after the peer has renewed its proof. Returns whether the peer is new, or the
+    /// validator that it belongs to has changed.
+    #[must_use]
+    pub(crate) fn complete(
+        &self,
+        connections: &mut Connections,
+        validators: &ValidatorPeers,
+        peer: PeerId,
+        hello: Hello,
+    ) -> bool {
+        let validator = hello
+            .proof
+            .as_ref()
+            .and_then(|proof| validators.verify_proof(connections.peers(), peer, proof));
+        let handshake = Handshake {
+            instance: hello.instance,
+            claimed_role: hello.role,
+            agent: hello.agent,
+            tip: hello.tip,
+            proof: hello.proof,
+            validator,
+        };
+        let (role, tip) = (handshake.role(), handshake.tip);
+        let Some(entry) = connections.peers_mut().get_mut(&peer) else {
+            return false;
+        };
+        let previous = entry.handshake.replace(handshake);
+        let dialled = entry
+            .connections
+            .iter()
+            .find(|connection| connection.direction == Direction::Outbound)
+            .map(|connection| connection.address.clone());
+        if let Some(address) = dialled {
+            connections.dialer_mut().on_handshake(peer, &address);
+        }
+        connections.update_standing(peer);
+        let has_changed = previous.is_none_or(|previous| previous.validator != validator);
+        if has_changed {
+            tracing::info!(event = "peer_up", %peer, %role);
+            self.env.send_to_consensus(ConsensusEvent::PeerUp { peer, role, validator, tip });
+        }
+        has_changed
+    }
+
+    /// Handles a failed handshake request; tries again if its connection closed and another one
+    /// exists. A repeated handshake, which carries a renewed proof, is not retried. Returns the
+    /// offence of the peer, if any.
+    #[must_use]
+    pub(crate) fn on_hello_failure(
+        &self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        peer: PeerId,
+        error: &OutboundFailure,
+    ) -> Option<Offence> {
+        if connections.peers().is_handshaked(&peer) {
+            return None;
+        }
+        match error {
+            // Protocol names are derived from the chain id, so the peer is on another chain.
+            OutboundFailure::UnsupportedProtocols => self.on_wrong_chain(connections, peer),
+            OutboundFailure::ConnectionClosed if connections.peers().is_connected(&peer) => {
+                self.send_hello(connections, outbound, peer);
+                None
+            }
+            _ => None,
+        }
+    }
+
+    /// Disconnects a peer of another chain. It commits an offence only if it used the Noise prologue of
+    /// our chain, which cannot happen by mistake. That is certain only with [`TcpSecurity::Noise`],
+    /// because TLS and QUIC have no prologue.
+    fn on_wrong_chain(&self, connections: &mut Connections, peer: PeerId) -> Option<Offence> {
+        let transport = connections.peers().get(&peer).map_or("tcp", peer_transport_label);
+        tracing::info!(event = "wrong_chain", %peer);
+        self.env.metrics.count_handshake_failure(transport, "wrong_chain");
+        let checked_by_noise = self.env.config.tcp_security == TcpSecurity::Noise
+            && self.env.config.noise_prologue == NoisePrologue::BoundToChain;
+        connections.disconnect(&peer);
+        (checked_by_noise && transport == "tcp").then_some(Offence::OtherChain)
+    }
+
+    /// Replaces the proofs of this node and of its sentries, and repeats the handshake with all
+    /// peers so that they receive the new proofs.
+    pub(crate) fn set_proofs(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        own: PeerProof,
+        sentries: Vec<PeerProof>,
+    ) {
+        self.proof = Some(own);
+        self.sentry_proofs = by_peer(sentries);
+        for peer in connections.peers().handshaked() {
+            self.send_hello(connections, outbound, peer);
+        }
+    }
+
+    /// Adopts a proof for this sentry, if a validator behind it has sent the proof. An existing
+    /// proof is replaced only by one that expires later, and, unless it has expired, only by one of
+    /// the same validator: a sentry presents one proof, even if several validators are behind it.
+    /// The signature is not verified here, but by the peers that receive the proof.
+    pub(crate) fn accept_sentry_proof(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+        from: PeerId,
+        proof: PeerProof,
+    ) {
+        let is_ours = self.env.config.private_peers.contains(&from)
+            && proof.role == Role::Sentry
+            && proof.peer == self.env.local;
+        let now_ms = self.env.now_ms();
+        let is_newer = self.proof.as_ref().is_none_or(|current| {
+            let may_replace = current.validator == proof.validator || current.expires_ms <= now_ms;
+            may_replace && current.expires_ms < proof.expires_ms
+        });
+        if is_ours && is_newer {
+            tracing::info!(event = "sentry_proof_received", validator = %proof.validator);
+            self.set_proofs(connections, outbound, proof, Vec::new());
+        }
+    }
+}
+
+/// Whether the peer has restarted since its last handshake. It must reconnect then, because
+/// gossipsub sends our subscriptions only once.
+fn has_restarted(peers: &Peers, peer: PeerId, instance: InstanceId) -> bool {
+    let previous = peers.get(&peer).and_then(|peer| peer.handshake.as_ref());
+    previous.is_some_and(|previous| previous.instance != instance)
+}
+
+/// Indexes proofs by the peer that each of them names.
+fn by_peer(proofs: Vec<PeerProof>) -> HashMap<PeerId, PeerProof> {
+    proofs.into_iter().map(|proof| (proof.peer, proof)).collect()
+}

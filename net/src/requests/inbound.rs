@@ -1,0 +1,263 @@
+//! Answers requests from peers, within their rate limits.
+//!
+//! Responses that need the disk (`sync`, `blob`, `snapshot`) are read on blocking threads and
+//! return to the event loop as [`PreparedResponse`]. A request is refused by dropping its response
+//! channel, which the peer sees as a failure.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use libp2p::PeerId;
+use libp2p::request_response::{InboundFailure, ResponseChannel};
+use protocol::codec::encode;
+use protocol::digest::BlockId;
+use protocol::units::Height;
+use tokio::sync::mpsc;
+
+use super::frame::Request;
+use super::messages::{
+    BlobRequest, SYNC_BLOCKS_MAX, encode_blob_response, encode_block_response, encode_sync_response,
+};
+use super::request_protocol::RequestProtocol;
+use crate::connections::Connections;
+use crate::connections::peers::Peers;
+use crate::environment::Environment;
+use crate::interface::node_interface::BlobAccess;
+use crate::metrics::{INBOUND, OUTBOUND};
+use crate::rate_limits::blob_rate;
+use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+
+/// Maximal number of simultaneous disk reads for one peer.
+const DISK_READS_PER_PEER_MAX: usize = 4;
+/// Maximal number of simultaneous disk reads for all peers.
+const DISK_READS_MAX: usize = 16;
+/// Maximal number of prepared responses that wait for the event loop.
+const PREPARED_MAX: usize = DISK_READS_MAX;
+
+/// Where the response to a request goes. Dropping it refuses the request.
+#[derive(Debug)]
+pub(crate) struct Responder {
+    pub(crate) protocol: RequestProtocol,
+    pub(crate) peer: PeerId,
+    pub(crate) channel: ResponseChannel<Vec<u8>>,
+}
+
+/// Whether a request is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestAdmission {
+    Admitted,
+    NoHandshake,
+    RateLimited,
+}
+
+/// A response that was read from disk on a blocking thread.
+#[derive(Debug)]
+pub(crate) struct PreparedResponse {
+    responder: Responder,
+    response: ReadResponse,
+}
+
+#[derive(Debug)]
+enum ReadResponse {
+    Bytes(Vec<u8>),
+    /// This node does not have the blob, or the peer may not read it. [`super::blob_relay`]
+    /// then either relays the request or responds that the blob is missing.
+    MissingBlob(BlobRequest),
+}
+
+/// The limits on serving requests, and the responses that are being read from disk.
+pub(crate) struct InboundRequests {
+    env: Arc<Environment>,
+    /// Rate limits on the requests of each peer, by [`RequestProtocol::index`].
+    request_limits: [TokenBuckets<PeerId>; 8],
+    /// Rate limits on the bytes of our responses to each peer, by [`RequestProtocol::index`].
+    response_limits: [TokenBuckets<PeerId>; 8],
+    /// Rate limit on the bytes of blobs (models, job data, snapshots) sent to all peers together.
+    uplink: TokenBuckets<()>,
+    /// Number of responses that are being read from disk.
+    disk_reads: usize,
+    /// Blocking threads send the responses that they have read through this channel.
+    prepared_sender: mpsc::Sender<PreparedResponse>,
+    prepared_responses: mpsc::Receiver<PreparedResponse>,
+}
+
+impl InboundRequests {
+    pub(crate) fn new(env: Arc<Environment>) -> Self {
+        let clock = &env.config.clock;
+        let limits = RequestProtocol::ALL.map(|protocol| env.config.limits.protocol(protocol));
+        let (prepared_sender, prepared_responses) = mpsc::channel(PREPARED_MAX);
+        Self {
+            request_limits: limits.map(|limits| TokenBuckets::new(limits.requests, clock)),
+            response_limits: limits.map(|limits| TokenBuckets::new(limits.response_bytes, clock)),
+            uplink: TokenBuckets::new(blob_rate(env.config.uplink_bytes_per_second), clock),
+            disk_reads: 0,
+            prepared_sender,
+            prepared_responses,
+            env,
+        }
+    }
+
+    /// Counts a request, and checks it against the handshake and the rate limit of its peer.
+    pub(crate) fn admit(
+        &self,
+        peers: &Peers,
+        protocol: RequestProtocol,
+        peer: PeerId,
+        request: &Request,
+    ) -> RequestAdmission {
+        let length = match request {
+            Request::Bytes(bytes) => bytes.len() as u64,
+            Request::Malformed => 0,
+        };
+        self.env.metrics.count_bytes(INBOUND, length);
+        if protocol != RequestProtocol::Hello && !peers.is_handshaked(&peer) {
+            self.env.metrics.count_request(protocol, "not_greeted");
+            return RequestAdmission::NoHandshake;
+        }
+        let limit = &self.request_limits[protocol.index()];
+        if !self.is_relayed_blob(protocol, &peer) && limit.take(&peer, 1) != Taken::Yes {
+            self.env.metrics.count_request(protocol, "refused");
+            return RequestAdmission::RateLimited;
+        }
+        RequestAdmission::Admitted
+    }
+
+    /// Whether this is a blob request from one of this validator's sentries. Such requests are
+    /// exempt from per-peer rate limits. The sentry relays them for many peers and limits each peer
+    /// itself; with one limit for the sentry, a single peer could use it up for all.
+    fn is_relayed_blob(&self, protocol: RequestProtocol, peer: &PeerId) -> bool {
+        protocol == RequestProtocol::Blob && self.env.config.sentries.contains(peer)
+    }
+
+    pub(crate) fn serve_block(
+        &self,
+        connections: &mut Connections,
+        responder: Responder,
+        block: &BlockId,
+    ) {
+        let response = encode_block_response(self.env.node.chain.block(block).as_deref());
+        self.respond(connections, responder, response);
+    }
+
+    pub(crate) fn serve_sync(&mut self, peers: &mut Peers, responder: Responder, from: Height) {
+        let chain = Arc::clone(&self.env.node.chain);
+        self.respond_from_disk(peers, responder, move || {
+            let blocks = chain.decided_blocks(from, SYNC_BLOCKS_MAX);
+            ReadResponse::Bytes(encode_sync_response(&blocks))
+        });
+    }
+
+    pub(crate) fn serve_blob(
+        &mut self,
+        peers: &mut Peers,
+        responder: Responder,
+        request: BlobRequest,
+    ) {
+        let validator = peers.get(&responder.peer).and_then(|peer| peer.validator());
+        let access = validator.map_or(BlobAccess::Public, |_| BlobAccess::Validator);
+        let blobs = Arc::clone(&self.env.node.blobs);
+        self.respond_from_disk(peers, responder, move || match blobs.chunk(request, access) {
+            Some(chunk) => ReadResponse::Bytes(encode_blob_response(Some(&chunk))),
+            None => ReadResponse::MissingBlob(request),
+        });
+    }
+
+    pub(crate) fn serve_snapshot(&mut self, peers: &mut Peers, responder: Responder, from: Height) {
+        let chain = Arc::clone(&self.env.node.chain);
+        self.respond_from_disk(peers, responder, move || {
+            ReadResponse::Bytes(encode(&chain.snapshot_offer(from)))
+        });
+    }
+
+    /// Reads a response on a blocking thread. The request fails if too many reads are running.
+    fn respond_from_disk(
+        &mut self,
+        peers: &mut Peers,
+        responder: Responder,
+        read: impl FnOnce() -> ReadResponse + Send + 'static,
+    ) {
+        let Some(entry) = peers.get_mut(&responder.peer) else {
+            return;
+        };
+        if entry.disk_reads >= DISK_READS_PER_PEER_MAX || self.disk_reads >= DISK_READS_MAX {
+            self.env.metrics.count_request(responder.protocol, "refused");
+            return;
+        }
+        entry.disk_reads += 1;
+        self.disk_reads += 1;
+        let prepared = self.prepared_sender.clone();
+        drop(tokio::task::spawn_blocking(move || {
+            let response = read();
+            if prepared.blocking_send(PreparedResponse { responder, response }).is_err() {
+                tracing::debug!(event = "answer_after_the_end");
+            }
+        }));
+    }
+
+    /// The next response that has been read from disk.
+    pub(crate) fn poll_prepared(&mut self, cx: &mut Context<'_>) -> Poll<Option<PreparedResponse>> {
+        self.prepared_responses.poll_recv(cx)
+    }
+
+    /// Sends a response that has been read from disk. A request for a missing blob is returned
+    /// unanswered.
+    #[must_use]
+    pub(crate) fn on_prepared_response(
+        &mut self,
+        connections: &mut Connections,
+        prepared: PreparedResponse,
+    ) -> Option<(Responder, BlobRequest)> {
+        let PreparedResponse { responder, response } = prepared;
+        self.disk_reads = self.disk_reads.saturating_sub(1);
+        if let Some(entry) = connections.peers_mut().get_mut(&responder.peer) {
+            entry.disk_reads = entry.disk_reads.saturating_sub(1);
+        }
+        match response {
+            ReadResponse::Bytes(bytes) => {
+                self.respond(connections, responder, bytes);
+                None
+            }
+            ReadResponse::MissingBlob(request) => Some((responder, request)),
+        }
+    }
+
+    /// Sends a response, or refuses the request if the response would exceed the byte limit for
+    /// this peer or, for a blob, the limit of the uplink.
+    pub(crate) fn respond(
+        &self,
+        connections: &mut Connections,
+        responder: Responder,
+        bytes: Vec<u8>,
+    ) {
+        let Responder { protocol, peer, channel } = responder;
+        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let peer_limit = &self.response_limits[protocol.index()];
+        let allowed = (self.is_relayed_blob(protocol, &peer)
+            || peer_limit.take(&peer, length) == Taken::Yes)
+            && (protocol != RequestProtocol::Blob || self.uplink.take(&(), length) == Taken::Yes);
+        if !allowed {
+            self.env.metrics.count_rate_limited("egress", 1);
+            self.env.metrics.count_request(protocol, "refused");
+            return;
+        }
+        self.env.metrics.count_bytes(OUTBOUND, u64::from(length));
+        let requests = connections.behaviour_mut().requests(protocol);
+        if requests.send_response(channel, bytes).is_err() {
+            self.env.metrics.count_request(protocol, "failed");
+        }
+    }
+
+    pub(crate) fn on_inbound_failure(&self, protocol: RequestProtocol, error: &InboundFailure) {
+        match error {
+            // We dropped the response channel on purpose. Refusals are counted where they happen.
+            InboundFailure::ResponseOmission => {}
+            InboundFailure::Timeout => self.env.metrics.count_request(protocol, "timeout"),
+            _ => self.env.metrics.count_request(protocol, "failed"),
+        }
+    }
+
+    /// Frees the rate limit buckets that are no longer needed.
+    pub(crate) fn prune(&self) {
+        self.request_limits.iter().chain(&self.response_limits).for_each(TokenBuckets::prune);
+    }
+}

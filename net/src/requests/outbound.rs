@@ -1,0 +1,277 @@
+//! Sends requests to peers, and queues those that would exceed the peers' limits.
+
+use std::collections::{HashMap, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use libp2p::PeerId;
+use libp2p::request_response::{OutboundFailure, OutboundRequestId};
+
+use super::fetch::Fetch;
+use super::frame::Request;
+use super::messages::encode_tip;
+use super::request_protocol::RequestProtocol;
+use crate::connections::Connections;
+use crate::environment::Environment;
+use crate::interface::event::FetchFailure;
+use crate::metrics::OUTBOUND;
+use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+
+/// Maximal number of queued requests for each peer and protocol.
+const QUEUED_REQUESTS_MAX: usize = 16;
+/// Protocols whose requests are queued until our outbound rate limit allows them. A node that is
+/// catching up would otherwise exceed the limits of its peers. `Hello`, `Status` and `Block`
+/// requests are not checked against that limit; they wait only for a free stream. A peer refuses
+/// those that exceed its own limit, and penalizes this node unless it belongs to a validator.
+const PACED_PROTOCOLS: [RequestProtocol; 4] = [
+    RequestProtocol::Voteset,
+    RequestProtocol::Sync,
+    RequestProtocol::Peers,
+    RequestProtocol::Snapshot,
+];
+
+/// The kind of a request, with the arguments that the handler of its response or failure needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RequestKind {
+    Hello,
+    Status,
+    Voteset,
+    Peers,
+    Fetch(Fetch),
+    /// A blob request of another peer that this sentry relays ([`super::blob_relay`]).
+    RelayedBlob {
+        relay_id: u64,
+    },
+}
+
+impl RequestKind {
+    const fn protocol(self) -> RequestProtocol {
+        match self {
+            Self::Hello => RequestProtocol::Hello,
+            Self::Status => RequestProtocol::Status,
+            Self::Voteset => RequestProtocol::Voteset,
+            Self::Peers => RequestProtocol::Peers,
+            Self::Fetch(fetch) => fetch.protocol(),
+            Self::RelayedBlob { .. } => RequestProtocol::Blob,
+        }
+    }
+}
+
+/// A request that was sent and has no response yet.
+#[derive(Clone, Debug)]
+struct InFlight {
+    peer: PeerId,
+    kind: RequestKind,
+    sent_at: Duration,
+}
+
+/// A request that waits for a free stream or the rate limit.
+#[derive(Clone, Debug)]
+struct QueuedRequest {
+    bytes: Vec<u8>,
+    kind: RequestKind,
+}
+
+/// A request could be neither sent nor queued.
+#[derive(Debug)]
+pub(super) struct NotSent;
+
+/// This node's requests that have not ended yet.
+pub(crate) struct OutboundRequests {
+    env: Arc<Environment>,
+    /// Our rate limits for each peer, by [`RequestProtocol::index`]. They are lower than the ones
+    /// that the peers enforce.
+    limits: [TokenBuckets<PeerId>; 8],
+    in_flight: HashMap<(RequestProtocol, OutboundRequestId), InFlight>,
+    queued_requests: HashMap<(PeerId, RequestProtocol), VecDeque<QueuedRequest>>,
+}
+
+impl OutboundRequests {
+    pub(crate) fn new(env: Arc<Environment>) -> Self {
+        let (limits, clock) = (&env.config.limits, &env.config.clock);
+        Self {
+            limits: RequestProtocol::ALL.map(|protocol| {
+                TokenBuckets::new(limits.protocol(protocol).requests.sending(), clock)
+            }),
+            in_flight: HashMap::new(),
+            queued_requests: HashMap::new(),
+            env,
+        }
+    }
+
+    pub(crate) fn fetch(&mut self, connections: &mut Connections, peer: PeerId, fetch: Fetch) {
+        self.request(connections, peer, fetch.encode(), RequestKind::Fetch(fetch));
+    }
+
+    /// Exchanges the last block with all peers.
+    pub(crate) fn request_status(&mut self, connections: &mut Connections) {
+        for peer in connections.peers().handshaked() {
+            let tip = self.env.node.chain.tip();
+            self.request(connections, peer, encode_tip(&tip), RequestKind::Status);
+        }
+    }
+
+    /// Sends a request to a connected peer, or queues it. If neither is possible, the request fails.
+    pub(crate) fn request(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        bytes: Vec<u8>,
+        kind: RequestKind,
+    ) {
+        if self.try_request(connections, peer, bytes, kind).is_err() {
+            self.report_not_sent(peer, kind);
+        }
+    }
+
+    fn report_not_sent(&self, peer: PeerId, kind: RequestKind) {
+        if let RequestKind::Fetch(fetch) = kind {
+            fetch.fail(&self.env.events, peer, FetchFailure::NoAnswer);
+        }
+    }
+
+    /// Like [`Self::request`], but leaves it to the caller to report a failure.
+    pub(super) fn try_request(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        bytes: Vec<u8>,
+        kind: RequestKind,
+    ) -> Result<(), NotSent> {
+        let protocol = kind.protocol();
+        let handshaked = connections.peers().is_handshaked(&peer);
+        if !(handshaked
+            || protocol == RequestProtocol::Hello && connections.peers().is_connected(&peer))
+        {
+            self.env.metrics.count_request(protocol, "failed");
+            return Err(NotSent);
+        }
+        // Above the rate limit, blob requests fail instead of waiting: a file takes many requests,
+        // and the caller can send them to other peers. Requests to the validators behind this
+        // sentry (`private_peers`) are exempt, because validators do not limit their sentries.
+        let is_limited =
+            protocol == RequestProtocol::Blob && !self.env.config.private_peers.contains(&peer);
+        if is_limited && !self.take_request_token(peer, protocol) {
+            self.env.metrics.count_request(protocol, "held_back");
+            return Err(NotSent);
+        }
+        let queue = self.queued_requests.get(&(peer, protocol));
+        let queued_count = queue.map_or(0, VecDeque::len);
+        if queued_count == 0 && self.take_send_permit(peer, protocol) {
+            self.send(connections, peer, bytes, kind);
+        } else if queued_count < QUEUED_REQUESTS_MAX {
+            let queue = self.queued_requests.entry((peer, protocol)).or_default();
+            queue.push_back(QueuedRequest { bytes, kind });
+        } else {
+            self.env.metrics.count_request(protocol, "failed");
+            return Err(NotSent);
+        }
+        Ok(())
+    }
+
+    /// Whether the next request can be sent now: a stream is free, and for [`PACED_PROTOCOLS`] the
+    /// rate limit allows it. If so, counts it against that limit.
+    fn take_send_permit(&self, peer: PeerId, protocol: RequestProtocol) -> bool {
+        let in_flight_count = self
+            .in_flight
+            .iter()
+            .filter(|((sent_on, _), in_flight)| *sent_on == protocol && in_flight.peer == peer)
+            .count();
+        let is_paced = PACED_PROTOCOLS.contains(&protocol);
+        in_flight_count < protocol.streams_max()
+            && (!is_paced || self.take_request_token(peer, protocol))
+    }
+
+    /// Takes a token from our outbound rate limit, which is lower than the peer's inbound limit.
+    /// Returns `false` if no token is left.
+    fn take_request_token(&self, peer: PeerId, protocol: RequestProtocol) -> bool {
+        self.limits[protocol.index()].take(&peer, 1) == Taken::Yes
+    }
+
+    fn send(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        bytes: Vec<u8>,
+        kind: RequestKind,
+    ) {
+        let protocol = kind.protocol();
+        self.env.metrics.count_bytes(OUTBOUND, bytes.len() as u64);
+        let requests = connections.behaviour_mut().requests(protocol);
+        let id = requests.send_request(&peer, Request::Bytes(bytes));
+        let sent_at = self.env.now();
+        let in_flight = InFlight { peer, kind, sent_at };
+        self.in_flight.insert((protocol, id), in_flight);
+    }
+
+    /// Sends queued requests that the rate limit allows now, at most one for each peer and protocol.
+    /// The queues of unpaced protocols advance only when a request ends and frees its stream.
+    pub(crate) fn send_queued_requests(&mut self, connections: &mut Connections) {
+        let queues = self.queued_requests.keys().copied();
+        let paced: Vec<_> =
+            queues.filter(|(_, protocol)| PACED_PROTOCOLS.contains(protocol)).collect();
+        for (peer, protocol) in paced {
+            for kind in self.send_next_request(connections, peer, protocol) {
+                self.report_not_sent(peer, kind);
+            }
+        }
+    }
+
+    /// Sends the oldest queued request if the limits allow it now. If the peer has disconnected,
+    /// all its queued requests of this protocol fail, and are returned.
+    #[must_use]
+    pub(crate) fn send_next_request(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        protocol: RequestProtocol,
+    ) -> Vec<RequestKind> {
+        if !connections.peers().is_handshaked(&peer) {
+            let queue = self.queued_requests.remove(&(peer, protocol));
+            let mut failed = Vec::new();
+            for QueuedRequest { kind, .. } in queue.unwrap_or_default() {
+                self.env.metrics.count_request(protocol, "failed");
+                failed.push(kind);
+            }
+            return failed;
+        }
+        let key = (peer, protocol);
+        if !self.queued_requests.contains_key(&key) || !self.take_send_permit(peer, protocol) {
+            return Vec::new();
+        }
+        let Some(queue) = self.queued_requests.get_mut(&key) else {
+            return Vec::new();
+        };
+        let next = queue.pop_front();
+        if queue.is_empty() {
+            self.queued_requests.remove(&key);
+        }
+        if let Some(QueuedRequest { bytes, kind }) = next {
+            self.send(connections, peer, bytes, kind);
+        }
+        Vec::new()
+    }
+
+    /// Removes a request that has ended, and records its duration.
+    pub(crate) fn take_in_flight(
+        &mut self,
+        protocol: RequestProtocol,
+        id: OutboundRequestId,
+    ) -> Option<(PeerId, RequestKind)> {
+        let in_flight = self.in_flight.remove(&(protocol, id))?;
+        let seconds = self.env.now().saturating_sub(in_flight.sent_at).as_secs_f64();
+        self.env.metrics.request_seconds.with_label_values(&[protocol.name()]).observe(seconds);
+        Some((in_flight.peer, in_flight.kind))
+    }
+
+    /// Frees the rate limit buckets that are no longer needed.
+    pub(crate) fn prune(&self) {
+        self.limits.iter().for_each(TokenBuckets::prune);
+    }
+}
+
+/// Whether the peer sent a malformed frame. Other I/O errors also happen with honest peers.
+pub(crate) fn is_malformed(failure: &OutboundFailure) -> bool {
+    matches!(failure, OutboundFailure::Io(error) if error.kind() == io::ErrorKind::InvalidData)
+}
