@@ -1,9 +1,145 @@
 //! The escrow actor writes an audit record for each escrow payment from or to this node's operator.
 //! It moves no money: the rules of escrow are in `ledger`.
+//!
+//! Owns: the last height whose records were written. Consumes: escrow events of each height. Emits:
+//! audit records and metrics.
 
-pub(crate) mod actor;
-pub(crate) mod effects;
 pub mod workflow;
 
+use palisade_metrics::{IntCounterVec, Registry};
+use protocol::digest::Address;
+use protocol::events::Event;
+use protocol::units::Amount;
+
+use self::workflow::{Committed, Escrow, Intent};
+use crate::audit::{AuditTrail, actor_id};
+use crate::catalogue::{DomainEvents, EscrowMessage};
+use crate::mailbox::Receive;
+use crate::snapshot::ChainSnapshot;
+use crate::validator_keys::ValidatorKeys;
+
+#[derive(Debug)]
+pub(crate) struct EscrowActor {
+    pub(crate) workflow: Escrow,
+    pub(crate) effects: EscrowEffects,
+    /// Heights that were not processed before the restart. They are processed first.
+    pub(crate) backlog: Vec<DomainEvents>,
+}
+
+impl EscrowActor {
+    fn committed(&mut self, committed: DomainEvents) {
+        self.workflow.set_operator(self.effects.operator(&committed.snapshot));
+        self.effects.measure(&committed);
+        let input = Committed { height: committed.height, events: committed.events };
+        for intent in self.workflow.step(&input) {
+            self.effects.perform(intent);
+        }
+    }
+}
+
+impl Receive for EscrowActor {
+    type Message = EscrowMessage;
+
+    fn started(&mut self) {
+        for committed in std::mem::take(&mut self.backlog) {
+            self.committed(committed);
+        }
+    }
+
+    fn receive(&mut self, message: EscrowMessage) {
+        match message {
+            EscrowMessage::Committed(committed) => self.committed(committed),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct EscrowMetrics {
+    /// Amounts locked, released, refunded and burned for all jobs, in upal.
+    flow: IntCounterVec,
+    /// The part of `flow` that this node's operator paid or received.
+    own: IntCounterVec,
+}
+
+impl EscrowMetrics {
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        Ok(Self {
+            flow: registry.counters(
+                "palisade_escrow_flow_upal_total",
+                "Amount that has passed through escrow since the node started",
+                &[("kind", &["locked", "released", "refunded", "burned"])],
+            )?,
+            own: registry.counters(
+                "palisade_escrow_own_upal_total",
+                "Amount locked by, paid to or refunded to the operator since the node started",
+                &[("kind", &["locked", "released", "refunded"])],
+            )?,
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct EscrowEffects {
+    pub(crate) keys: ValidatorKeys,
+    pub(crate) audit: AuditTrail,
+    pub(crate) metrics: EscrowMetrics,
+}
+
+impl EscrowEffects {
+    /// Returns the operator of this node's validator, who receives its payments.
+    pub(crate) fn operator(&self, snapshot: &ChainSnapshot) -> Option<Address> {
+        let own = self.keys.validator(&snapshot.state)?;
+        snapshot.state.validators.get(&own).map(|row| row.operator)
+    }
+
+    /// Adds the escrow events of a height to the `flow` metric.
+    pub(crate) fn measure(&self, committed: &DomainEvents) {
+        for (kind, amount) in committed.events.iter().filter_map(escrow_flow) {
+            let flow = self.metrics.flow.with_label_values(&[kind]);
+            flow.inc_by(amount.0);
+        }
+    }
+
+    pub(crate) fn perform(&self, intent: Intent) {
+        match intent {
+            Intent::Audit { action, job, amount, body } => {
+                self.audit.record("escrow", action, job.to_string(), body);
+                // The metric's `kind` label is the action without its prefix.
+                let kind = action.trim_start_matches("escrow_");
+                let own = self.metrics.own.with_label_values(&[kind]);
+                own.inc_by(amount.0);
+            }
+            Intent::SaveHeight(height) => {
+                self.audit.save_processed_height(actor_id::ESCROW, height)
+            }
+        }
+    }
+}
+
+/// Returns kind and amount of a movement of escrowed money. Burned transaction fees do not count,
+/// because they were never in escrow.
+fn escrow_flow(event: &Event) -> Option<(&'static str, Amount)> {
+    match event {
+        Event::Locked { amount, .. } => Some(("locked", *amount)),
+        Event::Released { amount, .. } => Some(("released", *amount)),
+        Event::Refunded { amount, .. } => Some(("refunded", *amount)),
+        Event::Burned { amount, job: Some(_), .. } => Some(("burned", *amount)),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use protocol::digest::{JobId, sha256};
+
+    use super::*;
+
+    #[test]
+    fn burned_fees_do_not_count_as_escrowed_money() {
+        let amount = Amount(5);
+        let burned = |job| Event::Burned { amount, job, tx: None };
+        let of_job = burned(Some(JobId(sha256(b"job"))));
+        assert_eq!(escrow_flow(&of_job), Some(("burned", amount)));
+        assert_eq!(escrow_flow(&burned(None)), None);
+    }
+}

@@ -8,10 +8,11 @@
 //!          staking  escrow  jobs  evidence      jobs <---> execution, blob fetch
 //! ```
 //! An actor changes its own state only. The *domain actors* (staking, escrow, jobs, execution and
-//! evidence) are one folder each: `actor.rs` handles messages, `workflow.rs` is a pure reducer from
-//! inputs to *intents* (requests for I/O), and `effects.rs` performs the intents. A *validator
-//! transaction* is one that the node itself signs, with its *session key*: a validator's key for
-//! blocks and fee-free transactions, separate from the consensus key that signs votes.
+//! evidence) each have a `workflow.rs`, a pure reducer from inputs to *intents* (requests for I/O).
+//! `actor.rs` handles messages and `effects.rs` performs the intents; a small actor does both in one
+//! file. A *validator transaction* is one that the node itself signs, with its *session key*: a
+//! validator's key for blocks and fee-free transactions, separate from the consensus key that signs
+//! votes.
 //!
 //! | thread | runs |
 //! |---|---|

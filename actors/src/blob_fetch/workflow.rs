@@ -318,5 +318,4 @@ impl Fetcher {
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

@@ -11,7 +11,7 @@ use crate::catalogue::{
     BlobFetchMessage, ConsensusMessage, EscrowMessage, EvidenceMessage, ExecutionMessage,
     JobsMessage, MempoolMessage, StakingMessage,
 };
-use crate::escrow::actor::EscrowActor;
+use crate::escrow::EscrowActor;
 use crate::evidence::actor::EvidenceActor;
 use crate::execution::actor::ExecutionActor;
 use crate::jobs::actor::JobsActor;

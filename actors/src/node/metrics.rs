@@ -4,7 +4,7 @@ use palisade_metrics::{Error, Registry};
 
 use crate::agreement::metrics::ConsensusMetrics;
 use crate::audit::AuditTrail;
-use crate::escrow::effects::EscrowMetrics;
+use crate::escrow::EscrowMetrics;
 use crate::evidence::effects::EvidenceMetrics;
 use crate::execution::effects::ExecutionMetrics;
 use crate::jobs::effects::JobsMetrics;

@@ -6,16 +6,12 @@ use net::{Chunk, FetchFailure};
 use protocol::codec::encode;
 use protocol::digest::sha256;
 use protocol::manifest::{InputManifest, InputTensor, MANIFEST_VERSION};
-use protocol::result::Dtype;
+use protocol::result::{Dtype, OutputTensor, encode_blob, result_root};
 
 use super::peer_backoff::{ROUND_PAUSE, ROUNDS_MAX, SILENCE_MAX};
+use super::pending_requests::LATE_AFTER;
 use super::scheduling::{IN_FLIGHT_MAX, PER_PEER_MAX, PREFETCH_IN_FLIGHT_MAX};
 use super::*;
-
-#[path = "workflow/outputs_tests.rs"]
-mod outputs;
-#[path = "workflow/slow_tests.rs"]
-mod slow;
 
 fn peer() -> PeerId {
     PeerId::random()
@@ -422,4 +418,240 @@ fn a_prefetch_can_be_cancelled() {
         [Intent::ReadManifest(artifact)],
         "a new fetch starts from the beginning"
     );
+}
+
+#[test]
+fn an_output_with_an_invalid_size_is_not_requested() {
+    let artifact = Artifact::Output {
+        sha256: sha256(b"claimed"),
+        size: u64::MAX,
+        result_root: sha256(b"agreed"),
+    };
+    let (_, intents) = start_fetch(artifact, &[peer()]);
+    assert_eq!(intents, [Intent::Finished(artifact, false)]);
+}
+
+/// An output of three chunks: its artifact and its bytes.
+fn output() -> (Artifact, Vec<u8>) {
+    let length = CHUNK_BYTES * 2;
+    let outputs = [OutputTensor {
+        name: "y".to_owned(),
+        dtype: Dtype::U8,
+        dims: vec![u64::try_from(length).unwrap()],
+        elements: vec![7; length],
+    }];
+    let blob = encode_blob(&outputs).unwrap();
+    let artifact = Artifact::Output {
+        sha256: sha256(&blob),
+        size: u64::try_from(blob.len()).unwrap(),
+        result_root: result_root(&outputs).unwrap(),
+    };
+    (artifact, blob)
+}
+
+/// Goal: all chunks of an output are requested from one peer, which is reported if the hash of the
+/// assembled output is wrong.
+#[test]
+fn an_output_is_checked_as_a_whole() {
+    let (artifact, bytes) = output();
+    let (faulty, good) = (peer(), peer());
+    let (mut fetcher, intents) = start_fetch(artifact, &[faulty, good]);
+    let requests =
+        |peer| [0, 1, 2].map(|index| Intent::Request(peer, request(artifact.root(), index)));
+    assert_eq!(intents, requests(faulty));
+    let mut wrong = bytes.clone();
+    wrong[5] ^= 1;
+    fetcher.received(faulty, request(artifact.root(), 0), answer(&wrong, 0));
+    fetcher.received(faulty, request(artifact.root(), 1), answer(&bytes, 1));
+    let retry = fetcher.received(faulty, request(artifact.root(), 2), answer(&bytes, 2));
+    assert_eq!(retry[0], Intent::Report(faulty));
+    assert_eq!(retry[1..], requests(good));
+    fetcher.received(good, request(artifact.root(), 0), answer(&bytes, 0));
+    fetcher.received(good, request(artifact.root(), 1), answer(&bytes, 1));
+    let completed = fetcher.received(good, request(artifact.root(), 2), answer(&bytes, 2));
+    assert_eq!(completed, [Intent::Store(artifact, sha256(&bytes), bytes)]);
+    assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Finished(artifact, true)]);
+}
+
+/// Goal: if the committee has agreed on a wrong blob, no peer is penalized. Method: a right hash with a
+/// wrong size, and a blob that does not match the result; both are served honestly.
+#[test]
+fn no_peer_is_reported_for_a_wrongly_revealed_output() {
+    let (artifact, bytes) = output();
+    let Artifact::Output { sha256, size, .. } = artifact else { panic!("{artifact:?}") };
+    let (honest, result_root) = (peer(), sha256);
+    let wrong_size = Artifact::Output { sha256, size: size + 1, result_root };
+    let (mut fetcher, _) = start_fetch(wrong_size, &[honest]);
+    let first = request(sha256, 0);
+    assert_eq!(fetcher.received(honest, first, answer(&bytes, 0)), []);
+    let wrong_root = Artifact::Output { sha256, size, result_root };
+    let (mut fetcher, _) = start_fetch(wrong_root, &[honest]);
+    let outcomes = [0, 1, 2]
+        .map(|index| fetcher.received(honest, request(sha256, index), answer(&bytes, index)));
+    assert_eq!(outcomes[2], [Intent::Finished(wrong_root, false)]);
+    assert_eq!(fetcher.fetch(wrong_root), [Intent::ReadManifest(wrong_root)]);
+    assert_eq!(
+        fetcher.manifest_read(wrong_root, Some(bytes)),
+        [Intent::Finished(wrong_root, false)],
+        "a stored blob that does not match the result is rejected, too"
+    );
+}
+
+#[test]
+fn a_stalled_output_is_fetched_from_another_peer() {
+    let (artifact, bytes) = output();
+    let (stalled, good) = (peer(), peer());
+    let (mut fetcher, _) = start_fetch(artifact, &[stalled, good]);
+    fetcher.received(stalled, request(artifact.root(), 0), answer(&bytes, 0));
+    let mut intents = Vec::new();
+    for _ in 0..20 {
+        intents.extend(advance(&mut fetcher, ms(100)));
+    }
+    let requests = [0, 1, 2].map(|index| Intent::Request(good, request(artifact.root(), index)));
+    assert_eq!(intents, requests);
+}
+
+/// Simulates the download of a file. Returns its duration, or `None` if it failed.
+///
+/// `answers` maps a peer and a chunk index to the delay of the response and whether the peer has
+/// the chunk. Each peer handles its requests concurrently.
+fn download_time(
+    bytes: &[u8],
+    peers: &[PeerId],
+    answers: impl Fn(PeerId, usize) -> (Duration, bool),
+) -> Option<Duration> {
+    let (artifact, manifest) = input_of(bytes);
+    let (mut fetcher, mut intents) = start_fetch(artifact, peers);
+    // Pending responses: arrival time, peer, request, and whether the peer has the chunk.
+    let mut pending: Vec<(Duration, PeerId, BlobRequest, bool)> = Vec::new();
+    let step = Duration::from_millis(50);
+    loop {
+        while let Some(intent) = intents.pop() {
+            match intent {
+                Intent::Request(peer, request) => {
+                    let (delay, held) = answers(peer, index(request));
+                    pending.push((fetcher.now + delay, peer, request, held));
+                }
+                Intent::ListMissing(..) => {
+                    let missing = Some(manifest.bundle.chunks.clone());
+                    intents.extend(fetcher.missing_listed(artifact, missing));
+                }
+                Intent::Store(..) | Intent::PutManifest(..) => {
+                    intents.extend(fetcher.piece_stored(artifact, true));
+                }
+                Intent::Assemble(..) => intents.extend(fetcher.assembled(artifact, true)),
+                Intent::Finished(_, held) => return held.then_some(fetcher.now),
+                Intent::ReadManifest(_) | Intent::Report(_) => panic!("{intent:?}"),
+            }
+        }
+        let due = pending.iter().position(|(at, ..)| *at <= fetcher.now);
+        let Some(next) = due else {
+            intents = advance(&mut fetcher, step);
+            continue;
+        };
+        let (_, peer, request, held) = pending.remove(next);
+        let outcome = if !held {
+            Err(NotHeld)
+        } else if request.key == artifact.root() {
+            answer(&encode(&manifest), 0)
+        } else {
+            answer(bytes, index(request))
+        };
+        intents = fetcher.received(peer, request, outcome);
+    }
+}
+
+/// Goal: slow peers cannot use up the commit window, the time in which a committee member must
+/// fetch a job's files, run it and commit to the result. Method: one honest peer has the file and
+/// responds at once. The three other peers are asked first and delay the download in various ways.
+#[test]
+fn slow_peers_do_not_use_up_the_commit_window() {
+    let short = chunk(&input().2, 0);
+    let long: Vec<u8> = (0..12_u8).flat_map(|n| vec![n; CHUNK_BYTES]).collect();
+    let never = ms(10_000);
+    let peers = [peer(), peer(), peer(), peer()];
+    let holder = peers[3];
+    type Answers = fn(usize) -> (Duration, bool);
+    let hostile: [(&str, Answers); 5] = [
+        ("silent", |_| (ms(10_000), false)),
+        ("just in time", |_| (ms(450), true)),
+        ("just too late", |_| (ms(550), true)),
+        ("all but the last chunk", |index| (ms(if index == 11 { 10_000 } else { 1 }), true)),
+        ("denies what it has", |_| (ms(450), false)),
+    ];
+    for (name, hostile) in hostile {
+        for (file, limit) in [(&short, ms(2_000)), (&long, ms(3_000))] {
+            let took = download_time(file, &peers, |peer, index| {
+                if peer == holder { (ms(1), true) } else { hostile(index) }
+            });
+            let took = took.unwrap_or(never);
+            assert!(took <= limit, "{name}, {} bytes: {took:?}", file.len());
+        }
+    }
+}
+
+/// Goal: the fetcher waits for the only peer that has the file, even if that peer is slow.
+#[test]
+fn a_slow_holder_is_not_given_up() {
+    let bytes: Vec<u8> = (0..12_u8).flat_map(|n| vec![n; CHUNK_BYTES]).collect();
+    let peers = [peer(), peer(), peer()];
+    let took = download_time(&bytes, &peers, |peer, _| {
+        let holds = peer == peers[0];
+        (ms(if holds { 1_500 } else { 1 }), holds)
+    });
+    assert!(took.is_some_and(|took| took < ms(10_000)), "{took:?}");
+}
+
+/// Goal: a peer that was slow in one transfer is asked last in later transfers.
+#[test]
+fn slow_peers_are_ranked_lower() {
+    let ((first, ..), (second, _)) = (input(), long_input(5));
+    let (slow, good) = (peer(), peer());
+    let (mut fetcher, intents) = start_fetch(first, &[slow, good]);
+    assert_eq!(intents, [Intent::Request(slow, root(first))]);
+    assert_eq!(advance(&mut fetcher, LATE_AFTER), [Intent::Request(good, root(first))]);
+    fetcher.fetch(second);
+    let request_to = |peer| [Intent::Request(peer, root(second))];
+    assert_eq!(fetcher.manifest_read(second, None), request_to(good));
+    fetcher.set_peers(vec![slow, good]);
+    assert_eq!(fetcher.received(good, root(second), Err(NotHeld)), request_to(slow));
+}
+
+/// Goal: a peer that delays its `NotHeld` response is ranked lower, too.
+#[test]
+fn a_slow_denial_counts_as_a_slow_response() {
+    let ((first, ..), (second, _)) = (input(), long_input(5));
+    let (slow, good) = (peer(), peer());
+    let (mut fetcher, _) = start_fetch(first, &[slow, good]);
+    advance(&mut fetcher, ms(450));
+    fetcher.received(slow, root(first), Err(NotHeld));
+    fetcher.fetch(second);
+    assert_eq!(fetcher.manifest_read(second, None), [Intent::Request(good, root(second))]);
+}
+
+/// Goal: requests to a stalled peer do not block requests to other peers. Method: the stalled peer
+/// is the first choice for many files at once.
+#[test]
+fn one_stalled_peer_does_not_delay_many_transfers() {
+    let (stalled, good) = (peer(), peer());
+    let mut fetcher = fetcher(&[stalled, good]);
+    let mut intents = Vec::new();
+    for n in 0..40_u8 {
+        let artifact = Artifact::Input(sha256(&[n]));
+        fetcher.fetch(artifact);
+        intents.extend(fetcher.manifest_read(artifact, None));
+    }
+    let mut answered = BTreeSet::new();
+    for _ in 0..20 {
+        for intent in std::mem::take(&mut intents) {
+            if let Intent::Request(peer, request) = intent
+                && peer == good
+            {
+                answered.insert(request.key);
+                intents.extend(fetcher.received(good, request, Err(NotHeld)));
+            }
+        }
+        intents.extend(advance(&mut fetcher, ms(100)));
+    }
+    assert_eq!(answered.len(), 40, "every file is requested from the good peer");
 }
