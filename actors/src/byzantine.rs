@@ -67,8 +67,7 @@ impl ByzantineContext {
     }
 
     pub(crate) fn is_own(&self, signer: &PublicKey) -> bool {
-        let own = self.consensus_key.as_ref();
-        own.is_some_and(|key| key.public() == *signer)
+        self.consensus_key.as_ref().is_some_and(|key| key.public() == *signer)
     }
 
     /// Signs a changed block again.

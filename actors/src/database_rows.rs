@@ -97,8 +97,7 @@ fn jobs_ended(applied: &AppliedBlock) -> BTreeSet<JobId> {
         let head = state.jobs.get(job);
         head.is_some_and(|head| head.phase.is_end() && head.deadline == height)
     };
-    let jobs = applied.events.iter().filter_map(Event::job);
-    jobs.filter(has_ended).collect()
+    applied.events.iter().filter_map(Event::job).filter(has_ended).collect()
 }
 
 /// Creates the index entry for an `EvidenceAccepted` event; `None` for other events.

@@ -122,11 +122,10 @@ fn os_error(error: TransportError<io::Error>) -> io::Error {
         other => return io::Error::new(io::ErrorKind::Unsupported, other.to_string()),
     };
     let text = error.to_string();
-    let number = text
-        .strip_suffix(')')
+    text.strip_suffix(')')
         .and_then(|text| text.rsplit_once("(os error "))
-        .and_then(|(_, number)| number.parse().ok());
-    number.map_or(error, io::Error::from_raw_os_error)
+        .and_then(|(_, number)| number.parse().ok())
+        .map_or(error, io::Error::from_raw_os_error)
 }
 
 /// Half of the cores, up to [`WORKERS_MAX`]. A host with two cores gets a single worker, because a

@@ -79,8 +79,7 @@ fn send_request<T: Send + 'static>(
 }
 
 fn wait_for_reply<T>(reply: &PendingReply<T>) -> Result<T, Fatal> {
-    let outcome = reply.recv().map_err(|_| storage_error("the state thread has ended"))?;
-    outcome.map_err(storage_error)
+    reply.recv().map_err(|_| storage_error("the state thread has ended"))?.map_err(storage_error)
 }
 
 /// Sends a request to the state thread and waits for the reply.

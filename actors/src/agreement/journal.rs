@@ -55,6 +55,5 @@ impl Journal {
 
 /// The exit code that storage specifies for a failure, if any. The actor stops the node either way.
 fn exit_code<T>(outcome: &Result<T, JournalError>) -> Option<u8> {
-    let exit = outcome.as_ref().err().and_then(JournalError::exit);
-    exit.map(ExitKind::code)
+    outcome.as_ref().err().and_then(JournalError::exit).map(ExitKind::code)
 }

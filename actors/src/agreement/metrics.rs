@@ -103,9 +103,11 @@ impl ConsensusMetrics {
         let Some(set) = applied.state.validator_set(header.height) else {
             return;
         };
-        let signers = certificate.signatures.iter();
-        let signers = signers.filter_map(|signature| set.get_by_key(&signature.signer));
-        let signers = signers.map(|member| member.id);
+        let signers = certificate
+            .signatures
+            .iter()
+            .filter_map(|signature| set.get_by_key(&signature.signer))
+            .map(|member| member.id);
         self.update_online_stake(set, header.height, header.builder, signers);
         // A precommit that arrives after the decision also counts as missed.
         let own_key = own.and_then(|id| set.get(&id)).map(|member| member.consensus_key);
@@ -125,8 +127,11 @@ impl ConsensusMetrics {
         self.last_seen.insert(builder, height);
         self.last_seen.extend(signers.map(|id| (id, height)));
         self.last_seen.retain(|_, seen| height.0.saturating_sub(seen.0) < ONLINE_WINDOW_BLOCKS);
-        let online = self.last_seen.keys().filter_map(|id| set.get(id));
-        let power = online.fold(0_u64, |sum, member| sum.saturating_add(member.power));
+        let power = self
+            .last_seen
+            .keys()
+            .filter_map(|id| set.get(id))
+            .fold(0_u64, |sum, member| sum.saturating_add(member.power));
         self.online_stake.set(to_f64(power) / to_f64(set.total_power().max(1)));
     }
 }

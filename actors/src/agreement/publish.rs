@@ -77,8 +77,13 @@ impl Publisher {
         if byzantine.name().is_none() {
             return;
         }
-        let others = snapshot.next_validator_set().members().to_vec();
-        let others = others.into_iter().filter(|member| Some(member.id) != own).collect();
+        let others = snapshot
+            .next_validator_set()
+            .members()
+            .to_vec()
+            .into_iter()
+            .filter(|member| Some(member.id) != own)
+            .collect();
         byzantine.committed(&CommitEvent {
             height: snapshot.height,
             block: snapshot.block,

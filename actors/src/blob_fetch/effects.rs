@@ -56,8 +56,7 @@ impl BlobFetchEffects {
     /// Connected peers that are proven sentries of any validator, not only of this one.
     pub(crate) fn sentries(&self) -> BTreeSet<PeerId> {
         let view = self.net.view();
-        let sentries = view.peers.iter().filter(|row| row.role == Role::Sentry);
-        sentries.map(|row| row.peer).collect()
+        view.peers.iter().filter(|row| row.role == Role::Sentry).map(|row| row.peer).collect()
     }
 
     /// Sets the timer for the next tick if anything is pending.
@@ -86,8 +85,7 @@ impl BlobFetchEffects {
     pub(crate) fn perform(&mut self, intent: Intent) -> Result<(), (PeerId, BlobRequest)> {
         match intent {
             Intent::Request(peer, request) => {
-                let sent = self.net.fetch_chunk(peer, request);
-                return sent.map_err(|_| (peer, request));
+                return self.net.fetch_chunk(peer, request).map_err(|_| (peer, request));
             }
             Intent::ReadManifest(artifact) => self.read_manifest(artifact),
             Intent::ListMissing(artifact, file) => self.list_missing(artifact, file),

@@ -155,8 +155,11 @@ impl EvidenceEffects {
     /// halts, unless it has a byzantine profile.
     fn halt_for_own_key(&self, fatal: Fatal) {
         // `Height::MAX` finds the selected profile even if its first height is not reached yet.
-        let profile = self.submitter.byzantine.at(Height::MAX);
-        let is_ignored = profile.is_some_and(|(byzantine, _)| byzantine.ignores_own_evidence());
+        let is_ignored = self
+            .submitter
+            .byzantine
+            .at(Height::MAX)
+            .is_some_and(|(byzantine, _)| byzantine.ignores_own_evidence());
         if !is_ignored {
             self.supervisor.raise(fatal);
         }

@@ -163,8 +163,12 @@ impl Evidence {
             return vec![Intent::OwnKey(proof)];
         }
         let id = proof.id();
-        let accused = self.pending.values().map(|pair| pair.proof.validator);
-        let against_signer = accused.filter(|other| *other == proof.validator).count();
+        let against_signer = self
+            .pending
+            .values()
+            .map(|pair| pair.proof.validator)
+            .filter(|other| *other == proof.validator)
+            .count();
         let is_full = self.pending.len() >= PAIRS_MAX || against_signer >= PAIRS_PER_VALIDATOR;
         if self.pending.contains_key(&id) || is_full {
             return Vec::new();

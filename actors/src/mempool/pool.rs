@@ -262,8 +262,11 @@ impl Pool {
     /// Removes free transactions for which `is_valid` returns false, for example because a block
     /// has included a copy with another id.
     pub(crate) fn retain_free(&mut self, is_valid: impl Fn(&Verified<Tx>) -> bool) {
-        let free = self.sessions.values().flat_map(SessionTxs::ids);
-        let obsolete = free.filter(|id| self.get(id).is_some_and(|tx| !is_valid(&tx)));
+        let obsolete = self
+            .sessions
+            .values()
+            .flat_map(SessionTxs::ids)
+            .filter(|id| self.get(id).is_some_and(|tx| !is_valid(&tx)));
         for id in obsolete.copied().collect::<Vec<TxId>>() {
             self.remove(&id);
         }
@@ -318,8 +321,9 @@ impl Pool {
                 return Err(PoolError::ReplaceFee { needed, offered: entry.fee });
             }
         }
-        let waiting = wallet.map_or(Amount::ZERO, |wallet| wallet.spends);
-        let waiting = waiting.saturating_sub(old.map_or(Amount::ZERO, |old| old.spends));
+        let waiting = wallet
+            .map_or(Amount::ZERO, |wallet| wallet.spends)
+            .saturating_sub(old.map_or(Amount::ZERO, |old| old.spends));
         let spent = waiting.saturating_add(entry.spends);
         if spent > balance {
             return Err(PoolError::Overspent { spent, balance });

@@ -96,8 +96,10 @@ impl StakingEffects {
     /// queue is full, the update is lost until the validator set or a key changes again. Meanwhile
     /// the network keeps its old list, and does not recognise the peers of new validators.
     fn admit(&self, snapshot: &ChainSnapshot) {
-        let rows = snapshot.state.validators.iter();
-        let members = rows
+        let members = snapshot
+            .state
+            .validators
+            .iter()
             .filter(|(_, row)| row.exit.is_none())
             .map(|(id, row)| ValidatorIdentity {
                 validator: *id,

@@ -123,8 +123,7 @@ impl ConnectionLimiter {
 
     /// Connections of unprotected peers, which count towards the limits.
     fn counted(&self) -> impl Iterator<Item = (&ConnectionId, &ConnectionEntry)> + Clone {
-        let connections = self.connections.iter();
-        connections.filter(move |(_, entry)| !self.protected.contains(&entry.peer))
+        self.connections.iter().filter(move |(_, entry)| !self.protected.contains(&entry.peer))
     }
 
     fn count(&self, condition: impl Fn(&ConnectionEntry) -> bool) -> u32 {
@@ -203,8 +202,9 @@ impl ConnectionLimiter {
             let same_ip = per_ip.get(&entry.ip).copied().unwrap_or(0);
             (entry.useful_at.is_some(), Reverse(same_ip), entry.useful_at, entry.number)
         };
-        let first = inbound.min_by_key(|(_, entry)| eviction_order(entry));
-        first.map(|(connection, entry)| (*connection, *entry))
+        inbound
+            .min_by_key(|(_, entry)| eviction_order(entry))
+            .map(|(connection, entry)| (*connection, *entry))
     }
 }
 

@@ -145,14 +145,14 @@ impl DialTargets {
     }
 
     fn of_peer(&mut self, peer: PeerId) -> impl Iterator<Item = &mut DialTarget> {
-        let targets = self.targets.iter_mut();
-        targets.filter(move |target| target.peer == Some(peer))
+        self.targets.iter_mut().filter(move |target| target.peer == Some(peer))
     }
 
     fn peers_of(&self, reason: DialReason) -> impl Iterator<Item = PeerId> {
-        let targets = self.targets.iter();
-        let targets = targets.filter(move |target| target.reason == reason);
-        targets.filter_map(|target| target.peer)
+        self.targets
+            .iter()
+            .filter(move |target| target.reason == reason)
+            .filter_map(|target| target.peer)
     }
 
     /// Whether the operator has configured this peer.
@@ -167,8 +167,12 @@ impl DialTargets {
 
     /// Configured IP addresses, as [`host_prefix`] returns them.
     pub(crate) fn static_ips(&self) -> HashSet<IpAddr> {
-        let configured = self.targets.iter().flat_map(|target| &target.configured);
-        configured.filter_map(ip_address).map(host_prefix).collect()
+        self.targets
+            .iter()
+            .flat_map(|target| &target.configured)
+            .filter_map(ip_address)
+            .map(host_prefix)
+            .collect()
     }
 
     /// Chooses the nodes of validators to dial from `peers`. `local` is this node, which also belongs to a
@@ -179,9 +183,13 @@ impl DialTargets {
             false => (CONNECTED_MIN_LARGE_SET, NEIGHBOURS),
         };
         self.connected_min = connected_min;
-        let following = peers.range(local..).chain(peers.range(..local));
-        let others = following.copied().filter(|peer| *peer != local);
-        let dialled: BTreeSet<PeerId> = others.take(count).collect();
+        let dialled: BTreeSet<PeerId> = peers
+            .range(local..)
+            .chain(peers.range(..local))
+            .copied()
+            .filter(|peer| *peer != local)
+            .take(count)
+            .collect();
         self.targets.retain(|target| {
             let is_dialled = target.peer.is_some_and(|peer| dialled.contains(&peer));
             match target.reason {
@@ -345,8 +353,11 @@ impl DialTargets {
 
     /// Targets that are not connected.
     pub(crate) fn missing(&self, is_connected: impl Fn(&PeerId) -> bool) -> Vec<PeerId> {
-        let peers = self.targets.iter().filter_map(|target| target.peer);
-        peers.filter(|peer| !is_connected(peer)).collect()
+        self.targets
+            .iter()
+            .filter_map(|target| target.peer)
+            .filter(|peer| !is_connected(peer))
+            .collect()
     }
 
     /// Returns the peers to dial now, except excluded ones and those without a known address. Also
@@ -568,8 +579,11 @@ mod tests {
         assert_eq!(found.len(), CONNECTED_MIN_LARGE_SET);
         let later = Duration::from_secs(3_600);
         targets.add_known_peers(later, &mut book, is_far, is_far);
-        let due = targets.take_due_dials(later, &book, is_far).into_iter();
-        let due: BTreeSet<PeerId> = due.filter_map(|dial| dial.peer).collect();
+        let due: BTreeSet<PeerId> = targets
+            .take_due_dials(later, &book, is_far)
+            .into_iter()
+            .filter_map(|dial| dial.peer)
+            .collect();
         assert_eq!(
             due, neighbours,
             "neighbours are dialled even if enough other peers are connected"

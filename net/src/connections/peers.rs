@@ -237,14 +237,16 @@ impl Peers {
         for ip in dialled.filter_map(|peer| peer.observed_ip) {
             *counts.entry(ip).or_default() += 1;
         }
-        let most_reported = counts.into_iter().max_by_key(|(_, count)| *count);
-        most_reported.map(|(ip, _)| ip)
+        counts.into_iter().max_by_key(|(_, count)| *count).map(|(ip, _)| ip)
     }
 
     /// Connected peers with a valid [`PeerProof`]. Being registered on the chain is not enough.
     pub(crate) fn validators(&self) -> HashSet<PeerId> {
-        let peers = self.connected.iter().filter(|(_, peer)| peer.validator().is_some());
-        peers.map(|(id, _)| *id).collect()
+        self.connected
+            .iter()
+            .filter(|(_, peer)| peer.validator().is_some())
+            .map(|(id, _)| *id)
+            .collect()
     }
 }
 

@@ -52,9 +52,14 @@ struct Entry {
 impl Entry {
     /// The addresses of the record that may be dialled, then the other addresses at which the peer was reached.
     fn addresses(&self, allow_private: bool) -> Vec<Multiaddr> {
-        let announced = self.record.iter().flat_map(PeerRecord::addresses);
-        let usable = announced.filter(|address| address.is_usable(allow_private));
-        let mut addresses: Vec<Multiaddr> = usable.copied().map(Multiaddr::from).collect();
+        let mut addresses: Vec<Multiaddr> = self
+            .record
+            .iter()
+            .flat_map(PeerRecord::addresses)
+            .filter(|address| address.is_usable(allow_private))
+            .copied()
+            .map(Multiaddr::from)
+            .collect();
         for address in &self.reached {
             if !addresses.contains(address) {
                 addresses.push(address.clone());
@@ -105,8 +110,7 @@ impl AddressBook {
 
     /// Nodes of validators whose addresses are not known.
     pub(crate) fn missing_validators(&self) -> impl Iterator<Item = PeerId> {
-        let validators = self.validators.iter().copied();
-        validators.filter(move |peer| !self.known.contains_key(peer))
+        self.validators.iter().copied().filter(move |peer| !self.known.contains_key(peer))
     }
 
     /// Records a successful dial. Returns whether the known addresses of the peer have changed.
@@ -206,8 +210,9 @@ impl AddressBook {
         first: PeerId,
         now_ms: u64,
     ) -> impl Iterator<Item = &PeerRecord> {
-        let following = self.known.range(first..).chain(self.known.range(..first));
-        following
+        self.known
+            .range(first..)
+            .chain(self.known.range(..first))
             .filter_map(|(_, entry)| entry.record.as_ref())
             .filter(move |record| record.is_valid_at(now_ms))
     }
@@ -220,15 +225,22 @@ impl AddressBook {
 
     /// The IP addresses at which this node has reached these peers, as [`host_prefix`] returns them.
     pub(crate) fn reached_ips(&self, peers: &HashSet<PeerId>) -> HashSet<IpAddr> {
-        let entries = peers.iter().filter_map(|peer| self.known.get(peer));
-        entries.flat_map(|entry| &entry.reached).filter_map(ip_address).map(host_prefix).collect()
+        peers
+            .iter()
+            .filter_map(|peer| self.known.get(peer))
+            .flat_map(|entry| &entry.reached)
+            .filter_map(ip_address)
+            .map(host_prefix)
+            .collect()
     }
 
     /// The networks of a peer's public addresses.
     fn networks_of(&self, peer: &PeerId) -> BTreeSet<IpAddr> {
-        let addresses = self.addresses_of(peer);
-        let addresses = addresses.iter().filter_map(NodeAddress::from_multiaddr);
-        addresses.filter_map(|address| address.network()).collect()
+        self.addresses_of(peer)
+            .iter()
+            .filter_map(NodeAddress::from_multiaddr)
+            .filter_map(|address| address.network())
+            .collect()
     }
 
     /// Chooses one more peer to connect to, in addition to those already `chosen`.
@@ -248,8 +260,7 @@ impl AddressBook {
         // The limit per network applies to each group `(network, is_validator)`.
         let groups_of = |peer: &PeerId| {
             let is_validator = self.is_validator(peer);
-            let networks = self.networks_of(peer).into_iter();
-            networks.map(move |network| (network, is_validator))
+            self.networks_of(peer).into_iter().map(move |network| (network, is_validator))
         };
         let mut group_sizes: HashMap<(IpAddr, bool), usize> = HashMap::new();
         for group in chosen.iter().flat_map(groups_of) {
@@ -261,18 +272,20 @@ impl AddressBook {
         let validators = chosen.iter().filter(|peer| self.is_validator(peer));
         let prefers_validators = validators.count() * 2 <= chosen.len();
         let random = RandomState::new();
-        let candidates = self.known.iter().filter(|&(peer, entry)| {
-            entry.retry_at <= now && !is_excluded(peer) && !groups_of(peer).any(is_full)
-        });
-        let best = candidates.min_by_key(|&(peer, entry)| {
-            (
-                prefers_validators && !self.is_validator(peer),
-                entry.failures,
-                entry.reached.is_empty(),
-                random.hash_one(peer),
-            )
-        });
-        best.map(|(peer, _)| *peer)
+        self.known
+            .iter()
+            .filter(|&(peer, entry)| {
+                entry.retry_at <= now && !is_excluded(peer) && !groups_of(peer).any(is_full)
+            })
+            .min_by_key(|&(peer, entry)| {
+                (
+                    prefers_validators && !self.is_validator(peer),
+                    entry.failures,
+                    entry.reached.is_empty(),
+                    random.hash_one(peer),
+                )
+            })
+            .map(|(peer, _)| *peer)
     }
 
     /// All known peers, for storage.
@@ -448,8 +461,7 @@ mod tests {
         let book = book_with((0..5).map(record));
         let ids: Vec<PeerId> = book.known.keys().copied().collect();
         let answer = |first| -> Vec<PeerId> {
-            let records = book.records_from(first, NOW_MS);
-            records.map(PeerRecord::peer).collect()
+            book.records_from(first, NOW_MS).map(PeerRecord::peer).collect()
         };
         assert_eq!(answer(ids[0]), ids);
         assert_eq!(answer(ids[3]), [ids[3], ids[4], ids[0], ids[1], ids[2]]);

@@ -69,8 +69,8 @@ impl NodeAddress {
     pub(crate) fn from_multiaddr(address: &Multiaddr) -> Option<Self> {
         let ip = ip_address(address)?;
         let is_peer_id = |part: &Protocol<'_>| matches!(part, Protocol::P2p(_));
-        let parts = address.iter().skip(1).filter(|part| !is_peer_id(part));
-        let parts: Vec<Protocol<'_>> = parts.collect();
+        let parts: Vec<Protocol<'_>> =
+            address.iter().skip(1).filter(|part| !is_peer_id(part)).collect();
         let (transport, port) = match parts.as_slice() {
             [Protocol::Udp(port), Protocol::QuicV1] => (Transport::Quic, *port),
             [Protocol::Tcp(port)] => (Transport::Tcp, *port),

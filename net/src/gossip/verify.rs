@@ -240,11 +240,13 @@ fn next_job(state: &PoolState) -> Option<VerifyJob> {
             is_rate_limited = true;
         }
         queues = if is_rate_limited {
-            let waited = state.changed.wait_timeout(queues, RATE_LIMIT_PAUSE);
-            waited.unwrap_or_else(PoisonError::into_inner).0
+            state
+                .changed
+                .wait_timeout(queues, RATE_LIMIT_PAUSE)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0
         } else {
-            let waited = state.changed.wait(queues);
-            waited.unwrap_or_else(PoisonError::into_inner)
+            state.changed.wait(queues).unwrap_or_else(PoisonError::into_inner)
         };
     }
 }
@@ -279,8 +281,11 @@ fn verify_envelope(
             Ok(VerifiedMessage::Proposal(proposal, block))
         }
         EnvelopeKind::Certificate => {
-            let relayed = envelope.to_certificate().map_err(|_| Offence::Malformed)?;
-            let relayed = relayed.verify(chain).map_err(|_| Offence::BadSignature)?;
+            let relayed = envelope
+                .to_certificate()
+                .map_err(|_| Offence::Malformed)?
+                .verify(chain)
+                .map_err(|_| Offence::BadSignature)?;
             Ok(VerifiedMessage::Certificate(relayed))
         }
         EnvelopeKind::Pair => {

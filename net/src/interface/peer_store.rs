@@ -125,8 +125,9 @@ impl JsonPeerStore {
         let bytes = serde_json::to_vec(rows)?;
         write_and_sync(&temporary, &bytes).map_err(|error| with_path(&temporary, &error))?;
         fs::rename(&temporary, &path).map_err(|error| with_path(&path, &error))?;
-        let synced = File::open(&self.directory).and_then(|directory| directory.sync_all());
-        synced.map_err(|error| with_path(&self.directory, &error))
+        File::open(&self.directory)
+            .and_then(|directory| directory.sync_all())
+            .map_err(|error| with_path(&self.directory, &error))
     }
 }
 

@@ -159,8 +159,11 @@ impl BanTable {
         now_ms: u64,
         condition: impl Fn(&PeerId) -> bool,
     ) -> Vec<PeerId> {
-        let automatic = self.active(now_ms).filter(|ban| ban.reason != OPERATOR);
-        automatic.map(|ban| ban.peer).filter(condition).collect()
+        self.active(now_ms)
+            .filter(|ban| ban.reason != OPERATOR)
+            .map(|ban| ban.peer)
+            .filter(condition)
+            .collect()
     }
 
     /// Lifts a ban and forgets its level. Returns whether the table had an entry for the peer.

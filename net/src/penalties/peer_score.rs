@@ -201,8 +201,8 @@ impl PeerScores {
         if self.entries.len() < ENTRIES_MAX || self.entries.contains_key(peer) {
             return;
         }
-        let priorities = self.entries.iter();
-        let priorities = priorities.map(|(peer, entry)| (*peer, entry.eviction_priority(now)));
+        let priorities =
+            self.entries.iter().map(|(peer, entry)| (*peer, entry.eviction_priority(now)));
         let highest = priorities.max_by(|(_, a), (_, b)| a.total_cmp(b));
         if let Some((evicted, _)) = highest {
             self.entries.remove(&evicted);

@@ -30,8 +30,7 @@ impl SignerBuckets {
     /// `false` from a failed [`Self::charge`] until the signer gets its next token. Takes no token,
     /// because the message may be forged.
     pub(crate) fn may_send(&self, signer: &Signer, now: Duration) -> bool {
-        let limited_until = self.limited_until.get(signer);
-        limited_until.is_none_or(|until| *until <= now)
+        self.limited_until.get(signer).is_none_or(|until| *until <= now)
     }
 
     /// Counts a verified message; `false` if its signer exceeds the limit.

@@ -67,8 +67,7 @@ impl<K: Hash + Eq + Clone> TokenBuckets<K> {
     /// # Errors
     /// If the bucket is empty, returns the time on the [`Clock`] at which it gets its next token.
     pub(crate) fn take_one(&self, key: &K) -> Result<(), Duration> {
-        let taken = self.limiter.check_key(key);
-        taken.map_err(|not_until| not_until.earliest_possible())
+        self.limiter.check_key(key).map_err(|not_until| not_until.earliest_possible())
     }
 
     /// Removes full buckets, so that memory is used only for active keys.

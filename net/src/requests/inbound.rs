@@ -153,8 +153,10 @@ impl InboundRequests {
         responder: Responder,
         request: BlobRequest,
     ) {
-        let validator = peers.get(&responder.peer).and_then(|peer| peer.validator());
-        let access = validator.map_or(BlobAccess::Public, |_| BlobAccess::Validator);
+        let access = peers
+            .get(&responder.peer)
+            .and_then(|peer| peer.validator())
+            .map_or(BlobAccess::Public, |_| BlobAccess::Validator);
         let blobs = Arc::clone(&self.env.node.blobs);
         self.respond_from_disk(peers, responder, move || match blobs.chunk(request, access) {
             Some(chunk) => ReadResponse::Bytes(encode_blob_response(Some(&chunk))),

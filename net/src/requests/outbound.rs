@@ -208,9 +208,12 @@ impl OutboundRequests {
     /// Sends queued requests that the rate limit allows now, at most one for each peer and protocol.
     /// The queues of unpaced protocols advance only when a request ends and frees its stream.
     pub(crate) fn send_queued_requests(&mut self, connections: &mut Connections) {
-        let queues = self.queued_requests.keys().copied();
-        let paced: Vec<_> =
-            queues.filter(|(_, protocol)| PACED_PROTOCOLS.contains(protocol)).collect();
+        let paced: Vec<_> = self
+            .queued_requests
+            .keys()
+            .copied()
+            .filter(|(_, protocol)| PACED_PROTOCOLS.contains(protocol))
+            .collect();
         for (peer, protocol) in paced {
             for kind in self.send_next_request(connections, peer, protocol) {
                 self.report_not_sent(peer, kind);

@@ -126,8 +126,10 @@ fn load_snapshot(
 ) -> Result<State, Fatal> {
     let meta = StateMeta { height: manifest.height, block: manifest.block, root: manifest.root };
     let mut unreadable = None;
-    let leaves = storage.snapshots().leaves(manifest);
-    let leaves = leaves.map_while(|leaf| leaf.map_err(|error| unreadable = Some(error)).ok());
+    let leaves = storage
+        .snapshots()
+        .leaves(manifest)
+        .map_while(|leaf| leaf.map_err(|error| unreadable = Some(error)).ok());
     let state = state_of(genesis, &meta, leaves);
     let height = manifest.height;
     let error = match (unreadable, state) {

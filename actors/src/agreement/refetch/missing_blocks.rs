@@ -64,8 +64,7 @@ impl MissingBlocks {
     }
 
     pub(crate) fn count(&self) -> u64 {
-        let lengths = self.gaps.iter().map(|gap| gap.last.0 - gap.first.0 + 1);
-        lengths.sum()
+        self.gaps.iter().map(|gap| gap.last.0 - gap.first.0 + 1).sum()
     }
 
     pub(super) fn add_peer(&mut self, peer: PeerId) {

@@ -64,8 +64,9 @@ impl Fetcher {
             _ => None,
         });
         let is_slow = |(artifact, peer): &(Artifact, PeerId)| {
-            let oldest = self.requests.oldest_request(peer, artifact);
-            oldest.is_some_and(|since| self.now.saturating_sub(since) >= SOURCE_SLOW_AFTER)
+            self.requests
+                .oldest_request(peer, artifact)
+                .is_some_and(|since| self.now.saturating_sub(since) >= SOURCE_SLOW_AFTER)
         };
         let slow: Vec<(Artifact, PeerId)> = sources.filter(is_slow).collect();
         for (artifact, peer) in slow {

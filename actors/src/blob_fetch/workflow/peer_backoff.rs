@@ -64,13 +64,13 @@ impl PeerBackoff {
     }
 
     pub(super) fn has_served(&self, artifact: &Artifact, peer: &PeerId) -> bool {
-        let backoff = self.0.get(artifact);
-        backoff.is_some_and(|entry| entry.served_by.contains(peer))
+        self.0.get(artifact).is_some_and(|entry| entry.served_by.contains(peer))
     }
 
     pub(super) fn may_request(&self, artifact: &Artifact, peer: &PeerId) -> bool {
-        let backoff = self.0.get(artifact);
-        backoff.is_none_or(|entry| entry.paused_until.is_none() && !entry.failed.contains_key(peer))
+        self.0
+            .get(artifact)
+            .is_none_or(|entry| entry.paused_until.is_none() && !entry.failed.contains_key(peer))
     }
 
     /// Ends the round if all of these peers have failed. Returns whether to give up on the

@@ -66,8 +66,7 @@ impl PendingRequests {
 
     /// Number of pending requests that are not late.
     pub(super) fn in_time_count(&self) -> usize {
-        let all = self.0.values().flat_map(BTreeMap::values);
-        all.filter(|pending| !pending.late).count()
+        self.0.values().flat_map(BTreeMap::values).filter(|pending| !pending.late).count()
     }
 
     /// Whether to request a piece from another peer. One peer is asked at first, then as many as
@@ -91,9 +90,12 @@ impl PendingRequests {
 
     /// Returns the time of the oldest pending request for this artifact to this peer.
     pub(super) fn oldest_request(&self, peer: &PeerId, artifact: &Artifact) -> Option<Duration> {
-        let requests = self.0.get(peer)?.iter();
-        let matching = requests.filter(|((owner, ..), _)| owner == artifact);
-        matching.map(|(_, pending)| pending.since).min()
+        self.0
+            .get(peer)?
+            .iter()
+            .filter(|((owner, ..), _)| owner == artifact)
+            .map(|(_, pending)| pending.since)
+            .min()
     }
 
     /// Marks requests that have become late, and returns their peers and artifacts. Also removes

@@ -219,11 +219,12 @@ impl Pool {
     /// Returns the transactions of the signer that takes the most space, newest first. Returns none
     /// unless that signer takes more than `signer` would after adding `size` bytes.
     fn newest_of_largest(&self, signer: &PublicKey, size: usize) -> impl Iterator<Item = &TxId> {
-        let own = self.sessions.get(signer).map_or(0, |session| session.size);
-        let own = own.saturating_add(size);
-        let sessions = self.sessions.values();
-        let larger = sessions.filter(move |session| session.size > own);
-        let largest = larger.max_by_key(|session| session.size);
+        let own = self.sessions.get(signer).map_or(0, |session| session.size).saturating_add(size);
+        let largest = self
+            .sessions
+            .values()
+            .filter(move |session| session.size > own)
+            .max_by_key(|session| session.size);
         largest.into_iter().flat_map(|session| session.by_arrival.values().rev())
     }
 

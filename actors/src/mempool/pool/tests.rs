@@ -254,8 +254,7 @@ fn the_number_of_transactions_after_a_gap_is_bounded() {
 fn scan_gapped(pool: &Pool) -> BTreeSet<TxId> {
     let gapped_of = |wallet: &WalletTxs| {
         let missing = (wallet.next..).find(|nonce| !wallet.waiting.contains_key(nonce));
-        let behind = wallet.waiting.range(missing.unwrap_or(u64::MAX)..);
-        behind.map(|(_, id)| *id).collect::<Vec<_>>()
+        wallet.waiting.range(missing.unwrap_or(u64::MAX)..).map(|(_, id)| *id).collect::<Vec<_>>()
     };
     pool.wallets.values().flat_map(gapped_of).collect()
 }
@@ -331,8 +330,11 @@ fn a_replacement_does_not_bypass_the_size_limit() {
 /// Recomputes the sizes of the pool and checks its limits.
 fn check_bounds(pool: &Pool) {
     let size = |is_counted: fn(&PoolEntry) -> bool| {
-        let counted = pool.entries.values().filter(|entry| is_counted(entry));
-        counted.map(|entry| entry.tx.byte_len().max(TX_SIZE_MIN)).sum()
+        pool.entries
+            .values()
+            .filter(|entry| is_counted(entry))
+            .map(|entry| entry.tx.byte_len().max(TX_SIZE_MIN))
+            .sum()
     };
     let is_paid = |entry: &PoolEntry| entry.tx.message().key_kind == KeyKind::Wallet;
     let (all, paid): (usize, usize) = (size(|_| true), size(is_paid));

@@ -191,8 +191,7 @@ impl SnapshotFetch {
     /// The headers that lead from genesis to the snapshot; empty if its offer lacked them.
     pub(super) fn path_from_genesis(&self) -> &[CertifiedSet] {
         let found = self.found.as_ref();
-        let path = found.map(|found| found.path_from_genesis.as_slice());
-        path.unwrap_or_default()
+        found.map(|found| found.path_from_genesis.as_slice()).unwrap_or_default()
     }
 
     /// The requests to send now.
@@ -228,8 +227,7 @@ impl SnapshotFetch {
             return None;
         }
         let last = self.last_asked;
-        let ready = self.peers.iter_mut();
-        let ready = ready.filter(|(_, record)| !record.is_paused);
+        let ready = self.peers.iter_mut().filter(|(_, record)| !record.is_paused);
         // Take the next id above `last`, and wrap around if there is none (`false` sorts first).
         let (peer, record) = ready.min_by_key(|(peer, _)| (Some(**peer) <= last, **peer))?;
         record.pending = 1;
