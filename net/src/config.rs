@@ -58,8 +58,6 @@ pub struct Config {
     /// IP addresses that are exempt from the per-address limits of `ip_guard`, from IP bans, and from gossipsub's
     /// colocation penalty.
     pub ip_exempt: HashSet<IpAddr>,
-    /// New connections are refused while the process uses more than 70 % of this memory.
-    pub memory_bytes: Option<usize>,
     /// Upload capacity of this host. Blobs use at most 60 % of it.
     pub uplink_bytes_per_second: u32,
     /// DNS server to ask instead of those of the system.
@@ -113,7 +111,6 @@ impl Config {
             connections: ConnectionLimits::default(),
             ip_guard: IpGuardLimits::default(),
             ip_exempt: HashSet::new(),
-            memory_bytes: None,
             uplink_bytes_per_second: 100_000_000,
             name_server: None,
             silence_window: Duration::from_secs(5),

@@ -23,7 +23,7 @@ use libp2p::core::ConnectedPoint;
 use libp2p::gossipsub::TopicHash;
 use libp2p::swarm::dial_opts::DialOpts;
 use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Swarm, memory_connection_limits};
+use libp2p::{Multiaddr, PeerId, Swarm};
 
 use self::behaviour::{Behaviour, BehaviourEvent};
 use self::connection_limits::TooManyConnections;
@@ -197,11 +197,6 @@ impl Connections {
                     "ip_guard"
                 } else if cause.downcast_ref::<TooManyConnections>().is_some() {
                     "limit"
-                } else if cause
-                    .downcast_ref::<memory_connection_limits::MemoryUsageLimitExceeded>()
-                    .is_some()
-                {
-                    "memory"
                 } else if cause.downcast_ref::<libp2p::allow_block_list::Blocked>().is_some() {
                     "banned"
                 } else if cause.downcast_ref::<libp2p::allow_block_list::NotAllowed>().is_some() {

@@ -42,8 +42,8 @@ const HANDSHAKE_FAILURES: [&str; 6] =
 /// Reasons for refusing a connection. `ip_guard`: refused because of its IP address. `limit`: too
 /// many connections. `no_sentry`: this node accepts only its sentries. `gave_way`: evicted in
 /// favour of another connection.
-const REFUSAL_REASONS: [&str; 7] =
-    ["ip_guard", "banned", "no_sentry", "limit", "memory", "gave_way", "other"];
+const REFUSAL_REASONS: [&str; 6] =
+    ["ip_guard", "banned", "no_sentry", "limit", "gave_way", "other"];
 /// Outcomes of requests. `ok`: our request was answered. `served`: we answered a request. `broken`:
 /// malformed. `refused`: we did not answer, because of a rate limit or too many disk reads.
 /// `not_greeted`: received before the handshake. `held_back`: not sent, because of our own rate

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use libp2p::allow_block_list::{self, AllowedPeers, BlockedPeers};
-use libp2p::memory_connection_limits;
 use libp2p::request_response::{self, ProtocolSupport};
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::swarm::behaviour::toggle::Toggle;
@@ -33,7 +32,6 @@ pub(crate) struct Behaviour {
     pub(crate) allowed: Toggle<allow_block_list::Behaviour<AllowedPeers>>,
     pub(crate) blocked: allow_block_list::Behaviour<BlockedPeers>,
     pub(crate) connection_limiter: ConnectionLimiter,
-    pub(crate) memory_limit: Toggle<memory_connection_limits::Behaviour>,
     pub(crate) gossip_filter: GossipFilter,
     /// Used only to learn the IP address at which peers see this node.
     pub(crate) identify: identify::Behaviour,
@@ -78,11 +76,6 @@ impl Behaviour {
             allowed: allowed_peers(config).into(),
             blocked: allow_block_list::Behaviour::default(),
             connection_limiter: ConnectionLimiter::new(config.connections, config.clock.clone()),
-            // Above 70 % of `memory_bytes`, all new connections are refused, even with validators.
-            memory_limit: config
-                .memory_bytes
-                .map(|bytes| memory_connection_limits::Behaviour::with_max_bytes(bytes / 10 * 7))
-                .into(),
             gossip_filter: gossip_filter(config, topics)?,
             identify: identify::Behaviour::new(identify_config(config)),
             ping: ping::Behaviour::default(),
