@@ -8,7 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use serde_json::json;
+use api::admin::ByzantineRequest;
+use protocol::units::Height;
 
 const RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
@@ -17,8 +18,9 @@ const RESPONSE_BYTES_MAX: u64 = 64 << 10;
 /// # Errors
 /// If the admin socket does not respond, or returns an error.
 pub(crate) fn set_byzantine(home: &Path, profile: Option<&str>, from_height: u64) -> Result<()> {
-    let body = json!({ "profile": profile, "from_height": from_height });
-    post(home, "/v1/admin/byzantine", &body.to_string())
+    let body =
+        ByzantineRequest { profile: profile.map(str::to_owned), from_height: Height(from_height) };
+    post(home, "/v1/admin/byzantine", &serde_json::to_string(&body)?)
 }
 
 /// Sends an HTTP POST request to `run/admin.sock` in the home of a node.

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use api::Problem;
+use api::status::Readiness;
+use palisade_sdk::{Options, Timeouts, Transport};
 
-use crate::client::ApiClient;
 use crate::clock::poll;
 use crate::error;
 use crate::files::{Endpoints, NetDir};
@@ -30,6 +31,9 @@ const DOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum time until one node of a running testnet is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum time for a request to a node.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// File with the names of nodes that were switched to a byzantine profile.
 const BYZANTINE_NODES_FILE: &str = "byzantine.json";
@@ -141,25 +145,26 @@ impl Net {
     ///
     /// # Errors
     /// If there is no such node, or the testnet does not run.
-    pub fn api(&self, node: &str) -> Result<ApiClient> {
+    pub fn api(&self, node: &str) -> Result<Transport> {
         let nodes = self.nodes()?;
         let found = nodes.into_iter().find(|report| report.name == node);
         let report = found.ok_or_else(|| {
             let known = self.plan.names().join(", ");
             error::not_found(format!("no node `{node}`"), format!("choose from {known}"))
         })?;
-        Ok(ApiClient::new(report.api))
+        Ok(connect(&report.api)?)
     }
 
     /// Returns a client for the first node that is ready.
     ///
     /// # Errors
     /// A [`Problem`] if no node becomes ready, or the testnet does not run.
-    pub(crate) fn ready_api(&self) -> Result<ApiClient> {
+    pub(crate) fn ready_api(&self) -> Result<Transport> {
         let reports = self.nodes()?;
         let running = reports.into_iter().filter(|report| report.state == NodeState::Running);
-        let apis: Vec<ApiClient> = running.map(|report| ApiClient::new(report.api)).collect();
-        let ready = || apis.iter().find(|api| api.is_success("/readyz")).cloned();
+        let apis: Vec<Transport> =
+            running.map(|report| connect(&report.api)).collect::<Result<_, _>>()?;
+        let ready = || apis.iter().find(|api| api.get::<Readiness>("/readyz").is_ok()).cloned();
         poll(READY_TIMEOUT, ready).ok_or_else(|| {
             let detail = format!("no node of `{}` is ready", self.plan.name);
             let hint = "`palisade testnet status` lists the nodes, and \
@@ -204,6 +209,28 @@ impl Net {
     pub fn stop(&self) -> Result<()> {
         stop_net(&self.dir).map(drop)
     }
+}
+
+/// Returns a client for the HTTP server at this base URL, with timeouts that suit polling.
+///
+/// # Errors
+/// If the URL is invalid.
+pub fn connect(url: &str) -> Result<Transport, Problem> {
+    let timeouts = Timeouts::within(REQUEST_TIMEOUT);
+    Transport::new(&[url], Options { timeouts, ..Options::default() })
+}
+
+/// The last height that a node has committed.
+///
+/// # Errors
+/// If the node does not answer.
+pub fn height(node: &Transport) -> Result<u64, Problem> {
+    Ok(node.status()?.height.0)
+}
+
+/// Fetches the page of a node's metrics from its URL.
+pub(crate) fn metrics_page(url: &str) -> Result<String, Problem> {
+    connect(url.trim_end_matches("/metrics"))?.get_text("/metrics")
 }
 
 /// The error for a folder without a testnet.

@@ -1,11 +1,15 @@
 //! Runs commands of the `palisade` binary in child processes, as a user would. The demo,
-//! `testnet submit` and the load of `testnet run` submit their jobs this way.
+//! `testnet submit` and the load of `testnet run` submit their jobs this way, because the binary
+//! measures the fuel of a job in its sandbox.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, anyhow};
 use api::Problem;
+use protocol::digest::JobId;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::files::NetDir;
@@ -21,6 +25,21 @@ fn command_error(arguments: &[&str], stderr: &[u8]) -> anyhow::Error {
         Ok(problem) => problem.into(),
         Err(_) => anyhow!("`palisade {}`: {last}", arguments.join(" ")),
     }
+}
+
+/// A job that `palisade job submit` has submitted.
+#[derive(Debug)]
+pub struct Submission {
+    pub id: JobId,
+    /// The whole output of the command, to be passed on.
+    pub document: Value,
+}
+
+/// The part of the output of `palisade job submit` that is the same with and without `--watch`.
+#[derive(Debug, Deserialize)]
+pub struct SubmitOutput {
+    /// Id of the job.
+    pub job: String,
 }
 
 /// Command line client that is connected to one node's API.
@@ -80,11 +99,14 @@ impl PalisadeCli {
     /// Runs a command and returns the JSON document that it prints, whatever its exit code.
     ///
     /// # Errors
-    /// The error of the command, if it printed no document.
-    pub fn json(&self, arguments: &[&str]) -> Result<Value> {
+    /// The error of the command, if it printed no document, or that the document is not a `T`.
+    pub fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let output = self.run(arguments)?;
         match serde_json::from_slice(&output.stdout) {
             Ok(document) => Ok(document),
+            Err(error) if error.is_data() => {
+                Err(anyhow!("the output of `palisade {}`: {error}", arguments.join(" ")))
+            }
             Err(_) => Err(command_error(arguments, &output.stderr)),
         }
     }
@@ -93,7 +115,7 @@ impl PalisadeCli {
     ///
     /// # Errors
     /// If the job is not accepted.
-    pub fn submit(&self, model: &Path, inputs: &[PathBuf], watch: bool) -> Result<Value> {
+    pub fn submit(&self, model: &Path, inputs: &[PathBuf], watch: bool) -> Result<Submission> {
         self.submit_with(model, inputs, watch, &[])
     }
 
@@ -107,7 +129,7 @@ impl PalisadeCli {
         inputs: &[PathBuf],
         watch: bool,
         flags: &[&str],
-    ) -> Result<Value> {
+    ) -> Result<Submission> {
         let model = model.display().to_string();
         let inputs: Vec<String> = inputs.iter().map(|path| path.display().to_string()).collect();
         let mut arguments = vec!["job", "submit", "--model", &model];
@@ -118,7 +140,9 @@ impl PalisadeCli {
             arguments.extend(["--watch", "--no-receipt"]);
         }
         arguments.extend(flags);
-        self.json(&arguments)
+        let document: Value = self.json(&arguments)?;
+        let id = SubmitOutput::deserialize(&document)?.job.parse()?;
+        Ok(Submission { id, document })
     }
 }
 

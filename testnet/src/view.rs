@@ -4,18 +4,28 @@
 //! The data comes from the nodes' APIs, metrics and logs, and from the supervisor. A method returns
 //! `None` if a node that it needs does not answer, which makes the term *unknown*.
 
+use std::any::{Any, TypeId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::rc::Rc;
 
-use serde_json::Value;
+use api::blocks::Block;
+use api::chain::Chain;
+use api::evidence::{Slash, SlashList};
+use api::jobs::{JobList, JobState};
+use api::status::{Status, SyncStatus};
+use api::validators::{Validator, ValidatorState};
+use api::{Exit, Problem};
+use palisade_sdk::Transport;
+use protocol::digest::Address;
+use protocol::units::Height;
 
-use crate::client::{ApiClient, list, number, text};
 use crate::expect::{NetView, TermValue};
 use crate::files::NetDir;
 use crate::histogram::{integer_part, percentile_ms};
 use crate::log_line::is_event;
+use crate::net::{connect, metrics_page};
 use crate::plan::Plan;
 use crate::supervisor::{NodeReport, NodeState};
 
@@ -34,9 +44,14 @@ pub struct LiveView<'a> {
     plan: &'a Plan,
     nodes: BTreeMap<String, NodeReport>,
     byzantine_nodes: Vec<String>,
-    /// Cached API responses, keyed by node name and path.
-    responses: RefCell<BTreeMap<String, Option<Rc<Value>>>>,
+    /// Clients of the running nodes.
+    apis: BTreeMap<String, Transport>,
+    /// Cached API responses; `None` if the node did not answer.
+    responses: RefCell<BTreeMap<RequestKey, Option<Rc<dyn Any>>>>,
 }
+
+/// Identifies a request: the name of the node, the type of the response, and the argument.
+type RequestKey = (String, TypeId, String);
 
 impl<'a> LiveView<'a> {
     /// Creates a new view. `byzantine_nodes` are the nodes that `testnet byzantine` has switched to
@@ -51,8 +66,12 @@ impl<'a> LiveView<'a> {
         let planned = plan.nodes.iter().filter(|node| node.byzantine.is_some());
         let mut byzantine_nodes = byzantine_nodes.to_vec();
         byzantine_nodes.extend(planned.map(|node| node.name.clone()));
+        let running = nodes.iter().filter(|node| node.state == NodeState::Running);
+        let apis = running
+            .filter_map(|node| Some((node.name.clone(), connect(&node.api).ok()?)))
+            .collect();
         let nodes = nodes.into_iter().map(|node| (node.name.clone(), node)).collect();
-        Self { dir, plan, nodes, byzantine_nodes, responses: RefCell::default() }
+        Self { dir, plan, nodes, byzantine_nodes, apis, responses: RefCell::default() }
     }
 
     /// Nodes whose processes run and that never had a byzantine profile.
@@ -75,30 +94,39 @@ impl<'a> LiveView<'a> {
         self.nodes.get(node).map(|report| report.state)
     }
 
-    fn api(&self, node: &str) -> Option<ApiClient> {
-        self.nodes.get(node).map(|report| ApiClient::new(report.api.clone()))
+    /// Sends a request to a node's API, unless it was sent with this `argument` before. Returns `None`
+    /// if the node did not answer.
+    fn ask<T: 'static>(
+        &self,
+        node: &str,
+        argument: &str,
+        request: impl Fn(&Transport) -> Result<T, Problem>,
+    ) -> Option<Rc<T>> {
+        let key = (node.to_owned(), TypeId::of::<T>(), argument.to_owned());
+        let send = || Some(Rc::new(request(self.apis.get(node)?).ok()?) as Rc<dyn Any>);
+        self.responses.borrow_mut().entry(key).or_insert_with(send).clone()?.downcast().ok()
     }
 
-    /// GET request to a node's API; `None` if it did not answer.
-    fn get(&self, node: &str, path: &str) -> Option<Rc<Value>> {
-        let key = format!("{node} {path}");
-        if let Some(cached) = self.responses.borrow().get(&key) {
-            return cached.clone();
-        }
-        let running = self.state(node) == Some(NodeState::Running);
-        let answer = running.then(|| self.api(node)?.get(path).ok().map(Rc::new)).flatten();
-        self.responses.borrow_mut().insert(key, answer.clone());
-        answer
+    /// Asks the first honest node that answers for chain state, which is the same on every node.
+    fn ask_any<T: 'static>(
+        &self,
+        argument: &str,
+        request: impl Fn(&Transport) -> Result<T, Problem>,
+    ) -> Option<Rc<T>> {
+        self.running_honest().iter().find_map(|node| self.ask(node, argument, &request))
     }
 
-    /// GET request for chain state, which is the same on every node, to the first honest node that
-    /// answers.
-    fn get_replicated(&self, path: &str) -> Option<Rc<Value>> {
-        self.running_honest().iter().find_map(|node| self.get(node, path))
+    /// The status of a node; `None` if it does not answer.
+    pub(crate) fn status(&self, node: &str) -> Option<Rc<Status>> {
+        self.ask(node, "", Transport::status)
+    }
+
+    fn block(&self, node: &str, height: u64) -> Option<Rc<Block>> {
+        self.ask(node, &height.to_string(), |api| api.block(Height(height)))
     }
 
     fn height_of(&self, node: &str) -> Option<u64> {
-        number(self.get(node, "/v1/status")?.as_ref(), "height").ok()
+        Some(self.status(node)?.height.0)
     }
 
     /// The lowest height among the running honest nodes.
@@ -112,14 +140,11 @@ impl<'a> LiveView<'a> {
     fn agree(&self) -> Option<bool> {
         let common = self.height()?;
         for height in common.saturating_sub(AGREE_DEPTH).max(1)..=common {
-            let mut first: Option<(String, String)> = None;
+            let mut first = None;
             for node in self.running_honest() {
-                let block = self.get(&node, &format!("/v1/blocks/{height}"))?;
-                let found = (
-                    text(&block, "id").ok()?.to_owned(),
-                    text(&block, "state_root").ok()?.to_owned(),
-                );
-                if *first.get_or_insert_with(|| found.clone()) != found {
+                let block = self.block(&node, height)?;
+                let found = (block.id, block.state_root);
+                if *first.get_or_insert(found) != found {
                     return Some(false);
                 }
             }
@@ -127,66 +152,62 @@ impl<'a> LiveView<'a> {
         Some(true)
     }
 
-    fn validator(&self, node: &str) -> Option<Value> {
+    fn validator(&self, node: &str) -> Option<Validator> {
         let id = &self.plan.node(node)?.validator;
-        let validators = self.get_replicated("/v1/validators")?;
-        let found = list(&validators, "validators").ok()?.iter().find(|v| v["id"] == **id);
-        found.cloned()
+        let list = self.ask_any("", Transport::validators)?;
+        list.validators.iter().find(|validator| validator.id.to_text() == *id).cloned()
     }
 
-    /// A validator's state on the chain: `active`, `jailed`, `tombstoned` and others; `None` while no
-    /// honest node answers.
+    /// A validator's state on the chain; `None` while no honest node answers.
     #[must_use]
-    pub(crate) fn validator_state(&self, node: &str) -> Option<String> {
-        let validator = self.validator(node)?;
-        text(&validator, "state").ok().map(str::to_owned)
+    pub(crate) fn validator_state(&self, node: &str) -> Option<ValidatorState> {
+        Some(self.validator(node)?.state)
     }
 
-    fn has_state(&self, node: &str, state: &str) -> Option<bool> {
+    fn has_state(&self, node: &str, state: ValidatorState) -> Option<bool> {
         Some(self.validator_state(node)? == state)
     }
 
-    /// The slashes of a node, optionally only those for one offence.
-    fn slashes(&self, node: &str, offence: Option<&String>) -> Option<Vec<Value>> {
-        let id = &self.plan.node(node)?.validator;
-        let slashes = self.get_replicated("/v1/slashes")?;
-        let of_node = |slash: &&Value| {
-            slash["validator"] == **id && offence.is_none_or(|o| slash["offence"] == **o)
-        };
-        Some(list(&slashes, "slashes").ok()?.iter().filter(of_node).cloned().collect())
+    fn all_slashes(&self) -> Option<Rc<SlashList>> {
+        self.ask_any("", Transport::slashes)
     }
 
-    /// Counts the items that `keep` accepts in the list `key` of the response for `path`.
-    fn count(&self, path: &str, key: &str, keep: impl Fn(&Value) -> bool) -> Option<u64> {
-        let found = self.get_replicated(path)?;
-        let kept = list(&found, key).ok()?.iter().filter(|item| keep(item)).count();
-        u64::try_from(kept).ok()
+    /// The slashes of a node, optionally only those for one offence.
+    fn slashes(&self, node: &str, offence: Option<&String>) -> Option<Vec<Slash>> {
+        let id = &self.plan.node(node)?.validator;
+        let of_node = |slash: &&Slash| {
+            slash.validator.to_text() == *id
+                && offence.is_none_or(|name| slash.offence.name() == name)
+        };
+        Some(self.all_slashes()?.slashes.iter().filter(of_node).cloned().collect())
+    }
+
+    /// Number of pieces of evidence for this offence. Only double signing has evidence.
+    fn evidence(&self, offence: &str) -> Option<u64> {
+        let list = self.ask_any("", Transport::evidence_list)?;
+        u64::try_from(list.evidence.iter().filter(|item| item.kind.name() == offence).count()).ok()
     }
 
     /// Number of jobs that ended as `paid`, `refunded` or `failed`. Jobs whose record the ledger
     /// has pruned are not counted.
     fn jobs(&self, outcome: &str) -> Option<u64> {
-        let states: &[&str] = match outcome {
-            "paid" => &["settled", "resolved"],
-            "refunded" => &["cancelled", "expired", "ambiguous"],
-            _ => &["failed"],
-        };
-        let has_outcome = |job: &&Value| {
-            let state = job["state"].as_str().unwrap_or_default();
-            let state = state.to_ascii_lowercase();
-            states.iter().any(|wanted| state.starts_with(wanted))
+        let states: &[JobState] = match outcome {
+            "paid" => &[JobState::Settled, JobState::Resolved],
+            "refunded" => &[JobState::Cancelled, JobState::Expired, JobState::Ambiguous],
+            _ => &[JobState::Failed],
         };
         let mut count = 0;
         let mut path = "/v1/jobs?limit=100".to_owned();
         loop {
-            let page = self.get_replicated(&path)?;
-            let jobs = list(&page, "jobs").ok()?;
-            count += u64::try_from(jobs.iter().filter(has_outcome).count()).ok()?;
-            match page["after"].as_str() {
+            let page = self.ask_any(&path, |api| api.get::<JobList>(&path))?;
+            count += page.jobs.iter().filter(|job| states.contains(&job.state)).count();
+            match page.after {
                 // Jobs come newest first, and a page of only pruned jobs is empty. Counting stops
                 // there, so older jobs that still have a record are missed.
-                Some(last) if !jobs.is_empty() => path = format!("/v1/jobs?limit=100&after={last}"),
-                _ => return Some(count),
+                Some(last) if !page.jobs.is_empty() => {
+                    path = format!("/v1/jobs?limit=100&after={last}")
+                }
+                _ => return u64::try_from(count).ok(),
             }
         }
     }
@@ -196,8 +217,8 @@ impl<'a> LiveView<'a> {
         let id = self.plan.node(peer).map_or(peer, |node| &node.peer_id);
         let mut is_banned = false;
         for node in self.nodes_to_check()? {
-            let peers = self.get(&node, "/v1/peers")?;
-            is_banned |= list(&peers, "bans").ok()?.iter().any(|ban| ban["peer_id"] == *id);
+            let peers = self.ask(&node, "", Transport::peers)?;
+            is_banned |= peers.bans.iter().any(|ban| ban.peer_id == id);
         }
         Some(is_banned)
     }
@@ -206,19 +227,16 @@ impl<'a> LiveView<'a> {
         let accounts: crate::files::Accounts = self.dir.read("accounts.json").ok()??;
         let named = accounts.accounts.iter().find(|known| known.name == account);
         let address = named.map_or(account, |known| &known.address);
-        number(self.get_replicated(&format!("/v1/accounts/{address}"))?.as_ref(), "balance").ok()
+        let parsed: Address = address.parse().ok()?;
+        Some(self.ask_any(address, |api| api.account(&parsed))?.balance.0)
     }
 
     /// Whether the ledger's compartments, such as balances, bonds and escrow, add up to the genesis
     /// supply on every running honest node.
     fn supply_conserved(&self) -> Option<bool> {
         for node in self.nodes_to_check()? {
-            let chain = self.get(&node, "/v1/chain")?;
-            let parts = chain["compartments"].as_object()?;
-            let amounts: Option<Vec<u64>> =
-                parts.keys().map(|name| number(&chain["compartments"], name).ok()).collect();
-            let supply = number(&chain, "genesis_supply").ok()?;
-            if amounts?.into_iter().sum::<u64>() != supply {
+            let chain = self.ask(&node, "", Transport::chain)?;
+            if compartments_total(&chain) != Some(chain.genesis_supply.0) {
                 return Some(false);
             }
         }
@@ -236,7 +254,7 @@ impl<'a> LiveView<'a> {
                 .ok()?;
             match verify.status.code() {
                 Some(0) => {}
-                Some(code) if code == i32::from(api::Exit::CheckFailed.code()) => {
+                Some(code) if code == i32::from(Exit::CheckFailed.code()) => {
                     return Some(false);
                 }
                 _ => return None,
@@ -250,9 +268,8 @@ impl<'a> LiveView<'a> {
         let node = self.running_honest().into_iter().next()?;
         let top = self.height_of(&node)?;
         let from = top.saturating_sub(INTERVAL_BLOCKS).max(1);
-        let times: Option<Vec<u64>> = (from..=top)
-            .map(|h| number(self.get(&node, &format!("/v1/blocks/{h}"))?.as_ref(), "time_ms").ok())
-            .collect();
+        let times: Option<Vec<u64>> =
+            (from..=top).map(|height| Some(self.block(&node, height)?.time_ms.0)).collect();
         let times = times?;
         let mut gaps: Vec<u64> =
             times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).collect();
@@ -270,8 +287,7 @@ impl<'a> LiveView<'a> {
 
     fn metrics_page(&self, node: &str) -> Option<String> {
         let report = self.nodes.get(node).filter(|r| r.state == NodeState::Running)?;
-        let (base, path) = report.metrics.rsplit_once('/')?;
-        ApiClient::new(base).text(&format!("/{path}")).ok()
+        metrics_page(&report.metrics).ok()
     }
 
     /// Integer part of the metric `palisade_<name>`; `name` includes its labels, if it has any.
@@ -302,30 +318,27 @@ impl NetView for LiveView<'_> {
             "agree" => self.agree().into(),
             "up" => self.state(first).map(|state| state == NodeState::Running).into(),
             "synced" => self
-                .get(first, "/v1/status")
-                .map(|status| status["sync"]["state"] == "synced")
+                .status(first)
+                .map(|status| matches!(status.sync, SyncStatus::Synced { .. }))
                 .into(),
-            "signing" => self.get(first, "/v1/status").and_then(|s| s["signing"].as_bool()).into(),
-            "active" | "jailed" | "tombstoned" => self.has_state(first, name).into(),
+            "signing" => self.status(first).map(|status| status.signing).into(),
+            "active" => self.has_state(first, ValidatorState::Active).into(),
+            "jailed" => self.has_state(first, ValidatorState::Jailed).into(),
+            "tombstoned" => self.has_state(first, ValidatorState::Tombstoned).into(),
             "slashed" => self.slashes(first, second).map(|found| !found.is_empty()).into(),
             "slashed_amount" => self
                 .slashes(first, None)
-                .and_then(|all| {
-                    all.iter().map(|slash| number(slash, "amount").ok()).sum::<Option<u64>>()
-                })
+                .map(|all| all.iter().map(|slash| slash.amount.0).sum::<u64>())
                 .into(),
-            "slashes" => self.count("/v1/slashes", "slashes", |_| true).into(),
-            "stake" => self.validator(first).and_then(|v| number(&v, "stake").ok()).into(),
+            "slashes" => {
+                self.all_slashes().and_then(|list| u64::try_from(list.slashes.len()).ok()).into()
+            }
+            "stake" => self.validator(first).map(|validator| validator.stake.0).into(),
             "restarts" => self.nodes.get(first).map(|node| u64::from(node.restarts)).into(),
             "balance" => self.balance(first).into(),
             "jobs" => self.jobs(first).into(),
             // The optional argument `accepted` is ignored: all evidence on the chain is accepted.
-            // Only double signing has evidence, so the count is 0 for other offences.
-            "evidence" => self
-                .count("/v1/evidence", "evidence", |item| {
-                    item["kind"].as_str().is_some_and(|kind| to_snake_case(kind) == first)
-                })
-                .into(),
+            "evidence" => self.evidence(first).into(),
             "banned" => self.banned(first).into(),
             "metric" => second.and_then(|metric| self.metric(first, metric)).into(),
             "log" => second.and_then(|event| self.log(first, event)).into(),
@@ -349,17 +362,166 @@ impl NetView for LiveView<'_> {
     }
 }
 
-/// Converts `DoubleVote` and `double-vote` to `double_vote`.
-fn to_snake_case(name: &str) -> String {
-    let mut text = String::new();
-    for character in name.chars() {
-        if character.is_ascii_uppercase() && !text.is_empty() {
-            text.push('_');
-        }
-        text.push(if character == '-' { '_' } else { character.to_ascii_lowercase() });
-    }
-    text
+/// The sum of the compartments of the supply, in upal; `None` if it overflows. It does not rely on
+/// the total that the node reports.
+pub(crate) fn compartments_total(chain: &Chain) -> Option<u64> {
+    let compartments = chain.compartments.entries();
+    compartments.iter().try_fold(0_u64, |total, (_, amount)| total.checked_add(amount.0))
 }
 
+/// Stub HTTP servers stand in for the nodes.
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpListener;
+
+    use api::jobs::{Job, JobListSchema, JobSchema};
+    use protocol::digest::{Digest, JobId};
+    use protocol::units::{Amount, Fuel};
+
+    use super::*;
+    use crate::expect::{KnownNames, Truth, evaluate, parse};
+    use crate::plan::{Isolation, PlannedNode};
+
+    /// Serves a finality histogram in which all `commits` took at most `bound` seconds. Returns its
+    /// URL.
+    fn serve_metrics(bound: &str, commits: u32) -> String {
+        let row = |le: &str, count| format!("{FINALITY_METRIC}_bucket{{le=\"{le}\"}} {count}\n");
+        let page = format!("{}{}", row(bound, commits), row("+Inf", commits));
+        serve(move |_| page.clone())
+    }
+
+    /// Starts an HTTP server that responds with `page(request_head)`. Returns its `/metrics` URL.
+    fn serve(page: impl Fn(&str) -> String + Send + 'static) -> String {
+        let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/metrics", socket.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in socket.incoming().flatten() {
+                let mut head = [0; 4096];
+                let length = stream.read(&mut head).unwrap_or(0);
+                let page = page(&String::from_utf8_lossy(&head[..length]));
+                let answer = format!(
+                    "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{page}",
+                    page.len()
+                );
+                drop(stream.write_all(answer.as_bytes()));
+            }
+        });
+        url
+    }
+
+    #[test]
+    fn checks_of_all_nodes_are_unknown_while_none_runs() {
+        let nodes = [("alice", UNREACHABLE, NodeState::Halted)];
+        for check in ["supply_conserved", "audit_ok"] {
+            assert_eq!(evaluate_on(&nodes, check), Truth::Unknown, "{check}");
+        }
+    }
+
+    /// URL of a node that does not answer.
+    const UNREACHABLE: &str = "http://127.0.0.1:1/metrics";
+
+    /// Evaluates the expression `text` on nodes given as (name, metrics URL, state). The server of the
+    /// metrics also serves the API. A node named `mallory` is byzantine.
+    fn evaluate_on(nodes: &[(&str, &str, NodeState)], text: &str) -> Truth {
+        let planned = |(name, ..): &(&str, &str, NodeState)| PlannedNode {
+            name: (*name).to_owned(),
+            validator: String::new(),
+            peer_id: String::new(),
+            p2p: String::new(),
+            start_at: None,
+            byzantine: (*name == "mallory").then(|| ("flood".to_owned(), 0)),
+        };
+        let plan = Plan {
+            name: "default".into(),
+            chain_name: "palisade-local-1".into(),
+            chain_id: String::new(),
+            slot: 77,
+            api_port: None,
+            metrics_port: None,
+            mode: Isolation::Process,
+            delays: Vec::new(),
+            nodes: nodes.iter().map(planned).collect(),
+        };
+        let report = |(name, metrics, state): &(&str, &str, NodeState)| NodeReport {
+            name: (*name).to_owned(),
+            pid: None,
+            state: *state,
+            restarts: 0,
+            exit_code: None,
+            api: metrics.trim_end_matches("/metrics").to_owned(),
+            metrics: (*metrics).to_owned(),
+        };
+        let dir = NetDir::at("nowhere");
+        let view = LiveView::new(&dir, &plan, nodes.iter().map(report).collect(), &[]);
+        let names = KnownNames { nodes: plan.names() };
+        evaluate(&parse(text, &names).unwrap(), &view)
+    }
+
+    fn settled_job() -> Job {
+        Job {
+            schema: JobSchema,
+            id: JobId::ZERO,
+            height: Height(9),
+            client: Address([1; 20]),
+            payer: Address([1; 20]),
+            state: JobState::Settled,
+            reason: None,
+            outcome: None,
+            result_root: None,
+            fuel: None,
+            engine: 1,
+            model_root: Digest::ZERO,
+            input: Digest::ZERO,
+            fuel_limit: Fuel(1),
+            k: 3,
+            locked: Amount(0),
+            paid: Amount(0),
+            paid_from_slashes: Amount(0),
+            refunded: Amount(0),
+            fee: Amount(0),
+            burned: Amount(0),
+            compensated: Amount(0),
+            inclusion_height: Height(1),
+            deadline: Height(9),
+            end_height: Some(Height(5)),
+            seats: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn jobs_are_counted_on_all_pages() {
+        let url = serve(|head| {
+            let after = (!head.contains("after=")).then_some(JobId::ZERO);
+            let page = JobList { schema: JobListSchema, jobs: vec![settled_job()], after };
+            serde_json::to_string(&page).unwrap()
+        });
+        let nodes = [("alice", url.as_str(), NodeState::Running)];
+        let text = "jobs(paid) == 2 && jobs(failed) == 0";
+        assert_eq!(evaluate_on(&nodes, text), Truth::True);
+    }
+
+    #[test]
+    fn finality_is_that_of_the_slowest_honest_node() {
+        use NodeState::{Killed, Running};
+        let (quick, slow, no_commits) =
+            (serve_metrics("0.5", 40), serve_metrics("2", 40), serve_metrics("2", 0));
+        let quick_alice_and = |other| [("alice", quick.as_str(), Running), other];
+        let slow_bob = quick_alice_and(("bob", slow.as_str(), Running));
+        assert_eq!(evaluate_on(&slow_bob, "finality_p95 < 2s"), Truth::True);
+        assert_eq!(evaluate_on(&slow_bob, "finality_p95 < 1s"), Truth::False);
+        // Byzantine nodes do not count, and neither do nodes that an injected fault has taken down.
+        for other in [("mallory", slow.as_str(), Running), ("bob", UNREACHABLE, Killed)] {
+            assert_eq!(evaluate_on(&quick_alice_and(other), "finality_p95 < 1s"), Truth::True);
+        }
+        // If a running node does not answer or has no data yet, the result is unknown.
+        for page in [UNREACHABLE, no_commits.as_str()] {
+            let nodes = quick_alice_and(("bob", page, Running));
+            for text in ["finality_p95 < 2s", "finality_p95 > 2s", "!(finality_p95 < 2s)"] {
+                assert_eq!(evaluate_on(&nodes, text), Truth::Unknown, "{page} {text}");
+            }
+        }
+        let all_down = [("alice", UNREACHABLE, Killed)];
+        assert_eq!(evaluate_on(&all_down, "finality_p95 < 2s"), Truth::Unknown);
+    }
+}

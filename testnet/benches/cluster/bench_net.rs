@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
-use serde_json::Value;
-use testnet::client::{list, number, text};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use testnet::files::{Endpoints, NetDir};
 
 /// Duration of the measurements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,8 +54,6 @@ pub(crate) fn binary() -> Result<PathBuf> {
 pub(crate) struct BenchNet {
     binary: PathBuf,
     dir: tempfile::TempDir,
-    /// Output of `testnet up`, with the URLs of all nodes.
-    pub endpoints: Value,
 }
 
 impl BenchNet {
@@ -72,7 +70,7 @@ impl BenchNet {
         node_toml: &str,
     ) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("palisade-bench-").tempdir()?;
-        let mut net = Self { binary: binary.to_owned(), dir, endpoints: Value::Null };
+        let net = Self { binary: binary.to_owned(), dir };
         let names = ["alice", "bob", "carol", "mallory"];
         let nodes: String = names.iter().map(|name| format!("[node.{name}]\n")).collect();
         let manifest = net.dir.path().join("net.toml");
@@ -85,16 +83,16 @@ impl BenchNet {
         for account in fund {
             args.extend(["--fund", account]);
         }
-        net.endpoints = net.run(&args)?;
+        net.run::<IgnoredAny>(&args)?;
         // The first start creates the `node.toml` files, so changing them takes a restart.
         if !node_toml.is_empty() {
-            net.run(&["testnet", "down", "--name", "bench"])?;
+            net.run::<IgnoredAny>(&["testnet", "down", "--name", "bench"])?;
             for name in names {
                 let file = net.file(&format!("nodes/{name}/node.toml"));
                 let text = std::fs::read_to_string(&file)?;
                 std::fs::write(&file, merged(&text, node_toml)?)?;
             }
-            net.endpoints = net.run(&["testnet", "up", "--detach", "--name", "bench"])?;
+            net.run::<IgnoredAny>(&["testnet", "up", "--detach", "--name", "bench"])?;
         }
         Ok(net)
     }
@@ -108,13 +106,13 @@ impl BenchNet {
     ///
     /// # Errors
     /// If the command fails.
-    pub(crate) fn run(&self, args: &[&str]) -> Result<Value> {
+    pub(crate) fn run<T: DeserializeOwned>(&self, args: &[&str]) -> Result<T> {
         let output = self.command(args).output()?;
         if !output.status.success() {
             let stderr = String::from_utf8_lossy(&output.stderr);
             bail!("palisade {}: {}", args.join(" "), stderr.lines().last().unwrap_or_default());
         }
-        serde_json::from_slice(&output.stdout).context("the output is not JSON")
+        serde_json::from_slice(&output.stdout).context("unexpected output")
     }
 
     fn command(&self, args: &[&str]) -> Command {
@@ -128,13 +126,20 @@ impl BenchNet {
         command
     }
 
+    /// The chain id, and the addresses and processes of the nodes.
+    ///
+    /// # Errors
+    /// If the testnet has stopped.
+    pub(crate) fn endpoints(&self) -> Result<Endpoints> {
+        NetDir::at(self.file("")).read("endpoints.json")?.context("the testnet has stopped")
+    }
+
     /// Base URLs of the APIs of all nodes.
     ///
     /// # Errors
-    /// If the endpoints are incomplete.
+    /// As [`Self::endpoints`].
     pub(crate) fn apis(&self) -> Result<Vec<String>> {
-        let nodes = list(&self.endpoints, "nodes")?.iter();
-        nodes.map(|node| Ok(text(node, "api")?.to_owned())).collect()
+        Ok(self.endpoints()?.nodes.into_iter().map(|node| node.api).collect())
     }
 
     /// Process IDs of all nodes.
@@ -142,7 +147,11 @@ impl BenchNet {
     /// # Errors
     /// As [`Self::apis`].
     pub(crate) fn pids(&self) -> Result<Vec<u64>> {
-        list(&self.endpoints, "nodes")?.iter().map(|node| number(node, "pid")).collect()
+        self.endpoints()?
+            .nodes
+            .iter()
+            .map(|node| node.pid.map(u64::from).context("a node has ended"))
+            .collect()
     }
 
     /// CPU time of all nodes together, in milliseconds.

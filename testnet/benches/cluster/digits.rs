@@ -5,9 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use testnet::client::{ApiClient, number, text};
+use api::jobs::JobState;
+use palisade_sdk::Transport;
+use protocol::genesis::Genesis;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use testnet::clock::{Stopwatch, poll};
 use testnet::models::Model;
+use testnet::net::connect;
+use testnet::palisade::SubmitOutput;
 
 use crate::bench_net::{BenchNet, Scale};
 
@@ -50,6 +56,12 @@ impl Digits {
     }
 }
 
+/// The output of `palisade job estimate`.
+#[derive(Deserialize)]
+struct Estimate {
+    fuel_limit: u64,
+}
+
 /// Starts a testnet, then alternates between jobs and local runs of the model.
 ///
 /// # Errors
@@ -59,10 +71,10 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Digits> {
     let model = Model::by_name("demo/digits").context("no digits")?;
     let (file, inputs) = model.write(&net.file("models"))?;
     let (file, input) = (absolute_path(&file)?, absolute_path(&inputs[0])?);
-    let alice = ApiClient::new(net.apis()?.swap_remove(0));
+    let alice = connect(&net.apis()?[0])?;
     let job_args = ["--model", file.as_str(), "--input", input.as_str()];
-    let estimate = net.run(&[&["job", "estimate"], &job_args[..]].concat())?;
-    let fuel = number(&estimate, "fuel_limit")?;
+    let estimate: Estimate = net.run(&[&["job", "estimate"], &job_args[..]].concat())?;
+    let fuel = estimate.fuel_limit;
     let limit = fuel.to_string();
     let submit =
         [&["job", "submit", "--no-estimate", "--fuel-limit", &limit], &job_args[..]].concat();
@@ -74,14 +86,14 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Digits> {
         settled_s.push(seconds);
         blocks.push(count);
         let clock = Stopwatch::start();
-        net.run(&[&["job", "estimate"], &job_args[..]].concat())?;
+        net.run::<IgnoredAny>(&[&["job", "estimate"], &job_args[..]].concat())?;
         bare_s.push(clock.seconds());
         let clock = Stopwatch::start();
-        net.run(&["config", "default"])?;
+        net.run::<IgnoredAny>(&["config", "default"])?;
         client_s.push(clock.seconds());
     }
-    let params = alice.get("/v1/chain/params")?;
-    let block_ms = number(&params["params"], "block_interval_ms")?;
+    let genesis = Genesis::parse(&std::fs::read(net.file("genesis.toml"))?)?;
+    let block_ms = genesis.params.block_interval_ms.0;
     Ok(Digits { settled_s, blocks, bare_s, client_s, block_ms, fuel, rss_mib: net.rss_mib()? })
 }
 
@@ -91,16 +103,14 @@ fn absolute_path(path: &Path) -> Result<String> {
 }
 
 /// Submits a job and waits for its settlement. Returns the time in seconds and in blocks.
-fn run_job(net: &BenchNet, alice: &ApiClient, submit: &[&str]) -> Result<(f64, u64)> {
+fn run_job(net: &BenchNet, alice: &Transport, submit: &[&str]) -> Result<(f64, u64)> {
     let clock = Stopwatch::start();
-    let submitted = net.run(submit)?;
-    let id = text(&submitted, "job")?;
-    let job = poll(JOB_TIMEOUT, || {
-        let job = alice.get(&format!("/v1/jobs/{id}")).ok()?;
-        job["end_height"].is_u64().then_some(job)
+    let id = net.run::<SubmitOutput>(submit)?.job;
+    let ended = poll(JOB_TIMEOUT, || {
+        let job = alice.job(&id).ok()?;
+        Some((job.end_height?, job))
     });
-    let job = job.with_context(|| format!("job {id} has not ended"))?;
-    ensure!(job["state"] == "settled", "job {id} ended {}: {}", job["state"], job["reason"]);
-    let blocks = number(&job, "end_height")? - number(&job, "inclusion_height")?;
-    Ok((clock.seconds(), blocks))
+    let (end, job) = ended.with_context(|| format!("job {id} has not ended"))?;
+    ensure!(job.state == JobState::Settled, "job {id} ended {}: {:?}", job.state, job.reason);
+    Ok((clock.seconds(), end.0 - job.inclusion_height.0))
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use node::port_holder::{Transport, describe_taken};
-use testnet::client::ApiClient;
 use testnet::clock::poll;
+use testnet::net::connect;
 
 use crate::bench_net::{Scale, cpu_ms, merged};
 use crate::unpaced::{Unpaced, measure_speed};
@@ -44,7 +44,7 @@ struct MalachiteNet {
     /// Contains the home folders of the nodes. It is deleted after `drop` has killed them.
     dir: tempfile::TempDir,
     nodes: Vec<Child>,
-    metrics: ApiClient,
+    metrics: palisade_sdk::Transport,
 }
 
 impl MalachiteNet {
@@ -62,7 +62,7 @@ impl MalachiteNet {
         let mut net = Self {
             dir: tempfile::Builder::new().prefix("malachite-bench-").tempdir()?,
             nodes: Vec::new(),
-            metrics: ApiClient::new(format!("http://127.0.0.1:{METRICS_PORT}")),
+            metrics: connect(&format!("http://127.0.0.1:{METRICS_PORT}"))?,
         };
         let args = ["testnet", "--nodes", "4", "--deterministic", "-t", "quic"];
         let status = command(net.dir.path(), &args).status()?;
@@ -80,7 +80,7 @@ impl MalachiteNet {
 
     /// The height that the first node works on.
     fn height(&self) -> Result<u64> {
-        let metrics = self.metrics.text("/metrics")?;
+        let metrics = self.metrics.get_text("/metrics")?;
         let value = metrics
             .lines()
             .find(|line| line.starts_with("malachitebft_core_consensus_height{"))

@@ -4,13 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use palisade_sdk::Transport;
 use protocol::digest::{ChainId, Tag, tagged_hash};
 use protocol::keys::SecretKey;
 use protocol::signed::Signed;
 use protocol::tx::{Transfer, Tx, TxBody};
 use protocol::units::{Amount, Height};
-use testnet::client::{ApiClient, list, text};
 use testnet::clock::{Deadline, Stopwatch};
+use testnet::net::{connect, height};
 
 use crate::bench_net::{BenchNet, Scale};
 use crate::unpaced::as_float;
@@ -58,11 +59,11 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Transfers> {
         accounts.iter().map(|key| format!("{}:100", key.public().address())).collect();
     let settings = format!("[limits]\ntx_factor = {TX_FACTOR}\n[log]\nfilter = \"warn\"\n");
     let net = BenchNet::up(binary, "block_time = \"250ms\"", &fund, &settings)?;
-    let chain: ChainId = text(&net.endpoints, "chain_id")?.parse()?;
+    let chain: ChainId = net.endpoints()?.chain_id.parse()?;
     let apis = net.apis()?;
-    let alice = ApiClient::new(apis[0].clone());
-    let signed = sign(&accounts, &chain, alice.height()?);
-    let (from, cpu_ms_before, clock) = (alice.height()?, net.cpu_ms()?, Stopwatch::start());
+    let alice = connect(&apis[0])?;
+    let signed = sign(&accounts, &chain, height(&alice)?);
+    let (from, cpu_ms_before, clock) = (height(&alice)?, net.cpu_ms()?, Stopwatch::start());
     let repeated = send(&apis, &signed)?;
     let sent = u64::try_from(accounts.len())? * TRANSFERS_PER_ACCOUNT;
     let blocks = wait_until_included(&alice, from, sent)?;
@@ -142,19 +143,18 @@ fn send_all(api: &str, accounts: &[&Vec<Vec<u8>>]) -> Result<u64> {
 
 /// Waits until the blocks after `from` contain all transfers. Returns the number of blocks since the
 /// first one with a transfer.
-fn wait_until_included(alice: &ApiClient, from: u64, sent: u64) -> Result<u64> {
+fn wait_until_included(alice: &Transport, from: u64, sent: u64) -> Result<u64> {
     let deadline = Deadline::after(INCLUSION_TIMEOUT);
     let (mut next, mut found, mut first) = (from + 1, 0, None);
     while found < sent {
         if deadline.passed() {
             bail!("{found} of {sent} transfers are final after {} s", INCLUSION_TIMEOUT.as_secs());
         }
-        if alice.height()? < next {
+        if height(alice)? < next {
             std::thread::park_timeout(Duration::from_millis(20));
             continue;
         }
-        let block = alice.get(&format!("/v1/blocks/{next}"))?;
-        let count = u64::try_from(list(&block, "txs")?.len())?;
+        let count = u64::try_from(alice.block(Height(next))?.txs.len())?;
         if count > 0 {
             first.get_or_insert(next);
         }

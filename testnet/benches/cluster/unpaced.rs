@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use testnet::client::ApiClient;
 use testnet::clock::Stopwatch;
+use testnet::net::{self, connect};
 
 use crate::bench_net::{BenchNet, Scale};
 
@@ -58,8 +58,8 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Unpaced> {
     let settings =
         format!("[limits]\nconsensus_factor = {CONSENSUS_FACTOR}\n[log]\nfilter = \"warn\"\n");
     let net = BenchNet::up(binary, "block_time = \"1ms\"", &[], &settings)?;
-    let alice = ApiClient::new(net.apis()?.swap_remove(0));
-    let speed = measure_speed(scale, || alice.height(), || net.cpu_ms())?;
+    let alice = connect(&net.apis()?[0])?;
+    let speed = measure_speed(scale, || Ok(net::height(&alice)?), || net.cpu_ms())?;
     Ok(Unpaced {
         rss_mib: net.rss_mib()?,
         idle_rss_mib,

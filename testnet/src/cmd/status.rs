@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use api::validators::ValidatorState;
 use serde::{Deserialize, Serialize};
 
 use super::print_document;
 use crate::cli::{Context, NetArgs};
-use crate::client::ApiClient;
 use crate::expect::{NetView, TermValue};
 use crate::files::NetDir;
 use crate::net::Net;
@@ -45,18 +45,19 @@ struct NodeRow {
     /// Last error in the log of a node that has halted.
     reason: Option<String>,
     /// State of the validator on the chain, such as `active` or `jailed`.
-    validator: Option<String>,
+    validator: Option<ValidatorState>,
 }
 
 impl NodeRow {
     /// Unusual facts about a node, to be printed after its height. Empty for a healthy node.
     fn remarks(&self) -> String {
-        let validator = self.validator.as_deref().filter(|state| *state != "active");
+        let validator = self.validator.filter(|state| *state != ValidatorState::Active);
         let exit = self.exit_code.map(|code| match &self.reason {
             Some(reason) => format!("exit {code}: {reason}"),
             None => format!("exit {code}"),
         });
-        let remarks: Vec<String> = validator.map(str::to_owned).into_iter().chain(exit).collect();
+        let remarks: Vec<String> =
+            validator.map(|state| state.to_string()).into_iter().chain(exit).collect();
         remarks.join(", ")
     }
 }
@@ -90,17 +91,16 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
         }
     };
     let rows = net.nodes()?.into_iter().map(|node| {
-        let running = node.state == NodeState::Running;
-        let status = running.then(|| ApiClient::new(node.api).get("/v1/status").ok()).flatten();
+        let status = view.status(&node.name);
         let halted = node.state == NodeState::Halted;
         let reason = halted.then(|| last_problem(&net.dir.log(&node.name)));
         let (reason, validator) = (reason.flatten(), view.validator_state(&node.name));
         NodeRow {
             name: node.name,
             state: node.state,
-            height: status.as_ref().and_then(|s| s["height"].as_u64()),
-            block_id: status.as_ref().and_then(|s| s["block_id"].as_str().map(str::to_owned)),
-            signing: status.as_ref().and_then(|s| s["signing"].as_bool()),
+            height: status.as_ref().map(|status| status.height.0),
+            block_id: status.as_ref().map(|status| status.block_id.to_string()),
+            signing: status.as_ref().map(|status| status.signing),
             restarts: node.restarts,
             exit_code: node.exit_code,
             reason,
@@ -165,7 +165,7 @@ fn table(status: &StatusReport) -> String {
 mod tests {
     use super::*;
 
-    fn row(exit_code: Option<i32>, reason: Option<&str>, validator: &str) -> NodeRow {
+    fn row(exit_code: Option<i32>, reason: Option<&str>, validator: ValidatorState) -> NodeRow {
         NodeRow {
             name: "bob".into(),
             state: NodeState::Halted,
@@ -175,15 +175,15 @@ mod tests {
             restarts: 0,
             exit_code,
             reason: reason.map(str::to_owned),
-            validator: Some(validator.into()),
+            validator: Some(validator),
         }
     }
 
     #[test]
     fn remarks_name_the_exit_and_the_validator_state() {
-        assert_eq!(row(None, None, "active").remarks(), "");
-        assert_eq!(row(Some(1), None, "active").remarks(), "exit 1");
-        let remarks = row(Some(76), Some("no space"), "jailed").remarks();
+        assert_eq!(row(None, None, ValidatorState::Active).remarks(), "");
+        assert_eq!(row(Some(1), None, ValidatorState::Active).remarks(), "exit 1");
+        let remarks = row(Some(76), Some("no space"), ValidatorState::Jailed).remarks();
         assert_eq!(remarks, "jailed, exit 76: no space");
     }
 }

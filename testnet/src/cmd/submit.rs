@@ -4,7 +4,8 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::print_document;
 use crate::cli::{Context, SubmitArgs};
@@ -14,6 +15,13 @@ use crate::models::Model;
 use crate::net::Net;
 use crate::palisade::PalisadeCli;
 
+#[derive(Serialize)]
+struct SubmitDocument<'a> {
+    /// The output of `palisade job submit` for each job.
+    jobs: &'a [Value],
+    schema: &'static str,
+}
+
 pub(crate) fn run(args: &SubmitArgs, context: &Context) -> Result<()> {
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     let (model, mut inputs) = model_files(&net, &args.model)?;
@@ -21,24 +29,18 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context) -> Result<()> {
     if !args.input.is_empty() {
         inputs.clone_from(&args.input);
     }
-    let client = PalisadeCli::new(api.base(), &net.dir);
-    let mut jobs = Vec::new();
+    let client = PalisadeCli::new(api.url(), &net.dir);
+    let (mut jobs, mut successful) = (Vec::new(), 0);
     for number in 1..=args.count {
         let job = client.submit(&model, &inputs, args.watch)?;
-        // With --watch the output describes the finished job, whose ID has a different key.
-        let id = if args.watch { &job["id"] } else { &job["job"] };
-        context.progress(&format!(
-            "job {number}/{}: {}",
-            args.count,
-            id.as_str().unwrap_or_default()
-        ));
-        jobs.push(job);
+        context.progress(&format!("job {number}/{}: {}", args.count, job.id));
+        // Without --watch, an accepted job counts as a success; with it, only a paid job does.
+        if !args.watch || api.job(&job.id.to_string())?.state.has_result() {
+            successful += 1;
+        }
+        jobs.push(job.document);
     }
-    // Without --watch, an accepted job counts as a success; with it, only a paid job does.
-    // A job is `settled` if its committee agreed, and `resolved` if all validators decided it.
-    let is_paid = |job: &&Value| job["state"] == "settled" || job["state"] == "resolved";
-    let successful = jobs.iter().filter(|job| !args.watch || is_paid(job)).count();
-    let document = json!({ "schema": "palisade.testnet-submit/1", "jobs": jobs });
+    let document = SubmitDocument { jobs: &jobs, schema: "palisade.testnet-submit/1" };
     print_document(context, &document, || {
         let state = if args.watch { "paid" } else { "accepted" };
         format!("{successful} of {} jobs {state}", args.count)

@@ -5,13 +5,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
-
+use serde::{Deserialize, Serialize};
 use storage::record::format::{MAGIC, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 
 use super::demo_net::DemoNet;
-use super::{CheckResult, VALIDATORS};
-use crate::client::number;
+use super::{CheckResult, VALIDATORS, holds};
+
+#[derive(Serialize)]
+struct Data {
+    records: u64,
+    tampered: u64,
+    detected: u64,
+}
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let mut records = 0;
@@ -19,24 +24,33 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         let audit = demo.net.dir.home(name).join("data/audit");
         // The node is writing, so the log can end with an incomplete record for a moment.
         let report = demo.wait("an intact audit log", Duration::from_secs(3), || {
-            verify(demo, name, &audit).ok().filter(|report| report["ok"] == true)
+            verify(demo, name, &audit).ok().filter(|report| report.ok)
         })?;
-        records += number(&report, "records")?;
+        records += report.records;
     }
     let copy = demo.net.dir.file("audit-tampered");
     let original = demo.net.dir.home(VALIDATORS[0]).join("data/audit");
     let tampered = flip_bit(&original, &copy)?;
     let report = verify(demo, VALIDATORS[0], &copy)?;
-    let detected = number(&report, "first_bad").context("a changed byte was not detected")?;
-    ensure!(detected == tampered, "changed record {tampered}, found {detected}: {report}");
+    let detected = report.first_bad.context("a changed byte was not detected")?;
+    ensure!(detected == tampered, "changed record {tampered}, found {detected}");
     let detail = format!(
         "{records} records in four logs verify; a changed byte is found in record {detected}"
     );
-    Ok((detail, json!({ "records": records, "tampered": tampered, "detected": detected })))
+    holds(detail, Data { records, tampered, detected })
+}
+
+/// The output of `palisade audit verify`.
+#[derive(Deserialize)]
+struct AuditReport {
+    ok: bool,
+    records: u64,
+    /// Index of the first damaged record.
+    first_bad: Option<u64>,
 }
 
 /// Verifies an audit log with the key of the node that signed its checkpoints.
-fn verify(demo: &DemoNet, node: &str, dir: &Path) -> Result<Value> {
+fn verify(demo: &DemoNet, node: &str, dir: &Path) -> Result<AuditReport> {
     let client = demo.client.with_home(demo.net.dir.home(node));
     client.json(&["audit", "verify", &dir.display().to_string()])
 }

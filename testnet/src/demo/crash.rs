@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use serde_json::json;
+use serde::Serialize;
 
 use super::demo_net::DemoNet;
-use super::{CheckResult, VALIDATORS};
-use crate::client::{list, number};
+use super::{CheckResult, VALIDATORS, holds};
+use crate::net::height;
 use crate::supervisor::{Fault, Request};
 
 const VICTIM: &str = "carol";
@@ -16,15 +16,23 @@ const OTHERS: [&str; 3] = ["alice", "bob", "mallory"];
 /// Number of blocks that the others commit while the node is down.
 const MISSED_BLOCKS: u64 = 5;
 
+#[derive(Serialize)]
+struct Data {
+    node: &'static str,
+    killed_at: u64,
+    restarted_at: u64,
+    caught_up_at: u64,
+}
+
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
-    let killed_at = number(&demo.api().get("/v1/status")?, "height")?;
+    let killed_at = height(demo.api())?;
     let nodes = vec![VICTIM.to_owned()];
     demo.net.request(&Request::Fault { kind: Fault::Kill, nodes: nodes.clone() })?;
     demo.wait("new blocks while the killed node is down", Duration::from_secs(25), || {
         let heights = demo.heights(&OTHERS)?;
         heights.iter().all(|height| *height >= killed_at + MISSED_BLOCKS).then_some(())
     })?;
-    let restarted_at = number(&demo.api().get("/v1/status")?, "height")?;
+    let restarted_at = height(demo.api())?;
     demo.net.request(&Request::Fault { kind: Fault::Resume, nodes })?;
     let caught_up_at = demo.wait("the node to catch up", Duration::from_secs(15), || {
         let heights = demo.heights(&VALIDATORS)?;
@@ -35,15 +43,11 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         demo.common_block(height, &VALIDATORS)?;
     }
     // If the node had signed twice, the chain would contain evidence against it.
-    let evidence = demo.api().get("/v1/evidence")?;
-    ensure!(list(&evidence, "evidence")?.is_empty(), "evidence after a crash: {evidence}");
+    let evidence = demo.api().evidence_list()?.evidence;
+    ensure!(evidence.is_empty(), "evidence after a crash: {evidence:?}");
     let detail = format!(
         "{VICTIM} killed at height {killed_at}, restarted at {restarted_at}, caught up at {caught_up_at}, \
          no double signing"
     );
-    let data = json!({
-        "node": VICTIM, "killed_at": killed_at, "restarted_at": restarted_at,
-        "caught_up_at": caught_up_at,
-    });
-    Ok((detail, data))
+    holds(detail, Data { node: VICTIM, killed_at, restarted_at, caught_up_at })
 }

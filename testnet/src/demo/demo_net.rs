@@ -3,21 +3,25 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use serde_json::Value;
+use api::jobs::Job;
+use api::validators::Validator;
+use palisade_sdk::Transport;
+use protocol::digest::{BlockId, JobId};
+use protocol::units::Height;
+use serde::Deserialize;
 
-use crate::client::{ApiClient, list, number, text};
 use crate::clock::{Deadline, poll};
 use crate::error;
 use crate::files::{Endpoints, NetDir};
 use crate::models::Model;
-use crate::net::Net;
+use crate::net::{Net, connect, height};
 use crate::palisade::PalisadeCli;
 
 /// The running testnet of the demo.
 pub(super) struct DemoNet {
     pub net: Net,
     /// Names and APIs of all nodes, in the order of [`super::VALIDATORS`].
-    pub apis: Vec<(String, ApiClient)>,
+    pub apis: Vec<(String, Transport)>,
     /// Command line client, connected to the first node.
     pub client: PalisadeCli,
     /// Time at which the demo must have ended.
@@ -26,11 +30,11 @@ pub(super) struct DemoNet {
 
 impl DemoNet {
     pub(super) fn new(net: Net, endpoints: &Endpoints, deadline: Deadline) -> Result<Self> {
-        let apis: Vec<(String, ApiClient)> = endpoints
+        let apis: Vec<(String, Transport)> = endpoints
             .nodes
             .iter()
-            .map(|node| (node.name.clone(), ApiClient::new(node.api.clone())))
-            .collect();
+            .map(|node| Ok((node.name.clone(), connect(&node.api)?)))
+            .collect::<Result<_>>()?;
         let client = PalisadeCli::new(&endpoints.api, &net.dir);
         Ok(Self { net, apis, client, deadline })
     }
@@ -50,28 +54,27 @@ impl DemoNet {
     }
 
     /// API of the first node.
-    pub(super) fn api(&self) -> &ApiClient {
+    pub(super) fn api(&self) -> &Transport {
         let (_, api) = &self.apis[0];
         api
     }
 
-    pub(super) fn api_of(&self, node: &str) -> Result<&ApiClient> {
+    pub(super) fn api_of(&self, node: &str) -> Result<&Transport> {
         let found = self.apis.iter().find(|(name, _)| name == node);
         found.map(|(_, api)| api).with_context(|| format!("no node {node}"))
     }
 
     /// Heights of the named nodes; `None` if one does not answer.
     pub(super) fn heights(&self, nodes: &[&str]) -> Option<Vec<u64>> {
-        nodes.iter().map(|node| self.api_of(node).ok()?.height().ok()).collect()
+        nodes.iter().map(|node| height(self.api_of(node).ok()?).ok()).collect()
     }
 
     /// Returns the ID of the block at a height, or an error if the nodes have different blocks.
-    pub(super) fn common_block(&self, height: u64, nodes: &[&str]) -> Result<String> {
-        let mut common: Option<String> = None;
+    pub(super) fn common_block(&self, height: u64, nodes: &[&str]) -> Result<BlockId> {
+        let mut common = None;
         for node in nodes {
-            let block = self.api_of(node)?.get(&format!("/v1/blocks/{height}"))?;
-            let id = text(&block, "id")?.to_owned();
-            if *common.get_or_insert_with(|| id.clone()) != id {
+            let id = self.api_of(node)?.block(Height(height))?.id;
+            if *common.get_or_insert(id) != id {
                 bail!("nodes have different blocks at height {height}: {node} has {id}");
             }
         }
@@ -79,44 +82,53 @@ impl DemoNet {
     }
 
     /// Gets the state of a validator from a node.
-    pub(super) fn validator(&self, api: &ApiClient, node: &str) -> Result<Value> {
+    pub(super) fn validator(&self, api: &Transport, node: &str) -> Result<Validator> {
         let id = &self.net.plan.node(node).context("no such node")?.validator;
-        let validators = api.get("/v1/validators")?;
-        let row = list(&validators, "validators")?.iter().find(|row| row["id"] == **id);
-        row.cloned().with_context(|| format!("{node} is not a validator"))
+        let mut validators = api.validators()?.validators.into_iter();
+        let found = validators.find(|validator| validator.id.to_text() == *id);
+        found.with_context(|| format!("{node} is not a validator"))
     }
 
-    /// Gets the state of a job from a node.
-    pub(super) fn job(&self, api: &ApiClient, id: &str) -> Result<Value> {
-        api.get(&format!("/v1/jobs/{id}"))
+    /// Gets the state of a job from the first node; `None` if it does not know the job or answer.
+    pub(super) fn job(&self, id: &JobId) -> Option<Job> {
+        self.api().job(&id.to_string()).ok()
     }
 
-    /// Waits until a job has ended, and returns its API document.
-    pub(super) fn job_end(&self, id: &str, limit: Duration) -> Result<Value> {
+    /// Waits until a job has ended, and returns it.
+    pub(super) fn job_end(&self, id: &JobId, limit: Duration) -> Result<Job> {
         self.wait(&format!("the end of job {id}"), limit, || {
-            let job = self.job(self.api(), id).ok()?;
-            number(&job, "end_height").ok().map(|_| job)
+            self.job(id).filter(|job| job.end_height.is_some())
         })
     }
 
-    /// Submits a job with a built-in model and its example input. Returns the job ID.
-    pub(super) fn submit(&self, model: &str, flags: &[&str]) -> Result<String> {
+    /// Submits a job with a built-in model and its example input.
+    pub(super) fn submit(&self, model: &str, flags: &[&str]) -> Result<JobId> {
         let model = Model::by_name(model).context("no such model")?;
         let (file, inputs) = model.write(&self.net.dir.file("models"))?;
         let watch = false;
-        let answer = self.client.submit_with(&file, &inputs, watch, flags)?;
-        job_id(&answer)
+        Ok(self.client.submit_with(&file, &inputs, watch, flags)?.id)
     }
 }
 
-/// The job ID in the output of `job submit`.
-pub(super) fn job_id(answer: &Value) -> Result<String> {
-    Ok(text(answer, "job")?.to_owned())
+/// The error for a job that has not ended as it should.
+pub(super) fn unexpected_end(job: &Job) -> anyhow::Error {
+    let reason = job.reason.as_deref().unwrap_or("no reason");
+    anyhow::anyhow!("job {} ended {}: {reason}", job.id, job.state)
 }
 
-/// Whether the `state` of a job is one of these final states.
-pub(super) fn ended_in(job: &Value, states: &[&str]) -> bool {
-    states.contains(&job["state"].as_str().unwrap_or_default())
+/// The output of `palisade doctor --sandbox`.
+#[derive(Deserialize)]
+pub(super) struct SandboxReport {
+    /// The isolation tier of this host's sandbox: `full`, or the names of its missing layers.
+    pub tier: String,
+    checks: Vec<SandboxCheck>,
+}
+
+#[derive(Deserialize)]
+struct SandboxCheck {
+    check: String,
+    found: String,
+    ok: bool,
 }
 
 /// Returns an error if the sandbox of this host is weaker than the configuration of the nodes
@@ -129,11 +141,10 @@ pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    let document: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    let failing =
-        list(&document, "checks").unwrap_or_default().iter().filter(|row| row["ok"] == false);
+    let report = serde_json::from_slice::<SandboxReport>(&output.stdout);
+    let failing = report.iter().flat_map(|report| &report.checks).filter(|row| !row.ok);
     let failures: Vec<String> =
-        failing.map(|row| format!("{}: {}", row["check"], row["found"])).collect();
+        failing.map(|row| format!("{:?}: {:?}", row.check, row.found)).collect();
     let detail = format!("this host's sandbox is too weak: {}", failures.join(", "));
     let hint = "`palisade doctor --sandbox` shows how to fix this; --allow-degraded accepts it";
     Err(error::unavailable(detail, hint).into())

@@ -5,20 +5,28 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::demo_net::DemoNet;
-use super::{CheckResult, VALIDATORS};
-use crate::client::{ApiClient, list};
+use super::{CheckResult, VALIDATORS, holds};
 use crate::flooder::Flooder;
+use crate::net::{height, metrics_page};
 
 /// Number of blocks that must be committed from the start of this check, during or after the flood.
 const MIN_BLOCKS: u64 = 5;
 /// Time within which all nodes must ban the flooder.
 const FLOOD_MAX: Duration = Duration::from_secs(25);
 
+#[derive(Serialize)]
+struct Data {
+    peer_id: String,
+    sent: u32,
+    rate_limited: u64,
+    banned_by: [&'static str; 4],
+}
+
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
-    let start_height = demo.api().height()?;
+    let start_height = height(demo.api())?;
     let limited_before = count_rate_limited(demo)?;
     let flooder = Flooder::start(&demo.net)?;
     demo.wait("the flooder to connect to all nodes", Duration::from_secs(10), || {
@@ -51,16 +59,14 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let limited = count_rate_limited(demo)?.saturating_sub(limited_before);
     ensure!(limited > 0, "no node has rate limited a message");
     let detail = format!("{sent} messages sent, {limited} over quota, banned by all four nodes");
-    let data = json!({
-        "peer_id": flooder.peer_id(), "sent": sent, "rate_limited": limited, "banned_by": VALIDATORS,
-    });
-    Ok((detail, data))
+    holds(
+        detail,
+        Data { peer_id: flooder.peer_id(), sent, rate_limited: limited, banned_by: VALIDATORS },
+    )
 }
 
 fn banned_peers(demo: &DemoNet, node: &str) -> Result<Vec<String>> {
-    let peers = demo.api_of(node)?.get("/v1/peers")?;
-    let id = |ban: &Value| ban["peer_id"].as_str().map(str::to_owned);
-    Ok(list(&peers, "bans")?.iter().filter_map(id).collect())
+    Ok(demo.api_of(node)?.peers()?.bans.into_iter().map(|ban| ban.peer_id).collect())
 }
 
 /// Number of messages over a quota, summed over all nodes and all quotas. The metric has no label
@@ -69,8 +75,7 @@ fn banned_peers(demo: &DemoNet, node: &str) -> Result<Vec<String>> {
 fn count_rate_limited(demo: &DemoNet) -> Result<u64> {
     let mut total = 0;
     for report in demo.net.nodes()? {
-        let (base, path) = report.metrics.rsplit_once('/').context("no metrics")?;
-        let page = ApiClient::new(base).text(&format!("/{path}"))?;
+        let page = metrics_page(&report.metrics)?;
         let counts = page
             .lines()
             .filter(|line| line.starts_with("palisade_p2p_rate_limited_total"))

@@ -8,17 +8,30 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use serde_json::{Value, json};
+use anyhow::{Result, ensure};
+use api::jobs::{Job, JobState, SeatFailure};
+use api::validators::ValidatorState;
+use serde::Serialize;
 
-use super::demo_net::{DemoNet, ended_in};
-use super::{CheckResult, VALIDATORS};
-use crate::client::{list, text};
+use super::demo_net::{DemoNet, SandboxReport};
+use super::{CheckResult, VALIDATORS, holds};
 
 const ATTACKS: [&str; 3] = ["open_socket", "read_secret", "fork_bomb"];
 /// A probe has no result, so validators always decline its job, and the reason carries the verdict:
 /// this one if the attack was stopped, `unavailable` if it succeeded.
-const CONTAINED: &str = "sandbox_killed";
+const CONTAINED: SeatFailure = SeatFailure::SandboxKilled;
+
+#[derive(Serialize)]
+struct Data {
+    tier: String,
+    attacks: Vec<Attack>,
+}
+
+#[derive(Serialize)]
+struct Attack {
+    attack: &'static str,
+    outcome: String,
+}
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let earlier_pids = runner_pids()?;
@@ -30,45 +43,37 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let mut attacks = Vec::new();
     for (attack, id) in ATTACKS.iter().zip(&ids) {
         let job = demo.job_end(id, Duration::from_secs(40))?;
-        ensure!(ended_in(&job, &["failed"]), "{attack}: job ended {}", job["state"]);
+        ensure!(job.state == JobState::Failed, "{attack}: job ended {}", job.state);
         let outcome = decline_reasons(&job)?;
-        ensure!(outcome == CONTAINED, "{attack}: declined as {outcome}");
-        attacks.push(json!({ "attack": attack, "outcome": outcome }));
+        ensure!(outcome == CONTAINED.name(), "{attack}: declined as {outcome}");
+        attacks.push(Attack { attack, outcome });
     }
     demo.wait("all runners to exit", Duration::from_secs(5), || {
         let pids = runner_pids().ok()?;
         pids.is_subset(&earlier_pids).then_some(())
     })?;
     check_nobody_punished(demo)?;
-    let tier = tier(demo)?;
+    let tier = demo.client.json::<SandboxReport>(&["doctor", "--sandbox"])?.tier;
     let detail = format!("tier {tier}: {} attacks contained, nobody slashed or jailed", ids.len());
-    Ok((detail, json!({ "tier": tier, "attacks": attacks })))
+    holds(detail, Data { tier, attacks })
 }
 
 /// The reasons for which the members of the job's committee declined to deliver a result.
-fn decline_reasons(job: &Value) -> Result<String> {
+fn decline_reasons(job: &Job) -> Result<String> {
     let declined: BTreeSet<&str> =
-        list(job, "seats")?.iter().filter_map(|seat| seat["declined"].as_str()).collect();
-    ensure!(!declined.is_empty(), "no seat declined: {job}");
+        job.seats.iter().filter_map(|seat| Some(seat.declined?.name())).collect();
+    ensure!(!declined.is_empty(), "no seat declined: {job:?}");
     Ok(declined.into_iter().collect::<Vec<_>>().join(", "))
 }
 
 fn check_nobody_punished(demo: &DemoNet) -> Result<()> {
-    let slashes = demo.api().get("/v1/slashes")?;
-    ensure!(list(&slashes, "slashes")?.is_empty(), "a validator was slashed: {slashes}");
+    let slashes = demo.api().slashes()?.slashes;
+    ensure!(slashes.is_empty(), "a validator was slashed: {slashes:?}");
     for name in VALIDATORS {
-        let row = demo.validator(demo.api(), name)?;
-        if text(&row, "state")? != "active" {
-            bail!("{name} is {}", row["state"]);
-        }
+        let state = demo.validator(demo.api(), name)?.state;
+        ensure!(state == ValidatorState::Active, "{name} is {state}");
     }
     Ok(())
-}
-
-/// The isolation tier of this host's sandbox: `full`, or the names of its missing layers.
-fn tier(demo: &DemoNet) -> Result<String> {
-    let report = demo.client.json(&["doctor", "--sandbox"])?;
-    Ok(report["tier"].as_str().context("the output of `palisade doctor` has no `tier`")?.to_owned())
 }
 
 /// IDs of all runner processes on this host. A runner has `__runner` in its command line.

@@ -67,6 +67,16 @@ struct Fact {
     data: Value,
 }
 
+/// The line that `--output jsonl` prints after each check.
+#[derive(Serialize)]
+struct FactEvent<'a> {
+    data: &'a Value,
+    detail: &'a str,
+    event: &'static str,
+    name: &'static str,
+    ok: bool,
+}
+
 /// The report that `--output json` prints, with the schema `palisade.demo/1`.
 #[derive(Debug, Clone, Serialize)]
 struct DemoReport {
@@ -92,6 +102,10 @@ struct DemoError {
 /// A successful check returns a one-line summary and the JSON data for the report.
 type CheckResult = Result<(String, Value)>;
 type Check = fn(&DemoNet) -> CheckResult;
+
+fn holds(summary: String, data: impl Serialize) -> CheckResult {
+    Ok((summary, serde_json::to_value(data)?))
+}
 
 /// Names and functions of the checks, in the order in which they run. The crash must come before
 /// the wrong result: once mallory is jailed, a quorum needs all three remaining validators.
@@ -122,7 +136,7 @@ impl DemoCommand {
         let mut report = self.initial_report();
         match self.start(deadline) {
             Ok(demo) => {
-                report.api = Some(demo.api().base().to_owned());
+                report.api = Some(demo.api().url().to_owned());
                 report.chain_id.clone_from(&demo.net.plan.chain_id);
                 self.run_checks(&demo, &mut report, context)?;
                 if let Err(error) = self.stop_net(&demo) {
@@ -243,10 +257,8 @@ fn print_fact(
 ) -> Result<()> {
     match context.output {
         Output::JsonLines => {
-            let event = serde_json::json!({
-                "event": "fact", "name": fact.name, "ok": fact.ok, "detail": fact.detail,
-                "data": fact.data,
-            });
+            let Fact { name, ok, detail, data } = fact;
+            let event = FactEvent { data, detail, event: "fact", name, ok: *ok };
             print_data(&serde_json::to_string(&event)?)?;
         }
         Output::Human | Output::Json => {

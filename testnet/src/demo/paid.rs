@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use serde_json::{Value, json};
+use anyhow::{Context, Result, ensure};
+use api::jobs::{Job, JobState};
+use serde::Serialize;
 
-use super::CheckResult;
-use super::demo_net::{DemoNet, ended_in};
-use crate::client::{list, number, text};
+use super::demo_net::{DemoNet, unexpected_end};
+use super::{CheckResult, holds};
 
 /// Amount that the client locks in escrow. It is far above the price, so a part is refunded.
 const PRICE_MAX: &str = "5PAL";
@@ -19,54 +19,59 @@ const PRICE_MAX: &str = "5PAL";
 /// validator can miss the deadline for revealing its result.
 const JOBS_MAX: usize = 3;
 
+#[derive(Serialize)]
+struct Data<'a> {
+    job: String,
+    committee: Vec<&'a str>,
+    result_root: String,
+    locked: u64,
+    paid: u64,
+    refunded: u64,
+    fee: u64,
+}
+
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     for _ in 1..JOBS_MAX {
-        let (id, job) = run_job(demo)?;
-        let missed = list(&job, "seats")?.iter().any(|seat| seat["result_root"].is_null());
-        if !missed {
-            return check_settlement(demo, &id, &job);
+        let job = run_job(demo)?;
+        if job.seats.iter().all(|seat| seat.result_root.is_some()) {
+            return check_settlement(demo, &job);
         }
     }
     // The last attempt is checked even if a seat has missed its reveal.
-    let (id, job) = run_job(demo)?;
-    check_settlement(demo, &id, &job)
+    check_settlement(demo, &run_job(demo)?)
 }
 
-/// Submits a job and waits until it is settled. Returns its ID and its API document.
-fn run_job(demo: &DemoNet) -> Result<(String, Value)> {
+/// Submits a job and waits until it is settled.
+fn run_job(demo: &DemoNet) -> Result<Job> {
     let id = demo.submit("demo/digits", &["--max-price", PRICE_MAX])?;
     let job = demo.job_end(&id, Duration::from_secs(30))?;
-    if !ended_in(&job, &["settled"]) {
-        bail!("job {id} ended {}: {}", job["state"], job["reason"]);
-    }
-    Ok((id, job))
+    ensure!(job.state == JobState::Settled, unexpected_end(&job));
+    Ok(job)
 }
 
-fn check_settlement(demo: &DemoNet, id: &str, job: &Value) -> CheckResult {
-    let seats = list(job, "seats")?;
-    let root = text(job, "result_root")?;
+fn check_settlement(demo: &DemoNet, job: &Job) -> CheckResult {
+    let (id, seats) = (job.id.to_string(), &job.seats);
+    let root = job.result_root.context("the job has no result")?;
     ensure!(seats.len() == 3, "{} seats instead of 3", seats.len());
     for seat in seats {
-        ensure!(seat["result_root"] == root, "seat {} revealed another root", seat["seat"]);
+        ensure!(seat.result_root == Some(root), "seat {} revealed another root", seat.seat);
     }
-    let (locked, paid) = (number(job, "locked")?, number(job, "paid")?);
-    let (refunded, fee) = (number(job, "refunded")?, number(job, "fee")?);
+    let (locked, paid, refunded, fee) = (job.locked.0, job.paid.0, job.refunded.0, job.fee.0);
     ensure!(
         locked == paid + refunded + fee,
         "{locked} locked, but {paid} paid, {refunded} refunded and {fee} charged as fee"
     );
-    verify_receipt(demo, id)?;
-    let committee: Vec<&str> = seats.iter().filter_map(|seat| seat["moniker"].as_str()).collect();
+    verify_receipt(demo, &id)?;
+    let committee: Vec<&str> = seats.iter().filter_map(|seat| seat.moniker.as_deref()).collect();
     let detail = format!(
         "job {}: {} agree, {paid} upal paid, {refunded} refunded; the receipt verifies offline",
         &id[..12],
         committee.join(", ")
     );
-    let data = json!({
-        "job": id, "committee": committee, "result_root": root, "locked": locked, "paid": paid,
-        "refunded": refunded, "fee": fee,
-    });
-    Ok((detail, data))
+    holds(
+        detail,
+        Data { job: id, committee, result_root: root.to_string(), locked, paid, refunded, fee },
+    )
 }
 
 /// Fetches the receipt and verifies it offline, with only the genesis file.

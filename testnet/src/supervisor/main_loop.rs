@@ -14,11 +14,10 @@ use super::links::Links;
 use super::node::{NodeProcess, NodeState, due_nodes};
 use super::{node_failure, relay};
 use crate::address_slot::AddressSlot;
-use crate::client::ApiClient;
 use crate::clock::Deadline;
 use crate::error;
 use crate::files::{Endpoint, Endpoints, NetDir};
-use crate::net::Net;
+use crate::net::{self, Net};
 use crate::plan::{Isolation, Plan};
 use crate::relocation::update_addresses;
 
@@ -142,7 +141,7 @@ impl SupervisedNet {
         // Read the height from a node without `start_at`, because a late node may still be syncing.
         let mut nodes = self.nodes.iter();
         let first = nodes.find(|n| n.state() == NodeState::Running && n.plan.start_at.is_none());
-        let height = first.and_then(|node| ApiClient::new(node.api_url()).height().ok());
+        let height = first.and_then(height_of);
         for node in due_nodes(&mut self.nodes, height) {
             node.start(&self.dir)?;
         }
@@ -160,8 +159,7 @@ impl SupervisedNet {
                 );
             }
         }
-        let mut apis = started.map(|node| ApiClient::new(node.api_url()));
-        if apis.all(|api| api.height().is_ok_and(|height| height >= 1)) {
+        if started.map(height_of).all(|height| height >= Some(1)) {
             self.ready = true;
             return self.dir.write("endpoints.json", &self.endpoints());
         }
@@ -230,6 +228,11 @@ impl SupervisedNet {
     fn stop(&mut self) -> Result<()> {
         stop(&mut self.nodes.iter_mut().collect::<Vec<_>>())
     }
+}
+
+/// The height of a node; `None` if it does not answer.
+fn height_of(node: &NodeProcess) -> Option<u64> {
+    net::height(&net::connect(&node.api_url()).ok()?).ok()
 }
 
 /// Stops nodes with SIGTERM, and after [`STOP_TIMEOUT`] with SIGKILL.

@@ -132,7 +132,7 @@ fn halted(net: &Net) -> Result<Vec<String>> {
 /// The height of the first node that answers.
 pub(super) fn height(net: &Net) -> Option<u64> {
     let names = net.plan.names();
-    names.iter().find_map(|name| net.api(name).ok()?.height().ok())
+    names.iter().find_map(|name| crate::net::height(&net.api(name).ok()?).ok())
 }
 
 /// The `within` time of an expectation, or the default.

@@ -43,7 +43,7 @@ impl LoadGenerator {
         })?;
         let (model, inputs) = built_in.write(&net.dir.file("models"))?;
         Ok(Self {
-            client: PalisadeCli::new(net.api(&net.plan.nodes[0].name)?.base(), &net.dir),
+            client: PalisadeCli::new(net.api(&net.plan.nodes[0].name)?.url(), &net.dir),
             model,
             inputs,
             jobs_per_second: load.jobs_per_s,
