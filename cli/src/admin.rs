@@ -13,7 +13,9 @@ use std::time::Duration;
 use anyhow::Result;
 use api::{ErrorCode, Problem, refuse};
 use node::home::Home;
-use serde_json::Value;
+use palisade_sdk::{Wallet, parse_response};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
@@ -23,31 +25,35 @@ const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
 /// Sends a `POST` request with a JSON body. A request over TLS is signed by `signer`, or by the
 /// user's wallet if `signer` is `None`.
-pub(crate) fn post(
+pub(crate) fn post<T: DeserializeOwned>(
     context: &Context,
-    signer: Option<&palisade_sdk::Wallet>,
+    signer: Option<&Wallet>,
     path: &str,
-    body: &Value,
-) -> Result<Value> {
-    let body = body.to_string();
+    body: &impl Serialize,
+) -> Result<T> {
     let Some(node) = remote_node(context)? else {
-        return socket_request(&context.home, "POST", path, &body);
+        return socket_request(&context.home, "POST", path, &serde_json::to_string(body)?);
     };
     let chain = node.chain()?;
     let signer = match signer {
         Some(signer) => signer.clone(),
         None => node.wallet(&chain)?,
     };
-    let api = node.api.with_signer(signer.key, chain.id);
-    api.post(path, body.as_bytes()).map_err(with_remote_hint)
+    Ok(node.transport.signed_by(&signer, chain.id).post(path, body).map_err(with_remote_hint)?)
 }
 
 /// Sends a `GET` request and parses the JSON response.
-pub(crate) fn get(context: &Context, path: &str) -> Result<Value> {
+pub(crate) fn get<T: DeserializeOwned>(context: &Context, path: &str) -> Result<T> {
     match remote_node(context)? {
-        Some(node) => node.api.get(path).map_err(with_remote_hint),
+        Some(node) => Ok(node.transport.get(path).map_err(with_remote_hint)?),
         None => socket_request(&context.home, "GET", path, ""),
     }
+}
+
+/// The error for a response of the admin API that no correct node sends.
+pub(crate) fn false_response(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::ApiBadRequest, detail)
+        .hint("The node is faulty or runs another release. Check its host before you try again.")
 }
 
 /// A client for the admin listener that `--admin-api` names; `None` without that option.
@@ -67,28 +73,29 @@ fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
 
 /// Replaces the default hint of an error, which is written for the public API, with advice for the
 /// remote admin listener.
-fn with_remote_hint(error: anyhow::Error) -> anyhow::Error {
-    let problem = error.downcast_ref::<Problem>();
-    let hint = match problem.map(|problem| problem.code) {
+fn with_remote_hint(problem: Problem) -> Problem {
+    let hint = match problem.code {
         // The node closes connections with a certificate that it does not accept.
-        Some(ErrorCode::ApiUnreachable) => {
+        ErrorCode::ApiUnreachable => {
             "Check the node's api.admin_listen and its firewall. --cert must be issued by the node's own CA and \
              expires after 90 days. Create a new one with palisade certs client operator"
         }
-        Some(ErrorCode::AuthRole) => {
+        ErrorCode::AuthRole => {
             "Changes need an operator's certificate, and the node's api.operators must list the signing key: \
              palisade --output json keys list"
         }
-        _ => return error,
+        _ => return problem,
     };
-    match error.downcast::<Problem>() {
-        Ok(problem) => problem.hint(hint).into(),
-        Err(error) => error,
-    }
+    problem.hint(hint)
 }
 
 /// Sends one HTTP request over the admin socket of the local node, and parses the response.
-fn socket_request(home: &Home, method: &str, path: &str, body: &str) -> Result<Value> {
+fn socket_request<T: DeserializeOwned>(
+    home: &Home,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<T> {
     let socket = home.admin_socket();
     let unreachable = |error: std::io::Error| {
         let text = format!("no node runs in this home: {}: {error}", socket.display());
@@ -110,7 +117,7 @@ fn socket_request(home: &Home, method: &str, path: &str, body: &str) -> Result<V
     if u64::try_from(response.len()).unwrap_or(u64::MAX) > RESPONSE_BYTES_MAX {
         refuse!(ErrorCode::ApiBadRequest, "the response has more than {RESPONSE_BYTES_MAX} bytes");
     }
-    parse_response(&response)
+    Ok(parse_http(&response)?)
 }
 
 /// Connects to a unix socket. Socket paths are limited to 108 bytes, so this function opens the
@@ -124,25 +131,17 @@ fn connect(socket: &Path) -> std::io::Result<UnixStream> {
 
 /// Parses an HTTP response into its JSON body, or into the [`Problem`] that it reports. Admin
 /// routes never use chunked encoding, so the body is everything after the head.
-fn parse_response(response: &[u8]) -> Result<Value> {
+fn parse_http<T: DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
     let text = String::from_utf8_lossy(response);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
     let status: u16 = head.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
-    if (200..300).contains(&status) {
-        return serde_json::from_str(body).map_err(|error| {
-            Problem::new(ErrorCode::ApiBadRequest, format!("response is not JSON: {error}")).into()
-        });
-    }
-    match serde_json::from_str::<Problem>(body) {
-        Ok(problem) => Err(problem.into()),
-        Err(_) => {
-            refuse!(ErrorCode::ApiBadRequest, "the admin socket answered with HTTP status {status}")
-        }
-    }
+    parse_response(status, body.as_bytes(), "the admin socket")
 }
 
 #[cfg(test)]
 mod tests {
+    use api::admin::DrainRequest;
+
     use super::*;
 
     #[test]
@@ -160,21 +159,20 @@ mod tests {
 
     #[test]
     fn documents_and_problems_are_parsed() {
-        let plain = b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n{\"a\":1}";
-        assert_eq!(parse_response(plain).unwrap()["a"], 1);
-        let problem = Problem::new(ErrorCode::AuthRequired, "x");
+        let plain = b"HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\n{\"on\":true}";
+        assert!(parse_http::<DrainRequest>(plain).unwrap().on);
+        let problem = Problem::new(ErrorCode::AuthRequired, "x").hint("\x1b[2J");
         let refused = format!("HTTP/1.1 401 No\r\n\r\n{}", problem.to_json_line());
-        let error = parse_response(refused.as_bytes()).unwrap_err();
-        assert_eq!(error.downcast_ref::<Problem>().unwrap().code, ErrorCode::AuthRequired);
-        assert!(parse_response(b"").is_err());
+        let found = parse_http::<DrainRequest>(refused.as_bytes()).unwrap_err();
+        assert_eq!((found.code, found.hint.as_str()), (ErrorCode::AuthRequired, "\\u{1b}[2J"));
+        assert!(parse_http::<DrainRequest>(b"").is_err());
     }
 
     #[test]
     fn incomplete_responses_are_errors() {
-        for body in ["", "{\"peers\":[", "busy"] {
+        for body in ["", "{\"on\":", "{}", "busy"] {
             let response = format!("HTTP/1.1 200 OK\r\n\r\n{body}");
-            let error = parse_response(response.as_bytes()).unwrap_err();
-            let problem = error.downcast_ref::<Problem>().unwrap();
+            let problem = parse_http::<DrainRequest>(response.as_bytes()).unwrap_err();
             assert_eq!(problem.code, ErrorCode::ApiBadRequest, "{body}");
         }
     }

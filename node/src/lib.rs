@@ -15,6 +15,7 @@
 pub mod certificates;
 pub mod clock;
 pub mod config;
+pub mod doctor;
 pub mod firewall;
 pub mod heap;
 mod history;

@@ -5,6 +5,3 @@ pub(crate) mod discovery;
 pub(crate) mod node_client;
 #[cfg(test)]
 mod tests;
-pub(crate) mod untyped;
-
-pub(crate) use untyped::{number, text};

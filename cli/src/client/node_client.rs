@@ -17,7 +17,7 @@ use palisade_sdk::{Client, Options, Tls, Transport, VerifiedReceipt, Wallet};
 use protocol::keys::{PublicKey, SecretKey};
 
 use super::discovery::{known_nodes, local_chain};
-use super::untyped::ApiClient;
+
 use crate::global_options::Global;
 use crate::output::Output;
 
@@ -36,7 +36,6 @@ pub(crate) struct NodeClient {
     /// Ensures that the notice about using a development account is printed only once.
     dev_wallet_notice: Once,
     pub(crate) transport: Transport,
-    pub(crate) api: ApiClient,
 }
 
 impl NodeClient {
@@ -65,7 +64,7 @@ impl NodeClient {
             home: home.clone(),
             signers: Mutex::default(),
             dev_wallet_notice: Once::new(),
-            api: ApiClient(transport.clone()),
+
             transport,
         })
     }

@@ -1,20 +1,21 @@
 //! `palisade account …` and `palisade faucet`: balances, transactions and transfers.
 
 use anyhow::Result;
+use api::accounts::{AccountTransaction, Payment};
 use api::amount::{format_pal, parse_amount};
+use api::txs::TransactionResult;
 use api::{ErrorCode, Exit, Problem, refuse};
 use clap::Subcommand;
 use keystore::dev;
 use palisade_sdk::{Inclusion, SignedTx};
 use protocol::digest::{Address, TxId};
-use protocol::tx::{Transfer, TxBody};
 use protocol::units::Amount;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::Context;
 use super::chain::list_lines;
 use crate::client::node_client::NodeClient;
-use crate::client::{number, text};
+use crate::output::as_text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AccountCommand {
@@ -67,7 +68,7 @@ pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
 pub(crate) fn address_of(node: &NodeClient, account: Option<&str>) -> Result<Address> {
     let Some(account) = account else {
         let chain = node.chain()?;
-        return Ok(node.account_key(&chain)?.key.public().address());
+        return Ok(node.account_key(&chain)?.address());
     };
     if let Some(index) = dev::wallet_index(account) {
         if !node.chain()?.genesis.is_local() {
@@ -82,16 +83,9 @@ pub(crate) fn address_of(node: &NodeClient, account: Option<&str>) -> Result<Add
 
 fn show(context: &Context, node: &NodeClient, account: Option<&str>) -> Result<Exit> {
     let address = address_of(node, account)?;
-    let stored = node.api.get_optional(&format!("/v1/accounts/{address}"))?;
-    let mut account = stored.unwrap_or_else(|| json!({"balance": "0", "nonce": 0}));
-    account["schema"] = json!("palisade.account/1");
-    account["address"] = json!(address.to_string());
+    let account = node.transport.account(&address)?;
     context.output.document(&account, || {
-        format!(
-            "{address}  {}  nonce {}",
-            format_pal(number(&account, "balance")),
-            number(&account, "nonce")
-        )
+        format!("{address}  {}  nonce {}", format_pal(account.balance.0), account.nonce)
     });
     Ok(Exit::Ok)
 }
@@ -103,125 +97,104 @@ fn list_txs(
     limit: u8,
     after: Option<TxId>,
 ) -> Result<Exit> {
-    let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
-    let path = format!("/v1/accounts/{address}/txs?limit={limit}{after}");
-    let page = node.api.get(&path)?;
+    let page = node.transport.account_txs(address, limit, after)?;
     context.output.document(&page, || {
-        let lines = list_lines(&page, "txs", format_tx);
-        match text(&page, "after") {
-            "" => lines,
-            last => format!("{lines}\nnext: palisade account txs {address} --after {last}"),
+        let lines = list_lines(&page.txs, format_tx);
+        match page.after {
+            None => lines,
+            Some(last) => format!("{lines}\nnext: palisade account txs {address} --after {last}"),
         }
     });
     Ok(Exit::Ok)
 }
 
 /// Formats a row of an account's transactions.
-fn format_tx(row: &Value) -> String {
-    let transfer = match text(row, "to") {
-        "" => String::new(),
-        to => {
-            let amount = format_pal(number(row, "amount"));
-            format!("  {amount} from {} to {to}", text(row, "from"))
-        }
-    };
-    let failure = match text(row, "error") {
-        "" => String::new(),
-        code => format!("  failed: {code}"),
-    };
-    let (height, id, kind) = (number(row, "height"), text(row, "id"), text(row, "kind"));
-    format!("{height:>9}  {id}  {kind}{transfer}{failure}")
+fn format_tx(row: &AccountTransaction) -> String {
+    let mut line = format!("{:>9}  {}  {}", row.height.0, row.id, row.kind.name());
+    if let (Some(amount), Some(from), Some(to)) = (row.amount, row.from, row.to) {
+        line.push_str(&format!("  {} from {from} to {to}", format_pal(amount.0)));
+    }
+    if let Some(code) = &row.error {
+        line.push_str(&format!("  failed: {code}"));
+    }
+    line
 }
 
 fn transfer(context: &Context, node: &NodeClient, to: &str, amount: u64) -> Result<Exit> {
     let chain = node.chain()?;
     let to = address_of(node, Some(to))?;
-    let signer = node.account_key(&chain)?;
-    let body = TxBody::Transfer(Transfer { to, amount: Amount(amount) });
-    let (tx, included) = node.transact(&chain, &signer, |_| Ok(body.clone()))?;
-    let document = included_tx_document("palisade.transfer/1", &tx, &included);
-    context.output.document(&document, || {
-        format!(
-            "{} to {to}, included at height {}",
-            format_pal(amount),
-            number(&included, "height")
-        )
+    let wallet = node.account_key(&chain)?;
+    let (tx, included) = node.client(&chain).transfer(&wallet, to, Amount(amount))?;
+    context.output.document(&IncludedTx::new("palisade.transfer/1", &tx, &included), || {
+        format!("{} to {to}, included at height {}", format_pal(amount), included.height)
     });
     Ok(Exit::Ok)
 }
 
-/// What commands print about an included transaction.
-#[derive(serde::Serialize)]
+/// The document that commands print about an included transaction. Id, nonce and fee are those
+/// that the command has signed; height and result are what the node reports.
+#[derive(Serialize)]
 pub(crate) struct IncludedTx {
     schema: &'static str,
-    tx: String,
+    #[serde(serialize_with = "as_text")]
+    tx: TxId,
     nonce: u64,
-    fee: String,
+    #[serde(serialize_with = "as_text")]
+    fee: Amount,
     height: u64,
-    result: Option<api::txs::TransactionResult>,
+    result: Option<TransactionResult>,
 }
 
 impl IncludedTx {
-    pub(crate) fn new(schema: &'static str, tx: &SignedTx, inclusion: &Inclusion) -> Self {
-        let (height, result) = (inclusion.height.0, inclusion.result.clone());
-        Self {
-            schema,
-            tx: tx.id.to_string(),
-            nonce: tx.nonce,
-            fee: tx.fee.to_string(),
-            height,
-            result,
-        }
+    pub(crate) fn new(schema: &'static str, tx: &SignedTx, included: &Inclusion) -> Self {
+        let (height, result) = (included.height.0, included.result.clone());
+        Self { schema, tx: tx.id, nonce: tx.nonce, fee: tx.fee, height, result }
     }
 }
 
-/// The JSON document that commands print about an included transaction.
-pub(crate) fn included_tx_document(schema: &str, tx: &SignedTx, included: &Value) -> Value {
-    json!({
-        "schema": schema, "tx": tx.id.to_string(), "nonce": tx.nonce,
-        "fee": tx.fee.to_string(), "height": included["height"], "result": included["result"],
-    })
+#[derive(Serialize)]
+struct IncludedPayment<'a> {
+    #[serde(flatten)]
+    payment: &'a Payment,
+    height: u64,
 }
 
 /// Requests funds from the faucet of a local chain and waits for the transfer.
 pub(crate) fn faucet(context: &Context, args: &FaucetArgs) -> Result<Exit> {
     let node = context.node_client()?;
     let address = address_of(&node, args.account.as_deref())?;
-    let mut response =
-        node.api.post_json("/v1/faucet", &json!({"address": address.to_string()}))?;
-    let id = text(&response, "id").parse().map_err(|_| {
-        Problem::new(ErrorCode::ApiBadRequest, "the response of the faucet names no transaction")
-    })?;
-    let included = node.wait_for_inclusion(&id)?;
-    response["schema"] = json!("palisade.faucet/1");
-    response["height"] = included["height"].clone();
-    context.output.document(&response, || {
-        format!(
-            "{} to {address}, included at height {}",
-            format_pal(number(&response, "amount")),
-            number(&included, "height")
-        )
+    let payment = node.transport.faucet(&address)?;
+    let height = node.transport.wait_for_inclusion(&payment.id)?.height.0;
+    context.output.document(&IncludedPayment { payment: &payment, height }, || {
+        format!("{} to {address}, included at height {height}", format_pal(payment.amount.0))
     });
     Ok(Exit::Ok)
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::tx::TxKind;
+    use protocol::units::Height;
+
     use super::*;
 
     #[test]
     fn failed_transfers_say_why() {
-        let mut row = json!({
-            "id": "12ab", "height": 7, "kind": "transfer", "from": "pal1a", "to": "pal1b",
-            "amount": "1500000", "error": ErrorCode::TxInsufficientBalance,
-        });
-        let transfer = "7  12ab  transfer  1.5 PAL from pal1a to pal1b";
+        let (id, from, to) = (TxId::ZERO, Address([1; 20]), Address([2; 20]));
+        let mut row = AccountTransaction {
+            id,
+            height: Height(7),
+            index: 0,
+            kind: TxKind::Transfer,
+            from: Some(from),
+            to: Some(to),
+            amount: Some(Amount(1_500_000)),
+            error: Some(ErrorCode::TxInsufficientBalance),
+        };
+        let transfer = format!("7  {id}  transfer  1.5 PAL from {from} to {to}");
         let failed = format!("{transfer}  failed: tx.insufficient_balance");
         assert_eq!(format_tx(&row).trim_start(), failed);
-        for member in ["to", "amount", "error"] {
-            row[member] = Value::Null;
-        }
-        row["kind"] = json!("bond");
-        assert_eq!(format_tx(&row).trim_start(), "7  12ab  bond");
+        (row.kind, row.to, row.amount, row.error) = (TxKind::Bond, None, None, None);
+        assert_eq!(format_tx(&row).trim_start(), format!("7  {id}  bond"));
     }
 }

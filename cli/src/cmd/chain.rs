@@ -1,15 +1,24 @@
 //! `palisade chain …`: prints chain state, parameters, blocks and validators. Other commands also
 //! use [`key_value_lines`] and [`list_lines`] to print API responses as text.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use api::amount::format_pal;
-use api::{ErrorCode, Exit, printable};
+use api::blocks::Block;
+use api::validators::Validator;
+use api::{ErrorCode, Exit, printable, refuse};
 use clap::Subcommand;
+use node::home::Chain;
+use node::problem::from_error;
+use palisade_sdk::faulty_node;
+use protocol::digest::ChainId;
+use protocol::units::Height;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::Context;
-use super::tx::check_id;
-use crate::client::{number, text};
+use crate::client::node_client::NodeClient;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ChainCommand {
@@ -29,61 +38,117 @@ pub(crate) enum ChainCommand {
 
 pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
     let node = context.node_client()?;
-    let value = match command {
-        ChainCommand::Show => node.api.get("/v1/chain")?,
-        ChainCommand::Params => node.api.get("/v1/chain/params")?,
-        ChainCommand::Block { block: Some(block) } => {
-            if block.parse::<u64>().is_err() {
-                check_id(block, ErrorCode::BlockUnknown)?;
+    let output = context.output;
+    match command {
+        ChainCommand::Show => {
+            let chain = node.transport.chain()?;
+            local_chain(&node, chain.chain_id)?;
+            output.document(&chain, || key_value_lines(&chain));
+        }
+        ChainCommand::Params => {
+            let found = node.transport.params()?;
+            if let Some(chain) = local_chain(&node, node.status()?.chain_id)? {
+                check_params(&found.params, &chain)?;
             }
-            node.api.get(&format!("/v1/blocks/{block}"))?
+            output.document(&found, || key_value_lines(&found));
         }
-        ChainCommand::Block { block: None } => {
-            let height = number(&node.api.status()?, "height");
-            node.api.get(&format!("/v1/blocks/{height}"))?
+        ChainCommand::Block { block } => {
+            let block = checked_block(context, &node, block.as_deref())?;
+            output.document(&block, || key_value_lines(&block));
         }
-        ChainCommand::Validators => node.api.get("/v1/validators")?,
-    };
-    context.output.document(&value, || match command {
-        ChainCommand::Validators => format_validators(&value),
-        _ => key_value_lines(&value),
-    });
+        ChainCommand::Validators => {
+            let list = node.transport.validators()?;
+            output.document(&list, || list_lines(&list.validators, validator_line));
+        }
+    }
     Ok(Exit::Ok)
 }
 
-/// Formats a JSON object as lines of `key value`.
-pub(crate) fn key_value_lines(value: &Value) -> String {
-    let members = value.as_object().into_iter().flatten().filter(|(key, _)| *key != "schema");
-    let lines = members.map(|(key, value)| match value {
-        Value::String(text) => format!("{key:<16} {}", printable(text)),
-        Value::Object(_) => {
-            let inner = key_value_lines(value);
-            let inner: Vec<String> = inner.lines().map(|line| format!("  {line}")).collect();
-            format!("{key}\n{}", inner.join("\n"))
+/// The chain of the home or the testnet, which must be the one that the node says it is on. `None`
+/// if there is no local genesis file.
+fn local_chain(node: &NodeClient, theirs: ChainId) -> Result<Option<Chain>> {
+    match node.chain() {
+        Ok(chain) if chain.id == theirs => Ok(Some(chain)),
+        Ok(Chain { id, .. }) => {
+            refuse!(
+                ErrorCode::ChainOther,
+                "the node is on chain {theirs}, this command is for {id}"
+            )
         }
-        other => format!("{key:<16} {}", printable(&other.to_string())),
-    });
-    lines.collect::<Vec<_>>().join("\n")
+        Err(error) if from_error(&error).code == ErrorCode::HomeMissing => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
-/// Formats the array at a key as text, a line for each item; `none` if it is empty.
-pub(crate) fn list_lines(value: &Value, key: &str, line: impl Fn(&Value) -> String) -> String {
-    let items = value[key].as_array().into_iter().flatten();
-    let lines: Vec<String> = items.map(line).collect();
-    if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
+/// Fails unless the node's parameters are those of the genesis file.
+fn check_params(found: &BTreeMap<String, u64>, chain: &Chain) -> Result<()> {
+    let entries = chain.genesis.params.entries().into_iter();
+    let ours: BTreeMap<String, u64> =
+        entries.map(|(name, value)| (name.to_owned(), value)).collect();
+    match ours.keys().chain(found.keys()).find(|name| ours.get(*name) != found.get(*name)) {
+        Some(name) => {
+            Err(faulty_node(format!("the node's parameter {name} is not as in the genesis")).into())
+        }
+        None => Ok(()),
+    }
 }
 
-fn format_validators(value: &Value) -> String {
-    let rows = value["validators"].as_array().into_iter().flatten();
-    rows.map(|row| {
-        format!(
-            "{:<12} {:<11} {:>14} {}",
-            printable(text(row, "moniker")),
-            text(row, "state"),
-            format_pal(number(row, "stake")),
-            text(row, "id")
-        )
-    })
-    .collect::<Vec<_>>()
-    .join("\n")
+/// Fetches a block by height or id, or the newest. Its ids are computed from its encoding, and with
+/// a local genesis its commit certificate is verified. A node that is syncing or has pruned blocks
+/// may lack the proof; that is reported on stderr. `round` and `signers` are the node's word.
+fn checked_block(context: &Context, node: &NodeClient, wanted: Option<&str>) -> Result<Block> {
+    let block = match wanted.map(|text| (text, text.parse())) {
+        Some((_, Ok(height))) => node.transport.block(Height(height))?,
+        Some((id, Err(_))) => node.transport.block_by_id(id)?,
+        None => node.transport.block(node.status()?.height)?,
+    };
+    let chain_id = node.status()?.chain_id;
+    let chain = local_chain(node, chain_id)?;
+    let contents = node.transport.block_contents(&block, &chain_id)?;
+    if let Some(chain) = chain
+        && let Err(problem) = node.client(&chain).check_certified(&contents)
+    {
+        if matches!(problem.code, ErrorCode::ReceiptFalse | ErrorCode::ApiBadRequest) {
+            return Err(problem.into());
+        }
+        let warning = "warning: the node gives no proof that this block was committed";
+        context.output.progress(&format!("{warning}: {}", problem.code));
+    }
+    Ok(block)
+}
+
+/// Formats the members of a document as lines of `key value`, with control characters escaped.
+pub(crate) fn key_value_lines(document: &impl Serialize) -> String {
+    fn lines(value: &Value) -> Vec<String> {
+        let members = value.as_object().into_iter().flatten().filter(|(key, _)| *key != "schema");
+        let member_lines = |(key, value): (&String, &Value)| {
+            let key = printable(key);
+            match value {
+                Value::String(text) => vec![format!("{key:<16} {}", printable(text))],
+                Value::Object(_) => {
+                    let inner = lines(value).into_iter().map(|line| format!("  {line}"));
+                    std::iter::once(key).chain(inner).collect()
+                }
+                other => vec![format!("{key:<16} {}", printable(&other.to_string()))],
+            }
+        };
+        members.flat_map(member_lines).collect()
+    }
+    match serde_json::to_value(document) {
+        Ok(value) => lines(&value).join("\n"),
+        Err(error) => format!("cannot print: {error}"),
+    }
+}
+
+/// Formats a list as text, a line for each item; `none` if it is empty.
+pub(crate) fn list_lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String {
+    if items.is_empty() {
+        return "none".to_owned();
+    }
+    items.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+fn validator_line(row: &Validator) -> String {
+    let (moniker, stake) = (printable(&row.moniker), format_pal(row.stake.0));
+    format!("{moniker:<12} {:<11} {stake:>14} {}", row.state, row.id.to_text())
 }

@@ -1,19 +1,14 @@
 //! `palisade doctor`: checks whether a host and its configuration are fit to run a node.
 //!
-//! Each check yields a [`CheckRow`]. The sandbox checks run first, then those in `host`, and
-//! depending on the profile those in `deployment` and `production`. One failed row fails the
-//! command.
-
-mod deployment;
-mod host;
-mod production;
-mod row;
+//! The checks are in [`node::doctor`]. Those of the sandbox run first, then those of the host, and
+//! depending on the profile those of a deployment and of a running validator. One failed check
+//! fails the command.
 
 use anyhow::Result;
 use api::{ErrorCode, Exit, Problem};
 use clap::ValueEnum;
-use row::{CheckRow, Verdict};
-use serde_json::json;
+use node::doctor::{CheckRow, Verdict, deployment, host, production};
+use serde::Serialize;
 
 use super::Context;
 use super::sandbox::sandbox_config;
@@ -42,6 +37,24 @@ pub(crate) enum CheckProfile {
     Production,
 }
 
+#[derive(Serialize)]
+struct Report<'a> {
+    schema: &'static str,
+    ok: bool,
+    tier: String,
+    checks: Vec<ReportRow<'a>>,
+}
+
+#[derive(Serialize)]
+struct ReportRow<'a> {
+    check: &'a str,
+    found: &'a str,
+    needed: &'a str,
+    remedy: &'a str,
+    verdict: &'static str,
+    ok: bool,
+}
+
 /// Runs the checks of the chosen profile on this host and home.
 pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     let (sandbox_config, _dir) = sandbox_config(context)?;
@@ -56,10 +69,16 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         rows.extend(host::rows(&context.home, &config));
         if args.profile >= CheckProfile::Deploy {
             let expected = args.genesis_hash.as_ref();
-            rows.extend(deployment::rows(context, &config, expected, &sandbox_rows));
+            rows.extend(deployment::rows(&context.home, &config, expected, &sandbox_rows));
         }
         if args.profile == CheckProfile::Production {
-            rows.extend(production::rows(&context.node_client()));
+            let node = context.node_client().map_err(|error| error.to_string());
+            let node = node.as_ref().map_err(String::clone);
+            let status =
+                node.clone().and_then(|node| node.status().map_err(|error| error.to_string()));
+            let validators = node
+                .and_then(|node| node.transport.validators().map_err(|error| error.to_string()));
+            rows.extend(production::rows(status, validators));
         }
     }
     let failed: Vec<&str> = rows
@@ -67,10 +86,20 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         .filter(|row| row.verdict == Verdict::Fail)
         .map(|row| row.check.as_str())
         .collect();
-    let checks: Vec<_> = rows.iter().map(CheckRow::to_json).collect();
-    let document = json!({
-        "schema": "palisade.doctor/1", "ok": failed.is_empty(), "tier": tier, "checks": checks,
+    let checks = rows.iter().map(|row| ReportRow {
+        check: &row.check,
+        found: &row.found,
+        needed: &row.needed,
+        remedy: &row.remedy,
+        verdict: row.verdict.name(),
+        ok: row.verdict != Verdict::Fail,
     });
+    let document = Report {
+        schema: "palisade.doctor/1",
+        ok: failed.is_empty(),
+        tier,
+        checks: checks.collect(),
+    };
     context
         .output
         .document(&document, || rows.iter().map(CheckRow::to_text).collect::<Vec<_>>().join("\n"));

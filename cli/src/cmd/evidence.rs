@@ -4,19 +4,18 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use api::amount::format_pal;
+use api::evidence::{Evidence, Slash};
 use api::{ErrorCode, Exit, Problem};
 use clap::Subcommand;
 use protocol::envelope::EnvelopeError;
 use protocol::evidence::{Equivocation, EquivocationError, EvidenceKind};
 use protocol::limits::EVIDENCE_MESSAGE_BYTES_MAX;
 use protocol::tx::{SubmitEvidence, TxBody};
-use serde_json::Value;
 
 use super::Context;
-use super::account::included_tx_document;
+use super::account::IncludedTx;
 use super::chain::{key_value_lines, list_lines};
-use super::tx::{check_id, read_signed_message};
-use crate::client::{number, text};
+use super::tx::read_signed_message;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum EvidenceCommand {
@@ -46,13 +45,12 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
     let node = context.node_client()?;
     match command {
         EvidenceCommand::List => {
-            let value = node.api.get("/v1/evidence")?;
-            context.output.document(&value, || list_lines(&value, "evidence", evidence_line));
+            let list = node.transport.evidence_list()?;
+            context.output.document(&list, || list_lines(&list.evidence, evidence_line));
         }
         EvidenceCommand::Show { id } => {
-            let id = check_id(id, ErrorCode::EvidenceUnknown)?;
-            let value = node.api.get(&format!("/v1/evidence/{id}"))?;
-            context.output.document(&value, || key_value_lines(&value));
+            let item = node.transport.evidence(id)?;
+            context.output.document(&item, || key_value_lines(&item));
         }
         EvidenceCommand::Submit { first, second } => {
             let chain = node.chain()?;
@@ -62,12 +60,16 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
                 read_signed_message(path, max, ErrorCode::EvidenceRejected)
             };
             let (a, b) = (read(first)?, read(second)?);
-            let kind = detect_kind(&a, &b)?;
+            let pair = parse_pair(&a, &b)?;
+            // The files may come from a node, and evidence that the ledger refuses still costs a fee.
+            pair.verify(&chain.id)
+                .map_err(|error| Problem::new(ErrorCode::EvidenceNotContradicting, error))?;
+            let kind = pair.kind();
             let body = TxBody::SubmitEvidence(SubmitEvidence { kind, a, b });
-            let (tx, included) = node.transact(&chain, &signer, |_| Ok(body.clone()))?;
-            let document = included_tx_document("palisade.evidence-submit/1", &tx, &included);
+            let (tx, included) = node.client(&chain).transact(&signer, |_| Ok(body.clone()))?;
+            let document = IncludedTx::new("palisade.evidence-submit/1", &tx, &included);
             context.output.document(&document, || {
-                format!("{} included at height {}", kind.name(), number(&included, "height"))
+                format!("{} included at height {}", kind.name(), included.height)
             });
         }
     }
@@ -77,35 +79,24 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
 /// Runs `palisade slash list`.
 pub(crate) fn slashes(context: &Context, command: &SlashCommand) -> Result<Exit> {
     let SlashCommand::List = command;
-    let value = context.node_client()?.api.get("/v1/slashes")?;
-    context.output.document(&value, || {
-        list_lines(&value, "slashes", |row| {
-            let amount = format_pal(number(row, "amount"));
-            format!(
-                "{:>8} {:<16} {amount:>14} {}",
-                number(row, "height"),
-                text(row, "offence"),
-                text(row, "validator")
-            )
-        })
-    });
+    let list = context.node_client()?.transport.slashes()?;
+    context.output.document(&list, || list_lines(&list.slashes, slash_line));
     Ok(Exit::Ok)
 }
 
-fn evidence_line(row: &Value) -> String {
-    format!(
-        "{:>8} {:<16} {} {}",
-        number(row, "height"),
-        text(row, "kind"),
-        text(row, "validator"),
-        text(row, "id")
-    )
+fn slash_line(row: &Slash) -> String {
+    let (amount, validator) = (format_pal(row.amount.0), row.validator.to_text());
+    format!("{:>8} {:<16} {amount:>14} {validator}", row.height.0, row.offence)
 }
 
-/// Determines whether two messages are a double vote or a double proposal. They are parsed as votes
+fn evidence_line(row: &Evidence) -> String {
+    format!("{:>8} {:<16} {} {}", row.height.0, row.kind, row.validator.to_text(), row.id)
+}
+
+/// Parses two messages as a double vote or a double proposal. They are parsed as votes
 /// first, and as proposals if their envelopes have another kind. Fails if they are neither.
-fn detect_kind(a: &[u8], b: &[u8]) -> Result<EvidenceKind, Problem> {
-    let check = |kind| Equivocation::parse(kind, a, b).map(|_| kind);
+fn parse_pair(a: &[u8], b: &[u8]) -> Result<Equivocation, Problem> {
+    let check = |kind| Equivocation::parse(kind, a, b);
     check(EvidenceKind::DoubleVote)
         .or_else(|error| match error {
             EquivocationError::Envelope(EnvelopeError::Kind(_)) => {

@@ -1,18 +1,22 @@
 //! `palisade net …` prints peers, bans and firewall rules, and checks the network settings;
 //! `palisade drain` stops the node from taking jobs.
 
+use std::net::IpAddr;
+
 use anyhow::Result;
-use api::{Exit, Problem};
+use api::admin::{Drain, DrainRequest};
+use api::network::{Ban, Peer, PeerList};
+use api::{Exit, Problem, printable};
 use clap::Subcommand;
 use net::{JsonPeerStore, PeerStore as _};
 use node::clock::{rfc3339, unix_millis};
+use node::config::NodeRole;
 use node::firewall::{self, Firewall, ServicePort};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::Context;
 use super::chain::list_lines;
 use crate::admin;
-use crate::client::{number, text};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NetCommand {
@@ -60,47 +64,47 @@ pub(crate) struct DrainArgs {
 
 pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
     match command {
-        NetCommand::Peers => list(context, "peers", |row| {
-            format!(
-                "{:<54} {:<9} {:<9} {:>7} {}",
-                text(row, "peer_id"),
-                text(row, "role"),
-                text(row, "direction"),
-                row["score"],
-                text(row, "state")
-            )
-        }),
-        NetCommand::Bans => list(context, "bans", |row| {
-            format!(
-                "{:<54} until {} {}",
-                text(row, "peer_id"),
-                rfc3339(number(row, "until") / 1_000),
-                text(row, "reason")
-            )
-        }),
+        NetCommand::Peers => print_peers(context, |list| list_lines(&list.peers, peer_line)),
+        NetCommand::Bans => print_peers(context, |list| list_lines(&list.bans, ban_line)),
         NetCommand::Check => check(context),
         NetCommand::Firewall(args) if args.bans => print_banned_addresses(context),
         NetCommand::Firewall(args) => print_firewall(context, args),
     }
 }
 
-/// Prints the array `key` (`peers` or `bans`) of the running node's response to `GET /v1/peers`.
-fn list(context: &Context, key: &str, line: fn(&Value) -> String) -> Result<Exit> {
+fn peer_line(Peer { peer_id, role, direction, score, state, .. }: &Peer) -> String {
+    format!("{:<54} {role:<9} {direction:<9} {score:?} {state}", printable(peer_id))
+}
+
+fn ban_line(Ban { peer_id, until, reason, .. }: &Ban) -> String {
+    format!("{:<54} until {} {}", printable(peer_id), rfc3339(until.0 / 1_000), printable(reason))
+}
+
+/// Prints the running node's response to `GET /v1/peers`; `to_text` selects peers or bans.
+fn print_peers(context: &Context, to_text: fn(&PeerList) -> String) -> Result<Exit> {
     // Prefer the admin API, because anonymous callers see no addresses. If the local admin socket
     // fails, fall back to the public API; if an explicit `--admin-api` fails, report the error.
     let is_remote = context.global.admin_api.is_some();
     let has_socket = context.global.api.is_none() && context.home.admin_socket().exists();
-    let value = match (is_remote || has_socket).then(|| admin::get(context, "/v1/peers")) {
+    let list = match (is_remote || has_socket).then(|| admin::get(context, "/v1/peers")) {
         Some(peers) if is_remote || peers.is_ok() => peers?,
         _ => {
             let node = context.node_client()?;
             // Fails if a different node answers at the address of this home's node.
             node.status()?;
-            node.api.get("/v1/peers")?
+            node.transport.peers()?
         }
     };
-    context.output.document(&value, || list_lines(&value, key, line));
+    context.output.document(&list, || to_text(&list));
     Ok(Exit::Ok)
+}
+
+#[derive(Serialize)]
+struct NetCheck<'a> {
+    schema: &'static str,
+    ok: bool,
+    role: NodeRole,
+    warnings: &'a [&'a str],
 }
 
 fn check(context: &Context) -> Result<Exit> {
@@ -110,12 +114,10 @@ fn check(context: &Context) -> Result<Exit> {
     let chain = context.home.chain().ok();
     let warnings = config.warnings(chain.as_ref().map(|chain| &chain.genesis));
     let role = config.node.role;
-    let document = json!({
-        "schema": "palisade.net-check/1", "ok": true, "role": role, "warnings": warnings,
-    });
+    let document = NetCheck { schema: "palisade.net-check/1", ok: true, role, warnings: &warnings };
     context.output.document(&document, || {
         let lines = warnings.iter().map(|warning| format!("warning: {warning}"));
-        let result = format!("ok: the settings suit a {}", text(&document, "role"));
+        let result = format!("ok: the settings suit a {role:?}").to_lowercase();
         lines.chain([result]).collect::<Vec<_>>().join("\n")
     });
     Ok(Exit::Ok)
@@ -139,17 +141,31 @@ fn print_firewall(context: &Context, args: &FirewallArgs) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+#[derive(Serialize)]
+struct BannedAddresses {
+    schema: &'static str,
+    banned: Vec<BannedAddress>,
+}
+
+#[derive(Serialize)]
+struct BannedAddress {
+    address: IpAddr,
+    /// Unix time in milliseconds.
+    until: u64,
+}
+
 /// Prints the firewall commands that update the banned IP addresses, which are those with several
 /// banned peers (see `net::banned_addresses`). The bans are read from the node's data directory, so
 /// the node need not be running.
 fn print_banned_addresses(context: &Context) -> Result<Exit> {
-    let bans = JsonPeerStore::new(context.home.data_dir()).load_bans();
-    let bans = bans.map_err(|error| Problem::from_storage_error(&error))?;
+    let bans = JsonPeerStore::new(context.home.data_dir())
+        .load_bans()
+        .map_err(|error| Problem::from_storage_error(&error))?;
     let now_ms = unix_millis();
     let banned = net::banned_addresses(&bans, now_ms);
-    let rows: Vec<Value> =
-        banned.iter().map(|(ip, until_ms)| json!({"address": ip, "until": until_ms})).collect();
-    let document = json!({"schema": "palisade.banned-addresses/1", "banned": rows});
+    let rows = banned.iter().map(|(&address, &until)| BannedAddress { address, until });
+    let document =
+        BannedAddresses { schema: "palisade.banned-addresses/1", banned: rows.collect() };
     context.output.document(&document, || firewall::bans::to_text(&banned, now_ms));
     Ok(Exit::Ok)
 }
@@ -157,10 +173,13 @@ fn print_banned_addresses(context: &Context) -> Result<Exit> {
 /// Runs `palisade drain`: the node keeps voting but takes no new jobs, until `--off` is given or
 /// the node restarts. The API calls this operation `quiesce`.
 pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
-    let request = json!({"on": !args.off});
-    let mut value = admin::post(context, None, "/v1/admin/quiesce", &request)?;
-    value["schema"] = json!("palisade.quiesce/1");
-    context.output.document(&value, || {
+    let request = DrainRequest { on: !args.off };
+    let state: Drain = admin::post(context, None, "/v1/admin/quiesce", &request)?;
+    if state.quiet != request.on {
+        let found = if state.quiet { "is still draining" } else { "is not draining" };
+        return Err(admin::false_response(format!("the node answers that it {found}")).into());
+    }
+    context.output.document(&state, || {
         if args.off {
             "the node takes new jobs again"
         } else {

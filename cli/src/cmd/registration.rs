@@ -3,21 +3,22 @@
 //! `palisade genesis` puts it into an entry for a new genesis file.
 
 use anyhow::Result;
+use api::admin::{Registration, RegistrationRequest};
 use api::amount::format_pal;
 use api::{ErrorCode, Problem, refuse};
 use keystore::{KeyRole, file};
+use palisade_sdk::Wallet;
 use protocol::codec::decode_canonical;
+use protocol::genesis::{moniker_is_valid, peer_id_is_valid};
 use protocol::keys::SecretKey;
 use protocol::params::Params;
 use protocol::tx::{HostKeys, RegisterValidator, Registrant};
 use protocol::units::Amount;
 use protocol::vrf::VrfSecretKey;
-use serde_json::json;
 
 use super::Context;
 use crate::admin;
 use crate::client::node_client::decrypt;
-use crate::client::text;
 
 /// The decrypted hot keys of a validator, which are stored on the host of its node. Of the peer
 /// key, only the peer id is kept.
@@ -61,17 +62,26 @@ impl ValidatorKeys {
 }
 
 /// Fetches the registration from the admin API of the running node, if the hot keys are on another
-/// host. The caller sets `self_bond`.
+/// host, and checks it before the operator signs it. The caller sets `self_bond`.
 pub(super) fn fetch(
     context: &Context,
-    operator: &palisade_sdk::Wallet,
+    operator: &Wallet,
     registrant: &Registrant,
 ) -> Result<RegisterValidator> {
-    let path = "/v1/admin/registration";
-    let request = json!({"operator": registrant.operator.to_string(), "nonce": registrant.nonce});
-    let response = admin::post(context, Some(operator), path, &request)?;
-    let bytes = hex::decode(text(&response, "registration"))?;
-    Ok(decode_canonical(&bytes)?)
+    let request =
+        RegistrationRequest { operator: registrant.operator.to_string(), nonce: registrant.nonce };
+    let response: Registration =
+        admin::post(context, Some(operator), "/v1/admin/registration", &request)?;
+    let invalid = |fault: &str| admin::false_response(format!("the node's registration {fault}"));
+    let body: RegisterValidator =
+        decode_canonical(&response.registration).map_err(|_| invalid("is malformed"))?;
+    if !moniker_is_valid(&body.moniker) || !peer_id_is_valid(&body.peer_id) {
+        return Err(invalid("has an invalid moniker or peer id").into());
+    }
+    registrant
+        .check_possession(&body)
+        .map_err(|_| invalid("does not prove its keys for this chain, operator and nonce"))?;
+    Ok(body)
 }
 
 /// Rejects an initial stake below the minimum of the chain. The hint suggests running `command`

@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use api::{ErrorCode, Exit, Problem, refuse};
-use serde_json::{Value, json};
+use api::status::{Check, Liveness, Readiness, Status, StatusSchema};
+use api::{ErrorCode, Exit, Problem, printable, refuse};
+use node::run::HaltFile;
+use palisade_sdk::{faulty_node, parse_response};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::Context;
 use crate::client::node_client::NodeClient;
-use crate::client::{number, text};
+
 use crate::output::Format;
 
 /// Interval between status requests with `--watch`.
@@ -46,23 +50,29 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     if args.watch {
         return watch(context, &node, args);
     }
-    let status = node.api.status()?;
+    let status = node.status()?;
     context.output.document(&status, || format_status(&status, args.why));
-    let can_earn = status["can_earn"].as_bool() == Some(true);
-    Ok(match args.check && !can_earn {
-        true => context.output.problem(&first_failing_check(&status)),
+    Ok(match args.check && !status.can_earn {
+        true => context.output.problem(&first_failing_check(status.reason, &status.checks)),
         false => Exit::Ok,
     })
 }
 
-/// Converts the first failing check, whose code is in the field `reason`, to an error.
-fn first_failing_check(status: &Value) -> Problem {
-    let code = text(status, "reason");
-    let checks = status["checks"].as_array();
-    let failing =
-        checks.into_iter().flatten().find(|row| row["code"] == code && row["ok"] == false);
-    let detail = failing.map_or_else(String::new, |row| text(row, "detail").to_owned());
-    Problem::new(ErrorCode::parse(code), detail).exit(Exit::CheckFailed)
+/// Converts the first failing check, whose code is `reason`, to an error.
+fn first_failing_check(reason: Option<ErrorCode>, checks: &[Check]) -> Problem {
+    let failing = checks.iter().find(|check| !check.ok && check.code == reason);
+    let problem = match reason {
+        Some(code) => Problem::new(code, failing.map_or("", |check| &check.detail)),
+        None => faulty_node("the node cannot earn, and names no reason"),
+    };
+    problem.exit(Exit::CheckFailed)
+}
+
+#[derive(Serialize)]
+struct Halted<'a> {
+    schema: StatusSchema,
+    can_earn: bool,
+    halted: &'a HaltFile,
 }
 
 /// Prints the halt reason and returns the exit code if the node of this home has halted and has
@@ -71,47 +81,34 @@ fn print_halt(context: &Context) -> Option<Exit> {
     if context.global.api.is_some() {
         return None;
     }
-    let file = std::fs::read_to_string(context.home.halt_file()).ok()?;
-    let halt: Value = serde_json::from_str(&file).ok()?;
-    let document = json!({"schema": "palisade.status/1", "can_earn": false, "halted": halt});
-    context.output.document(&document, || {
-        format!(
-            "halted: {} (exit {}, height {})",
-            text(&halt, "reason"),
-            halt["code"],
-            halt["height"]
-        )
-    });
+    let halt = HaltFile::read(&context.home)?;
+    context.output.document(
+        &Halted { schema: StatusSchema, can_earn: false, halted: &halt },
+        || {
+            let height = halt.height.map_or_else(|| "null".to_owned(), |height| height.to_string());
+            format!("halted: {} (exit {}, height {height})", printable(&halt.reason), halt.code)
+        },
+    );
     Some(Exit::Unavailable)
 }
 
 /// Formats the status as text; `with_checks` adds every failing check and its remedy.
-fn format_status(status: &Value, with_checks: bool) -> String {
-    let can_earn = status["can_earn"].as_bool() == Some(true);
+fn format_status(status: &Status, with_checks: bool) -> String {
+    let validator = status.validator.map_or_else(|| "no validator".to_owned(), |id| id.to_text());
     let mut lines = vec![
-        match (can_earn, text(status, "reason")) {
+        match (status.can_earn, &status.reason) {
             (true, _) => "can earn".to_owned(),
-            (false, reason) => format!("cannot earn: {reason}"),
+            (false, Some(reason)) => format!("cannot earn: {reason}"),
+            (false, None) => "cannot earn".to_owned(),
         },
-        format!(
-            "height {}  {}  chain {}",
-            number(status, "height"),
-            text(&status["sync"], "state"),
-            text(status, "chain_name")
-        ),
-        format!(
-            "{}  {}  signing {}",
-            text(status, "moniker"),
-            status["validator"].as_str().unwrap_or("no validator"),
-            status["signing"]
-        ),
+        format!("height {}  {}  chain {}", status.height, status.sync.name(), status.chain_name),
+        format!("{}  {validator}  signing {}", status.moniker, status.signing),
     ];
-    let checks = status["checks"].as_array().into_iter().flatten();
-    for check in checks.filter(|check| with_checks && check["ok"].as_bool() != Some(true)) {
-        lines.push(format!("- {}: {}", text(check, "check"), text(check, "detail")));
-        lines.push(format!("  fix: {}", text(check, "fix")));
+    for check in status.checks.iter().filter(|check| with_checks && !check.ok) {
+        lines.push(format!("- {}: {}", check.check, check.detail));
+        lines.extend(check.fix.iter().map(|fix| format!("  fix: {fix}")));
     }
-    lines.join("\n")
+    lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
 }
 
 fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit> {
@@ -120,63 +117,88 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
     }
     let mut last_height = None;
     loop {
-        let status = node.api.status()?;
-        let height = number(&status, "height");
-        if last_height != Some(height) {
+        let status = node.status()?;
+
+        if last_height != Some(status.height) {
             context.output.event(&status, &format_status(&status, args.why));
-            last_height = Some(height);
+            last_height = Some(status.height);
         }
         std::thread::sleep(WATCH_INTERVAL);
     }
 }
 
+#[derive(Serialize)]
+struct Health<T> {
+    schema: &'static str,
+    ok: bool,
+    answer: T,
+}
+
 /// Checks liveness or readiness; the exit code is the result.
 pub(crate) fn health(context: &Context, args: &HealthArgs) -> Result<Exit> {
-    let path = if args.live { "/livez" } else { "/readyz" };
+    match args.live {
+        true => probe(context, "/livez", |answer: &Liveness| (answer.ok, &answer.failing)),
+        false => probe(context, "/readyz", |answer: &Readiness| (answer.ok, &answer.failing)),
+    }
+}
+
+/// Requests a health route. `verdict` returns the members `ok` and `failing` of its response.
+fn probe<T: Serialize + DeserializeOwned>(
+    context: &Context,
+    path: &str,
+    verdict: fn(&T) -> (bool, &[String]),
+) -> Result<Exit> {
     let node = context.node_client()?;
-    let (status, body) = node.api.get_any_status(path)?;
+    let (status, body) = node.transport.get_any_status(path)?;
     // This call fails if the node at the address belongs to another home.
     node.status()?;
-    let body: Value = serde_json::from_slice(&body).unwrap_or(Value::Null);
-    let document = json!({"schema": "palisade.health/1", "ok": status == 200, "answer": body});
-    if status != 200 {
-        // The first failing check determines the hint, but the exit code is always `Unavailable`.
-        // The checks of `/livez` have no codes of their own.
-        let check = body["failing"][0].as_str();
-        let check = check.map(|name| format!("check.{name}"));
-        let code = check.and_then(|code| ErrorCode::find(&code));
-        return Err(Problem::new(
-            code.unwrap_or(ErrorCode::ApiOverloaded),
-            format!("{path} responded with status {status}: {body}"),
-        )
-        .exit(Exit::Unavailable)
-        .into());
-    }
-    context.output.document(&document, || "ok".to_owned());
-    Ok(Exit::Ok)
+    // These routes send the same document with every status.
+    let first_failing = match parse_response::<T>(200, &body, node.transport.url()) {
+        Ok(answer) if status == 200 && verdict(&answer).0 => {
+            let document = Health { schema: "palisade.health/1", ok: true, answer };
+            context.output.document(&document, || "ok".to_owned());
+            return Ok(Exit::Ok);
+        }
+        Ok(answer) => verdict(&answer).1.first().cloned(),
+        Err(problem) if status == 200 => return Err(problem.into()),
+        Err(_) => None,
+    };
+    // The first failing check determines the hint, but the exit code is always `Unavailable`. The
+    // checks of `/livez` have no codes of their own.
+    let code = first_failing.and_then(|name| ErrorCode::find(&format!("check.{name}")));
+    let body = printable(&String::from_utf8_lossy(&body));
+    let detail = format!("{path} responded with status {status}: {body}");
+    let problem = Problem::new(code.unwrap_or(ErrorCode::ApiOverloaded), detail);
+    Err(problem.exit(Exit::Unavailable).into())
 }
 
 #[cfg(test)]
 mod tests {
+    use api::status::CheckScope;
+
     use super::*;
 
     /// Goal: the error on stderr has the code of the failing check.
     #[test]
     fn the_first_failing_check_becomes_the_error() {
-        let status = json!({
-            "can_earn": false, "reason": ErrorCode::CheckQuiesce, "checks": [
-                {"check": "keys", "ok": true, "code": null, "detail": "found"},
-                {"check": "quiesce", "ok": false, "code": "check.quiesce", "detail": "drained"},
-            ],
-        });
-        let problem = first_failing_check(&status);
+        let check = |name: &str, code: Option<ErrorCode>, detail: &str| Check {
+            check: name.to_owned(),
+            scope: CheckScope::Seats,
+            ok: code.is_none(),
+            code,
+            detail: detail.to_owned(),
+            fix: None,
+        };
+        let reason = Some(ErrorCode::CheckQuiesce);
+        let checks = [check("keys", None, "found"), check("quiesce", reason, "drained")];
+        let problem = first_failing_check(reason, &checks);
         assert_eq!((problem.code, problem.exit_code), (ErrorCode::CheckQuiesce, 8));
         assert_eq!(
             (problem.detail.as_str(), problem.hint.as_str()),
             ("drained", "palisade drain --off")
         );
         // A node of another release can have checks that this one does not know.
-        let unknown = first_failing_check(&json!({"can_earn": false, "reason": "check.new"}));
+        let unknown = first_failing_check(Some(ErrorCode::parse("check.new")), &[]);
         assert_eq!((unknown.code.as_str(), unknown.exit_code), ("check.new", 8));
     }
 }

@@ -4,25 +4,26 @@ mod rotate;
 
 use anyhow::Result;
 use api::amount::{format_pal, parse_amount};
+use api::status::{Status, SyncStatus};
+use api::validators::{Unbonding, Validator, ValidatorState, ValidatorStateDetail};
 use api::{ErrorCode, Exit, Problem, refuse};
 use clap::Subcommand;
 use keystore::{KeyRole, file};
 use node::home::Chain;
 use node::keys::rotation;
-use protocol::digest::{BlockId, ValidatorId};
-use protocol::keys::Signature;
-use protocol::tx::{Bond, Heartbeat, Registrant, TxBody, Unbond};
+use node::problem::from_error;
+use palisade_sdk::Wallet;
+use protocol::digest::{Address, ValidatorId};
+use protocol::tx::{Bond, Registrant, TxBody, Unbond};
 use protocol::units::{Amount, Height};
-use protocol::vrf::VrfProof;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::Context;
-use super::account::included_tx_document;
+use super::account::IncludedTx;
 use super::chain::key_value_lines;
 use super::registration::{self, ValidatorKeys, check_self_bond};
 use crate::admin;
 use crate::client::node_client::NodeClient;
-use crate::client::{number, text};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ValidatorCommand {
@@ -71,50 +72,53 @@ pub(crate) enum ValidatorCommand {
 pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit> {
     let node = context.node_client()?;
     match command {
-        ValidatorCommand::Status { id } => return status(context, &node, id.as_deref()),
+        ValidatorCommand::Status { id } => status(context, &node, id.as_deref()),
         ValidatorCommand::Join { self_bond, moniker, yes } => {
-            return join(context, &node, *self_bond, moniker.as_deref(), *yes);
+            join(context, &node, *self_bond, moniker.as_deref(), *yes)
         }
-        ValidatorCommand::Rotate { role } => return rotate::run(context, &node, role.as_deref()),
-        // The other commands each send one transaction, signed with the operator key.
-        ValidatorCommand::Bond { .. }
-        | ValidatorCommand::Unbond { .. }
-        | ValidatorCommand::Unjail => {}
+        ValidatorCommand::Rotate { role } => rotate::run(context, &node, role.as_deref()),
+        ValidatorCommand::Bond { amount } => send_as_operator(context, &node, |operator| {
+            let validators = node.transport.validators()?.validators;
+            context.output.progress(&describe_share(&validators, operator.address(), *amount));
+            Ok(TxBody::Bond(Bond { amount: Amount(*amount) }))
+        }),
+        ValidatorCommand::Unbond { amount } => send_as_operator(context, &node, |_| {
+            Ok(TxBody::Unbond(Unbond { amount: Amount(*amount) }))
+        }),
+        ValidatorCommand::Unjail => send_as_operator(context, &node, |operator| {
+            // The node's signatures of a recent block prove to the ledger that it is running.
+            let heartbeat: api::admin::Heartbeat = admin::post(
+                context,
+                Some(operator),
+                "/v1/admin/heartbeat",
+                &serde_json::Map::new(),
+            )?;
+            Ok(TxBody::Unjail(heartbeat.into()))
+        }),
     }
+}
+
+/// Sends one transaction that is signed with the operator key, and waits until it is included.
+fn send_as_operator(
+    context: &Context,
+    node: &NodeClient,
+    body: impl FnOnce(&Wallet) -> Result<TxBody>,
+) -> Result<Exit> {
     let chain = node.chain()?;
     let operator = node.signer(&chain, KeyRole::Operator)?;
-    if let ValidatorCommand::Bond { amount } = command {
-        let address = operator.key.public().address().to_string();
-        let share = describe_share(&fetch_validators(&node)?, &address, *amount);
-        context.output.progress(&share);
-    }
-    let body = match command {
-        ValidatorCommand::Bond { amount } => TxBody::Bond(Bond { amount: Amount(*amount) }),
-        ValidatorCommand::Unbond { amount } => TxBody::Unbond(Unbond { amount: Amount(*amount) }),
-        _ => unjail_body(context, &operator)?,
-    };
-    let kind = body.kind().name();
-    let (tx, included) = node.transact(&chain, &operator, |_| Ok(body.clone()))?;
-    let document = included_tx_document("palisade.validator/1", &tx, &included);
-    context.output.document(&document, || {
-        format!("{kind} included at height {}", number(&included, "height"))
+    let body = body(&operator)?;
+    let (tx, included) = node.client(&chain).transact(&operator, |_| Ok(body.clone()))?;
+    context.output.document(&IncludedTx::new("palisade.validator/1", &tx, &included), || {
+        format!("{} included at height {}", body.kind().name(), included.height)
     });
     Ok(Exit::Ok)
 }
 
-/// Creates an `Unjail` transaction with a [`Heartbeat`]: the node's signatures of a recent block,
-/// which prove that it is running.
-fn unjail_body(context: &Context, operator: &palisade_sdk::Wallet) -> Result<TxBody> {
-    let response = admin::post(context, Some(operator), "/v1/admin/heartbeat", &json!({}))?;
-    let bytes = |key: &str| hex::decode(text(&response, key));
-    let signature = |key: &str| -> Result<Signature> { Ok(Signature::from_slice(&bytes(key)?)?) };
-    Ok(TxBody::Unjail(Heartbeat {
-        height: Height(number(&response, "height")),
-        block: BlockId(text(&response, "block").parse()?),
-        consensus: signature("consensus")?,
-        session: signature("session")?,
-        vrf: VrfProof(bytes("vrf")?.as_slice().try_into()?),
-    }))
+#[derive(Serialize)]
+struct Joined {
+    #[serde(flatten)]
+    tx: IncludedTx,
+    validator: String,
 }
 
 /// Registers the node as a validator. The registration is created from the keys of this home, or
@@ -127,60 +131,48 @@ fn join(
     yes: bool,
 ) -> Result<Exit> {
     let chain = node.chain()?;
-    let status = node.api.status()?;
-    if text(&status["sync"], "state") != "synced" {
-        refuse!(ErrorCode::CheckSync, "the node is {}", text(&status["sync"], "state"));
+    let sync = node.status()?.sync;
+    if !matches!(sync, SyncStatus::Synced { .. }) {
+        refuse!(ErrorCode::CheckSync, "the node is {}", sync.name());
     }
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
     let operator = node.signer(&chain, KeyRole::Operator)?;
     let configured_moniker =
         context.home.load_config(context.global.config.as_deref())?.config.node.moniker;
-    let address = operator.key.public().address().to_string();
-    let share = describe_share(&fetch_validators(node)?, &address, self_bond);
-    context.output.progress(&share);
+    let validators = node.transport.validators()?.validators;
+    context.output.progress(&describe_share(&validators, operator.address(), self_bond));
     confirm_risks(context, &chain, self_bond, yes)?;
     let keys = ValidatorKeys::find(context)?;
     // The validator's id and the proofs of possession depend on the nonce, which `transact` picks.
-    let mut id = None;
-    let (tx, included) = node.transact(&chain, &operator, |nonce| {
-        let registrant =
-            Registrant { chain: chain.id, operator: operator.key.public().address(), nonce };
-        id = Some(ValidatorId::derive(&chain.id, &registrant.operator, nonce));
+    let (tx, included) = node.client(&chain).transact(&operator, |nonce| {
+        let registrant = Registrant { chain: chain.id, operator: operator.address(), nonce };
         let mut body = match &keys {
             Some(keys) => keys.register(&registrant, &configured_moniker, self_bond),
-            None => registration::fetch(context, &operator, &registrant)?,
+            None => registration::fetch(context, &operator, &registrant)
+                .map_err(|error| from_error(&error))?,
         };
         body.moniker = moniker.map_or(body.moniker, str::to_owned);
         body.self_bond = Amount(self_bond);
         Ok(TxBody::RegisterValidator(body))
     })?;
-    let mut document = included_tx_document("palisade.validator-join/1", &tx, &included);
-    document["validator"] = json!(id.map(|id| id.to_text()));
-    context.output.document(&document, || {
-        format!(
-            "{} registered at height {}\nnext: palisade validator status",
-            text(&document, "validator"),
-            number(&included, "height")
-        )
+    let id = ValidatorId::derive(&chain.id, &operator.address(), tx.nonce).to_text();
+    let tx = IncludedTx::new("palisade.validator-join/1", &tx, &included);
+    context.output.document(&Joined { tx, validator: id.clone() }, || {
+        format!("{id} registered at height {}\nnext: palisade validator status", included.height)
     });
     Ok(Exit::Ok)
-}
-
-fn fetch_validators(node: &NodeClient) -> Result<Vec<Value>> {
-    let list = node.api.get("/v1/validators")?;
-    Ok(list["validators"].as_array().cloned().unwrap_or_default())
 }
 
 /// Describes the share of the voting power that an operator's validator would have after adding
 /// `bond`. Adds a warning at 25 % or more: blocks need more than two thirds of the power, so an
 /// outage of such a validator leaves little margin.
-fn describe_share(validators: &[Value], operator: &str, bond: u64) -> String {
+fn describe_share(validators: &[Validator], operator: Address, bond: u64) -> String {
     let (mut own, mut others) = (u128::from(bond), 0_u128);
     for row in validators {
-        if text(row, "operator") == operator {
-            own += u128::from(number(row, "stake"));
-        } else if text(row, "state") == "active" {
-            others += u128::from(number(row, "active_stake"));
+        if row.operator == operator {
+            own += u128::from(row.stake.0);
+        } else if row.state == ValidatorState::Active {
+            others += u128::from(row.active_stake.0);
         }
     }
     let percent = own * 100 / (own + others).max(1);
@@ -220,72 +212,81 @@ fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) ->
     Ok(())
 }
 
+#[derive(Serialize)]
+struct ValidatorStatus<'a> {
+    schema: &'static str,
+    #[serde(flatten)]
+    validator: &'a Validator,
+    unbonding: &'a [Unbonding],
+    next: String,
+}
+
 fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit> {
-    let status = node.api.status()?;
+    let status = node.status()?;
     let id = match id {
         Some(id) => Some(id.to_owned()),
-        None => own_id(context, node, &status)?,
+        None => own_id(context, node, &status)?.map(|id| id.to_text()),
     };
     let Some(id) = id else {
         let text = "this node's keys belong to no validator";
         return Err(Problem::new(ErrorCode::CheckRegistered, text).exit(Exit::NotFound).into());
     };
-    let mut value = node.api.get(&format!("/v1/validators/{id}"))?;
-    value["schema"] = json!("palisade.validator-status/1");
-    value["next"] = json!(next_step(&value, number(&status, "height")));
-    context.output.document(&value, || key_value_lines(&value));
+    let details = node.transport.validator(&id)?;
+    let document = ValidatorStatus {
+        schema: "palisade.validator-status/1",
+        validator: &details.validator,
+        unbonding: &details.unbonding,
+        next: next_step(&details.validator, status.height),
+    };
+    context.output.document(&document, || key_value_lines(&document));
     Ok(Exit::Ok)
 }
 
 /// The id of this home's validator, or of the queried node's if the home has no consensus key.
-fn own_id(context: &Context, node: &NodeClient, status: &Value) -> Result<Option<String>> {
+fn own_id(context: &Context, node: &NodeClient, status: &Status) -> Result<Option<ValidatorId>> {
     let dir = context.home.keys_dir();
     let keys = file::list(&dir)?;
     let Some(current) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
-        return Ok(status["validator"].as_str().map(str::to_owned));
+        return Ok(status.validator);
     };
     // During a key rotation, the chain lists the new key shortly before the node replaces the old
     // key file, so look for both keys.
     let next = rotation::find_next(&dir, KeyRole::Consensus)?;
-    let rows = fetch_validators(node)?;
-    let is_own = |row: &&Value| {
-        let mut keys = std::iter::once(current).chain(&next);
-        keys.any(|key| text(row, "consensus_pk") == key.label.public_key)
+    let is_own = |row: &&Validator| {
+        let listed = row.consensus_pk.to_string();
+        std::iter::once(current).chain(&next).any(|key| key.label.public_key == listed)
     };
-    Ok(rows.iter().find(is_own).map(|row| text(row, "id").to_owned()))
+    Ok(node.transport.validators()?.validators.iter().find(is_own).map(|row| row.id))
 }
 
 /// Tells the operator which command to run next, or which event the validator is waiting for.
 ///
-/// Bonded stake gets voting power only after the node has sent a [`Heartbeat`] for a block of
+/// Bonded stake gets voting power only after the node has sent a heartbeat for a block of
 /// height `active_from` or later, which it does automatically.
-fn next_step(validator: &Value, height: u64) -> String {
-    let jailed_until = number(validator, "jailed_until");
-    let active_from = number(validator, "active_from");
-    let next_keys_from = number(validator, "next_keys_from");
-    let stake = number(validator, "stake");
-    let active_stake = number(validator, "active_stake");
-    let new_stake = format_pal(stake.saturating_sub(active_stake));
-    match text(validator, "state") {
-        "tombstoned" => "none: a tombstoned validator cannot return".to_owned(),
-        "jailed" if jailed_until > height => {
-            let blocks = jailed_until - height;
-            format!("can unjail at height {jailed_until} (in {blocks} blocks)")
+fn next_step(validator: &Validator, height: Height) -> String {
+    use ValidatorState::{Active, Candidate, Jailed, Tombstoned};
+    let Validator { stake, active_stake, active_from, .. } = *validator;
+    let new_stake = format_pal(stake.0.saturating_sub(active_stake.0));
+    let ahead = |at: Option<Height>| at.filter(|at| *at > height);
+    match (validator.state, ahead(validator.jailed_until), ahead(validator.next_keys_from)) {
+        (Tombstoned, ..) => "none: a tombstoned validator cannot return".to_owned(),
+        (Jailed, Some(until), _) => {
+            format!("can unjail at height {until} (in {} blocks)", until.0 - height.0)
         }
-        "jailed" => "palisade validator unjail".to_owned(),
-        _ if text(validator, "detail") == "below_min_bond" => {
+        (Jailed, None, _) => "palisade validator unjail".to_owned(),
+        _ if validator.detail == ValidatorStateDetail::BelowMinBond => {
             "palisade validator bond AMOUNT".to_owned()
         }
-        _ if next_keys_from > height => {
-            format!("keep the node running: its new keys sign from height {next_keys_from} on")
+        (.., Some(from)) => {
+            format!("keep the node running: its new keys sign from height {from} on")
         }
-        "candidate" | "active" if stake > active_stake && active_from > height => {
+        (Candidate | Active, ..) if stake > active_stake && active_from > height => {
             format!("keep the node running: it activates {new_stake} at height {active_from}")
         }
-        "candidate" | "active" if stake > active_stake => {
+        (Candidate | Active, ..) if stake > active_stake => {
             format!("keep the node running and synced: its heartbeat activates {new_stake}")
         }
-        "unbonding" => {
+        (ValidatorState::Unbonding, ..) => {
             "none: the validator has exited, and its stake is paid out after the unbonding period; to \
              return, join from a home with new keys"
                 .to_owned()
@@ -296,39 +297,62 @@ fn next_step(validator: &Value, height: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ValidatorStateDetail::{Activating, Active, BelowMinBond, Gone, Jailed};
+    use protocol::digest::Digest;
+    use protocol::keys::SecretKey;
+    use protocol::vrf::VrfSecretKey;
+
     use super::*;
 
-    fn row(operator: &str, state: &str, stake: u64, active: u64) -> Value {
-        json!({"operator": operator, "state": state, "stake": stake.to_string(),
-            "active_stake": active.to_string(), "active_from": 9})
+    fn row(operator: u8, detail: ValidatorStateDetail, stake: u64, active: u64) -> Validator {
+        let key = SecretKey::from_bytes(&[1; 32]).unwrap().public();
+        Validator {
+            id: ValidatorId(Digest([operator; 32])),
+            moniker: "a".to_owned(),
+            operator: Address([operator; 20]),
+            state: detail.into(),
+            detail,
+            stake: Amount(stake),
+            active_stake: Amount(active),
+            jailed_until: None,
+            jail_cause: None,
+            misses: 0,
+            active_from: Height(9),
+            seat_locked: Amount::ZERO,
+            peer_id: "b".to_owned(),
+            consensus_pk: key,
+            session_pk: key,
+            vrf_pk: VrfSecretKey::from_bytes(&[1; 32]).public(),
+            next_keys_from: None,
+        }
     }
 
     #[test]
     fn a_share_of_a_quarter_or_more_gets_a_warning() {
-        let others = [row("a", "active", 900, 600), row("b", "jailed", 500, 500)];
-        assert_eq!(
-            describe_share(&others, "new", 199),
-            "this validator would hold 24 % of the power"
-        );
-        assert!(describe_share(&others, "new", 200).contains("25 % of the power\nwarning"));
+        let others = [row(1, Active, 900, 600), row(2, Jailed, 500, 500)];
+        let share = |operator: u8, bond| describe_share(&others, Address([operator; 20]), bond);
+        assert_eq!(share(3, 199), "this validator would hold 24 % of the power");
+        assert!(share(3, 200).contains("25 % of the power\nwarning"));
         // The existing stake counts as well, even if it is not active.
-        assert!(describe_share(&others, "b", 100).contains("50 % of the power\nwarning"));
+        assert!(share(2, 100).contains("50 % of the power\nwarning"));
     }
 
     #[test]
     fn the_next_step_depends_on_state_and_stake() {
-        let candidate = row("a", "candidate", 100_000_000, 0);
-        assert!(next_step(&candidate, 5).contains("activates 100 PAL at height 9"));
-        assert!(next_step(&candidate, 9).contains("heartbeat activates 100 PAL"));
-        let topped_up = row("a", "active", 100_000_000, 99_000_000);
-        assert!(next_step(&topped_up, 20).contains("heartbeat activates 1 PAL"));
-        let mut fully_active = row("a", "active", 5, 5);
-        assert_eq!(next_step(&fully_active, 20), "palisade status --check");
-        let mut small = row("a", "candidate", 5, 0);
-        small["detail"] = json!("below_min_bond");
-        assert_eq!(next_step(&small, 20), "palisade validator bond AMOUNT");
-        assert!(next_step(&row("a", "unbonding", 0, 0), 20).contains("new keys"));
-        fully_active["next_keys_from"] = json!(27);
-        assert!(next_step(&fully_active, 20).contains("new keys sign from height 27"));
+        let step = |validator: &Validator, height| next_step(validator, Height(height));
+        let candidate = row(1, Activating, 100_000_000, 0);
+        assert!(step(&candidate, 5).contains("activates 100 PAL at height 9"));
+        assert!(step(&candidate, 9).contains("heartbeat activates 100 PAL"));
+        let topped_up = row(1, Active, 100_000_000, 99_000_000);
+        assert!(step(&topped_up, 20).contains("heartbeat activates 1 PAL"));
+        let mut fully_active = row(1, Active, 5, 5);
+        assert_eq!(step(&fully_active, 20), "palisade status --check");
+        assert_eq!(step(&row(1, BelowMinBond, 5, 0), 20), "palisade validator bond AMOUNT");
+        assert!(step(&row(1, Gone, 0, 0), 20).contains("new keys"));
+        fully_active.next_keys_from = Some(Height(27));
+        assert!(step(&fully_active, 20).contains("new keys sign from height 27"));
+        let jailed = Validator { jailed_until: Some(Height(23)), ..row(1, Jailed, 5, 5) };
+        assert_eq!(step(&jailed, 20), "can unjail at height 23 (in 3 blocks)");
+        assert_eq!(step(&jailed, 23), "palisade validator unjail");
     }
 }

@@ -13,6 +13,7 @@ mod consensus_key_transfer;
 mod container_hardening;
 mod disk_full;
 mod doctor;
+mod false_answers;
 mod firewall;
 mod first_block;
 mod genesis_commands;

@@ -64,18 +64,11 @@ impl Client {
         Ok(status.height)
     }
 
-    /// Downloads the block of this height, and verifies that the chain's validators committed it.
+    /// Verifies that the chain's validators have committed a block.
     ///
     /// # Errors
     /// `receipt.false` if the node's proof does not show that.
-    pub fn certified_block(&self, height: Height) -> Result<Block> {
-        let block = self.transport.canonical_block(height)?;
-        self.check_certified(&block)?;
-        Ok(block)
-    }
-
-    /// Verifies that the chain's validators have committed a block.
-    pub(crate) fn check_certified(&self, block: &Block) -> Result<()> {
+    pub fn check_certified(&self, block: &Block) -> Result<()> {
         let height = block.header.height;
         let header =
             self.transport.block_proof(height)?.verify(&self.genesis).map_err(|error| {

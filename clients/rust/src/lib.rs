@@ -22,7 +22,8 @@ pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx};
 pub use self::receipt::{CheckResult, Demand, JobResult, ReceiptChecks, VerifiedReceipt};
 pub use self::transport::{
-    Options, Progress, StatusCheck, Timeouts, Tls, Transport, is_withheld, optional,
+    Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,
+    parse_response,
 };
 pub use self::wallet::Wallet;
 

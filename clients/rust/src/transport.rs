@@ -25,6 +25,7 @@ use self::known_nodes::KnownNodes;
 pub(crate) use self::readiness::POLL_INTERVAL;
 pub(crate) use self::response::FAULTY_NODE_HINT;
 use self::response::{Response, parse_json, parse_problem, read_body};
+pub use self::response::{faulty_node, parse_response};
 pub use self::trust::Tls;
 use crate::clock::{self, Deadline};
 use crate::{Result, Wallet};

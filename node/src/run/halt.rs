@@ -6,7 +6,7 @@ use std::time::Duration;
 use actors::supervisor::{Fatal, HaltReason};
 use api::{ErrorCode, Exit, Problem};
 use keystore::file::write_private;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use crate::clock;
 use crate::home::Home;
@@ -15,18 +15,43 @@ use crate::home::Home;
 /// `deploy/prometheus/prometheus.yml`, so that the alert `PalisadeHalted` can fire.
 pub(crate) const METRICS_TIME: Duration = Duration::from_secs(45);
 
+/// The content of `run/halt.json`. The members are in alphabetical order, as in other documents.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HaltFile {
+    /// Exit code of the node.
+    pub code: u8,
+    pub detail: String,
+    /// Signed messages that prove the error, in hexadecimal.
+    pub evidence: Vec<String>,
+    pub height: Option<u64>,
+    pub reason: String,
+    pub schema: String,
+    /// Time of the halt, in the format of RFC 3339.
+    pub time: String,
+}
+
+impl HaltFile {
+    /// Reads the file of a node that has halted and has not been started since.
+    pub fn read(home: &Home) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(home.halt_file()).ok()?).ok()
+    }
+}
+
 /// Writes the halt reason to `run/halt.json`, which `palisade status` prints.
 pub(crate) fn write_file(home: &Home, fatal: &Fatal) {
-    let halt = json!({
-        "schema": "palisade.halt/1",
-        "reason": fatal.reason.name(),
-        "detail": fatal.detail,
-        "code": fatal.reason.exit_code(),
-        "height": fatal.height,
-        "evidence": fatal.evidence,
-        "time": clock::rfc3339(clock::unix_seconds()),
-    });
-    if let Err(problem) = write_private(&home.halt_file(), halt.to_string().as_bytes()) {
+    let halt = HaltFile {
+        code: fatal.reason.exit_code(),
+        detail: fatal.detail.clone(),
+        evidence: fatal.evidence.clone(),
+        height: fatal.height,
+        reason: fatal.reason.name().to_owned(),
+        schema: "palisade.halt/1".to_owned(),
+        time: clock::rfc3339(clock::unix_seconds()),
+    };
+    let written = serde_json::to_vec(&halt)
+        .map_err(|error| Problem::new(ErrorCode::Internal, error))
+        .and_then(|bytes| write_private(&home.halt_file(), &bytes));
+    if let Err(problem) = written {
         tracing::error!(detail = %problem.detail, "halt_note_failed");
     }
 }

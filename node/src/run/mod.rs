@@ -21,6 +21,7 @@ mod open;
 mod signals;
 mod sockets;
 
+pub use halt::HaltFile;
 pub use lifecycle::{RunOptions, exit_with_parent, run};
 pub(crate) use log::LogFilter;
 pub use open::parse_degradations;

@@ -5,74 +5,85 @@
 //! keys at the height from which the chain accepts them.
 
 use anyhow::Result;
-use api::Exit;
-use keystore::KeyRole;
+use api::admin::{KeyRole, Rotation, RotationRequest};
+use api::{Exit, Problem};
 use ledger::staking::new_keys_valid_from;
-use node::keys::rotation::ROTATED_ROLES;
-use protocol::keys::Signature;
-use protocol::tx::{NewKey, NewVrfKey, RotateKey, TxBody};
-use protocol::units::Height;
-use protocol::vrf::VrfProof;
-use serde_json::{Value, json};
+use node::problem::from_error;
+use protocol::tx::{NewKey, NewVrfKey, Registrant, RotateKey, TxBody};
+use serde::Serialize;
 
 use crate::admin;
 use crate::client::node_client::NodeClient;
-use crate::client::{number, text};
 use crate::cmd::Context;
-use crate::cmd::account::included_tx_document;
+use crate::cmd::account::IncludedTx;
+
+const ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
+
+#[derive(Serialize)]
+struct Rotated {
+    #[serde(flatten)]
+    tx: IncludedTx,
+    /// First height at which the new keys sign.
+    from: u64,
+}
 
 /// Rotates the key of `role`, or all three keys if it is `None`. An interrupted command can be
 /// repeated, because the node returns the same keys until the rotation is included or expires.
 pub(super) fn run(context: &Context, node: &NodeClient, role: Option<&str>) -> Result<Exit> {
     let chain = node.chain()?;
-    let operator = node.signer(&chain, KeyRole::Operator)?;
-    let address = operator.key.public().address().to_string();
-    let roles: Vec<&str> = match role {
-        Some(role) => vec![role],
-        None => ROTATED_ROLES.map(KeyRole::as_str).to_vec(),
-    };
-    let (tx, included) = node.transact(&chain, &operator, |nonce| {
-        let request = json!({"operator": address, "nonce": nonce, "roles": roles});
-        let prepared = admin::post(context, Some(&operator), "/v1/admin/rotation", &request)?;
-        Ok(TxBody::RotateKey(RotateKey {
-            serial: u32::try_from(number(&prepared, "serial"))?,
-            consensus: new_key(&prepared["consensus"])?,
-            session: new_key(&prepared["session"])?,
-            vrf: new_vrf_key(&prepared["vrf"])?,
-        }))
+    let operator = node.signer(&chain, keystore::KeyRole::Operator)?;
+    let mut roles = ROLES.to_vec();
+    roles.retain(|known| role.is_none_or(|role| role == known.name()));
+    let (tx, included) = node.client(&chain).transact(&operator, |nonce| {
+        let registrant = Registrant { chain: chain.id, operator: operator.address(), nonce };
+        let request = RotationRequest {
+            operator: registrant.operator.to_string(),
+            nonce,
+            roles: roles.clone(),
+        };
+        let prepared = admin::post(context, Some(&operator), "/v1/admin/rotation", &request)
+            .map_err(|error| from_error(&error))?;
+        checked_body(prepared, &roles, &registrant).map(TxBody::RotateKey)
     })?;
-    let height = Height(number(&included, "height"));
-    let valid_from = new_keys_valid_from(height, &chain.genesis.params).0;
-    let mut document = included_tx_document("palisade.validator-rotate/1", &tx, &included);
-    document["from"] = json!(valid_from);
-    context.output.document(&document, || {
+    let from = new_keys_valid_from(included.height, &chain.genesis.params).0;
+    let tx = IncludedTx::new("palisade.validator-rotate/1", &tx, &included);
+    context.output.document(&Rotated { tx, from }, || {
+        let roles: Vec<&str> = roles.iter().map(|role| role.name()).collect();
         format!(
-            "new keys ({}) sign from height {valid_from} on\nnext: keep the node running; it switches keys automatically",
+            "new keys ({}) sign from height {from} on\nnext: keep the node running; it switches keys automatically",
             roles.join(", ")
         )
     });
     Ok(Exit::Ok)
 }
 
-/// Parses a key and its proof from the node's response; `None` if this key is not being rotated.
-fn new_key(value: &Value) -> Result<Option<NewKey>> {
-    if value.is_null() {
-        return Ok(None);
+/// Converts the node's response to a transaction body. It must replace exactly the keys of `roles`,
+/// and prove the possession of each for this transaction.
+fn checked_body(
+    prepared: Rotation,
+    roles: &[KeyRole],
+    registrant: &Registrant,
+) -> Result<RotateKey, Problem> {
+    let new_key = |new: api::admin::NewKey| NewKey { key: new.key, proof: new.proof };
+    let body = RotateKey {
+        serial: prepared.serial,
+        consensus: prepared.consensus.map(new_key),
+        session: prepared.session.map(new_key),
+        vrf: prepared.vrf.map(|new| NewVrfKey { key: new.key, proof: new.proof }),
+    };
+    let proofs = [
+        body.consensus.map(|key| registrant.check_key(&key)),
+        body.session.map(|key| registrant.check_key(&key)),
+        body.vrf.map(|key| registrant.check_vrf_key(&key)),
+    ];
+    for (role, proof) in ROLES.iter().zip(proofs) {
+        let fault = match (roles.contains(role), proof) {
+            (true, Some(Ok(()))) | (false, None) => continue,
+            (true, Some(Err(_))) => "has an invalid proof of possession",
+            (true, None) => "is missing",
+            (false, Some(_)) => "was not requested",
+        };
+        return Err(admin::false_response(format!("the node's new {role} key {fault}")));
     }
-    Ok(Some(NewKey {
-        key: text(value, "key").parse()?,
-        proof: Signature::from_slice(&hex::decode(text(value, "proof"))?)?,
-    }))
-}
-
-/// Like [`new_key`], but for a VRF key.
-fn new_vrf_key(value: &Value) -> Result<Option<NewVrfKey>> {
-    if value.is_null() {
-        return Ok(None);
-    }
-    let proof = hex::decode(text(value, "proof"))?;
-    Ok(Some(NewVrfKey {
-        key: text(value, "key").parse()?,
-        proof: VrfProof(proof.as_slice().try_into()?),
-    }))
+    Ok(body)
 }

@@ -42,6 +42,21 @@ pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     })
 }
 
+/// Parses a response that has not come through a [`Transport`](crate::Transport), with the same
+/// checks: the document if `status` means success, else the problem. Errors call the sender `node`.
+pub fn parse_response<T: DeserializeOwned>(status: u16, body: &[u8], node: &str) -> Result<T> {
+    if (200..300).contains(&status) {
+        parse_json(body)
+    } else {
+        Err(parse_problem(status, body, node))
+    }
+}
+
+/// The error for a response that no correct node sends.
+pub fn faulty_node(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::ApiBadRequest, detail).hint(FAULTY_NODE_HINT)
+}
+
 /// Parses the problem in a response with an error status. Control characters in its texts are
 /// escaped. The exit code is looked up locally by the error code, because a node of another release
 /// may not send one.

@@ -17,7 +17,7 @@ use api::endpoints::{
     ListModels, ListPeers, ListSlashes, ListValidators, PutChunk, PutManifest, RequestFaucet,
     Search, SimulateTransaction, SubmitTransaction,
 };
-use api::evidence::{EvidenceItem, EvidenceList, SlashList};
+use api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use api::id_prefix::IdRange;
 use api::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
 use api::models::{ManifestResult, Model, ModelDetails};
@@ -29,12 +29,15 @@ use api::status::Status;
 use api::txs::{Simulation, Transaction, TransactionId};
 use api::validators::{Duties, ValidatorDetails, ValidatorList};
 use api::{ErrorCode, Problem, refuse};
-use protocol::digest::{Address, Digest, JobId, TxId};
+use protocol::digest::{Address, ChainId, Digest, JobId, TxId, ValidatorId};
+use protocol::evidence::{EvidenceKind, evidence_id};
+use protocol::signed::Signed;
+use protocol::tx::Tx;
 use protocol::units::Height;
 use serde::de::DeserializeOwned;
 
-use super::response::parse_json;
-use super::{BINARY, FAULTY_NODE_HINT, Transport};
+use super::response::{faulty_node, parse_json};
+use super::{BINARY, Transport};
 use crate::Result;
 
 /// Maximum number of pages of a list that are read, so that a node cannot make a list endless.
@@ -85,6 +88,42 @@ impl Transport {
         Ok(block)
     }
 
+    /// `GET /v1/blocks/{id}`, by the id or a prefix of it.
+    pub fn block_by_id(&self, id: &str) -> Result<Block> {
+        let range = IdRange::parse(id, ErrorCode::BlockUnknown)?;
+        let block = self.read::<GetBlock>(id, "")?;
+        require_in("block", id, range, &block.id.0)?;
+        Ok(block)
+    }
+
+    /// Downloads the block that `summary` describes. Fails unless the summary has the block's header
+    /// and the ids that are computed from its contents.
+    pub fn block_contents(
+        &self,
+        summary: &Block,
+        chain: &ChainId,
+    ) -> Result<protocol::block::Block> {
+        let block = self.canonical_block(summary.height)?;
+        let txs = block.body.0.iter().filter_map(|bytes| Signed::<Tx>::from_bytes(bytes).ok());
+        let header = &block.header;
+        let computed = Block {
+            id: header.id(),
+            parent: header.parent,
+            state_root: header.state_root,
+            time_ms: header.time_ms,
+            builder: header.builder,
+            txs: txs.map(|tx| tx.tx_id(chain)).collect(),
+            ..summary.clone()
+        };
+        if computed != *summary {
+            let height = summary.height;
+            return Err(faulty_node(format!(
+                "the node's description of block {height} differs from the block"
+            )));
+        }
+        Ok(block)
+    }
+
     /// `GET /v1/blocks/{height}` in the canonical encoding, which includes the transactions.
     pub(crate) fn canonical_block(&self, height: Height) -> Result<protocol::block::Block> {
         let bytes = self.fetch(&path::<GetBlock>(height, ""), BINARY, self.timeouts().answer)?;
@@ -103,14 +142,20 @@ impl Transport {
         self.read::<ListValidators>("", "")
     }
 
-    /// `GET /v1/validators/{id}`.
+    /// `GET /v1/validators/{id}`, by the id as `palval1…` or in hexadecimal.
     pub fn validator(&self, id: &str) -> Result<ValidatorDetails> {
-        self.read::<GetValidator>(escape(id), "")
+        let id = parse_validator_id(id)?;
+        let details = self.read::<GetValidator>(&id, "")?;
+        require_same("validator", &id, &details.validator.id.to_text())?;
+        Ok(details)
     }
 
     /// `GET /v1/validators/{id}/duties`.
     pub fn duties(&self, id: &str) -> Result<Duties> {
-        self.read::<GetDuties>(escape(id), "")
+        let id = parse_validator_id(id)?;
+        let duties = self.read::<GetDuties>(&id, "")?;
+        require_same("validator", &id, &duties.validator.to_text())?;
+        Ok(duties)
     }
 
     /// `GET /v1/accounts/{address}`.
@@ -252,12 +297,18 @@ impl Transport {
 
     /// `GET /v1/evidence`.
     pub fn evidence_list(&self) -> Result<EvidenceList> {
-        self.read::<ListEvidence>("", "")
+        let list = self.read::<ListEvidence>("", "")?;
+        list.evidence.iter().try_for_each(check_evidence_id)?;
+        Ok(list)
     }
 
     /// `GET /v1/evidence/{id}`.
     pub fn evidence(&self, id: &str) -> Result<EvidenceItem> {
-        self.read::<GetEvidence>(escape(id), "")
+        let range = IdRange::parse(id, ErrorCode::EvidenceUnknown)?;
+        let item = self.read::<GetEvidence>(id, "")?;
+        require_in("piece of evidence", id, range, &item.evidence.id.0)?;
+        check_evidence_id(&item.evidence)?;
+        Ok(item)
     }
 
     /// `GET /v1/slashes`.
@@ -299,6 +350,29 @@ fn path<E: Endpoint>(parameter: impl Display, query: &str) -> String {
     }
 }
 
+/// Converts either form of a validator's id to the form `palval1…`.
+fn parse_validator_id(text: &str) -> Result<String> {
+    let id = ValidatorId::from_text(text).ok().or_else(|| text.parse().ok());
+    id.map(|id| id.to_text()).ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, text))
+}
+
+/// Fails unless the id is that of the described offence. Without the round it cannot be computed.
+fn check_evidence_id(evidence: &Evidence) -> Result<()> {
+    let kind = match evidence.kind {
+        api::evidence::EvidenceKind::DoubleVote => EvidenceKind::DoubleVote,
+        api::evidence::EvidenceKind::DoubleProposal => EvidenceKind::DoubleProposal,
+    };
+    let computed =
+        evidence.round.map(|round| evidence_id(kind, &evidence.validator, evidence.height, round));
+    if computed.is_some_and(|id| id != evidence.id) {
+        return Err(faulty_node(format!(
+            "the node describes another offence than that of evidence {}",
+            evidence.id
+        )));
+    }
+    Ok(())
+}
+
 fn require_same<T: PartialEq + Display>(subject: &str, asked: T, answered: T) -> Result<()> {
     if asked == answered { Ok(()) } else { Err(other_subject(subject, asked, answered)) }
 }
@@ -308,8 +382,7 @@ fn require_in(subject: &str, prefix: &str, range: IdRange, answered: &Digest) ->
 }
 
 fn other_subject(subject: &str, asked: impl Display, answered: impl Display) -> Problem {
-    let text = format!("the node returned a different {subject} for {asked}: {answered}");
-    Problem::new(ErrorCode::ApiBadRequest, text).hint(FAULTY_NODE_HINT)
+    faulty_node(format!("the node returned a different {subject} for {asked}: {answered}"))
 }
 
 /// Percent-encodes a text, so that it stays one segment of a path or one value of a query.

@@ -6,9 +6,6 @@ use std::sync::Arc;
 
 use api::Problem;
 use keystore::{KeyRole, file};
-use node::clock;
-use node::config::{Config, NodeRole};
-use node::home::Chain;
 use protocol::digest::ChainId;
 use protocol::units::TimeMs;
 use storage::file_system::OsFileSystem;
@@ -16,23 +13,24 @@ use storage::home::{HomeError, HomeLock};
 use storage::sign::export::StoppedSignState;
 use storage::sign::slot::SignerIdentity;
 
-use super::host;
-use super::row::{CheckRow, Verdict};
-use crate::cmd::Context;
+use super::{CheckRow, Verdict, host};
+use crate::clock;
+use crate::config::{Config, NodeRole};
+use crate::home::{Chain, Home};
 
 /// All rows of the checklist. `expected_chain` comes from `--genesis-hash`, and `sandbox` holds the
 /// results of the sandbox checks.
-pub(super) fn rows(
-    context: &Context,
+pub fn rows(
+    home: &Home,
     config: &Config,
     expected_chain: Option<&ChainId>,
     sandbox: &[CheckRow],
 ) -> Vec<CheckRow> {
-    let chain = context.home.chain();
+    let chain = home.chain();
     let is_validator = config.node.role == NodeRole::Validator;
     let mut rows = vec![genesis(&chain, expected_chain)];
     match &chain {
-        Ok(chain) => rows.push(keys(context, chain, is_validator)),
+        Ok(chain) => rows.push(keys(home, chain, is_validator)),
         Err(_) => rows.push(CheckRow::new(
             "D2 keys",
             Verdict::Fail,
@@ -41,12 +39,12 @@ pub(super) fn rows(
         )),
     }
     if let (Ok(chain), true) = (&chain, is_validator) {
-        rows.push(sign_state(context, chain));
+        rows.push(sign_state(home, chain));
     }
     rows.push(tier(config, sandbox));
     rows.push(listeners(config, chain.as_ref().ok()));
     rows.extend([host::descriptors(), host::clock()].map(with_row_number));
-    rows.push(host::storage(&context.home.data_dir()));
+    rows.push(host::storage(&home.data_dir()));
     rows.extend([
         CheckRow::manual(
             "D9 alerts",
@@ -90,8 +88,8 @@ const KEYS_NEEDED_AND_REMEDY: (&str, &str) = (
     "palisade keys list; palisade keys new --role ROLE; chmod 600",
 );
 
-fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
-    let files = match file::list(&context.home.keys_dir()) {
+fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
+    let files = match file::list(&home.keys_dir()) {
         Ok(files) => files,
         Err(problem) => {
             return CheckRow::new("D2 keys", Verdict::Fail, problem.detail, KEYS_NEEDED_AND_REMEDY);
@@ -127,19 +125,19 @@ fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
 
 /// Checks that the sign-state exists: the record of the last signed message, which prevents double
 /// signing.
-fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
+fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
     let (needed, remedy) = (
         "present, and locked by the node that signs",
         "palisade sign-state init --floor HEIGHT, where no copy of the key signed above HEIGHT",
     );
     let row =
         |verdict, found: String| CheckRow::new("D3 sign-state", verdict, found, (needed, remedy));
-    let keys = file::list(&context.home.keys_dir()).unwrap_or_default();
+    let keys = file::list(&home.keys_dir()).unwrap_or_default();
     let key = keys.iter().find(|key| key.label.role == KeyRole::Consensus);
     let Some(Ok(public_key)) = key.map(file::KeyFile::public) else {
         return row(Verdict::Fail, "no consensus key".to_owned());
     };
-    let lock = match HomeLock::acquire(context.home.root()) {
+    let lock = match HomeLock::acquire(home.root()) {
         Ok(lock) => lock,
         // A running node holds the lock, as `needed` demands. The sign-state cannot be read
         // now, so the row passes without it.
@@ -149,7 +147,7 @@ fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
         Err(error) => return row(Verdict::Fail, error.to_string()),
     };
     let identity = SignerIdentity { chain: chain.id, public_key };
-    let data = context.home.data_dir();
+    let data = home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export();
     if let Err(error) = unlock_keeping_shutdown(lock) {
         return row(Verdict::Fail, format!("cannot write run/lock: {error}"));

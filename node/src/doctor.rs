@@ -1,10 +1,13 @@
-//! One row of `palisade doctor`: a check with its finding, requirement and remedy.
+//! The checks of `palisade doctor`: whether a host and its configuration are fit to run a node.
+//! Each check yields a [`CheckRow`] with its finding, requirement and remedy.
 
-use serde_json::{Value, json};
+pub mod deployment;
+pub mod host;
+pub mod production;
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub enum Verdict {
     Pass,
     /// The requirement is not met, but the configuration accepts that.
     Waived,
@@ -16,7 +19,8 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
-    pub(super) const fn name(self) -> &'static str {
+    /// The name in text and JSON output.
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Pass => "pass",
             Self::Waived => "waived",
@@ -27,26 +31,27 @@ impl Verdict {
     }
 
     /// `Pass` if the checked requirement holds, `Fail` if not.
-    pub(super) const fn of(holds: bool) -> Self {
+    const fn of(holds: bool) -> Self {
         if holds { Self::Pass } else { Self::Fail }
     }
 }
 
+/// The result of one check.
 #[derive(Clone, Debug)]
-pub(super) struct CheckRow {
+pub struct CheckRow {
     /// Name of the check, such as `clock` or `D2 keys` (item D2 of docs/security/checklists.md).
-    pub(super) check: String,
+    pub check: String,
     /// The state that the check observed.
-    pub(super) found: String,
+    pub found: String,
     /// The requirement for passing the check.
-    pub(super) needed: String,
-    pub(super) remedy: String,
-    pub(super) verdict: Verdict,
+    pub needed: String,
+    pub remedy: String,
+    pub verdict: Verdict,
 }
 
 impl CheckRow {
     /// Creates the row of a finished check, with the requirement and how to meet it.
-    pub(super) fn new(
+    fn new(
         check: &str,
         verdict: Verdict,
         found: impl Into<String>,
@@ -62,20 +67,12 @@ impl CheckRow {
     }
 
     /// A row that the operator has to check manually.
-    pub(super) fn manual(check: &str, needed: &str, remedy: &str) -> Self {
+    fn manual(check: &str, needed: &str, remedy: &str) -> Self {
         Self::new(check, Verdict::Manual, "cannot be checked by a program", (needed, remedy))
     }
 
-    pub(super) fn to_json(&self) -> Value {
-        json!({
-            "check": self.check, "found": self.found, "needed": self.needed,
-            "remedy": self.remedy, "verdict": self.verdict.name(),
-            "ok": self.verdict != Verdict::Fail,
-        })
-    }
-
     /// Formats the row as text, with requirement and remedy if the check did not pass.
-    pub(super) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let line = format!("{:<9} {:<18} {}", self.verdict.name(), self.check, self.found);
         if self.verdict == Verdict::Pass {
             return line;

@@ -1,21 +1,21 @@
 //! Checks of `palisade doctor --profile production` for a running validator: its status, and rows
 //! P1 to P8 of docs/security/checklists.md. Items that a program cannot check are listed as manual.
 
-use serde_json::Value;
+use api::status::Status;
+use api::validators::{ValidatorList, ValidatorState};
 
-use super::row::{CheckRow, Verdict};
-use crate::client::node_client::NodeClient;
-use crate::client::{number, text};
+use super::{CheckRow, Verdict};
 
-/// All rows of the checklist, from the responses of the running node.
-pub(super) fn rows(node: &anyhow::Result<NodeClient>) -> Vec<CheckRow> {
-    let fetch = |request: fn(&NodeClient) -> anyhow::Result<Value>| -> Result<Value, String> {
-        let node = node.as_ref().map_err(ToString::to_string)?;
-        request(node).map_err(|error| error.to_string())
-    };
+/// All rows of the checklist, from the responses of the running node or the errors of the requests.
+pub fn rows(
+    status: Result<Status, String>,
+    validators: Result<ValidatorList, String>,
+) -> Vec<CheckRow> {
+    let stakes =
+        validators.map(|list| list.validators.iter().map(|row| (row.state, row.stake.0)).collect());
     vec![
-        can_earn(&fetch(|node| node.api.status())),
-        validators(&fetch(|node| node.api.get("/v1/validators"))),
+        can_earn(status),
+        stake_spread(stakes),
         CheckRow::manual(
             "P2 exposure",
             "only the p2p port is reachable from outside",
@@ -54,14 +54,13 @@ pub(super) fn rows(node: &anyhow::Result<NodeClient>) -> Vec<CheckRow> {
     ]
 }
 
-fn can_earn(status: &Result<Value, String>) -> CheckRow {
+fn can_earn(status: Result<Status, String>) -> CheckRow {
     let (needed, remedy) = ("`can_earn` is true", "palisade status --why");
     let (verdict, found) = match status {
-        Err(error) => (Verdict::Fail, error.clone()),
-        Ok(status) if status["can_earn"].as_bool() == Some(true) => {
-            (Verdict::Pass, format!("height {}", number(status, "height")))
-        }
-        Ok(status) => (Verdict::Fail, text(status, "reason").to_owned()),
+        Err(error) => (Verdict::Fail, error),
+        Ok(status) if status.can_earn => (Verdict::Pass, format!("height {}", status.height)),
+        Ok(Status { reason: Some(reason), .. }) => (Verdict::Fail, reason.to_string()),
+        Ok(_) => (Verdict::Fail, "the node names no reason".to_owned()),
     };
     CheckRow::new("status", verdict, found, (needed, remedy))
 }
@@ -72,24 +71,20 @@ fn can_earn(status: &Result<Value, String>) -> CheckRow {
 /// Row P1 limits the stake of an operator, and an operator account has at most one active
 /// validator. The chain does not show who owns the accounts, so this check still passes if one
 /// party holds a third through several of them.
-fn validators(list: &Result<Value, String>) -> CheckRow {
+fn stake_spread(stakes: Result<Vec<(ValidatorState, u64)>, String>) -> CheckRow {
     let (needed, remedy) = (
         "four active validators or more, none with a third of the stake",
         "palisade chain validators; more operators must join",
     );
     let row =
         |verdict, found: String| CheckRow::new("P1 validators", verdict, found, (needed, remedy));
-    let list = match list {
-        Ok(list) => list,
-        Err(error) => return row(Verdict::Fail, error.clone()),
+    let active: Vec<u64> = match stakes {
+        Ok(rows) => rows
+            .into_iter()
+            .filter_map(|(state, stake)| (state == ValidatorState::Active).then_some(stake))
+            .collect(),
+        Err(error) => return row(Verdict::Fail, error),
     };
-    let active: Vec<u64> = list["validators"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter(|validator| text(validator, "state") == "active")
-        .map(|validator| number(validator, "stake"))
-        .collect();
     let total: u128 = active.iter().map(|stake| u128::from(*stake)).sum();
     let largest = u128::from(active.iter().copied().max().unwrap_or(0));
     let is_met = active.len() >= 4 && largest * 3 < total;
@@ -99,26 +94,23 @@ fn validators(list: &Result<Value, String>) -> CheckRow {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use serde_json::json;
+    use ValidatorState::{Active, Jailed};
 
-    fn verdict(stakes: &[(&str, u64)]) -> Verdict {
-        let rows: Vec<Value> = stakes
-            .iter()
-            .map(|(state, stake)| json!({"state": state, "stake": stake.to_string()}))
-            .collect();
-        validators(&Ok(json!({"validators": rows}))).verdict
+    use super::*;
+
+    fn verdict(stakes: &[(ValidatorState, u64)]) -> Verdict {
+        stake_spread(Ok(stakes.to_vec())).verdict
     }
 
     #[test]
     fn few_or_uneven_validators_fail() {
-        let four = [("active", 10); 4];
+        let four = [(Active, 10); 4];
         assert_eq!(verdict(&four), Verdict::Pass);
         assert_eq!(verdict(&four[..3]), Verdict::Fail);
-        let jailed = [("active", 10), ("active", 10), ("active", 10), ("jailed", 10)];
+        let jailed = [(Active, 10), (Active, 10), (Active, 10), (Jailed, 10)];
         assert_eq!(verdict(&jailed), Verdict::Fail);
-        let uneven = [("active", 15), ("active", 10), ("active", 10), ("active", 10)];
+        let uneven = [(Active, 15), (Active, 10), (Active, 10), (Active, 10)];
         assert_eq!(verdict(&uneven), Verdict::Fail);
-        assert_eq!(validators(&Err("no answer".into())).verdict, Verdict::Fail);
+        assert_eq!(stake_spread(Err("no answer".into())).verdict, Verdict::Fail);
     }
 }

@@ -6,14 +6,14 @@ use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use nix::sys::resource::{Resource, getrlimit};
-use node::config::Config;
-use node::config::values::parse_multiaddr;
-use node::home::Home;
-use node::port_holder::Transport;
-use node::run::describe_port_owner;
 use storage::disk::{self, FREE_SPACE_MIN};
 
-use super::row::{CheckRow, Verdict};
+use super::{CheckRow, Verdict};
+use crate::config::Config;
+use crate::config::values::parse_multiaddr;
+use crate::home::Home;
+use crate::port_holder::Transport;
+use crate::run::describe_port_owner;
 
 /// Minimum limit of open files. With fewer, a node may have to reject peers.
 const DESCRIPTORS_MIN: u64 = 4_096;
@@ -28,7 +28,7 @@ const TIME_DAEMON_FILES: [(&str, &str); 4] = [
 ];
 
 /// All rows about this machine.
-pub(super) fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
+pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
     let mut rows = vec![processor()];
     rows.extend(ports(home, config));
     rows.extend([descriptors(), clock(), disk(&home.data_dir())]);
