@@ -16,6 +16,8 @@ mod estimate;
 mod global_options;
 mod modes;
 mod output;
+#[cfg(test)]
+mod reference;
 mod usage;
 
 use std::ffi::OsString;
