@@ -65,8 +65,7 @@ struct Anchors {
 pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
     let AuditCommand::Verify { dir, signer } = command;
     let chain = crate::client::discovery::local_chain(&context.global, &context.home)?;
-    let default_dir = context.home.data_dir().join(storage::paths::AUDIT);
-    let dir = dir.clone().unwrap_or(default_dir);
+    let dir = dir.clone().unwrap_or_else(|| context.home.data_dir().join(storage::paths::AUDIT));
     let signer = find_signer(context, &dir, chain.id, *signer)?;
     let verdict = verify_with_retries(&dir, &LogIdentity { chain: chain.id, signer: signer.key })?;
     let (first_bad, cause) = match verdict.fault {

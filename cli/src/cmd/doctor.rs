@@ -61,8 +61,10 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     let sandbox_rows: Vec<CheckRow> =
         sandbox::doctor(&sandbox_config).into_iter().map(CheckRow::from).collect();
     // The tier is `full`, or names the isolation layers that the sandbox lacks on this host.
-    let tier = sandbox_rows.iter().find(|row| row.check == "tier");
-    let tier = tier.map_or_else(String::new, |row| row.found.clone());
+    let tier = sandbox_rows
+        .iter()
+        .find(|row| row.check == "tier")
+        .map_or_else(String::new, |row| row.found.clone());
     let mut rows = sandbox_rows.clone();
     if !args.sandbox {
         let config = context.home.load_config(context.global.config.as_deref())?.config;

@@ -105,8 +105,7 @@ pub(super) fn check_self_bond(
 /// keys, the first by file name is used, as in the running node. Only `genesis entry` opens the
 /// operator key this way, so the hint for a missing one speaks of the entry.
 pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
-    let name = context.global.key.as_deref();
-    let name = name.filter(|_| role == KeyRole::Operator);
+    let name = context.global.key.as_deref().filter(|_| role == KeyRole::Operator);
     let keys = file::list(&context.home.keys_dir())?;
     let mut matches = keys
         .iter()

@@ -241,14 +241,15 @@ fn check_listeners_on_loopback(listen: &[String]) -> CheckResult {
 /// Parses a multiaddress to listen on: an IP address with a port for TCP or QUIC.
 fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let parsed = text.parse().ok();
-    let socket = parsed.and_then(|address: Multiaddr| {
-        let protocols: Vec<&str> = address.protocol_stack().collect();
-        match protocols.as_slice() {
-            ["ip4" | "ip6", "tcp"] | ["ip4" | "ip6", "udp", "quic-v1"] => parse_multiaddr(text),
-            _ => None,
-        }
-    });
-    let socket = socket.map(|(socket, _)| socket);
+    let socket = parsed
+        .and_then(|address: Multiaddr| {
+            let protocols: Vec<&str> = address.protocol_stack().collect();
+            match protocols.as_slice() {
+                ["ip4" | "ip6", "tcp"] | ["ip4" | "ip6", "udp", "quic-v1"] => parse_multiaddr(text),
+                _ => None,
+            }
+        })
+        .map(|(socket, _)| socket);
     socket.ok_or_else(|| {
         format!("{text:?}: write /ip4/ADDRESS/udp/PORT/quic-v1 or /ip4/ADDRESS/tcp/PORT")
     })

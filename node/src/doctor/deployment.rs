@@ -181,8 +181,8 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
         "palisade doctor --sandbox; or name the missing layer in sandbox.allow_degraded",
     );
     let failing = sandbox.iter().find(|row| row.verdict == Verdict::Fail);
-    let tier = sandbox.iter().find(|row| row.check == "tier");
-    let tier = tier.map_or("unknown", |row| row.found.as_str());
+    let tier =
+        sandbox.iter().find(|row| row.check == "tier").map_or("unknown", |row| row.found.as_str());
     let is_allowed = |tier_name: &str| {
         let allowed = &config.sandbox.allow_degraded;
         let mut degradations = sandbox::Degradation::ALL.into_iter();

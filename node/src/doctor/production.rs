@@ -1,6 +1,7 @@
 //! Checks of `palisade doctor --profile production` for a running validator: its status, and rows
 //! P1 to P8 of docs/security/checklists.md. Items that a program cannot check are listed as manual.
 
+use api::printable;
 use api::status::Status;
 use api::validators::{ValidatorList, ValidatorState};
 
@@ -57,7 +58,7 @@ pub fn rows(
 fn can_earn(status: Result<Status, String>) -> CheckRow {
     let (needed, remedy) = ("`can_earn` is true", "palisade status --why");
     let (verdict, found) = match status {
-        Err(error) => (Verdict::Fail, error),
+        Err(error) => (Verdict::Fail, printable(&error)),
         Ok(status) if status.can_earn => (Verdict::Pass, format!("height {}", status.height)),
         Ok(Status { reason: Some(reason), .. }) => (Verdict::Fail, reason.to_string()),
         Ok(_) => (Verdict::Fail, "the node names no reason".to_owned()),
@@ -83,7 +84,7 @@ fn stake_spread(stakes: Result<Vec<(ValidatorState, u64)>, String>) -> CheckRow 
             .into_iter()
             .filter_map(|(state, stake)| (state == ValidatorState::Active).then_some(stake))
             .collect(),
-        Err(error) => return row(Verdict::Fail, error),
+        Err(error) => return row(Verdict::Fail, printable(&error)),
     };
     let total: u128 = active.iter().map(|stake| u128::from(*stake)).sum();
     let largest = u128::from(active.iter().copied().max().unwrap_or(0));
