@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use api::Problem;
+pub use palisade_sdk::testnet::NETS;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error;
 
-/// Folder that contains all testnets of a working directory.
-pub const NETS: &str = "palisade-testnet";
 /// Maximum length of a testnet's name, which is part of paths and messages.
 pub(crate) const NET_NAME_BYTES_MAX: usize = 64;
 

@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+#[cfg(unix)]
+pub mod admin_socket;
 mod client;
 mod clock;
 mod jobs;

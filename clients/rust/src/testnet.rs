@@ -11,7 +11,7 @@ use serde::Deserialize;
 use crate::{Client, Options, Result, Transport};
 
 /// The folder, below the working directory, that has a folder for each testnet.
-const NETS: &str = "palisade-testnet";
+pub const NETS: &str = "palisade-testnet";
 /// Maximum size of `endpoints.json`.
 const ENDPOINTS_BYTES_MAX: u64 = 1 << 20;
 
