@@ -117,7 +117,7 @@ def test_jobs() -> None:
 
 
 def test_manifests() -> None:
-    path = "protocol/src/manifest_tests.rs"
+    path = "protocol/src/manifest.rs"
     file = b"\7" * ((256 << 10) + 1)
     image = Port("image", 1, (Axis(64), Axis(8)))
     # The vector bounds its first axis by 64, for which files have no word.
@@ -133,7 +133,7 @@ def test_results() -> None:
     probs = bytes.fromhex("0000803f0000c07f00000080")
     label = u8(5) + b"label" + u8(7) + u8(1) + u64(1) + (2).to_bytes(8, "little")
     blob = u16(2) + u8(5) + b"probs" + u8(1) + u8(2) + u64(1) + u64(3) + probs + label
-    expected = golden("protocol/src/result_tests.rs", "result_root_vector")
+    expected = golden("protocol/src/result.rs", "result_root_vector")
     assert [root_of_result(blob).hex()] == expected
 
 
