@@ -88,6 +88,7 @@ sandbox_suite() {
 }
 
 # Starts a testnet in `$work` and changes to that folder. The testnet ends with the stage.
+# shellcheck disable=SC2120
 start_testnet() {
     cd "$work"
     testnet_is_up=yes

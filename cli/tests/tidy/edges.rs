@@ -24,7 +24,7 @@ const ALLOWED: [(&str, &str); 17] = [
     ("actors", "protocol ledger consensus net storage sandbox metrics"),
     ("api", "protocol"),
     ("keystore", "protocol api"),
-    ("sdk", "protocol ledger api keystore"),
+    ("sdk", "protocol ledger runner api keystore"),
     ("node", "protocol ledger consensus net storage sandbox runner actors metrics api keystore"),
     ("testnet", "protocol net storage actors metrics api keystore sdk node"),
     ("cli", "protocol ledger net storage sandbox runner actors api keystore sdk node testnet"),
