@@ -59,7 +59,7 @@ pub struct SignatureHeaders {
 pub struct SignatureParams {
     /// Unix time in seconds.
     pub created: u64,
-    /// Unix time in seconds, at most [`LIFETIME_SECONDS`] after `created`.
+    /// Unix time in seconds, at most a minute after `created`.
     pub expires: u64,
     /// 22 characters of base64url.
     pub nonce: String,

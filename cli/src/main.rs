@@ -7,6 +7,8 @@
 //! Invariants: the helper `modes` run before anything else is set up. Stdout carries data only. A
 //! secret never appears in an argument, the environment or a log.
 #![forbid(unsafe_code)]
+// The doc comments of options are the text of `--help`, which is not Markdown.
+#![allow(rustdoc::bare_urls, rustdoc::invalid_html_tags)]
 
 mod admin;
 mod cli;

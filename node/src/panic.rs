@@ -11,7 +11,7 @@ thread_local! {
     static CATCHES_PANICS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Installs the hook. A panic unwinds on threads that called [`catch_on_this_thread`], and in
+/// Installs the hook. A panic unwinds on threads that called `catch_on_this_thread`, and in
 /// `storage` while it opens and loads its database. Every other panic is printed and ends the
 /// process.
 ///

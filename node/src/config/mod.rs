@@ -231,7 +231,7 @@ const NOISY_LIBRARIES: [&str; 10] = [
     "sled",
 ];
 
-/// Builds a log filter for `level` that limits [`NOISY_LIBRARIES`] to warnings.
+/// Builds a log filter for `level` that limits noisy libraries to warnings.
 pub fn default_filter(level: &str) -> String {
     let directives: Vec<String> =
         NOISY_LIBRARIES.iter().map(|name| format!("{name}=warn")).collect();
