@@ -72,12 +72,6 @@ macro_rules! named_enum {
                 }
             }
         }
-
-        impl From<$name> for FieldValue {
-            fn from(value: $name) -> Self {
-                Self::Text(value.name().to_owned())
-            }
-        }
     };
 }
 
@@ -129,99 +123,10 @@ named_enum! {
     }
 }
 
-/// Value of an event's field, for conversion to JSON.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FieldValue {
-    Text(String),
-    /// A number; amounts are in upal.
-    Number(u64),
-    Null,
-    List(Vec<FieldValue>),
-}
-
-/// Implements `From` for [`FieldValue`]: ids become text, and quantities become numbers.
-macro_rules! field_value_from {
-    (text: $($text:ty),*; number: $($number:ty),*) => {
-        $(impl From<$text> for FieldValue {
-            fn from(value: $text) -> Self {
-                Self::Text(value.to_string())
-            }
-        })*
-        $(impl From<$number> for FieldValue {
-            fn from(value: $number) -> Self {
-                Self::Number(value.0)
-            }
-        })*
-    };
-}
-
-field_value_from! {
-    text: Address, BlockId, Digest, EvidenceId, JobId, TxId;
-    number: Amount, Fuel, Height
-}
-
-impl From<ValidatorId> for FieldValue {
-    fn from(value: ValidatorId) -> Self {
-        Self::Text(value.to_text())
-    }
-}
-
-impl From<u16> for FieldValue {
-    fn from(value: u16) -> Self {
-        Self::Number(u64::from(value))
-    }
-}
-
-impl From<u32> for FieldValue {
-    fn from(value: u32) -> Self {
-        Self::Number(u64::from(value))
-    }
-}
-
-impl From<Outcome> for FieldValue {
-    fn from(value: Outcome) -> Self {
-        Self::Text(value.name().to_owned())
-    }
-}
-
-impl From<DeclineReason> for FieldValue {
-    fn from(value: DeclineReason) -> Self {
-        Self::Text(value.name().to_owned())
-    }
-}
-
-impl From<EvidenceKind> for FieldValue {
-    fn from(value: EvidenceKind) -> Self {
-        Self::Text(value.name().to_owned())
-    }
-}
-
-impl<T: Into<Self>> From<Option<T>> for FieldValue {
-    fn from(value: Option<T>) -> Self {
-        value.map_or(Self::Null, Into::into)
-    }
-}
-
-impl<T: Into<Self>> From<Vec<T>> for FieldValue {
-    fn from(values: Vec<T>) -> Self {
-        Self::List(values.into_iter().map(Into::into).collect())
-    }
-}
-
-/// The name of a field in JSON: `field as "name"` if it differs from the one in Rust.
-macro_rules! json_name {
-    ($field:ident) => {
-        stringify!($field)
-    };
-    ($field:ident $name:literal) => {
-        $name
-    };
-}
-
 /// Defines [`Event`] and its accessors from groups of variants. Each group names its [`Domain`].
 macro_rules! events {
     (#[$derives:meta] $($domain:ident { $($(#[$doc:meta])* $name:ident {
-        $($field:ident $(as $json:literal)?: $type:ty),* $(,)?
+        $($field:ident: $type:ty),* $(,)?
     })* })*) => {
         /// A state change that the ledger reports.
         #[$derives]
@@ -245,16 +150,6 @@ macro_rules! events {
                     $($(Self::$name { .. } => stringify!($name),)*)*
                 };
                 name.strip_prefix("Evidence").unwrap_or(name)
-            }
-
-            /// Names and values of its fields, in order.
-            #[must_use]
-            pub fn fields(&self) -> Vec<(&'static str, FieldValue)> {
-                match self {
-                    $($(Self::$name { $($field),* } => {
-                        vec![$((json_name!($field $($json)?), FieldValue::from($field.clone()))),*]
-                    })*)*
-                }
             }
         }
     };
@@ -300,7 +195,7 @@ events! {
         Assigned { job: JobId, attempt: u32, seats: Vec<ValidatorId> }
         /// The committee's results differ. The other validators of the candidate list vote on the
         /// result, in seats from `first_seat` on.
-        Escalated { job: JobId, attempt: u32, first_seat: u16, voters as "jurors": Vec<ValidatorId> }
+        Escalated { job: JobId, attempt: u32, first_seat: u16, voters: Vec<ValidatorId> }
         /// A quorum of the committee revealed, and all revealed results agree.
         Settled { job: JobId, outcome: Outcome, result_root: Digest, fuel: Fuel }
         /// An escalation ended: more than two thirds of the whole set's stake agree on a result.
@@ -386,20 +281,10 @@ mod tests {
     use crate::codec::{decode_canonical, encode};
 
     #[test]
-    fn events_carry_domain_name_fields_and_bytes() {
+    fn events_carry_domain_name_and_bytes() {
         let event = Event::Failed { job: JobId::ZERO, code: FailCode::Declined };
         assert_eq!((event.domain(), event.name()), (Domain::Jobs, "Failed"));
-        assert_eq!(
-            event.fields(),
-            [
-                ("job", FieldValue::Text("0".repeat(64))),
-                ("code", FieldValue::Text("declined".to_owned())),
-            ]
-        );
         assert_eq!(event.job(), Some(JobId::ZERO));
-        let escalated =
-            Event::Escalated { job: JobId::ZERO, attempt: 0, first_seat: 3, voters: Vec::new() };
-        assert_eq!(escalated.fields()[3].0, "jurors");
         let events = Events(vec![event]);
         assert_eq!(decode_canonical::<Events>(&encode(&events)), Ok(events));
     }
