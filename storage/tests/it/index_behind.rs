@@ -95,8 +95,8 @@ fn assert_account_txs_indexed(index: &ChainIndex, heights: std::ops::RangeInclus
     assert_eq!(found(&ACCOUNTS[0], None, usize::MAX), newest_first);
     let before = Some(TxPosition { height: Height(newest_first[1]), index: 3 });
     assert_eq!(found(&ACCOUNTS[0], before, 3), newest_first[2..5]);
-    let thirds: Vec<u64> =
-        newest_first.iter().filter(|height| height.is_multiple_of(3)).copied().collect();
+    let thirds = newest_first.iter().filter(|height| height.is_multiple_of(3));
+    let thirds: Vec<u64> = thirds.copied().collect();
     assert_eq!(found(&ACCOUNTS[1], None, usize::MAX), thirds);
     assert!(found(&Address([3; 20]), None, 1).is_empty());
 }
@@ -120,7 +120,8 @@ fn assert_indexed(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
     assert_eq!(after, newest_first[2..5]);
     assert_eq!(index.jobs(Some(&job(200)), 3).unwrap(), []);
     assert_account_txs_indexed(index, heights.clone());
-    let slashed = index.slashes().unwrap().iter().map(|slash| slash.id.height.0);
+    let slashed = index.slashes().unwrap();
+    let slashed = slashed.iter().map(|slash| slash.id.height.0);
     assert!(slashed.eq(heights.clone()), "slashes, oldest first");
     let mut txs: Vec<_> = heights.clone().map(tx).collect();
     txs.sort_unstable();
