@@ -40,7 +40,8 @@ fn models_give_their_known_outputs() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors");
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
-        let mut file = std::fs::read(&path).unwrap().as_slice();
+        let file = std::fs::read(&path).unwrap();
+        let mut file = file.as_slice();
         let [model, mut inputs, mut expected] = std::array::from_fn(|_| read_part(&mut file));
         let model = Model::load(model.to_vec(), &Limits::default()).unwrap();
         let mut named_inputs = unpack(&mut inputs).unwrap();
@@ -48,7 +49,8 @@ fn models_give_their_known_outputs() {
             let index = named_inputs.iter().position(|(input_name, _)| input_name == name);
             named_inputs.swap_remove(index.unwrap()).1
         };
-        let inputs = model.inputs().iter().map(|input| take_input(&input.name)).collect();
+        let inputs = model.inputs().iter().map(|input| take_input(&input.name));
+        let inputs = inputs.collect();
         let outputs = model.run(inputs, &mut Budget::new(1 << 30, 1 << 30));
         let expected = unpack(&mut expected).unwrap();
         for (found, (name, expected)) in outputs.unwrap().iter().zip(&expected) {
