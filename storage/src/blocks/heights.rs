@@ -137,7 +137,8 @@ mod tests {
             prop_assert_eq!(heights.contiguous_after(Height(queried)), end);
             for first in [1, 30, 200] {
                 let missing = (first..=queried).filter(|height| !model.contains(height));
-                let gaps = heights.gaps_between(Height(first), Height(queried)).iter().flat_map(|gap| gap.first.0..=gap.last.0);
+                let gaps = heights.gaps_between(Height(first), Height(queried));
+                let gaps = gaps.iter().flat_map(|gap| gap.first.0..=gap.last.0);
                 prop_assert_eq!(gaps.collect::<Vec<_>>(), missing.collect::<Vec<_>>());
             }
         }

@@ -257,8 +257,8 @@ mod tests {
     fn large_numbers_do_not_overflow() {
         let input = tensor(&[4], [-200.0_f32, -30.0, 30.0, 200.0]);
         for operator in ["Softplus", "Mish", "Gelu", "HardSwish", "Swish"] {
-            let output =
-                node(operator).output(std::slice::from_ref(&input)).elements::<f32>().unwrap();
+            let output = node(operator).output(std::slice::from_ref(&input));
+            let output = output.elements::<f32>().unwrap();
             assert!(output[..2].iter().all(|x| x.abs() < 1e-11), "{operator} {output:?}");
             assert_eq!(output[2..], [30.0, 200.0], "{operator}");
         }

@@ -185,7 +185,8 @@ mod tests {
         let left = tensor(&[5], [6.0_f32, -6.0, 5.0, -5.0, 5.0]);
         let infinity = f32::INFINITY;
         let right = tensor(&[5], [-3.0, 3.0, infinity, infinity, -infinity]);
-        let remainder = node("Mod").output(&[left, right]).elements::<f32>().unwrap();
+        let remainder = node("Mod").output(&[left, right]);
+        let remainder = remainder.elements::<f32>().unwrap();
         assert_eq!(remainder, [-0.0, 0.0, 5.0, infinity, -infinity]);
         assert!(remainder[0].is_sign_negative() && remainder[1].is_sign_positive());
     }

@@ -116,7 +116,8 @@ mod tests {
     fn clip_keeps_nans_and_applies_the_upper_limit_last() {
         let input = tensor(&[3], [f32::NAN, 5.0, f32::NEG_INFINITY]);
         let (two, one) = (tensor(&[], [2.0_f32]), tensor(&[], [1.0_f32]));
-        let clipped = node("Clip").output(&[input.clone(), two, one]).elements::<f32>().unwrap();
+        let clipped = node("Clip").output(&[input.clone(), two, one]);
+        let clipped = clipped.elements::<f32>().unwrap();
         assert!(clipped[0].is_nan() && clipped[1..] == [1.0, 1.0]);
         let clipped = node("Clip").opset(10).output(&[input]);
         assert_eq!(clipped.elements::<f32>().unwrap()[2], f32::MIN);

@@ -136,10 +136,8 @@ impl NmsSettings {
     /// Indices of the selected boxes of one class, best first.
     fn select(&self, call: &Call<'_>, boxes: &[BoxEdges], scores: &[f32]) -> Result<Vec<u32>> {
         let above = |score: f32| self.score_threshold.is_none_or(|threshold| score > threshold);
-        let candidates = (0..)
-            .zip(scores)
-            .filter(|(_, score)| above(**score))
-            .map(|(index, score)| (sort_key(*score), Reverse(index)));
+        let candidates = (0..).zip(scores).filter(|(_, score)| above(**score));
+        let candidates = candidates.map(|(index, score)| (sort_key(*score), Reverse(index)));
         let mut keys: Vec<(u32, Reverse<u32>)> = Vec::with_capacity(scores.len());
         keys.extend(candidates);
         let mut candidates = BinaryHeap::from(keys);
@@ -221,7 +219,8 @@ mod tests {
             Tensor::scalar(max_selected),
             Tensor::scalar(0.5_f32),
         ];
-        let rows = node("NonMaxSuppression").output(&inputs).elements::<i64>().unwrap().chunks(3);
+        let rows = node("NonMaxSuppression").output(&inputs);
+        let rows = rows.elements::<i64>().unwrap().chunks(3);
         rows.map(|row| row[2]).collect()
     }
 
