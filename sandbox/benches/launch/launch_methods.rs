@@ -110,7 +110,8 @@ fn strings(list: &[&str]) -> Vec<String> {
 }
 
 fn other_sandboxes(work: &Path) -> Vec<LaunchMethod<'static>> {
-    let file = testbed().to_str().unwrap();
+    let testbed = testbed();
+    let file = testbed.to_str().unwrap();
     let bundle = bundle(work);
     let crun = ["--cgroup-manager=disabled", "run", "-b", &bundle, "bench"];
     let nsjail = ["-Mo", "--quiet", "--chroot", "/", "--", file, "exit", "0"];

@@ -43,8 +43,8 @@ fn median(mut times: Vec<Duration>) -> Duration {
 
 impl Page {
     pub(crate) fn new(sandbox: &Sandbox) -> Self {
-        let cpu_model = std::fs::read_to_string("/proc/cpuinfo")
-            .unwrap_or_default()
+        let cpu_info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+        let cpu_model = cpu_info
             .lines()
             .find_map(|line| line.strip_prefix("model name")?.split_once(':'))
             .map_or("unknown processor", |(_, name)| name.trim());
