@@ -320,8 +320,8 @@ fn create_special_files() -> io::Result<()> {
 /// Counts open descriptors, children, mounts below the work directory, and control groups of this process.
 fn count_resources(work_dir: &str) -> [usize; 4] {
     let count = |path: &str| std::fs::read_dir(path).map_or(0, Iterator::count);
-    let table = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let mounts = table.lines().filter(|line| line.contains(work_dir));
+    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    let mounts = mounts.lines().filter(|line| line.contains(work_dir));
     let pid = std::process::id();
     let children = std::fs::read_dir("/proc/self/task")
         .into_iter()
