@@ -183,6 +183,16 @@ fn receipt_verifies_offline() {
         }
     }
     another_genesis_is_not_trusted(&net, &receipt, &genesis);
+
+    // Model and input can be demanded as the files that were submitted.
+    let model = example("digits/digits.onnx");
+    for (sample, code, cause) in [("digit-02.npy", 0, None), ("digit-03.npy", 8, Some("input"))] {
+        let input = example(&format!("digits/samples/{sample}"));
+        let mut args = vec!["verify", "receipt", arg(&receipt), "--genesis", arg(&genesis)];
+        args.extend(["--job", &job.id, "--model", arg(&model), "--input", arg(&input)]);
+        let output = net.cli.run(&args);
+        assert_eq!((output.code, output.document["cause"].as_str()), (code, cause), "{sample}");
+    }
 }
 
 /// About sixty evenly spaced offsets in a file, including those of its first and last byte.

@@ -232,21 +232,13 @@ fn verify_receipt_names_and_demands_job_model_and_input() {
         assert!(text.contains(&format!("\n{member:<6} {value}")), "{text}");
     }
 
-    let file = |name| example_file(name).display().to_string();
-    let (digits, echo) = (file("digits/digits.onnx"), file("demo/echo.onnx"));
-    let (sample, other_sample) =
-        (file("digits/samples/digit-00.npy"), file("digits/samples/digit-19.npy"));
-    assert_eq!(
-        setup.json(&[&verify[..], &["--model", &digits, "--input", &sample]].concat()),
-        verdict
-    );
+    let echo = example_file("demo/echo.onnx").display().to_string();
     let other_job = verified(RESOLVED).job().to_string();
     for (demand, cause) in [
         (&["--job", &other_job][..], "job"),
         (&["--model", &echo], "model"),
         (&["--model", &input], "model"),
         (&["--input", &model], "input"),
-        (&["--model", &digits, "--input", &other_sample], "input"),
     ] {
         let output = setup.run(&[&["--output", "json"], &verify[..], demand].concat());
         assert_eq!(
