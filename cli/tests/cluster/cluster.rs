@@ -13,7 +13,7 @@ use serde_json::Value;
 use testnet::clock::{Deadline, Stopwatch};
 
 use crate::cli::{Cli, CommandOutput, arg, example, list, number, text};
-use crate::machine::{Share, busy, light};
+use crate::machine::{Share, busy, light, starting};
 
 /// The stake of every validator at genesis, in upal (1000 PAL).
 pub(crate) const STAKE: u64 = 1_000_000_000;
@@ -140,9 +140,10 @@ impl Cluster {
 
     /// Runs `testnet up --detach`, which creates the testnet or resumes it after a stop.
     pub(crate) fn start_again(&mut self, flags: &[&str]) {
-        let clock = Stopwatch::start();
-        self.endpoints = self.testnet("up", &[&["--detach"], flags].concat());
-        self.started_in = clock.elapsed();
+        (self.endpoints, self.started_in) = starting(|| {
+            let clock = Stopwatch::start();
+            (self.testnet("up", &[&["--detach"], flags].concat()), clock.elapsed())
+        });
     }
 
     /// The last five log lines of each node in [`NAMES`], for failure messages.

@@ -22,6 +22,8 @@ static SHARES: LazyLock<u8> = LazyLock::new(|| {
     u8::try_from(threads.get()).unwrap_or(u8::MAX).min(SHARES_MAX)
 });
 static MACHINE: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new((*SHARES).into()));
+static STARTS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().unwrap().get()));
 
 /// A part of the machine, which is free again when this is dropped. A test holds one at a time.
 pub(crate) type Share = SemaphorePermit<'static>;
@@ -34,6 +36,13 @@ pub(crate) fn light() -> Share {
 /// Waits for the share of a test that needs much CPU time.
 pub(crate) fn busy() -> Share {
     acquire(BUSY_SHARES.min(*SHARES))
+}
+
+/// Calls `start`, which starts a testnet. That keeps a core busy, so only one testnet for each core
+/// starts at a time.
+pub(crate) fn starting<T>(start: impl FnOnce() -> T) -> T {
+    let _turn = futures::executor::block_on(STARTS.acquire()).unwrap();
+    start()
 }
 
 fn acquire(shares: u8) -> Share {
