@@ -33,6 +33,9 @@ use crate::clock::Deadline;
 use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL};
 use crate::{Client, Result, Transport, Wallet};
 
+/// Number of turns that nodes get to have a transaction included before the wait for it ends.
+const TURNS: u32 = 6;
+
 /// The block that includes a transaction. This is the word of a node, not a proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inclusion {
@@ -271,8 +274,13 @@ impl Client {
     /// Waits for the final state of a transaction. After the timeout, the error says that it may
     /// still be included. A claim that the transaction expired or failed is accepted only from two
     /// different nodes, unless just one node is known.
+    ///
+    /// A node can keep a transaction pending for ever: it may be faulty, or have had no peer to pass
+    /// it to. So each node gets only a part of the time, and then the next one gets the transaction.
     fn follow(&self, tx: &SignedTx) -> Result<TxOutcome> {
-        let deadline = Deadline::after(self.transport.timeouts().retry);
+        let timeout = self.transport.timeouts().retry;
+        let deadline = Deadline::after(timeout);
+        let mut turn = Deadline::after(timeout / TURNS);
         // The first node that has claimed that the transaction expired or failed.
         let mut first_claimant: Option<&str> = None;
         loop {
@@ -304,7 +312,14 @@ impl Client {
                     return Ok(TxOutcome::Expired);
                 }
                 Ok(Some(outcome)) => return Ok(outcome),
-                Ok(None) => self.transport.timeout_error(),
+                Ok(None) => {
+                    let error = self.transport.timeout_error();
+                    if turn.passed() {
+                        self.transport.advance();
+                        turn = Deadline::after(timeout / TURNS);
+                    }
+                    error
+                }
                 Err(error) => {
                     self.transport.advance();
                     error

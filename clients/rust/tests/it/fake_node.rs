@@ -59,6 +59,8 @@ pub(crate) struct FakeState {
     pending: BTreeMap<u64, Vec<u8>>,
     /// The node closes connections without a response.
     pub(crate) is_down: bool,
+    /// The node reports its transactions as pending, and never gets them into a block.
+    pub(crate) withholds: bool,
     /// The node accepts the next transaction, and stops before it responds.
     pub(crate) stops_after_send: bool,
     /// Number of readiness checks that will still fail. While it is not zero, the node knows no
@@ -100,6 +102,7 @@ impl FakeNode {
             blocks: blocks.clone(),
             pending: BTreeMap::new(),
             is_down: false,
+            withholds: false,
             stops_after_send: false,
             unready_checks: 0,
             rejection_code: None,
@@ -324,7 +327,7 @@ impl FakeState {
 
     fn tx_status(&mut self, prefix: &str) -> Response {
         let mut blocks = self.blocks.lock().unwrap();
-        let nonces = count_txs(&blocks)..;
+        let nonces = (count_txs(&blocks)..).take_while(|_| !self.withholds);
         let block: Vec<Vec<u8>> = nonces.map_while(|nonce| self.pending.remove(&nonce)).collect();
         if !block.is_empty() {
             blocks.push(block);
@@ -342,10 +345,12 @@ impl FakeState {
             _ => None,
         });
         let failed = |code| TransactionResult::Failed { code, detail: String::new() };
+        let waiting =
+            if self.withholds { TransactionStatus::Pending } else { TransactionStatus::Unknown };
         let tx = Transaction {
             schema: TransactionSchema,
             id: tx.map_or_else(|| prefix.parse().unwrap(), |tx| tx.tx_id(&chain)),
-            status: height.map_or(TransactionStatus::Unknown, |_| TransactionStatus::Included),
+            status: height.map_or(waiting, |_| TransactionStatus::Included),
             height,
             index: None,
             result: self.failure_code.map(failed),

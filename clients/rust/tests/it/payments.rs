@@ -89,6 +89,16 @@ fn equal_payments_at_the_same_time_are_all_made() {
 }
 
 #[test]
+fn a_transaction_that_one_node_keeps_pending_goes_to_the_next() {
+    let net = Net::start();
+    let [first, second] = &net.nodes;
+    first.state().withholds = true;
+    let timeouts = Timeouts { retry: Duration::from_secs(12), ..Timeouts::default() };
+    let tx = net.pay(&net.client_with(&[first, second], timeouts)).unwrap();
+    assert_eq!(net.included(), [tx.bytes]);
+}
+
+#[test]
 fn client_fails_over_if_a_node_stops_after_the_send() {
     let net = Net::start();
     let [first, second] = &net.nodes;
