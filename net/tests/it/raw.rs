@@ -264,7 +264,7 @@ impl Raw {
     }
 
     /// Waits until a request gets its response or fails, or until the connection closes.
-    async fn next_reply(&mut self) -> Reply {
+    pub(crate) async fn next_reply(&mut self) -> Reply {
         let reply = tokio::time::timeout(WAIT_TIMEOUT, async {
             loop {
                 match self.swarm.select_next_some().await {

@@ -9,7 +9,7 @@ use protocol::digest::{Digest, sha256};
 use protocol::manifest::{CHUNK_BYTES, FileDigest, ModelKind};
 use testnet::clock::poll;
 
-use super::honest::{HonestNet, busy_net, honest_net};
+use super::honest::{HonestNet, honest_net, timed_net};
 use super::witness::{get, head, run_attack};
 use crate::client::Client;
 use crate::cluster::WAIT_TIMEOUT;
@@ -51,7 +51,7 @@ fn open_connections(api: &str, source: &str, count: usize, text: &str) -> Vec<Tc
 
 #[test]
 fn silent_and_slow_clients_are_disconnected() {
-    let net = busy_net();
+    let net = timed_net();
     let api = net.api("alice");
     run_attack(&net, "127.4.0.1", || {
         let unfinished = head(&api, "POST", "/v1/tx", 30_000) + "abc";
@@ -103,7 +103,7 @@ pub(crate) fn upload_public_file(net: &HonestNet, account: &str, file: &[u8]) ->
 
 #[test]
 fn clients_that_never_read_cost_bounded_memory() {
-    let net = busy_net();
+    let net = timed_net();
     let api = net.api("alice");
     let path = format!("/v1/blobs/{}", upload_public_file(&net, "faucet", &[7; CHUNK_BYTES]));
     run_attack(&net, "127.4.4.1", || {
@@ -131,7 +131,7 @@ fn clients_that_never_read_cost_bounded_memory() {
 /// sends its body is still served.
 #[test]
 fn unfinished_requests_do_not_block_other_clients() {
-    let net = busy_net();
+    let net = timed_net();
     let api = net.api("alice");
     run_attack(&net, "127.4.10.1", || {
         let head_only = head(&api, "POST", "/v1/tx", 33_000);

@@ -11,7 +11,7 @@ use protocol::units::{Amount, Fuel, Height};
 use testnet::clock::poll;
 
 use super::clients::upload_public_file;
-use super::honest::{HonestNet, busy_net, honest_net};
+use super::honest::{HonestNet, honest_net, timed_net};
 use super::witness::{get, head, run_attack};
 use crate::cli::number;
 use crate::client::{Client, Digits};
@@ -36,7 +36,7 @@ fn unsigned_uploads_are_rejected_before_their_body() {
 
 #[test]
 fn upload_quotas_are_per_account() {
-    let net = busy_net();
+    let net = timed_net();
     let greedy = Client::new(&net.cluster, "operator-alice");
     let other = Client::new(&net.cluster, "client-0");
     run_attack(&net, "127.4.8.1", || {

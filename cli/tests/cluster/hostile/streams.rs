@@ -17,7 +17,8 @@ fn protocol(kind: RequestProtocol) -> StreamProtocol {
     StreamProtocol::try_from_owned(format!("/palisade/{prefix}/{}/1", kind.name())).unwrap()
 }
 
-/// Sends ten thousand requests at once over one connection.
+/// Sends up to ten thousand requests over one connection, a hundred at once: more would fail in the
+/// attacker, which has only so many streams.
 #[test]
 fn a_request_flood_gets_the_peer_disconnected() {
     let net = honest_net();
@@ -28,8 +29,15 @@ fn a_request_flood_gets_the_peer_disconnected() {
                 .await;
         let mut raw = connected.expect("connects");
         raw.send_hello(frame(&hello())).await;
-        raw.send_requests(10_000, &frame(&[0; 40]));
-        raw.disconnected().await;
+        for _ in 0..100 {
+            raw.send_requests(100, &frame(&[0; 40]));
+            for _ in 0..100 {
+                if raw.next_reply().await == Reply::Disconnected {
+                    return;
+                }
+            }
+        }
+        panic!("the peer is still connected");
     });
     net.check_unharmed();
 }
