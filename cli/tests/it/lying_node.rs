@@ -154,6 +154,15 @@ fn forged_outputs_fail_the_command() {
 }
 
 #[test]
+fn withheld_outputs_fail_the_command_of_their_client() {
+    let setup = Setup::new();
+    setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
+    setup.assert_no_result(&setup.job, "blob.missing", 3, "");
+    let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job, "--no-receipt"]);
+    assert_eq!((&watched["state"], watched.get("outputs")), (&json!("settled"), None));
+}
+
+#[test]
 fn a_forged_certificate_fails_the_command() {
     let setup = Setup::new();
     let mut forged = api::receipt::Receipt::parse(SETTLED).unwrap();

@@ -18,6 +18,9 @@ use super::text::{format_event, format_job};
 use crate::client::node_client::NodeClient;
 use crate::cmd::{Context, receipt};
 
+/// Names the parts of the summary that [`EndedJob::report`] does not prove.
+const UNPROVEN: &str = "(height, reason, paid_from_slashes and the seats are the node's word)";
+
 /// The output of `job watch`. The id also appears under the two keys of `job submit`.
 #[derive(Serialize)]
 struct WatchDocument<'a> {
@@ -56,8 +59,13 @@ pub(super) fn run(
         finish(context, &job, None, "", save)?;
         return Ok(Exit::JobFailed);
     }
-    match client.result(job.receipt(), node.job_party(&chain, job.receipt())?.as_ref()) {
+    let reader = node.job_party(&chain, job.receipt())?;
+    let record = job.receipt().record();
+    let is_own_job =
+        reader.as_ref().is_some_and(|key| [record.client, record.payer].contains(&key.address()));
+    match client.result(job.receipt(), reader.as_ref()) {
         Ok(result) => finish(context, &job, Some(&result), "", save)?,
+        Err(problem) if is_own_job => return Err(problem.into()),
         Err(problem) => finish(context, &job, None, &missing_outputs_note(problem, save)?, save)?,
     }
     Ok(Exit::Ok)
@@ -97,7 +105,7 @@ fn finish(
         outputs: result.map(|result| result.outputs().iter().map(OutputDocument::from).collect()),
         receipt,
     };
-    let text = || format!("{}{outputs}{note}{receipt_lines}", format_job(job.report()));
+    let text = || format!("{}\n{UNPROVEN}{outputs}{note}{receipt_lines}", format_job(job.report()));
     context.output.document(&document, text);
     Ok(())
 }
@@ -115,8 +123,8 @@ fn write_outputs(result: &JobResult, save: &SaveArgs) -> Result<String> {
     Ok(lines)
 }
 
-/// The text to print if the outputs are not accessible. Anybody may watch a job, but the node
-/// restricts access to its outputs. It is an error only if output files were requested.
+/// The text to print if the outputs of somebody else's job are not accessible. Anybody may watch a
+/// job, but the node restricts access to its outputs. It is an error only if files were requested.
 fn missing_outputs_note(problem: Problem, save: &SaveArgs) -> Result<String, Problem> {
     if save.output_dir.is_some() || !is_withheld(&problem) {
         return Err(problem);
