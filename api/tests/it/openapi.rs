@@ -27,3 +27,34 @@ fn every_reference_has_a_target() {
     let document: Value = serde_json::from_str(api::openapi::json()).unwrap();
     check_references(&document, &document);
 }
+
+fn has_member(document: &Value, schema: &Value, member: &str) -> bool {
+    let reference = schema["$ref"].as_str();
+    let schema = reference.map_or(schema, |reference| document.pointer(&reference[1..]).unwrap());
+    let mut parts = schema["allOf"].as_array().into_iter().flatten();
+    schema["properties"].get(member).is_some()
+        || parts.any(|part| has_member(document, part, member))
+}
+
+/// Links name operations and members as text, so the compiler cannot follow a rename.
+#[test]
+fn links_name_an_operation_and_a_member_of_their_response() {
+    let document: Value = serde_json::from_str(api::openapi::json()).unwrap();
+    let values = |object: &Value| -> Vec<Value> {
+        object.as_object().into_iter().flat_map(|object| object.values().cloned()).collect()
+    };
+    let operations: Vec<Value> = values(&document["paths"]).iter().flat_map(values).collect();
+    let mut checked = 0;
+    for response in operations.iter().flat_map(|operation| values(&operation["responses"])) {
+        for link in values(&response["links"]) {
+            assert!(operations.iter().any(|to| to["operationId"] == link["operationId"]), "{link}");
+            let schema = &response["content"]["application/json"]["schema"];
+            for source in values(&link["parameters"]) {
+                let member = source.as_str().unwrap().trim_start_matches("$response.body#/");
+                assert!(has_member(&document, schema, member), "{schema} has no {member}");
+                checked += 1;
+            }
+        }
+    }
+    assert_ne!(checked, 0);
+}
