@@ -13,7 +13,7 @@ use std::rc::Rc;
 use api::blocks::Block;
 use api::chain::Chain;
 use api::evidence::{Slash, SlashList};
-use api::jobs::{JobList, JobState};
+use api::jobs::JobState;
 use api::status::{Status, SyncStatus};
 use api::validators::{Validator, ValidatorState};
 use api::{Exit, Problem};
@@ -197,16 +197,15 @@ impl<'a> LiveView<'a> {
             _ => &[JobState::Failed],
         };
         let mut count = 0;
-        let mut path = "/v1/jobs?limit=100".to_owned();
+        let mut after = None;
         loop {
-            let page = self.ask_any(&path, |api| api.get::<JobList>(&path))?;
+            let page =
+                self.ask_any(&format!("jobs after {after:?}"), |api| api.jobs(100, after))?;
             count += page.jobs.iter().filter(|job| states.contains(&job.state)).count();
             match page.after {
                 // Jobs come newest first, and a page of only pruned jobs is empty. Counting stops
                 // there, so older jobs that still have a record are missed.
-                Some(last) if !page.jobs.is_empty() => {
-                    path = format!("/v1/jobs?limit=100&after={last}")
-                }
+                Some(last) if !page.jobs.is_empty() => after = Some(last),
                 _ => return u64::try_from(count).ok(),
             }
         }
@@ -375,7 +374,7 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
 
-    use api::jobs::{Job, JobListSchema, JobSchema};
+    use api::jobs::{Job, JobList, JobListSchema, JobSchema};
     use protocol::digest::{Digest, JobId};
     use protocol::units::{Amount, Fuel};
 

@@ -166,7 +166,7 @@ impl ShownJob {
 }
 
 fn list(context: &Context, node: &NodeClient, limit: u8) -> Result<Exit> {
-    let list = node.transport.jobs(limit)?;
+    let list = node.transport.jobs(limit, None)?;
     let line = |job: &Job| {
         let outcome = job.outcome.map_or("", |outcome| outcome.name());
         format!("{}  {:<10} {outcome:<14} {}", job.id, job.state, format_pal(job.paid.0))

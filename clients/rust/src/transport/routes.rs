@@ -225,9 +225,10 @@ impl Transport {
         Ok(simulation)
     }
 
-    /// `GET /v1/jobs`: the newest jobs.
-    pub fn jobs(&self, limit: u8) -> Result<JobList> {
-        self.read::<ListJobs>("", &format!("?limit={limit}"))
+    /// `GET /v1/jobs`: the newest jobs, or the page that follows the job `after`.
+    pub fn jobs(&self, limit: u8, after: Option<JobId>) -> Result<JobList> {
+        let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
+        self.read::<ListJobs>("", &format!("?limit={limit}{after}"))
     }
 
     /// `GET /v1/jobs/{id}`, by the id or a prefix of it.
