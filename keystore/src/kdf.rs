@@ -19,9 +19,9 @@ const PBKDF2_ITERATIONS_MAX: u32 = 10_000_000;
 const DERIVED_BYTES: u32 = 32;
 const SALT_BYTES_MAX: usize = 64;
 /// log2 of scrypt's N for real keys (takes 1.3 s on the benchmark machine).
-pub const LOG_N_DEFAULT: u8 = 17;
+pub(crate) const LOG_N_DEFAULT: u8 = 17;
 /// log2 of scrypt's N for development keys, which are public anyway.
-pub const LOG_N_DEV: u8 = 12;
+pub(crate) const LOG_N_DEV: u8 = 12;
 
 /// Key derivation function of a key file, with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ pub enum Kdf {
 
 impl Kdf {
     /// Returns the scrypt parameters for a new key file, with a cost of `2^log_n`.
-    pub fn scrypt(log_n: u8, salt: &[u8; 32]) -> Self {
+    pub(crate) fn scrypt(log_n: u8, salt: &[u8; 32]) -> Self {
         Self::Scrypt { dklen: DERIVED_BYTES, n: 1 << log_n, r: 8, p: 1, salt: hex::encode(salt) }
     }
 

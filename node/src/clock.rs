@@ -18,7 +18,7 @@ pub fn unix_millis() -> u64 {
 }
 
 /// The monotonic clock, for measuring durations.
-pub fn instant() -> Instant {
+pub(crate) fn instant() -> Instant {
     Instant::now()
 }
 

@@ -89,7 +89,7 @@ impl Home {
     }
 
     /// Directory for the certificates that `palisade certs` creates.
-    pub fn tls_dir(&self) -> PathBuf {
+    pub(crate) fn tls_dir(&self) -> PathBuf {
         self.root.join("tls")
     }
 

@@ -65,7 +65,7 @@ pub struct NodeSection {
 }
 
 impl NodeSection {
-    pub fn parsed_checkpoint(&self) -> Result<Option<Checkpoint>, BadCheckpoint> {
+    pub(crate) fn parsed_checkpoint(&self) -> Result<Option<Checkpoint>, BadCheckpoint> {
         self.checkpoint.as_deref().map(str::parse).transpose()
     }
 }
@@ -232,7 +232,7 @@ const NOISY_LIBRARIES: [&str; 10] = [
 ];
 
 /// Builds a log filter for `level` that limits noisy libraries to warnings.
-pub fn default_filter(level: &str) -> String {
+pub(crate) fn default_filter(level: &str) -> String {
     let directives: Vec<String> =
         NOISY_LIBRARIES.iter().map(|name| format!("{name}=warn")).collect();
     format!("{level},{}", directives.join(","))

@@ -31,7 +31,7 @@ use zeroize::Zeroizing;
 use crate::clock;
 
 /// The keys that a rotation can replace.
-pub const ROTATED_ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
+pub(crate) const ROTATED_ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
 
 fn next_dir(keys: &Path) -> PathBuf {
     keys.join("next")
@@ -119,7 +119,7 @@ pub(crate) fn give_up(keys: &Path, role: KeyRole, height: Height) -> Result<bool
 }
 
 /// Moves a key to `keys/retired`.
-pub fn archive(keys: &Path, key: &KeyFile) -> Result<(), Problem> {
+pub(crate) fn archive(keys: &Path, key: &KeyFile) -> Result<(), Problem> {
     let retired = keys.join("retired");
     file::private_dir(&retired)?;
     let name = format!("{}-{}.json", key.label.role, key.label.public_key);

@@ -147,7 +147,7 @@ pub struct ExportedKey {
 
 /// Encodes a key and its sign-state as one line of JSON. The `moved` mark is cleared, so that the
 /// new host can use the key.
-pub fn exported_text(key: &KeyFile, export: &SignStateExport) -> serde_json::Result<String> {
+pub(crate) fn exported_text(key: &KeyFile, export: &SignStateExport) -> serde_json::Result<String> {
     #[derive(Serialize)]
     struct ExportFile {
         #[serde(flatten)]
