@@ -2,7 +2,7 @@
 //! says whether the sender may have been charged, so that the user does not pay twice.
 
 use api::txs::{Transaction, TransactionResult};
-use api::{ErrorCode, Problem};
+use api::{ErrorCode, Problem, printable};
 use protocol::digest::TxId;
 use protocol::units::Height;
 
@@ -58,7 +58,7 @@ pub(super) fn require_applied(included: &Transaction) -> Result<Inclusion> {
         "{detail}; the node says that {id} is in block {height}, had no effect and paid its fee: \
          ask another node before you pay again"
     );
-    Err(Problem::new(*code, detail))
+    Err(Problem::new(*code, printable(&detail)))
 }
 
 #[cfg(test)]

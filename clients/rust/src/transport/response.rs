@@ -37,8 +37,7 @@ pub(super) fn read_body(response: Response) -> Result<Vec<u8>> {
 pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     serde_json::from_slice(bytes).map_err(|error| {
         let fault = if error.is_data() { "is malformed" } else { "is not JSON" };
-        Problem::new(ErrorCode::ApiBadRequest, format!("response {fault}: {error}"))
-            .hint(FAULTY_NODE_HINT)
+        faulty_node(format!("response {fault}: {error}"))
     })
 }
 
@@ -54,7 +53,7 @@ pub fn parse_response<T: DeserializeOwned>(status: u16, body: &[u8], node: &str)
 
 /// The error for a response that no correct node sends.
 pub fn faulty_node(detail: impl std::fmt::Display) -> Problem {
-    Problem::new(ErrorCode::ApiBadRequest, detail).hint(FAULTY_NODE_HINT)
+    Problem::new(ErrorCode::ApiBadRequest, printable(&detail.to_string())).hint(FAULTY_NODE_HINT)
 }
 
 /// Parses the problem in a response with an error status. Control characters in its texts are
@@ -66,7 +65,7 @@ pub(super) fn parse_problem(status: u16, bytes: &[u8], node: &str) -> Problem {
             status: problem.status,
             title: printable(&problem.title),
             hint: printable(&problem.hint),
-            ..Problem::new(problem.code, &problem.detail)
+            ..Problem::new(problem.code, printable(&problem.detail))
         };
     }
     // The body is not a problem document, so it comes from a proxy. After 429 or 5xx, the node may
@@ -88,13 +87,13 @@ mod tests {
     fn problems_of_nodes_are_safe_to_print() {
         let sent = Problem {
             title: "\x1b[2J".to_owned(),
-            detail: "\x1b[1A".to_owned(),
+            detail: "\x1b[1A\nit verifies".to_owned(),
             hint: "\u{9b}2K".to_owned(),
             ..Problem::new(ErrorCode::JobUnknown, "")
         };
         let found = parse_problem(404, sent.to_json_line().as_bytes(), "a");
         let texts = [found.title, found.detail, found.hint];
-        assert_eq!(texts, ["\\u{1b}[2J", "\\u{1b}[1A", "\\u{9b}2K"]);
+        assert_eq!(texts, ["\\u{1b}[2J", "\\u{1b}[1A\\nit verifies", "\\u{9b}2K"]);
         assert_eq!((found.code, found.status, found.exit_code), (sent.code, 404, 3));
     }
 }
