@@ -140,7 +140,7 @@ impl JobArg {
 struct ShownJob {
     #[serde(flatten)]
     job: Job,
-    /// Whether the job has ended and its receipt proves state, result root and amounts.
+    /// Whether the job has ended and its receipt proves all members but [`text::UNPROVEN`].
     verified: bool,
 }
 
@@ -156,12 +156,12 @@ impl ShownJob {
     }
 
     fn to_text(&self) -> String {
-        let verdict = if self.verified {
-            "verified: a receipt proves state, result root and amounts"
+        let job = format_job(&self.job);
+        if self.verified {
+            format!("{job}\n{}\nverified: a receipt proves the other lines above", text::UNPROVEN)
         } else {
-            "not verified: this is only what the node says"
-        };
-        format!("{}\n{verdict}", format_job(&self.job))
+            format!("{job}\nnot verified: this is only what the node says")
+        }
     }
 }
 

@@ -6,6 +6,10 @@ use api::jobs::{Job, Seat};
 use api::printable;
 use serde_json::Value;
 
+/// Names the lines of [`format_job`] that no receipt proves.
+pub(super) const UNPROVEN: &str =
+    "(height, reason, paid_from_slashes and the seats are the node's word)";
+
 /// Formats a job as lines of `key value`, followed by a line for each seat.
 pub(super) fn format_job(job: &Job) -> String {
     fn or_null(value: Option<impl ToString>) -> String {

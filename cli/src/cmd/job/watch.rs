@@ -14,12 +14,9 @@ use signal_hook::low_level::emulate_default_handler;
 
 use super::SaveArgs;
 use super::outputs::{self, OutputDocument};
-use super::text::{format_event, format_job};
+use super::text::{UNPROVEN, format_event, format_job};
 use crate::client::node_client::NodeClient;
 use crate::cmd::{Context, receipt};
-
-/// Names the parts of the summary that [`EndedJob::report`] does not prove.
-const UNPROVEN: &str = "(height, reason, paid_from_slashes and the seats are the node's word)";
 
 /// The output of `job watch`. The id also appears under the two keys of `job submit`.
 #[derive(Serialize)]
