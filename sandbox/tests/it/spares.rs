@@ -151,7 +151,12 @@ fn the_launcher_leaks_no_descriptors_over_many_jobs() {
         };
         assert_eq!(setup::run(&mut slot, spec).outcome, RunOutcome::Exited(0));
     }
-    assert_eq!(open_fds(), before);
+    // The spare can be ready before the launcher has closed the descriptors that it made for it.
+    let deadline = clock::now() + setup::TIMEOUT;
+    while open_fds() > before {
+        assert!(clock::now() < deadline, "{} descriptors, {before} before", open_fds());
+        std::thread::yield_now();
+    }
 }
 
 #[test]
