@@ -18,6 +18,10 @@ type VoteSlot = ([u8; 33], EnvelopeKind, Height, Round);
 /// their messages are then no longer recognized as duplicates here.
 const SLOTS_MAX: usize = 65_536;
 
+/// Number of heights for which a slot is kept: twice as many as a node admits late messages for, so
+/// an older message is dropped before its slot would be looked up.
+const HEIGHTS_KEPT: u64 = 256;
+
 /// The result of looking a message up in its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlotState {
@@ -71,7 +75,7 @@ impl VoteSlots {
         match self.digests.get_mut(&slot) {
             Some((_, second)) => *second = Some(digest),
             None => {
-                self.make_room();
+                self.make_room(header.height);
                 self.digests.insert(slot, (digest, None));
                 self.order.push_back(slot);
             }
@@ -79,11 +83,12 @@ impl VoteSlots {
         state
     }
 
-    /// Removes the oldest slot if the table is full.
-    fn make_room(&mut self) {
-        if self.order.len() >= SLOTS_MAX
-            && let Some(oldest) = self.order.pop_front()
+    /// Removes the slots that are far below `newest`, and the oldest one if the table is full.
+    fn make_room(&mut self, newest: Height) {
+        while let Some(&oldest @ (_, _, height, _)) = self.order.front()
+            && (self.order.len() >= SLOTS_MAX || height.plus(HEIGHTS_KEPT) < newest)
         {
+            self.order.pop_front();
             self.digests.remove(&oldest);
         }
     }
@@ -130,10 +135,22 @@ mod tests {
     }
 
     #[test]
+    fn slots_of_old_heights_are_forgotten() {
+        let mut slots = VoteSlots::default();
+        let (vote, digest) = (|height| header(EnvelopeKind::Prevote, height), sha256(b"x"));
+        for height in 0..=1_000 {
+            slots.insert(&vote(height), digest);
+        }
+        assert_eq!(slots.lookup(&vote(1_000 - HEIGHTS_KEPT), digest), SlotState::Known);
+        assert_eq!(slots.digests.len() as u64, HEIGHTS_KEPT + 1);
+    }
+
+    #[test]
     fn table_is_bounded_and_certificates_have_no_slot() {
         let mut slots = VoteSlots::default();
-        for height in 0..SLOTS_MAX as u64 + 10 {
-            slots.insert(&header(EnvelopeKind::Prevote, height), sha256(b"x"));
+        for round in (0..).map(Round).take(SLOTS_MAX + 10) {
+            let vote = EnvelopeHeader { round, ..header(EnvelopeKind::Prevote, 1) };
+            slots.insert(&vote, sha256(b"x"));
         }
         assert_eq!(slots.digests.len(), SLOTS_MAX);
         for value in 0..5u8 {
