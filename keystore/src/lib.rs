@@ -27,10 +27,10 @@ pub enum KeyRole {
     Wallet,
     Operator,
     Consensus,
-    /// Signs commits and reveals of job results, stake activations, evidence, peer proofs and the
+    /// Signs reports about jobs, stake activations, evidence, peer proofs and the
     /// headers of proposed blocks.
     Session,
-    /// Computes the validator's contribution to the randomness that selects committees.
+    /// Computes the validator's contribution to the randomness that orders proposers.
     Vrf,
     /// Authenticates connections to peers, and signs the node's addresses and audit checkpoints.
     Peer,

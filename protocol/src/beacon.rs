@@ -1,4 +1,4 @@
-//! The randomness beacon, which seeds committee draws. As in Ethereum's RANDAO, the validator that
+//! The randomness beacon, which orders proposers. As in Ethereum's RANDAO, the validator that
 //! builds a block (its builder) mixes a verifiable random value into the previous beacon.
 //!
 //! `TH` is the tagged hash of [`crate::digest`], and alpha is the input of the VRF

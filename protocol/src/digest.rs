@@ -203,7 +203,7 @@ macro_rules! tags {
         impl Tag {
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            fn hasher(self) -> Sha256 {
+            pub(crate) fn hasher(self) -> Sha256 {
                 match self {
                     $(Self::$name => {
                         static TAG_HASHER: LazyLock<Sha256> = LazyLock::new(|| tag_hasher($text));
@@ -251,14 +251,20 @@ tags! {
     Heartbeat = "palisade/heartbeat/v1";
     /// A sponsor's consent to pay for another account's job.
     Sponsor = "palisade/sponsor/v1";
-    /// Seed of a committee draw.
-    Committee = "palisade/committee/v1";
-    /// A random number derived from the seed of a committee draw.
-    Draw = "palisade/draw/v1";
-    /// A committee member's salted commitment to its result.
-    Commit = "palisade/commit/v1";
-    /// Key from which commit salts are derived.
-    SaltKey = "palisade/salt-key/v1";
+    /// Seed of the order in which validators are called to a job.
+    Call = "palisade/call/v1";
+    /// A random number derived from the seed of that order.
+    CallPick = "palisade/call-pick/v1";
+    /// Hash of the samples of a run.
+    Trace = "palisade/trace/v1";
+    /// The part of an answer that commits to the trace.
+    TraceHash = "palisade/trace-hash/v1";
+    /// A validator's proof that it knows the trace.
+    Seal = "palisade/seal/v1";
+    /// Derives the salt of a job's outputs from its secret.
+    OutputSalt = "palisade/output-salt/v1";
+    /// A client's permission to hand out the output of its job.
+    OutputGrant = "palisade/output-grant/v1";
     /// Result root of a failed run: the hash of its outcome and detail code.
     Outcome = "palisade/outcome/v1";
     /// Result root of a successful run: the hash that identifies its outputs.

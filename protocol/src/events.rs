@@ -2,21 +2,17 @@
 //! (docs/reference/events.md).
 //!
 //! The events of a block are numbered, so `<height>-<index>` identifies the same event on every
-//! node. Names in JSON are stable, so JSON uses the older word "juror" for escalation voters.
-//!
-//! A job is run by a committee, which is drawn from a list of candidate validators. Each member
-//! holds a seat ([`crate::job`]). If their results differ, the job is escalated to the whole set:
-//! the other validators of the candidate list run it and vote on the result, except those that were
-//! refuted on this model and engine before ([`FailCode::CohortFrozen`]). The field `attempt`
-//! numbers the committees of a job; this release draws only one, so it is always 0.
+//! node.
 
 use bincode::{Decode, Encode};
 
+use crate::attestation::Answer;
 use crate::codec::Canonical;
 use crate::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxId, ValidatorId};
 use crate::evidence::EvidenceKind;
-use crate::job::{DeclineReason, Outcome};
-use crate::units::{Amount, Fuel, Height};
+use crate::job::DeclineReason;
+use crate::tx::UnavailableReason;
+use crate::units::{Amount, Height};
 
 /// Part of the system that an event belongs to. The actors for staking, escrow, jobs and evidence receive
 /// only the events of their own domain.
@@ -28,7 +24,7 @@ pub enum Domain {
     Escrow,
     /// The life cycle of jobs, from submission to the end.
     Jobs,
-    /// Commits and reveals of results, and the windows for them.
+    /// What the seats of jobs do, or fail to do.
     Execution,
     /// Acceptance and expiry of evidence of equivocation.
     Evidence,
@@ -82,45 +78,35 @@ named_enum! {
         DoubleVote = "double_vote",
         /// Proposals for two different blocks in one round.
         DoubleProposal = "double_proposal",
-        /// A committee seat revealed a result that the whole set refuted.
+        /// An attestation that differs from the final answer.
         WrongResult = "wrong_result",
-        /// A validator that voted in an escalation revealed a result that the whole set refuted.
-        WrongEscalationVote = "wrong_juror",
     }
 }
 
 named_enum! {
-    /// The reason for which a validator is jailed.
-    JailCause {
-        WrongResult = "wrong_result",
-        /// The validator missed too many deadlines of its recent seats.
-        Absence = "absence",
-    }
-}
-
-named_enum! {
-    /// The validators that decide on the result of a job.
-    Level {
-        Committee = "committee",
-        /// All validators of the candidate list, after an escalation.
-        WholeSet = "whole_set",
-    }
-}
-
-named_enum! {
-    /// The reason for which a job failed.
+    /// The reason for which a job has no result.
     FailCode {
-        /// Fewer than a quorum of the committee revealed a result, and no two results differ.
-        NoQuorum = "no_quorum",
-        /// A quorum of seats declined because of problems on their hosts ([`DeclineReason`]).
-        Declined = "declined",
-        /// A quorum of seats could not fetch model or input.
-        InputUnavailable = "input_unavailable",
-        /// The whole set refuted more than half of the committee's reveals, which suggests a fault
-        /// of the engine. Nobody is slashed. This model and engine (a cohort) get no new jobs for
-        /// at least `cohort_freeze_blocks`.
-        CohortFrozen = "cohort_frozen",
+        /// Validators with more than a third of the stake could not fetch model or input. The client
+        /// pays for the job's work.
+        FileMissing = "file_missing",
+        /// Validators with more than a third of the stake declined for the time that the run took, or
+        /// some of them for a missing file. The client pays for the job's work.
+        TimeExceeded = "time_exceeded",
+        /// Too few validators attested, and the job is not to blame. The client pays nothing.
+        NotAttested = "not_attested",
     }
+}
+
+/// Whether a validator is called to jobs early. It never changes voting power.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum Availability {
+    Available,
+    /// Set by its node.
+    Unavailable(UnavailableReason),
+    /// Set by the ledger for missed seats. The node can end it once it has seen the block `until`.
+    Suspended {
+        until: Height,
+    },
 }
 
 /// Defines [`Event`] and its accessors from groups of variants. Each group names its [`Domain`].
@@ -155,6 +141,7 @@ macro_rules! events {
     };
 }
 
+// The encoding numbers events by their position, so new ones are added at the end only.
 events! {
     #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
     Staking {
@@ -167,11 +154,16 @@ events! {
         /// Stake finished unbonding and was paid out.
         Unbonded { validator: ValidatorId, amount: Amount }
         /// The validator neither votes nor gets seats, at least until the height `until`.
-        Jailed { validator: ValidatorId, cause: JailCause, until: Height }
+        Jailed { validator: ValidatorId, until: Height }
         Unjailed { validator: ValidatorId }
-        /// A validator proved that its node runs, so all its bonded stake now counts for votes and
-        /// committee draws.
+        /// A validator proved that its node runs, so all its bonded stake now has voting power.
         Activated { validator: ValidatorId, stake: Amount }
+        AvailabilityChanged { validator: ValidatorId, availability: Availability }
+        /// The validator attested a wrong result of `job`. It will lose `amount` when the hold ends, at
+        /// height `until` at the earliest.
+        SlashHeld { validator: ValidatorId, job: JobId, amount: Amount, until: Height }
+        /// Seats of disputes were paid out of the slash of `validator`.
+        SlashPaid { validator: ValidatorId, to: Address, amount: Amount }
         /// Stake was slashed: `amount` in total, of which `burned` was burned.
         Slashed {
             validator: ValidatorId, offence: Offence, amount: Amount,
@@ -180,11 +172,13 @@ events! {
         Tombstoned { validator: ValidatorId, evidence: EvidenceId }
         /// The validator set changes at height `from`.
         SetChanged { from: Height, set: Digest, members: u32 }
+        /// From the next height on, the validator signs with the keys of this serial number.
+        KeysRotated { validator: ValidatorId, serial: u32 }
     }
     Escrow {
         Locked { job: JobId, payer: Address, amount: Amount }
         /// The reward for a seat was paid from the job's escrow.
-        Released { job: JobId, to: Address, amount: Amount, seat: u16 }
+        Released { job: JobId, to: Address, amount: Amount, validator: ValidatorId }
         /// The unspent part of the price was returned to the payer.
         Refunded { job: JobId, to: Address, amount: Amount }
         /// Money was removed from the supply: a part of the price of `job`, or a fee of `tx`.
@@ -192,33 +186,30 @@ events! {
     }
     Jobs {
         Queued { job: JobId, client: Address, tx: TxId }
-        Assigned { job: JobId, attempt: u32, seats: Vec<ValidatorId> }
-        /// The committee's results differ. The other validators of the candidate list vote on the
-        /// result, in seats from `first_seat` on.
-        Escalated { job: JobId, attempt: u32, first_seat: u16, voters: Vec<ValidatorId> }
-        /// A quorum of the committee revealed, and all revealed results agree.
-        Settled { job: JobId, outcome: Outcome, result_root: Digest, fuel: Fuel }
-        /// An escalation ended: more than two thirds of the whole set's stake agree on a result.
-        Resolved { job: JobId, outcome: Outcome, result_root: Digest, fuel: Fuel }
-        /// No result has more than two thirds of the stake of the whole set, or no escalation could begin in time.
-        Ambiguous { job: JobId }
-        Cancelled { job: JobId }
-        /// No committee could be drawn in time, or too few seats committed.
-        Expired { job: JobId }
-        Failed { job: JobId, code: FailCode }
+        /// These validators got seats. The job's first such event is its start.
+        Called { job: JobId, validators: Vec<ValidatorId> }
+        /// Two attestations differ, so an answer now needs more than half of the stake.
+        Contested { job: JobId }
+        /// The job has its result.
+        Final { job: JobId, client: Address, answer: Answer }
+        /// The seats of a final job were paid, or the price was refunded because no trace came.
+        Settled { job: JobId, client: Address }
+        /// Every validator has attested or given up, and there is at most one answer.
+        Failed { job: JobId, client: Address, code: FailCode }
+        /// Every validator has attested or given up, and none of several answers has enough stake.
+        Ambiguous { job: JobId, client: Address }
+        Cancelled { job: JobId, client: Address }
+        /// The job could not start before its expiry, or its price no longer covers a first call.
+        Expired { job: JobId, client: Address }
     }
     Execution {
-        /// Seats may commit up to and including the height `closes`.
-        CommitWindow { job: JobId, attempt: u32, level: Level, closes: Height }
-        Committed { job: JobId, attempt: u32, seat: u16, validator: ValidatorId, commit: Digest, tx: TxId }
-        /// A seat declined. `reason` is `None` if the model or input could not be fetched.
-        Declined { job: JobId, attempt: u32, seat: u16, validator: ValidatorId, reason: Option<DeclineReason> }
-        /// Seats that committed may reveal up to and including the height `closes`.
-        RevealWindow { job: JobId, attempt: u32, level: Level, closes: Height }
-        Revealed {
-            job: JobId, attempt: u32, seat: u16, validator: ValidatorId,
-            outcome: Outcome, result_root: Digest, fuel: Fuel, tx: TxId,
-        }
+        Attested { job: JobId, validator: ValidatorId, answer: Answer, tx: TxId }
+        Declined { job: JobId, validator: ValidatorId, reason: DeclineReason }
+        /// The seat stayed silent for too long, or its seal does not match the trace.
+        Missed { job: JobId, validator: ValidatorId }
+        /// The seat no longer counts, because its holder attested a wrong result of another job.
+        Dropped { job: JobId, validator: ValidatorId }
+        TraceRevealed { job: JobId, validator: ValidatorId, tx: TxId }
     }
     Evidence {
         /// A validator was punished for signing two contradicting messages.
@@ -229,11 +220,6 @@ events! {
     Chain {
         Block { height: Height, id: BlockId, builder: ValidatorId, txs: u32 }
         Transferred { from: Address, to: Address, amount: Amount, tx: TxId }
-    }
-    // The encoding numbers events by their position, so new ones are added at the end only.
-    Staking {
-        /// From the next height on, the validator signs with the keys of this serial number.
-        KeysRotated { validator: ValidatorId, serial: u32 }
     }
 }
 
@@ -256,20 +242,36 @@ impl Event {
             | Self::Released { job, .. }
             | Self::Refunded { job, .. }
             | Self::Queued { job, .. }
-            | Self::Assigned { job, .. }
-            | Self::Escalated { job, .. }
+            | Self::Called { job, .. }
+            | Self::Contested { job }
+            | Self::Final { job, .. }
             | Self::Settled { job, .. }
-            | Self::Resolved { job, .. }
-            | Self::Ambiguous { job }
-            | Self::Cancelled { job }
-            | Self::Expired { job }
             | Self::Failed { job, .. }
-            | Self::CommitWindow { job, .. }
-            | Self::Committed { job, .. }
+            | Self::Ambiguous { job, .. }
+            | Self::Cancelled { job, .. }
+            | Self::Expired { job, .. }
+            | Self::Attested { job, .. }
             | Self::Declined { job, .. }
-            | Self::RevealWindow { job, .. }
-            | Self::Revealed { job, .. } => Some(*job),
+            | Self::Missed { job, .. }
+            | Self::Dropped { job, .. }
+            | Self::TraceRevealed { job, .. }
+            | Self::SlashHeld { job, .. } => Some(*job),
             Self::Slashed { job, .. } | Self::Burned { job, .. } => *job,
+            _ => None,
+        }
+    }
+
+    /// The client of the job, for the events that a client waits for: submission, result and end.
+    #[must_use]
+    pub const fn client(&self) -> Option<Address> {
+        match self {
+            Self::Queued { client, .. }
+            | Self::Final { client, .. }
+            | Self::Settled { client, .. }
+            | Self::Failed { client, .. }
+            | Self::Ambiguous { client, .. }
+            | Self::Cancelled { client, .. }
+            | Self::Expired { client, .. } => Some(*client),
             _ => None,
         }
     }
@@ -282,7 +284,11 @@ mod tests {
 
     #[test]
     fn events_carry_domain_name_and_bytes() {
-        let event = Event::Failed { job: JobId::ZERO, code: FailCode::Declined };
+        let event = Event::Failed {
+            job: JobId::ZERO,
+            client: Address([0; 20]),
+            code: FailCode::NotAttested,
+        };
         assert_eq!((event.domain(), event.name()), (Domain::Jobs, "Failed"));
         assert_eq!(event.job(), Some(JobId::ZERO));
         let events = Events(vec![event]);

@@ -31,21 +31,21 @@ pub enum InjectedFault {
     DoubleSlash,
     /// The locked price of a job that expires is not refunded.
     MissingRefund,
-    /// A committee member may reveal its result while the commit window is still open.
-    RevealInCommitPhase,
-    /// The candidates for a committee are listed when the seed of the draw is already known.
-    LateDrawList,
+    /// A contested job becomes final with a third of the stake.
+    ContestedByThird,
+    /// A seat is paid whatever its seal.
+    UncheckedSeal,
     /// Evidence is accepted however old it is.
     ExpiredEvidence,
     /// Unbonding stake is paid out while evidence against its validator may still arrive.
     EarlyMaturity,
-    /// A validator that misses three of its last twenty committee seats is not jailed.
-    UnpunishedAbsence,
+    /// A validator that misses three of its last twenty seats stays available.
+    UncountedMisses,
     /// The jail term for a repeated wrong result does not double.
     ConstantJailTerm,
 
-    /// A validator uses the same salt in all its commits to job results.
-    ReusedSalt,
+    /// A node reveals a trace before the job is final.
+    EarlyTrace,
 }
 
 #[cfg(feature = "fault_injection")]

@@ -5,12 +5,13 @@
 //! chain_name = "palisade-local-1"
 //! time_ms = 1790000000000
 //! features = []
+//! conformance = "…"            # digest of the engine's conformance vectors, in hex
 //! [params]                     # one key for each field of `Params`
 //! [[account]]                  # address = "pal1…", balance in upal (1 PAL = 10^6 upal)
 //! [[validator]]                # moniker operator consensus_pk session_pk vrf_pk peer_id self_bond
 //! ```
-//! All keys are required, except `[[account]]` and the parameter `idle_block_interval_ms`. Unknown
-//! keys are refused. `features` lists the protocol extensions that a node must support. This
+//! All keys are required, except `[[account]]`. Unknown keys are refused.
+//! `features` lists the protocol extensions that a node must support. This
 //! release supports none, so the list must be empty.
 
 pub mod founding;
@@ -21,7 +22,7 @@ use std::fmt::Write as _;
 use serde::Deserialize;
 use thiserror::Error;
 
-use crate::digest::{Address, ChainId, ValidatorId};
+use crate::digest::{Address, ChainId, Digest, ValidatorId};
 use crate::keys::PublicKey;
 use crate::limits::{
     CHAIN_NAME_BYTES_MAX, GENESIS_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, SUPPLY_MAX,
@@ -103,6 +104,9 @@ pub struct Genesis {
     /// Start time of the chain. Block 1 must have a time from 1 ms to 60 s later. If the validators
     /// start later than that, block times lag behind and catch up by at most 60 s per block.
     pub time_ms: TimeMs,
+    /// Digest that the conformance vectors ([`crate::engine`]) must have on a validator that takes
+    /// seats. It need not be that of this build, which can then still follow the chain.
+    pub conformance: Digest,
     pub params: Params,
     /// In the order of the file.
     pub accounts: Vec<GenesisAccount>,
@@ -116,6 +120,7 @@ struct RawGenesis {
     chain_name: String,
     time_ms: u64,
     features: Vec<String>,
+    conformance: String,
     params: toml::Table,
     #[serde(default)]
     account: Vec<RawAccount>,
@@ -169,6 +174,7 @@ impl Genesis {
             chain_id: ChainId::of_genesis(bytes),
             chain_name: raw.chain_name,
             time_ms: TimeMs(raw.time_ms),
+            conformance: parse_field("conformance", &raw.conformance)?,
             params: read_params(&raw.params)?,
             accounts: raw.account.iter().map(read_account).collect::<Result<_, _>>()?,
             validators: raw.validator.into_iter().map(read_validator).collect::<Result<_, _>>()?,
@@ -207,13 +213,10 @@ impl Genesis {
 
     fn write_toml(&self, out: &mut String) -> std::fmt::Result {
         writeln!(out, "chain_name = {:?}", self.chain_name)?;
-        writeln!(out, "time_ms = {}\nfeatures = []\n\n[params]", self.time_ms)?;
-        // If both block intervals are equal, only one is written, as in files of earlier releases.
-        let same_interval = self.params.idle_block_interval_ms == self.params.block_interval_ms;
+        writeln!(out, "time_ms = {}\nfeatures = []", self.time_ms)?;
+        writeln!(out, "conformance = \"{}\"\n\n[params]", self.conformance)?;
         for (name, value) in self.params.entries() {
-            if !(same_interval && name == "idle_block_interval_ms") {
-                writeln!(out, "{name} = {value}")?;
-            }
+            writeln!(out, "{name} = {value}")?;
         }
         for account in &self.accounts {
             writeln!(out, "\n[[account]]\naddress = \"{}\"", account.address)?;
@@ -243,10 +246,9 @@ impl Genesis {
         self.check_validators()
     }
 
-    /// The supply must cover the price of the largest job with the smallest committee.
+    /// The supply must cover the price of the largest job with two seats.
     fn check_supply(&self) -> Result<(), GenesisError> {
-        let Params { k, job_fuel_max, .. } = self.params;
-        let (supply, price) = (self.supply()?.0, self.params.price_min(k, job_fuel_max).0);
+        let (supply, price) = (self.supply()?.0, self.params.largest_price(2).0);
         if supply >= price {
             return Ok(());
         }
@@ -259,13 +261,6 @@ impl Genesis {
         if count == 0 || count > self.params.validators_max {
             let reason = format!("{count} validators, 1 to {} allowed", self.params.validators_max);
             return Err(GenesisError::Value { key: "validator", reason });
-        }
-        // With fewer validators no committee could be drawn until others have joined.
-        let needed = self.params.candidates_min(self.params.k);
-        if count < needed {
-            let (rule, left, right) =
-                ("number of validators >= eligible_per_seat * k", count, needed);
-            return Err(ParamsError::Relation { rule, left, right }.into());
         }
         for validator in &self.validators {
             if validator.self_bond < self.params.self_bond_min {
@@ -399,7 +394,9 @@ mod tests {
             chain_id: ChainId::ZERO,
             chain_name: "palisade-local-1".to_owned(),
             time_ms: TimeMs(1_790_000_000_000),
-            params: Params { k: 2, ..Params::local() },
+            // Not the digest of this build, which parsing must not require.
+            conformance: Digest([0xcf; 32]),
+            params: Params::local(),
             accounts: vec![GenesisAccount { address: public(1).address(), balance: Amount(5) }],
             validators: vec![validator(1), validator(2)],
         }
@@ -448,27 +445,24 @@ mod tests {
     fn errors_name_the_invalid_value() {
         let feature = parse_with("features = []", "features = [\"beacon\"]");
         assert_eq!(feature, Err(GenesisError::Feature("beacon".to_owned())));
-        let windows = parse_with("unbonding_blocks = 800", "unbonding_blocks = 60");
+        let windows = parse_with("unbonding_blocks = 100", "unbonding_blocks = 41");
         assert!(matches!(windows, Err(GenesisError::Params(ParamsError::Relation { .. }))));
-        let negative = parse_with("unbonding_blocks = 800", "unbonding_blocks = -1");
+        let negative = parse_with("unbonding_blocks = 100", "unbonding_blocks = -1");
         assert!(matches!(negative, Err(GenesisError::Params(ParamsError::Value { .. }))));
         let bond = parse_with("self_bond = 1000000000", "self_bond = 1");
         assert!(matches!(bond, Err(GenesisError::Value { key: "self_bond", .. })));
         let supply = parse_with("balance = 5", "balance = 1152921504606846976");
         assert_eq!(supply, Err(GenesisError::Supply));
-        let price = parse_with("seat_base = 10000\n", "seat_base = 1000000000\n");
-        let rule = "self_bond_min / 2 >= seat bond of the largest job";
-        assert!(
-            matches!(&price, Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if *found == rule)
-        );
         let mut expensive = genesis();
-        (expensive.params.seat_base.0, expensive.params.seat_bond_multiple) = (1_000_000_000, 0);
+        expensive.params.seat_base.0 = 1_000_000_000;
         let rule = "supply >= price of the largest job";
         assert!(
             matches!(parse(&expensive.to_toml()), Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if found == rule)
         );
         let name = parse_with("palisade-local-1", "Palisade");
         assert!(matches!(name, Err(GenesisError::Value { key: "chain_name", .. })));
+        let digest = parse_with("conformance = \"cf", "conformance = \"");
+        assert!(matches!(digest, Err(GenesisError::Value { key: "conformance", .. })));
         let peer = parse_with("16Uiu2", "0OIl");
         assert!(matches!(peer, Err(GenesisError::Value { key: "peer_id", .. })));
         let moniker = parse_with("'node \"1\"'", "\"\\n\"");
@@ -477,14 +471,8 @@ mod tests {
 
     #[test]
     fn the_number_of_validators_must_fit_the_parameters() {
-        let mut few = genesis();
-        few.params.k = 3;
-        let rule = "number of validators >= eligible_per_seat * k";
-        assert!(
-            matches!(parse(&few.to_toml()), Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if found == rule)
-        );
         let mut many = genesis();
-        (many.params.k, many.params.validators_max) = (1, 1);
+        many.params.validators_max = 1;
         assert!(matches!(
             parse(&many.to_toml()),
             Err(GenesisError::Value { key: "validator", .. })

@@ -1,21 +1,15 @@
 //! Jobs: requests of clients to run a model on an input.
 //!
-//! A client submits a [`JobSpec`]. The ledger records the active validators as the job's candidate
-//! list, and draws a committee from the eligible ones (see `jobs/candidates.rs` in `ledger`).
-//!
-//! A seat ([`SeatRef`]) is the place of one validator in the committee. Each holder of a seat runs
-//! the model, commits to a salted hash of its result ([`CommitPreimage`]), and reveals the result
-//! after the commits are closed, so that no member can copy from another. If the results differ,
-//! the job is escalated: all validators of the candidate list (the whole set) vote on the result,
-//! except those refuted on this model and engine before. The committee's reveals count as its
-//! votes, and the others run the job in the same way.
+//! A client submits a [`JobSpec`]. The ledger gives seats to validators in the job's
+//! [order](crate::call_order). A *seat* is a validator's task to run the job and to
+//! [attest](crate::attestation) its result.
 //!
 //! `TH` is the tagged hash of [`crate::digest`].
 
 use bincode::{Decode, Encode};
 
 use crate::codec::{Canonical, CodecError, byte_enum, decode_canonical, encode};
-use crate::digest::{Address, ChainId, Digest, JobId, Tag, ValidatorId, tagged_hash};
+use crate::digest::{Address, ChainId, Digest, JobId, Tag, tagged_hash};
 use crate::keys::{PublicKey, Signature};
 use crate::limits::{JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use crate::manifest::ManifestRef;
@@ -44,8 +38,8 @@ pub struct JobParams {
 }
 
 impl JobParams {
-    /// Settings that request all outputs, with the chain's maximum for their length and for memory. Higher
-    /// limits do not cost more.
+    /// Settings that request all outputs, with the chain's maximum for their length and for memory.
+    /// Only what a run uses is paid for.
     #[must_use]
     pub fn of(params: &Params) -> Self {
         Self {
@@ -79,11 +73,9 @@ pub struct JobSpec {
     pub params: JobParams,
     /// Maximum fuel (the unit of computation) that the run may use.
     pub fuel_limit: Fuel,
-    /// Number of seats in the committee.
-    pub k: u16,
     /// The amount that is locked in escrow for the job. The unspent part is refunded.
     pub max_price: Amount,
-    /// The job ends at this height if no committee was drawn before.
+    /// The last height at which the job may start.
     pub expiry: Height,
 }
 
@@ -91,8 +83,36 @@ impl Canonical for JobSpec {
     const BYTES_MAX: usize = 256 + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8);
 }
 
+/// Random bytes that the client chooses, with which every input bundle begins. They enter the input's
+/// root, the trace and the result root, so that none of these can be found by trying inputs.
+#[derive(Clone, Copy)]
+pub struct JobSecret(pub [u8; Self::LEN]);
+
+impl JobSecret {
+    pub const LEN: usize = 32;
+
+    /// The secret of an input bundle; `None` if the bundle is too short.
+    #[must_use]
+    pub fn of_bundle(bundle: &[u8]) -> Option<Self> {
+        bundle.first_chunk().copied().map(Self)
+    }
+
+    /// The salt with which the job's output begins: `TH("palisade/output-salt/v1", job ‖ secret)`.
+    /// Showing it reveals nothing about the input.
+    #[must_use]
+    pub fn output_salt(&self, job: &JobId) -> Digest {
+        tagged_hash(Tag::OutputSalt, &[job.as_ref(), &self.0])
+    }
+}
+
+impl std::fmt::Debug for JobSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("JobSecret(..)")
+    }
+}
+
 /// Proof that a client has the bytes of an input: `TH("palisade/input-proof/v1", client ‖ bundle)`,
-/// where `bundle` is the file with all input tensors. The hash of an input is public, so without
+/// where `bundle` is the file with the secret and all input tensors. The hash of an input is public, so without
 /// this proof anyone could submit a job on another client's input. The ledger does not have
 /// the bundle, so each seat checks the proof before it runs the job ([`Outcome::InputNotShown`]).
 #[must_use]
@@ -111,6 +131,12 @@ impl JobSpec {
     #[must_use]
     pub fn input_root(&self) -> Digest {
         self.input.input_root()
+    }
+
+    /// Declared length of model and input together.
+    #[must_use]
+    pub const fn file_bytes(&self) -> u64 {
+        self.model.file_bytes.saturating_add(self.input.file_bytes)
     }
 
     /// Whether `input_proof` shows that `client` had the bytes of `bundle`, and not only their
@@ -181,17 +207,6 @@ pub fn sponsor_digest(job: &JobId) -> Digest {
     tagged_hash(Tag::Sponsor, &[job.as_ref()])
 }
 
-/// A seat: the place of one validator in the committee of a job.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
-pub struct SeatRef {
-    pub job: JobId,
-    /// Number of the committee within the job, from 0. This release draws only one for each job.
-    pub attempt: u32,
-    /// Number of the seat, from 0. In an escalation, the seats of the other validators of the whole
-    /// set follow the committee's seats.
-    pub seat: u16,
-}
-
 byte_enum! {
     /// How a run ended. An outcome depends only on the job, so honest hosts agree on it, and seats
     /// are paid even if it is not `Ok`. Failures that depend on the host are a [`DeclineReason`].
@@ -211,8 +226,9 @@ byte_enum! {
 }
 
 byte_enum! {
-    /// Why a host declined its seat. Such a seat is neither paid nor slashed.
+    /// Why a host declined its seat. Such a seat is not paid, and is no miss.
     DeclineReason, "not a reason to decline" {
+        /// The run took longer than its fuel limit allows.
         HostTimeout = 1, "host_timeout";
         OutOfMemory = 2, "out_of_memory";
         /// The sandbox ended the run.
@@ -223,9 +239,13 @@ byte_enum! {
         NotConforming = 5, "not_conforming";
         /// The CPU lacks features that the engine needs.
         UnsupportedCpu = 6, "cpu_floor";
-        /// The node cannot run the job now, for example because no sandbox is free or can be
+        /// The node cannot run the job in time, for example because no sandbox is free or can be
         /// started, its disk is full, or its operator is draining it.
         Unavailable = 7, "unavailable";
+        /// Model or input could not be fetched.
+        FileMissing = 8, "file_missing";
+        /// The job became final before this seat had a result.
+        Superseded = 9, "superseded";
     }
 }
 
@@ -241,100 +261,32 @@ impl Outcome {
     }
 }
 
-/// The data whose hash a seat commits to. The ledger rebuilds it from the reveal and compares the
-/// hash.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct CommitPreimage {
-    pub chain: ChainId,
-    pub seat: SeatRef,
-    /// The holder of the seat, so that others cannot reveal a copied commit.
-    pub validator: ValidatorId,
-    pub salt: Digest,
-    pub outcome: Outcome,
-    /// Hash of the outputs ([`crate::result`]), or of the failure ([`Outcome::root`]).
-    pub result_root: Digest,
-    /// Reserved for a proof that the seat ran the model itself; all zero in this release.
-    pub work_digest: Digest,
-    /// Fuel that the run used.
-    pub fuel: Fuel,
-}
-
-/// Length of a [`CommitPreimage`] in its canonical encoding.
-pub const COMMIT_PREIMAGE_BYTES: usize = 207;
-/// Length of the fields from which the salt is derived: chain, job, attempt, seat and validator.
-pub const SALT_INPUT_BYTES: usize = 102;
-
-impl Canonical for CommitPreimage {
-    const BYTES_MAX: usize = COMMIT_PREIMAGE_BYTES;
-}
-
-impl CommitPreimage {
-    /// The canonical encoding, [`COMMIT_PREIMAGE_BYTES`] long.
-    #[must_use]
-    pub fn bytes(&self) -> Vec<u8> {
-        encode(self)
-    }
-
-    /// The commit that a seat sends: `TH("palisade/commit/v1", bytes)`.
-    #[must_use]
-    pub fn hash(&self) -> Digest {
-        tagged_hash(Tag::Commit, &[&self.bytes()])
-    }
-}
-
-/// The public input of a seat's salt: the first [`SALT_INPUT_BYTES`] of its [`CommitPreimage`]. The
-/// salt is an HMAC of it, keyed with a secret that the holder derives from its session key.
-#[must_use]
-pub fn salt_input(chain: &ChainId, seat: &SeatRef, validator: &ValidatorId) -> Vec<u8> {
-    let mut bytes = encode(chain);
-    bytes.extend_from_slice(&encode(seat));
-    bytes.extend_from_slice(validator.as_ref());
-    bytes
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::digest::sha256;
     use crate::keys::SecretKey;
 
-    fn vector_job() -> (ChainId, JobId, ValidatorId) {
+    fn vector_job() -> JobId {
         let chain = ChainId::of_genesis(b"palisade-local");
         let client = SecretKey::from_bytes(&[1; 32]).unwrap().public().address();
-        let job = job_id(&chain, &client, 7, &spec_hash(b"spec"));
-        (chain, job, ValidatorId::derive(&chain, &client, 0))
+        job_id(&chain, &client, 7, &spec_hash(b"spec"))
     }
 
     #[test]
     fn job_id_vector() {
-        let text = vector_job().1.to_string();
+        let text = vector_job().to_string();
         assert!(text.starts_with("164933f0") && text.ends_with("190fffb4"), "{text}");
     }
 
     #[test]
-    fn commit_vector() {
-        let (chain, job, validator) = vector_job();
-        let seat = SeatRef { job, attempt: 0, seat: 2 };
-        let preimage = CommitPreimage {
-            chain,
-            seat,
-            validator,
-            salt: sha256(b"salt"),
-            outcome: Outcome::Ok,
-            result_root: sha256(b"result"),
-            work_digest: Digest::ZERO,
-            fuel: Fuel(123_456),
-        };
-        assert_eq!(preimage.bytes().len(), COMMIT_PREIMAGE_BYTES);
+    fn output_salt_vector() {
+        let secret = JobSecret::of_bundle(&[7; 40]).unwrap();
         assert_eq!(
-            preimage.bytes()[..SALT_INPUT_BYTES],
-            salt_input(&chain, &seat, &validator),
-            "the salt input is a prefix of the preimage"
+            secret.output_salt(&JobId(Digest([1; 32]))).to_string(),
+            "2a484f13ba3445b97dffc54ce5b60203ab02f2834ffc92356f0d48714299aad2"
         );
-        assert_eq!(
-            preimage.hash().to_string(),
-            "1ab84773b85ffe23f19663a394f5fd1bfa44aaaedf04fa062675d24f5fdf6c1a"
-        );
+        assert!(JobSecret::of_bundle(&[7; 31]).is_none());
     }
 
     #[test]
@@ -366,7 +318,6 @@ mod tests {
             input_proof: Digest::ZERO,
             params: JobParams { outputs: vec!["probs".to_owned()], ..JobParams::default() },
             fuel_limit: Fuel(1),
-            k: 3,
             max_price: Amount(9),
             expiry: Height(50),
         };

@@ -6,8 +6,10 @@
 //! vote block validators envelope    consensus messages and their wire format
 //! light_client                      verification of headers without the blocks between them
 //! signing                           the last-signed watermark, which prevents double signing
-//! vrf beacon roster committee_draw  randomness, the order of proposers, the draw of job committees
+//! vrf beacon roster                 randomness, and the order of proposers
 //! tx job evidence events            inputs of the ledger, and the events that it emits
+//! attestation call_order            when a result is final, and who is asked for it
+//! output_grant                      a client's permission to hand out an output
 //! genesis params limits             settings and limits of a chain
 //! snapshot                          the whole state in chunks, for nodes that join
 //! manifest result engine            descriptions of models and inputs, results, engine numbers
@@ -36,10 +38,11 @@
     )
 )]
 
+pub mod attestation;
 pub mod beacon;
 pub mod block;
+pub mod call_order;
 pub mod codec;
-pub mod committee_draw;
 pub mod digest;
 pub mod engine;
 pub mod envelope;
@@ -52,6 +55,7 @@ pub mod keys;
 pub mod light_client;
 pub mod limits;
 pub mod manifest;
+pub mod output_grant;
 pub mod params;
 pub mod result;
 pub mod roster;

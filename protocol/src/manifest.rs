@@ -17,6 +17,7 @@ use thiserror::Error;
 
 use crate::codec::{Canonical, encode};
 use crate::digest::{Digest, sha256};
+use crate::job::JobSecret;
 use crate::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX, OUTPUTS_MAX};
 use crate::result::{Dtype, TENSOR_NAME_BYTES_MAX, TENSOR_RANK_MAX};
 
@@ -140,7 +141,8 @@ pub struct InputTensor {
     pub offset: u64,
 }
 
-/// The inputs of a job. The bundle is the file with the elements of all inputs, in this order.
+/// The inputs of a job. The bundle is the file with the [`JobSecret`] and then the elements of all
+/// inputs, in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct InputManifest {
     /// Layout version; must be [`MANIFEST_VERSION`].
@@ -184,7 +186,7 @@ pub enum ManifestError {
         "tensor {0} has an axis of length 0, more than {TENSOR_RANK_MAX} axes, or too many elements"
     )]
     Shape(String),
-    /// The inputs do not fill the bundle exactly: there is a gap or an overlap.
+    /// The inputs do not fill the bundle after the job secret exactly: there is a gap or an overlap.
     #[error("the length of input {0} does not fit its shape, or its offset is wrong")]
     Offset(String),
     /// The names or the order of the job's inputs differ from the model's.
@@ -389,7 +391,9 @@ impl InputManifest {
             return Err(ManifestError::InputCount { count });
         }
         check_names(self.inputs.iter().map(|input| &input.name))?;
-        if let Some(first) = self.inputs.first().filter(|first| first.offset != 0) {
+        let follows_secret =
+            |input: &InputTensor| usize::try_from(input.offset) == Ok(JobSecret::LEN);
+        if let Some(first) = self.inputs.first().filter(|first| !follows_secret(first)) {
             return Err(ManifestError::Offset(first.name.clone()));
         }
         let ends = self.inputs.iter().skip(1).map(|next| next.offset);
@@ -442,9 +446,9 @@ mod tests {
                 name: "image".into(),
                 dtype: Dtype::F32,
                 dims: vec![2, 8],
-                offset: 0,
+                offset: 32,
             }],
-            bundle: FileDigest::of(&[0; 64]),
+            bundle: FileDigest::of(&[0; 96]),
         }
     }
 
@@ -460,7 +464,7 @@ mod tests {
         assert_ne!(model.root(), input.root());
     }
 
-    /// The root covers the length of the file. If a job could understate it, the committee would get
+    /// The root covers the length of the file. If a job could understate it, its seats would get
     /// too little time to fetch the file.
     #[test]
     fn understated_file_length_does_not_verify() {
@@ -478,7 +482,7 @@ mod tests {
         assert_eq!([model().root().to_string(), input().root().to_string()], expected);
     }
     const MODEL_ROOT: &str = "df34298a2e555e99de30fc3cf65f4e0b3552a0ac55582288056929f191f9d66d";
-    const INPUT_ROOT: &str = "cb3272e023233839472a84334734b6935b06a05e9a6e09e45aa6521fc278de26";
+    const INPUT_ROOT: &str = "d63c7ebb8c05d2a3efcf8795813d09b217941329c88b13feb7322b8007eef33e";
 
     #[test]
     fn invalid_model_manifests_are_rejected() {
@@ -526,6 +530,8 @@ mod tests {
             input.check().unwrap_err()
         };
         assert!(matches!(check_error(|i| i.inputs[0].offset = 4), ManifestError::Offset(_)));
+        let without_secret = |i: &mut InputManifest| (i.inputs[0].offset, i.bundle.size) = (0, 64);
+        assert!(matches!(check_error(without_secret), ManifestError::Offset(_)));
         assert_eq!(check_error(|i| i.inputs.clear()), ManifestError::InputCount { count: 0 });
         assert!(matches!(check_error(|i| i.inputs[0].dims[0] = 3), ManifestError::Offset(_)));
         assert!(matches!(check_error(|i| i.inputs[0].dims[0] = 0), ManifestError::Offset(_)));

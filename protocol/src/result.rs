@@ -1,16 +1,19 @@
 //! Results of a model run: the output tensors, their encoding (the output blob), and the hash of
-//! the blob that validators commit to and compare (the result root).
+//! the blob that validators attest (the result root).
 //!
-//! The output blob is a u16 count and records
+//! The output blob is the output salt (32 bytes), a u16 count and records
 //! `u8 name length ‖ name ‖ u8 dtype ‖ u8 rank ‖ rank × u64 dims ‖ elements`. Count and dims are
 //! big-endian. Elements are row-major little-endian, a bool is one byte, and every NaN is the positive
-//! quiet one without payload, so each result has exactly one blob. The result root commits to the blob's
-//! hash and length.
+//! quiet one without payload, so each result of a job has exactly one blob. The result root is the
+//! [tagged hash](crate::digest) of the blob.
+//!
+//! The root is public. The salt, which follows from the [job secret](crate::job::JobSecret), keeps
+//! others from finding a short output by trying.
 
 use thiserror::Error;
 
 use crate::codec::byte_enum;
-use crate::digest::{Digest, Tag, sha256, tagged_hash};
+use crate::digest::{Digest, Tag, tagged_hash};
 use crate::limits::{OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 
 /// Maximum length of a tensor name. A record stores the length in one byte.
@@ -18,6 +21,8 @@ pub const TENSOR_NAME_BYTES_MAX: usize = OUTPUT_NAME_BYTES_MAX;
 const _: () = assert!(TENSOR_NAME_BYTES_MAX < 256);
 /// Maximum number of axes of a tensor.
 pub const TENSOR_RANK_MAX: usize = 8;
+/// Length of the output salt, with which a blob begins.
+pub const SALT_BYTES: usize = 32;
 
 byte_enum! {
     /// Element types, by their ONNX codes.
@@ -224,28 +229,20 @@ fn check_length(blob: &[u8]) -> Result<(), ResultError> {
 ///
 /// # Errors
 /// [`ResultError`] if the outputs are invalid, or longer than any job may request.
-pub fn result_root(outputs: &[OutputTensor]) -> Result<Digest, ResultError> {
-    Ok(root_of_bytes(&encode_blob(outputs)?))
-}
-
-/// The result root of a blob with this hash and length: the [tagged hash](crate::digest) of
-/// `SHA-256 of the blob ‖ u64 length`. The ledger can thus check a reveal that omits the blob.
-#[must_use]
-pub fn root_of_reference(sha256: &Digest, size: u64) -> Digest {
-    tagged_hash(Tag::Result, &[sha256.as_ref(), &size.to_be_bytes()])
+pub fn result_root(salt: &Digest, outputs: &[OutputTensor]) -> Result<Digest, ResultError> {
+    Ok(root_of_bytes(&encode_blob(salt, outputs)?))
 }
 
 fn root_of_bytes(blob: &[u8]) -> Digest {
-    let size = u64::try_from(blob.len()).unwrap_or(u64::MAX);
-    root_of_reference(&sha256(blob), size)
+    tagged_hash(Tag::Result, &[blob])
 }
 
-/// The output blob: a u16 count and the records with their elements.
+/// The output blob: the salt, a u16 count and the records with their elements.
 ///
 /// # Errors
 /// [`ResultError`] if the outputs are invalid, or longer than any job may request.
-pub fn encode_blob(outputs: &[OutputTensor]) -> Result<Vec<u8>, ResultError> {
-    let mut bytes = encode_count(outputs)?.to_vec();
+pub fn encode_blob(salt: &Digest, outputs: &[OutputTensor]) -> Result<Vec<u8>, ResultError> {
+    let mut bytes = [salt.as_ref(), &encode_count(outputs)?].concat();
     for output in outputs {
         bytes.extend_from_slice(&output.header());
         bytes.extend_from_slice(&output.elements);
@@ -257,11 +254,12 @@ pub fn encode_blob(outputs: &[OutputTensor]) -> Result<Vec<u8>, ResultError> {
 /// Length of the blob of outputs, each given by its name, rank and length of its elements in bytes.
 #[must_use]
 pub fn blob_len<'a>(outputs: impl IntoIterator<Item = (&'a str, usize, u64)>) -> u64 {
-    const COUNT_BYTES: u64 = 2;
+    /// The salt and the count.
+    const START_BYTES: u64 = 32 + 2;
     /// Name length, dtype and rank of a record.
     const FIXED_BYTES: u64 = 3;
     const DIM_BYTES: usize = 8;
-    outputs.into_iter().fold(COUNT_BYTES, |total, (name, rank, elements)| {
+    outputs.into_iter().fold(START_BYTES, |total, (name, rank, elements)| {
         let header = name.len().saturating_add(rank.saturating_mul(DIM_BYTES));
         let header = u64::try_from(header).unwrap_or(u64::MAX);
         total.saturating_add(FIXED_BYTES).saturating_add(header).saturating_add(elements)
@@ -275,6 +273,7 @@ pub fn blob_len<'a>(outputs: impl IntoIterator<Item = (&'a str, usize, u64)>) ->
 pub fn decode_blob(blob: &[u8]) -> Result<Vec<OutputTensor>, ResultError> {
     check_length(blob)?;
     let mut rest = blob;
+    take(&mut rest, SALT_BYTES)?;
     let count = usize::from(u16::from_be_bytes(take_array(&mut rest)?));
     if count == 0 || count > OUTPUTS_MAX {
         return Err(ResultError::Count { count });
@@ -331,6 +330,8 @@ fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], ResultError> 
 mod tests {
     use super::*;
 
+    const SALT: Digest = Digest([5; SALT_BYTES]);
+
     fn tensor(name: &str, dtype: Dtype, dims: &[u64], elements: &[u8]) -> OutputTensor {
         OutputTensor { name: name.into(), dtype, dims: dims.to_vec(), elements: elements.to_vec() }
     }
@@ -346,17 +347,17 @@ mod tests {
     /// The expected root was computed independently, from the layout in the doc of `result.rs`.
     #[test]
     fn result_root_vector() {
-        let root = result_root(&sample()).unwrap();
-        let expected = "2fe9d51211fce01e5c182f83234b2a28c6bd315cd978efcdd7fa934cc9849f0a";
+        let root = result_root(&SALT, &sample()).unwrap();
+        let expected = "6bb20e26009b922a0320d2b53eb0d4e9538b05a87074cc8cf9314e624363accd";
         assert_eq!(root.to_string(), expected);
     }
 
     #[test]
     fn blob_round_trip_gives_the_same_root() {
         let outputs = sample();
-        let blob = encode_blob(&outputs).unwrap();
+        let blob = encode_blob(&SALT, &outputs).unwrap();
         assert_eq!(decode_blob(&blob).unwrap(), outputs);
-        assert_eq!(root_of_blob(&blob), result_root(&outputs));
+        assert_eq!(root_of_blob(&blob), result_root(&SALT, &outputs));
         let shapes =
             outputs.iter().map(|o| (o.name.as_str(), o.dims.len(), o.elements.len() as u64));
         assert_eq!(blob_len(shapes), blob.len() as u64);
@@ -364,7 +365,7 @@ mod tests {
 
     #[test]
     fn every_truncation_and_addition_is_refused() {
-        let blob = encode_blob(&sample()).unwrap();
+        let blob = encode_blob(&SALT, &sample()).unwrap();
         for end in 0..blob.len() {
             assert!(decode_blob(&blob[..end]).is_err(), "{end} bytes were accepted");
         }
@@ -375,7 +376,7 @@ mod tests {
 
     #[test]
     fn every_changed_bit_changes_the_root_or_is_refused() {
-        let blob = encode_blob(&sample()).unwrap();
+        let blob = encode_blob(&SALT, &sample()).unwrap();
         let root = root_of_blob(&blob).unwrap();
         for bit in 0..blob.len() * 8 {
             let mut changed = blob.clone();
@@ -415,7 +416,7 @@ mod tests {
         // The strings "ab" and "", each after its little-endian u32 length.
         let elements = b"\x02\0\0\0ab\0\0\0\0";
         let good = tensor("x", Dtype::String, &[2], elements);
-        let blob = encode_blob(std::slice::from_ref(&good)).unwrap();
+        let blob = encode_blob(&SALT, std::slice::from_ref(&good)).unwrap();
         assert_eq!(decode_blob(&blob), Ok(vec![good.clone()]));
         assert_eq!(string_elements(elements).collect::<Vec<_>>(), [&b"ab"[..], b""]);
         for (dims, elements) in [
@@ -432,12 +433,13 @@ mod tests {
     #[test]
     fn huge_dimensions_and_invalid_counts_are_rejected() {
         // One tensor named `x`, of dtype 1 and rank 8, whose dimensions are all `u64::MAX`.
-        let mut blob = vec![0, 1, 1, b'x', 1, 8];
-        (0..8).for_each(|_| blob.extend_from_slice(&u64::MAX.to_be_bytes()));
-        assert_eq!(decode_blob(&blob), Err(ResultError::Truncated));
-        assert_eq!(decode_blob(&[0, 0]), Err(ResultError::Count { count: 0 }));
-        assert_eq!(decode_blob(&[0xff, 0xff]), Err(ResultError::Count { count: 65_535 }));
-        assert_eq!(decode_blob(&[0, 1, 0, 1, 0]), Err(ResultError::Truncated));
-        assert_eq!(result_root(&[]), Err(ResultError::Count { count: 0 }));
+        let mut records = vec![0, 1, 1, b'x', 1, 8];
+        (0..8).for_each(|_| records.extend_from_slice(&u64::MAX.to_be_bytes()));
+        let decode = |after_salt: &[u8]| decode_blob(&[SALT.as_ref(), after_salt].concat());
+        assert_eq!(decode(&records), Err(ResultError::Truncated));
+        assert_eq!(decode(&[0, 0]), Err(ResultError::Count { count: 0 }));
+        assert_eq!(decode(&[0xff, 0xff]), Err(ResultError::Count { count: 65_535 }));
+        assert_eq!(decode(&[0, 1, 0, 1, 0]), Err(ResultError::Truncated));
+        assert_eq!(result_root(&SALT, &[]), Err(ResultError::Count { count: 0 }));
     }
 }

@@ -9,11 +9,12 @@
 //! `Signed<Tx>` has the same encoding on the wire, in blocks and in the API: the bytes of the
 //! transaction, then the signature.
 //!
-//! Accounts sign with a wallet key and pay a fee. Validator transactions, such as commits to job
-//! results, are signed with the validator's session key, which stays on its node, and are free.
+//! Accounts sign with a wallet key and pay a fee. Validator transactions, such as reports on
+//! jobs, are signed with the validator's session key, which stays on its node, and are free.
 
 mod body;
 mod registration;
+mod report;
 
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
@@ -23,6 +24,7 @@ use thiserror::Error;
 
 pub use body::*;
 pub use registration::{HostKeys, Registrant};
+pub use report::{HostStatus, Report, ReportEntry, Statement, UnavailableReason};
 
 use crate::codec::{Canonical, CodecError, decode_canonical, encode};
 use crate::digest::{ChainId, Digest, Tag, TxId, tagged_hash};

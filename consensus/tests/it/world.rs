@@ -159,7 +159,12 @@ pub(crate) fn roster(set: fn(Height) -> ValidatorSet, height: Height) -> Roster 
 }
 
 pub(crate) fn timing() -> Timing {
-    Timing::from(&Params::local())
+    let interval = protocol::units::TimeMs(500);
+    Timing::from(&Params {
+        block_interval_ms: interval,
+        idle_block_interval_ms: interval,
+        ..Params::local()
+    })
 }
 
 impl World {

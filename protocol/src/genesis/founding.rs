@@ -16,6 +16,7 @@ use thiserror::Error;
 
 use super::{Genesis, GenesisAccount, GenesisError, GenesisValidator};
 use crate::digest::ChainId;
+use crate::engine::CONFORMANCE_DIGEST;
 use crate::keys::SecretKey;
 use crate::params::Params;
 use crate::signed::Signed;
@@ -36,22 +37,6 @@ pub enum EntryError {
     /// The founder has not proved that it holds the secret key of each key in the entry.
     #[error("the proof of possession of a key does not verify")]
     Possession,
-}
-
-/// Why no genesis can be built from the rules and entries.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum FoundingError {
-    /// Too few validators for a committee, so that no job could run.
-    #[error("{founders} founders, but a committee is drawn from {needed} or more validators")]
-    Committee {
-        founders: u64,
-        needed: u64,
-        /// Parameters with a committee that these founders can fill, if such parameters exist.
-        fitting: Option<Box<Params>>,
-    },
-    #[error(transparent)]
-    Genesis(#[from] GenesisError),
 }
 
 /// The [`Registrant`] with which a founder creates the registration for [`sign_entry`].
@@ -125,7 +110,9 @@ fn write_rules(
     writeln!(out, "# Rules file: a genesis file without validators.\n")?;
     writeln!(out, "chain_name = {chain_name:?}")?;
     writeln!(out, "# Start time in milliseconds since 1970. The first block must be later.")?;
-    writeln!(out, "time_ms = {time}\nfeatures = []\n\n[params]")?;
+    writeln!(out, "time_ms = {time}\nfeatures = []")?;
+    writeln!(out, "# Digest of the engine's conformance vectors. Other engines get no seats.")?;
+    writeln!(out, "conformance = \"{CONFORMANCE_DIGEST}\"\n\n[params]")?;
     for ((name, value), description) in params.entries().into_iter().zip(Params::DESCRIPTIONS) {
         for line in *description {
             writeln!(out, "#{line}")?;
@@ -164,11 +151,11 @@ pub fn founder_balance(params: &Params) -> Amount {
 /// get one with [`founder_balance`].
 ///
 /// # Errors
-/// [`FoundingError`] if the rules are invalid, or do not fit these founders.
+/// [`GenesisError`] if the rules are invalid, or do not fit these founders.
 pub fn build_genesis(
     rules: &[u8],
     founders: Vec<GenesisValidator>,
-) -> Result<Genesis, FoundingError> {
+) -> Result<Genesis, GenesisError> {
     let mut genesis = read_rules(rules)?;
     genesis.validators.extend(founders);
     genesis.validators.sort_by_key(|founder| founder.operator);
@@ -179,14 +166,8 @@ pub fn build_genesis(
             genesis.accounts.push(GenesisAccount { address: founder.operator, balance });
         }
     }
-    let founders = u64::try_from(genesis.validators.len()).unwrap_or(u64::MAX);
-    let needed = genesis.params.candidates_min(genesis.params.k);
-    if founders < needed {
-        let fitting = genesis.params.with_largest_committee(founders).map(Box::new);
-        return Err(FoundingError::Committee { founders, needed, fitting });
-    }
     // Parsing the text runs the remaining checks and computes the chain id, as on every node.
-    Ok(Genesis::parse(genesis.to_toml().as_bytes())?)
+    Genesis::parse(genesis.to_toml().as_bytes())
 }
 
 /// Tests of building a genesis from a rules file and the founders' signed entries (like `gentx` in
@@ -268,20 +249,9 @@ mod tests {
     }
 
     #[test]
-    fn too_few_founders_get_a_smaller_committee_suggested() {
-        // The number of founders, and the suggested `k` and `eligible_per_seat`.
-        for (count, fitting) in [(9, (4, 2)), (7, (3, 2)), (5, (3, 1)), (2, (2, 1))] {
-            let result = build_genesis(rules_of(&Params::network()).as_bytes(), founders(count));
-            let Err(FoundingError::Committee { fitting: Some(params), needed: 10, .. }) = result
-            else {
-                panic!("{count} founders: {result:?}");
-            };
-            assert_eq!((params.k, params.eligible_per_seat), fitting);
-            let rules = rules_of(&params);
-            assert!(build_genesis(rules.as_bytes(), founders(count)).is_ok());
-        }
-        let alone = build_genesis(rules_of(&Params::network()).as_bytes(), founders(1));
-        assert!(matches!(alone, Err(FoundingError::Committee { fitting: None, .. })));
+    fn four_founders_can_use_the_network_preset() {
+        let genesis = build_genesis(rules_of(&Params::network()).as_bytes(), founders(4)).unwrap();
+        assert_eq!(genesis.params, Params::network());
     }
 
     #[test]

@@ -1,15 +1,15 @@
 //! Transaction kinds and their fields, in the order of their encoding.
 //!
-//! A [`TxBody`] is the payload of a [`Tx`](super::Tx), which the crate `ledger` executes. A seat is
-//! a validator's place in the committee that runs a job ([`crate::job`]).
+//! A [`TxBody`] is the payload of a [`Tx`](super::Tx), which the crate `ledger` executes.
 
 use bincode::{Decode, Encode};
 
+use super::Report;
 use crate::digest::{Address, BlockId, ChainId, Digest, JobId, Tag, ValidatorId, tagged_hash};
 use crate::evidence::EvidenceKind;
-use crate::job::{DeclineReason, JobSpec, Outcome, SeatRef, Sponsor};
+use crate::job::{JobSpec, Sponsor};
 use crate::keys::{PublicKey, SecretKey, Signature};
-use crate::units::{Amount, Fuel, Height};
+use crate::units::{Amount, Height};
 use crate::vrf::{VrfProof, VrfPublicKey, VrfSecretKey};
 
 /// Defines [`TxBody`] and [`TxKind`] from one row for each kind: number on the wire, fields, name.
@@ -76,39 +76,24 @@ transactions! {
     4 Unjail(Heartbeat) = "unjail";
     /// Submits a job and locks its price.
     5 SubmitJob(SubmitJob) = "submit_job";
-    /// Cancels a job that has no committee yet.
+    /// Cancels a job that has not started.
     6 CancelJob(CancelJob) = "cancel_job";
-    /// Commits a seat to the salted hash of its result.
-    7 CommitResult(CommitResult) = "commit_result";
-    /// Reveals the result that a seat has committed to.
-    8 RevealResult(RevealResult) = "reveal_result";
-    /// Declines a seat because of a problem on the validator's host.
-    9 Decline(Decline) = "decline";
-    /// Declines a seat because model or input cannot be fetched.
-    10 InputUnavailable(InputUnavailable) = "input_unavailable";
+    /// States a validator's results, declines and traces, and its availability.
+    7 Report(Report) = "report";
     /// Submits evidence of equivocation.
-    11 SubmitEvidence(SubmitEvidence) = "submit_evidence";
+    8 SubmitEvidence(SubmitEvidence) = "submit_evidence";
     /// Turns all bonded stake of the sender's validator into voting power. Nodes send this
     /// automatically; without it, the stake of an offline node could halt the chain (ADR 30).
-    12 Activate(Heartbeat) = "activate";
+    9 Activate(Heartbeat) = "activate";
     /// Replaces keys of the sender's validator from a later height on.
-    13 RotateKey(RotateKey) = "rotate_key";
+    10 RotateKey(RotateKey) = "rotate_key";
 }
 
 impl TxKind {
-    /// Whether a committee seat sends this: signed with the session key, free of charge, once per seat.
-    #[must_use]
-    pub const fn is_seat_tx(self) -> bool {
-        matches!(
-            self,
-            Self::CommitResult | Self::RevealResult | Self::Decline | Self::InputUnavailable
-        )
-    }
-
     /// Whether this is a validator transaction: signed with the session key, free of charge, no nonce.
     #[must_use]
     pub const fn is_validator_tx(self) -> bool {
-        self.is_seat_tx() || matches!(self, Self::Activate)
+        matches!(self, Self::Report | Self::Activate)
     }
 }
 
@@ -135,18 +120,6 @@ impl TxBody {
             }
             Self::SubmitJob(SubmitJob { sponsor: Some(_), .. }) => 2,
             _ => 1,
-        }
-    }
-
-    /// The seat that sends this transaction, if [`TxKind::is_seat_tx`] holds for its kind.
-    #[must_use]
-    pub const fn seat(&self) -> Option<SeatRef> {
-        match self {
-            Self::CommitResult(message) => Some(message.seat),
-            Self::RevealResult(message) => Some(message.seat),
-            Self::Decline(message) => Some(message.seat),
-            Self::InputUnavailable(message) => Some(message.seat),
-            _ => None,
         }
     }
 }
@@ -284,60 +257,10 @@ pub struct SubmitJob {
     pub sponsor: Option<Sponsor>,
 }
 
-/// Cancels a job that has no committee yet. Once the candidates for its committee are fixed, this
-/// costs the parameter `seat_base` for each seat.
+/// Cancels a job that has not started, and refunds its price.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct CancelJob {
     pub job: JobId,
-}
-
-/// Commits a seat to the salted hash of its result.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct CommitResult {
-    pub seat: SeatRef,
-    /// Hash of the result with a salt ([`crate::job::CommitPreimage::hash`]).
-    pub commit: Digest,
-}
-
-/// Reveals the result that a seat has committed to.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct RevealResult {
-    pub seat: SeatRef,
-    /// The salt of the commit, which prevents others from finding the result by hashing guesses.
-    pub salt: Digest,
-    pub outcome: Outcome,
-    /// Hash of the outputs ([`crate::result`]), or of the failure ([`Outcome::root`]).
-    pub result_root: Digest,
-    /// Reserved for a proof that the seat ran the model itself; must be all zero in this release.
-    /// So the chain cannot tell if a seat got its result from another validator off-chain.
-    pub work_digest: Digest,
-    /// Fuel that the run used.
-    pub fuel: Fuel,
-    pub output: RevealedOutput,
-}
-
-/// The output of a run, or a reference to it.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum RevealedOutput {
-    /// An output blob of at most 4 KiB. Its root must be the result root.
-    Inline(Vec<u8>),
-    /// Reference to a longer output blob.
-    Blob { sha256: Digest, size: u64 },
-    /// Detail code of a failed run. Every outcome except `Ok` has a code instead of outputs.
-    Code(u32),
-}
-
-/// Declines a seat because of a problem on the validator's host.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Decline {
-    pub seat: SeatRef,
-    pub reason: DeclineReason,
-}
-
-/// Declines a seat because model or input cannot be fetched.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct InputUnavailable {
-    pub seat: SeatRef,
 }
 
 /// Evidence of equivocation: two conflicting messages signed by one validator.

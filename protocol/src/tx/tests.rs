@@ -2,9 +2,10 @@
 //! which `docs/reference/transactions.md` specifies.
 
 use super::*;
+use crate::attestation::{Answer, Trace};
 use crate::digest::{Address, JobId, sha256};
 use crate::evidence::EvidenceKind;
-use crate::job::{DeclineReason, JobParams, JobSpec, Outcome, SeatRef, Sponsor};
+use crate::job::{DeclineReason, JobParams, JobSpec, Outcome, Sponsor};
 use crate::keys::SecretKey;
 use crate::manifest::ManifestRef;
 use crate::units::Fuel;
@@ -37,7 +38,19 @@ fn every_body() -> Vec<TxBody> {
         vrf: VrfProof([4; 80]),
     };
     let vrf = VrfSecretKey::from_bytes(&[1; 32]);
-    let seat = SeatRef { job: JobId(sha256(b"job")), attempt: 0, seat: 2 };
+    let job = JobId(sha256(b"job"));
+    let answer = Answer {
+        outcome: Outcome::Ok,
+        result_root: sha256(b"result"),
+        output_bytes: 9,
+        fuel: Fuel(1),
+        trace_hash: sha256(b"trace hash"),
+    };
+    let statements = [
+        Statement::Attest { answer, seal: sha256(b"seal") },
+        Statement::Decline(DeclineReason::OutOfMemory),
+        Statement::RevealTrace(Trace(sha256(b"trace"))),
+    ];
     let spec = JobSpec {
         model: ManifestRef::new(1, sha256(b"model")),
         engine: 1,
@@ -45,7 +58,6 @@ fn every_body() -> Vec<TxBody> {
         input_proof: sha256(b"shown"),
         params: JobParams::default(),
         fuel_limit: Fuel(1),
-        k: 3,
         max_price: Amount(9),
         expiry: Height(50),
     };
@@ -66,19 +78,13 @@ fn every_body() -> Vec<TxBody> {
         TxBody::Unbond(Unbond { amount: Amount(1) }),
         TxBody::Unjail(heartbeat),
         TxBody::SubmitJob(SubmitJob { spec, sponsor: Some(Sponsor { key: pk, signature }) }),
-        TxBody::CancelJob(CancelJob { job: seat.job }),
-        TxBody::CommitResult(CommitResult { seat, commit: sha256(b"commit") }),
-        TxBody::RevealResult(RevealResult {
-            seat,
-            salt: sha256(b"salt"),
-            outcome: Outcome::Ok,
-            result_root: sha256(b"result"),
-            work_digest: Digest::ZERO,
-            fuel: Fuel(1),
-            output: RevealedOutput::Blob { sha256: sha256(b"blob"), size: 9 },
+        TxBody::CancelJob(CancelJob { job }),
+        TxBody::Report(Report {
+            seen: Height(4),
+            number: 1,
+            availability: Some(HostStatus::Unavailable(UnavailableReason::DiskShort)),
+            entries: statements.map(|statement| ReportEntry { job, statement }).to_vec(),
         }),
-        TxBody::Decline(Decline { seat, reason: DeclineReason::OutOfMemory }),
-        TxBody::InputUnavailable(InputUnavailable { seat }),
         TxBody::SubmitEvidence(SubmitEvidence {
             kind: EvidenceKind::DoubleVote,
             a: vec![1],
@@ -123,7 +129,6 @@ fn each_body_starts_with_the_code_of_its_kind() {
     for (body, kind) in bodies.iter().zip(TxKind::ALL) {
         assert_eq!(body.kind(), kind);
         assert_eq!(encode(body)[..4], kind.code().to_be_bytes(), "{}", kind.name());
-        assert_eq!(body.seat().is_some(), kind.is_seat_tx());
     }
 }
 
@@ -165,7 +170,7 @@ fn decode_errors_name_the_cause() {
     assert!(matches!(error_with_byte(1, 2), TxDecodeError::Codec(_)), "unknown key kind");
     assert!(matches!(error_with_byte(2, 9), TxDecodeError::Codec(_)), "signer off the curve");
     assert!(matches!(error_with_byte(59, 2), TxDecodeError::Codec(_)), "anchor flag");
-    assert!(matches!(error_with_byte(63, 14), TxDecodeError::Codec(_)), "unknown kind");
+    assert!(matches!(error_with_byte(63, 11), TxDecodeError::Codec(_)), "unknown kind");
     assert_eq!(Signed::from_bytes(&[1; 63]), Err(TxDecodeError::TooShort(63)));
     let long = vec![1; SIGNED_TX_BYTES_MAX + 1];
     assert_eq!(Signed::from_bytes(&long), Err(TxDecodeError::TooLong { len: long.len() }));
@@ -180,7 +185,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 1, 1, 1, 3, 3, 2]);
+    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2]);
 }
 
 /// Fails on any change of the encoding.
@@ -193,19 +198,16 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 }
 
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
-const GOLDEN_BODIES: [&str; 14] = [
+const GOLDEN_BODIES: [&str; 11] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
     "71b64ffc49c71d921a61b546b0f3347b70a42070b8f4b1a514942b9e649247b7",
     "01251abbff7ee711b66504a49053feadef5082d7a905e4b3484c5433eb7da510",
     "3868c77b67e9a383e85f41b794e60d2023299f42a46b2d8126a448e72bc34b82",
     "c90abd1e6e6dfb84d8780634428406752b190bfbc7eca3be1593fcf4ec78ceac",
-    "3dcd6a2c78632d6245029157ba1a11c0b59d06f465f3ef691039af9eddaf6f30",
+    "f19108c6a7f12e8d3c7d31036295f97fc248c4be024bc6f9c7f50d36a5e08c86",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
-    "7612c0d563f49ae156af833a3cc3fb42cbcc5eb7e8197dae047ee4685bcefef0",
-    "01e1e8fc50fee6ea6ea5caec07cf624368855b364965b59a2da70f39b889968b",
-    "871fcbdfeb78bd672dc01ea5d9cc35022d84cec90576b72284355e150e6154cd",
-    "d3cb0ff9cb51c8787d0bfea6f9e5286405f5f3f98d92dc810085116611e12fdc",
-    "9d34a12bf4bc9cfde6f7261a7dcadc9cd8f8dac77e605233f8cedb061c6cddad",
-    "145e17bcd00d9e296c2c9a036775c029b4f6b9670ea1eab435facec38abb69cd",
-    "ee9f020c7d9eef0726a403b0dbda624ad45324ac2bcc83969664eb0ee70524a9",
+    "b05671afe63f15c9efb6c32c44c1bd79764a1555a8c12f951ace7edf1382f9e6",
+    "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
+    "2a9ba0e9d77bfb2b352bf696f99a3b83fa0399f60f80076655aa108dd8a2fcda",
+    "bcdc2dc7b14f4d0deb7b8d0d11babde34480ab3236b8937e0adf73c1497bd4c8",
 ];

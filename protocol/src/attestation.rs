@@ -1,0 +1,205 @@
+//! Attestations: what validators state about the result of a job, and when that result is final.
+//!
+//! An answer is final when validators with more than a third of the stake have attested it, or with
+//! more than half if anybody has attested something else. Hostile validators hold less than a third,
+//! so an honest one has computed every final answer (Yin et al., "Separating Agreement from Execution
+//! for Byzantine Fault Tolerant Services", SOSP 2003).
+//!
+//! Attestations are public at once. The seal makes it worthless to copy one, because it can be
+//! computed only from the trace, which stays secret until the job is final. `TH` is the tagged hash of
+//! [`crate::digest`].
+//!
+//! ```text
+//! trace      = TH("palisade/trace/v1", job ‖ job secret ‖ samples of the run)
+//! trace_hash = TH("palisade/trace-hash/v1", trace)
+//! seal       = TH("palisade/seal/v1", validator ‖ trace)
+//! ```
+
+use std::fmt;
+
+use bincode::{Decode, Encode};
+use sha2::{Digest as _, Sha256};
+
+use crate::digest::{Digest, JobId, Tag, ValidatorId, tagged_hash};
+use crate::job::{JobSecret, Outcome};
+use crate::units::{Amount, Fuel};
+
+/// The result of a run. Two answers agree only if all fields are equal.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+pub struct Answer {
+    pub outcome: Outcome,
+    /// Hash of the output ([`crate::result`]), or of the failure ([`Outcome::root`]).
+    pub result_root: Digest,
+    /// Length of the output; 0 unless the outcome is `Ok`.
+    pub output_bytes: u32,
+    /// Fuel that the run used.
+    pub fuel: Fuel,
+    pub trace_hash: Digest,
+}
+
+impl Answer {
+    /// Length of the encoding.
+    pub const LEN: usize = 1 + 32 + 4 + 8 + 32;
+
+    /// The detail code of a failed run. There are few codes, so it is found by trying them.
+    #[must_use]
+    pub fn failure_code(&self) -> Option<u32> {
+        (0..=u32::from(u8::MAX)).find(|code| self.outcome.root(*code) == Some(self.result_root))
+    }
+}
+
+/// A hash that only somebody who has run the job knows, until the job is final.
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Trace(pub Digest);
+
+impl Trace {
+    /// The value of [`Answer::trace_hash`].
+    #[must_use]
+    pub fn hash(&self) -> Digest {
+        tagged_hash(Tag::TraceHash, &[self.0.as_ref()])
+    }
+
+    /// The seal that this validator adds to its answer.
+    #[must_use]
+    pub fn seal(&self, validator: &ValidatorId) -> Digest {
+        tagged_hash(Tag::Seal, &[validator.as_ref(), self.0.as_ref()])
+    }
+}
+
+impl fmt::Debug for Trace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Trace(..)")
+    }
+}
+
+/// Computes a [`Trace`] from samples as a run produces them.
+#[derive(Clone, Debug)]
+pub struct TraceHasher(Sha256);
+
+impl TraceHasher {
+    #[must_use]
+    pub fn new(job: &JobId, secret: &JobSecret) -> Self {
+        Self(Tag::Trace.hasher().chain_update(job).chain_update(secret.0))
+    }
+
+    pub fn update(&mut self, samples: &[u8]) {
+        self.0.update(samples);
+    }
+
+    #[must_use]
+    pub fn finish(self) -> Trace {
+        Trace(Digest(self.0.finalize().into()))
+    }
+}
+
+/// The share of the stake that an answer must exceed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum Threshold {
+    /// While all attestations agree.
+    Third,
+    /// From the first contradiction on: the job is contested.
+    Half,
+}
+
+/// A group of validators, such as those that have attested one answer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Support {
+    pub stake: Amount,
+    pub validators: u16,
+}
+
+impl Support {
+    /// The group of the validators with these stakes.
+    #[must_use]
+    pub fn of(stakes: impl IntoIterator<Item = Amount>) -> Self {
+        stakes.into_iter().fold(Self::default(), Self::with)
+    }
+
+    /// This group and one more validator.
+    #[must_use]
+    pub const fn with(self, stake: Amount) -> Self {
+        Self {
+            stake: self.stake.saturating_add(stake),
+            validators: self.validators.saturating_add(1),
+        }
+    }
+
+    /// Whether the group makes an answer final. One validator alone needs more than two thirds of
+    /// `total`, with which it controls the chain anyway.
+    #[must_use]
+    pub fn reaches(self, threshold: Threshold, total: Amount) -> bool {
+        match (self.validators, threshold) {
+            (..=1, _) => self.exceeds(2, 3, total),
+            (_, Threshold::Third) => self.exceeds(1, 3, total),
+            (_, Threshold::Half) => self.exceeds(1, 2, total),
+        }
+    }
+
+    /// Whether the group holds more than `numerator / denominator` of `total`.
+    #[must_use]
+    pub fn exceeds(self, numerator: u8, denominator: u8, total: Amount) -> bool {
+        u128::from(self.stake.0).saturating_mul(denominator.into())
+            > u128::from(total.0).saturating_mul(numerator.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::encode;
+
+    #[test]
+    fn trace_and_seal_vectors() {
+        let mut hasher = TraceHasher::new(&JobId(Digest([1; 32])), &JobSecret([7; 32]));
+        hasher.update(b"sam");
+        hasher.update(b"ples");
+        let trace = hasher.finish();
+        assert_eq!(
+            trace.0.to_string(),
+            "ffe86de5cc19074e68bc4faba5b5b0786025bc1143c9410d2673c943404ef956"
+        );
+        assert_eq!(
+            trace.hash().to_string(),
+            "363ade9883b4b5c9b3ba8519628e32201665e6b40e2cf803989c386d0aef63c1"
+        );
+        assert_eq!(
+            trace.seal(&ValidatorId(Digest([3; 32]))).to_string(),
+            "b7f27e4664ca8fccfdec16d34925836ece118f51524ed15885afdd13b1d0e3c5"
+        );
+    }
+
+    #[test]
+    fn thresholds_must_be_exceeded() {
+        let cases: [(&[u64], Threshold, bool); 10] = [
+            (&[], Threshold::Third, false),
+            (&[100, 100], Threshold::Third, false),
+            (&[100, 101], Threshold::Third, true),
+            (&[150, 150], Threshold::Half, false),
+            (&[150, 151], Threshold::Half, true),
+            // One validator with 40 %, with exactly two thirds, and with more.
+            (&[240], Threshold::Third, false),
+            (&[240, 1], Threshold::Third, true),
+            (&[400], Threshold::Third, false),
+            (&[401], Threshold::Third, true),
+            (&[401], Threshold::Half, true),
+        ];
+        for (stakes, threshold, is_final) in cases {
+            let support = Support::of(stakes.iter().copied().map(Amount));
+            assert_eq!(support.reaches(threshold, Amount(600)), is_final, "{stakes:?}");
+        }
+    }
+
+    #[test]
+    fn the_code_of_a_failure_follows_from_its_root() {
+        let failed = Answer {
+            outcome: Outcome::EngineRefused,
+            result_root: Outcome::EngineRefused.root(4).unwrap(),
+            output_bytes: 0,
+            fuel: Fuel(0),
+            trace_hash: Digest::ZERO,
+        };
+        assert_eq!(encode(&failed).len(), Answer::LEN);
+        assert_eq!(failed.failure_code(), Some(4));
+        assert_eq!(Answer { outcome: Outcome::Ok, ..failed }.failure_code(), None);
+    }
+}

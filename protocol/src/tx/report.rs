@@ -1,0 +1,76 @@
+//! The report: one free transaction with all that a validator has to say about jobs in one block, so
+//! that signatures and gossip do not grow with the number of jobs.
+
+use bincode::{Decode, Encode};
+
+use crate::attestation::{Answer, Trace};
+use crate::codec::byte_enum;
+use crate::digest::{Digest, JobId};
+use crate::job::DeclineReason;
+use crate::limits::{REPORT_ENTRIES_MAX, SIGNED_TX_BYTES_MAX};
+use crate::units::Height;
+
+/// A report is valid if it is newer than its validator's last one in the chain, and a part of it has
+/// an effect. Its other parts are ignored. Each report of a node repeats what the chain does not show
+/// yet, so it replaces all earlier ones.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Report {
+    /// The last block that the node had applied. Only later blocks can include the report.
+    pub seen: Height,
+    /// Orders the reports with the same `seen`.
+    pub number: u8,
+    /// A change of the validator's availability.
+    pub availability: Option<HostStatus>,
+    /// At most [`REPORT_ENTRIES_MAX`], in ascending order of their jobs, and one for each job.
+    pub entries: Vec<ReportEntry>,
+}
+
+impl Report {
+    /// Of two reports of a validator, the newer has the greater sequence.
+    #[must_use]
+    pub const fn sequence(&self) -> (Height, u8) {
+        (self.seen, self.number)
+    }
+}
+
+/// A statement about one job in which the validator has a seat.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ReportEntry {
+    pub job: JobId,
+    pub statement: Statement,
+}
+
+/// Length of the longest entry: job, kind, answer and seal.
+const ENTRY_BYTES_MAX: usize = 32 + 4 + Answer::LEN + 32;
+const _: () = assert!(REPORT_ENTRIES_MAX * ENTRY_BYTES_MAX + 256 <= SIGNED_TX_BYTES_MAX);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum Statement {
+    /// The result of the validator's run, with its [seal](Trace::seal).
+    Attest { answer: Answer, seal: Digest },
+    /// Gives up the seat.
+    Decline(DeclineReason),
+    /// The trace of a final job, against which the seals are checked.
+    RevealTrace(Trace),
+}
+
+/// Whether a node wants seats.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum HostStatus {
+    /// Also ends a suspension, in a report that has seen the last block of its term.
+    Available,
+    Unavailable(UnavailableReason),
+}
+
+byte_enum! {
+    /// Why a node wants no seats.
+    UnavailableReason, "not a reason to be unavailable" {
+        /// Its operator has drained it.
+        Drained = 0, "drained";
+        /// Its sandbox fails the self-test.
+        SandboxFailed = 1, "sandbox_failed";
+        /// Its engine does not give the conformance digest of the genesis.
+        NotConforming = 2, "not_conforming";
+        DiskShort = 3, "disk_short";
+    }
+}
