@@ -20,8 +20,6 @@ pub struct Account {
     pub balance: Amount,
     /// Nonce of its next transaction.
     pub nonce: u64,
-    /// Number of its jobs that have not ended.
-    pub live_jobs: u32,
 }
 
 impl Canonical for Account {

@@ -16,7 +16,7 @@ use crate::transaction::{NonceRule, execute};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TxClass {
     Evidence,
-    /// Signed with a validator's session key and free of charge, such as commits and reveals.
+    /// Signed with a validator's session key and free of charge, such as reports.
     Validator,
     /// All others, ordered by fee per byte.
     Paid,

@@ -1,7 +1,7 @@
 //! Authorization: which account or validator signed a transaction, and which kinds its key may sign.
 //!
 //! A wallet key controls an account and pays fees. A session key is held by a validator's node and
-//! signs only validator transactions, such as commits and reveals, which are free. Both may submit
+//! signs only validator transactions, such as reports, which are free. Both may submit
 //! evidence.
 
 use protocol::digest::{Address, ValidatorId};
@@ -41,30 +41,11 @@ const fn may_sign(key: KeyKind, kind: TxKind) -> bool {
     }
 }
 
-/// Finds the validator whose session key signed `tx`. A transaction for a seat (a validator's place
-/// in a job) must be signed with the key that the validator had when the seat was assigned, even
-/// after a key rotation, because the job's receipt is verified with that key.
-fn session_signer(state: &State, tx: &Tx) -> Result<ValidatorId, TxError> {
-    let current = state.session_holder(&tx.signer);
-    let seat = tx.body.seat().and_then(|seat| {
-        let job = state.jobs.get(&seat.job)?;
-        let number = usize::from(seat.seat);
-        job.seats.get(number).filter(|_| job.attempt == seat.attempt)
-    });
-    match seat {
-        Some(seat) if seat.session_pk == tx.signer => Ok(seat.validator),
-        Some(seat) if Some(seat.validator) == current => Err(TxError::OtherSeatKey),
-        // Whether the seat exists and belongs to the sender is checked on execution.
-        _ => current.ok_or(TxError::UnknownSession),
-    }
-}
-
 /// Resolves the sender of a transaction.
 ///
 /// # Errors
 /// [`TxError::WrongKey`] if this kind of key may not sign this kind of transaction,
-/// [`TxError::UnknownSession`] if no validator has this session key,
-/// [`TxError::OtherSeatKey`] if the seat was assigned to an earlier key of the validator.
+/// [`TxError::UnknownSession`] if no validator has this session key.
 pub(crate) fn resolve(state: &State, tx: &Tx) -> Result<TxSender, TxError> {
     let kind = tx.body.kind();
     if !may_sign(tx.key_kind, kind) {
@@ -73,7 +54,7 @@ pub(crate) fn resolve(state: &State, tx: &Tx) -> Result<TxSender, TxError> {
     match tx.key_kind {
         KeyKind::Wallet => Ok(TxSender::Wallet(tx.signer.address())),
         KeyKind::Session => {
-            let validator = session_signer(state, tx)?;
+            let validator = state.session_holder(&tx.signer).ok_or(TxError::UnknownSession)?;
             let row = state.validators.get(&validator).ok_or(TxError::UnknownSession)?;
             Ok(TxSender::Session { validator, operator: row.operator })
         }

@@ -5,7 +5,7 @@ mod header;
 
 use protocol::block::{Body, Header};
 use protocol::events::Event;
-use protocol::limits::{BLOCK_EVIDENCE_BYTES_MAX, BLOCK_TXS_MAX, TRANSITIONS_PER_BLOCK};
+use protocol::limits::{BLOCK_EVIDENCE_BYTES_MAX, BLOCK_TXS_MAX};
 use protocol::signed::{Signed, Verified};
 use protocol::tx::Tx;
 use protocol::validators::ValidatorSet;
@@ -134,26 +134,22 @@ fn execute_transactions(
     Ok(outcomes)
 }
 
-/// Runs the end-of-block steps in this order: applies key rotations, advances jobs, pays out
-/// unbonded stake, removes expired evidence, schedules the next validator set, records the block,
+/// Runs the end-of-block steps in this order: applies key rotations, advances jobs, executes held
+/// slashes, pays out unbonded stake, removes expired evidence, schedules the next validator set, records the block,
 /// and prunes old block records. Returns the scheduled set if it has changed.
 fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>, InvariantBroken> {
     let BlockContext { height, time_ms, id, builder, beacon } = ctx.block;
-    // Before the jobs, so that new seats get the session keys that are valid at the next height.
     staking::apply_rotations(ctx)?;
     jobs::end_block(ctx)?;
+    staking::execute_held_slashes(ctx)?;
     // A block pays out at most as many unbonding rows as a block's transactions can create.
     staking::pay_matured(ctx, BLOCK_TXS_MAX)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);
     let head = ChainHead { height, time_ms, block: id, ..ctx.state.head() };
     ctx.state.chain.put(SingletonKey, head);
-    let bonded_stake = ctx.state.bonded_stake();
-    ctx.state
-        .blocks
-        .put(height, BlockRecord { version: 1, block: id, time_ms, beacon, bonded_stake });
-    // To bound the work of one block, pruning reuses the number that limits job transitions.
-    ctx.state.prune_blocks(height, time_ms, TRANSITIONS_PER_BLOCK);
+    ctx.state.blocks.put(height, BlockRecord { version: 1, block: id, time_ms, beacon });
+    ctx.state.prune_blocks(height, time_ms);
     let txs = u32::try_from(tx_count).unwrap_or(u32::MAX);
     ctx.emit(Event::Block { height, id, builder, txs });
     Ok(next_set)

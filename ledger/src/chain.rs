@@ -3,12 +3,16 @@
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
 use protocol::digest::{BlockId, Digest};
-use protocol::limits::ABSENCE_REFERENCE_BLOCKS;
-use protocol::units::{Amount, Height, TimeMs};
+use protocol::limits::RECENT_BLOCKS;
+use protocol::units::{Height, TimeMs};
 
 use crate::layout::SingletonKey;
 use crate::state::State;
 use crate::table::Record;
+
+/// Before the [`RECENT_BLOCKS`], only one block in this many keeps its record. Evidence is accepted for
+/// weeks, in which a busy chain makes millions of blocks.
+const OLD_RECORD_SPACING: u64 = 64;
 
 /// Height, time and id of the last block, and the counter of unbonding rows.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -34,17 +38,14 @@ impl Record for ChainHead {
 }
 
 /// Record of a recent block. A validator signs the id of such a block to show that its node runs
-/// (`staking/activation.rs`). The block's time determines when evidence expires, and its bonded
-/// stake limits how much stake may be jailed for absence (`staking/jail.rs`).
+/// (`staking/activation.rs`). The block's time determines when evidence expires.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct BlockRecord {
     pub version: u8,
     pub block: BlockId,
     pub time_ms: TimeMs,
-    /// Randomness for the committees drawn in this block and for the proposers two heights later.
+    /// Randomness for the proposers two heights later.
     pub beacon: Digest,
-    /// [`State::bonded_stake`] after this block.
-    pub bonded_stake: Amount,
 }
 
 impl Canonical for BlockRecord {
@@ -65,21 +66,24 @@ impl State {
         last.map_or(Digest::ZERO, |block| block.beacon)
     }
 
-    /// Deletes at most `limit` old block records, and the voting powers of their heights. A record
-    /// is kept while evidence of its height is accepted, and for at least
-    /// [`ABSENCE_REFERENCE_BLOCKS`].
-    pub(crate) fn prune_blocks(&mut self, now: Height, time: TimeMs, limit: usize) {
-        for _ in 0..limit {
-            let Some((oldest, _)) = self.blocks.first() else {
-                return;
-            };
-            let oldest = *oldest;
-            let is_recent = now.0.saturating_sub(oldest.0) <= ABSENCE_REFERENCE_BLOCKS;
-            if is_recent || !self.evidence_expired(oldest, now, time) {
-                return;
-            }
+    /// Thins out the records of old blocks, and deletes the oldest with the voting powers of its
+    /// heights once neither evidence nor a running job can refer to them.
+    pub(crate) fn prune_blocks(&mut self, now: Height, time: TimeMs) {
+        let old = now.minus(RECENT_BLOCKS).previous();
+        if !old.0.is_multiple_of(OLD_RECORD_SPACING) {
+            self.blocks.remove(&old);
+        }
+        let mut heights = self.blocks.iter().map(|(height, _)| *height);
+        let (Some(oldest), Some(next)) = (heights.next(), heights.next()) else {
+            return;
+        };
+        drop(heights);
+        if next <= old
+            && self.evidence_expired(next.previous(), now, time)
+            && self.oldest_running().is_none_or(|started| next <= started)
+        {
             self.blocks.remove(&oldest);
-            self.prune_powers(oldest.next());
+            self.prune_powers(next);
         }
     }
 }

@@ -93,7 +93,7 @@ impl Context {
             .cloned()
             .ok_or_else(|| InvariantBroken(format!("job {id} is missing")))?;
         change(&mut row);
-        self.state.jobs.put(id, row);
+        self.state.put_job(id, row);
         Ok(())
     }
 

@@ -69,7 +69,6 @@ tx_errors! {
     BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "the bond {bonded} is below the minimum of {needed}";
     NotBonded { bonded: Amount, asked: Amount } = "staking.not_bonded", "cannot unbond {asked}: only {bonded} is bonded";
     BondChangeTooSmall { amount: Amount, min: Amount } = "staking.change_too_small", "a bond must change by at least {min}, not {amount}, unless all stake is unbonded";
-    SeatBondsLocked { bonded: Amount, locked: Amount } = "staking.seat_bonds_locked", "{bonded} would stay bonded, less than twice the {locked} that seats lock";
     TooManyUnbonding { entries: u32 } = "staking.too_many_unbonding", "the validator already has {entries} pending unbondings";
     NotJailed = "staking.not_jailed", "the validator is not jailed";
     Jailed { until: Height } = "staking.jailed", "jailed until {until}";
@@ -85,27 +84,18 @@ tx_errors! {
 
     UnknownEngine { engine: u16 } = "job.unknown_engine", "engine {engine} is not available on this chain";
     BadParams { what: &'static str } = "job.bad_params", "{what}";
-    BadSeats { k: u16, min: u16, max: u64 } = "job.bad_k", "the number of seats must be {min} to {max}, not {k}";
     FuelLimit { fuel: u64, max: u64 } = "job.fuel_limit", "the fuel limit must be 1 to {max}, not {fuel}";
     PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "the max price {price} is below the required {needed}";
     BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "the expiry height must be {first} to {last}, not {expiry}";
-    TooManyJobs { live: u32 } = "job.too_many", "this client already has {live} unfinished jobs";
-    // A cohort (a model with an engine) is frozen after a suspected engine fault: `jobs::cohort`.
-    CohortFrozen { until: Height } = "job.cohort_frozen", "this model and engine are frozen until {until}";
     BadSponsor = "job.bad_sponsor", "the sponsor's signature does not verify";
     UnknownJob { job: JobId } = "job.unknown", "no live job {job}";
     NotClient = "job.not_yours", "only the client may cancel a job";
-    NotQueued = "job.not_queued", "the job is not waiting for a committee any more";
+    NotQueued = "job.not_queued", "the job is not queued any more";
 
-    UnknownSeat = "seat.unknown", "the job has no such seat";
-    NotSeatHolder = "seat.not_yours", "the seat belongs to another validator";
-    OtherSeatKey = "seat.other_key", "the seat was assigned to another session key of its validator";
-    WrongPhase { phase: &'static str } = "seat.wrong_phase", "the job is in phase {phase}";
-    SeatNotOpen = "seat.already_spoken", "the seat has already committed or declined, or is a no-show";
-    NotCommitted = "seat.not_committed", "the seat has not committed";
-    AlreadyRevealed = "seat.already_revealed", "the seat has already revealed";
-    CommitMismatch { found: Digest, committed: Digest } = "seat.commit_mismatch", "the reveal hashes to {found}, the commit was {committed}";
-    BadOutput { what: &'static str } = "seat.bad_output", "{what}";
+    BadReport = "report.malformed", "the report has too many entries, or they are not in ascending order of their jobs";
+    ReportAhead { seen: Height, height: Height } = "report.ahead", "a report that has seen block {seen} cannot be in block {height}";
+    StaleReport = "report.stale", "the report has no effect, or a newer one was included";
+    SecondReport = "report.second", "the block already has a report of this validator";
 
     EvidenceKnown = "evidence.known", "this offence was already punished";
     EvidenceExpired = "evidence.expired", "the offence is too old";

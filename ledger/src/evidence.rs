@@ -91,7 +91,7 @@ fn punish(
         EvidenceKind::DoubleProposal => Offence::DoubleProposal,
     };
     let reporter = sender.account();
-    let mut slashed = slash(ctx, validator, slashing::for_double_signing(stake))?;
+    let mut slashed = slash(ctx, validator, slashing::for_double_signing(stake));
     let amount = slashed.total();
     slashed.pay(
         ctx,
@@ -132,8 +132,9 @@ impl State {
         if now.0.saturating_sub(at.0) <= params.evidence_age_blocks {
             return false;
         }
-        match self.blocks.get(&at) {
-            Some(block) => time.0.saturating_sub(block.time_ms.0) > params.evidence_age_ms.0,
+        // An old block without a record counts as being as old as the last one before it that has one.
+        match self.blocks.last_up_to(&at) {
+            Some((_, block)) => time.0.saturating_sub(block.time_ms.0) > params.evidence_age_ms.0,
             // The record of a block is pruned only after its evidence has expired.
             None => true,
         }

@@ -9,10 +9,8 @@
 //! Transactions signed with a session key are free, and so is evidence that is accepted.
 //!
 //! State rows that are deleted later have no storage fee: the transaction fee grows with the length
-//! of the transaction, and a job's price covers the rows of its committee members.
-//! `tests/it/growth.rs` measures the growth of the state for every kind of transaction. The record
-//! of a suspended model ([`crate::jobs::Cohort`]) is permanent but has no fee. Creating it takes a
-//! job in which most of the committee's revealed results prove wrong.
+//! of the transaction, and a job's price covers its seats.
+//! `tests/it/growth.rs` measures the growth of the state for every kind of transaction.
 
 use protocol::digest::{Address, TxId};
 use protocol::events::Event;

@@ -8,7 +8,8 @@
 //! - I4: the amounts of a job add up to its locked price.
 //! - I5: all stake of a validator belongs to its operator, because there is no delegation.
 //! - I6: the amount of an unbonding row never increases.
-//! - I7: the bonds of committee seats lock at most half of a validator's stake.
+//! - I7: the attesters of a final answer hold more than a third of the stake, and more than half if
+//!   it was contested.
 //! - I8: burned money never decreases, because no money moves out of that compartment.
 //! - I9: money moves only by `Context::move_money`, with source, target and reason.
 
@@ -44,7 +45,7 @@ impl State {
         Ok(sum)
     }
 
-    /// Checks I1, I3, I4, I6 and I7, and each validator's counts of seats and unbonding rows. The
+    /// Checks I1, I3, I4, I6 and I7, and each validator's count of unbonding rows. The
     /// other invariants hold by construction.
     ///
     /// # Errors
@@ -57,7 +58,6 @@ impl State {
             )));
         }
         self.check_jobs()?;
-        self.check_loads()?;
         self.check_stakes()
     }
 
@@ -66,6 +66,9 @@ impl State {
             let amounts = head.amounts;
             if head.phase.is_end() && amounts.held != Amount::ZERO {
                 return Err(InvariantBroken(format!("I3: ended job {job} holds {}", amounts.held)));
+            }
+            if !head.is_supported() {
+                return Err(InvariantBroken(format!("I7: the answer of job {job} lacks stake")));
             }
             let parts = [amounts.held, amounts.paid, amounts.fee, amounts.refunded, amounts.burned];
             let sum = parts.into_iter().try_fold(Amount::ZERO, add)?;
@@ -86,10 +89,6 @@ impl State {
             }
         }
         for (id, row) in self.validators.iter() {
-            if row.seat_locked > row.bonded.share(1, 2) {
-                let (locked, bonded) = (row.seat_locked, row.bonded);
-                return Err(InvariantBroken(format!("I7: {id} locks {locked} of {bonded}")));
-            }
             let entries = self.unbonding_of(id).count();
             if u32::try_from(entries).ok() != Some(row.unbonding_entries) {
                 return Err(InvariantBroken(format!(

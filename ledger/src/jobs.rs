@@ -1,120 +1,89 @@
 //! Jobs: their records, and their phases from submission to the end.
 //!
-//! A job is a client's request to run a model on an input. A committee of validators is drawn by
-//! stake from a snapshot of the active validators, the frozen candidate list. Each member holds a
-//! seat, runs the model, commits to its result and then reveals it. If the results differ, the job
-//! is escalated to the whole set: all validators of the candidate list vote on the result.
-//!
 //! ```text
-//! Queued   -> Frozen | Cancelled | Expired     Frozen once there are enough candidates
-//! Frozen   -> Commit | Cancelled               Commit once the committee is drawn
-//! Commit   -> Reveal | Expired | Failed        Reveal if a quorum has committed
-//! Reveal   -> Settled | Failed | escalation    the results agree | are too few | differ
-//! escalation: Commit and Reveal of the whole set -> Resolved | Ambiguous | Failed
-//!             (the job first waits in Disputed if too many jobs are escalated already)
+//! Queued  -> Running | Cancelled | Expired
+//! Running -> Final       one answer has reached the threshold (protocol::attestation)
+//!         -> Failed      every validator has attested or given up, with at most one answer
+//!         -> Ambiguous   the same, with several answers
+//! Final   -> Settled     the seats are paid
 //! ```
-//! All deadlines are heights. At the end of each block, jobs that are due enter their next phase
-//! (`lifecycle::end_block`), so no party has to claim a payment or refund.
+//! Silence never counts for an answer. It only makes the ledger call further validators, so hiding an
+//! input, overloading hosts or omitting transactions can delay a job, but cannot change its result.
 //!
-//! Reading order: `submit`, `lifecycle`, `candidates`, `committee`, `settlement`, `escalation`.
+//! All deadlines are heights, and the ledger acts on them at the end of a block, so nobody has to claim
+//! a payment or refund.
+//!
+//! Reading order: `submit`, `lifecycle`, `calls`, `report`, `settlement`.
 
-mod candidates;
-mod cohort;
-mod committee;
-mod escalation;
-mod finish;
+mod calls;
 mod lifecycle;
+mod report;
+mod seat;
 mod settlement;
 mod submit;
 
+use std::collections::BTreeMap;
+
 use bincode::{Decode, Encode};
+use protocol::attestation::{Answer, Support, Threshold};
 use protocol::codec::Canonical;
 use protocol::digest::{Address, Digest, JobId, TxId, ValidatorId};
-use protocol::events::{FailCode, Level};
-use protocol::job::{JobSpec, Outcome};
-use protocol::keys::PublicKey;
-use protocol::limits::{JOB_SEATS_MAX, SEAT_HOLDER_BYTES};
+use protocol::events::FailCode;
+use protocol::job::JobSpec;
+use protocol::limits::VALIDATORS_MAX;
 use protocol::units::{Amount, Fuel, Height};
 
-pub use candidates::{Candidate, CandidateList};
-pub use cohort::Cohort;
-pub(crate) use lifecycle::{end_block, end_phase_early};
+pub(crate) use lifecycle::end_block;
+pub(crate) use report::{is_padded, report};
+pub use seat::{Attestation, Seat, SeatState};
 pub(crate) use submit::{cancel, submit};
 
-use crate::escrow::EscrowAmounts;
+pub use crate::escrow::EscrowAmounts;
 use crate::table::Record;
 
 /// The phase of a job; see the diagram of this module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Phase {
-    /// Waits for enough eligible candidates.
+    /// Waits until available validators with free capacity can form a first call.
     Queued,
-    /// The candidate list is frozen; the committee is drawn at the deadline.
-    Frozen,
-    Commit(Level),
-    Reveal(Level),
-    /// Ended: all revealed results agree.
+    Running,
+    /// Has its result, and waits for the trace.
+    Final,
     Settled,
-    /// Ended: decided by the whole set.
-    Resolved,
-    /// Ended: no result has more than two thirds of the stake of the whole set, or the job waited too long in
-    /// `Disputed`.
-    Ambiguous,
-    /// Ended: cancelled by the client before there was a committee.
-    Cancelled,
-    /// Ended: no committee could be drawn in time, or too few seats committed.
-    Expired,
-    /// Ended without a result, for the reason given.
     Failed(FailCode),
-    /// The committee's results differ, and the job waits until the whole set has capacity for it.
-    Disputed,
+    Ambiguous,
+    Cancelled,
+    /// Could not start in time, or its price no longer covers a first call.
+    Expired,
 }
 
 impl Phase {
-    /// Whether the job has ended.
+    /// Whether the job has ended: its escrow is empty.
     #[must_use]
     pub const fn is_end(self) -> bool {
-        !matches!(
-            self,
-            Self::Queued | Self::Frozen | Self::Commit(_) | Self::Reveal(_) | Self::Disputed
-        )
+        !matches!(self, Self::Queued | Self::Running | Self::Final)
     }
 
-    /// The name in the API and on the command line, where `Frozen` also appears as "queued".
+    /// Whether the job has its result, or will never have one. From then on it has a receipt.
+    #[must_use]
+    pub const fn is_decided(self) -> bool {
+        !matches!(self, Self::Queued | Self::Running)
+    }
+
+    /// The name in the API and on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Queued | Self::Frozen => "queued",
-            Self::Commit(Level::Committee) => "commit",
-            Self::Reveal(Level::Committee) => "reveal",
-            Self::Commit(Level::WholeSet) => "whole_set_commit",
-            Self::Reveal(Level::WholeSet) => "whole_set_reveal",
-            Self::Disputed => "disputed",
+            Self::Queued => "queued",
+            Self::Running => "running",
+            Self::Final => "final",
             Self::Settled => "settled",
-            Self::Resolved => "resolved",
+            Self::Failed(_) => "failed",
             Self::Ambiguous => "ambiguous",
             Self::Cancelled => "cancelled",
             Self::Expired => "expired",
-            Self::Failed(_) => "failed",
         }
     }
-}
-
-/// The result of a run. Two results agree only if all three fields are equal.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
-pub struct JobAnswer {
-    pub outcome: Outcome,
-    /// Root over the output, or over the error code ([`protocol::result`]).
-    pub result_root: Digest,
-    pub fuel: Fuel,
-}
-
-/// Holder of a seat, with the key for offline verification of its transactions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct SeatHolder {
-    pub validator: ValidatorId,
-    /// Its session key when the seat was assigned.
-    pub session_pk: PublicKey,
 }
 
 /// The main record of a job. A receipt proves this record ([`crate::receipt`]).
@@ -126,25 +95,31 @@ pub struct JobHead {
     /// The account that locked the price: the sponsor's or the client's.
     pub payer: Address,
     pub phase: Phase,
-    /// Set when the job ends as `Settled` or `Resolved`. A job that fails with
-    /// [`FailCode::CohortFrozen`] also keeps the answer of the whole set here.
-    pub answer: Option<JobAnswer>,
-    /// Index of the committee draw. It is always 0, because this release draws once for each job.
-    pub attempt: u32,
-    /// Number of committee seats. Seats from this number on belong to the whole set.
-    pub k: u16,
+    /// The final answer; set exactly in `Final` and `Settled`.
+    pub answer: Option<Answer>,
+    pub threshold: Threshold,
+    /// Work of each seat ([`Params::work_of`](protocol::params::Params::work_of)).
+    pub work: Fuel,
     pub submitted: Height,
-    /// The height at which the current phase ends. In `Queued`, it is the height of the next
-    /// attempt to freeze the candidate list, initially `submitted`. For an ended job, it is the
-    /// height at which the job ended.
-    pub deadline: Height,
+    /// Rank in the queue, lowest first: the height of the submission, plus the blocks of work that the
+    /// client's unfinished jobs had then. So clients with little work overtake those with much.
+    pub queue_rank: Height,
+    /// The height at which the job became final, or ended without a result.
+    pub decided: Option<Height>,
+    /// The height at whose end the ledger next acts on the job: its expiry, a seat's lateness or
+    /// deadline, the end of the wait for trace and overdue seats, or the deletion of the record.
+    pub due: Height,
+    /// Stake of the validator set of the height at which the job started; zero before.
+    pub total_stake: Amount,
+    /// Number of the seats that were given at the start.
+    pub first_call: u16,
     pub amounts: EscrowAmounts,
-    /// All holders in the order of seat numbers.
-    pub seats: Vec<SeatHolder>,
+    /// In the order of their calls.
+    pub seats: Vec<Seat>,
 }
 
 impl Canonical for JobHead {
-    const BYTES_MAX: usize = 512 + JOB_SEATS_MAX * SEAT_HOLDER_BYTES;
+    const BYTES_MAX: usize = 512 + VALIDATORS_MAX * Seat::BYTES_MAX;
 }
 
 impl Record for JobHead {
@@ -153,7 +128,69 @@ impl Record for JobHead {
     const KIND: u8 = 0;
 }
 
-/// The request of a client, with values that were computed at its submission.
+impl JobHead {
+    /// The height at which the job started.
+    #[must_use]
+    pub fn started(&self) -> Option<Height> {
+        self.seats.first().map(|seat| seat.called)
+    }
+
+    /// Whether two attestations have differed.
+    #[must_use]
+    pub fn is_contested(&self) -> bool {
+        self.threshold == Threshold::Half
+    }
+
+    /// The seat of a validator, which has at most one in a job.
+    #[must_use]
+    pub fn seat(&self, validator: &ValidatorId) -> Option<&Seat> {
+        self.seats.iter().find(|seat| seat.validator == *validator)
+    }
+
+    /// The seats that have attested the final answer, in the order of their calls.
+    pub fn attesters(&self) -> impl Iterator<Item = &Seat> {
+        self.seats.iter().filter(|seat| self.answer.is_some() && seat.answer() == self.answer)
+    }
+
+    /// Each attested answer with the validators behind it.
+    #[must_use]
+    pub fn tally(&self) -> BTreeMap<Answer, Support> {
+        let mut tally = BTreeMap::<_, Support>::new();
+        for seat in &self.seats {
+            if let Some(answer) = seat.answer() {
+                let support = tally.entry(answer).or_default();
+                *support = support.with(seat.stake);
+            }
+        }
+        tally
+    }
+
+    /// The attested answer with the most stake.
+    #[must_use]
+    pub fn leading(&self) -> Option<(Answer, Support)> {
+        self.tally().into_iter().max_by_key(|(_, support)| *support)
+    }
+
+    /// Whether the job has an answer exactly if its phase requires one, and the attesters of that answer
+    /// reach the threshold.
+    #[must_use]
+    pub fn is_supported(&self) -> bool {
+        if !matches!(self.phase, Phase::Final | Phase::Settled) {
+            return self.answer.is_none();
+        }
+        let support = Support::of(self.attesters().map(|seat| seat.stake));
+        support.reaches(self.threshold, self.total_stake)
+    }
+
+    /// What a decided job costs its payer, without the transaction's fee. That of a `Final` job falls
+    /// only if seats turn out to have earned nothing.
+    #[must_use]
+    pub const fn cost(&self) -> Amount {
+        self.amounts.locked.saturating_sub(self.amounts.refunded)
+    }
+}
+
+/// The part of a job that never changes.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct JobRequest {
     pub version: u8,
@@ -162,18 +199,6 @@ pub struct JobRequest {
     /// The transaction that submitted it.
     pub tx: TxId,
     pub spec: JobSpec,
-    /// Stake that each committee seat locks.
-    pub seat_bond: Amount,
-    /// Rank in the queue for a committee, lowest first: the height of the submission, plus
-    /// `QUEUE_DELAY_BLOCKS` for each unfinished job that the client had at that time.
-    pub queue_rank: Height,
-}
-
-impl JobRequest {
-    /// Stake that all committee seats together lock, in upal (the unit of `Amount`).
-    pub(crate) fn total_seat_bonds(&self) -> u128 {
-        u128::from(self.seat_bond.0).saturating_mul(u128::from(self.spec.k))
-    }
 }
 
 impl Canonical for JobRequest {
@@ -184,11 +209,4 @@ impl Record for JobRequest {
     type Key = JobId;
     const MODULE: u8 = 4;
     const KIND: u8 = 1;
-}
-
-/// Number of seats that must commit and reveal in a committee of `k`: two thirds, rounded up. A
-/// quorum does not outvote the other seats: a single different result escalates the job.
-#[must_use]
-pub fn quorum(k: u16) -> u16 {
-    k.saturating_mul(2).div_ceil(3)
 }

@@ -10,19 +10,16 @@
 //! ||1|validator 32, number 8|[`Unbonding`](crate::staking::Unbonding)|
 //! ||2|validator 32, height 8|[`Power`](crate::staking::Power)|
 //! ||3|validator 32, height 8|[`SigningKeys`](crate::staking::SigningKeys)|
+//! ||4|validator 32, height 8|[`HeldSlash`](crate::staking::HeldSlash)|
 //! |3 escrow|0|–|[`Pools`](crate::escrow::Pools)|
 //! |4 jobs|0|job 32|[`JobHead`](crate::jobs::JobHead)|
 //! ||1|job 32|[`JobRequest`](crate::jobs::JobRequest)|
-//! ||2|job 32|[`CandidateList`](crate::jobs::CandidateList)|
-//! ||3|model root 32, engine 2|[`Cohort`](crate::jobs::Cohort)|
-//! |5 execution|0|job 32, attempt 4, seat 2|[`Seat`](crate::execution::Seat)|
 //! |6 evidence|0|evidence 32|[`EvidenceRecord`](crate::evidence::EvidenceRecord)|
 //!
 //! The number after each part of a key is its width in bytes. Keys are big-endian; values are canonical encodings.
 //! A change of the layout changes the state root and would fork the chain; golden roots in the tests detect it.
 
 use protocol::digest::{Address, Digest, EvidenceId, JobId, ValidatorId};
-use protocol::job::SeatRef;
 use protocol::units::Height;
 
 use crate::table::Key;
@@ -85,7 +82,7 @@ impl Key for UnbondingKey {
     }
 }
 
-/// Validator, and the first height at which the row is valid.
+/// Validator, and the height from which the row is valid.
 pub(crate) type PeriodKey = (ValidatorId, Height);
 
 impl Key for PeriodKey {
@@ -96,36 +93,5 @@ impl Key for PeriodKey {
     fn read(bytes: &[u8]) -> Option<Self> {
         let (validator, height) = bytes.split_at_checked(32)?;
         Some((ValidatorId::read(validator)?, Height::read(height)?))
-    }
-}
-
-/// Root of a model, and the number of an engine.
-pub(crate) type CohortKey = (Digest, u16);
-
-impl Key for CohortKey {
-    fn write(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.0.as_ref());
-        out.extend_from_slice(&self.1.to_be_bytes());
-    }
-    fn read(bytes: &[u8]) -> Option<Self> {
-        let (model, engine) = bytes.split_at_checked(32)?;
-        Some((Digest(model.try_into().ok()?), u16::from_be_bytes(engine.try_into().ok()?)))
-    }
-}
-
-impl Key for SeatRef {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.job.write(out);
-        out.extend_from_slice(&self.attempt.to_be_bytes());
-        out.extend_from_slice(&self.seat.to_be_bytes());
-    }
-    fn read(bytes: &[u8]) -> Option<Self> {
-        let (job, rest) = bytes.split_at_checked(32)?;
-        let (attempt, seat) = rest.split_at_checked(4)?;
-        Some(Self {
-            job: JobId::read(job)?,
-            attempt: u32::from_be_bytes(attempt.try_into().ok()?),
-            seat: u16::from_be_bytes(seat.try_into().ok()?),
-        })
     }
 }

@@ -5,8 +5,8 @@
 //!             admission (mempool, API)      selection (proposer)
 //!                            \              /
 //!   header, transactions ->  transaction: check, fee, effect in its domain  -> events, money movements
-//!                              account  staking  jobs  execution  evidence
-//!                            end of block: job deadlines, matured stake, next validator set
+//!                              account  staking  jobs  evidence
+//!                            end of block: jobs, slashes, matured stake, next validator set
 //!                            changed rows -> state root
 //! ```
 //!
@@ -14,7 +14,7 @@
 //! tree whose root is the state root.
 //!
 //! Reading order: `state`, `block`, `transaction`, then the domains `account`, [`staking`],
-//! `escrow`, [`jobs`], [`execution`], `evidence`. [`money`] and `invariants` keep the supply
+//! `escrow`, [`jobs`], `evidence`. [`money`] and `invariants` keep the supply
 //! constant; [`root`], `layout` and [`receipt`] let others verify the state.
 //!
 //! Invariants: I1–I9 (`invariants`). A state depends only on genesis and the blocks, and its root
@@ -44,7 +44,6 @@ mod context;
 mod error;
 mod escrow;
 mod evidence;
-pub mod execution;
 mod fees;
 mod invariants;
 pub mod jobs;

@@ -37,15 +37,13 @@ pub enum Reason {
     SeatPay,
     ProtocolFee,
     Refund,
-    /// Burned instead of paid to seats that declined or could not fetch the model or input.
-    DeclinedPay,
-    /// Burned for cancelling a job whose candidate list was frozen.
-    CancelledDraw,
+    /// Burned for a job that is to blame for having no result.
+    WastedWork,
     StorageFee,
     /// The part of a slash that nobody receives. The other `Slash` variants name the receiver.
     SlashBurn,
-    SlashClient,
-    SlashEscalationVoter,
+    /// To a correct seat of a dispute.
+    SlashClaim,
     SlashReporter,
 }
 

@@ -1,5 +1,6 @@
 //! Selection of transactions for a new block, by its proposer. Evidence comes first, then the free
 //! validator transactions, then paid transactions by fee per byte, each sender's in nonce order.
+//! Reports that consist mostly of stale entries come last, because padding them costs nothing.
 //!
 //! Each transaction in the mempool is valid by itself, but it may fail after another that spends
 //! the same money. The selection therefore executes each one on a draft of the block. The first
@@ -13,12 +14,13 @@ use std::collections::{BTreeMap, BinaryHeap};
 use protocol::digest::{Address, ValidatorId};
 use protocol::limits::{BLOCK_BYTES_MAX, BLOCK_EVIDENCE_BYTES_MAX};
 use protocol::signed::Verified;
-use protocol::tx::{Tx, fee_for};
-use protocol::units::{Amount, TimeMs};
+use protocol::tx::{Tx, TxBody, fee_for};
+use protocol::units::{Amount, Height, TimeMs};
 
 use crate::admission::TxClass;
 use crate::context::Context;
 use crate::error::TxError;
+use crate::jobs;
 use crate::money::InvariantBroken;
 use crate::state::State;
 use crate::transaction::{NonceRule, execute};
@@ -184,20 +186,37 @@ pub fn select(
         selection: Selection::default(),
         failed_effort: Amount::ZERO,
     };
-    draft.include_free(TxClass::Evidence)?;
-    draft.include_free(TxClass::Validator)?;
+    let class = |tx: &Tx| TxClass::of(&tx.body);
+    draft.include_free(|tx| class(tx) == TxClass::Evidence)?;
+    draft.include_free(|tx| class(tx) == TxClass::Validator && !is_padded(state, tx))?;
     draft.include_paid()?;
+    draft.include_free(|tx| is_padded(state, tx))?;
     Ok(draft.selection)
 }
 
+fn is_padded(state: &State, tx: &Tx) -> bool {
+    match (&tx.body, state.session_holder(&tx.signer)) {
+        (TxBody::Report(report), Some(sender)) => jobs::is_padded(state, &sender, report),
+        _ => false,
+    }
+}
+
+/// The height that last included a report of the sender of this report.
+fn last_heard(state: &State, tx: &Tx) -> Option<Height> {
+    let sender =
+        state.session_holder(&tx.signer).filter(|_| matches!(tx.body, TxBody::Report(_)))?;
+    Some(state.validators.get(&sender)?.last_report?.included)
+}
+
 impl BlockDraft<'_> {
-    /// Includes the transactions of a class that pays no fees, in order of arrival.
-    fn include_free(&mut self, class: TxClass) -> Result<(), InvariantBroken> {
+    /// Includes these transactions, which pay no fees, in order of arrival. Among reports, those of the
+    /// validators that have waited longest come first, so that full blocks do not leave out the same ones.
+    fn include_free(&mut self, is_chosen: impl Fn(&Tx) -> bool) -> Result<(), InvariantBroken> {
         self.failed_effort = Amount::ZERO;
-        for (index, tx) in self.pool.iter().enumerate() {
-            if TxClass::of(&tx.message().body) != class {
-                continue;
-            }
+        let mut chosen: Vec<_> =
+            self.pool.iter().enumerate().filter(|(_, tx)| is_chosen(tx.message())).collect();
+        chosen.sort_by_cached_key(|(_, tx)| last_heard(&self.ctx.state, tx.message()));
+        for (index, _) in chosen {
             if self.failed_effort > FAILED_EFFORT_MAX {
                 return Ok(());
             }

@@ -2,20 +2,25 @@
 //!
 //! ```text
 //! registered -> active        Activate transaction
-//! active     -> jailed        wrong result, absence
+//! active     -> jailed        slash for a wrong result
 //! jailed     -> active        Unjail transaction
 //! any        -> gone          all stake unbonded, third wrong result
 //! any        -> tombstoned    double signing
 //! ```
 //! Bonded stake gets voting power only after the validator's node has shown that it is running,
 //! with a heartbeat: a signature over a recent block. Withdrawn stake is paid out after
-//! the unbonding period and stays slashable until then. A seat is a validator's place in a job
-//! ([`crate::jobs`]); a committee seat locks a part of the stake as a bond.
+//! the unbonding period and stays slashable until then.
 //!
-//! Reading order: `registration`, `activation`, `bonding`, `validator_set`, `rotation`, `jail`, `slashing`.
+//! Jobs change voting power only through a slash whose hold has ended. Otherwise an attacker could
+//! raise its share by omitting transactions, or with a bug of the engine.
+//!
+//! Reading order: `registration`, `activation`, `bonding`, `validator_set`, `rotation`, `availability`,
+//! `slashing`, `held_slash`, `jail`.
 
 mod activation;
+mod availability;
 mod bonding;
+mod held_slash;
 mod jail;
 mod registration;
 mod rotation;
@@ -25,16 +30,21 @@ mod validator_set;
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
 use protocol::digest::{Address, Digest, ValidatorId};
+use protocol::events::Availability;
 use protocol::keys::PublicKey;
 use protocol::limits::{MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX};
 use protocol::units::{Amount, Height};
 use protocol::vrf::VrfPublicKey;
 
 pub(crate) use activation::activate;
+pub use availability::LastSuspension;
+pub(crate) use availability::{Attendance, record_attendance, set_availability};
 pub use bonding::Unbonding;
 pub(crate) use bonding::{bond, pay_matured, unbond};
-pub(crate) use jail::{Attendance, expel, jail_for_wrong_result, record_attendance, unjail};
+pub use held_slash::HeldSlash;
+pub(crate) use held_slash::{add_claim, execute_held_slashes, hold_slash};
 pub use jail::{Exit, Jail};
+pub(crate) use jail::{expel, unjail};
 pub(crate) use registration::register;
 pub use rotation::{SigningKeys, new_keys_valid_from};
 pub(crate) use rotation::{apply_rotations, rotate};
@@ -61,26 +71,34 @@ pub struct Validator {
     /// libp2p peer id of its node.
     pub peer_id: String,
     pub bonded: Amount,
-    /// The part of `bonded` that the last heartbeat has activated. It determines voting power and the
-    /// weight in draws.
+    /// The part of `bonded` that the last heartbeat has activated. It determines voting power.
     pub active_stake: Amount,
     /// The next heartbeat must sign a block of this height or later.
     pub active_from: Height,
     pub jail: Option<Jail>,
     /// Set once it has exited or was removed, which is permanent.
     pub exit: Option<Exit>,
-    /// The part of `bonded` that committee seats lock, at most half (I7 in `invariants.rs`).
-    pub seat_locked: Amount,
     /// Number of its rows in [`Unbonding`].
     pub unbonding_entries: u32,
+    pub availability: Availability,
     /// Bitmap of its last [`MISS_WINDOW_SEATS`](protocol::limits::MISS_WINDOW_SEATS) seats, with
-    /// the newest in the lowest bit. A set bit is a seat that missed its deadline.
+    /// the newest in the lowest bit. A set bit is a miss.
     pub misses: u32,
-    /// Heights of its last wrong results as a committee member, at most three. Those older than
+    pub last_suspension: Option<LastSuspension>,
+    pub last_report: Option<LastReport>,
+    /// Heights of its last slashes for wrong results, at most three. Those older than
     /// `jail_doubling_blocks` are removed only when the next one is added.
     pub wrong_results: Vec<Height>,
     /// Hash of the latest checkpoint of its audit log, if it keeps one.
     pub anchor: Option<Digest>,
+}
+
+/// The last report of a validator that a block has included.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct LastReport {
+    /// See [`protocol::tx::Report::sequence`].
+    pub sequence: (Height, u8),
+    pub included: Height,
 }
 
 impl Canonical for Validator {
@@ -109,12 +127,6 @@ impl Validator {
             && self.active_from <= height
             && self.bonded >= self_bond_min
             && self.bonded > self.active_stake
-    }
-
-    /// Stake that further seats may lock. Seats lock at most half of the bonded stake.
-    #[must_use]
-    pub fn free_seat_bond(&self) -> Amount {
-        self.bonded.share(1, 2).saturating_sub(self.seat_locked)
     }
 
     /// Name of its state in metrics and JSON.

@@ -3,15 +3,14 @@
 //! The tables are persistent data structures, so cloning is cheap. A block is executed on a clone
 //! while readers keep using the previous state.
 
-mod capacity;
 mod index;
-mod job_queue;
+mod job_index;
 mod leaves;
 
 use std::sync::Arc;
 
-use protocol::digest::{Address, ChainId, Digest, JobId, ValidatorId};
-use protocol::events::Level;
+use protocol::digest::{Address, ChainId, Digest, ValidatorId};
+use protocol::events::Availability;
 use protocol::genesis::{Genesis, GenesisError};
 use protocol::keys::PublicKey;
 use protocol::params::Params;
@@ -23,12 +22,11 @@ use crate::account::Account;
 use crate::chain::{BlockRecord, ChainHead};
 use crate::escrow::Pools;
 use crate::evidence::EvidenceRecord;
-use crate::execution::Seat;
-use crate::jobs::{CandidateList, Cohort, JobHead, JobRequest};
+use crate::jobs::{JobHead, JobRequest};
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::root::{Proof, Tree};
-use crate::staking::{Power, SigningKeys, Unbonding, Validator};
+use crate::staking::{HeldSlash, Power, SigningKeys, Unbonding, Validator};
 use crate::table::{LeafChange, Record, Table, leaf_key};
 use index::Index;
 
@@ -56,19 +54,14 @@ pub struct State {
     pub powers: Table<Power>,
     /// Keys of validators that have changed them, by validator and the first height at which they are valid.
     pub signing_keys: Table<SigningKeys>,
+    /// Slashes for wrong results whose hold has not ended, by validator and height of the verdict.
+    pub held_slashes: Table<HeldSlash>,
     /// Table with a single row: supply, fee pool and burned money.
     pub(crate) pools: Table<Pools>,
-    /// The part of each job that changes, such as its phase and deadline.
+    /// The part of each job that changes, such as its phase and seats.
     pub jobs: Table<JobHead>,
     /// The part of each job that is fixed at submission.
     pub requests: Table<JobRequest>,
-    /// For jobs that have not ended: the validators from which the committee is drawn.
-    pub candidate_lists: Table<CandidateList>,
-    /// Circuit breakers, by model and engine. If a vote of all validators contradicts most of the
-    /// results that a committee revealed, jobs of that model and engine are refused for some time.
-    pub cohorts: Table<Cohort>,
-    /// Commits and reveals, by seat. A seat is a validator's place in a job.
-    pub seats: Table<Seat>,
     /// Accepted evidence that has not expired.
     pub evidence: Table<EvidenceRecord>,
     index: Index,
@@ -94,9 +87,7 @@ impl State {
             pools: Table::default(),
             jobs: Table::default(),
             requests: Table::default(),
-            candidate_lists: Table::default(),
-            cohorts: Table::default(),
-            seats: Table::default(),
+            held_slashes: Table::default(),
             evidence: Table::default(),
             index: Index::default(),
             tree: Tree::default(),
@@ -134,9 +125,11 @@ impl State {
                 active_from: Height::ZERO,
                 jail: None,
                 exit: None,
-                seat_locked: Amount::ZERO,
                 unbonding_entries: 0,
+                availability: Availability::Available,
                 misses: 0,
+                last_suspension: None,
+                last_report: None,
                 wrong_results: Vec::new(),
                 anchor: None,
             };
@@ -155,7 +148,6 @@ impl State {
         let head =
             ChainHead { version: 1, height: Height::ZERO, time_ms, block, next_unbonding: 0 };
         self.chain.put(SingletonKey, head);
-        let bonded_stake = self.bonded_stake();
         self.blocks.put(
             Height::ZERO,
             BlockRecord {
@@ -163,7 +155,6 @@ impl State {
                 block,
                 time_ms,
                 beacon: protocol::beacon::genesis(&self.chain_id()),
-                bonded_stake,
             },
         );
     }
@@ -245,20 +236,6 @@ impl State {
         self.validators.get(&id).filter(|row| row.session_pk == *key).map(|_| id)
     }
 
-    /// The seats of a job at one level (its committee, or the further voters that an escalation
-    /// added), with their seat numbers.
-    #[must_use]
-    pub fn seats_of(&self, job: JobId, head: &JobHead, level: Level) -> Vec<(u16, Seat)> {
-        let mut seats = Vec::new();
-        for (number, _) in (0_u16..).zip(&head.seats) {
-            let key = protocol::job::SeatRef { job, attempt: head.attempt, seat: number };
-            if let Some(row) = self.seats.get(&key).filter(|row| row.level == level) {
-                seats.push((number, row.clone()));
-            }
-        }
-        seats
-    }
-
     /// Unbonding entries of one validator, oldest first.
     pub fn unbonding_of(
         &self,
@@ -293,12 +270,10 @@ impl State {
         self.unbonding.drain_changes(&mut changes)?;
         self.powers.drain_changes(&mut changes)?;
         self.signing_keys.drain_changes(&mut changes)?;
+        self.held_slashes.drain_changes(&mut changes)?;
         self.pools.drain_changes(&mut changes)?;
         self.jobs.drain_changes(&mut changes)?;
         self.requests.drain_changes(&mut changes)?;
-        self.candidate_lists.drain_changes(&mut changes)?;
-        self.cohorts.drain_changes(&mut changes)?;
-        self.seats.drain_changes(&mut changes)?;
         self.evidence.drain_changes(&mut changes)?;
         let updates = changes.iter().map(|change| (change.key.as_slice(), change.value.as_deref()));
         self.tree = self.tree.update(updates);

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::money::{Compartment, InvariantBroken, Move, Reason};
 use crate::state::State;
-use crate::{account, evidence, execution, fees, jobs, staking};
+use crate::{account, evidence, fees, jobs, staking};
 
 /// Which nonces of a wallet are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -202,10 +202,7 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::Unjail(body) => staking::unjail(ctx, account, body),
         TxBody::SubmitJob(body) => jobs::submit(ctx, account, tx.nonce, body, id),
         TxBody::CancelJob(body) => jobs::cancel(ctx, account, body),
-        TxBody::CommitResult(body) => execution::commit(ctx, validator?, body, id),
-        TxBody::RevealResult(body) => execution::reveal(ctx, validator?, body, id),
-        TxBody::Decline(body) => execution::decline(ctx, validator?, body),
-        TxBody::InputUnavailable(body) => execution::report_unavailable(ctx, validator?, body),
+        TxBody::Report(body) => jobs::report(ctx, validator?, body, id),
         TxBody::SubmitEvidence(body) => evidence::submit(ctx, sender, body),
         TxBody::Activate(body) => staking::activate(ctx, validator?, body),
         TxBody::RotateKey(body) => staking::rotate(ctx, account, (tx.nonce, id), body),

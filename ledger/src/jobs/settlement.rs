@@ -1,215 +1,155 @@
-//! Payment of the seats of an ended job. Committee seats belong to the validators drawn for the
-//! job. Whole-set seats belong to the escalation voters, which decide if the committee's results
-//! differ ([`super::escalation`]).
+//! Who gets the money of a job. R is the reward of a seat
+//! ([`Params::seat_reward`](protocol::params::Params::seat_reward)), and a seat is *correct* if it has
+//! attested the final answer with a valid seal.
 //!
-//! |end of the job|committee seats|whole-set seats|
-//! |---|---|---|
-//! |settled: all results agree|[`seat_reward`] each, from escrow|none|
-//! |resolved: the whole set decided|correct seats, as above|correct seats, from the slashes and then from escrow|
-//! |failed: a quorum declined, or could not fetch model or input|none|none|
-//! |any other|the parameter `seat_base`, if they revealed (in an expired job: committed)|the same|
-//!
-//! The protocol fee is 2 % of the pay that settled and resolved jobs take from escrow. Other jobs
-//! burn `seat_base` for each seat that declined. The rest of the price is refunded
-//! ([`crate::escrow`]). Slash amounts are in `crate::staking::slashing`.
+//! 1. A correct seat of the first call earns R. The client never pays for more seats than the first
+//!    call has, so nothing that validators do raises its price.
+//! 2. What seats of the first call did not earn is divided among the correct later seats, up to R each.
+//! 3. In a dispute, these seats claim what they still lack of R from the held slashes.
+//! 4. A job without a result costs its client only if the job is to blame.
 
-use protocol::digest::{Address, JobId, ValidatorId};
-use protocol::events::{Event, Level, Offence};
-use protocol::units::{Amount, Fuel};
+use protocol::attestation::{Support, Trace};
+use protocol::digest::JobId;
+use protocol::events::{Event, FailCode};
+use protocol::fault_injection::InjectedFault;
+use protocol::job::DeclineReason;
+use protocol::params::{price_with_fee, protocol_fee};
+use protocol::units::Amount;
 
-use super::{JobAnswer, JobHead, Phase, finish};
+use super::{JobHead, Phase, Seat, SeatState};
 use crate::context::Context;
 use crate::escrow;
-use crate::execution::{Seat, SeatState};
-use crate::money::{Compartment, InvariantBroken, Reason};
-use crate::staking::slashing::{self, SlashedStake};
-use crate::staking::{jail_for_wrong_result, slash};
+use crate::layout::PeriodKey;
+use crate::money::InvariantBroken;
+use crate::staking::{Attendance, add_claim, record_attendance};
 
-/// Seats of one level, with their numbers.
-pub(super) type Seats = Vec<(u16, Seat)>;
-
-/// The reward of one seat for a run with this much fuel. Fuel above the client's limit is not paid.
-fn seat_reward(ctx: &Context, job: JobId, fuel: Fuel) -> Result<Amount, InvariantBroken> {
-    let limit = ctx.request(job)?.spec.fuel_limit;
-    Ok(ctx.state.params().seat_reward(fuel.min(limit)))
+fn seat_reward(ctx: &Context, job: JobId, head: &JobHead) -> Result<Amount, InvariantBroken> {
+    let answer = head.answer.ok_or_else(|| InvariantBroken(format!("job {job} is not final")))?;
+    Ok(ctx.state.params().seat_reward(ctx.state.spec(job)?, &answer))
 }
 
-/// Ends a job with the result on which all revealed seats agree.
+/// Refunds all that a job which has just become final cannot cost any more, so that its receipt shows
+/// the price.
+pub(super) fn refund_excess(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+    let head = ctx.job(job)?;
+    let attesters = u16::try_from(head.attesters().count()).unwrap_or(u16::MAX);
+    let price = price_with_fee(seat_reward(ctx, job, &head)?, attesters.min(head.first_call));
+    escrow::refund(ctx, job, head.payer, head.amounts.held.saturating_sub(price))
+}
+
+/// Pays the seats of a final job, whose trace the caller has checked. Without a trace, no seal can be
+/// checked, and the price is refunded.
 pub(super) fn settle(
     ctx: &mut Context,
     job: JobId,
-    seats: &Seats,
-    answer: JobAnswer,
+    trace: Option<Trace>,
 ) -> Result<(), InvariantBroken> {
-    let reward = seat_reward(ctx, job, answer.fuel)?;
-    pay_correct_seats(ctx, job, seats, answer, reward)?;
-    let JobAnswer { outcome, result_root, fuel } = answer;
-    ctx.emit(Event::Settled { job, outcome, result_root, fuel });
-    finish::end_job(ctx, job, Phase::Settled, Some(answer))
-}
-
-/// Pays the seats that gave this answer, and the protocol's fee, from escrow; returns the sum of both.
-fn pay_correct_seats(
-    ctx: &mut Context,
-    job: JobId,
-    seats: &Seats,
-    answer: JobAnswer,
-    reward: Amount,
-) -> Result<Amount, InvariantBroken> {
-    let mut paid = Amount::ZERO;
-    for (number, seat) in correct_seats(seats, answer) {
-        let operator = ctx.operator_of(&seat.validator)?;
-        let part = escrow::pay_seat(ctx, job, *number, operator, reward)?;
-        paid = paid.saturating_add(part);
+    let head = ctx.job(job)?;
+    if let Some(trace) = trace {
+        pay_seats(ctx, job, &head, trace)?;
     }
-    let fee = escrow::charge_protocol_fee(ctx, job, paid)?;
-    Ok(paid.saturating_add(fee))
+    ctx.emit(Event::Settled { job, client: head.client });
+    end(ctx, job, Phase::Settled)
 }
 
-fn correct_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
-    seats.iter().filter(move |(_, seat)| seat.answer() == Some(answer))
-}
-
-/// Seats that revealed another answer.
-pub(super) fn wrong_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &Seat> {
-    seats
-        .iter()
-        .map(|(_, seat)| seat)
-        .filter(move |seat| seat.answer().is_some_and(|other| other != answer))
-}
-
-/// The slash of one seat, while it is being distributed.
-struct Penalty {
-    validator: ValidatorId,
-    offence: Offence,
-    slashed: Amount,
-    /// The part of `slashed` that has not been paid out yet.
-    left: SlashedStake,
-    /// Reserved for the client. Escalation voters are paid from the rest.
-    compensation_max: Amount,
-}
-
-/// Ends a job with the result of the whole set: slashes wrong seats, jails those of the committee, pays
-/// correct ones, and compensates the client for the cost of the job as far as the slashes allow. The rest of
-/// the slashes is burned.
-pub(super) fn resolve(
+fn pay_seats(
     ctx: &mut Context,
     job: JobId,
     head: &JobHead,
-    (committee, whole_set): (&Seats, &Seats),
-    answer: JobAnswer,
+    trace: Trace,
 ) -> Result<(), InvariantBroken> {
-    let reward = seat_reward(ctx, job, answer.fuel)?;
-    let mut penalties = slash_wrong_seats(ctx, committee, whole_set, answer)?;
-    let mut cost = pay_correct_seats(ctx, job, committee, answer, reward)?;
-    let mut from_escrow = Amount::ZERO;
-    for (number, seat) in correct_seats(whole_set, answer) {
-        let operator = ctx.operator_of(&seat.validator)?;
-        let paid = pay_from_penalties(ctx, &mut penalties, operator, reward)?;
-        let rest = reward.saturating_sub(paid);
-        let part = escrow::pay_seat(ctx, job, *number, operator, rest)?;
-        from_escrow = from_escrow.saturating_add(part);
-    }
-    let fee = escrow::charge_protocol_fee(ctx, job, from_escrow)?;
-    cost = cost.saturating_add(from_escrow).saturating_add(fee);
-    for penalty in penalties {
-        cost = compensate_client(ctx, job, head.payer, penalty, cost)?;
-    }
-    for seat in wrong_seats(committee, answer) {
-        jail_for_wrong_result(ctx, seat.validator)?;
-    }
-    let JobAnswer { outcome, result_root, fuel } = answer;
-    ctx.emit(Event::Resolved { job, outcome, result_root, fuel });
-    finish::end_job(ctx, job, Phase::Resolved, Some(answer))
-}
-
-fn slash_wrong_seats(
-    ctx: &mut Context,
-    committee: &Seats,
-    whole_set: &Seats,
-    answer: JobAnswer,
-) -> Result<Vec<Penalty>, InvariantBroken> {
-    let mut penalties = Vec::new();
-    for seat in wrong_seats(committee, answer).chain(wrong_seats(whole_set, answer)) {
-        let left = slash(ctx, seat.validator, slashing::for_wrong_result(seat))?;
-        let slashed = left.total();
-        penalties.push(Penalty {
-            validator: seat.validator,
-            offence: match seat.level {
-                Level::Committee => Offence::WrongResult,
-                Level::WholeSet => Offence::WrongEscalationVote,
-            },
-            slashed,
-            left,
-            compensation_max: slashing::client_compensation_max(slashed),
-        });
-    }
-    Ok(penalties)
-}
-
-/// Pays an escalation voter from the part of the slashes that is not reserved for the client; returns
-/// the amount paid.
-fn pay_from_penalties(
-    ctx: &mut Context,
-    penalties: &mut [Penalty],
-    operator: Address,
-    amount: Amount,
-) -> Result<Amount, InvariantBroken> {
-    let mut paid = Amount::ZERO;
-    for penalty in penalties {
-        let available = penalty.left.total().saturating_sub(penalty.compensation_max);
-        let part = available.min(amount.saturating_sub(paid));
-        let to = Compartment::Balance(operator);
-        let part = penalty.left.pay(ctx, to, part, Reason::SlashEscalationVoter)?;
-        paid = paid.saturating_add(part);
-    }
-    Ok(paid)
-}
-
-/// Compensates `payer` (the client or its sponsor) from one slash, and burns the rest of the slash.
-/// Returns the part of `cost` that is still not compensated.
-fn compensate_client(
-    ctx: &mut Context,
-    job: JobId,
-    payer: Address,
-    mut penalty: Penalty,
-    cost: Amount,
-) -> Result<Amount, InvariantBroken> {
-    let due = penalty.compensation_max.min(cost);
-    let client = Compartment::Balance(payer);
-    let paid = penalty.left.pay(ctx, client, due, Reason::SlashClient)?;
-    escrow::add_to_total(ctx, job, |head| &mut head.amounts.compensated, paid)?;
-    let burned = penalty.left.burn(ctx)?;
-    ctx.emit(Event::Slashed {
-        validator: penalty.validator,
-        offence: penalty.offence,
-        amount: penalty.slashed,
-        burned,
-        job: Some(job),
-        evidence: None,
+    let (correct, copied): (Vec<&Seat>, Vec<&Seat>) = head.attesters().partition(|seat| {
+        matches!(seat.state, SeatState::Attested(own) if own.seal == trace.seal(&seat.validator))
+            || InjectedFault::UncheckedSeal.is_active()
     });
-    Ok(cost.saturating_sub(paid))
-}
-
-/// Pays `seat_base` to each seat that satisfies `is_paid`, and burns `seat_base` for each seat that
-/// declined. A job that no host can run thus costs its client money, but declining earns nothing.
-pub(super) fn pay_base(
-    ctx: &mut Context,
-    job: JobId,
-    is_paid: fn(&SeatState) -> bool,
-) -> Result<(), InvariantBroken> {
-    let head = ctx.job(job)?;
-    let base = ctx.state.params().seat_base;
-    let mut to_burn = Amount::ZERO;
-    for level in [Level::Committee, Level::WholeSet] {
-        for (number, seat) in ctx.state.seats_of(job, &head, level) {
-            if is_paid(&seat.state) {
-                let operator = ctx.operator_of(&seat.validator)?;
-                escrow::pay_seat(ctx, job, number, operator, base)?;
-            } else if matches!(seat.state, SeatState::Declined(_) | SeatState::Unavailable) {
-                to_burn = to_burn.saturating_add(base);
-            }
+    for seat in copied {
+        ctx.emit(Event::Missed { job, validator: seat.validator });
+        record_attendance(ctx, seat.validator, Attendance::Missed)?;
+    }
+    let (first, later): (Vec<&Seat>, Vec<&Seat>) =
+        correct.into_iter().partition(|seat| Some(seat.called) == head.started());
+    let count = |seats: &[&Seat]| u64::try_from(seats.len()).unwrap_or(u64::MAX);
+    let reward = seat_reward(ctx, job, head)?;
+    let unearned = u64::from(head.first_call).saturating_sub(count(&first));
+    let later_pay = reward.share(unearned.min(count(&later)), count(&later));
+    let mut paid = Amount::ZERO;
+    for (seats, amount) in [(&first, reward), (&later, later_pay)] {
+        for seat in seats {
+            escrow::pay_seat(ctx, job, seat.validator, amount)?;
+            paid = paid.saturating_add(amount);
         }
     }
-    escrow::burn(ctx, job, to_burn, Reason::DeclinedPay)
+    escrow::charge_protocol_fee(ctx, job, protocol_fee(paid))?;
+
+    let slashes = slashes_of_dispute(head);
+    let parts = u64::try_from(slashes.len()).unwrap_or(u64::MAX);
+    let claim = reward.saturating_sub(later_pay).share(1, parts);
+    for slash in slashes {
+        for seat in &later {
+            add_claim(ctx, slash, seat.validator, claim);
+        }
+    }
+    Ok(())
+}
+
+/// The keys of the held slashes from which the later seats of this job are paid. A seat that was dropped
+/// may have caused the dispute too.
+fn slashes_of_dispute(head: &JobHead) -> Vec<PeriodKey> {
+    let verdict = |seat: &Seat| match seat.state {
+        SeatState::Attested(own) if Some(own.answer) != head.answer => head.decided,
+        SeatState::Dropped { verdict } if head.is_contested() => Some(verdict),
+        _ => None,
+    };
+    head.seats.iter().filter_map(|seat| Some((seat.validator, verdict(seat)?))).collect()
+}
+
+/// Ends a job in which every validator has attested or given up.
+///
+/// If more than a third of the stake has declined for a fault of the job, an honest validator has. The
+/// price of its work is then burned: paying it to the seats would reward declining.
+pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+    let head = ctx.job(job)?;
+    let a_third_declined = |reasons: &[DeclineReason]| {
+        let declined = head.seats.iter().filter(
+            |seat| matches!(seat.state, SeatState::Declined(reason) if reasons.contains(&reason)),
+        );
+        Support::of(declined.map(|seat| seat.stake)).exceeds(1, 3, head.total_stake)
+    };
+    let code = if a_third_declined(&[DeclineReason::FileMissing]) {
+        FailCode::FileMissing
+    } else if a_third_declined(&[DeclineReason::FileMissing, DeclineReason::HostTimeout]) {
+        FailCode::TimeExceeded
+    } else {
+        FailCode::NotAttested
+    };
+    if code != FailCode::NotAttested {
+        let seat_price = ctx.state.params().seat_price(head.work, 0);
+        escrow::burn(ctx, job, Amount(seat_price.0.saturating_mul(head.first_call.into())))?;
+    }
+    let client = head.client;
+    if head.tally().len() > 1 {
+        ctx.emit(Event::Ambiguous { job, client });
+        return end(ctx, job, Phase::Ambiguous);
+    }
+    ctx.emit(Event::Failed { job, client, code });
+    end(ctx, job, Phase::Failed(code))
+}
+
+/// Ends a queued job that cannot start.
+pub(super) fn expire(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+    ctx.emit(Event::Expired { job, client: ctx.job(job)?.client });
+    end(ctx, job, Phase::Expired)
+}
+
+/// The last step of every job: refunds what is left.
+pub(super) fn end(ctx: &mut Context, job: JobId, phase: Phase) -> Result<(), InvariantBroken> {
+    let head = ctx.job(job)?;
+    if !(InjectedFault::MissingRefund.is_active() && phase == Phase::Expired) {
+        escrow::refund(ctx, job, head.payer, head.amounts.held)?;
+    }
+    let (params, decided) = (ctx.state.params(), head.decided.unwrap_or(ctx.block.height));
+    let awaits_seats = head.seats.iter().any(|seat| seat.state == SeatState::Overdue);
+    let due =
+        decided.plus(if awaits_seats { params.reveal_blocks } else { params.job_record_blocks });
+    ctx.update_job(job, |head| (head.phase, head.decided, head.due) = (phase, Some(decided), due))
 }

@@ -1,27 +1,23 @@
 //! The transactions `SubmitJob` and `CancelJob`. Submission validates the job, locks its maximum
-//! price in escrow and queues it; `lifecycle` performs all later steps. The first is to freeze the
-//! job's candidate list: to record the validators from which its committee will be drawn.
+//! price in escrow and queues it; `lifecycle` performs all later steps.
 
+use protocol::attestation::Threshold;
 use protocol::digest::{Address, JobId, TxId};
 use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use protocol::events::Event;
 use protocol::job::{JobSpec, sponsor_digest};
-use protocol::limits::{
-    CLIENT_JOBS_MAX, JOB_EXPIRY_BLOCKS_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX, QUEUE_DELAY_BLOCKS,
-};
+use protocol::limits::{JOB_EXPIRY_BLOCKS_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use protocol::params::Params;
 use protocol::tx::{CancelJob, SubmitJob};
 use protocol::units::Amount;
 
-use super::{JobHead, JobRequest, Phase, finish};
+use super::{JobHead, JobRequest, Phase, settlement};
 use crate::account::check_balance;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::escrow::{self, EscrowAmounts};
-use crate::money::Reason;
 
-/// Locks the price and queues the job. Its candidate list can be frozen as early as the end of this
-/// block.
+/// Locks the price and queues the job. It can start at the end of this block.
 pub(crate) fn submit(
     ctx: &mut Context,
     client: Address,
@@ -31,16 +27,15 @@ pub(crate) fn submit(
 ) -> Result<(), TxError> {
     let spec = &body.spec;
     check_spec(ctx, spec)?;
-    check_expiry_and_cohort(ctx, spec)?;
-    let live = ctx.state.account(&client).live_jobs;
-    if live >= CLIENT_JOBS_MAX {
-        return Err(TxError::TooManyJobs { live });
-    }
+    check_expiry(ctx, spec)?;
     let spec_hash = spec.hash();
     let job = protocol::job::job_id(&ctx.state.chain_id(), &client, nonce, &spec_hash);
     let payer = payer(client, body, job)?;
     check_balance(ctx, payer, spec.max_price)?;
     let height = ctx.block.height;
+    let params = ctx.state.params();
+    let (_, unfinished_work) = ctx.state.unfinished_of(&client);
+    let delay = unfinished_work.0.checked_div(params.fuel_per_block.0).unwrap_or(0);
     let head = JobHead {
         version: 1,
         spec_hash,
@@ -48,27 +43,19 @@ pub(crate) fn submit(
         payer,
         phase: Phase::Queued,
         answer: None,
-        attempt: 0,
-        k: spec.k,
+        threshold: Threshold::Third,
+        work: params.work_of(spec),
         submitted: height,
-        deadline: height,
+        queue_rank: height.plus(delay),
+        decided: None,
+        due: spec.expiry,
+        total_stake: Amount::ZERO,
+        first_call: 0,
         amounts: EscrowAmounts::default(),
         seats: Vec::new(),
     };
-    let seat_bond = ctx.state.params().seat_bond(spec.fuel_limit);
-    let request = JobRequest {
-        version: 1,
-        nonce,
-        tx,
-        spec: spec.clone(),
-        seat_bond,
-        // Each live job of the client moves its new job back in the queue.
-        queue_rank: height.plus(QUEUE_DELAY_BLOCKS.saturating_mul(live.into())),
-    };
-    ctx.state.add_job(job, head, request);
-    let mut account = ctx.state.account(&client);
-    account.live_jobs = live.saturating_add(1);
-    ctx.state.accounts.put(client, account);
+    ctx.state.requests.put(job, JobRequest { version: 1, nonce, tx, spec: spec.clone() });
+    ctx.state.put_job(job, head);
     escrow::lock(ctx, job, payer, spec.max_price)?;
     ctx.emit(Event::Queued { job, client, tx });
     Ok(())
@@ -86,7 +73,7 @@ fn payer(client: Address, body: &SubmitJob, job: JobId) -> Result<Address, TxErr
     }
 }
 
-/// Checks engine, committee size, fuel limit, price, lengths and outputs.
+/// Checks engine, fuel limit, lengths, outputs and price.
 fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     let params = ctx.state.params();
     let engine_known = match spec.engine {
@@ -96,20 +83,17 @@ fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     if !engine_known {
         return Err(TxError::UnknownEngine { engine: spec.engine });
     }
-    let (k, min, max) = (spec.k, params.k, params.committee_size_max());
-    if k < min || u64::from(k) > max {
-        return Err(TxError::BadSeats { k, min, max });
-    }
     let (fuel, max) = (spec.fuel_limit.0, params.job_fuel_max.0);
     if fuel == 0 || fuel > max {
         return Err(TxError::FuelLimit { fuel, max });
     }
-    let needed = params.price_min(spec.k, spec.fuel_limit);
+    check_sizes(params, spec)?;
+    check_outputs(&spec.params.outputs)?;
+    let needed = ctx.state.price_min(spec);
     if spec.max_price < needed {
         return Err(TxError::PriceTooLow { price: spec.max_price, needed });
     }
-    check_sizes(params, spec)?;
-    check_outputs(&spec.params.outputs)
+    Ok(())
 }
 
 /// Checks that each size in the spec is between 1 and the chain's limit.
@@ -151,44 +135,24 @@ fn check_outputs(names: &[String]) -> Result<(), TxError> {
     Ok(())
 }
 
-/// Checks that the expiry leaves time for a draw and is not too far ahead, and that the model is
-/// not suspended ([`super::cohort`]).
-fn check_expiry_and_cohort(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
-    let height = ctx.block.height;
-    let first = height.plus(ctx.state.params().job_expiry_blocks_min());
-    let last = height.plus(JOB_EXPIRY_BLOCKS_MAX);
+fn check_expiry(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
+    let (first, last) = (ctx.block.height, ctx.block.height.plus(JOB_EXPIRY_BLOCKS_MAX));
     if spec.expiry < first || spec.expiry > last {
         return Err(TxError::BadExpiry { expiry: spec.expiry, first, last });
     }
-    match ctx.state.cohorts.get(&(spec.model_root(), spec.engine)) {
-        Some(cohort) if cohort.frozen_until > height => {
-            Err(TxError::CohortFrozen { until: cohort.frozen_until })
-        }
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
-/// Cancels a job that has no committee yet. This is free until its candidate list is frozen, and then
-/// costs `seat_base` for each seat.
+/// Cancels a job that has not started, and refunds its price.
 pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Result<(), TxError> {
     let job = body.job;
     let head = ctx.state.jobs.get(&job).ok_or(TxError::UnknownJob { job })?;
     if head.client != client {
         return Err(TxError::NotClient);
     }
-    if !matches!(head.phase, Phase::Queued | Phase::Frozen) {
+    if head.phase != Phase::Queued {
         return Err(TxError::NotQueued);
     }
-    // The charge applies because a frozen list reserves seats that other jobs may be waiting for.
-    if head.phase == Phase::Frozen {
-        let (base, seats) = (ctx.state.params().seat_base, u64::from(head.k));
-        let cost = base.0.saturating_mul(seats);
-        escrow::burn(ctx, job, Amount(cost), Reason::CancelledDraw)?;
-        // Leaving `Frozen` releases the reserved seats. That needs the list, which `end_job`
-        // deletes.
-        ctx.move_job(job, Phase::Queued, ctx.block.height)?;
-    }
-    ctx.emit(Event::Cancelled { job });
-    finish::end_job(ctx, job, Phase::Cancelled, None)?;
-    Ok(())
+    ctx.emit(Event::Cancelled { job, client });
+    Ok(settlement::end(ctx, job, Phase::Cancelled)?)
 }

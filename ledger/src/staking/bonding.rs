@@ -7,7 +7,7 @@ use protocol::codec::Canonical;
 use protocol::digest::{Address, ValidatorId};
 use protocol::events::Event;
 use protocol::fault_injection::InjectedFault;
-use protocol::limits::UNBONDING_ENTRIES_MAX;
+use protocol::limits::{SET_DELAY_BLOCKS, UNBONDING_ENTRIES_MAX};
 use protocol::tx::{Bond, Unbond};
 use protocol::units::{Amount, Height, TimeMs};
 
@@ -86,10 +86,6 @@ pub(crate) fn unbond(ctx: &mut Context, operator: Address, body: &Unbond) -> Res
         .bonded
         .checked_sub(body.amount)
         .ok_or(TxError::NotBonded { bonded: row.bonded, asked: body.amount })?;
-    // Committee seats may lock at most half of the stake that stays bonded.
-    if remaining.share(1, 2) < row.seat_locked {
-        return Err(TxError::SeatBondsLocked { bonded: remaining, locked: row.seat_locked });
-    }
     if row.unbonding_entries >= UNBONDING_ENTRIES_MAX {
         return Err(TxError::TooManyUnbonding { entries: row.unbonding_entries });
     }
@@ -131,20 +127,21 @@ pub(crate) fn start_unbonding(
     Ok(())
 }
 
-/// Pays out matured stake, oldest first, at most `limit` entries.
+/// Pays out matured stake, oldest first, at most `limit` entries. Stake that can still be slashed waits.
 pub(crate) fn pay_matured(ctx: &mut Context, limit: usize) -> Result<(), InvariantBroken> {
-    for _ in 0..limit {
-        let Some((id, number)) = ctx.state.oldest_unbonding() else {
-            return Ok(());
-        };
+    let before = ctx.state.clone();
+    let free =
+        before.unbonding_by_age().filter(|(id, _)| before.held_slashes_of(id).next().is_none());
+    for (id, number) in free.take(limit) {
         let Some(row) = ctx.state.unbonding.get(&(id, number)).cloned() else {
             return Err(InvariantBroken(format!("unbonding {number} of {id} is missing")));
         };
         // Withdrawn stake still votes at the height after its withdrawal, so it must stay slashable
-        // until evidence of that height has expired.
+        // until evidence of that height has expired, and the jobs that count it are decided.
         let unbonded_at = row.matures.minus(ctx.state.params().unbonding_blocks);
         let (now, time) = (ctx.block.height, ctx.block.time_ms);
-        let is_slashable = !ctx.state.evidence_expired(unbonded_at.next(), now, time);
+        let is_slashable = !before.evidence_expired(unbonded_at.next(), now, time)
+            || before.oldest_running().is_some_and(|at| at < unbonded_at.plus(SET_DELAY_BLOCKS));
         if now < row.matures || time < row.matures_ms || is_slashable {
             return Ok(());
         }

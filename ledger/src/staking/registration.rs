@@ -1,7 +1,7 @@
 //! Registration of validators: an operator's account bonds stake and names the keys of its node.
 
 use protocol::digest::{Address, TxId, ValidatorId};
-use protocol::events::Event;
+use protocol::events::{Availability, Event};
 use protocol::genesis::{moniker_is_valid, peer_id_is_valid};
 use protocol::tx::{RegisterValidator, Registrant, VALIDATOR_FEE};
 use protocol::units::Amount;
@@ -44,9 +44,11 @@ pub(crate) fn register(
         active_from,
         jail: None,
         exit: None,
-        seat_locked: Amount::ZERO,
         unbonding_entries: 0,
+        availability: Availability::Available,
         misses: 0,
+        last_suspension: None,
+        last_report: None,
         wrong_results: Vec::new(),
         anchor: None,
     };

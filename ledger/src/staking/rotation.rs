@@ -4,9 +4,7 @@
 //! RotateKey in block h ----- activation delay -----> height `from`: the new keys replace the old ones
 //! ```
 //! Votes are signed with the key that is valid at their height. Evidence against the old key is
-//! therefore accepted for heights before `from`, until it expires. A seat in a job's committee
-//! keeps the session key that the validator had when the seat was assigned, because receipts are
-//! verified with that key and the salt of the seat's commit is derived from it.
+//! therefore accepted for heights before `from`, until it expires.
 //!
 //! A validator cannot bias the chain's randomness ([`protocol::beacon`]) by choosing between its
 //! old and new VRF key. The VRF input at `from` depends on all blocks in between, so it is unknown
@@ -17,7 +15,7 @@ use protocol::codec::Canonical;
 use protocol::digest::{Address, TxId, ValidatorId};
 use protocol::events::Event;
 use protocol::keys::PublicKey;
-use protocol::limits::{KEY_ROTATIONS_MAX, SET_DELAY_BLOCKS};
+use protocol::limits::{KEY_ROTATIONS_MAX, RECENT_BLOCKS, SET_DELAY_BLOCKS};
 use protocol::params::Params;
 use protocol::tx::{NewKey, Registrant, RotateKey, VALIDATOR_FEE};
 use protocol::units::Height;
@@ -193,8 +191,8 @@ impl State {
         }
     }
 
-    /// Whether a validator uses this session key, will use it, or has used it within the last unbonding
-    /// period. No job takes longer than that, so this includes the keys of all open committee seats.
+    /// Whether a validator uses this session key, will use it, or has used it within the last
+    /// [`RECENT_BLOCKS`]. Peers at other heights may forward messages that it has signed.
     #[must_use]
     pub fn is_recent_session_key(&self, key: &PublicKey) -> bool {
         let Some(id) = self.key_holder(key) else {
@@ -203,15 +201,14 @@ impl State {
         if self.session_holder(key).is_some() {
             return true;
         }
-        let since = self.height().minus(self.params().unbonding_blocks);
+        let since = self.height().minus(RECENT_BLOCKS);
         let oldest = self.keys_at(&id, since);
         let later = self.keys_since(id, since).map(|(_, keys)| keys.clone());
         let mut recent = oldest.into_iter().chain(later);
         recent.any(|keys| keys.session_pk == *key)
     }
 
-    /// Whether a registered key is no longer needed: another key has replaced it, and no open job has a
-    /// seat that was assigned to it.
+    /// Whether another key has replaced this registered key.
     #[must_use]
     pub fn is_retired_key(&self, key: &PublicKey) -> bool {
         let Some((id, row)) =
@@ -223,8 +220,6 @@ impl State {
         let is_in_use = row.consensus_pk == *key
             || row.session_pk == *key
             || scheduled.any(|(_, keys)| keys.consensus_pk == *key || keys.session_pk == *key);
-        let jobs = self.live_jobs().into_iter();
-        let mut seats = jobs.filter_map(|job| self.jobs.get(&job)).flat_map(|job| &job.seats);
-        !is_in_use && !seats.any(|seat| seat.session_pk == *key)
+        !is_in_use
     }
 }

@@ -3,21 +3,16 @@
 //! |offence|slashed|paid out of it|
 //! |---|---|---|
 //! |double signing ([`crate::evidence`])|5 % of the stake in the set of that height|5 % to the reporter, at most 1,000 PAL|
-//! |wrong result of a committee seat|the seat's bond, but at least 5 % of the stake|rewards of the correct escalation voters, and up to 25 % to the client|
-//! |wrong result of an escalation voter|0.5 % of the stake|as above|
+//! |wrong result (`held_slash`)|5 % of the stake at the job's start, at least `wrong_slash_min`|what the seats of its disputes lack, at most half|
 //!
-//! If the results of a job's committee differ, all validators (the whole set) vote on the result in
-//! an escalation, which determines the wrong results. These slashes are based on the stake in the
-//! job's [`CandidateList`](crate::jobs::CandidateList). Slashed stake that is not paid out is
-//! burned. Jail terms are in `jail`.
+//! Slashed stake that is not paid out is burned. Jail terms are in `jail`.
 
 use protocol::digest::ValidatorId;
-use protocol::events::Level;
 use protocol::fault_injection::InjectedFault;
+use protocol::params::Params;
 use protocol::units::Amount;
 
 use crate::context::Context;
-use crate::execution::Seat;
 use crate::money::{Compartment, InvariantBroken, Reason};
 
 const REPORTER_REWARD_MAX: Amount = Amount::pal(1_000);
@@ -32,17 +27,9 @@ pub(crate) fn reporter_reward(slashed: Amount) -> Amount {
     slashed.share(5, 100).min(REPORTER_REWARD_MAX)
 }
 
-/// The slash for a result that the whole set has refuted.
-pub(crate) fn for_wrong_result(seat: &Seat) -> Amount {
-    match seat.level {
-        Level::Committee => seat.bond.max(seat.stake.share(5, 100)),
-        Level::WholeSet => seat.stake.share(5, 1_000),
-    }
-}
-
-/// The maximum that the client of a job receives out of one slash for a wrong result.
-pub(crate) fn client_compensation_max(slashed: Amount) -> Amount {
-    slashed.share(25, 100)
+/// The slash for a wrong result; `stake` is the voting power at the job's start.
+pub(crate) fn for_wrong_result(params: &Params, stake: Amount) -> Amount {
+    stake.share(5, 100).max(params.wrong_slash_min)
 }
 
 /// Slashed stake that has not been paid out or burned yet. It stays in its compartments until then.
@@ -85,11 +72,7 @@ impl SlashedStake {
 /// Slashes a validator by `amount`, or by all its stake if that is less. Bonded and unbonding stake
 /// are slashed in proportion, including stake that began to unbond before the offence. No money
 /// moves until the caller pays out or burns the returned [`SlashedStake`].
-pub(crate) fn slash(
-    ctx: &mut Context,
-    id: ValidatorId,
-    amount: Amount,
-) -> Result<SlashedStake, InvariantBroken> {
+pub(crate) fn slash(ctx: &Context, id: ValidatorId, amount: Amount) -> SlashedStake {
     let mut sources = vec![(Compartment::Bonded(id), ctx.held(Compartment::Bonded(id)))];
     for ((_, number), row) in ctx.state.unbonding_of(&id) {
         sources.push((Compartment::Unbonding(id, *number), row.amount));
@@ -112,13 +95,5 @@ pub(crate) fn slash(
         left = left.saturating_sub(extra);
         slashed.sources.push((from, share.saturating_add(extra)));
     }
-    // The first source is the bonded stake.
-    let from_bonded = slashed.sources.first().map_or(Amount::ZERO, |(_, amount)| *amount);
-    // Committee seats may lock at most half of the bonded stake (I7 in `invariants.rs`). Lower the
-    // locked amount so that this still holds after the slash; the validator keeps its seats.
-    ctx.update_validator(id, |row| {
-        let half = row.bonded.saturating_sub(from_bonded).share(1, 2);
-        row.seat_locked = row.seat_locked.min(half);
-    })?;
-    Ok(slashed)
+    slashed
 }

@@ -17,7 +17,6 @@ use protocol::roster::Roster;
 use protocol::units::{Amount, Height};
 use protocol::validators::{ValidatorEntry, ValidatorSet};
 
-use super::Validator;
 use crate::context::Context;
 use crate::layout::PeriodKey;
 use crate::state::State;
@@ -43,34 +42,16 @@ impl Record for Power {
 
 impl State {
     /// The active validators with their stakes, sorted by id; at most `validators_max`, those with the
-    /// most stake. They are the voters and the candidates for committees.
+    /// most stake.
     #[must_use]
     pub fn active_validators(&self) -> Vec<(ValidatorId, Amount)> {
-        let self_bond_min = self.params().self_bond_min;
-        let mut active = self.largest(|row| row.is_active(self_bond_min));
+        let params = self.params();
+        let rows = self.validators.iter().filter(|(_, row)| row.is_active(params.self_bond_min));
+        let mut active: Vec<_> = rows.map(|(id, row)| (*id, row.active_stake)).collect();
+        active.sort_by(|(a, stake_a), (b, stake_b)| stake_b.cmp(stake_a).then(a.cmp(b)));
+        active.truncate(usize::try_from(params.validators_max).unwrap_or(usize::MAX));
         active.sort_by_key(|(id, _)| *id);
         active
-    }
-
-    /// The total stake of the `validators_max` largest validators that have not exited, including
-    /// jailed ones. Only the activated part of each bond counts ([`Validator::active_stake`]).
-    ///
-    /// Jailing for absence must leave two thirds of this total active. The limit is based on it
-    /// because, unlike the power of the validator set, it does not fall with each jailing.
-    #[must_use]
-    pub fn bonded_stake(&self) -> Amount {
-        self.largest(|row| row.exit.is_none())
-            .into_iter()
-            .fold(Amount::ZERO, |sum, (_, stake)| sum.saturating_add(stake))
-    }
-
-    /// Validators that satisfy the condition, largest stake first, at most `validators_max`.
-    fn largest(&self, condition: impl Fn(&Validator) -> bool) -> Vec<(ValidatorId, Amount)> {
-        let rows = self.validators.iter().filter(|(_, row)| condition(row));
-        let mut found: Vec<_> = rows.map(|(id, row)| (*id, row.active_stake)).collect();
-        found.sort_by(|(a, stake_a), (b, stake_b)| stake_b.cmp(stake_a).then(a.cmp(b)));
-        found.truncate(usize::try_from(self.params().validators_max).unwrap_or(usize::MAX));
-        found
     }
 
     /// The validator set of the last block or of one of the next two heights.
@@ -82,8 +63,8 @@ impl State {
         self.recent_set(height)
     }
 
-    /// Like [`Self::validator_set`], but also covers the past heights that still have a block
-    /// record. These include all heights whose evidence is still accepted.
+    /// Like [`Self::validator_set`], but also covers the past heights from the oldest block
+    /// record on. These include all heights whose evidence is accepted, or at which a running job started.
     #[must_use]
     pub fn set_at(&self, height: Height) -> Option<ValidatorSet> {
         if let Some(set) = self.validator_set(height) {
@@ -93,8 +74,8 @@ impl State {
     }
 
     /// The validator set of a height with its order of proposers. The order is seeded by the block
-    /// [`SET_DELAY_BLOCKS`] earlier, so it is unknown for the two oldest heights of
-    /// [`Self::set_at`] once block records have been pruned.
+    /// [`SET_DELAY_BLOCKS`] earlier, so it is known only for the last
+    /// [`RECENT_BLOCKS`](protocol::limits::RECENT_BLOCKS).
     #[must_use]
     pub fn roster(&self, height: Height) -> Option<Roster> {
         let set = self.set_at(height)?;

@@ -9,8 +9,7 @@ use protocol::vrf::VrfPublicKey;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
-use super::capacity::LoadIndex;
-use super::job_queue::JobQueues;
+use super::job_index::JobIndex;
 use crate::layout::{PeriodKey, UnbondingKey};
 use crate::staking::{Power, SigningKeys, Unbonding, Validator};
 
@@ -20,8 +19,7 @@ pub(super) struct Index {
     /// All consensus and session keys: past, current and scheduled.
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
     vrf_keys: RedBlackTreeSetSync<VrfPublicKey>,
-    pub(super) jobs: JobQueues,
-    pub(super) loads: LoadIndex,
+    pub(super) jobs: JobIndex,
     /// Unbonding rows by sequence number, which is the order in which they mature.
     maturing: RedBlackTreeSetSync<(u64, ValidatorId)>,
     /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
@@ -38,8 +36,7 @@ impl Default for Index {
             operators: RedBlackTreeMapSync::new_sync(),
             keys: RedBlackTreeMapSync::new_sync(),
             vrf_keys: RedBlackTreeSetSync::new_sync(),
-            jobs: JobQueues::default(),
-            loads: LoadIndex::default(),
+            jobs: JobIndex::default(),
             maturing: RedBlackTreeSetSync::new_sync(),
             superseded: RedBlackTreeSetSync::new_sync(),
             scheduled_keys: RedBlackTreeSetSync::new_sync(),
@@ -192,8 +189,9 @@ impl State {
         self.index.sets.iter()
     }
 
-    pub(crate) fn oldest_unbonding(&self) -> Option<UnbondingKey> {
-        self.index.maturing.first().map(|(number, id)| (*id, *number))
+    /// The keys of all unbonding rows, oldest first.
+    pub(crate) fn unbonding_by_age(&self) -> impl Iterator<Item = UnbondingKey> {
+        self.index.maturing.iter().map(|(number, id)| (*id, *number))
     }
 
     pub(super) fn rebuild_index(&mut self) {
@@ -208,11 +206,7 @@ impl State {
         for (key, _) in self.unbonding.iter() {
             index.index_unbonding(*key);
         }
-        for (job, head) in self.jobs.iter() {
-            let kept_for = self.config.params.job_record_blocks;
-            let request = self.requests.get(job);
-            index.jobs.insert(*job, head, request, kept_for);
-        }
+        index.jobs = self.index_jobs();
         // Rows are sorted by validator, then by height.
         let mut previous: Option<PeriodKey> = None;
         for (key, row) in self.powers.iter() {
@@ -222,7 +216,6 @@ impl State {
             previous = Some(*key);
         }
         self.index = index;
-        self.recount_loads();
         // The index holds the validator sets of the last block and of the next two heights.
         let now = self.height();
         for height in [now, now.plus(1), now.plus(2)] {

@@ -33,19 +33,14 @@ impl State {
             .leaves()
             .chain(self.unbonding.leaves())
             .chain(self.powers.leaves())
-            .chain(self.signing_keys.leaves());
-        let jobs = self
-            .jobs
-            .leaves()
-            .chain(self.requests.leaves())
-            .chain(self.candidate_lists.leaves())
-            .chain(self.cohorts.leaves());
+            .chain(self.signing_keys.leaves())
+            .chain(self.held_slashes.leaves());
+        let jobs = self.jobs.leaves().chain(self.requests.leaves());
         chain
             .chain(self.accounts.leaves())
             .chain(staking)
             .chain(self.pools.leaves())
             .chain(jobs)
-            .chain(self.seats.leaves())
             .chain(self.evidence.leaves())
     }
 
@@ -94,9 +89,7 @@ impl State {
             .or_else(|| self.pools.load(key, value))
             .or_else(|| self.jobs.load(key, value))
             .or_else(|| self.requests.load(key, value))
-            .or_else(|| self.candidate_lists.load(key, value))
-            .or_else(|| self.cohorts.load(key, value))
-            .or_else(|| self.seats.load(key, value))
+            .or_else(|| self.held_slashes.load(key, value))
             .or_else(|| self.evidence.load(key, value))
     }
 }

@@ -126,8 +126,13 @@ fn session_keys_carry_no_nonce_and_no_fee_and_move_no_money() {
     let body = transfer_to("x", Amount(1));
     let money = world.session("alice", body);
     assert_eq!(world.refused(money).code(), "tx.wrong_key");
-    let seat = protocol::job::SeatRef { job: protocol::digest::JobId::ZERO, attempt: 0, seat: 0 };
-    let body = TxBody::InputUnavailable(protocol::tx::InputUnavailable { seat });
+    let report = protocol::tx::Report {
+        seen: world.height(),
+        number: 0,
+        availability: None,
+        entries: Vec::new(),
+    };
+    let body = TxBody::Report(report);
     let by_wallet = world.wallet("client-0", body.clone());
     assert_eq!(world.refused(by_wallet).code(), "tx.wrong_key");
     let mut tx = world.draft("alice/session", KeyKind::Session, 1, body.clone());

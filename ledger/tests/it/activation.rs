@@ -9,7 +9,7 @@ use protocol::tx::{Bond, Heartbeat, TxBody, Unbond};
 use protocol::units::Amount;
 
 use crate::staking::{activate, heartbeat, registration};
-use crate::world::{Conduct, World, vrf};
+use crate::world::{World, vrf};
 
 fn power(world: &World, name: &str) -> Amount {
     let id = world.validator(name);
@@ -58,11 +58,11 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
     world.blocks(4);
     let early = world.refused(activate(&world, "late"));
     assert!(matches!(early, TxError::StaleHeartbeat { .. }), "{early}");
-    world.blocks(40);
+    world.blocks(110);
     let good = heartbeat(&world, "late", world.height());
     let activation_tx =
         |world: &World, name: &str, body: Heartbeat| world.session(name, TxBody::Activate(body));
-    let old = heartbeat(&world, "late", world.height().minus(20));
+    let old = heartbeat(&world, "late", world.height().minus(100));
     let unknown = Heartbeat { block: BlockId(sha256(b"fork")), ..good };
     for body in [old, unknown] {
         let error = world.refused(activation_tx(&world, "late", body));
@@ -114,13 +114,11 @@ fn newcomers_of_one_height_are_activated_one_by_one() {
     assert_eq!(power(&world, "y"), Amount::ZERO);
 }
 
-/// Unbonding takes inactive stake first. Inactive stake also does not count in `bonded_stake`, the
-/// reference for the limit on jailing.
+/// Unbonding takes inactive stake first.
 #[test]
-fn inactive_stake_is_taken_first_and_not_part_of_the_reference_stake() {
+fn inactive_stake_is_taken_first() {
     let mut world = World::new();
     bond(&mut world, "alice/operator", 500);
-    assert_eq!(world.state.bonded_stake(), Amount::pal(4_000));
     let amount = Amount::pal(600);
     let tx = world.wallet("alice/operator", TxBody::Unbond(Unbond { amount }));
     world.block(&[tx]);
@@ -132,7 +130,7 @@ fn inactive_stake_is_taken_first_and_not_part_of_the_reference_stake() {
 #[test]
 fn jailed_validators_are_activated_by_unjail_only() {
     let mut world = World::new();
-    world.run_with_seat("mallory", Conduct::Bad(9));
+    world.slash_for_wrong_result("mallory");
     bond(&mut world, "mallory/operator", 50);
     let error = world.refused(activate(&world, "mallory"));
     assert!(matches!(error, TxError::Jailed { .. }), "{error}");

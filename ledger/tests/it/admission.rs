@@ -32,16 +32,16 @@ fn admission_names_sender_class_and_what_is_spent() {
 }
 
 #[test]
-fn nonces_may_be_sixteen_ahead() {
+fn nonces_may_be_a_thousand_ahead() {
     let mut world = World::new();
     world.block(&[world.transfer("client-0", "x", Amount(1))]);
-    for ahead in [0, 1, 16] {
+    for ahead in [0, 1, 1_024] {
         assert!(
             world.state.admit(&world.wallet_at("client-0", 1 + ahead, transfer_body(1))).is_ok()
         );
     }
-    let gap = world.state.admit(&world.wallet_at("client-0", 18, transfer_body(1))).unwrap_err();
-    assert_eq!(gap, TxError::NonceGap { nonce: 18, expected: 1 });
+    let gap = world.state.admit(&world.wallet_at("client-0", 1_026, transfer_body(1))).unwrap_err();
+    assert_eq!(gap, TxError::NonceGap { nonce: 1_026, expected: 1 });
     let stale = world.state.admit(&world.wallet_at("client-0", 0, transfer_body(1))).unwrap_err();
     assert_eq!(stale, TxError::StaleNonce { nonce: 0, expected: 1 });
 }
@@ -55,7 +55,7 @@ fn error_codes_are_unique_and_well_formed() {
     assert_eq!(codes.len(), count, "two reasons share a code");
     for code in codes {
         let (domain, name) = code.split_once('.').unwrap();
-        let domains = ["tx", "staking", "job", "seat", "evidence", "ledger"];
+        let domains = ["tx", "staking", "job", "report", "evidence", "ledger"];
         assert!(domains.contains(&domain), "{code}");
         assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{code}");
     }

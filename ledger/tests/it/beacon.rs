@@ -1,32 +1,22 @@
-//! Tests of the randomness beacon, from which committees and proposers are drawn. The beacon comes
+//! Tests of the randomness beacon, from which proposers are drawn. The beacon comes
 //! from the VRF proof of a block's builder. A builder has one valid proof per height, whatever its
 //! block contains, and cannot use the proof of another validator.
 
 use ledger::BlockInvalid;
 use protocol::beacon;
-use protocol::digest::{JobId, ValidatorId};
 use protocol::signed::Verified;
 use protocol::tx::Tx;
 use protocol::units::{Amount, Round};
 
 use crate::world::{World, vrf};
 
-fn committee(world: &World, job: JobId) -> Vec<ValidatorId> {
-    let seats = world.seats(job).into_iter();
-    seats.map(|(_, seat)| seat.validator).collect()
-}
-
-/// Goal: a proposer cannot influence a committee by trying different blocks. Method: blocks with
-/// different contents and times must give the same beacon and committee.
+/// Goal: a proposer cannot influence the beacon by trying blocks with different contents and times.
 #[test]
-fn a_committee_does_not_depend_on_the_block_that_draws_it() {
-    let mut world = World::new();
-    let job = world.submit(world.spec("model"));
-    world.blocks(1);
+fn the_beacon_does_not_depend_on_the_block() {
+    let world = World::new();
     let mut expected = world.fork();
     expected.blocks(1);
-    let (beacon, seats) = (expected.state.beacon(), committee(&expected, job));
-    assert_eq!(seats.len(), 3);
+    let beacon = expected.state.beacon();
     for amount in 1..20 {
         let txs = [world.transfer("client-1", "x", Amount(amount))];
         let mut header = world.header(&txs);
@@ -36,7 +26,6 @@ fn a_committee_does_not_depend_on_the_block_that_draws_it() {
         other.state = applied.state;
         assert_ne!(other.state.head().block, expected.state.head().block);
         assert_eq!(other.state.beacon(), beacon);
-        assert_eq!(committee(&other, job), seats);
     }
 }
 

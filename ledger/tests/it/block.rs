@@ -112,5 +112,5 @@ fn golden_roots() {
     assert_eq!(world.state.root().to_string(), ROOT_AFTER_JOB);
 }
 
-const GENESIS_ROOT: &str = "40591296eb1eea1c994403059d4c6eb2c17d54ecc0c36b7a524a9cdf0b9e609c";
-const ROOT_AFTER_JOB: &str = "d9ea18ae9eaa78cb082346830db4a52cf72651a28e765d69f5f56e32d67ab48e";
+const GENESIS_ROOT: &str = "5fbc9368cc6c467b081c134b3081479a1719ec81c11d5dc3df6c7fcaae33ba56";
+const ROOT_AFTER_JOB: &str = "7d139aacfd60239e019eb018ca5553876b6240b3dca944d75c50f598d1413cc0";

@@ -1,273 +1,130 @@
-//! Tests that load from other jobs never makes an honest validator miss a seat (its place in a
-//! job's committee).
-//!
-//! The simulated hosts finish one run per block, the most urgent first, under bursts of jobs,
-//! silent validators and conflicting results. The ledger itself checks in every block that no
-//! validator holds more than `seats_max` seats.
+//! Capacity by work, its two lanes, and the order of the queue.
 
-use std::collections::BTreeSet;
-
-use ledger::execution::SeatState;
 use ledger::jobs::Phase;
 use protocol::digest::JobId;
-use protocol::events::Event;
 use protocol::job::JobSpec;
-use protocol::params::Params;
-use protocol::signed::Verified;
-use protocol::tx::{Tx, TxBody};
+use protocol::params::{Lane, Params};
 use protocol::units::{Amount, Fuel};
 
-use crate::staking::{activate, registration};
-use crate::world::{Conduct, World, address};
+use crate::seats::Conduct;
+use crate::world::World;
 
-/// Local parameters with up to 1,000 seats per validator, for tests that need many jobs at once.
-pub(crate) fn high_capacity_params() -> Params {
-    Params {
-        seats_max: 1_000,
-        reveal_blocks: 250,
-        unbonding_blocks: 10_000,
-        cohort_freeze_blocks: 10_000,
-        ..Params::local()
-    }
+fn small(world: &World) -> JobSpec {
+    world.priced(JobSpec { fuel_limit: Fuel(1_000_000), ..world.spec("small") })
 }
 
-/// The seat transactions of the next block if each host commits to at most one result per block.
-/// Reveals are not limited, because they need no run.
-fn slow_host_messages(world: &World) -> Vec<Verified<Tx>> {
-    let mut busy = BTreeSet::new();
-    let live = world.state.live_jobs().into_iter();
-    let messages = live.flat_map(|job| world.seat_messages(job));
-    messages
-        .filter(|tx| {
-            let host = tx.message().signer.address();
-            !matches!(tx.message().body, TxBody::CommitResult(_)) || busy.insert(host)
-        })
-        .collect()
+/// The largest job, whose files need not exist.
+fn largest(world: &World) -> JobSpec {
+    let params = world.state.params();
+    let mut spec = JobSpec { fuel_limit: params.job_fuel_max, ..world.spec("largest") };
+    (spec.model.file_bytes, spec.input.file_bytes) =
+        (params.model_bytes_max, params.input_bytes_max);
+    world.priced(spec)
 }
 
-/// Applies blocks with the transactions of slow hosts until all jobs have ended.
-fn run_until_jobs_end(world: &mut World) {
-    for _ in 0..1_500 {
-        if world.state.live_jobs().is_empty() {
-            return;
-        }
-        let messages = slow_host_messages(world);
-        world.block(&messages);
-    }
-    panic!("jobs are left");
-}
-
-/// Signs the submission of a job with little fuel and a late expiry, after applying `change`.
-fn small_job(
-    world: &World,
-    name: &str,
-    nonce: u64,
-    change: impl Fn(&mut JobSpec),
-) -> (JobId, Verified<Tx>) {
-    let mut spec = world.spec(&format!("{name} {nonce}"));
-    spec.fuel_limit = Fuel(6_000_000);
-    spec.expiry = world.height().plus(1_000);
-    change(&mut spec);
-    world.submission(name, nonce, spec)
-}
-
-/// Funds `clients` new accounts and submits `jobs` small jobs for each, all in one block.
-fn burst(world: &mut World, clients: u64, jobs: u64) -> Vec<JobId> {
-    let names: Vec<String> = (0..clients).map(|n| format!("burst {n}")).collect();
-    for name in &names {
-        let funding = world.transfer("rich", name, Amount::pal(20));
-        world.block(&[funding]);
-    }
-    let (ids, txs): (Vec<_>, Vec<_>) = names
-        .iter()
-        .flat_map(|name| (0..jobs).map(move |nonce| (name, nonce)))
-        .map(|(name, nonce)| small_job(world, name, nonce, |_| {}))
-        .unzip();
-    world.block(&txs);
-    ids
-}
-
-fn assert_no_misses(world: &World, names: &[&str]) {
-    for name in names {
-        let row = world.row(name);
-        assert_eq!((row.misses, row.jail), (0, None), "{name}");
-    }
+fn count(world: &World, jobs: &[JobId], phase: Phase) -> usize {
+    jobs.iter().filter(|job| world.phase(**job) == phase).count()
 }
 
 #[test]
-fn a_burst_of_five_hundred_jobs_settles_and_nobody_misses() {
+fn a_burst_of_a_thousand_jobs_of_one_client_settles_and_nobody_misses() {
     let mut world = World::new();
-    let jobs = burst(&mut world, 10, 50);
-    run_until_jobs_end(&mut world);
-    for job in jobs {
-        assert_eq!(world.phase(job), Phase::Settled);
+    let jobs = world.submit_many("client-0", &small(&world), 1_000);
+    for name in world.names.clone() {
+        let work = world.state.open_work(&world.validator(&name), Lane::Short);
+        assert!(work <= world.state.params().short_capacity);
     }
-    assert_no_misses(&world, &["alice", "bob", "carol", "mallory"]);
+    assert!((780..=800).contains(&count(&world, &jobs, Phase::Running)));
+    assert!(world.step_until(|world| count(world, &jobs, Phase::Settled) == 1_000) <= 8);
+    assert!(world.names.iter().all(|name| world.row(name).misses == 0));
 }
 
-/// A job that awaits its draw reserves a fraction of a seat at each candidate, so few validators
-/// are drawn beyond their limit and become no-shows.
 #[test]
-fn a_burst_on_sixteen_validators_causes_few_no_shows() {
-    let names: Vec<String> = (0..16).map(|n| format!("v{n}")).collect();
-    let stakes: Vec<_> = (500..).zip(&names).map(|(pal, name)| (name.as_str(), pal)).collect();
-    let mut world = World::with(Params::local(), &stakes);
-    let jobs = burst(&mut world, 4, 100);
-    run_until_jobs_end(&mut world);
-    let settled = jobs.iter().filter(|job| world.phase(**job) == Phase::Settled);
-    assert_eq!(settled.count(), 400);
-    let no_shows = jobs
-        .iter()
-        .flat_map(|job| world.seats(*job))
-        .filter(|(_, seat)| seat.state == SeatState::NoShow);
-    assert!(no_shows.count() < 12, "no-shows must stay below 1 % of the seats");
-    assert_no_misses(&world, &names.iter().map(String::as_str).collect::<Vec<_>>());
-}
-
-/// A silent validator occupies its seats until each commit window closes. It is jailed, and no
-/// other validator misses a seat.
-#[test]
-fn a_silent_validator_in_a_burst_harms_only_itself() {
+fn long_jobs_cannot_take_the_capacity_of_short_ones() {
     let mut world = World::new();
-    world.tell(["mallory"], Conduct::Silent);
-    let jobs = burst(&mut world, 4, 17);
-    run_until_jobs_end(&mut world);
-    for job in jobs {
-        assert_eq!(world.phase(job), Phase::Settled, "two of three are enough");
-    }
-    assert_no_misses(&world, &["alice", "bob", "carol"]);
-    assert!(world.row("mallory").jail.is_some());
+    let long = world.submit_many("client-1", &largest(&world), 20);
+    assert!((5..=6).contains(&count(&world, &long, Phase::Running)));
+    let short = world.submit(small(&world));
+    let seat = world.head(short).seats[0];
+    assert_eq!(seat.deadline, seat.called.plus(1 + 6 + 50));
 }
 
-/// Conflicting results escalate a job to all validators. With many conflicts, the escalations queue
-/// up, the faulty validators are slashed, and no honest validator misses a seat.
 #[test]
-fn many_conflicts_cost_only_faulty_validators() {
-    let mut world = World::of_equals(8);
-    let honest = ["c", "d", "e", "f", "g", "h"];
-    for (faulty, code) in [("a", 7), ("b", 8)] {
-        world.tell([faulty], Conduct::Bad(code));
-    }
-    let jobs = burst(&mut world, 2, 20);
-    let mut waiting_max = 0;
-    while !world.state.live_jobs().is_empty() {
-        let messages = slow_host_messages(&world);
-        world.block(&messages);
-        let waits = |job: &&JobId| world.phase(**job) == Phase::Disputed;
-        waiting_max = waiting_max.max(jobs.iter().filter(waits).count());
-        let is_escalated = |job: &&JobId| world.phase(**job).name().starts_with("whole_set");
-        assert!(
-            jobs.iter().filter(is_escalated).count() <= 2,
-            "at most two jobs are escalated at once"
-        );
-    }
-    assert!(waiting_max > 0, "no escalation had to wait");
-    let resolved = world.events.iter().filter(|event| matches!(event, Event::Resolved { .. }));
-    assert!(resolved.count() > 2);
-    assert_no_misses(&world, &honest);
-    for faulty in ["a", "b"] {
-        assert!(world.row(faulty).bonded < Amount::pal(1_000), "{faulty}");
-    }
+fn deadlines_follow_the_files_and_the_other_open_work() {
+    let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
+    let jobs = world.submit_many("client-0", &largest(&world), 2);
+    let mut blocks: Vec<_> = jobs.iter().map(|job| world.seat(*job, "a").deadline.0 - 1).collect();
+    blocks.sort_unstable();
+    // The fuel takes 100 blocks, and the files 460.8.
+    assert_eq!(blocks, [842 + 56, 1_683 + 56]);
 }
 
-/// Goal: small jobs cannot starve a large one. Method: a burst of small jobs fills every seat, and
-/// a job with the maximum fuel limit must still settle.
 #[test]
-fn small_jobs_do_not_exclude_the_largest() {
+fn later_calls_may_exceed_capacity() {
     let mut world = World::new();
-    let _stream = burst(&mut world, 3, 60);
-    world.blocks(1);
-    let max = world.state.params().job_fuel_max;
-    let nonce = world.state.account(&address("client-0")).nonce;
-    let (large, tx) = small_job(&world, "client-0", nonce, |spec| {
-        spec.fuel_limit = max;
-        spec.max_price = Amount::pal(1);
-    });
-    world.block(&[tx]);
-    run_until_jobs_end(&mut world);
-    assert_eq!(world.phase(large), Phase::Settled);
-    assert_no_misses(&world, &["alice", "bob", "carol", "mallory"]);
-}
-
-/// Goal: a client with many jobs does not delay other clients. Method: one client submits a hundred
-/// jobs, and another submits a single job a few blocks later.
-#[test]
-fn clients_with_few_jobs_overtake_a_client_with_many() {
-    let mut world = World::new();
-    let bulk_jobs = burst(&mut world, 1, 100);
-    world.blocks(3);
-    let (single_job, tx) = small_job(&world, "client-1", 0, |_| {});
-    world.block(&[tx]);
-    while !world.phase(single_job).is_end() {
-        let messages = slow_host_messages(&world);
-        world.block(&messages);
-    }
-    let served = bulk_jobs.iter().filter(|job| world.phase(**job).is_end());
-    assert_eq!(world.phase(single_job), Phase::Settled);
-    assert!(served.count() < 20, "the single job waited behind the bulk jobs");
-}
-
-/// Jobs stay queued while the validators with a free seat hold less than two thirds of the stake.
-/// Otherwise faulty validators could dominate committees by keeping their own seats free.
-#[test]
-fn committees_wait_for_two_thirds_of_the_stake() {
-    let stakes = [("a", 1_500), ("b", 1_000), ("c", 1_000), ("d", 1_000)];
-    let mut world = World::with(Params::local(), &stakes);
-    let jobs = burst(&mut world, 2, 10);
-    let dequeued = |world: &World| {
-        let is_dequeued = |job: &&JobId| world.phase(**job) != Phase::Queued;
-        jobs.iter().filter(is_dequeued).count()
-    };
-    let max = world.state.params().committee_seats_max();
-    assert_eq!(u64::try_from(dequeued(&world)).unwrap(), max);
-    world.blocks(4);
+    let jobs = world.submit_many("client-0", &largest(&world), 6);
+    world.tell(["mallory"], Conduct::Decline(protocol::job::DeclineReason::Unavailable));
+    world.tell(["alice", "bob", "carol"], Conduct::Silent);
+    world.step();
+    let running = jobs.iter().filter(|job| world.phase(**job) == Phase::Running);
     assert!(
-        dequeued(&world) <= 8,
-        "no seat was released, and four validators with six seats each fit eight jobs"
+        running.into_iter().all(|job| world
+            .head(*job)
+            .seats
+            .iter()
+            .filter(|seat| seat.is_open())
+            .count()
+            == 2)
     );
-    for name in ["a", "b", "c", "d"] {
-        let id = world.validator(name);
-        assert!(world.state.seats_held(&id) <= max);
-    }
-}
-
-/// The commit window grows by one and a half times the expected time to fetch the job's files.
-#[test]
-fn windows_follow_the_length_of_files() {
-    let window = |bytes| {
-        let mut world = World::new();
-        let mut spec = world.spec("m");
-        spec.model.file_bytes = bytes;
-        let job = world.submit(spec);
-        while !matches!(world.phase(job), Phase::Commit(_)) {
-            world.blocks(1);
-        }
-        world.head(job).deadline.0 - world.height().0
-    };
-    let fetched = Params::local().fetched_per_block;
-    assert_eq!(window(16 * fetched) - window(1), 24);
+    let open = |name: &str| world.state.open_seats(&world.validator(name), Lane::Long).0;
+    assert!(["alice", "bob", "carol"].into_iter().any(|name| open(name) > 3));
 }
 
 #[test]
-fn queue_blocks_estimates_the_wait_for_live_jobs() {
-    let params = Params { validators_max: 4, ..Params::local() };
-    let stakes = ["a", "b", "c", "d"].map(|name| (name, 1_000));
-    let mut world = World::with(params, &stakes);
-    // The fifth validator has the smallest stake: it is active, but never drawn.
-    world.block(&[registration(&world, "e", "rich", 500)]);
+fn a_client_with_little_work_overtakes_one_with_much() {
+    let mut world = World::new();
+    let many = world.submit_many("client-1", &largest(&world), 30);
+    let one = world.submit(largest(&world));
+    assert_eq!(world.phase(one), Phase::Queued);
+    world.step();
+    assert_eq!(world.phase(one), Phase::Running);
+    assert!(count(&world, &many, Phase::Queued) > 15);
+}
+
+/// A sixth validator joins after the submission, so that a first call has three seats instead of two.
+#[test]
+fn a_job_whose_escrow_no_longer_covers_a_first_call_expires() {
+    let mut world =
+        World::with(Params::local(), &["a", "b", "c", "d", "e"].map(|name| (name, 100)));
+    let spec = world.spec("m");
+    world.names.push("f".to_owned());
+    world.block(&[crate::staking::registration(&world, "f", "rich", 100)]);
     world.blocks(5);
-    world.block(&[activate(&world, "e")]);
-    assert_eq!(world.state.queue_blocks(10), 0);
-    let submissions = (0..9).map(|nonce| {
-        let spec = world.spec(&format!("job {nonce}"));
-        world.submission("client-0", nonce, spec)
-    });
-    let (jobs, txs): (Vec<_>, Vec<_>) = submissions.unzip();
+    world.block(&[crate::staking::activate(&world, "f")]);
+    let drained =
+        Some(protocol::tx::HostStatus::Unavailable(protocol::tx::UnavailableReason::Drained));
+    let mut txs = ["a", "b", "c", "d"].map(|name| world.report(name, drained, Vec::new())).to_vec();
+    let (cheap, tx) = world.job_of("client-0", spec);
+    txs.push(tx);
     world.block(&txs);
-    // Nine jobs need 27 seats, and the four others have six each for committees.
-    assert_eq!(world.state.queue_blocks(10), 20);
-    for job in jobs {
-        world.run(job);
-    }
-    assert_eq!(world.state.queue_blocks(10), 0);
+    let available = Some(protocol::tx::HostStatus::Available);
+    world.block(&["a", "b"].map(|name| world.report(name, available, Vec::new())));
+    let other = world.submit(world.spec("m"));
+    assert_eq!((world.run(other), world.phase(cheap)), (Phase::Settled, Phase::Expired));
+    assert_eq!(world.head(cheap).cost(), Amount::ZERO);
+}
+
+/// The others are full, and alice declines everything.
+#[test]
+fn a_validator_with_a_held_slash_is_called_after_those_that_are_full() {
+    let mut world = World { block_ms: 1, ..World::new() };
+    world.tell(["mallory"], Conduct::Wrong(1));
+    let disputed = world.submit_to(&["mallory"]);
+    world.run(disputed);
+    let jobs = world.submit_many("client-0", &largest(&world), 4);
+    world.tell(["bob", "carol"], Conduct::Silent);
+    world.tell(["alice"], Conduct::Decline(protocol::job::DeclineReason::Unavailable));
+    world.step();
+    assert!(jobs.iter().any(|job| world.holders(*job).len() == 3));
+    assert_eq!(world.state.pending_seats(&world.validator("mallory")).count(), 0);
 }

@@ -233,9 +233,21 @@ fn records_and_old_sets_are_dropped_when_nothing_can_refer_to_them() {
     assert_eq!(world.state.evidence.len(), 0);
     assert!(world.events.iter().any(|event| matches!(event, Event::EvidenceExpired { .. })));
     assert_eq!(world.state.powers.len(), 5, "power rows: four from genesis and one for the exit");
-    world.blocks(1_010);
+    world.blocks(1_090);
     assert_eq!(world.state.powers.len(), 3, "only the current power rows remain");
-    assert_eq!(world.state.blocks.len(), 1_001);
+    assert_eq!(world.state.blocks.len(), 1_001 + 1, "the recent blocks, and block 64");
+}
+
+/// Evidence against a block whose own record was deleted is still accepted, until it expires.
+#[test]
+fn old_blocks_keep_one_record_in_sixty_four() {
+    let params = Params { evidence_age_blocks: 1_300, unbonding_blocks: 2_000, ..Params::local() };
+    let mut world = World::with_params(params);
+    world.blocks(1_399);
+    assert_eq!(world.state.blocks.len(), 1_001 + 6);
+    assert_eq!(world.state.admit(&double_vote(&world, "mallory", Height(100))).err(), None);
+    let expired = double_vote(&world, "mallory", Height(99));
+    assert_eq!(world.refused(expired), TxError::EvidenceExpired);
 }
 
 #[test]
@@ -266,7 +278,7 @@ fn nonces_of_reporting_wallets_advance() {
 #[test]
 fn the_block_limit_is_inclusive() {
     let mut params = Params::local();
-    params.evidence_age_ms.0 = 5_000;
+    params.evidence_age_ms.0 = 10_000;
     let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)]);
     world.blocks(40);
     let tx = double_vote(&world, "mallory", Height(1));
@@ -282,7 +294,7 @@ fn the_block_limit_is_inclusive() {
 /// Goal: evidence has expired for exactly the heights below the minimum.
 #[test]
 fn the_minimum_height_is_where_evidence_expires() {
-    for (age_ms, expected) in [(5_000, 10), (20_000, 10), (30_000, 0)] {
+    for (age_ms, expected) in [(10_000, 10), (20_000, 10), (30_000, 0)] {
         let mut params = Params::local();
         params.evidence_age_ms.0 = age_ms;
         let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000)]);

@@ -25,10 +25,8 @@ impl World {
 }
 
 /// Builds a genesis from validator names and their stakes in PAL. Four clients and all operators
-/// get 5,000 PAL each. The committee size is capped at the number of validators, as a valid genesis
-/// requires.
-pub(crate) fn genesis_of(mut params: Params, stakes: &[(&str, u64)]) -> Genesis {
-    params.k = params.k.min(u16::try_from(stakes.len()).unwrap());
+/// get 5,000 PAL each.
+pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
     let validators = stakes.iter().map(|(name, pal)| GenesisValidator {
         moniker: (*name).to_owned(),
         operator: address(&format!("{name}/operator")),
@@ -48,6 +46,7 @@ pub(crate) fn genesis_of(mut params: Params, stakes: &[(&str, u64)]) -> Genesis 
         chain_id: ChainId::ZERO,
         chain_name: "palisade-local-test".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
+        conformance: protocol::digest::Digest::ZERO,
         params,
         accounts: accounts.collect(),
         validators: validators.collect(),

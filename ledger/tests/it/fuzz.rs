@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 use ledger::jobs::Phase;
 use ledger::money::{Compartment, Move};
 use protocol::digest::JobId;
+use protocol::job::DeclineReason;
 use protocol::params::Params;
 use protocol::signed::Verified;
 use protocol::tx::{Bond, CancelJob, SubmitJob, Tx, TxBody, Unbond};
 use protocol::units::{Amount, Fuel};
 
 use crate::evidence::double_vote_with;
-use crate::world::{Conduct, World, address, transfer_to};
+use crate::seats::Conduct;
+use crate::world::{World, address, transfer_to};
 
 /// Seeded random number generator (splitmix64).
 struct Rng(u64);
@@ -121,20 +123,19 @@ impl Run {
     fn conduct(&mut self) -> Conduct {
         match self.rng.below(40) {
             0..=28 => Conduct::Honest,
-            29..=31 => Conduct::Bad(50),
-            32 => Conduct::Bad(51),
+            29..=31 => Conduct::Wrong(50),
+            32 => Conduct::Wrong(51),
             33..=34 => Conduct::Silent,
             35 => Conduct::Withhold,
-            36..=37 => Conduct::Decline,
-            _ => Conduct::Unavailable,
+            36..=37 => Conduct::Decline(DeclineReason::Unavailable),
+            _ => Conduct::Decline(DeclineReason::FileMissing),
         }
     }
 
     fn job_body(&mut self) -> TxBody {
         let mut spec = self.world.spec(&format!("m{}", self.rng.below(30)));
-        spec.fuel_limit = Fuel(1 + self.rng.below(4_000_000_000));
-        spec.k = 3 + u16::try_from(self.rng.below(3)).unwrap();
-        let price_min = self.world.state.params().price_min(spec.k, spec.fuel_limit).0;
+        spec.fuel_limit = Fuel(1_000_000 + self.rng.below(4_000_000_000));
+        let price_min = self.world.state.price_min(&spec).0;
         spec.max_price = Amount(price_min - 1 + self.rng.below(100_000));
         spec.expiry = self.world.height().plus(3 + self.rng.below(40));
         TxBody::SubmitJob(SubmitJob { spec, sponsor: None })
@@ -219,9 +220,7 @@ impl Run {
             let conduct = self.conduct();
             self.world.conduct.insert(name, conduct);
         }
-        for job in self.world.state.live_jobs() {
-            txs.extend(self.world.seat_messages(job));
-        }
+        txs.extend(self.world.reports());
         let registrations: Vec<_> = self.registrations();
         let registering: Vec<_> = registrations.iter().map(|tx| tx.message().signer).collect();
         txs.extend(registrations);
@@ -307,13 +306,13 @@ impl Run {
 
     /// Applies empty blocks until every job has ended.
     fn drain(&mut self) {
-        for _ in 0..400 {
-            if self.world.state.live_jobs().is_empty() {
+        for _ in 0..10_000 {
+            if !self.world.state.has_work() {
                 return;
             }
             self.apply(&[]);
         }
-        panic!("jobs outlive every deadline: {:?}", self.world.state.live_jobs());
+        panic!("jobs outlive every deadline");
     }
 
     fn check_end(&self) {
@@ -323,12 +322,6 @@ impl Run {
             let ended =
                 head.is_none_or(|head| head.phase.is_end() && head.amounts.held == Amount::ZERO);
             assert!(ended, "job {job} has not ended");
-        }
-        for (_, account) in self.world.state.accounts.iter() {
-            assert_eq!(account.live_jobs, 0);
-        }
-        for (id, row) in self.world.state.validators.iter() {
-            assert_eq!(row.seat_locked, Amount::ZERO, "{id} still locks bonds");
         }
         crate::rotation::check_keys_are_unique(&self.world.state);
         let loaded =
@@ -356,11 +349,7 @@ fn fuzz_invariants() {
         "unbond",
         "unjail",
         "submit_job",
-        "cancel_job",
-        "commit_result",
-        "reveal_result",
-        "decline",
-        "input_unavailable",
+        "report",
         "submit_evidence",
         "rotate_key",
     ] {
@@ -368,22 +357,21 @@ fn fuzz_invariants() {
     }
 }
 
-/// A job ends for every combination of conducts of its three seats and the escalation voter, and
-/// the listed end phases all occur. `CohortFrozen` needs more than four validators.
+/// A job ends for every combination of conducts of four validators, and each end occurs.
 #[test]
 fn every_job_terminates() {
     let conducts = [
         Conduct::Honest,
-        Conduct::Bad(50),
-        Conduct::Bad(51),
+        Conduct::Wrong(50),
         Conduct::Silent,
-        Conduct::Withhold,
-        Conduct::Decline,
-        Conduct::Unavailable,
+        Conduct::CopySeal,
+        Conduct::Decline(DeclineReason::FileMissing),
     ];
-    let mut world = World::new();
-    let (job, mut names) = world.draw("m");
-    names.push(world.unseated(&names));
+    let short =
+        Params { seat_slack_blocks: 3, file_wait_blocks: 1, reveal_blocks: 3, ..Params::local() };
+    let mut world = World::with_params(short);
+    let spec = protocol::job::JobSpec { fuel_limit: Fuel(1_000_000), ..world.spec("m") };
+    let (job, names) = (world.submit(spec), world.names.clone());
     let mut ends: BTreeMap<String, u32> = BTreeMap::new();
     for combination in 0..conducts.len().pow(4) {
         let mut trial = world.fork();
@@ -394,19 +382,11 @@ fn every_job_terminates() {
         }
         let phase: Phase = trial.run(job);
         *ends.entry(format!("{phase:?}")).or_default() += 1;
-        let height_max = world.height().plus(40);
+        let height_max = world.height().plus(20);
         assert!(trial.height() <= height_max, "{:?}", trial.conduct);
         assert_eq!(trial.head(job).amounts.held, Amount::ZERO);
     }
-    for end in [
-        "Settled",
-        "Resolved",
-        "Ambiguous",
-        "Expired",
-        "Failed(NoQuorum)",
-        "Failed(Declined)",
-        "Failed(InputUnavailable)",
-    ] {
+    for end in ["Settled", "Ambiguous", "Failed(NotAttested)", "Failed(FileMissing)"] {
         assert!(ends.contains_key(end), "{end} was never reached: {ends:?}");
     }
 }

@@ -6,24 +6,24 @@
 
 use ledger::jobs::Phase;
 use ledger::money::Reason;
-use protocol::digest::JobId;
 use protocol::params::Params;
 use protocol::signed::Verified;
 use protocol::tx::{
-    ACCOUNT_FEE, Bond, CancelJob, FEE_PER_BYTE, Tx, TxBody, TxKind, Unbond, VALIDATOR_FEE,
+    ACCOUNT_FEE, Bond, CancelJob, FEE_PER_BYTE, HostStatus, Tx, TxBody, TxKind, UnavailableReason,
+    Unbond, VALIDATOR_FEE,
 };
 use protocol::units::{Amount, Height};
 
 use crate::evidence::double_vote;
 use crate::rotation::{ALL, rotation};
 use crate::staking::{activate, registration, unjail};
-use crate::world::{Conduct, World, address};
+use crate::world::World;
 
 /// Length of the key and value of an account's leaf.
-const ACCOUNT_BYTES: u64 = 43;
-/// Number of blocks after which all temporary rows have expired. The longest window is the 1,000
-/// blocks of the rule on jailing for absence.
-const ALL_WINDOWS: u64 = 1_050;
+const ACCOUNT_BYTES: u64 = 39;
+/// Number of blocks after which all temporary rows have expired. The longest window is that of
+/// the records of blocks.
+const ALL_WINDOWS: u64 = 1_100;
 
 /// Who pays for the temporary rows that a transaction adds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,32 +39,22 @@ pub(crate) enum Payer {
 }
 
 fn world() -> World {
-    let params = Params { job_record_blocks: 20, jail_absence_blocks: 5, ..Params::local() };
+    let params = Params { job_record_blocks: 30, ..Params::local() };
     World::with_params(params)
 }
 
-/// A chain with a job whose commit window is open. All validators behave according to `conduct`.
-fn with_open_seats(conduct: Conduct) -> (World, JobId) {
-    let mut world = world();
-    world.tell(world.names.clone(), conduct);
-    let (job, _) = world.draw("m");
-    (world, job)
-}
-
-fn first_message(world: World, job: JobId) -> (World, Verified<Tx>) {
-    let message = world.seat_messages(job).remove(0);
-    (world, message)
+/// A chain on which jobs stay queued, because only one validator is available.
+fn drained(mut world: World) -> World {
+    let status = Some(HostStatus::Unavailable(UnavailableReason::Drained));
+    world.block(&["alice", "bob", "carol"].map(|name| world.report(name, status, Vec::new())));
+    world
 }
 
 /// A chain on which mallory has served its jail term.
 fn with_served_jail_term() -> World {
     let mut world = world();
-    world.tell(["mallory"], Conduct::Silent);
-    while world.row("mallory").jail.is_none() {
-        let job = world.submit(world.spec("m"));
-        world.run(job);
-    }
-    world.blocks(5);
+    world.slash_for_wrong_result("mallory");
+    world.blocks(40);
     world
 }
 
@@ -103,28 +93,16 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             (Payer::Job, (world, tx))
         }
         TxKind::CancelJob => {
-            let mut world = world();
+            let mut world = drained(world());
             let job = world.submit(world.spec("m"));
             let tx = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
             (Payer::Sender, (world, tx))
         }
-        TxKind::CommitResult => {
-            let (world, job) = with_open_seats(Conduct::Honest);
-            (Payer::Job, first_message(world, job))
-        }
-        TxKind::RevealResult => {
-            let (mut world, job) = with_open_seats(Conduct::Honest);
-            let commits = world.seat_messages(job);
-            world.block(&commits);
-            (Payer::Job, first_message(world, job))
-        }
-        TxKind::Decline => {
-            let (world, job) = with_open_seats(Conduct::Decline);
-            (Payer::Job, first_message(world, job))
-        }
-        TxKind::InputUnavailable => {
-            let (world, job) = with_open_seats(Conduct::Unavailable);
-            (Payer::Job, first_message(world, job))
+        TxKind::Report => {
+            let mut world = world();
+            world.submit(world.spec("m"));
+            let tx = world.reports().remove(0);
+            (Payer::Job, (world, tx))
         }
         TxKind::SubmitEvidence => {
             let mut world = world();
@@ -205,11 +183,10 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
     }
 }
 
-/// Goal: cancelled jobs leave no rows. Method: one block submits and cancels 800 jobs, which is
-/// more than its limit of phase changes. A single block deletes all their records 100 blocks later.
+/// One block submits and cancels 800 jobs. A single block deletes all their records.
 #[test]
 fn jobs_cancelled_at_once_leave_no_rows() {
-    let mut world = World::new();
+    let mut world = world();
     let names: Vec<String> = (0..8).map(|n| format!("regret {n}")).collect();
     for name in &names {
         let funding = world.transfer("rich", name, Amount::pal(20));
@@ -234,9 +211,8 @@ fn jobs_cancelled_at_once_leave_no_rows() {
     }
     let added = state_bytes(&world) - state_bytes(&before);
     assert!(added * FEE_PER_BYTE <= fees, "{added} bytes for {fees} upal");
-    world.blocks(99);
+    world.blocks(29);
     assert_eq!(world.state.jobs.len(), 800);
     world.blocks(1);
     assert_eq!((world.state.jobs.len(), world.state.requests.len()), (0, 0));
-    assert_eq!(world.state.account(&address(&names[0])).live_jobs, 0);
 }

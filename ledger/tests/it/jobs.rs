@@ -1,271 +1,327 @@
-//! Tests of a job's phases (`ledger::jobs`): each path with its exact amounts, and each error at
-//! submission.
+//! The life of a job and its payments, on four validators with equal stakes unless stated otherwise.
 
 use ledger::TxError;
-use ledger::jobs::{Phase, quorum};
+use ledger::jobs::{Phase, SeatState};
+use protocol::attestation::Answer;
 use protocol::digest::JobId;
-use protocol::events::{Event, FailCode, Level};
-use protocol::job::{JobSpec, Sponsor, sponsor_digest};
+use protocol::events::FailCode;
+use protocol::job::{DeclineReason, JobSpec, Sponsor, sponsor_digest};
+use protocol::limits::REPORT_ENTRIES_MAX;
 use protocol::params::Params;
-use protocol::tx::{CancelJob, SubmitJob, TxBody};
+use protocol::tx::{
+    CancelJob, HostStatus, Report, ReportEntry, Statement, SubmitJob, TxBody, UnavailableReason,
+};
 use protocol::units::{Amount, Fuel, Height};
 
-use crate::capacity::high_capacity_params;
-use crate::draws::spec_for_three;
-use crate::world::{Conduct, World, address, key};
+use crate::seats::{Conduct, JOB_FUEL, REWARD, answer, trace};
+use crate::world::{World, address, key};
 
-/// Pay of one seat in upal: the base (`seat_base`) of 10,000, plus 5,000 for the fuel.
-const SEAT_REWARD: u64 = 15_000;
-/// Price of the default job in upal: three seat rewards, plus the protocol fee of 2 %.
-const PRICE: u64 = 45_900;
+/// Two rewards and the protocol's fee.
+const PRICE: u64 = 2 * 10_011 + 400;
+/// What a job that is to blame costs: for two seats the base, the fuel limit, and its two bytes of files.
+const WORK_PRICE: u64 = 2 * (10_000 + 5_001);
+const FILE_MISSING: Conduct = Conduct::Decline(DeclineReason::FileMissing);
+const BUSY: Conduct = Conduct::Decline(DeclineReason::Unavailable);
 
-/// The parts of a job's price that were paid to seats, burned and refunded.
-fn price_split(world: &World, job: JobId) -> [u64; 3] {
-    let amounts = world.head(job).amounts;
-    [amounts.paid, amounts.burned, amounts.refunded].map(|amount| amount.0)
+fn attest(world: &World, name: &str, job: JobId) -> Statement {
+    Statement::Attest { answer: answer(job, 0), seal: trace(job, 0).seal(&world.validator(name)) }
+}
+
+fn pay(world: &World, job: JobId) -> Vec<u64> {
+    world.head(job).seats.iter().map(|seat| seat.paid.0).collect()
+}
+
+/// Sets alice, bob and carol unavailable, so that jobs stay queued.
+fn drain_three(world: &mut World) {
+    let drained = Some(HostStatus::Unavailable(UnavailableReason::Drained));
+    world.block(&["alice", "bob", "carol"].map(|name| world.report(name, drained, Vec::new())));
+    assert!(!world.state.can_start_jobs());
 }
 
 #[test]
-fn unanimous_jobs_settle_and_pay_to_the_unit() {
+fn a_job_is_final_one_block_after_its_inclusion_and_pays_to_the_unit() {
     let mut world = World::new();
-    let before = world.balance("client-0");
-    let (job, names) = world.draw("m");
-    let fee = Amount(before.0 - PRICE - world.balance("client-0").0);
-    assert_eq!(world.phase(job), Phase::Commit(Level::Committee));
-    assert_eq!(world.run(job), Phase::Settled);
-    let amounts = world.head(job).amounts;
-    assert_eq!((amounts.locked, amounts.paid), (Amount(PRICE), Amount(3 * SEAT_REWARD)));
-    assert_eq!((amounts.fee, amounts.refunded), (Amount(900), Amount::ZERO));
-    for name in names {
-        assert!(world.balance(&format!("{name}/operator")).0 >= 5_000_000_000 + SEAT_REWARD);
-    }
-    assert_eq!(world.balance("client-0"), Amount(before.0 - PRICE - fee.0));
+    let job = world.submit_to(&["bob", "alice"]);
     assert_eq!(
-        world.names_of_events(job),
-        [
-            "Locked",
-            "Queued",
-            "Assigned",
-            "CommitWindow",
-            "Committed",
-            "Committed",
-            "Committed",
-            "RevealWindow",
-            "Revealed",
-            "Revealed",
-            "Revealed",
-            "Released",
-            "Released",
-            "Released",
-            "Settled",
-        ]
+        (world.phase(job), world.holders(job)),
+        (Phase::Running, vec!["bob".into(), "alice".into()])
     );
-    assert_eq!(world.row("alice").seat_locked, Amount::ZERO);
-    assert_eq!(world.state.account(&address("client-0")).live_jobs, 0);
-    assert!(world.state.candidate_lists.is_empty());
-}
-
-#[test]
-fn the_rest_of_the_price_is_refunded() {
-    let mut world = World::new();
-    let mut spec = world.spec("m");
-    spec.max_price = Amount::pal(5);
-    let job = world.submit(spec);
-    assert_eq!(world.run(job), Phase::Settled);
-    assert_eq!(world.head(job).amounts.refunded, Amount(5_000_000 - PRICE));
-}
-
-#[test]
-fn the_draw_comes_two_blocks_after_inclusion() {
-    let mut world = World::new();
-    let job = world.submit(world.spec("m"));
-    assert_eq!((world.phase(job), world.height()), (Phase::Frozen, Height(1)));
-    world.block(&[]);
-    assert_eq!(world.phase(job), Phase::Frozen);
-    world.block(&[]);
-    assert_eq!(world.phase(job), Phase::Commit(Level::Committee));
-    let beacon = world.state.beacon();
-    let seed = protocol::committee_draw::committee_seed(&world.chain(), &beacon, &job, 0);
-    let list: Vec<_> = world.state.active_validators().iter().map(|(i, s)| (*i, s.0)).collect();
-    let drawn: Vec<_> = world.head(job).seats.iter().map(|seat| seat.validator).collect();
-    assert_eq!(drawn, protocol::committee_draw::draw(&seed, &list, 3));
-}
-
-#[test]
-fn too_few_commits_expire_and_cost_the_base() {
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    world.tell(&names[1..], Conduct::Silent);
-    assert_eq!(world.run(job), Phase::Expired);
-    assert_eq!(price_split(&world, job), [10_000, 0, PRICE - 10_000]);
-    assert_eq!(world.row(&names[0]).misses, 0, "a commit is not a miss");
-    assert_eq!(world.row(&names[1]).misses, 1);
+    world.step();
+    assert_eq!((world.phase(job), world.head(job).answer), (Phase::Final, Some(answer(job, 0))));
+    assert_eq!(world.head(job).cost(), Amount(PRICE));
+    let before = world.balance("bob/operator");
+    world.step();
+    let head = world.head(job);
     assert_eq!(
-        world.height(),
-        Height(3 + 6),
-        "the window is one and a half times the run and slack"
+        (head.phase, head.cost(), head.amounts.fee),
+        (Phase::Settled, Amount(PRICE), Amount(400))
+    );
+    assert_eq!(world.balance("bob/operator"), before.saturating_add(REWARD));
+    let expected = "Locked Queued Called Attested Attested Final Refunded TraceRevealed Released Released Settled";
+    assert_eq!(world.names_of_events(job).join(" "), expected);
+}
+
+#[test]
+fn the_chain_is_busy_until_the_header_after_a_decision_exists() {
+    let mut world = World::new();
+    assert!(!world.state.has_work());
+    world.tell(world.names.clone(), BUSY);
+    let job = world.submit(world.spec("m"));
+    world.step_until(|world| {
+        assert!(world.state.has_work());
+        world.phase(job).is_end()
+    });
+    world.step();
+    assert!(!world.state.has_work());
+}
+
+/// Each transaction has an effect in one phase only.
+#[test]
+fn every_pair_of_phase_and_transaction() {
+    let reach = |phase: Phase| {
+        let mut world = World::new();
+        if matches!(phase, Phase::Queued | Phase::Cancelled | Phase::Expired) {
+            drain_three(&mut world);
+            let job = world.submit(JobSpec { expiry: world.height().plus(5), ..world.spec("m") });
+            if phase == Phase::Cancelled {
+                world.block(&[world.wallet("client-0", TxBody::CancelJob(CancelJob { job }))]);
+            }
+            world.step_until(|world| world.phase(job) == phase);
+            return (world, job);
+        }
+        let job = world.submit_to(&["alice", "bob"]);
+        match phase {
+            Phase::Failed(_) => world.tell(["bob", "carol", "mallory"], BUSY),
+            Phase::Ambiguous => world.tell(["bob", "carol"], Conduct::Wrong(1)),
+            _ => {}
+        }
+        world.step_until(|world| world.phase(job) == phase);
+        (world, job)
+    };
+    // Whether cancel, attest, decline and reveal are valid.
+    for (phase, expected) in [
+        (Phase::Queued, [true, false, false, false]),
+        (Phase::Running, [false, true, true, false]),
+        (Phase::Final, [false, false, false, true]),
+        (Phase::Settled, [false; 4]),
+        (Phase::Failed(FailCode::NotAttested), [false; 4]),
+        (Phase::Ambiguous, [false; 4]),
+        (Phase::Cancelled, [false; 4]),
+        (Phase::Expired, [false; 4]),
+    ] {
+        let (world, job) = reach(phase);
+        let txs = [
+            world.wallet("client-0", TxBody::CancelJob(CancelJob { job })),
+            world.say("alice", job, attest(&world, "alice", job)),
+            world.say("alice", job, Statement::Decline(DeclineReason::Unavailable)),
+            world.say("alice", job, Statement::RevealTrace(trace(job, 0))),
+        ];
+        assert_eq!(txs.map(|tx| world.state.admit(&tx).is_ok()), expected, "{phase:?}");
+    }
+}
+
+#[test]
+fn statements_without_an_effect_are_refused() {
+    let mut world = World::new();
+    let job = world.submit_to(&["alice", "bob"]);
+    let seal = trace(job, 0).seal(&world.validator("alice"));
+    let too_much_fuel = Answer { fuel: JOB_FUEL.saturating_add(Fuel(1)), ..answer(job, 0) };
+    let too_long = Answer { output_bytes: u32::MAX, ..answer(job, 0) };
+    for tx in [
+        world.say("carol", job, attest(&world, "carol", job)),
+        world.say("alice", JobId::ZERO, attest(&world, "alice", job)),
+        world.say("alice", job, Statement::Attest { answer: too_much_fuel, seal }),
+        world.say("alice", job, Statement::Attest { answer: too_long, seal }),
+        world.report("alice", Some(HostStatus::Available), Vec::new()),
+    ] {
+        assert_eq!(world.refused(tx), TxError::StaleReport);
+    }
+    world.block(&[world.say("alice", job, attest(&world, "alice", job))]);
+    for statement in [
+        Statement::Attest { answer: answer(job, 1), seal },
+        Statement::Decline(DeclineReason::Unavailable),
+        Statement::RevealTrace(trace(job, 0)),
+    ] {
+        assert_eq!(world.refused(world.say("alice", job, statement)), TxError::StaleReport);
+    }
+    world.step();
+    for (name, number) in [("alice", 1), ("carol", 0)] {
+        let reveal = world.say(name, job, Statement::RevealTrace(trace(job, number)));
+        assert_eq!(world.refused(reveal), TxError::StaleReport);
+    }
+}
+
+#[test]
+fn a_block_has_one_report_of_a_validator_and_a_stale_entry_spoils_nothing() {
+    let mut world = World::new();
+    let jobs = [world.submit_to(&["alice"]), world.submit_to(&["alice"])];
+    let entry =
+        |job| ReportEntry { job, statement: Statement::Decline(DeclineReason::Unavailable) };
+    let report = |world: &World, seen, number, entries| {
+        world.session("alice", TxBody::Report(Report { seen, number, availability: None, entries }))
+    };
+    let seen = world.height();
+    let too_many = (0..=REPORT_ENTRIES_MAX)
+        .map(|n| entry(JobId(protocol::digest::Digest([u8::try_from(n).unwrap(); 32]))));
+    for entries in
+        [vec![entry(jobs[0]); 2], vec![entry(jobs[0]), entry(JobId::ZERO)], too_many.collect()]
+    {
+        assert_eq!(world.refused(report(&world, seen, 0, entries)), TxError::BadReport);
+    }
+    let ahead = report(&world, seen.next(), 0, vec![entry(jobs[0])]);
+    assert!(matches!(world.refused(ahead), TxError::ReportAhead { .. }));
+    let first = report(&world, seen, 1, vec![entry(JobId::ZERO), entry(jobs[0])]);
+    let [older, newer] = [0, 2].map(|number| report(&world, seen, number, vec![entry(jobs[1])]));
+    let error = world.try_block(&[first.clone(), newer.clone()]).unwrap_err();
+    assert_eq!(error, ledger::BlockInvalid::Tx { index: 1, error: TxError::SecondReport });
+    world.block(&[first]);
+    assert_eq!(world.seat(jobs[0], "alice").state, SeatState::Declined(DeclineReason::Unavailable));
+    assert_eq!(world.refused(older), TxError::StaleReport);
+    world.block(&[newer]);
+}
+
+#[test]
+fn exactly_a_third_or_a_half_decides_nothing() {
+    let mut world = World::of_equals(6);
+    let job = world.submit_to(&["a", "b", "c"]);
+    world.block(&["a", "b"].map(|name| world.say(name, job, attest(&world, name, job))));
+    assert_eq!(world.phase(job), Phase::Running);
+    world.tell(["c"], Conduct::Wrong(1));
+    world.step();
+    let [.., fourth, fifth] = <[String; 5]>::try_from(world.holders(job)).unwrap();
+    world.block(&[world.say(&fourth, job, attest(&world, &fourth, job))]);
+    assert_eq!(world.phase(job), Phase::Running);
+    world.block(&[world.say(&fifth, job, attest(&world, &fifth, job))]);
+    assert_eq!(world.phase(job), Phase::Final);
+}
+
+#[test]
+fn only_a_validator_with_more_than_two_thirds_decides_alone() {
+    for (stake, seats, phase) in
+        [(400, 2, Phase::Running), (1_200, 2, Phase::Running), (1_201, 1, Phase::Final)]
+    {
+        let mut world = World::with(Params::local(), &[("big", stake), ("a", 300), ("b", 300)]);
+        let job = world.submit_to(&["big"]);
+        assert_eq!(world.head(job).first_call, seats);
+        world.block(&[world.say("big", job, attest(&world, "big", job))]);
+        assert_eq!(world.phase(job), phase);
+    }
+}
+
+#[test]
+fn a_later_seat_gets_what_the_first_call_did_not_earn() {
+    let mut world = World::new();
+    world.tell(["bob"], BUSY);
+    let job = world.submit_to(&["alice", "bob"]);
+    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!((pay(&world, job), world.head(job).cost().0), (vec![REWARD.0, 0, REWARD.0], PRICE));
+}
+
+#[test]
+fn a_generous_fuel_limit_does_not_make_a_job_wait_for_a_silent_seat() {
+    let mut world = World::new();
+    world.tell(["mallory"], Conduct::Silent);
+    let spec =
+        world.priced(JobSpec { fuel_limit: world.state.params().job_fuel_max, ..world.spec("m") });
+    let jobs = world.submit_many("client-0", &spec, 12);
+    assert!(world.state.pending_seats(&world.validator("mallory")).count() > 2);
+    // One block for the attested fuel, six of slack, and one for the seat that is then called.
+    assert_eq!(world.step_until(|world| jobs.iter().all(|job| world.phase(*job).is_decided())), 8);
+}
+
+#[test]
+fn a_late_seat_may_still_attest_and_the_price_stays() {
+    let mut world = World::new();
+    world.tell(["bob"], Conduct::Silent);
+    let job = world.submit_to(&["alice", "bob"]);
+    world.step_until(|world| world.holders(job).len() == 3);
+    world.conduct.clear();
+    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!((pay(&world, job), world.head(job).cost().0), (vec![REWARD.0, REWARD.0, 0], PRICE));
+}
+
+#[test]
+fn a_copied_attestation_is_unpaid_and_a_miss() {
+    for conduct in [Conduct::CopyAnswer, Conduct::CopySeal] {
+        let mut world = World::new();
+        world.tell(["mallory"], conduct);
+        let job = world.submit_to(&["alice", "mallory"]);
+        assert_eq!(world.run(job), Phase::Settled);
+        assert_eq!((pay(&world, job), world.head(job).cost().0), (vec![REWARD.0, 0], PRICE / 2));
+        assert_eq!(world.row("mallory").misses, 1);
+    }
+}
+
+#[test]
+fn without_a_trace_the_price_is_refunded_and_the_result_stands() {
+    let mut world = World::new();
+    world.tell(world.names.clone(), Conduct::Withhold);
+    let job = world.submit(world.spec("m"));
+    world.step();
+    assert_eq!(world.step_until(|world| world.phase(job).is_end()), 30);
+    let head = world.head(job);
+    assert_eq!(
+        (head.phase, head.answer, head.cost()),
+        (Phase::Settled, Some(answer(job, 0)), Amount::ZERO)
     );
 }
 
 #[test]
-fn a_quorum_of_declines_fails_the_job_and_is_no_miss() {
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    world.tell(&names[..2], Conduct::Decline);
-    assert_eq!(world.run(job), Phase::Failed(FailCode::Declined));
-    assert_eq!(price_split(&world, job), [0, 20_000, PRICE - 20_000]);
-    assert_eq!((world.row(&names[0]).misses, world.row(&names[1]).misses), (0, 0));
-}
-
-#[test]
-fn a_quorum_without_input_burns_the_base_and_pays_nobody() {
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    world.tell([&names[0], &names[2]], Conduct::Unavailable);
-    assert_eq!(world.run(job), Phase::Failed(FailCode::InputUnavailable));
-    assert_eq!(price_split(&world, job), [0, 20_000, PRICE - 20_000]);
-}
-
-/// Goal: the client pays the base for each seat that declines or lacks the input, however the job
-/// ends. Method: one such job expires, and another is escalated and ends without a majority.
-#[test]
-fn the_client_pays_for_seats_that_give_up() {
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    world.tell([&names[0]], Conduct::Decline);
-    world.tell([&names[1]], Conduct::Unavailable);
-    assert_eq!(world.run(job), Phase::Expired);
-    assert_eq!(price_split(&world, job), [10_000, 20_000, PRICE - 30_000]);
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    let voter = world.unseated(&names);
-    world.tell([&names[0]], Conduct::Bad(7));
-    world.tell([&names[1]], Conduct::Bad(8));
-    world.tell([&names[2], &voter], Conduct::Decline);
-    assert_eq!(world.run(job), Phase::Ambiguous);
-    assert_eq!(price_split(&world, job), [20_000, 20_000, PRICE - 40_000]);
-}
-
-#[test]
-fn one_decline_is_unpaid_and_the_rest_settle() {
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    world.tell([&names[1]], Conduct::Decline);
-    assert_eq!(world.run(job), Phase::Settled);
-    assert_eq!(world.head(job).amounts.paid, Amount(2 * SEAT_REWARD));
-    assert_eq!(world.row(&names[1]).misses, 0, "only silence is a miss");
-}
-
-#[test]
-fn withheld_reveals_end_without_quorum() {
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    world.tell(&names[..2], Conduct::Withhold);
-    assert_eq!(world.run(job), Phase::Failed(FailCode::NoQuorum));
-    assert_eq!(price_split(&world, job), [10_000, 0, PRICE - 10_000]);
-    assert_eq!(world.row(&names[0]).misses, 1);
-    assert_eq!(world.row(&names[2]).misses, 0);
-}
-
-/// Three of four validators reveal different wrong results, so no result reaches two thirds.
-#[test]
-fn no_majority_is_ambiguous_and_slashes_nobody() {
-    let mut world = World::new();
-    let (job, names) = world.draw("m");
-    for (code, name) in (50..).zip(&names) {
-        world.tell([name], Conduct::Bad(code));
-    }
-    assert_eq!(world.run(job), Phase::Ambiguous);
-    // The three committee seats and the escalation voter each get the base.
-    assert_eq!(price_split(&world, job), [40_000, 0, PRICE - 40_000]);
-    for name in &names {
-        assert_eq!(world.row(name).bonded, Amount::pal(1_000));
-        assert_eq!(world.row(name).jail, None);
-    }
-}
-
-/// If all validators outvote (refute) two of three seats, the ledger suspects an engine fault and
-/// refuses jobs for the cohort (that model and engine). Each incident doubles the freeze.
-#[test]
-fn a_refuted_majority_freezes_the_cohort_and_slashes_nobody() {
-    // Twelve validators: refuted ones get no seat, and the rest must still hold two thirds.
-    let mut world = World::of_equals(12);
-    let mut times = 0;
-    for freeze in [1_000_u64, 2_000, 4_000] {
-        let (job, names) = world.draw("m");
-        world.conduct.clear();
-        world.tell(&names[..2], Conduct::Bad(7));
-        assert_eq!(world.run(job), Phase::Failed(FailCode::CohortFrozen));
-        times += 1;
-        let spec = world.spec("m");
-        let cohort = (spec.model_root(), spec.engine);
-        let cohort = world.state.cohorts.get(&cohort).unwrap().clone();
-        assert_eq!(cohort.times, times);
-        for name in &names[..2] {
-            assert_eq!(world.row(name).bonded, Amount::pal(1_000));
-            assert!(cohort.refuted.contains(&world.validator(name)));
-        }
-        let until = world.height().plus(freeze);
-        assert_eq!(cohort.frozen_until, until);
-        let (_, again) = world.job_of("client-0", world.spec("m"));
-        assert_eq!(world.refused(again), TxError::CohortFrozen { until });
-        let other = world.submit(world.spec("another model"));
-        world.conduct.clear();
-        assert_eq!(world.run(other), Phase::Settled, "others are not frozen");
-        if freeze < 4_000 {
-            world.blocks(freeze);
-            let (job, _) = world.draw("m");
-            let mut seats = world.head(job).seats.iter();
-            assert!(seats.all(|seat| !cohort.refuted.contains(&seat.validator)));
-            world.run(job);
-        }
+fn a_job_without_a_result_costs_only_if_it_is_to_blame() {
+    let timeout = Conduct::Decline(DeclineReason::HostTimeout);
+    let (honest, silent, wrong) = (Conduct::Honest, Conduct::Silent, Conduct::Wrong(1));
+    for (conducts, phase, cost) in [
+        ([FILE_MISSING; 4], Phase::Failed(FailCode::FileMissing), WORK_PRICE),
+        ([FILE_MISSING, timeout, BUSY, silent], Phase::Failed(FailCode::TimeExceeded), WORK_PRICE),
+        ([FILE_MISSING, BUSY, BUSY, honest], Phase::Failed(FailCode::NotAttested), 0),
+        ([silent; 4], Phase::Failed(FailCode::NotAttested), 0),
+        // The client gives its input to an accomplice only.
+        (
+            [wrong, FILE_MISSING, FILE_MISSING, FILE_MISSING],
+            Phase::Failed(FailCode::FileMissing),
+            WORK_PRICE,
+        ),
+        ([wrong, Conduct::Wrong(2), FILE_MISSING, FILE_MISSING], Phase::Ambiguous, WORK_PRICE),
+        ([wrong, honest, honest, silent], Phase::Ambiguous, 0),
+    ] {
+        let mut world = World::new();
+        world.conduct = world.names.iter().cloned().zip(conducts).collect();
+        let job = world.submit_to(&["alice", "bob"]);
+        assert_eq!(world.run(job), phase, "{conducts:?}");
+        let head = world.head(job);
+        assert_eq!(
+            (head.cost().0, head.amounts.burned.0, head.seats.len()),
+            (cost, cost, 4),
+            "{conducts:?}"
+        );
+        assert!(world.state.held_slashes.is_empty());
     }
 }
 
 #[test]
-fn a_job_without_enough_candidates_expires_with_a_full_refund() {
-    let mut world = World::of_equals(2);
-    let mut spec = spec_for_three(&world);
-    spec.expiry = Height(25);
-    let before = world.balance("client-0");
-    let job = world.submit(spec);
-    let fee = before.0 - PRICE - world.balance("client-0").0;
-    assert_eq!(world.phase(job), Phase::Queued);
-    assert_eq!(world.run(job), Phase::Expired);
-    assert_eq!(world.height(), Height(25));
-    assert_eq!(world.balance("client-0").0, before.0 - fee);
-}
-
-#[test]
-fn a_queued_job_is_drawn_once_there_are_enough_candidates() {
-    let mut world = World::of_equals(2);
-    world.names.push("late".to_owned());
-    let job = world.submit(spec_for_three(&world));
-    let tx = crate::staking::registration(&world, "late", "rich", 200);
-    world.block(&[tx]);
-    world.blocks(5);
-    world.block(&[crate::staking::activate(&world, "late")]);
-    assert_eq!(world.run(job), Phase::Settled);
-}
-
-#[test]
-fn only_the_client_cancels_and_only_while_queued() {
+fn a_queued_job_starts_when_a_validator_returns_or_is_refunded() {
     let mut world = World::new();
-    let before = world.balance("client-0");
+    drain_three(&mut world);
+    let expiring = world.submit(JobSpec { expiry: world.height().plus(5), ..world.spec("m") });
+    let [cancelled, waiting] = [(); 2].map(|()| world.submit(world.spec("m")));
+    let cancel =
+        |world: &World, name| world.wallet(name, TxBody::CancelJob(CancelJob { job: cancelled }));
+    assert_eq!(world.refused(cancel(&world, "client-1")), TxError::NotClient);
+    world.block(&[cancel(&world, "client-0")]);
+    for (job, phase) in [(expiring, Phase::Expired), (cancelled, Phase::Cancelled)] {
+        assert_eq!((world.phase(job), world.head(job).cost()), (phase, Amount::ZERO));
+    }
+    world.block(&[world.report("bob", Some(HostStatus::Available), Vec::new())]);
+    assert_eq!(world.run(waiting), Phase::Settled);
+}
+
+#[test]
+fn records_leave_the_state() {
+    let mut world = World::with_params(Params { job_record_blocks: 40, ..Params::local() });
     let job = world.submit(world.spec("m"));
-    let by_other_client = world.wallet("client-1", TxBody::CancelJob(CancelJob { job }));
-    assert_eq!(world.refused(by_other_client), TxError::NotClient);
-    let unknown = world.wallet("client-0", TxBody::CancelJob(CancelJob { job: JobId::ZERO }));
-    assert_eq!(world.refused(unknown), TxError::UnknownJob { job: JobId::ZERO });
-    let job = world.submit(world.spec("m"));
-    let cancel = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
-    world.block(&[cancel]);
-    assert_eq!(world.phase(job), Phase::Cancelled);
-    // The candidate list was already frozen, so the base is burned for each seat.
-    assert_eq!(price_split(&world, job), [0, 30_000, PRICE - 30_000]);
-    let again = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
-    assert_eq!(world.refused(again), TxError::NotQueued);
-    assert!(world.balance("client-0") < before, "transaction fees are not refunded");
+    world.step();
+    assert_eq!(world.step_until(|world| !world.state.jobs.contains(&job)), 40);
+    assert!(world.state.requests.is_empty());
 }
 
 #[test]
@@ -296,29 +352,16 @@ fn sponsors_lock_and_get_the_rest_back() {
 }
 
 #[test]
-fn the_clients_validator_gets_no_seat() {
-    let mut world = World::new();
-    let (job, tx) = world.job_of("alice/operator", world.spec("m"));
-    world.block(&[tx]);
-    world.blocks(2);
-    let committee = world.committee(job);
-    assert_eq!(committee.len(), 3);
-    assert!(!committee.contains(&"alice".to_owned()));
-}
-
-#[test]
 fn every_field_of_the_spec_is_checked_at_submission() {
     let mut world = World::new();
     type Change = fn(&mut JobSpec);
-    let rows: [(&str, Change); 18] = [
+    let rows: [(&str, Change); 16] = [
         ("job.unknown_engine", |s| s.engine = 1),
-        ("job.bad_k", |s| s.k = 2),
-        ("job.bad_k", |s| s.k = 65),
         ("job.fuel_limit", |s| s.fuel_limit = Fuel(0)),
         ("job.fuel_limit", |s| s.fuel_limit = Fuel(10_000_000_001)),
-        ("job.price_too_low", |s| s.max_price = Amount(PRICE - 1)),
-        ("job.bad_expiry", |s| s.expiry = Height(3)),
-        ("job.bad_expiry", |s| s.expiry = Height(1_100)),
+        ("job.price_too_low", |s| s.max_price.0 -= 1),
+        ("job.bad_expiry", |s| s.expiry = Height(0)),
+        ("job.bad_expiry", |s| s.expiry = Height(10_100)),
         ("job.bad_params", |s| s.params.out_bytes = 0),
         ("job.bad_params", |s| s.params.out_bytes = (16 << 20) + 1),
         ("job.bad_params", |s| s.model.file_bytes = (512 << 20) + 1),
@@ -339,130 +382,4 @@ fn every_field_of_the_spec_is_checked_at_submission() {
     let mut probe = world.spec("m");
     probe.engine = protocol::engine::ENGINE_PROBE;
     world.submit(probe);
-}
-
-#[test]
-fn a_client_has_a_hundred_live_jobs_at_most() {
-    let mut world = World::new();
-    let txs: Vec<_> =
-        (0..100).map(|n| world.submission("client-0", n, world.spec("m")).1).collect();
-    world.block(&txs);
-    let (_, more) = world.job_of("client-0", world.spec("m"));
-    assert_eq!(world.refused(more), TxError::TooManyJobs { live: 100 });
-}
-
-/// Of 257 jobs, one has its candidate list frozen, and its committee drawn, a block later.
-#[test]
-fn one_block_performs_256_transitions() {
-    let mut params = high_capacity_params();
-    (params.seat_bond_min, params.seat_bond_multiple) = (Amount(1), 0);
-    let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000)];
-    let mut world = World::with(params, &stakes);
-    let clients = ["client-0", "client-1", "rich"];
-    let (jobs, txs): (Vec<_>, Vec<_>) = (0..257_u64)
-        .map(|n| {
-            let client = clients[usize::try_from(n % 3).unwrap()];
-            world.submission(client, n / 3, world.spec(&format!("m{n}")))
-        })
-        .unzip();
-    let count = |world: &World, phase: Phase| {
-        let matching = jobs.iter().filter(|job| world.phase(**job) == phase);
-        matching.count()
-    };
-    world.block(&txs);
-    assert_eq!(count(&world, Phase::Frozen), 256);
-    world.block(&[]);
-    assert_eq!(count(&world, Phase::Frozen), 257);
-    world.block(&[]);
-    assert_eq!(count(&world, Phase::Commit(Level::Committee)), 256);
-    world.block(&[]);
-    assert_eq!(count(&world, Phase::Commit(Level::Committee)), 257);
-    assert_eq!(world.state.live_jobs().len(), 257);
-}
-
-#[test]
-fn expired_job_records_leave_no_rows() {
-    let mut params = Params::local();
-    params.job_record_blocks = 5;
-    let mut world = World::with(params, &[("a", 1_000), ("b", 1_000), ("c", 1_000)]);
-    let job = world.submit(world.spec("m"));
-    world.run(job);
-    world.blocks(4);
-    assert!(world.state.jobs.contains(&job));
-    world.blocks(1);
-    assert!(!world.state.jobs.contains(&job) && !world.state.requests.contains(&job));
-    assert!(world.state.seats.is_empty());
-}
-
-#[test]
-fn quorums_are_two_thirds_rounded_up() {
-    assert_eq!([3, 4, 5, 6, 7].map(quorum), [2, 3, 4, 4, 5]);
-}
-
-#[test]
-fn escalations_emit_their_events_in_order() {
-    let mut world = World::new();
-    let job = world.run_with_seat("mallory", Conduct::Bad(9));
-    let names = world.names_of_events(job);
-    let at = |name| names.iter().position(|n| *n == name).unwrap();
-    assert!(at("Escalated") < at("Resolved") && at("Slashed") < at("Resolved"));
-    let escalated = world.events.iter().find_map(|event| match event {
-        Event::Escalated { job: escalated_job, first_seat, voters, .. }
-            if *escalated_job == job =>
-        {
-            Some((*first_seat, voters.len()))
-        }
-        _ => None,
-    });
-    assert_eq!(escalated, Some((3, 1)));
-}
-
-/// A result needs more than two thirds of the stake, so two of three equal stakes do not decide.
-/// All validators are in the committee, so the escalation ends at once without a second window.
-#[test]
-fn exactly_two_thirds_decide_nothing() {
-    let mut world = World::of_equals(3);
-    world.tell(["a"], Conduct::Bad(9));
-    let job = world.submit(world.spec("m"));
-    assert_eq!(world.run(job), Phase::Ambiguous);
-    let last_reveal_height = world.height();
-    assert_eq!(world.head(job).deadline, last_reveal_height);
-    assert!(!world.names_of_events(job).contains(&"Slashed"));
-    let events = world.names_of_events(job);
-    assert_eq!(events.iter().filter(|n| **n == "CommitWindow").count(), 1);
-    assert_eq!(world.row("a").bonded, Amount::pal(1_000));
-}
-
-/// Two wrong seats of four are not a majority, so both are slashed and the model is not frozen.
-#[test]
-fn half_a_committee_refuted_is_slashed() {
-    let mut world = World::of_equals(8);
-    let mut spec = world.spec("m");
-    spec.k = 4;
-    spec.max_price = world.state.params().price_min(4, spec.fuel_limit);
-    let job = world.submit(spec);
-    world.blocks(2);
-    let names = world.committee(job);
-    world.tell(&names[..2], Conduct::Bad(7));
-    assert_eq!(world.run(job), Phase::Resolved);
-    assert_eq!(world.row(&names[0]).bonded, Amount::pal(950));
-    assert_eq!(world.row(&names[1]).bonded, Amount::pal(950));
-    assert!(world.state.cohorts.is_empty());
-}
-
-#[test]
-fn validators_of_client_and_sponsor_get_no_seat() {
-    let mut world = World::of_equals(5);
-    let (client, payer) = ("a/operator", "b/operator");
-    let spec = world.spec("m");
-    let nonce = world.state.account(&address(client)).nonce;
-    let job = spec.job_id(&world.chain(), &address(client), nonce);
-    let signature = key(payer).sign(&sponsor_digest(&job));
-    let sponsor = Some(Sponsor { key: key(payer).public(), signature });
-    let tx = world.wallet(client, TxBody::SubmitJob(SubmitJob { spec, sponsor }));
-    world.block(&[tx]);
-    world.blocks(2);
-    let mut names = world.committee(job);
-    names.sort();
-    assert_eq!(names, ["c", "d", "e"]);
 }

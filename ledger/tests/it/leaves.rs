@@ -4,17 +4,20 @@
 use ledger::{LoadError, State};
 use std::collections::BTreeMap;
 
-use crate::world::{Conduct, World};
+use crate::seats::Conduct;
+use crate::world::World;
 
-/// A chain with four ended jobs, one live job and a validator that reveals wrong results.
+/// A chain with four ended jobs, one live job and a validator with a held slash.
 fn busy_world() -> World {
     let mut world = World::new();
-    world.tell(["mallory"], Conduct::Bad(9));
-    for round in 0..4 {
-        let job = world.submit(world.spec(&format!("model {round}")));
+    for name in ["alice", "bob", "carol", "mallory"] {
+        if name == "mallory" {
+            world.tell([name], Conduct::Wrong(9));
+        }
+        let job = world.submit_to(&[name]);
         world.run(job);
     }
-    world.submit(world.spec("still queued"));
+    world.submit(world.spec("still running"));
     world
 }
 
@@ -31,11 +34,10 @@ fn a_state_loaded_from_leaves_has_the_same_root_now_and_later() {
     assert_eq!(State::from_leaves(&world.genesis, backwards).unwrap().root(), world.state.root());
     let mut other = World { state: loaded, ..busy_world() };
     for _ in 0..60 {
-        let live = world.state.live_jobs();
-        assert_eq!(live, other.state.live_jobs());
-        let messages: Vec<_> = live.iter().flat_map(|job| world.seat_messages(*job)).collect();
-        world.block(&messages);
-        other.block(&messages);
+        assert!(world.state.live_jobs().eq(other.state.live_jobs()));
+        let messages = world.reports();
+        world.select_block(&messages);
+        other.select_block(&messages);
         assert_eq!(world.state.root(), other.state.root());
     }
 }
@@ -60,8 +62,7 @@ fn changes_of_each_block_replay_to_the_same_leaves() {
     };
     apply_changes(&world);
     while !world.phase(job).is_end() {
-        let messages = world.seat_messages(job);
-        world.block(&messages);
+        world.step();
         apply_changes(&world);
     }
 }
@@ -75,7 +76,7 @@ fn invalid_leaves_are_refused() {
     };
     assert_eq!(load((vec![9, 0], vec![])), LoadError::UnknownLeaf(vec![9, 0]));
     assert_eq!(load((vec![1, 0], vec![])), LoadError::Malformed(vec![1, 0]));
-    assert_eq!(load((vec![1, 0], vec![0; 40_000])), LoadError::TooLong { len: 40_000 });
+    assert_eq!(load((vec![1, 0], vec![0; 70_000])), LoadError::TooLong { len: 70_000 });
     let no_leaves: [(Vec<u8>, Vec<u8>); 0] = [];
     assert_eq!(State::from_leaves(&world.genesis, no_leaves).unwrap_err(), LoadError::Incomplete);
 }
@@ -90,7 +91,7 @@ fn job_records_verify_against_the_state_root() {
     let verify =
         |job, record: &[u8]| ledger::receipt::verify_job_record(&root, job, record, &proven.proof);
     let head = verify(&job, &proven.record).unwrap();
-    assert_eq!(head.seats.len(), 3);
+    assert_eq!(head.seats.len(), 2);
     for index in 0..proven.record.len() {
         let mut forged = proven.record.clone();
         forged[index] ^= 1;

@@ -1,21 +1,19 @@
 //! Integration tests of the ledger: they apply blocks and check the resulting states, events and
-//! errors. `world`, `founders` and `committee` contain the shared helpers; every other module tests
+//! errors. `world`, `founders` and `seats` contain the shared helpers; every other module tests
 //! one domain or fault.
 
-mod absence;
 mod account;
 mod activation;
 mod admission;
+mod availability;
 mod beacon;
 mod block;
 mod capacity;
-mod committee;
-mod draws;
 mod evidence;
-mod expiries;
 mod founders;
 mod fuzz;
 mod growth;
+mod hostile;
 mod jobs;
 mod leaves;
 mod legal;

@@ -74,6 +74,7 @@ fn documented_state() -> State {
         chain_id: ChainId::of_genesis(b"palisade-local"),
         chain_name: "palisade-local".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
+        conformance: protocol::digest::Digest::ZERO,
         params: Params::local(),
         accounts: vec![GenesisAccount {
             address: public(1).address(),

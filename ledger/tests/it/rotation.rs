@@ -14,7 +14,7 @@ use protocol::events::Event;
 use protocol::keys::PublicKey;
 use protocol::params::Params;
 use protocol::signed::Verified;
-use protocol::tx::{KeyKind, Registrant, RotateKey, Tx, TxBody};
+use protocol::tx::{Registrant, RotateKey, Tx, TxBody};
 use protocol::units::{Amount, Height};
 use protocol::vrf::{VrfPublicKey, VrfSecretKey};
 
@@ -282,39 +282,20 @@ fn exactly_one_vrf_key_is_valid_at_each_height() {
     }
 }
 
-/// Goal: a seat (a validator's place in a job's committee) survives a rotation. Method: the keys
-/// change between the commits and the reveals of a job. The reveals must still be signed with the
-/// old keys.
+/// The keys change between a job's attestations and its trace.
 #[test]
-fn seats_are_served_with_the_key_that_they_were_assigned_to() {
+fn seats_survive_a_rotation() {
     let mut world = World::new();
-    let txs: Vec<_> =
-        ["alice", "bob", "carol", "mallory"].map(|name| rotation(&world, name, ALL)).into();
-    world.block(&txs);
-    world.blocks(DELAY - 5);
-    let job = world.submit(world.spec("m"));
-    world.blocks(2);
-    let commits = world.seat_messages(job);
-    assert_eq!(commits.len(), 3, "the committee is drawn");
-    world.block(&commits);
-    let reveals = world.seat_messages(job);
-    let holder = world.head(job).seats[0];
-    let name = world.name_of(&holder.validator);
-    assert_eq!(holder.session_pk, key(&format!("{name}/session")).public());
-    assert_ne!(world.row(&name).session_pk, holder.session_pk);
-    assert!(!world.state.is_retired_key(&holder.session_pk));
-    let new = format!("{name}/session 1");
-    let other = world.draft(&new, KeyKind::Session, 0, reveals[0].message().body.clone());
-    let other = world.sign(&new, other);
-    assert_eq!(world.refused(other), TxError::OtherSeatKey);
-    assert_eq!(world.run(job).name(), "settled");
-    assert!(world.state.is_retired_key(&holder.session_pk));
-    let next = world.submit(world.spec("next"));
-    assert_eq!(world.run(next).name(), "settled");
-    for seat in &world.head(next).seats {
-        let session = format!("{}/session 1", world.name_of(&seat.validator));
-        assert_eq!(seat.session_pk, key(&session).public());
+    world.block(&["alice", "bob"].map(|name| rotation(&world, name, ALL)));
+    let old_key = world.row("alice").session_pk;
+    let job = world.submit_to(&["alice", "bob"]);
+    world.step();
+    while world.row("alice").session_pk == old_key {
+        world.block(&[]);
     }
+    assert!(world.state.is_retired_key(&old_key));
+    world.step();
+    assert_eq!(world.seat(job, "alice").paid, crate::seats::REWARD);
 }
 
 /// The last validator set stays in force after all validators have unbonded. Goal: its keys still

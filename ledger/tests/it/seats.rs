@@ -1,301 +1,260 @@
-//! Transactions of committee seats: which are allowed, from whom, and when.
-//!
-//! A seat is a validator's place in a job's committee. Its holder commits to a result, and reveals
-//! it after the commit window has closed. If the results differ, the job is escalated: the
-//! validators without a seat get *whole-set* seats and run it too.
+//! Helpers of `World` for jobs: they submit jobs, and send the reports of validators according to their
+//! [`Conduct`]. No model runs: an answer is a number, of which 0 is the true one.
 
-use ledger::TxError;
-use ledger::jobs::Phase;
+use ledger::jobs::{JobHead, Phase, Seat, SeatState};
+use protocol::attestation::{Answer, Trace};
 use protocol::digest::{Digest, JobId, sha256};
-use protocol::events::Level;
-use protocol::job::{DeclineReason, Outcome, SeatRef};
-use protocol::result::{Dtype, OutputTensor, encode_blob, result_root};
-use protocol::tx::{CommitResult, Decline, InputUnavailable, RevealResult, RevealedOutput, TxBody};
-use protocol::units::Fuel;
+use protocol::engine::ENGINE_ONNX;
+use protocol::events::{Availability, Event};
+use protocol::job::{DeclineReason, JobParams, JobSpec, Outcome};
+use protocol::limits::REPORT_ENTRIES_MAX;
+use protocol::manifest::ManifestRef;
+use protocol::signed::Verified;
+use protocol::tx::{HostStatus, Report, ReportEntry, Statement, SubmitJob, Tx, TxBody};
+use protocol::units::{Amount, Fuel};
 
-use crate::world::{Conduct, World};
+use crate::world::{World, address};
 
-/// A chain with one job, whose committee has three seats.
-struct Setup {
-    world: World,
-    job: JobId,
-    /// The holders of seats 0 to 2, then the validator without a seat.
-    names: Vec<String>,
+/// How a validator behaves when it holds a seat.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Conduct {
+    Honest,
+    /// Attests this answer.
+    Wrong(u8),
+    /// Sends nothing.
+    Silent,
+    /// Attests the true answer, but does not reveal the trace.
+    Withhold,
+    Decline(DeclineReason),
+    /// Waits for an attestation, and repeats its answer with an invented seal.
+    CopyAnswer,
+    /// Waits for an attestation, and repeats it with its seal.
+    CopySeal,
 }
 
-impl Setup {
-    /// A job whose committee has been drawn.
-    fn new() -> Self {
-        let mut world = World::new();
-        let (job, mut names) = world.draw("m");
-        names.push(world.unseated(&names));
-        Self { world, job, names }
-    }
+/// The fuel limit of [`World::spec`], with which a job is not short.
+pub(crate) const JOB_FUEL: Fuel = Fuel(500_000_000);
+/// The reward of a seat: the base, a million units of fuel, and less than a KiB.
+pub(crate) const REWARD: Amount = Amount(10_011);
 
-    fn seat_ref(&self, seat: u16) -> SeatRef {
-        SeatRef { job: self.job, attempt: 0, seat }
-    }
+pub(crate) fn trace(job: JobId, number: u8) -> Trace {
+    Trace(sha256(&[job.as_ref(), &[number]].concat()))
+}
 
-    fn reveal(&self, seat: u16) -> RevealResult {
-        let holder = self.world.validator(&self.names[usize::from(seat)]);
-        self.world.reveal_body(self.seat_ref(seat), holder, Conduct::Honest)
-    }
-
-    fn commit(&self, seat: u16) -> TxBody {
-        self.commit_for(seat, &self.reveal(seat))
-    }
-
-    fn commit_for(&self, seat: u16, reveal: &RevealResult) -> TxBody {
-        let holder = self.world.validator(&self.names[usize::from(seat)]);
-        let commit = self.world.commit_to(holder, reveal);
-        TxBody::CommitResult(CommitResult { seat: self.seat_ref(seat), commit })
-    }
-
-    /// Applies a block with a transaction of validator `names[seat]`, which must succeed.
-    fn send(&mut self, seat: u16, body: TxBody) {
-        let tx = self.world.session(&self.names[usize::from(seat)].clone(), body);
-        self.world.block(&[tx]);
-    }
-
-    /// Returns the error for a transaction of validator `names[seat]`.
-    fn refused(&mut self, seat: u16, body: TxBody) -> TxError {
-        let tx = self.world.session(&self.names[usize::from(seat)].clone(), body);
-        self.world.refused(tx)
-    }
-
-    /// A job in its reveal window, whose three seats have committed to the results of `reveals`.
-    fn committed(reveals: impl Fn(&Self, u16) -> RevealResult) -> Self {
-        let mut setup = Self::new();
-        for seat in 0..3 {
-            let body = setup.commit_for(seat, &reveals(&setup, seat));
-            setup.send(seat, body);
-        }
-        assert_eq!(setup.world.phase(setup.job), Phase::Reveal(Level::Committee));
-        setup
+pub(crate) fn answer(job: JobId, number: u8) -> Answer {
+    Answer {
+        outcome: Outcome::Ok,
+        result_root: sha256(&[number]),
+        output_bytes: 100,
+        fuel: Fuel(1_000_000),
+        trace_hash: trace(job, number).hash(),
     }
 }
 
-#[test]
-fn only_the_holder_of_a_seat_may_commit_and_only_once() {
-    let mut setup = Setup::new();
-    let foreign = setup.commit(0);
-    assert_eq!(setup.refused(1, foreign.clone()), TxError::NotSeatHolder);
-    assert_eq!(setup.refused(3, foreign), TxError::NotSeatHolder);
-    let mut seat_ref = setup.seat_ref(9);
-    let commit = |seat| TxBody::CommitResult(CommitResult { seat, commit: Digest::ZERO });
-    assert_eq!(setup.refused(0, commit(seat_ref)), TxError::UnknownSeat);
-    seat_ref = SeatRef { attempt: 1, ..setup.seat_ref(0) };
-    assert_eq!(setup.refused(0, commit(seat_ref)), TxError::UnknownSeat);
-    seat_ref.job = JobId::ZERO;
-    assert_eq!(setup.refused(0, commit(seat_ref)), TxError::UnknownJob { job: JobId::ZERO });
-    let body = setup.commit(0);
-    setup.send(0, body.clone());
-    assert_eq!(setup.refused(0, body), TxError::SeatNotOpen);
-    let seat_ref = setup.seat_ref(0);
-    let decline =
-        TxBody::Decline(Decline { seat: seat_ref, reason: DeclineReason::UnsupportedCpu });
-    assert_eq!(setup.refused(0, decline), TxError::SeatNotOpen);
-    let seat_ref = setup.seat_ref(1);
-    setup.send(1, TxBody::InputUnavailable(InputUnavailable { seat: seat_ref }));
-    let body = setup.commit(1);
-    assert_eq!(setup.refused(1, body), TxError::SeatNotOpen);
-}
-
-#[test]
-fn seats_cannot_commit_before_the_draw_or_after_the_end() {
-    let mut world = World::new();
-    let job = world.submit(world.spec("m"));
-    let seat = SeatRef { job, attempt: 0, seat: 0 };
-    let tx = world.session("alice", TxBody::InputUnavailable(InputUnavailable { seat }));
-    assert_eq!(world.refused(tx), TxError::UnknownSeat);
-    world.run(job);
-    let holder = world.head(job).seats[0].validator;
-    let name = world.name_of(&holder);
-    let tx = world.session(&name, TxBody::InputUnavailable(InputUnavailable { seat }));
-    assert_eq!(world.refused(tx), TxError::WrongPhase { phase: "settled" });
-}
-
-#[test]
-fn reveals_are_refused_until_all_seats_have_committed() {
-    let mut setup = Setup::new();
-    for seat in 0..2 {
-        let body = setup.commit(seat);
-        setup.send(seat, body);
-    }
-    let early = TxBody::RevealResult(setup.reveal(0));
-    assert_eq!(setup.refused(0, early.clone()), TxError::WrongPhase { phase: "commit" });
-    // The commit window closes at the end of a block, so a reveal cannot follow the last commit in
-    // the same block.
-    let last = setup.world.session(&setup.names[2].clone(), setup.commit(2));
-    let reveal = setup.world.session(&setup.names[0].clone(), early.clone());
-    assert!(setup.world.try_block(&[last.clone(), reveal]).is_err());
-    setup.world.block(&[last]);
-    setup.send(0, early.clone());
-    assert_eq!(setup.refused(0, early), TxError::AlreadyRevealed);
-    let late = setup.commit(1);
-    assert_eq!(setup.refused(1, late), TxError::WrongPhase { phase: "reveal" });
-}
-
-#[test]
-fn a_reveal_must_match_the_commit_of_its_own_seat() {
-    let mut setup = Setup::committed(Setup::reveal);
-    type Change = fn(&mut RevealResult);
-    let changes: [Change; 4] = [
-        |r| r.salt = sha256(b"other"),
-        |r| r.fuel = Fuel(1),
-        |r| r.outcome = Outcome::ModelTrap,
-        |r| r.result_root = Digest::ZERO,
-    ];
-    for change in changes {
-        let mut reveal = setup.reveal(0);
-        change(&mut reveal);
-        let error = setup.refused(0, TxBody::RevealResult(reveal));
-        assert!(matches!(error, TxError::CommitMismatch { .. }), "{error:?}");
-    }
-    // The seat can still send the correct reveal after wrong ones.
-    let right = TxBody::RevealResult(setup.reveal(0));
-    setup.send(0, right);
-    // A seat cannot reveal a commit that it has copied, because the hash covers the validator.
-    let mut copied = Setup::new();
-    let TxBody::CommitResult(original) = copied.commit(0) else { unreachable!() };
-    let copy = CommitResult { seat: copied.seat_ref(1), commit: original.commit };
-    for (seat, body) in
-        [(0, copied.commit(0)), (1, TxBody::CommitResult(copy)), (2, copied.commit(2))]
-    {
-        copied.send(seat, body);
-    }
-    let reveal = RevealResult { seat: copied.seat_ref(1), ..copied.reveal(0) };
-    let error = copied.refused(1, TxBody::RevealResult(reveal));
-    assert!(matches!(error, TxError::CommitMismatch { .. }));
-}
-
-/// The encoded output and the result root of a tensor with `len` elements.
-fn tensor_output(len: usize) -> (Vec<u8>, Digest) {
-    let tensors = [OutputTensor {
-        name: "probs".to_owned(),
-        dtype: Dtype::U8,
-        dims: vec![u64::try_from(len).unwrap()],
-        elements: vec![7; len],
-    }];
-    (encode_blob(&tensors).unwrap(), result_root(&tensors).unwrap())
-}
-
-fn ok_reveal(setup: &Setup, seat: u16, root: Digest, output: RevealedOutput) -> RevealResult {
-    RevealResult { outcome: Outcome::Ok, result_root: root, output, ..setup.reveal(seat) }
-}
-
-#[test]
-fn inline_outputs_must_match_the_result_root() {
-    let (blob, root) = tensor_output(100);
-    let inline = RevealedOutput::Inline(blob.clone());
-    let mut setup = Setup::committed(|setup, seat| {
-        ok_reveal(setup, seat, root, RevealedOutput::Inline(vec![]))
-    });
-    let mut assert_bad_output = |output| {
-        let reveal = ok_reveal(&setup, 0, root, output);
-        let error = setup.refused(0, TxBody::RevealResult(reveal));
-        assert_eq!(error.code(), "seat.bad_output");
-    };
-    assert_bad_output(RevealedOutput::Inline(vec![]));
-    assert_bad_output(RevealedOutput::Inline(tensor_output(101).0));
-    assert_bad_output(RevealedOutput::Inline(tensor_output(4_096).0));
-    assert_bad_output(RevealedOutput::Code(0));
-    assert_bad_output(RevealedOutput::Blob { sha256: sha256(&blob), size: 4_096 });
-    assert_bad_output(RevealedOutput::Blob { sha256: sha256(&blob), size: (1 << 20) + 1 });
-    for seat in 0..3 {
-        let reveal = ok_reveal(&setup, seat, root, inline.clone());
-        setup.send(seat, TxBody::RevealResult(reveal));
-    }
-    assert_eq!(setup.world.phase(setup.job), Phase::Settled);
-    let head = setup.world.state.jobs.get(&setup.job).unwrap();
-    assert_eq!(head.answer.unwrap().result_root, root);
-}
-
-/// Goal: a seat cannot point clients to a blob that does not exist. Method: the seats commit to the
-/// correct root of a long output, and one of them then reveals a wrong hash or length with it.
-#[test]
-fn outputs_that_are_not_inline_must_match_the_result_root() {
-    let (blob, root) = tensor_output(5_000);
-    let size = u64::try_from(blob.len()).unwrap();
-    let reference = |sha256, size| RevealedOutput::Blob { sha256, size };
-    let right = || reference(sha256(&blob), size);
-    let mut setup = Setup::committed(|setup, seat| ok_reveal(setup, seat, root, right()));
-    for wrong_reference in [
-        reference(sha256(b"nowhere"), size),
-        reference(sha256(&blob), size + 1),
-        reference(sha256(&tensor_output(5_001).0), size + 1),
-    ] {
-        let reveal = ok_reveal(&setup, 0, root, wrong_reference);
-        let error = setup.refused(0, TxBody::RevealResult(reveal));
-        assert_eq!(error.code(), "seat.bad_output");
-    }
-    for seat in 0..3 {
-        let reveal = ok_reveal(&setup, seat, root, right());
-        setup.send(seat, TxBody::RevealResult(reveal));
-    }
-    assert_eq!(setup.world.phase(setup.job), Phase::Settled);
-}
-
-#[test]
-fn failures_must_reveal_their_code_and_work_digests_must_be_zero() {
-    let mut setup = Setup::committed(Setup::reveal);
-    let wrong_code = RevealResult { output: RevealedOutput::Code(2), ..setup.reveal(0) };
-    assert_eq!(setup.refused(0, TxBody::RevealResult(wrong_code)).code(), "seat.bad_output");
-    let with_blob = RevealResult { output: RevealedOutput::Inline(vec![]), ..setup.reveal(0) };
-    assert_eq!(setup.refused(0, TxBody::RevealResult(with_blob)).code(), "seat.bad_output");
-    let with_work_digest =
-        |setup: &Setup, seat| RevealResult { work_digest: sha256(b"w"), ..setup.reveal(seat) };
-    let mut setup = Setup::committed(with_work_digest);
-    let body = TxBody::RevealResult(with_work_digest(&setup, 0));
-    assert_eq!(setup.refused(0, body).code(), "seat.bad_output");
-}
-
-/// Seats 0 and 1 reveal 1,000 units of fuel (the measure of a run's work), and seat 2 reveals
-/// 1,001.
-#[test]
-fn results_that_differ_only_in_fuel_are_escalated() {
-    let with_fuel = |setup: &Setup, seat: u16| RevealResult {
-        fuel: Fuel(1_000 + u64::from(seat / 2)),
-        ..setup.reveal(seat)
-    };
-    let mut setup = Setup::committed(with_fuel);
-    for seat in 0..3 {
-        let body = TxBody::RevealResult(with_fuel(&setup, seat));
-        setup.send(seat, body);
-    }
-    assert_eq!(setup.world.phase(setup.job), Phase::Commit(Level::WholeSet));
-    // The committee's seats can no longer commit. Seat 3, the only whole-set seat, can.
-    let closed = setup.commit(0);
-    assert_eq!(setup.refused(0, closed), TxError::WrongPhase { phase: "whole_set_commit" });
-    let voter = setup.commit(3);
-    setup.send(3, voter);
-    assert_eq!(setup.world.phase(setup.job), Phase::Reveal(Level::WholeSet));
-}
-
-/// The validator stays in the frozen list of candidates, so it can still be drawn. The job settles
-/// without it, and the seat does not count as missed.
-#[test]
-fn a_validator_excluded_in_the_block_of_its_draw_gets_a_no_show_seat() {
-    let mut world = World::new();
-    let job = world.submit(world.spec("m"));
-    // The next block draws the committee and contains evidence of a double vote. Try each validator
-    // as the offender until one is drawn.
-    world.blocks(1);
-    for name in ["alice", "bob", "carol", "mallory"] {
-        let mut trial = world.fork();
-        let tx = crate::evidence::double_vote(&trial, name, trial.height());
-        trial.block(&[tx]);
-        let head = trial.head(job).clone();
-        let id = trial.validator(name);
-        assert_eq!(head.seats.len(), 3, "the committee still has three seats");
-        if head.seats.iter().any(|seat| seat.validator == id) {
-            let seats = trial.seats(job);
-            let (_, seat) = seats.iter().find(|(_, seat)| seat.validator == id).unwrap();
-            assert_eq!(seat.state, ledger::execution::SeatState::NoShow);
-            assert_eq!(trial.run(job), Phase::Settled);
-            assert_eq!(trial.row(name).misses, 0);
-            return;
+impl Conduct {
+    /// What the holder of a pending seat says now.
+    pub(crate) fn statement(self, job: JobId, head: &JobHead, seat: &Seat) -> Option<Statement> {
+        let attest = |number| Statement::Attest {
+            answer: answer(job, number),
+            seal: trace(job, number).seal(&seat.validator),
+        };
+        let first = head.seats.iter().find_map(|seat| match seat.state {
+            SeatState::Attested(attestation) => Some(attestation),
+            _ => None,
+        });
+        match (seat.state, self) {
+            (_, Self::Silent) => None,
+            (SeatState::Overdue, _) => Some(Statement::Decline(DeclineReason::Superseded)),
+            (SeatState::Open, Self::Honest | Self::Withhold) => Some(attest(0)),
+            (SeatState::Open, Self::Wrong(number)) => Some(attest(number)),
+            (SeatState::Open, Self::Decline(reason)) => Some(Statement::Decline(reason)),
+            (SeatState::Open, Self::CopyAnswer) => {
+                first.map(|other| Statement::Attest { answer: other.answer, seal: Digest::ZERO })
+            }
+            (SeatState::Open, Self::CopySeal) => {
+                first.map(|other| Statement::Attest { answer: other.answer, seal: other.seal })
+            }
+            (SeatState::Attested(own), Self::Honest) if head.answer == Some(own.answer) => {
+                Some(Statement::RevealTrace(trace(job, 0)))
+            }
+            _ => None,
         }
     }
-    panic!("no offender was drawn");
+}
+
+impl World {
+    /// A job for the model with this name, at the minimum price.
+    pub(crate) fn spec(&self, name: &str) -> JobSpec {
+        self.priced(JobSpec {
+            model: ManifestRef::new(1, sha256(name.as_bytes())),
+            engine: ENGINE_ONNX,
+            input: ManifestRef::new(1, sha256(b"input")),
+            input_proof: Digest::ZERO,
+            params: JobParams::of(self.state.params()),
+            fuel_limit: JOB_FUEL,
+            max_price: Amount::ZERO,
+            expiry: self.height().plus(200),
+        })
+    }
+
+    /// This job at its minimum price.
+    pub(crate) fn priced(&self, spec: JobSpec) -> JobSpec {
+        JobSpec { max_price: self.state.price_min(&spec), ..spec }
+    }
+
+    /// The id of a job and the transaction that submits it from an account with this nonce.
+    pub(crate) fn submission(
+        &self,
+        name: &str,
+        nonce: u64,
+        spec: JobSpec,
+    ) -> (JobId, Verified<Tx>) {
+        let job = spec.job_id(&self.chain(), &address(name), nonce);
+        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
+        (job, self.wallet_at(name, nonce, body))
+    }
+
+    /// Signs a job submission with the next nonce of the account `name`. Returns the job's id too.
+    pub(crate) fn job_of(&self, name: &str, spec: JobSpec) -> (JobId, Verified<Tx>) {
+        self.submission(name, self.state.account(&address(name)).nonce, spec)
+    }
+
+    /// Submits a job of client-0 and returns its id.
+    pub(crate) fn submit(&mut self, spec: JobSpec) -> JobId {
+        self.submit_many("client-0", &spec, 1)[0]
+    }
+
+    /// Submits this many equal jobs in one block.
+    pub(crate) fn submit_many(&mut self, name: &str, spec: &JobSpec, count: u64) -> Vec<JobId> {
+        let first = self.state.account(&address(name)).nonce;
+        let submissions =
+            (first..first + count).map(|nonce| self.submission(name, nonce, spec.clone()));
+        let (jobs, txs): (Vec<_>, Vec<_>) = submissions.unzip();
+        self.block(&txs);
+        jobs
+    }
+
+    /// Submits a job whose first call begins with these validators. Like any client, it finds one by
+    /// trying.
+    pub(crate) fn submit_to(&mut self, first: &[&str]) -> JobId {
+        let wanted: Vec<_> = first.iter().map(|name| self.validator(name)).collect();
+        let nonce = self.state.account(&address("client-0")).nonce;
+        let mut specs = (0..10_000).map(|number| self.spec(&format!("model {number}")));
+        let spec = specs.find(|spec| {
+            let job = spec.job_id(&self.chain(), &address("client-0"), nonce);
+            self.state.likely_seats(&job).starts_with(&wanted)
+        });
+        self.submit(spec.unwrap_or_else(|| panic!("{first:?} are never called first")))
+    }
+
+    /// The job's record in the state.
+    pub(crate) fn head(&self, job: JobId) -> &JobHead {
+        self.state.jobs.get(&job).unwrap()
+    }
+
+    pub(crate) fn phase(&self, job: JobId) -> Phase {
+        self.head(job).phase
+    }
+
+    pub(crate) fn seat(&self, job: JobId, name: &str) -> Seat {
+        *self.head(job).seat(&self.validator(name)).unwrap()
+    }
+
+    /// The holders of a job's seats, in the order of their calls.
+    pub(crate) fn holders(&self, job: JobId) -> Vec<String> {
+        self.head(job).seats.iter().map(|seat| self.name_of(&seat.validator)).collect()
+    }
+
+    /// Sets how these validators behave in their seats from now on.
+    pub(crate) fn tell<T: AsRef<str>>(
+        &mut self,
+        names: impl IntoIterator<Item = T>,
+        conduct: Conduct,
+    ) {
+        self.conduct.extend(names.into_iter().map(|name| (name.as_ref().to_owned(), conduct)));
+    }
+
+    pub(crate) fn report(
+        &self,
+        name: &str,
+        availability: Option<HostStatus>,
+        entries: Vec<ReportEntry>,
+    ) -> Verified<Tx> {
+        let report = Report { seen: self.height(), number: 0, availability, entries };
+        self.session(name, TxBody::Report(report))
+    }
+
+    /// A report with one statement.
+    pub(crate) fn say(&self, name: &str, job: JobId, statement: Statement) -> Verified<Tx> {
+        self.report(name, None, vec![ReportEntry { job, statement }])
+    }
+
+    /// The report that a validator sends now, if it behaves in each job as `conduct` says. Unless it is
+    /// silent in all, it ends a suspension as soon as it can.
+    pub(crate) fn report_of(
+        &self,
+        name: &str,
+        mut conduct: impl FnMut(JobId) -> Conduct,
+    ) -> Option<Verified<Tx>> {
+        let seats = self.state.pending_seats(&self.validator(name));
+        let entries = seats.filter_map(|(job, head, seat)| {
+            Some(ReportEntry { job, statement: conduct(job).statement(job, head, seat)? })
+        });
+        let entries: Vec<_> = entries.take(REPORT_ENTRIES_MAX).collect();
+        let row = self.row(name);
+        let returns = matches!(row.availability, Availability::Suspended { until } if until <= self.height())
+            && row.is_active(self.state.params().self_bond_min)
+            && conduct(JobId::ZERO) != Conduct::Silent;
+        (returns || !entries.is_empty())
+            .then(|| self.report(name, returns.then_some(HostStatus::Available), entries))
+    }
+
+    /// The reports that the validators send now, according to [`World::tell`].
+    pub(crate) fn reports(&self) -> Vec<Verified<Tx>> {
+        let conduct = |name: &str| self.conduct.get(name).copied().unwrap_or(Conduct::Honest);
+        self.names.iter().filter_map(|name| self.report_of(name, |_| conduct(name))).collect()
+    }
+
+    /// Applies a block with those of these free transactions that a builder would select.
+    pub(crate) fn select_block(&mut self, pool: &[Verified<Tx>]) {
+        let (header, refs) = (self.header(&[]), pool.iter().collect::<Vec<_>>());
+        let chosen = ledger::select(&self.state, header.builder, header.time_ms, &refs, 1 << 20);
+        let taken: Vec<_> = chosen.unwrap().taken.iter().map(|at| pool[*at].clone()).collect();
+        self.block(&taken);
+    }
+
+    /// Applies a block with the validators' reports.
+    pub(crate) fn step(&mut self) {
+        self.select_block(&self.reports());
+    }
+
+    /// Steps until the condition holds, and returns the number of blocks.
+    pub(crate) fn step_until(&mut self, condition: impl Fn(&Self) -> bool) -> u64 {
+        for blocks in 0..2_000 {
+            if condition(self) {
+                return blocks;
+            }
+            self.step();
+        }
+        panic!("the condition never held");
+    }
+
+    /// Steps until the job ends, and returns its last phase.
+    pub(crate) fn run(&mut self, job: JobId) -> Phase {
+        self.step_until(|world| world.phase(job).is_end());
+        self.phase(job)
+    }
+
+    /// Lets a validator attest one wrong result, and steps until its slash is executed.
+    pub(crate) fn slash_for_wrong_result(&mut self, name: &str) {
+        self.tell([name], Conduct::Wrong(9));
+        let job = self.submit_to(&[name]);
+        assert_eq!(self.run(job), Phase::Settled);
+        self.tell([name], Conduct::Honest);
+        self.step_until(|world| world.state.held_slashes.is_empty());
+    }
+
+    pub(crate) fn names_of_events(&self, job: JobId) -> Vec<&'static str> {
+        self.events.iter().filter(|event| event.job() == Some(job)).map(Event::name).collect()
+    }
 }

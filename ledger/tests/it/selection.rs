@@ -2,10 +2,13 @@
 //! takes, in which order, and which it drops. A selection lists transactions by their index in the
 //! pool.
 
-use ledger::{BlockInvalid, State, select};
-use protocol::job::{Sponsor, sponsor_digest};
+use ledger::{BlockInvalid, State, TxError, select};
+use protocol::digest::{JobId, sha256};
+use protocol::job::{DeclineReason, Sponsor, sponsor_digest};
 use protocol::signed::Verified;
-use protocol::tx::{CancelJob, KeyKind, SubmitJob, Transfer, Tx, TxBody};
+use protocol::tx::{
+    HostStatus, KeyKind, ReportEntry, Statement, SubmitJob, Transfer, Tx, TxBody, UnavailableReason,
+};
 use protocol::units::{Amount, Height, TimeMs};
 
 use crate::world::{World, address, key, transfer_to};
@@ -27,7 +30,7 @@ fn choose(world: &World, pool: &[Verified<Tx>], bytes_max: usize) -> ledger::Sel
 }
 
 /// Goal: a corrupt state is an error for the proposer, as it is for a node that applies the block.
-/// The proposer must not just drop the transaction that reveals it. Method: a client cancels a job
+/// The proposer must not just drop the transaction that reveals it. Method: a seat attests a job
 /// whose request is missing from the state.
 #[test]
 fn a_broken_invariant_fails_the_selection() {
@@ -37,37 +40,58 @@ fn a_broken_invariant_fails_the_selection() {
     let leaves = world.state.leaves();
     let without_requests: Vec<_> = leaves.filter(|(key, _)| !key.starts_with(&[4, 1])).collect();
     world.state = State::from_leaves(&world.genesis, without_requests).unwrap();
-    let cancel = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
+    let report = world.reports().remove(0);
     let builder = world.validator("alice");
     let time = TimeMs(world.state.head().time_ms.0 + 500);
-    let broken = select(&world.state, builder, time, &[&cancel], 1 << 20).unwrap_err();
-    assert_eq!(broken.0, format!("request of job {job} is missing"));
-    let refused = world.try_block(&[cancel]).unwrap_err();
+    let broken = select(&world.state, builder, time, &[&report], 1 << 20).unwrap_err();
+    assert_eq!(broken.0, format!("the request of job {job} is missing"));
+    let refused = world.try_block(&[report]).unwrap_err();
     assert_eq!(refused, BlockInvalid::InvariantBroken(broken));
 }
 
-/// Evidence (7) comes first, then the commits of the committee (4 to 6), then transfers by fee. The
+/// Evidence (6) comes first, then the reports (4, 5), then transfers by fee. The
 /// earlier arrival wins a tie (0, 1), and a high fee (2) must wait for its sender's lower nonce
-/// (3).
+/// (3). A report that is padded with stale entries (7) comes last.
 #[test]
 fn transactions_are_ordered_by_class_fee_and_nonce() {
     let mut world = World::new();
-    let job = world.submit(world.spec("m"));
-    world.blocks(2);
-    let seats = world.seat_messages(job);
+    world.submit_to(&["alice", "bob"]);
+    let padded_job = world.submit_to(&["carol", "alice"]);
+    world.blocks(1);
+    let seats = world.reports().into_iter().take(2);
     let mut pool = vec![
         with_fee(&world, "client-1", 0, 2_000),
         with_fee(&world, "sponsor", 0, 2_000),
-        with_fee(&world, "client-0", 2, 9_000),
-        with_fee(&world, "client-0", 1, 1_000),
+        with_fee(&world, "client-0", 3, 9_000),
+        with_fee(&world, "client-0", 2, 1_000),
     ];
     pool.extend(seats);
     pool.push(crate::evidence::double_vote(&world, "mallory", Height(2)));
+    let statement = Statement::Decline(DeclineReason::Unavailable);
+    let padding = (0..9).map(|n| JobId(sha256(&[n]))).chain([padded_job]);
+    let mut entries: Vec<_> = padding.map(|job| ReportEntry { job, statement }).collect();
+    entries.sort_by_key(|entry| entry.job);
+    let drained = Some(HostStatus::Unavailable(UnavailableReason::Drained));
+    let only_padding = world.report("mallory", drained, entries.clone());
+    assert_eq!(world.state.admit(&only_padding).unwrap_err(), TxError::StaleReport);
+    pool.push(world.report("carol", None, entries));
     let selection = choose(&world, &pool, 1 << 20);
-    assert_eq!(selection.taken, [7, 4, 5, 6, 0, 1, 3, 2]);
+    assert_eq!(selection.taken, [6, 4, 5, 0, 1, 3, 2, 7]);
     assert!(selection.dropped.is_empty());
     let txs: Vec<_> = selection.taken.iter().map(|at| pool[*at].clone()).collect();
     world.block(&txs);
+}
+
+#[test]
+fn of_two_reports_that_of_the_validator_which_has_waited_longer_comes_first() {
+    let mut world = World::new();
+    let drained = Some(HostStatus::Unavailable(UnavailableReason::Drained));
+    for name in ["bob", "alice"] {
+        world.block(&[world.report(name, drained, Vec::new())]);
+    }
+    let pool =
+        ["alice", "bob"].map(|name| world.report(name, Some(HostStatus::Available), Vec::new()));
+    assert_eq!(choose(&world, &pool, 8 + 8 + pool[0].byte_len()).taken, [1]);
 }
 
 #[test]

@@ -1,133 +1,176 @@
-//! Slashing and jailing for wrong results and for absence, with exact amounts. `Amount(n)` counts
-//! upal, millionths of a PAL.
-//!
-//! A job has a committee of three *seats*, and each seat locks a *seat bond* of its validator. If
-//! their results differ, the remaining validators run the job as *whole-set members*, and the
-//! majority decides. `Conduct::Bad` makes a validator reveal a wrong result.
+//! Wrong results: the dispute, the held slash, and its execution.
 
-use ledger::jobs::Phase;
-use protocol::digest::ValidatorId;
-use protocol::events::{Event, JailCause, Offence};
+use ledger::jobs::{Phase, SeatState};
+use protocol::events::Event;
 use protocol::params::Params;
-use protocol::units::Amount;
+use protocol::tx::{TxBody, Unbond};
+use protocol::units::{Amount, TimeMs};
 
-use crate::staking::unbond;
-use crate::world::{Conduct, World};
+use crate::seats::{Conduct, REWARD};
+use crate::world::World;
 
-/// Reward of one seat for a test job: 10,000 upal for taking part, and 5,000 for the fuel.
-const SEAT_REWARD: u64 = 15_000;
-
-/// All slashes so far, as `(validator, offence, slashed amount, burned part)`.
-fn slashed(world: &World) -> Vec<(ValidatorId, Offence, Amount, Amount)> {
+/// The amounts that were slashed and burned, for each slash.
+fn slashed(world: &World) -> Vec<(Amount, Amount)> {
     let slashes = world.events.iter().filter_map(|event| match event {
-        Event::Slashed { validator, offence, amount, burned, .. } => {
-            Some((*validator, *offence, *amount, *burned))
-        }
+        Event::Slashed { amount, burned, .. } => Some((*amount, *burned)),
         _ => None,
     });
     slashes.collect()
 }
 
-/// The faulty validator loses 5 % of its 1,000 PAL, which is more than the seat bond of 5 PAL. The
-/// slash pays the whole-set member and the client's cost of the job, and the rest is burned.
+fn unbond(world: &mut World, name: &str, pal: u64) {
+    let body = TxBody::Unbond(Unbond { amount: Amount::pal(pal) });
+    world.block(&[world.wallet(&format!("{name}/operator"), body)]);
+}
+
 #[test]
-fn a_wrong_result_costs_five_percent_and_the_client_is_compensated() {
+fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
+    let mut world = World { block_ms: 100, ..World::new() };
+    world.tell(["mallory"], Conduct::Wrong(1));
+    let job = world.submit_to(&["mallory", "alice"]);
+    assert_eq!(world.run(job), Phase::Settled);
+    let head = world.head(job).clone();
+    let half = REWARD.0 / 2;
+    assert!(head.is_contested());
+    assert_eq!(
+        head.seats.iter().map(|seat| seat.paid.0).collect::<Vec<_>>(),
+        [0, REWARD.0, half, half]
+    );
+    assert!(head.cost() <= protocol::params::price_with_fee(REWARD, 2));
+    assert!(!world.state.is_callable(&world.validator("mallory")));
+    let before = world.balance("bob/operator");
+    // The five blocks of the hold pass long before its three seconds.
+    world.step_until(|world| {
+        world.state.held_slashes.is_empty() || {
+            assert_eq!(world.row("mallory").bonded, Amount::pal(1_000));
+            assert!(world.is_member("mallory", world.height().plus(2)));
+            false
+        }
+    });
+    assert_eq!(world.height(), head.decided.unwrap().plus(30));
+    let lack = REWARD.0 - half;
+    assert_eq!(slashed(&world), [(Amount::pal(50), Amount(50_000_000 - 2 * lack))]);
+    assert_eq!(world.balance("bob/operator").0, before.0 + lack);
+    assert!(world.is_member("mallory", world.height().next()));
+    assert!(!world.is_member("mallory", world.height().plus(2)));
+}
+
+#[test]
+fn the_hold_also_waits_for_its_blocks() {
+    let mut world = World::with_params(Params { slash_hold_blocks: 50, ..Params::local() });
+    world.slash_for_wrong_result("mallory");
+    let (_, head) = world.state.jobs.first().unwrap();
+    assert_eq!(world.height(), head.decided.unwrap().plus(50));
+}
+
+#[test]
+fn the_slash_has_a_minimum_and_at_most_half_is_paid_out() {
+    let params =
+        Params { wrong_slash_min: Amount::pal(60), seat_base: Amount::pal(100), ..Params::local() };
+    let mut world = World::with_params(params);
+    world.slash_for_wrong_result("mallory");
+    assert_eq!(slashed(&world), [(Amount::pal(60), Amount::pal(30))]);
+}
+
+/// A validator lies in all its seats, some of them after the first verdict, and then unbonds.
+#[test]
+fn many_wrong_results_are_one_offence_and_unbonding_does_not_escape_it() {
     let mut world = World::new();
-    let job = world.run_with_seat("mallory", Conduct::Bad(9));
-    assert_eq!(world.phase(job), Phase::Resolved);
-    let mallory = world.validator("mallory");
-    // The client pays the two correct seats and a protocol fee of 2 %.
-    let cost = 2 * SEAT_REWARD + 600;
-    let burned = 50_000_000 - SEAT_REWARD - cost;
-    assert_eq!(
-        slashed(&world),
-        [(mallory, Offence::WrongResult, Amount(50_000_000), Amount(burned))]
-    );
-    assert_eq!(world.row("mallory").bonded, Amount::pal(950));
-    let amounts = world.head(job).amounts;
-    assert_eq!((amounts.paid, amounts.fee), (Amount(2 * SEAT_REWARD), Amount(600)));
-    assert_eq!(amounts.compensated, Amount(cost));
-    assert_eq!(
-        amounts.refunded.0 + amounts.compensated.0,
-        amounts.locked.0,
-        "the client gets its whole escrow back"
-    );
-    let jail = world.row("mallory").jail.unwrap();
-    assert_eq!(jail.cause, JailCause::WrongResult);
-    assert_eq!(jail.until, world.height().plus(40));
-    assert_eq!(world.row("mallory").seat_locked, Amount::ZERO);
-    for honest in ["alice", "bob", "carol"] {
-        assert_eq!(world.row(honest).bonded, Amount::pal(1_000));
+    let jobs: Vec<_> = (0..12).map(|_| world.submit_to(&["mallory"])).collect();
+    let lies = world.report_of("mallory", |job| {
+        if job == jobs[11] { Conduct::Silent } else { Conduct::Wrong(1) }
+    });
+    world.block(&[lies.unwrap()]);
+    unbond(&mut world, "mallory", 800);
+    // The others decide the first job alone.
+    while world.phase(jobs[0]) == Phase::Running {
+        let conduct = |job| if job == jobs[0] { Conduct::Honest } else { Conduct::Silent };
+        let reports = ["alice", "bob", "carol"].map(|name| world.report_of(name, conduct));
+        world.block(&reports.into_iter().flatten().collect::<Vec<_>>());
     }
-}
-
-/// The seat bond is 60 PAL here, and 5 % of the stake is 50 PAL.
-#[test]
-fn the_seat_bond_is_slashed_if_it_exceeds_five_percent() {
-    let mut params = Params::local();
-    params.seat_bond_min = Amount::pal(60);
-    params.self_bond_min = Amount::pal(120);
-    let mut world = World::with_params(params);
-    world.run_with_seat("mallory", Conduct::Bad(9));
-    assert_eq!(world.row("mallory").bonded, Amount::pal(940));
-}
-
-/// The client gets a quarter of the slash at most, even if the job cost it more.
-#[test]
-fn the_client_gets_a_quarter_at_most() {
-    let mut params = Params::local();
-    params.seat_base = Amount::pal(40);
-    params.seat_bond_multiple = 0;
-    let mut world = World::with_params(params);
-    let job = world.run_with_seat("mallory", Conduct::Bad(9));
-    let amounts = world.head(job).amounts;
-    assert_eq!(amounts.compensated, Amount(12_500_000));
-    let voter_from_slash = 37_500_000;
-    let seat_reward = 40_005_000;
+    let verdict = world.height();
+    for job in &jobs[1..] {
+        assert_eq!(world.seat(*job, "mallory").state, SeatState::Dropped { verdict });
+    }
+    world.tell(["mallory"], Conduct::Wrong(1));
+    for job in jobs {
+        assert_eq!(world.run(job), Phase::Settled);
+    }
+    world.step_until(|world| world.state.held_slashes.is_empty());
     assert_eq!(
-        amounts.paid.0,
-        2 * seat_reward + (seat_reward - voter_from_slash),
-        "escrow pays the rest of the whole-set member's reward"
+        slashed(&world).iter().map(|(amount, _)| *amount).collect::<Vec<_>>(),
+        [Amount::pal(50)]
     );
-    let (_, _, _, burned) = slashed(&world)[0];
-    assert_eq!(burned, Amount::ZERO, "nothing is left to burn");
+    assert_eq!(world.row("mallory").bonded, Amount::pal(190));
+    assert_eq!(world.unbonding("mallory"), [Amount::pal(760)]);
+}
+
+/// The job and then the hold each outlast the unbonding period.
+#[test]
+fn stake_is_not_paid_out_while_a_job_or_a_held_slash_needs_it() {
+    let params = Params {
+        evidence_age_blocks: 10,
+        evidence_age_ms: TimeMs(1_000),
+        unbonding_blocks: 12,
+        unbonding_ms: TimeMs(1_200),
+        slash_hold_ms: TimeMs(1_000),
+        idle_block_interval_ms: TimeMs(100),
+        ..Params::local()
+    };
+    let mut world = World { block_ms: 100, ..World::with_params(params) };
+    let job = world.submit_to(&["mallory"]);
+    unbond(&mut world, "mallory", 1_000);
+    unbond(&mut world, "alice", 500);
+    world.blocks(30);
+    assert_eq!(world.state.unbonding.len(), 2);
+    world.tell(["mallory"], Conduct::Wrong(1));
+    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(
+        (world.unbonding("alice"), world.unbonding("mallory")),
+        (vec![], vec![Amount::pal(1_000)])
+    );
+    let before = world.balance("mallory/operator");
+    world.step_until(|world| world.state.unbonding.is_empty());
+    assert_eq!(world.balance("mallory/operator"), before.saturating_add(Amount::pal(950)));
 }
 
 #[test]
-fn wrong_whole_set_members_lose_half_a_percent_and_are_not_jailed() {
-    let mut world = World::of_equals(8);
-    let (job, names) = world.draw("m");
-    let voter = world.unseated(&names);
-    world.tell([&names[0], &voter], Conduct::Bad(9));
-    assert_eq!(world.run(job), Phase::Resolved);
-    assert_eq!(world.row(&names[0]).bonded, Amount::pal(950));
-    assert_eq!(world.row(&voter).bonded, Amount::pal(995));
-    assert_eq!(world.row(&voter).jail, None);
-    let slashes: Vec<_> =
-        slashed(&world).iter().map(|(_, offence, amount, _)| (*offence, *amount)).collect();
-    assert_eq!(
-        slashes,
-        [(Offence::WrongResult, Amount::pal(50)), (Offence::WrongEscalationVote, Amount::pal(5))]
-    );
+fn a_faulty_fifth_changes_no_result_and_gets_one_slash_each() {
+    let mut world = World { block_ms: 1, ..World::of_equals(10) };
+    world.tell(["a", "b"], Conduct::Wrong(1));
+    for job in world.submit_many("client-0", &world.spec("m"), 30) {
+        assert_eq!(world.run(job), Phase::Settled);
+        assert_eq!(world.head(job).answer, Some(crate::seats::answer(job, 0)));
+    }
+    assert_eq!(world.state.held_slashes.len(), 2);
 }
 
-/// After the third wrong result, the remaining stake starts to unbond. Each slash takes 5 % of the
-/// stake that the previous one has left.
+/// One validator lies, two abstain, and an honest one is offline.
+#[test]
+fn abstaining_from_a_dispute_does_not_stop_it() {
+    let mut world = World::of_equals(10);
+    world.tell(["a"], Conduct::Wrong(1));
+    world.tell(["b", "c", "d"], Conduct::Silent);
+    let job = world.submit_to(&["a", "b"]);
+    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!((world.head(job).attesters().count(), world.state.held_slashes.len()), (6, 1));
+}
+
 #[test]
 fn the_second_wrong_result_doubles_the_jail_term_and_the_third_expels() {
     let mut world = World::new();
     for (term, wrong_results) in [(40_u64, 1), (80, 2)] {
-        world.run_with_seat("mallory", Conduct::Bad(9));
+        world.slash_for_wrong_result("mallory");
         let row = world.row("mallory");
         assert_eq!(row.wrong_results.len(), wrong_results);
         assert_eq!(row.jail.unwrap().until, world.height().plus(term));
-        world.conduct.clear();
         world.blocks(term);
         let unjail = crate::staking::unjail(&world, "mallory", world.height());
         world.block(&[unjail]);
         assert_eq!(world.row("mallory").jail, None);
+        world.blocks(2);
     }
-    world.run_with_seat("mallory", Conduct::Bad(9));
+    world.slash_for_wrong_result("mallory");
     let row = world.row("mallory");
     assert_eq!(row.exit, Some(ledger::staking::Exit::Gone));
     assert_eq!(row.bonded, Amount::ZERO);
@@ -135,63 +178,4 @@ fn the_second_wrong_result_doubles_the_jail_term_and_the_third_expels() {
     let rest = entries.iter().fold(0, |sum, amount| sum + amount.0);
     assert_eq!(rest, 1_000_000_000 - 50_000_000 - 47_500_000 - 45_125_000);
     assert_eq!(rest, 857_375_000);
-}
-
-/// Goal: a validator cannot avoid a slash by unbonding. Method: it unbonds most of its stake after
-/// the draw and reveals a wrong result. It loses 5 % of the stake that it was drawn with, taken in
-/// proportion from bonded and unbonding stake.
-#[test]
-fn unbonding_stake_is_slashed_too() {
-    let mut world = World::new();
-    for _ in 0..40 {
-        let (job, committee) = world.draw("m");
-        if !committee.contains(&"mallory".to_owned()) {
-            world.run(job);
-            continue;
-        }
-        world.block(&[unbond(&world, "mallory/operator", 800)]);
-        world.tell(["mallory"], Conduct::Bad(9));
-        assert_eq!(world.run(job), Phase::Resolved);
-        let (_, _, amount, _) = slashed(&world)[0];
-        assert_eq!(amount, Amount::pal(50));
-        assert_eq!(world.row("mallory").bonded, Amount::pal(190));
-        assert_eq!(world.unbonding("mallory"), [Amount::pal(760)]);
-        return;
-    }
-    panic!("mallory was never drawn");
-}
-
-/// A validator that misses three of its last twenty seats is jailed, unless less than two thirds of
-/// the stake would remain active.
-#[test]
-fn absence_jails_but_never_below_two_thirds() {
-    let mut world = World::new();
-    world.tell(["carol", "mallory"], Conduct::Silent);
-    for round in 0..30 {
-        let job = world.submit(world.spec(&format!("m{round}")));
-        world.run(job);
-    }
-    let jailed = |name: &str| {
-        world.events.iter().any(|event| {
-            matches!(event, Event::Jailed { validator, cause: JailCause::Absence, .. }
-                if *validator == world.validator(name))
-        })
-    };
-    assert!(
-        jailed("carol") != jailed("mallory"),
-        "exactly one of the two absent validators is jailed"
-    );
-    assert!(!jailed("alice") && !jailed("bob"));
-    assert!(world.state.validator_set(world.height().plus(2)).unwrap().len() >= 3);
-    assert_eq!(world.row("carol").bonded, Amount::pal(1_000), "absence costs no stake");
-}
-
-#[test]
-fn jail_takes_effect_two_blocks_later() {
-    let mut world = World::new();
-    world.run_with_seat("mallory", Conduct::Bad(9));
-    let at = world.height();
-    let is_member = |height| world.is_member("mallory", height);
-    assert!(is_member(at) && is_member(at.plus(1)) && !is_member(at.plus(2)));
-    assert_eq!(world.state.validator_set(at.plus(3)), None, "this set is not decided yet");
 }

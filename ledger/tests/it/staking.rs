@@ -4,13 +4,14 @@
 use ledger::TxError;
 use ledger::staking::Exit;
 use protocol::digest::{BlockId, ValidatorId, sha256};
+use protocol::limits::HEARTBEAT_BLOCKS_MAX;
 use protocol::params::Params;
 use protocol::signed::Verified;
 use protocol::tx::{Bond, Heartbeat, HostKeys, RegisterValidator, Registrant, Tx, TxBody, Unbond};
 use protocol::units::{Amount, Height};
 
 use crate::rotation::{key_name, vrf_key};
-use crate::world::{Conduct, World, address, key, vrf};
+use crate::world::{World, address, key, vrf};
 
 pub(crate) fn registration_body(
     world: &World,
@@ -163,21 +164,21 @@ fn bond_changes_need_an_operator_and_a_valid_amount() {
 /// reached last. With a time limit of 450 s, unbonding takes 900 blocks.
 #[test]
 fn unbonding_waits_for_both_the_block_limit_and_the_time_limit() {
-    let mut world = World::new();
+    let mut world = World::with_params(Params { unbonding_blocks: 200, ..Params::local() });
     let tx = unbond(&world, "alice/operator", 100);
     world.block(&[tx]);
     let balance = world.balance("alice/operator");
-    world.blocks(799);
+    world.blocks(199);
     assert_eq!(world.balance("alice/operator"), balance);
     world.blocks(1);
     assert_eq!(world.balance("alice/operator").0, balance.0 + 100_000_000);
     assert_eq!(world.row("alice").unbonding_entries, 0);
 
     let mut params = Params::local();
-    params.unbonding_ms.0 = 450_000;
+    params.unbonding_ms.0 = 150_000;
     let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000)]);
     world.block(&[unbond(&world, "alice/operator", 100)]);
-    world.blocks(899);
+    world.blocks(299);
     assert_eq!(world.row("alice").unbonding_entries, 1, "the time limit has not been reached");
     world.blocks(1);
     assert_eq!(world.row("alice").unbonding_entries, 0);
@@ -239,21 +240,6 @@ fn anchors_of_exited_validators_are_not_stored() {
     assert_eq!(world.state.root(), root);
 }
 
-/// A seat in a job's committee locks 5 PAL, so 10 PAL must stay bonded until the job ends.
-#[test]
-fn unbonding_must_leave_twice_the_locked_seat_bonds() {
-    let mut world = World::with(Params::local(), &[("a", 100), ("b", 100), ("c", 100)]);
-    let job = world.submit(world.spec("m"));
-    world.blocks(2);
-    assert_eq!(world.row("a").seat_locked, Amount::pal(5));
-    let tx = unbond(&world, "a/operator", 95);
-    assert!(matches!(world.refused(tx), TxError::SeatBondsLocked { .. }));
-    let tx = unbond(&world, "a/operator", 90);
-    world.block(&[tx]);
-    world.run(job);
-    assert_eq!(world.row("a").seat_locked, Amount::ZERO);
-}
-
 #[test]
 fn at_most_32_amounts_unbond_at_once() {
     let mut world = World::new();
@@ -265,7 +251,7 @@ fn at_most_32_amounts_unbond_at_once() {
     assert_eq!(world.refused(tx), TxError::TooManyUnbonding { entries: 32 });
 }
 
-/// Goal: a validator below the minimum bond is in no validator set and in no committee, whether it
+/// Goal: a validator below the minimum bond is in no validator set and has no seat, whether it
 /// has unbonded or was slashed.
 #[test]
 fn below_min_bond_never_in_set() {
@@ -273,10 +259,9 @@ fn below_min_bond_never_in_set() {
     let mut world = World::with(Params::local(), &stakes);
     let tx = unbond(&world, "poor/operator", 1);
     world.block(&[tx]);
-    world.run_with_seat("faulty", Conduct::Bad(9));
+    world.slash_for_wrong_result("faulty");
     assert_eq!(world.row("faulty").bonded, Amount(101_000_000 - 5_050_000));
     let below = [world.validator("poor"), world.validator("faulty")];
-    world.conduct.clear();
     for round in 0..40 {
         let job = world.submit(world.spec(&format!("m{round}")));
         world.run(job);
@@ -299,13 +284,13 @@ fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
     let mut world = World::new();
     let not_jailed = unjail(&world, "alice", Height(0));
     assert_eq!(world.refused(not_jailed), TxError::NotJailed);
-    world.run_with_seat("mallory", Conduct::Bad(9));
+    world.slash_for_wrong_result("mallory");
     let until = world.row("mallory").jail.unwrap().until;
     let early = unjail(&world, "mallory", world.height());
     assert_eq!(world.refused(early), TxError::Jailed { until });
-    world.blocks(40);
-    // A heartbeat may be 20 blocks older than the block that includes it. This one is 21 older.
-    let stale = unjail(&world, "mallory", world.height().minus(20));
+    world.blocks(HEARTBEAT_BLOCKS_MAX);
+    // The age counts from the block that includes the heartbeat, so this one is a block too old.
+    let stale = unjail(&world, "mallory", world.height().minus(HEARTBEAT_BLOCKS_MAX));
     assert_eq!(world.refused(stale).code(), "staking.stale_heartbeat");
     let good = unjail(&world, "mallory", world.height());
     let body = |change: fn(&mut Heartbeat)| match &good.message().body {
@@ -322,7 +307,7 @@ fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
     assert!(matches!(world.refused(tx), TxError::StaleHeartbeat { .. }));
     let tx = world.wallet("mallory/operator", swapped);
     assert_eq!(world.refused(tx), TxError::BadHeartbeat);
-    let oldest = unjail(&world, "mallory", world.height().next().minus(20));
+    let oldest = unjail(&world, "mallory", world.height().next().minus(HEARTBEAT_BLOCKS_MAX));
     world.block(&[oldest]);
     assert_eq!(world.row("mallory").jail, None);
 }

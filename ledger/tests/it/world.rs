@@ -1,36 +1,28 @@
 //! [`World`], the fixture of the ledger tests: a small chain that builds and applies its own
-//! blocks. `founders` and `committee` add more methods to it.
+//! blocks. `founders` and `seats` add more methods to it.
 //!
 //! Accounts and keys are derived from names: validator `alice` has the account `alice/operator` and
-//! the keys `alice/consensus` and `alice/session`. A *seat* is a validator's place in a job's
-//! committee. No model runs: seats reveal an error code as the result of each job.
+//! the keys `alice/consensus` and `alice/session`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ledger::execution::SeatState;
-use ledger::jobs::Phase;
 use ledger::{AppliedBlock, BlockInvalid, BuilderKeys, State, TxError};
 use protocol::block::{Body, Header};
-use protocol::digest::{Address, ChainId, Digest, JobId, ValidatorId, sha256};
-use protocol::engine::ENGINE_ONNX;
-use protocol::events::{Event, Level};
+use protocol::digest::{Address, ChainId, ValidatorId, sha256};
+use protocol::events::Event;
 use protocol::genesis::Genesis;
-use protocol::job::{CommitPreimage, DeclineReason, JobParams, JobSpec, Outcome, SeatRef};
 use protocol::keys::SecretKey;
-use protocol::manifest::ManifestRef;
 use protocol::params::Params;
 use protocol::signed::{Signed, Verified};
-use protocol::tx::{
-    CommitResult, Decline, InputUnavailable, KeyKind, RevealResult, RevealedOutput, SubmitJob,
-    TX_VERSION, Transfer, Tx, TxBody,
-};
-use protocol::units::{Amount, Fuel, Height, Round, TimeMs};
+use protocol::tx::{KeyKind, TX_VERSION, Transfer, Tx, TxBody};
+use protocol::units::{Amount, Height, Round, TimeMs};
 use protocol::vrf::VrfSecretKey;
 
 use crate::founders::genesis_of;
 use crate::rotation::{key_name, vrf_key};
+use crate::seats::Conduct;
 
 thread_local! {
     /// Cache of keys by name, because deriving a public key is slow.
@@ -61,25 +53,6 @@ pub(crate) fn transfer_to(name: &str, amount: Amount) -> TxBody {
     TxBody::Transfer(Transfer { to, amount })
 }
 
-/// How a validator behaves when it holds a seat.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Conduct {
-    Honest,
-    /// Reveals this error code instead of [`HONEST_CODE`].
-    Bad(u32),
-    /// Sends no transaction for its seat.
-    Silent,
-    /// Commits, but does not reveal.
-    Withhold,
-    Decline,
-    /// Reports that it cannot fetch the model or the input.
-    Unavailable,
-}
-
-/// The error code that honest seats reveal as the result of each job.
-pub(crate) const HONEST_CODE: u32 = 1;
-pub(crate) const JOB_FUEL: u64 = 500_000_000;
-
 pub(crate) struct World {
     pub(crate) genesis: Genesis,
     pub(crate) state: State,
@@ -87,6 +60,8 @@ pub(crate) struct World {
     pub(crate) conduct: BTreeMap<String, Conduct>,
     /// Names of the validators. A test that registers a validator adds its name.
     pub(crate) names: Vec<String>,
+    /// Time from one block to the next.
+    pub(crate) block_ms: u64,
     pub(crate) events: Vec<Event>,
     /// The result of the latest block.
     pub(crate) last: Option<AppliedBlock>,
@@ -105,6 +80,7 @@ impl World {
             state: self.state.clone(),
             conduct: self.conduct.clone(),
             names: self.names.clone(),
+            block_ms: self.block_ms,
             events: Vec::new(),
             last: None,
         }
@@ -116,7 +92,7 @@ impl World {
         let state = State::genesis(&genesis).unwrap();
         let names = stakes.iter().map(|(name, _)| (*name).to_owned()).collect();
         let (conduct, events, last) = (BTreeMap::new(), Vec::new(), None);
-        Self { genesis, state, conduct, names, events, last }
+        Self { genesis, state, conduct, names, block_ms: 500, events, last }
     }
 
     pub(crate) fn chain(&self) -> ChainId {
@@ -174,17 +150,9 @@ impl World {
         }
     }
 
-    /// A transaction signed with a validator's session key. For a seat of this validator, it uses
-    /// the key that the seat was assigned to; otherwise the current key.
+    /// A transaction signed with a validator's current session key.
     pub(crate) fn session(&self, validator: &str, body: TxBody) -> Verified<Tx> {
-        let row = self.row(validator);
-        let seat = body.seat().and_then(|seat| {
-            let seats = &self.state.jobs.get(&seat.job)?.seats;
-            seats.get(usize::from(seat.seat)).copied()
-        });
-        let own_seat = seat.filter(|seat| seat.validator == self.validator(validator));
-        let public = own_seat.map_or(row.session_pk, |seat| seat.session_pk);
-        let name = key_name(validator, "session", public);
+        let name = key_name(validator, "session", self.row(validator).session_pk);
         let tx = self.draft(&name, KeyKind::Session, 0, body);
         self.sign(&name, tx)
     }
@@ -209,7 +177,7 @@ impl World {
             session: &key(&key_name(&name, "session", self.row(&name).session_pk)),
             vrf: &vrf_key(&name, self.row(&name).vrf_pk),
         };
-        let clock = TimeMs(self.state.head().time_ms.0 + self.state.params().block_interval_ms.0);
+        let clock = TimeMs(self.state.head().time_ms.0 + self.block_ms);
         self.state.header_for(&body, (builder, round), clock)
     }
 
@@ -221,6 +189,7 @@ impl World {
 
     pub(crate) fn try_block(&mut self, txs: &[Verified<Tx>]) -> Result<(), BlockInvalid> {
         let applied = self.state.apply(&self.header(txs), txs)?;
+        assert!(applied.state.is_job_index_consistent());
         self.state = applied.state.clone();
         self.events.extend(applied.events.iter().cloned());
         self.last = Some(applied);
@@ -264,150 +233,16 @@ impl World {
         }
     }
 
-    /// A job for the model with this name, at the minimum price.
-    pub(crate) fn spec(&self, name: &str) -> JobSpec {
-        let params = self.state.params();
-        JobSpec {
-            model: ManifestRef::new(1, sha256(name.as_bytes())),
-            engine: ENGINE_ONNX,
-            input: ManifestRef::new(1, sha256(b"input")),
-            input_proof: Digest::ZERO,
-            params: JobParams::of(params),
-            fuel_limit: Fuel(JOB_FUEL),
-            k: params.k,
-            max_price: params.price_min(params.k, Fuel(JOB_FUEL)),
-            expiry: self.height().plus(200),
-        }
+    /// Whether a validator is in the set of this height.
+    pub(crate) fn is_member(&self, name: &str, height: Height) -> bool {
+        let set = self.state.validator_set(height).unwrap();
+        set.get(&self.validator(name)).is_some()
     }
 
-    /// Submits a job of client-0 and returns its id.
-    pub(crate) fn submit(&mut self, spec: JobSpec) -> JobId {
-        let (job, tx) = self.job_of("client-0", spec);
-        self.block(&[tx]);
-        job
-    }
-
-    pub(crate) fn phase(&self, job: JobId) -> Phase {
-        self.head(job).phase
-    }
-
-    pub(crate) fn seats(&self, job: JobId) -> Vec<(u16, ledger::execution::Seat)> {
-        let head = self.head(job);
-        let mut seats = self.state.seats_of(job, head, Level::Committee);
-        seats.extend(self.state.seats_of(job, head, Level::WholeSet));
-        seats
-    }
-
-    /// The id of a job and the transaction that submits it from an account with this nonce.
-    pub(crate) fn submission(
-        &self,
-        name: &str,
-        nonce: u64,
-        spec: JobSpec,
-    ) -> (JobId, Verified<Tx>) {
-        let job = spec.job_id(&self.chain(), &address(name), nonce);
-        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
-        (job, self.wallet_at(name, nonce, body))
-    }
-
-    fn result_of(conduct: Conduct) -> (Outcome, u32) {
-        match conduct {
-            Conduct::Bad(code) => (Outcome::EngineRefused, code),
-            _ => (Outcome::EngineRefused, HONEST_CODE),
-        }
-    }
-
-    pub(crate) fn reveal_body(
-        &self,
-        seat_ref: SeatRef,
-        validator: ValidatorId,
-        conduct: Conduct,
-    ) -> RevealResult {
-        let (outcome, code) = Self::result_of(conduct);
-        RevealResult {
-            seat: seat_ref,
-            salt: sha256(&[validator.as_ref(), seat_ref.job.as_ref()].concat()),
-            outcome,
-            result_root: outcome.root(code).unwrap(),
-            work_digest: Digest::ZERO,
-            fuel: Fuel(JOB_FUEL),
-            output: RevealedOutput::Code(code),
-        }
-    }
-
-    pub(crate) fn commit_to(&self, validator: ValidatorId, reveal: &RevealResult) -> Digest {
-        CommitPreimage {
-            chain: self.chain(),
-            seat: reveal.seat,
-            validator,
-            salt: reveal.salt,
-            outcome: reveal.outcome,
-            result_root: reveal.result_root,
-            work_digest: reveal.work_digest,
-            fuel: reveal.fuel,
-        }
-        .hash()
-    }
-
-    /// The transactions that the seats of a job send now, according to their holders' [`Conduct`].
-    pub(crate) fn seat_messages(&self, job: JobId) -> Vec<Verified<Tx>> {
-        let head = self.head(job).clone();
-        let mut messages = Vec::new();
-        for (number, seat) in self.seats(job) {
-            let name = self.name_of(&seat.validator);
-            let conduct = self.conduct.get(&name).copied().unwrap_or(Conduct::Honest);
-            let seat_ref = SeatRef { job, attempt: head.attempt, seat: number };
-            let reveal = self.reveal_body(seat_ref, seat.validator, conduct);
-            let open = head.phase == Phase::Commit(seat.level) && seat.state == SeatState::Open;
-            let committed = head.phase == Phase::Reveal(seat.level)
-                && matches!(seat.state, SeatState::Committed(_));
-            let body = match conduct {
-                Conduct::Silent => continue,
-                Conduct::Decline if open => {
-                    TxBody::Decline(Decline { seat: seat_ref, reason: DeclineReason::HostTimeout })
-                }
-                Conduct::Unavailable if open => {
-                    TxBody::InputUnavailable(InputUnavailable { seat: seat_ref })
-                }
-                Conduct::Honest | Conduct::Bad(_) | Conduct::Withhold if open => {
-                    let commit = self.commit_to(seat.validator, &reveal);
-                    TxBody::CommitResult(CommitResult { seat: seat_ref, commit })
-                }
-                Conduct::Honest | Conduct::Bad(_) if committed => TxBody::RevealResult(reveal),
-                _ => continue,
-            };
-            messages.push(self.session(&name, body));
-        }
-        messages
-    }
-
-    /// Applies blocks with the seats' transactions until the job ends, and returns its last phase.
-    pub(crate) fn run(&mut self, job: JobId) -> Phase {
-        for _ in 0..300 {
-            if self.phase(job).is_end() {
-                return self.phase(job);
-            }
-            let messages = self.seat_messages(job);
-            self.block(&messages);
-        }
-        panic!("job {job} did not end");
-    }
-
-    /// Runs jobs until validator `name` is drawn, and returns that job, in which it has `conduct`.
-    pub(crate) fn run_with_seat(&mut self, name: &str, conduct: Conduct) -> JobId {
-        for attempt in 0..60 {
-            let (job, committee) = self.draw(&format!("model-{attempt}"));
-            let has_seat = committee.iter().any(|member| member == name);
-            self.tell([name], if has_seat { conduct } else { Conduct::Honest });
-            self.run(job);
-            if has_seat {
-                return job;
-            }
-        }
-        panic!("{name} was never drawn");
-    }
-
-    pub(crate) fn names_of_events(&self, job: JobId) -> Vec<&'static str> {
-        self.events.iter().filter(|event| event.job() == Some(job)).map(Event::name).collect()
+    /// The amounts that a validator has unbonded and not received yet.
+    pub(crate) fn unbonding(&self, name: &str) -> Vec<Amount> {
+        let id = self.validator(name);
+        let entries = self.state.unbonding_of(&id);
+        entries.map(|(_, entry)| entry.amount).collect()
     }
 }

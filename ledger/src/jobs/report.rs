@@ -1,0 +1,137 @@
+//! The transaction `Report`: a validator's attestations, declines and traces, and its availability.
+//!
+//! A report is free. What bounds it is that a block holds one of each validator, and that it must have
+//! an effect. An entry without one is ignored, because a node cannot know what the block before its
+//! report will contain.
+
+use protocol::attestation::{Answer, Threshold};
+use protocol::digest::{TxId, ValidatorId};
+use protocol::events::Event;
+use protocol::job::JobSpec;
+use protocol::limits::REPORT_ENTRIES_MAX;
+use protocol::tx::{Report, ReportEntry, Statement};
+
+use super::{Attestation, Phase, SeatState, settlement};
+use crate::context::Context;
+use crate::error::TxError;
+use crate::money::InvariantBroken;
+use crate::staking::{Attendance, LastReport, record_attendance, set_availability};
+use crate::state::State;
+
+/// Stale entries that never make a report count as padded.
+const STALE_ENTRIES_USUAL: usize = 8;
+
+/// Whether most entries of a report are of a kind that their seats cannot take.
+pub(crate) fn is_padded(state: &State, validator: &ValidatorId, report: &Report) -> bool {
+    let is_stale = |entry: &&ReportEntry| {
+        let head = state.jobs.get(&entry.job);
+        match head.and_then(|head| Some((head.seat(validator)?.state, head.phase))) {
+            Some((SeatState::Open | SeatState::Overdue, _)) => false,
+            Some((SeatState::Attested(_), Phase::Final)) => {
+                !matches!(entry.statement, Statement::RevealTrace(_))
+            }
+            _ => true,
+        }
+    };
+    report.entries.iter().filter(is_stale).count()
+        > (report.entries.len() / 2).max(STALE_ENTRIES_USUAL)
+}
+
+pub(crate) fn report(
+    ctx: &mut Context,
+    validator: ValidatorId,
+    report: &Report,
+    tx: TxId,
+) -> Result<(), TxError> {
+    let entries = &report.entries;
+    if entries.len() > REPORT_ENTRIES_MAX || !entries.is_sorted_by(|a, b| a.job < b.job) {
+        return Err(TxError::BadReport);
+    }
+    let (seen, height) = (report.seen, ctx.block.height);
+    if seen >= height {
+        return Err(TxError::ReportAhead { seen, height });
+    }
+    let last = ctx.state.validators.get(&validator).and_then(|row| row.last_report);
+    if last.is_some_and(|last| last.sequence >= report.sequence()) {
+        return Err(TxError::StaleReport);
+    }
+    if last.is_some_and(|last| last.included == height) {
+        return Err(TxError::SecondReport);
+    }
+    let mut has_effect = false;
+    for entry in entries {
+        has_effect |= apply_entry(ctx, validator, entry, tx)?;
+    }
+    // A validator can change its availability at will, so that must not carry many entries for free.
+    if let Some(status) = report.availability
+        && (has_effect || entries.len() <= STALE_ENTRIES_USUAL)
+    {
+        has_effect |= set_availability(ctx, validator, status, seen)?;
+    }
+    if !has_effect {
+        return Err(TxError::StaleReport);
+    }
+    let last = LastReport { sequence: report.sequence(), included: height };
+    Ok(ctx.update_validator(validator, |row| row.last_report = Some(last))?)
+}
+
+/// Returns whether the entry had an effect.
+fn apply_entry(
+    ctx: &mut Context,
+    validator: ValidatorId,
+    &ReportEntry { job, statement }: &ReportEntry,
+    tx: TxId,
+) -> Result<bool, InvariantBroken> {
+    let head = ctx.state.jobs.get(&job);
+    let Some((head, seat)) = head.and_then(|head| Some((head, head.seat(&validator)?))) else {
+        return Ok(false);
+    };
+    let at = ctx.block.height;
+    let mut is_first_contradiction = false;
+    let state = match (seat.state, statement) {
+        (SeatState::Open, Statement::Attest { answer, seal })
+            if is_within_limits(&answer, ctx.state.spec(job)?) =>
+        {
+            let mut answers = head.seats.iter().filter_map(|seat| seat.answer());
+            is_first_contradiction = !head.is_contested() && answers.any(|other| other != answer);
+            ctx.emit(Event::Attested { job, validator, answer, tx });
+            SeatState::Attested(Attestation { answer, seal, at })
+        }
+        (SeatState::Open, Statement::Decline(reason)) => {
+            ctx.emit(Event::Declined { job, validator, reason });
+            SeatState::Declined(reason)
+        }
+        (SeatState::Overdue, _) => SeatState::Released,
+        (SeatState::Attested(Attestation { answer, .. }), Statement::RevealTrace(trace))
+            if head.phase == Phase::Final
+                && head.answer == Some(answer)
+                && trace.hash() == answer.trace_hash =>
+        {
+            ctx.emit(Event::TraceRevealed { job, validator, tx });
+            settlement::settle(ctx, job, Some(trace))?;
+            return Ok(true);
+        }
+        _ => return Ok(false),
+    };
+    if is_first_contradiction {
+        ctx.emit(Event::Contested { job });
+    }
+    ctx.update_job(job, |head| {
+        for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
+            seat.state = state;
+        }
+        if is_first_contradiction {
+            head.threshold = Threshold::Half;
+        }
+        if head.phase == Phase::Running {
+            head.due = at;
+        }
+    })?;
+    record_attendance(ctx, validator, Attendance::Served)?;
+    Ok(true)
+}
+
+/// Whether the escrow covers this answer. No run gives one beyond the job's limits.
+fn is_within_limits(answer: &Answer, spec: &JobSpec) -> bool {
+    answer.fuel <= spec.fuel_limit && u64::from(answer.output_bytes) <= spec.params.out_bytes
+}

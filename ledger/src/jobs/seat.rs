@@ -1,0 +1,74 @@
+//! A seat: a validator's task to run one job.
+//!
+//! ```text
+//! Open     -> Attested | Declined     by its holder's report
+//!          -> Missed                  at its deadline
+//!          -> Overdue | Released      when the job becomes final: the seat is late | is not
+//! Overdue  -> Released | Missed       by any entry for the job | after reveal_blocks
+//! Open, Attested -> Dropped           while the job runs, by a verdict against its holder
+//! ```
+
+use bincode::{Decode, Encode};
+use protocol::attestation::Answer;
+use protocol::digest::{Digest, ValidatorId};
+use protocol::job::DeclineReason;
+use protocol::units::{Amount, Height};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Seat {
+    pub validator: ValidatorId,
+    /// The holder's voting power at the height at which the job started.
+    pub stake: Amount,
+    /// The height at whose end the seat was given.
+    pub called: Height,
+    /// The last height that can include its attestation.
+    pub deadline: Height,
+    pub state: SeatState,
+    /// What it was paid from the job's escrow.
+    pub paid: Amount,
+}
+
+/// See the diagram of this module.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum SeatState {
+    Open,
+    Attested(Attestation),
+    Declined(DeclineReason),
+    Missed,
+    /// Its holder was found to have attested a wrong result of another job, at height `verdict`.
+    Dropped {
+        verdict: Height,
+    },
+    /// The job became final without it, and its node has yet to show that it runs.
+    Overdue,
+    /// The job became final without it, and nothing more is expected.
+    Released,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Attestation {
+    pub answer: Answer,
+    /// Checked once the trace is known ([`protocol::attestation::Trace::seal`]).
+    pub seal: Digest,
+    /// The height of the block that included it.
+    pub at: Height,
+}
+
+impl Seat {
+    /// Length of the encoding of an attested seat, which is the longest.
+    pub(super) const BYTES_MAX: usize = 32 + 4 * 8 + (4 + Answer::LEN + 32 + 8);
+
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        matches!(self.state, SeatState::Open)
+    }
+
+    /// The answer that it has attested, unless that was dropped.
+    #[must_use]
+    pub const fn answer(&self) -> Option<Answer> {
+        match self.state {
+            SeatState::Attested(attestation) => Some(attestation.answer),
+            _ => None,
+        }
+    }
+}

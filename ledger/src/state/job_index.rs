@@ -1,0 +1,237 @@
+//! Indexes over the records of jobs, so that the work of a block does not grow with their number. All
+//! follow from the rows of [`JobHead`], and [`State::put_job`] keeps them up to date.
+
+use protocol::digest::{Address, JobId, ValidatorId};
+use protocol::job::JobSpec;
+use protocol::params::{Lane, Params};
+use protocol::units::{Fuel, Height};
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+
+use super::State;
+use crate::jobs::{JobHead, Phase, Seat, SeatState};
+use crate::money::InvariantBroken;
+
+/// Jobs sorted by a height, then by id.
+type Queue = RedBlackTreeSetSync<(Height, JobId)>;
+
+/// A number of jobs or seats, and their work.
+type Load = (u32, Fuel);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct JobIndex {
+    queued: RedBlackTreeSetSync<(Lane, Height, JobId)>,
+    /// Running jobs, by their start.
+    running: Queue,
+    /// Running and final jobs, by [`JobHead::due`].
+    due: Queue,
+    /// Queued and ended jobs, by [`JobHead::due`].
+    to_clear: Queue,
+    /// Decided jobs, by [`JobHead::decided`].
+    decided: Queue,
+    /// See [`State::pending_seats`].
+    pending: RedBlackTreeSetSync<(ValidatorId, JobId)>,
+    open_seats: RedBlackTreeMapSync<(ValidatorId, Lane), Load>,
+    /// Jobs that are not decided, by client.
+    undecided: RedBlackTreeMapSync<Address, Load>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    Add,
+    Remove,
+}
+
+impl Change {
+    fn in_set<T: Ord + Clone>(self, set: &mut RedBlackTreeSetSync<T>, item: T) {
+        match self {
+            Self::Add => set.insert_mut(item),
+            Self::Remove => _ = set.remove_mut(&item),
+        }
+    }
+
+    fn in_loads<K: Ord + Clone>(
+        self,
+        loads: &mut RedBlackTreeMapSync<K, Load>,
+        key: K,
+        work: Fuel,
+    ) {
+        let (count, sum) = loads.get(&key).copied().unwrap_or_default();
+        match self {
+            Self::Add => loads.insert_mut(key, (count.saturating_add(1), sum.saturating_add(work))),
+            Self::Remove if count <= 1 => _ = loads.remove_mut(&key),
+            Self::Remove => {
+                loads.insert_mut(key, (count.saturating_sub(1), sum.saturating_sub(work)));
+            }
+        }
+    }
+}
+
+/// Whether the seat at this place of a job is open, and whether it is pending.
+fn seat_status(head: Option<&JobHead>, place: usize) -> (bool, bool) {
+    match head.and_then(|head| Some((head.seats.get(place)?.state, head.phase))) {
+        Some((SeatState::Open, _)) => (true, true),
+        Some((SeatState::Overdue, _)) => (false, true),
+        Some((SeatState::Attested(_), phase)) => (false, !phase.is_end()),
+        _ => (false, false),
+    }
+}
+
+impl JobIndex {
+    /// Replaces the entries of one record of a job by those of the next.
+    pub(super) fn replace(
+        &mut self,
+        params: &Params,
+        job: JobId,
+        old: Option<&JobHead>,
+        new: Option<&JobHead>,
+    ) {
+        let position = |head: Option<&JobHead>| head.map(|head| (head.phase, head.due));
+        if position(old) != position(new) {
+            for (head, change) in [(old, Change::Remove), (new, Change::Add)] {
+                if let Some(head) = head {
+                    self.change_job(params, job, head, change);
+                }
+            }
+        }
+        // A job only gains seats, until its record is removed.
+        let Some(head) = new.or(old) else { return };
+        let change = |is_set| if is_set { Change::Add } else { Change::Remove };
+        for (place, seat) in head.seats.iter().enumerate() {
+            let ((was_open, was_pending), (is_open, is_pending)) =
+                (seat_status(old, place), seat_status(new, place));
+            if was_open != is_open {
+                let key = (seat.validator, params.lane(head.work));
+                change(is_open).in_loads(&mut self.open_seats, key, head.work);
+            }
+            if was_pending != is_pending {
+                change(is_pending).in_set(&mut self.pending, (seat.validator, job));
+            }
+        }
+    }
+
+    fn change_job(&mut self, params: &Params, job: JobId, head: &JobHead, change: Change) {
+        match (head.phase, head.started()) {
+            (Phase::Queued, _) => {
+                change.in_set(&mut self.queued, (params.lane(head.work), head.queue_rank, job));
+            }
+            (Phase::Running, Some(started)) => change.in_set(&mut self.running, (started, job)),
+            _ => {}
+        }
+        match head.phase {
+            Phase::Running | Phase::Final => change.in_set(&mut self.due, (head.due, job)),
+            _ => change.in_set(&mut self.to_clear, (head.due, job)),
+        }
+        match head.decided {
+            Some(decided) => change.in_set(&mut self.decided, (decided, job)),
+            None => change.in_loads(&mut self.undecided, head.client, head.work),
+        }
+    }
+}
+
+fn up_to(queue: &Queue, height: Height) -> impl Iterator<Item = JobId> {
+    queue.iter().take_while(move |(at, _)| *at <= height).map(|(_, job)| *job)
+}
+
+impl State {
+    /// Whether blocks should follow each other at the short interval: a job has not ended, or was
+    /// decided in the last block, so that its receipt lacks the next header.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        let jobs = &self.index.jobs;
+        !jobs.queued.is_empty()
+            || !jobs.due.is_empty()
+            || jobs.decided.last().is_some_and(|(at, _)| *at == self.height())
+    }
+
+    /// The seats about which a validator may still have something to report, by job id: those that are
+    /// open or overdue, and those that have attested in a job that has not ended.
+    pub fn pending_seats(
+        &self,
+        validator: &ValidatorId,
+    ) -> impl Iterator<Item = (JobId, &JobHead, &Seat)> + use<'_> {
+        let validator = *validator;
+        let pending = self.index.jobs.pending.range((validator, JobId::ZERO)..);
+        pending.take_while(move |(holder, _)| *holder == validator).filter_map(move |(_, job)| {
+            let head = self.jobs.get(job)?;
+            Some((*job, head, head.seat(&validator)?))
+        })
+    }
+
+    /// The number of a validator's open seats in a lane, and their work.
+    #[must_use]
+    pub fn open_seats(&self, validator: &ValidatorId, lane: Lane) -> (u32, Fuel) {
+        self.index.jobs.open_seats.get(&(*validator, lane)).copied().unwrap_or_default()
+    }
+
+    /// The work of a validator's open seats in a lane.
+    #[must_use]
+    pub fn open_work(&self, validator: &ValidatorId, lane: Lane) -> Fuel {
+        let (_, work) = self.open_seats(validator, lane);
+        work
+    }
+
+    /// The number of a client's queued and running jobs, and their work.
+    #[must_use]
+    pub fn unfinished_of(&self, client: &Address) -> (u32, Fuel) {
+        self.index.jobs.undecided.get(client).copied().unwrap_or_default()
+    }
+
+    /// The queued jobs of a lane, in the order in which they start.
+    pub fn queued_jobs(&self, lane: Lane) -> impl Iterator<Item = JobId> {
+        let queued = self.index.jobs.queued.range((lane, Height::ZERO, JobId::ZERO)..);
+        queued.take_while(move |(own, ..)| *own == lane).map(|(.., job)| *job)
+    }
+
+    /// The jobs that have not ended: queued, running and final ones.
+    pub fn live_jobs(&self) -> impl Iterator<Item = JobId> {
+        let jobs = &self.index.jobs;
+        jobs.queued.iter().map(|(.., job)| *job).chain(jobs.due.iter().map(|(_, job)| *job))
+    }
+
+    /// The height at which the oldest running job started.
+    pub(crate) fn oldest_running(&self) -> Option<Height> {
+        self.index.jobs.running.first().map(|(started, _)| *started)
+    }
+
+    /// The running and final jobs that are due at this height.
+    pub(crate) fn due_jobs(&self, height: Height) -> Vec<JobId> {
+        up_to(&self.index.jobs.due, height).collect()
+    }
+
+    /// At most `limit` queued and ended jobs that are due at this height.
+    pub(crate) fn jobs_to_clear(&self, height: Height, limit: usize) -> Vec<JobId> {
+        up_to(&self.index.jobs.to_clear, height).take(limit).collect()
+    }
+
+    pub(crate) fn spec(&self, job: JobId) -> Result<&JobSpec, InvariantBroken> {
+        let request = self.requests.get(&job).map(|request| &request.spec);
+        request.ok_or_else(|| InvariantBroken(format!("the request of job {job} is missing")))
+    }
+
+    pub(crate) fn put_job(&mut self, job: JobId, head: JobHead) {
+        self.index.jobs.replace(&self.config.params, job, self.jobs.get(&job), Some(&head));
+        self.jobs.put(job, head);
+    }
+
+    pub(crate) fn remove_job(&mut self, job: JobId) {
+        self.index.jobs.replace(&self.config.params, job, self.jobs.get(&job), None);
+        self.jobs.remove(&job);
+        self.requests.remove(&job);
+    }
+
+    /// Builds the index from the rows.
+    pub(super) fn index_jobs(&self) -> JobIndex {
+        let mut index = JobIndex::default();
+        for (job, head) in self.jobs.iter() {
+            index.replace(self.params(), *job, None, Some(head));
+        }
+        index
+    }
+
+    /// Whether the index is the one that a node would build after a restart. This takes as long as
+    /// building it, and is meant for tests.
+    #[must_use]
+    pub fn is_job_index_consistent(&self) -> bool {
+        self.index.jobs == self.index_jobs()
+    }
+}
