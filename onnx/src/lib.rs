@@ -45,6 +45,7 @@ mod ops;
 mod packing;
 mod proto;
 mod run;
+mod samples;
 mod sequence;
 mod shape;
 mod table;

@@ -16,6 +16,7 @@ use crate::nan::canonicalize_nans;
 use crate::operator::{Domain, MICROSOFT_OPSETS, ML_OPSETS, OPSETS};
 use crate::ops::stacked;
 use crate::run::RANK_MAX;
+use crate::samples::SampleSink;
 use crate::wire::check_size;
 use crate::{Dtype, Tensor, proto};
 
@@ -124,19 +125,30 @@ impl Model {
     /// # Errors
     /// If the inputs do not match the model, a node fails, or the budget is exhausted.
     pub fn run(&self, inputs: Vec<Tensor>, budget: &mut Budget) -> Result<Vec<Tensor>> {
-        self.run_observed(inputs, budget, &mut |_| {})
+        self.run_into(inputs, budget, None)
     }
 
-    /// As [`Model::run`]; `observer` is called with every node's outputs in the order in which nodes run. Nodes that
-    /// were folded do not run. The observed NaNs are not canonical and may differ between hosts.
+    /// As [`Model::run`], and passes the samples of the run to `sink`: up to 64 elements of each
+    /// output of each node, as the README defines them. They arrive in pieces, whose concatenation
+    /// is the same on every processor and with any number of threads, also if the run fails.
     ///
     /// # Errors
     /// As [`Model::run`].
-    pub fn run_observed(
+    pub fn run_sampled(
         &self,
         inputs: Vec<Tensor>,
         budget: &mut Budget,
-        observer: &mut dyn FnMut(&[Tensor]),
+        sink: &mut dyn FnMut(&[u8]),
+    ) -> Result<Vec<Tensor>> {
+        let sink = RefCell::new(sink);
+        self.run_into(inputs, budget, Some(&|bytes| (sink.borrow_mut())(bytes)))
+    }
+
+    fn run_into(
+        &self,
+        inputs: Vec<Tensor>,
+        budget: &Budget,
+        samples: SampleSink<'_>,
     ) -> Result<Vec<Tensor>> {
         let bad_input = |why| ModelError::new(ErrorKind::BadInput, why);
         if inputs.len() != self.inputs.len() {
@@ -165,9 +177,7 @@ impl Model {
         let live_bytes = inputs.iter().map(Tensor::bytes).fold(self.bytes, u64::saturating_add);
         budget.claim(live_bytes)?;
         let inputs = inputs.into_iter().map(Some).collect();
-        let observer = RefCell::new(observer);
-        let observe = |outputs: &[Tensor]| (observer.borrow_mut())(outputs);
-        let outputs = crate::run::run(&self.graph, inputs, budget, &observe)?;
+        let outputs = crate::run::run(&self.graph, inputs, budget, samples)?;
         outputs.into_iter().map(|output| canonicalize_nans(stacked(output, budget)?)).collect()
     }
 }

@@ -10,24 +10,42 @@ use crate::Tensor;
 use crate::error::Result;
 use crate::tensor::{Data, Element, unshared};
 
+/// A floating-point type.
+pub(crate) trait CanonicalNan {
+    /// The number itself, or the positive quiet NaN without payload if it is a NaN.
+    fn canonical(self) -> Self;
+}
+
+macro_rules! canonical_nans {
+    ($($type:ty: $bits:expr),+) => {
+        $(impl CanonicalNan for $type {
+            #[inline]
+            fn canonical(self) -> Self {
+                if self.is_nan() { Self::from_bits($bits) } else { self }
+            }
+        })+
+    };
+}
+canonical_nans!(f32: 0x7fc0_0000, f64: 0x7ff8 << 48, f16: 0x7e00, bf16: 0x7fc0);
+
 /// Replaces every NaN by the positive quiet one without payload.
 pub(crate) fn canonicalize_nans(tensor: Tensor) -> Result<Tensor> {
     macro_rules! canonical {
-        ($elements:expr, $nan:expr) => {{
+        ($elements:expr) => {{
             let mut elements = unshared($elements);
             for element in &mut elements {
                 // The store is unconditional, so that the compiler vectorises the loop.
-                *element = if element.is_nan() { $nan } else { *element };
+                *element = element.canonical();
             }
             Element::wrap(Arc::new(elements))
         }};
     }
     let (dims, data) = tensor.into_parts();
     let data = match data {
-        Data::F32(elements) => canonical!(elements, f32::from_bits(0x7fc0_0000)),
-        Data::F64(elements) => canonical!(elements, f64::from_bits(0x7ff8 << 48)),
-        Data::F16(elements) => canonical!(elements, f16::from_bits(0x7e00)),
-        Data::BF16(elements) => canonical!(elements, bf16::from_bits(0x7fc0)),
+        Data::F32(elements) => canonical!(elements),
+        Data::F64(elements) => canonical!(elements),
+        Data::F16(elements) => canonical!(elements),
+        Data::BF16(elements) => canonical!(elements),
         Data::Sequence(sequence) => {
             let tensors =
                 sequence.tensors().iter().cloned().map(canonicalize_nans).collect::<Result<_>>()?;

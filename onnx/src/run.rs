@@ -9,6 +9,7 @@ use crate::budget::{Budget, MILLIFUEL};
 use crate::call::Call;
 use crate::error::{ErrorKind, ModelError, Result, bad_model};
 use crate::graph::{Graph, Node, Subgraph, ValueSource};
+use crate::samples::{SampleSink, sample};
 
 /// Maximum number of axes of a tensor.
 pub(crate) const RANK_MAX: usize = 8;
@@ -16,14 +17,11 @@ pub(crate) const RANK_MAX: usize = 8;
 /// Price per value slot, charged each time a graph runs: a large subgraph in a loop sets up its slots every time.
 const SLOT_MILLIFUEL: u64 = 20 * MILLIFUEL;
 
-/// Called with every node's outputs, in the order in which the nodes run.
-pub(crate) type Observer<'a> = &'a dyn Fn(&[Tensor]);
-
 /// The state of a graph's run while one of its nodes runs.
 pub(crate) struct Frame<'a> {
     values: &'a [Option<Tensor>],
     pub(crate) budget: &'a Budget,
-    observer: Observer<'a>,
+    samples: SampleSink<'a>,
 }
 
 impl Frame<'_> {
@@ -36,7 +34,7 @@ impl Frame<'_> {
         let captured = subgraph.captures.iter().map(|slot| self.values[*slot].clone());
         let mut values: Vec<_> = inputs.into_iter().map(Some).collect();
         values.extend(captured);
-        run(&subgraph.graph, values, self.budget, self.observer)
+        run(&subgraph.graph, values, self.budget, self.samples)
     }
 }
 
@@ -49,7 +47,7 @@ pub(crate) fn run(
     graph: &Graph,
     mut values: Vec<Option<Tensor>>,
     budget: &Budget,
-    observer: Observer<'_>,
+    samples: SampleSink<'_>,
 ) -> Result<Vec<Tensor>> {
     if values.len() != graph.inputs {
         let why = format!("the graph takes {} inputs, not {}", graph.inputs, values.len());
@@ -67,14 +65,14 @@ pub(crate) fn run(
             .iter()
             .map(|source| source.and_then(|source| read_input(graph, source, &mut values)))
             .collect();
-        let frame = Frame { values: &values, budget, observer };
+        let frame = Frame { values: &values, budget, samples };
         let outputs = run_node(node, inputs, &frame);
         let describe = || format!("{} {:?}", node.operator.name, node.name);
         let outputs = outputs.map_err(|error| error.at(describe))?;
-        observer(&outputs);
         let mut live_after = live;
         for (slot, output) in node.outputs.iter().zip(outputs) {
             if let Some(slot) = slot {
+                sample(&output, budget, samples)?;
                 slot_bytes[*slot] = budget.bytes_of(&output)?;
                 live_after += slot_bytes[*slot];
                 values[*slot] = Some(output);
@@ -102,7 +100,7 @@ pub(crate) fn run_alone(
     inputs: Vec<Option<Tensor>>,
     budget: &Budget,
 ) -> Result<Vec<Tensor>> {
-    let frame = Frame { values: &[], budget, observer: &|_| {} };
+    let frame = Frame { values: &[], budget, samples: None };
     run_node(node, inputs, &frame)
 }
 

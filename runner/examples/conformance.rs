@@ -1,6 +1,6 @@
 //! Runs the conformance vectors (`runner::conformance`) on this host. Prints their results to
 //! stdout, in the format of `vectors/expected.txt`. Prints the digest of the results to stderr, for
-//! comparison with `protocol::engine::conformance_digest`.
+//! comparison with `protocol::engine::CONFORMANCE_DIGEST`.
 
 use std::error::Error;
 

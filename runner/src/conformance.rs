@@ -1,17 +1,13 @@
 //! Conformance vectors: small models that check whether a build and a processor compute the same
-//! results as every other validator. Tests, a benchmark and the example `conformance` run them,
-//! directly or as the task `RunnerTask::CheckConformance`.
-//!
-//! The node does not request this task. A host that computes differently therefore still reveals
-//! its results, and can be slashed for them. `cargo test -p palisade-runner` checks a host beforehand.
+//! results as every other validator. A node runs them as the task `RunnerTask::CheckConformance`, and
+//! compares their digest with the one in the genesis.
 //!
 //! There is one model for each family of operators. They run on constants, including NaN, infinities,
-//! zeros of both signs and subnormal numbers. One digest covers all outputs and the fuel used.
-//! [`conformance_digest`] returns the expected digest of each engine.
+//! zeros of both signs and subnormal numbers. One digest covers all outputs, the samples and the fuel
+//! used. That of this release is [`protocol::engine::CONFORMANCE_DIGEST`].
 
 use onnx::{Budget, Limits, Model};
 use protocol::digest::{Digest, Tag, sha256, tagged_hash};
-use protocol::engine::conformance_digest;
 use protocol::job::DeclineReason;
 
 use crate::report::{RunnerReport, RunnerResult};
@@ -34,7 +30,8 @@ const EXPECTED: &str = include_str!("../vectors/expected.txt");
 const FUEL_MAX: u64 = 1 << 32;
 const MEMORY_BYTES_MAX: u64 = 1 << 28;
 
-/// Runs the vectors on this host. Returns a line for each output and one for the fuel of each model.
+/// Runs the vectors on this host. Returns a line for each output, and for the samples and the fuel of
+/// each model.
 ///
 /// # Errors
 /// If a model fails.
@@ -43,12 +40,15 @@ pub fn run_vectors() -> Result<Vec<String>, onnx::ModelError> {
     for (name, file) in VECTORS {
         let model = Model::load(*file, &Limits::default())?;
         let mut budget = Budget::new(FUEL_MAX, MEMORY_BYTES_MAX);
-        let outputs = model.run(Vec::new(), &mut budget)?;
+        let mut samples = Vec::new();
+        let mut sink = |bytes: &[u8]| samples.extend_from_slice(bytes);
+        let outputs = model.run_sampled(Vec::new(), &mut budget, &mut sink)?;
         for (info, output) in model.outputs().iter().zip(&outputs) {
             let (dtype, dims) = (output.dtype(), output.dims());
             let hash = sha256(&output.to_bytes());
             lines.push(format!("{name}/{} {dtype}{dims:?} {hash}", info.name));
         }
+        lines.push(format!("{name}/samples {} {}", samples.len(), sha256(&samples)));
         lines.push(format!("{name}/fuel {}", budget.fuel_used()));
     }
     Ok(lines)
@@ -61,26 +61,40 @@ pub fn digest_of(engine: u16, lines: &[String]) -> Digest {
     tagged_hash(Tag::Conformance, &[&engine.to_be_bytes(), text.as_bytes()])
 }
 
-/// Runs the vectors and compares the digest of their results with the expected one.
+/// Runs the vectors and reports the digest of their results.
 pub(crate) fn check(engine: u16) -> RunnerReport {
-    let lines = run_vectors().map_err(|error| error.to_string());
-    let digest = lines.and_then(|lines| {
-        let digest = digest_of(engine, &lines);
-        match conformance_digest(engine) {
-            Some(expected) if expected == digest => Ok(digest),
-            _ => Err(describe_differences(&lines)),
+    match run_vectors() {
+        Ok(lines) => {
+            let result = RunnerResult::Conformance { digest: digest_of(engine, &lines) };
+            RunnerReport::new(engine, result, &describe_differences(&lines))
         }
-    });
-    match digest {
-        Ok(digest) => RunnerReport::new(engine, RunnerResult::Conformed { digest }, ""),
-        Err(error) => RunnerReport::declined(engine, DeclineReason::NotConforming, &error),
+        Err(error) => {
+            RunnerReport::declined(engine, DeclineReason::NotConforming, &error.to_string())
+        }
     }
 }
 
-/// Names the outputs that differ from [`EXPECTED`].
+/// Names the results that differ from [`EXPECTED`]. If none does, a node whose digest is not that
+/// of its chain runs the wrong release; otherwise its build or its processor is faulty.
 fn describe_differences(lines: &[String]) -> String {
     let expected: Vec<&str> = EXPECTED.lines().collect();
     let differing = lines.iter().filter(|line| !expected.contains(&line.as_str()));
     let names: Vec<&str> = differing.filter_map(|line| line.split(' ').next()).collect();
-    format!("unexpected results: {}", names.join(" "))
+    match names.as_slice() {
+        [] => "all results are those that this release expects".to_owned(),
+        _ => format!("results that this release does not expect: {}", names.join(" ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_differing_result_is_named() {
+        let mut lines: Vec<String> = EXPECTED.lines().map(str::to_owned).collect();
+        assert!(describe_differences(&lines).starts_with("all results"));
+        lines[0] = "functions/Exp-0 f32[1] 00".to_owned();
+        assert!(describe_differences(&lines).ends_with("expect: functions/Exp-0"));
+    }
 }

@@ -6,7 +6,7 @@
 //! 1. [`prepare`] checks the CPU and the job's engine number ([`protocol::engine`]).
 //! 2. The sandbox installs a stricter seccomp filter. Only then are task, model and input read.
 //! 3. `run` loads and runs the model with the `onnx` crate.
-//! 4. The [`RunnerReport`] with the outputs or the error is written to stdout.
+//! 4. The [`RunnerReport`] with the outputs or the error, and the trace, is written to stdout.
 //!
 //! Reading order: [`request`], [`report`], [`entry`], `run`, `tensor`. [`describe`], [`external`] and
 //! [`npy`] are for clients. [`conformance`] checks that a host computes correct results.

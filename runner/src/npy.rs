@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::num::NonZeroU64;
 
+use protocol::job::JobSecret;
 use protocol::limits::INPUT_BYTES_MAX;
 use protocol::manifest::{
     FileDigest, InputManifest, InputTensor, MANIFEST_VERSION, ManifestError, ModelManifest,
@@ -61,8 +62,6 @@ pub enum BundleError {
     MissingInput(String),
     #[error("the model has no input {0:?}")]
     UnknownInput(String),
-    #[error("the inputs have no elements, but a job needs at least one")]
-    Empty,
     #[error("{bytes} bytes of inputs, at most {INPUT_BYTES_MAX} allowed")]
     TooLong { bytes: usize },
     /// A type or shape does not match the model.
@@ -270,20 +269,21 @@ impl From<&OutputTensor> for Array {
 }
 
 /// Builds the input of a job from named arrays. Returns the input manifest and the bundle, which is
-/// the elements of all arrays in the order of the model's inputs. The name can be omitted if the
-/// model has only one input.
+/// the secret and then the elements of all arrays in the order of the model's inputs. The name can be
+/// omitted if the model has only one input.
 ///
 /// # Errors
 /// [`BundleError`] if the arrays do not match the inputs of the model.
 pub fn bundle(
     model: &ModelManifest,
+    secret: &JobSecret,
     mut arrays: Vec<(Option<String>, Array)>,
 ) -> Result<(InputManifest, Vec<u8>), BundleError> {
     if let ([only], [(name @ None, _)]) = (model.inputs.as_slice(), arrays.as_mut_slice()) {
         *name = Some(only.name.clone());
     }
     let mut inputs = Vec::new();
-    let mut bytes = Vec::new();
+    let mut bytes = secret.0.to_vec();
     for spec in &model.inputs {
         let index = arrays
             .iter()
@@ -300,9 +300,6 @@ pub fn bundle(
     }
     if let Some((name, _)) = arrays.pop() {
         return Err(BundleError::UnknownInput(name.unwrap_or_default()));
-    }
-    if bytes.is_empty() {
-        return Err(BundleError::Empty);
     }
     if bytes.len() as u64 > INPUT_BYTES_MAX {
         return Err(BundleError::TooLong { bytes: bytes.len() });

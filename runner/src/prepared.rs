@@ -83,7 +83,7 @@ impl PreparedEngine {
         run::run(self.engine, request, model, bundle)
     }
 
-    /// Runs the [`conformance`] vectors and checks their results.
+    /// Runs the [`conformance`] vectors and reports the digest of their results.
     #[must_use]
     pub fn check_conformance(&self) -> RunnerReport {
         conformance::check(self.engine)

@@ -1,8 +1,9 @@
 //! The report that a runner process writes to stdout, in canonical encoding.
 //!
-//! The node decodes the report and derives the result that it signs ([`RunnerReport::signable`]).
+//! The node decodes the report and derives the answer that it attests ([`RunnerReport::answer`]).
 
 use bincode::{Decode, Encode};
+use protocol::attestation::{Answer, Trace};
 use protocol::codec::Canonical;
 use protocol::digest::Digest;
 use protocol::job::{DeclineReason, Outcome};
@@ -83,8 +84,9 @@ pub enum RunnerResult {
     },
     /// This host could not finish the task. Nothing is signed.
     Declined { reason: DeclineReason },
-    /// The conformance vectors had the results that `protocol` expects.
-    Conformed {
+    /// The conformance vectors have run. The remark names the results that this release does not
+    /// expect.
+    Conformance {
         /// Digest of all their results.
         digest: Digest,
     },
@@ -96,6 +98,8 @@ pub struct RunnerReport {
     /// Number of the engine ([`protocol::engine`]).
     pub engine: u16,
     pub result: RunnerResult,
+    /// Trace of a run that has completed or failed.
+    pub trace: Option<Trace>,
     /// Explains the result in logs. Not signed, and may differ between hosts.
     pub remark: String,
 }
@@ -105,33 +109,34 @@ impl Canonical for RunnerReport {
 }
 
 impl RunnerReport {
-    /// Creates a report, and truncates the remark to its maximal length.
+    /// Creates a report without a trace, and truncates the remark to its maximal length.
     #[must_use]
     pub fn new(engine: u16, result: RunnerResult, remark: &str) -> Self {
         let mut end = remark.len().min(REMARK_BYTES_MAX);
         while !remark.is_char_boundary(end) {
             end -= 1;
         }
-        Self { engine, result, remark: remark[..end].to_owned() }
+        Self { engine, result, trace: None, remark: remark[..end].to_owned() }
     }
 
     pub(crate) fn declined(engine: u16, reason: DeclineReason, remark: &str) -> Self {
         Self::new(engine, RunnerResult::Declined { reason }, remark)
     }
 
-    /// The outcome, result root and fuel that the validator signs; `None` if it signs nothing. The root
-    /// is computed from the outputs, because the runner process is not trusted.
+    /// The answer that the validator attests; `None` if it attests nothing. The root is computed from
+    /// the outputs, because the runner process is not trusted.
     #[must_use]
-    pub fn signable(&self) -> Option<(Outcome, Digest, Fuel)> {
-        match &self.result {
+    pub fn answer(&self) -> Option<Answer> {
+        let (outcome, result_root, output_bytes, fuel) = match &self.result {
             RunnerResult::Completed { fuel, blob } => {
-                root_of_blob(blob).ok().map(|root| (Outcome::Ok, root, *fuel))
+                (Outcome::Ok, root_of_blob(blob).ok()?, u32::try_from(blob.len()).ok()?, *fuel)
             }
             RunnerResult::Failed { outcome, code, fuel } => {
-                outcome.root(*code).map(|root| (*outcome, root, *fuel))
+                (*outcome, outcome.root(*code)?, 0, *fuel)
             }
-            RunnerResult::Declined { .. } | RunnerResult::Conformed { .. } => None,
-        }
+            RunnerResult::Declined { .. } | RunnerResult::Conformance { .. } => return None,
+        };
+        Some(Answer { outcome, result_root, output_bytes, fuel, trace_hash: self.trace?.hash() })
     }
 }
 
@@ -157,13 +162,17 @@ mod tests {
     }
 
     #[test]
-    fn malformed_outputs_are_not_signable() {
+    fn an_answer_needs_a_valid_result_and_a_trace() {
+        let trace = Trace(Digest([4; 32]));
+        let answer =
+            |result, trace| RunnerReport { trace, ..RunnerReport::new(1, result, "") }.answer();
         let malformed = RunnerResult::Completed { fuel: Fuel(1), blob: vec![1, 2, 3] };
-        assert_eq!(RunnerReport::new(1, malformed, "").signable(), None);
-        let code = RefusalReason::BadModel.code();
-        let failed = RunnerResult::Failed { outcome: Outcome::EngineRefused, code, fuel: Fuel(9) };
-        let (outcome, root, fuel) = RunnerReport::new(1, failed, "").signable().unwrap();
-        assert_eq!((outcome, fuel), (Outcome::EngineRefused, Fuel(9)));
-        assert_eq!(Some(root), Outcome::EngineRefused.root(1));
+        assert_eq!(answer(malformed, Some(trace)), None);
+        let (outcome, fuel) = (Outcome::EngineRefused, Fuel(9));
+        let failed = RunnerResult::Failed { outcome, code: 1, fuel };
+        assert_eq!(answer(failed.clone(), None), None);
+        let (result_root, trace_hash) = (outcome.root(1).unwrap(), trace.hash());
+        let expected = Answer { outcome, result_root, output_bytes: 0, fuel, trace_hash };
+        assert_eq!(answer(failed, Some(trace)), Some(expected));
     }
 }

@@ -3,6 +3,7 @@
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
+use protocol::digest::JobId;
 use protocol::limits::{OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use protocol::manifest::{InputManifest, MANIFEST_BYTES_MAX, ModelManifest};
 use protocol::units::Fuel;
@@ -16,6 +17,8 @@ pub(crate) const TASK_BYTES_MAX: usize =
 /// data are passed as separate files.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RunRequest {
+    /// Enters the trace and the output salt. Any value will do for a run outside the chain.
+    pub job: JobId,
     pub model: ModelManifest,
     pub input: InputManifest,
     /// Names of the requested outputs. If empty, all outputs in the order of the manifest.

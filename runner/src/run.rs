@@ -3,12 +3,15 @@
 //! A failure that depends only on the model and the input is a [`RunFailure`], which validators
 //! sign like a result. A failure that this host may have caused is reported as declined.
 //!
-//! The *bundle* is the file with the elements of all inputs. [`Fuel`] meters computation, like gas.
+//! The *bundle* is the file with the job secret and the elements of all inputs. [`Fuel`] meters
+//! computation, like gas.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use onnx::{Budget, ErrorKind, Limits, Model, Tensor};
-use protocol::job::{DeclineReason, Outcome};
+use protocol::attestation::TraceHasher;
+use protocol::digest::Digest;
+use protocol::job::{DeclineReason, JobSecret, Outcome};
 use protocol::limits::OUTPUT_BYTES_MAX;
 use protocol::manifest::{ManifestError, ModelKind};
 use protocol::result::{blob_len, encode_blob};
@@ -58,6 +61,14 @@ impl From<onnx::ModelError> for RunFailure {
     }
 }
 
+/// A request with what its bundle contains.
+struct Job<'a> {
+    request: &'a RunRequest,
+    /// The elements of all inputs.
+    elements: &'a [u8],
+    salt: Digest,
+}
+
 /// Runs a model on an input. Declines if the engine panics, or if the length or SHA-256 of the
 /// model or the bundle differs from that in its manifest: this host's copy may be damaged.
 pub(crate) fn run(
@@ -70,8 +81,19 @@ pub(crate) fn run(
         let remark = "the model or the input does not match its manifest";
         return RunnerReport::declined(engine, DeclineReason::Unavailable, remark);
     }
-    match catch_unwind(AssertUnwindSafe(|| run_metered(request, model, bundle))) {
-        Ok((result, remark)) => RunnerReport::new(engine, result, &remark),
+    // A shorter bundle is refused below, because its manifest cannot be valid.
+    let secret = JobSecret::of_bundle(bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
+    let job = Job {
+        request,
+        elements: bundle.get(JobSecret::LEN..).unwrap_or_default(),
+        salt: secret.output_salt(&request.job),
+    };
+    let mut trace = TraceHasher::new(&request.job, &secret);
+    match catch_unwind(AssertUnwindSafe(|| run_metered(&job, model, &mut trace))) {
+        Ok((result, remark)) => RunnerReport {
+            trace: Some(trace.finish()),
+            ..RunnerReport::new(engine, result, &remark)
+        },
         Err(panic) => {
             let text = panic
                 .downcast_ref::<String>()
@@ -85,15 +107,15 @@ pub(crate) fn run(
 
 /// Runs the model within the fuel limit. Returns the result and a remark for the log. The result
 /// includes the fuel used even if the run fails.
-fn run_metered(request: &RunRequest, file: Vec<u8>, bundle: &[u8]) -> (RunnerResult, String) {
-    let limit = request.fuel_limit.0;
+fn run_metered(job: &Job<'_>, file: Vec<u8>, trace: &mut TraceHasher) -> (RunnerResult, String) {
+    let limit = job.request.fuel_limit.0;
     let file_fuel = FUEL_PER_FILE_BYTE.saturating_mul(file.len() as u64);
-    let mut budget = Budget::new(limit.saturating_sub(file_fuel), request.mem_bytes);
+    let mut budget = Budget::new(limit.saturating_sub(file_fuel), job.request.mem_bytes);
     let outputs = if file_fuel > limit {
         let remark = format!("reading the model takes {file_fuel} fuel");
         Err(RunFailure::without_code(Outcome::FuelExhausted, remark))
     } else {
-        compute_outputs(request, file, bundle, &mut budget)
+        compute_outputs(job, file, &mut budget, trace)
     };
     let fuel = Fuel(file_fuel.saturating_add(budget.fuel_used()).min(limit));
     match outputs {
@@ -108,18 +130,19 @@ fn run_metered(request: &RunRequest, file: Vec<u8>, bundle: &[u8]) -> (RunnerRes
 
 /// Runs the model and encodes the requested outputs.
 fn compute_outputs(
-    request: &RunRequest,
+    job: &Job<'_>,
     file: Vec<u8>,
-    bundle: &[u8],
     budget: &mut Budget,
+    trace: &mut TraceHasher,
 ) -> Result<Vec<u8>, RunFailure> {
+    let Job { request, elements, salt } = job;
     let limits = Limits { memory: request.mem_bytes, ..Limits::default() };
     let model = Model::load(file, &limits)?;
     check_request(request, &model)?;
     let requested = requested_outputs(request, &model)?;
-    check_memory(request, bundle)?;
-    let inputs = tensor::decode_inputs(&request.input.inputs, bundle)?;
-    let outputs = model.run(inputs, budget)?;
+    check_memory(request, elements)?;
+    let inputs = tensor::decode_inputs(&request.input.inputs, elements)?;
+    let outputs = model.run_sampled(inputs, budget, &mut |samples| trace.update(samples))?;
     let outputs: Vec<(&str, &Tensor)> =
         requested.iter().map(|(index, name)| (*name, &outputs[*index])).collect();
     let sizes = outputs.iter().map(|(name, output)| {
@@ -142,7 +165,7 @@ fn compute_outputs(
         tensor::encode_output(name, output).ok_or_else(unstackable)
     });
     let encoded = encoded.collect::<Result<Vec<_>, _>>()?;
-    encode_blob(&encoded).map_err(|error| mismatch(error.to_string()))
+    encode_blob(salt, &encoded).map_err(|error| mismatch(error.to_string()))
 }
 
 /// Checks the manifests, and that they name the inputs of the model. The command line checks
@@ -168,8 +191,8 @@ fn check_request(request: &RunRequest, model: &Model) -> Result<(), RunFailure> 
 
 /// Checks that the decoded inputs fit the job's memory limit, and fails with the same outcome as
 /// the run would. The check precedes decoding, which could exceed the memory of the sandbox.
-fn check_memory(request: &RunRequest, bundle: &[u8]) -> Result<(), RunFailure> {
-    let bytes = tensor::decoded_bytes(&request.input.inputs, bundle);
+fn check_memory(request: &RunRequest, elements: &[u8]) -> Result<(), RunFailure> {
+    let bytes = tensor::decoded_bytes(&request.input.inputs, elements);
     let bytes_max = request.mem_bytes;
     if bytes <= bytes_max {
         return Ok(());

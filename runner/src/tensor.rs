@@ -1,5 +1,5 @@
 //! Converts between the tensors of the `onnx` engine and their encoding in the protocol: decodes
-//! the inputs of a job from its bundle (the file with all input elements), and encodes its outputs.
+//! the inputs of a job from the elements in its bundle, and encodes its outputs.
 
 use onnx::{Data, Tensor};
 use protocol::manifest::InputTensor;
@@ -14,24 +14,24 @@ pub(crate) fn dtype_of(dtype: onnx::Dtype) -> Option<Dtype> {
 }
 
 /// Memory that the inputs of a job take when they are decoded, as the budget of a run counts it.
-pub(crate) fn decoded_bytes(specs: &[InputTensor], bundle: &[u8]) -> u64 {
+pub(crate) fn decoded_bytes(specs: &[InputTensor], elements: &[u8]) -> u64 {
     let strings = specs.iter().filter(|spec| spec.dtype == Dtype::String);
     let prefix_bytes = strings.filter_map(|spec| spec.dtype.tensor_bytes(&spec.dims));
     let string_count = prefix_bytes.sum::<u64>() / Dtype::String.width();
     // Numbers keep their size. A string loses its length prefix and gains a fixed overhead.
     let extra_per_string = onnx::Dtype::String.width() as u64 - Dtype::String.width();
-    string_count * extra_per_string + bundle.len() as u64
+    string_count * extra_per_string + elements.len() as u64
 }
 
-/// Decodes the inputs of a job, which follow one another in the bundle. The offsets in `specs` are
+/// Decodes the inputs of a job, which follow one another in `elements`. The offsets in `specs` are
 /// not read: the length of a tensor follows from its shape, or from the prefixes of its strings.
 /// `InputManifest::check` cannot verify the offset after a string tensor exactly; a wrong one has
 /// no effect on the result.
 pub(crate) fn decode_inputs(
     specs: &[InputTensor],
-    bundle: &[u8],
+    elements: &[u8],
 ) -> Result<Vec<Tensor>, RunFailure> {
-    let mut rest = bundle;
+    let mut rest = elements;
     let mut tensors = Vec::with_capacity(specs.len());
     for spec in specs {
         let refused = |error: &str| {

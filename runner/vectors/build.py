@@ -9,7 +9,7 @@ constants, including values for which hosts often compute different results: NaN
 signs, subnormal numbers, ties and the largest integers. The outputs of all nodes are outputs of the model.
 
 After a change here or in the engine, run `cargo run -p palisade-runner --example conformance > vectors/expected.txt`
-and replace the engine's digest in `protocol` with the one that it prints to stderr.
+and replace `protocol::engine::CONFORMANCE_DIGEST` with the one that it prints to stderr.
 """
 
 import pathlib

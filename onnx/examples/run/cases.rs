@@ -2,10 +2,11 @@
 //!
 //! Each case on standard input is a model followed by its packed inputs (see `unpack`), each
 //! prefixed with its u32 length. Each result on standard output is a status byte, the fuel used as
-//! a u64, and a payload prefixed with its u32 length. The payload is the packed outputs for status
-//! 0, or a message for status 1 (the model failed to load or run) and 2 (a panic). Integers are
-//! little-endian.
+//! a u64, a hash of the samples as a u64, and a payload prefixed with its u32 length. The payload is
+//! the packed outputs for status 0, or a message for status 1 (the model failed to load or run) and
+//! 2 (a panic). Integers are little-endian.
 
+use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
@@ -23,10 +24,11 @@ const COMPLETED: u8 = 0;
 const FAILED: u8 = 1;
 const PANICKED: u8 = 2;
 
-/// The outcome of a case, and the fuel that it used.
+/// The outcome of a case, the fuel that it used, and a hash of its samples.
 pub(crate) struct CaseResult {
     pub(crate) outcome: Outcome,
     pub(crate) fuel: u64,
+    pub(crate) samples: u64,
 }
 
 pub(crate) enum Outcome {
@@ -63,10 +65,12 @@ pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::
     let model = match Model::load(file, &Limits::default()) {
         Ok(model) => model,
         Err(error) => {
-            return Ok(CaseResult { outcome: Outcome::Failed(error), fuel: 0 });
+            return Ok(CaseResult { outcome: Outcome::Failed(error), fuel: 0, samples: 0 });
         }
     };
-    let outcome = match model.run(order_inputs(&model, named_inputs)?, &mut budget) {
+    let inputs = order_inputs(&model, named_inputs)?;
+    let mut samples = DefaultHasher::new();
+    let outcome = match model.run_sampled(inputs, &mut budget, &mut |bytes| samples.write(bytes)) {
         Ok(outputs) => {
             let names = model.outputs().iter().map(|output| output.name.as_str());
             Outcome::Completed(pack(names.zip(&outputs))?)
@@ -74,7 +78,7 @@ pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::
         Err(error) => Outcome::Failed(error),
     };
     let fuel = budget.fuel_used();
-    Ok(CaseResult { outcome, fuel })
+    Ok(CaseResult { outcome, fuel, samples: samples.finish() })
 }
 
 /// Runs cases from standard input until it ends, and writes their results to standard output.
@@ -92,24 +96,26 @@ pub(crate) fn serve(threads: usize) -> io::Result<()> {
             model => model?,
         };
         let inputs = read_bytes(&mut cases)?;
-        let (status, fuel, bytes) =
-            match catch_unwind(AssertUnwindSafe(|| run_case(model, &inputs, threads))) {
-                Ok(result) => {
-                    let CaseResult { outcome, fuel } = result?;
-                    match outcome {
-                        Outcome::Completed(packed) => (COMPLETED, fuel, packed),
-                        Outcome::Failed(error) => {
-                            (FAILED, fuel, format!("{:?}: {error}", error.kind).into_bytes())
-                        }
+        let (status, fuel, samples, bytes) = match catch_unwind(AssertUnwindSafe(|| {
+            run_case(model, &inputs, threads)
+        })) {
+            Ok(result) => {
+                let CaseResult { outcome, fuel, samples } = result?;
+                match outcome {
+                    Outcome::Completed(packed) => (COMPLETED, fuel, samples, packed),
+                    Outcome::Failed(error) => {
+                        (FAILED, fuel, samples, format!("{:?}: {error}", error.kind).into_bytes())
                     }
                 }
-                Err(_) => {
-                    let panic = LAST_PANIC.lock().map(|last| last.clone());
-                    (PANICKED, 0, panic.unwrap_or_default().into_bytes())
-                }
-            };
+            }
+            Err(_) => {
+                let panic = LAST_PANIC.lock().map(|last| last.clone());
+                (PANICKED, 0, 0, panic.unwrap_or_default().into_bytes())
+            }
+        };
         results.write_all(&[status])?;
         results.write_all(&fuel.to_le_bytes())?;
+        results.write_all(&samples.to_le_bytes())?;
         results.write_all(&u32_bytes(bytes.len())?)?;
         results.write_all(&bytes)?;
         results.flush()?;

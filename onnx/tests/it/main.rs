@@ -1,5 +1,5 @@
 //! Integration tests of the engine through its public interface: malformed and hostile files,
-//! memory accounting, constant folding, and models with known outputs.
+//! memory accounting, constant folding, samples, and models with known outputs.
 
 mod allocation;
 mod choices;
@@ -10,6 +10,7 @@ mod malformed;
 mod mutations;
 #[path = "../../src/proto.rs"]
 mod proto;
+mod samples;
 mod scratch;
 mod size;
 #[path = "../../examples/run/unpack.rs"]

@@ -4,8 +4,9 @@
     pip install onnx
     python3 bits.py [PROGRAM] [--debug PROGRAM] [--arm PROGRAM]
 
-Runs the operator tests of the `onnx` package and products large enough for several threads, and compares
-outputs, reasons and fuel: debug and release builds; 1, 2 and 7 threads; `qemu-x86_64` as a Haswell, which
+Runs the operator tests of the `onnx` package, products large enough for several threads and graphs with
+NaNs inside, and compares outputs, samples, reasons and fuel:
+debug and release builds; 1, 2 and 7 threads; `qemu-x86_64` as a Haswell, which
 has no AVX-512; and `qemu-aarch64` with the PROGRAM that `build_arm.sh` built, if one is given. A missing
 emulator is left out with a message; with CI=true it is a failure.
 """
@@ -45,6 +46,21 @@ def products():
         yield name, engine.model_of([node], 17, inputs, ["y"]).SerializeToString(), inputs
 
 
+def inner_nans():
+    """Models that compute NaNs, whose sign and payload depend on the processor, and do not output them."""
+    for dtype in (np.float16, np.float32, np.float64):
+        left = np.resize(np.array([0, np.inf, -np.inf, -1, np.nan, -np.nan, 2], dtype), (150, 150))
+        inputs = {"left": left, "right": left.T.copy()}
+        for operator in ("Div", "Sub", "Mul", "Pow", "MatMul"):
+            nodes = [
+                helper.make_node(operator, list(inputs), ["inner"]),
+                helper.make_node("Neg", ["inner"], ["negated"]),
+                helper.make_node("IsNaN", ["negated"], ["y"]),
+            ]
+            model = engine.model_of(nodes, 20, inputs, ["y"])
+            yield f"inner_nan_{operator}_{dtype.__name__}", model.SerializeToString(), inputs
+
+
 def cases(program):
     scope = official.Scope(engine.table(program))
     for test in load_model_tests(kind="node"):
@@ -52,14 +68,15 @@ def cases(program):
         if model is not None:
             yield test.name, model.SerializeToString(), official.named(model, test.data_sets[0][0])
     yield from products()
+    yield from inner_nans()
 
 
 def answers(command, threads, given):
-    """What a build says to every case: state, packed outputs, reason and fuel."""
+    """What a build says to every case: state, packed outputs, reason, fuel and samples."""
     process = engine.Engine(command, threads, patience=600)
     found = [process.answer(model, inputs) for _, model, inputs in given]
     process.close()
-    return [(answer.state, engine.pack(answer.outputs), answer.reason, answer.fuel) for answer in found]
+    return [(one.state, engine.pack(one.outputs), one.reason, one.fuel, one.samples) for one in found]
 
 
 def main():

@@ -37,6 +37,7 @@ class Answer:
     outputs: dict
     reason: str
     fuel: int
+    samples: int = 0  # a hash of them
 
 
 def arguments(description):
@@ -168,7 +169,7 @@ class Engine:
             for part in (model, pack(inputs)):
                 process.stdin.write(struct.pack("<I", len(part)) + part)
             process.stdin.flush()
-            code, fuel, length = struct.unpack("<BQI", self.read(13))
+            code, fuel, samples, length = struct.unpack("<BQQI", self.read(21))
             rest = self.read(length)
         except (BrokenPipeError, EOFError):
             self.process = None
@@ -176,8 +177,8 @@ class Engine:
         finally:
             watch.cancel()
         if code == 0:
-            return Answer("answered", unpack(rest), "", fuel)
-        return Answer(STATES[code], {}, rest.decode(errors="replace"), fuel)
+            return Answer("answered", unpack(rest), "", fuel, samples)
+        return Answer(STATES[code], {}, rest.decode(errors="replace"), fuel, samples)
 
     def read(self, length):
         found = self.process.stdout.read(length)

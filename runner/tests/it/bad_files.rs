@@ -1,6 +1,7 @@
 //! Tests that the runner refuses malformed and unsupported model files, each with the right
 //! `RefusalReason`.
 
+use protocol::attestation::Answer;
 use protocol::job::Outcome;
 use runner::RefusalReason::{
     self, BadModel, LimitExceeded, ShapeMismatch, UnsupportedOp, UnsupportedType,
@@ -28,8 +29,7 @@ fn assert_refused(name: &str, graph: &Graph, expected: RefusalReason) {
 }
 
 fn succeeds(file: &[u8]) -> bool {
-    let signable = run_file(file).signable();
-    signable.is_some_and(|(outcome, _, _)| outcome == Outcome::Ok)
+    run_file(file).answer().is_some_and(|answer| answer.outcome == Outcome::Ok)
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn eight_gigabyte_tensors_exceed_the_memory_limit() {
         (vec![node("Range", &["a", "b", "d"], &["y"])], bounds),
     ] {
         let report = run_file(&x_to_y_graph(nodes, weights).file());
-        let (outcome, root, _) = report.signable().expect("a verdict");
+        let Answer { outcome, result_root: root, .. } = report.answer().expect("an answer");
         let expected = Outcome::ModelTrap.root(MEMORY_EXCEEDED);
         assert_eq!((outcome, Some(root)), (Outcome::ModelTrap, expected));
         assert!(report.remark.contains("allowed"), "{}", report.remark);

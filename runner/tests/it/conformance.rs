@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use protocol::engine::conformance_digest;
-use runner::{ENGINE_ONNX, RunnerResult};
+use protocol::engine::CONFORMANCE_DIGEST;
+use runner::RunnerResult;
 
 use crate::support::engine;
 
@@ -15,10 +15,8 @@ const EXPECTED: &str = include_str!("../../vectors/expected.txt");
 #[test]
 fn this_host_conforms() {
     let report = engine().check_conformance();
-    let RunnerResult::Conformed { digest } = report.result else {
-        panic!("{:?}: {}", report.result, report.remark);
-    };
-    assert_eq!(Some(digest), conformance_digest(ENGINE_ONNX));
+    let expected = RunnerResult::Conformance { digest: CONFORMANCE_DIGEST };
+    assert_eq!(report.result, expected, "{}", report.remark);
 }
 
 /// Path of the example `conformance`, which prints the results of the vectors. Cargo builds it

@@ -88,7 +88,7 @@ fn conformance_needs_no_model() {
         bundle: None,
     };
     let report = serve_task(ENGINE_ONNX, files, || Ok(()));
-    assert!(matches!(report.result, RunnerResult::Conformed { .. }), "{}", report.remark);
+    assert!(matches!(report.result, RunnerResult::Conformance { .. }), "{}", report.remark);
 }
 
 #[test]

@@ -44,8 +44,8 @@ fn fuel_limit_is_exact() {
 #[test]
 fn output_limit_is_exact() {
     let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
-    // The encoded result: output count, name length, name, dtype, rank, one dimension, four floats.
-    request.out_bytes = 2 + 1 + 1 + 1 + 1 + 8 + 16;
+    // The encoded result: salt, output count, name length, name, dtype, rank, one dimension, four floats.
+    request.out_bytes = 32 + 2 + 1 + 1 + 1 + 1 + 8 + 16;
     let completed = engine().run(&request, ECHO.to_vec(), &bytes);
     assert_eq!(outputs(&completed)[0].dims, [4]);
     request.out_bytes -= 1;
@@ -120,12 +120,12 @@ fn wrong_files_are_declined() {
     corrupted[0] ^= 1;
     let report = engine().run(&request, corrupted, &bytes);
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
-    assert_eq!(report.signable(), None);
+    assert_eq!(report.answer(), None);
     let report = engine().run(&request, ECHO.to_vec(), &bytes[1..]);
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }
 
-/// Honest nodes do not send such requests, but the refusal must still be a signable outcome.
+/// Honest nodes do not send such requests, but the refusal must still be an answer.
 #[test]
 fn invalid_requests_are_refused() {
     let (valid, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);

@@ -10,5 +10,6 @@ mod many_tensors;
 mod mutated_models;
 mod onnx;
 mod support;
+mod trace;
 mod undeclared;
 mod wine;

@@ -36,7 +36,7 @@ proptest! {
         let model = manifest_of(&original);
         let array = || floats(&[4], &[0.5, -1.0, f32::NAN, 2.0]);
         let first = run_as(&model, &file, array());
-        prop_assert!(first.signable().is_some(), "{:?}", first);
+        prop_assert!(first.answer().is_some(), "{:?}", first);
         prop_assert_eq!(run_as(&model, &file, array()).result, first.result);
     }
 
@@ -50,7 +50,7 @@ proptest! {
         file[offset] = byte;
         let array = || floats(&[1, 1, 8, 8], &[0.25; 64]);
         let first = run_as(&model, &file, array());
-        prop_assert!(first.signable().is_some(), "{:?}", first);
+        prop_assert!(first.answer().is_some(), "{:?}", first);
         prop_assert_eq!(run_as(&model, &file, array()).result, first.result);
     }
 }

@@ -2,7 +2,8 @@
 
 use std::sync::OnceLock;
 
-use protocol::job::{DeclineReason, Outcome};
+use protocol::digest::{Digest, JobId};
+use protocol::job::{DeclineReason, JobSecret, Outcome};
 use protocol::limits::JOB_MEM_BYTES_MAX;
 use protocol::manifest::ModelManifest;
 use protocol::result::{Dtype, OutputTensor, decode_blob};
@@ -12,6 +13,9 @@ use runner::npy::{Array, bundle};
 use runner::{
     ENGINE_ONNX, PreparedEngine, RefusalReason, RunRequest, RunnerReport, RunnerResult, prepare,
 };
+
+pub(crate) const JOB: JobId = JobId(Digest([1; 32]));
+pub(crate) const SECRET: JobSecret = JobSecret([7; 32]);
 
 pub(crate) fn engine() -> &'static PreparedEngine {
     static ENGINE: OnceLock<PreparedEngine> = OnceLock::new();
@@ -28,10 +32,11 @@ pub(crate) fn request(
     model: ModelManifest,
     arrays: Vec<(Option<String>, Array)>,
 ) -> (RunRequest, Vec<u8>) {
-    let (input, bytes) = bundle(&model, arrays).expect("inputs fit the model");
+    let (input, bytes) = bundle(&model, &SECRET, arrays).expect("inputs fit the model");
     let outputs = Vec::new();
     (
         RunRequest {
+            job: JOB,
             model,
             input,
             outputs,
@@ -73,10 +78,9 @@ pub(crate) fn outputs(report: &RunnerReport) -> Vec<OutputTensor> {
     }
 }
 
-/// The fuel that the run was charged. Panics if the run has no signable outcome.
+/// The fuel that the run was charged. Panics if the run has no answer.
 pub(crate) fn fuel(report: &RunnerReport) -> u64 {
-    let (_, _, fuel) = report.signable().expect("the outcome is signable");
-    fuel.0
+    report.answer().expect("the run has an answer").fuel.0
 }
 
 pub(crate) fn as_floats(output: &OutputTensor) -> Vec<f32> {

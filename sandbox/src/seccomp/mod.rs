@@ -172,9 +172,16 @@ pub(crate) fn with_processes(json: &str) -> Result<String, String> {
 /// # Errors
 /// When the filter cannot be installed. The caller must then end the process.
 pub fn seal() -> Result<(), SealError> {
-    let mut map = compile(RUNNER_JSON).map_err(SealError)?;
-    let filter = map.remove("seal").ok_or_else(|| SealError("profile lacks seal".to_owned()))?;
+    let filter = compile_seal().map_err(SealError)?;
     seccompiler::apply_filter_all_threads(&filter).map_err(|e| SealError(e.to_string()))
+}
+
+/// Compiles the list `seal`, which is the last of its profile. Every run does this, and compiling
+/// the other lists as well would take longer than a small model.
+fn compile_seal() -> Result<BpfProgram, String> {
+    const MISSING: &str = "profile lacks seal";
+    let (_, list) = RUNNER_JSON.split_once(r#""seal":"#).ok_or(MISSING)?;
+    Ok(compile(&format!(r#"{{"seal":{list}"#))?.remove("seal").ok_or(MISSING)?)
 }
 
 /// Compiles a profile. If that succeeds, checks that the merged filter makes the same decisions as

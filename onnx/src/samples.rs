@@ -1,0 +1,72 @@
+//! Samples of a run: a few elements of every value that it computes. They show that somebody has
+//! run the model and not only copied its outputs, at a small part of the cost of hashing all values.
+//! The README defines them.
+
+use crate::budget::Budget;
+use crate::error::Result;
+use crate::nan::CanonicalNan;
+use crate::{Data, Tensor};
+
+/// Maximum number of elements that are taken from one output.
+const SAMPLES_MAX: usize = 64;
+/// Price of collecting and hashing one byte.
+const BYTE_MILLIFUEL: u64 = 500;
+
+/// Receives the samples of a run in pieces; `None` if the caller does not want them.
+pub(crate) type SampleSink<'a> = Option<&'a dyn Fn(&[u8])>;
+
+/// Charges for the samples of a node's output, and passes them to the sink.
+pub(crate) fn sample(output: &Tensor, budget: &Budget, sink: SampleSink<'_>) -> Result<()> {
+    let bytes = match output.data() {
+        Data::Sequence(_) => 0,
+        Data::String(texts) => chosen(texts).map(|text| size_of::<u32>() + text.len()).sum(),
+        _ => output.len().min(SAMPLES_MAX) * output.dtype().width(),
+    };
+    budget.charge(bytes as u64, BYTE_MILLIFUEL)?;
+    let Some(sink) = sink else {
+        return Ok(());
+    };
+    match output.data() {
+        Data::F32(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        Data::F64(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        Data::F16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        Data::BF16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        Data::I8(elements) => numbers(elements, sink, i8::to_le_bytes),
+        Data::I16(elements) => numbers(elements, sink, i16::to_le_bytes),
+        Data::I32(elements) => numbers(elements, sink, i32::to_le_bytes),
+        Data::I64(elements) => numbers(elements, sink, i64::to_le_bytes),
+        Data::U8(elements) => numbers(elements, sink, u8::to_le_bytes),
+        Data::U16(elements) => numbers(elements, sink, u16::to_le_bytes),
+        Data::U32(elements) => numbers(elements, sink, u32::to_le_bytes),
+        Data::U64(elements) => numbers(elements, sink, u64::to_le_bytes),
+        Data::Bool(elements) => numbers(elements, sink, |x| [u8::from(x)]),
+        Data::String(texts) => {
+            for text in chosen(texts) {
+                sink(&u32::try_from(text.len()).unwrap_or(u32::MAX).to_le_bytes());
+                sink(text.as_bytes());
+            }
+        }
+        Data::Sequence(_) => {}
+    }
+    Ok(())
+}
+
+/// The elements that are taken.
+fn chosen<T>(elements: &[T]) -> impl Iterator<Item = &T> {
+    // With this length, the formula for long outputs gives every index of a short one.
+    let length = elements.len().max(SAMPLES_MAX);
+    (0..elements.len().min(SAMPLES_MAX)).map(move |i| &elements[i * length / SAMPLES_MAX])
+}
+
+/// Passes the chosen numbers to the sink in one piece.
+fn numbers<T: Copy, const WIDTH: usize>(
+    elements: &[T],
+    sink: &dyn Fn(&[u8]),
+    encode: impl Fn(T) -> [u8; WIDTH],
+) {
+    let mut samples = [[0; WIDTH]; SAMPLES_MAX];
+    for (sample, element) in samples.iter_mut().zip(chosen(elements)) {
+        *sample = encode(*element);
+    }
+    sink(samples[..elements.len().min(SAMPLES_MAX)].as_flattened());
+}
