@@ -1,15 +1,14 @@
-//! The thread that owns the [`BlobStore`], which holds the models, inputs and outputs of jobs.
+//! The thread that owns the [`BlobStore`], which holds the models and large inputs of jobs.
 //!
 //! It is separate from the journal thread, so that the writes of votes never wait for a large file.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::mpsc::Receiver;
 
 use protocol::digest::Digest;
 use protocol::manifest::FileDigest;
 
-use crate::blobs::{BlobError, BlobStore, Requester};
+use crate::blobs::{BlobError, BlobStore, Requester, Retention};
 use crate::request::Reply;
 
 type BlobReply<T> = Reply<T, BlobError>;
@@ -17,7 +16,6 @@ type BlobReply<T> = Reply<T, BlobError>;
 /// A request from a `StorageHandle`. Each variant but `Stop` calls one method of [`BlobStore`],
 /// which documents its fields and its reply.
 pub(crate) enum BlobRequest {
-    Put { key: Digest, bytes: Vec<u8>, reply: BlobReply<()> },
     PutChunk { key: Digest, bytes: Vec<u8>, reply: BlobReply<()> },
     PutManifest { root: Digest, bytes: Vec<u8>, reply: BlobReply<()> },
     Get { key: Digest, limit: u64, reply: BlobReply<Vec<u8>> },
@@ -26,14 +24,13 @@ pub(crate) enum BlobRequest {
     Missing { file: FileDigest, requester: Requester, reply: BlobReply<Vec<Digest>> },
     Assemble { file: FileDigest, reply: BlobReply<Vec<Digest>> },
     Length { key: Digest, reply: BlobReply<Option<u64>> },
-    Pin { roots: BTreeSet<Digest> },
+    Retain { retention: Retention, reply: BlobReply<Vec<String>> },
     Stop,
 }
 
 impl fmt::Debug for BlobRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Put { .. } => "Put",
             Self::PutChunk { .. } => "PutChunk",
             Self::PutManifest { .. } => "PutManifest",
             Self::Get { .. } => "Get",
@@ -42,7 +39,7 @@ impl fmt::Debug for BlobRequest {
             Self::Missing { .. } => "Missing",
             Self::Assemble { .. } => "Assemble",
             Self::Length { .. } => "Length",
-            Self::Pin { .. } => "Pin",
+            Self::Retain { .. } => "Retain",
             Self::Stop => "Stop",
         })
     }
@@ -52,7 +49,6 @@ impl fmt::Debug for BlobRequest {
 pub(crate) fn run(mut store: BlobStore, requests: &Receiver<BlobRequest>) {
     for request in requests {
         match request {
-            BlobRequest::Put { key, bytes, reply } => reply(store.put(key, &bytes)),
             BlobRequest::PutChunk { key, bytes, reply } => reply(store.put_chunk(key, &bytes)),
             BlobRequest::PutManifest { root, bytes, reply } => {
                 reply(store.put_manifest(root, &bytes));
@@ -65,7 +61,7 @@ pub(crate) fn run(mut store: BlobStore, requests: &Receiver<BlobRequest>) {
             }
             BlobRequest::Assemble { file, reply } => reply(store.assemble(&file)),
             BlobRequest::Length { key, reply } => reply(Ok(store.length_of(&key))),
-            BlobRequest::Pin { roots } => store.pin(roots),
+            BlobRequest::Retain { retention, reply } => reply(Ok(store.retain(retention))),
             BlobRequest::Stop => break,
         }
     }

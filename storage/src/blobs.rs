@@ -1,4 +1,4 @@
-//! Content-addressed storage of models, inputs and outputs of jobs.
+//! Content-addressed storage of the models and large inputs of jobs.
 //!
 //! A *blob* is a file, a chunk of a file, or a manifest. A *manifest* describes a model or input
 //! file and lists the hashes of its chunks. The key of a file or chunk is its SHA-256. The key of a
@@ -6,7 +6,8 @@
 //!
 //! A file can be stored whole, or assembled from chunks. A manifest is stored after its file, and
 //! only if it describes the file correctly. Reads check the hash and delete a damaged blob, so that
-//! it is fetched again. The module `references` decides which blobs may be removed.
+//! it is fetched again. The module `references` decides which blobs may be removed, and
+//! `retention` deletes inputs on time.
 
 mod assembly;
 mod files;
@@ -14,6 +15,7 @@ mod index;
 mod manifests;
 mod references;
 mod removal;
+mod retention;
 mod store;
 mod uploads;
 
@@ -22,6 +24,7 @@ use std::io;
 use protocol::digest::{Digest, Tag, sha256};
 use protocol::manifest::verify_manifest;
 
+pub use retention::{DisputedInput, Retention, UPLOAD_RETENTION};
 pub use store::{BlobConfig, BlobStore};
 pub use uploads::Requester;
 
@@ -51,10 +54,6 @@ pub enum BlobError {
     /// The file does not match its manifest.
     #[error("size or chunk hashes do not match file {key}")]
     ManifestMismatch { key: Digest },
-    /// A manifest names a file that has the format of a job's output. Accepting it would let a
-    /// client read another client's output, knowing only its hash.
-    #[error("file {key} is the output of a job and cannot be used as a model or input")]
-    Output { key: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
     Offset { key: Digest, offset: u64 },
     /// The blob does not fit the quota, and no other blob may be evicted.

@@ -1,10 +1,11 @@
-//! The chain index: look-up of transactions, job events, evidence, slashes and validator sets.
+//! The chain index: look-up of transactions, events, jobs, evidence, slashes and validator sets.
 //!
 //! ```text
-//!  [0xF3][0]                        header: indexed heights, and the sorted runs
-//!  [0xF3][2][job][height][index]    an event of the job
-//!  [0xF3][3][job]                   the job's final record with its proof
-//!  [0xF3][4][!height][!index]       the id of the job that this event queued
+//!  [0xF3][0]                        header: indexed heights, the sorted runs, the end of the history log
+//!  [0xF3][1][level][run][last key]  jobs with the heights at which they have events
+//!  [0xF3][2][height]                the block's id, and its events and job records or their location
+//!  [0xF3][3][segment]               the highest height in a full segment of the history log
+//!  [0xF3][4][!height]               nothing; marks a block that queued jobs
 //!  [0xF3][5][height][index]         accepted evidence
 //!  [0xF3][6][height][index]         a slash
 //!  [0xF3][7][!height]               the validator set in force from this height on
@@ -13,26 +14,35 @@
 //!  [0xF3][10][level][run][last key] accounts with the positions of transactions that concern them
 //! ```
 //! The table shows the database key and the value of each kind of row. `index` is the position of
-//! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 8 and
-//! 10 are stored in sorted runs, as in a log-structured merge tree (module `runs`).
+//! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 1, 8 and
+//! 10 are stored in sorted runs, as in a log-structured merge tree (module `runs`). Events and job
+//! records are in files (module `history_log`), so a job adds no row of its own to the database.
 //!
 //! The rows share the database of the state and are committed with each block, so the index always
-//! has the height of the state. Like the state, it can be rebuilt from the block log.
+//! has the height of the state. Like the state, it can be rebuilt from the block log. It is pruned
+//! with the blocks (module `pruning`), except for evidence, slashes and validator sets.
 
 mod accounts;
+mod block_history;
+mod history_log;
+mod jobs;
+mod pruning;
 mod reader;
 mod rows;
 mod runs;
 mod txs;
 
 use bincode::{Decode, Encode};
-use protocol::codec::{Canonical, decode_canonical, encode};
+use protocol::codec::{Canonical, decode_canonical};
 use protocol::digest::{Address, EvidenceId, ValidatorId};
 use protocol::events::Event;
 use protocol::evidence::EvidenceKind;
 use protocol::limits::STATE_VALUE_BYTES_MAX;
 use protocol::units::Height;
 
+pub use block_history::JobRecords;
+pub(crate) use history_log::HistoryLog;
+use history_log::LogEnd;
 pub use reader::ChainIndex;
 pub(crate) use reader::IndexProgress;
 pub use rows::IndexRows;
@@ -47,10 +57,10 @@ pub(crate) const HEADER_KEY: [u8; 2] = [MODULE, kind::HEADER];
 /// Kinds of rows, the second byte of a key.
 mod kind {
     pub(super) const HEADER: u8 = 0;
-    // Kind 1 is reserved: older releases used it for one row per transaction.
-    pub(super) const JOB_EVENT: u8 = 2;
-    pub(super) const JOB_RECORD: u8 = 3;
-    pub(super) const JOB: u8 = 4;
+    pub(super) const JOB: u8 = 1;
+    pub(super) const HEIGHT: u8 = 2;
+    pub(super) const SEGMENT: u8 = 3;
+    pub(super) const QUEUED: u8 = 4;
     pub(super) const EVIDENCE: u8 = 5;
     pub(super) const SLASH: u8 = 6;
     pub(super) const VALIDATOR_SET: u8 = 7;
@@ -110,12 +120,12 @@ impl IndexedTx {
     }
 }
 
-/// The events of a job, and its final record once it is over.
+/// The events of a job, and its last record once it is over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexedJob {
     /// Its events, oldest first.
     pub events: Vec<IndexedEvent>,
-    /// The height at which the job ended, and its final record with the proof, as the ledger encodes them.
+    /// The height at which the job ended, and its last record as the ledger encodes it.
     pub record: Option<(Height, Vec<u8>)>,
 }
 
@@ -150,16 +160,18 @@ pub(crate) struct Coverage {
 
 /// The sorted runs of each kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct IndexRuns {
+struct IndexRuns {
     txs: Runs,
     accounts: Runs,
+    jobs: Runs,
 }
 
 /// The first row of the index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct IndexHeader {
     pub(crate) coverage: Coverage,
-    pub(crate) runs: IndexRuns,
+    runs: IndexRuns,
+    log_end: LogEnd,
 }
 
 impl Canonical for IndexHeader {
@@ -167,16 +179,9 @@ impl Canonical for IndexHeader {
 }
 
 impl IndexHeader {
-    /// Decodes the header. A header in the format of an older release gets an empty coverage, so
-    /// that all blocks are indexed again. If such a header lacks only `runs.accounts`, its
-    /// transaction runs are kept, so that look-ups by id work meanwhile.
-    pub(crate) fn read(bytes: &[u8]) -> Self {
-        decode_canonical(bytes).unwrap_or_else(|_| {
-            // `runs.accounts` is the last field, so an empty value for it can be appended.
-            let with_accounts = [bytes, encode(&Runs::default()).as_slice()].concat();
-            let old: Self = decode_canonical(&with_accounts).unwrap_or_default();
-            Self { coverage: Coverage::default(), runs: old.runs }
-        })
+    /// Decodes the header.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+        decode_canonical(bytes).ok()
     }
 }
 
@@ -189,36 +194,5 @@ impl Coverage {
             last: height,
             missing_through: if follows { self.missing_through } else { height.previous() },
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use protocol::digest::TxId;
-
-    use super::txs::TxEntry;
-    use super::*;
-    use crate::kv::Batch;
-    use crate::kv::mem::MemKv;
-
-    /// Goal: after an upgrade from a release without the account index, all blocks are indexed
-    /// again, and the transactions indexed so far can still be found. Method: decode a header whose
-    /// last field is cut off.
-    #[test]
-    fn headers_without_accounts_keep_their_transactions() {
-        let tx = IndexedTx { height: Height(7), index: 0, failure: None };
-        let (id, mut header) = (TxId::ZERO, IndexHeader::default());
-        header.coverage.last = Height(7);
-        let txs = vec![TxEntry { id, tx }];
-        let runs = &mut header.runs.txs;
-        runs.add(&MemKv::new(), &mut Batch::new(), txs).unwrap();
-        let bytes = encode(&header);
-        assert_eq!(IndexHeader::read(&bytes), header);
-        let accounts_len = encode(&Runs::default()).len();
-        let old = IndexHeader::read(&bytes[..bytes.len() - accounts_len]);
-        assert_eq!(old.runs, header.runs);
-        assert_eq!(old.coverage, Coverage::default());
-        // The first 16 bytes hold only the coverage, without any runs.
-        assert_eq!(IndexHeader::read(&bytes[..16]), IndexHeader::default());
     }
 }

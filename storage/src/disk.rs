@@ -5,10 +5,6 @@ use std::path::Path;
 
 use protocol::units::ByteLen;
 
-/// Free space (2 GiB) that a node keeps in reserve, because a failed write stops it. Below this it
-/// takes no jobs, and it writes a snapshot of the state only if this much stays free.
-pub const FREE_SPACE_MIN: ByteLen = ByteLen(2 << 30);
-
 /// Space on the file system that holds a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {

@@ -1,8 +1,8 @@
-//! Writing small files so that they survive a power cut.
+//! Writing files so that they survive a power cut.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 /// Writes and syncs a file that only its owner can read. Its directory entry is durable only after
@@ -21,6 +21,22 @@ pub(crate) fn replace(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     write_synced(&temp_path, bytes)?;
     fs::rename(&temp_path, dir.join(name))?;
     sync_dir(dir)
+}
+
+/// Writes and syncs bytes at an offset of a log's segment. Offset 0 starts a new file, and creates its
+/// directory if necessary.
+pub(crate) fn write_at_synced(path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    let is_new = offset == 0;
+    if let Some(dir) = path.parent().filter(|_| is_new) {
+        fs::create_dir_all(dir)?;
+    }
+    let file = File::options().write(true).create(true).truncate(is_new).open(path)?;
+    file.write_all_at(bytes, offset)?;
+    file.sync_data()?;
+    if is_new {
+        path.ancestors().skip(1).take(2).try_for_each(sync_dir)?;
+    }
+    Ok(())
 }
 
 /// Makes created, renamed and removed names in a directory durable.

@@ -1,8 +1,8 @@
 //! The open store, and the handle through which the rest of the node uses it.
 //!
-//! The store has four threads (see the crate doc), each with a bounded queue. A request is queued
+//! The store has five threads (see the crate doc), each with a bounded queue. A request is queued
 //! without blocking, or fails if the queue is full. Its reply callback is called on the thread that
-//! handled it. This file has the requests to the journal and snapshot threads; the submodules have
+//! handled it. This file has the requests to the journal, attestation and snapshot threads; the submodules have
 //! the requests to the blob and state threads.
 
 mod blob_requests;
@@ -14,9 +14,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
-use protocol::digest::Digest;
+use protocol::digest::{Digest, JobId};
 use protocol::keys::PublicKey;
+use protocol::units::Height;
 
+use crate::attestations::thread::{ATTESTATION_QUEUE, AttestationRequest, AttestationThread};
+use crate::attestations::{Attestation, AttestationReader, AttestationStore};
 use crate::audit::record::AuditEntry;
 use crate::blob_thread::{self, BlobRequest};
 use crate::blobs::BlobStore;
@@ -28,7 +31,6 @@ use crate::journal::{Durability, Journal, JournalRequest};
 use crate::request::{JournalError, QueueError, Reply, StorageThread};
 use crate::set_changes::SetChanges;
 use crate::shared_status::SharedStatus;
-use crate::sign::commits::SeatKey;
 use crate::snapshot_thread::{SnapshotRequest, SnapshotThread};
 use crate::snapshots::{LeafSource, SnapshotStore};
 use crate::state::{StateCommit, StateMeta, StateStore};
@@ -50,6 +52,8 @@ pub struct StorageHandle {
     state: SyncSender<StateRequest>,
     blobs: SyncSender<BlobRequest>,
     snapshot_requests: SyncSender<SnapshotRequest>,
+    attestation_requests: SyncSender<AttestationRequest>,
+    attestations: AttestationReader,
     snapshots: SnapshotStore,
     set_changes: SetChanges,
     reader: BlockReader,
@@ -64,6 +68,8 @@ pub struct Storage {
     handle: StorageHandle,
     /// Threads for blobs, journal, state and snapshots; `None` once stopped.
     threads: Option<[JoinHandle<()>; 4]>,
+    /// `None` once stopped, and on a node that has never been a validator.
+    attestation_thread: Option<JoinHandle<()>>,
     /// Set when the store is closed, so that the snapshot thread does not finish its snapshot.
     is_stopping: Arc<AtomicBool>,
     lock: Option<HomeLock>,
@@ -77,22 +83,26 @@ fn enqueue<T>(queue: &SyncSender<T>, thread: StorageThread, request: T) -> Resul
 }
 
 impl Storage {
-    /// Spawns the four threads on the parts of the store that `crate::open` has recovered.
+    /// Spawns the threads on the parts of the store that `crate::open` has recovered.
     pub(crate) fn start(
         journal: Journal,
         (store, state_requests): (StateStore, Receiver<StateRequest>),
         (snapshots, set_changes, blocks_kept): (SnapshotStore, SetChanges, Option<u64>),
         blobs: BlobStore,
+        attestations: Option<AttestationStore>,
         reader: BlockReader,
         lock: HomeLock,
     ) -> io::Result<Self> {
         let (journal_sender, journal_requests) = sync_channel(JOURNAL_QUEUE);
         let (blob_sender, blob_requests) = sync_channel(BLOB_QUEUE);
         let (snapshot_sender, snapshot_requests) = sync_channel(SNAPSHOT_QUEUE);
+        let (attestation_sender, attestation_requests) = sync_channel(ATTESTATION_QUEUE);
         let is_stopping = Arc::new(AtomicBool::new(false));
         let index = store.index();
+        let blocks = reader.clone();
         let state = StateThread {
             store,
+            first_height: Box::new(move || blocks.first()),
             state_lag: Arc::clone(&journal.state_lag),
             journal: journal_sender.clone(),
             observer: Arc::clone(&journal.observer),
@@ -106,7 +116,17 @@ impl Storage {
             is_stopping: Arc::clone(&is_stopping),
             observer: Arc::clone(&journal.observer),
         };
+        let attestations = attestations.map(|store| AttestationThread {
+            store,
+            journal: journal_sender.clone(),
+            status: Arc::clone(&journal.status),
+            observer: Arc::clone(&journal.observer),
+        });
         let handle = StorageHandle {
+            attestation_requests: attestation_sender,
+            attestations: attestations
+                .as_ref()
+                .map_or_else(AttestationReader::empty, |thread| thread.store.reader()),
             journal: journal_sender,
             state: journal.state.clone(),
             blobs: blob_sender,
@@ -125,7 +145,17 @@ impl Storage {
             builder(StorageThread::Snapshots)
                 .spawn(move || snapshot_thread.run(&snapshot_requests))?,
         ];
-        Ok(Self { handle, threads: Some(threads), is_stopping, lock: Some(lock) })
+        let attestation_thread = attestations.map(|thread| {
+            builder(StorageThread::Attestations).spawn(move || thread.run(&attestation_requests))
+        });
+        let attestation_thread = attestation_thread.transpose()?;
+        Ok(Self {
+            handle,
+            threads: Some(threads),
+            attestation_thread,
+            is_stopping,
+            lock: Some(lock),
+        })
     }
 
     /// A handle for sending requests.
@@ -157,13 +187,16 @@ impl Storage {
         // A send fails only if the thread has ended already, so the errors are ignored.
         drop(self.handle.snapshot_requests.send(SnapshotRequest::Stop));
         drop(self.handle.blobs.send(BlobRequest::Stop));
+        drop(self.handle.attestation_requests.send(AttestationRequest::Stop));
+        // That thread writes audit records, so it ends before the journal.
+        let attestations_ok = self.attestation_thread.take().is_none_or(|it| it.join().is_ok());
         drop(self.handle.journal.send(JournalRequest::Stop));
         let journal_ok = journal.join().is_ok();
         // The journal has queued its last blocks for the state thread by now.
         drop(self.handle.state.send(StateRequest::Stop));
         let state_ok = state.join().is_ok();
         let snapshots_ok = snapshots.join().is_ok();
-        blobs.join().is_ok() && journal_ok && state_ok && snapshots_ok
+        blobs.join().is_ok() && journal_ok && state_ok && snapshots_ok && attestations_ok
     }
 }
 
@@ -218,15 +251,40 @@ impl StorageHandle {
         self.enqueue_journal(request)
     }
 
-    /// Records this node's commit (the salted hash of a job result) for its seat in the job's
-    /// committee. A different commit for the same seat is refused.
-    pub fn record_seat_commit(
+    /// Stores an attestation with its output, unless the job has one already. The reply carries the
+    /// job's attestation, which is durable then. No other may be sent.
+    pub fn store_attestation(
         &self,
-        seat: SeatKey,
-        commit: Digest,
-        reply: Reply<(), JournalError>,
+        attestation: Attestation,
+        output: Vec<u8>,
+        reply: Reply<Option<Attestation>, JournalError>,
     ) -> Result<(), QueueError> {
-        self.enqueue_journal(JournalRequest::RecordSeatCommit { seat, commit, reply })
+        let attestation = Box::new(attestation);
+        let request = AttestationRequest::Insert { attestation, output, reply };
+        enqueue(&self.attestation_requests, StorageThread::Attestations, request)
+    }
+
+    /// Reads the attestation for a job that started at the height `started`.
+    pub fn load_attestation(
+        &self,
+        job: JobId,
+        started: Height,
+        reply: Reply<Option<Attestation>, JournalError>,
+    ) -> Result<(), QueueError> {
+        let request = AttestationRequest::Get { job, started, reply };
+        enqueue(&self.attestation_requests, StorageThread::Attestations, request)
+    }
+
+    /// Keeps the attestations for jobs that started at this height or later beyond the retention of
+    /// their outputs, because these jobs may still be open. All are kept until the first call.
+    pub fn keep_attestations_from(&self, started: Height) {
+        self.status.set_oldest_open_job(started);
+    }
+
+    /// Reader of the outputs that this node has attested.
+    #[must_use]
+    pub const fn attestations(&self) -> &AttestationReader {
+        &self.attestations
     }
 
     /// Assigns the sign-state to this node's new consensus key after a key rotation.

@@ -5,7 +5,7 @@
 //!  1. drain the queue, append all
 //!  2. sync the WAL -> sync the sign-state -> reply
 //!  3. sync the block log -> pass the state change on -> reply
-//!  4. sync seat commits, evidence and audit log, with replies after each
+//!  4. sync evidence and audit log, with replies after each
 //! ```
 //! The state changes of committed blocks go to the state thread in order. While [`STATE_LAG_MAX`]
 //! of them are uncommitted there, the reply to a further `Commit` is delayed. Other replies are
@@ -29,13 +29,12 @@ use crate::clock;
 use crate::evidence::EvidenceLog;
 use crate::request::{JournalError, Observer, StorePart};
 use crate::shared_status::SharedStatus;
-use crate::sign::commits::SeatCommits;
 use crate::sign::state::SignState;
 use crate::state::StateCommit;
 use crate::state_thread::StateRequest;
 use crate::wal::{Wal, WalEntry};
 
-use pending_replies::PendingReplies;
+pub(crate) use pending_replies::PendingReplies;
 pub use requests::Durability;
 pub(crate) use requests::{JournalReply, JournalRequest};
 
@@ -46,17 +45,11 @@ const GROUP_REQUESTS_MAX: usize = 256;
 /// Longest time from an audit record to the checkpoint that covers it.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The records of what this node has signed. A node without a consensus key has no `Signer`.
-pub(crate) struct Signer {
-    pub(crate) sign_state: SignState,
-    /// This node's commits to job results, one for each committee seat that it holds.
-    pub(crate) seat_commits: SeatCommits,
-}
-
 /// The files and channels that the journal thread owns.
 pub(crate) struct Journal {
     pub(crate) wal: Wal,
-    pub(crate) signer: Option<Signer>,
+    /// `None` on a node without a consensus key.
+    pub(crate) sign_state: Option<SignState>,
     pub(crate) blocks: BlockLog,
     pub(crate) evidence: EvidenceLog,
     pub(crate) audit: AuditLog,
@@ -88,7 +81,6 @@ struct WriteGroup {
     blocks: Vec<(Height, QueuedCommit)>,
     /// Replies to `RestoreBlock`, which need a sync of the block log.
     restored: PendingReplies<()>,
-    seat_commits: PendingReplies<()>,
     evidence: PendingReplies<()>,
     audit: PendingReplies<u64>,
 }
@@ -123,7 +115,6 @@ impl Journal {
             signed: false,
             blocks: Vec::new(),
             restored: PendingReplies::new(),
-            seat_commits: PendingReplies::new(),
             evidence: PendingReplies::new(),
             audit: PendingReplies::new(),
         };
@@ -154,15 +145,6 @@ impl Journal {
                 Ok(()) => group.restored.push(reply, ()),
                 Err(error) => self.reject(reply, error.into()),
             },
-            JournalRequest::RecordSeatCommit { seat, commit, reply } => {
-                let signer = self.signer.as_mut().ok_or(JournalError::NoSigner);
-                let recorded =
-                    signer.and_then(|signer| Ok(signer.seat_commits.record(seat, commit)?));
-                match recorded {
-                    Ok(()) => group.seat_commits.push(reply, ()),
-                    Err(error) => self.reject(reply, error),
-                }
-            }
             JournalRequest::ChangeKey { public_key, reply } => {
                 match self.change_key(public_key, group) {
                     Ok(()) => reply(Ok(())),
@@ -192,8 +174,8 @@ impl Journal {
     /// of `group` that are only buffered, so the WAL is synced first.
     fn change_key(&mut self, key: PublicKey, group: &WriteGroup) -> Result<(), JournalError> {
         self.sync_wal(group.signed)?;
-        let signer = self.signer.as_mut().ok_or(JournalError::NoSigner)?;
-        Ok(signer.sign_state.change_key(key)?)
+        let sign_state = self.sign_state.as_mut().ok_or(JournalError::NoSigner)?;
+        Ok(sign_state.change_key(key)?)
     }
 
     /// Appends a batch to the WAL. The whole batch is first checked against the last-signed
@@ -231,23 +213,15 @@ impl Journal {
         if marks.is_empty() {
             return Ok(false);
         }
-        let signer = self.signer.as_mut().ok_or(JournalError::NoSigner)?;
-        signer.sign_state.advance_all(&marks)?;
+        let sign_state = self.sign_state.as_mut().ok_or(JournalError::NoSigner)?;
+        sign_state.advance_all(&marks)?;
         self.status.set_signed();
         Ok(true)
     }
 
     fn sync_group(&mut self, group: WriteGroup) {
-        let WriteGroup {
-            wal_written,
-            wal_durable,
-            signed,
-            blocks,
-            restored,
-            seat_commits,
-            evidence,
-            audit,
-        } = group;
+        let WriteGroup { wal_written, wal_durable, signed, blocks, restored, evidence, audit } =
+            group;
         let written = self.wal.write().map_err(JournalError::from);
         self.report_fatal(written.as_ref().err());
         match (written, wal_durable.is_empty()) {
@@ -269,7 +243,6 @@ impl Journal {
             let outcome = self.sync_part(StorePart::Blocks, |journal| Ok(journal.blocks.sync()?));
             restored.send(outcome);
         }
-        self.sync_seat_commits(seat_commits);
         if !evidence.is_empty() {
             let outcome =
                 self.sync_part(StorePart::Evidence, |journal| Ok(journal.evidence.sync()?));
@@ -292,8 +265,8 @@ impl Journal {
             return Ok(());
         }
         let started = clock::now();
-        let signer = self.signer.as_mut().ok_or(JournalError::NoSigner)?;
-        signer.sign_state.store(end)?;
+        let sign_state = self.sign_state.as_mut().ok_or(JournalError::NoSigner)?;
+        sign_state.store(end)?;
         self.observer.flushed(StorePart::SignState, clock::now() - started);
         Ok(())
     }
@@ -316,17 +289,6 @@ impl Journal {
         // do not wait for the deletion.
         let deleted = self.wal.delete_through(committed).map_err(JournalError::from);
         self.report_fatal(deleted.err().as_ref());
-    }
-
-    fn sync_seat_commits(&mut self, seat_commits: PendingReplies<()>) {
-        if seat_commits.is_empty() {
-            return;
-        }
-        let outcome = self.sync_part(StorePart::SignState, |journal| {
-            let signer = journal.signer.as_mut().ok_or(JournalError::NoSigner)?;
-            Ok(signer.seat_commits.sync()?)
-        });
-        seat_commits.send(outcome);
     }
 
     /// Passes state changes of durable blocks to the state thread while it has room, and sends the replies.

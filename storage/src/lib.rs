@@ -1,12 +1,15 @@
-//! Storage of a node: blocks, write-ahead log, sign-state, state, audit log and blobs.
+//! Storage of a node: blocks, write-ahead log, sign-state, state, audit log, blobs and
+//! attestations.
 //!
 //! ```text
-//!  requests   append_wal  commit_block  append_audit ..     events ..        put_blob ..   write_snapshot
+//!  requests   append_wal  commit_block  append_audit ..     events ..        put_chunk ..  write_snapshot
 //!                               |                              |                 |              |
 //!  threads                   journal -- state changes -----> state             blobs        snapshots
 //!                               |       (at most 8 queued)     |                 |              |
 //!  files          record files, sign-state               sled database      files by hash  files by hash
 //! ```
+//!
+//! A fifth thread writes the [`attestations`] with their outputs to a record file.
 //!
 //! Record files are append-only logs ([`record`]); the write-ahead log, the block log and the audit
 //! log are examples. The sign-state ([`sign`]) records what this validator has signed. Both are
@@ -15,7 +18,7 @@
 //! (the files of jobs) can be fetched from peers again.
 //!
 //! A request carries a reply callback, which the thread calls once the data is durable. Only the
-//! requests to write a snapshot and to pin blobs have no reply.
+//! request to write a snapshot has no reply.
 //!
 //! Reading order: [`record::format`] and [`record::recovery`] (pure), [`record::log`], [`sign`],
 //! [`wal`], [`blocks`], [`state`], [`chain_index`], [`snapshots`], then [`mod@open`] and [`handle`],
@@ -34,6 +37,7 @@
 //! This crate does not validate blocks, votes or state roots.
 #![forbid(unsafe_code)]
 
+pub mod attestations;
 pub mod audit;
 mod blob_thread;
 pub mod blobs;
@@ -47,6 +51,7 @@ pub mod exit;
 pub mod file_system;
 pub mod handle;
 pub mod home;
+pub mod input_files;
 pub mod journal;
 pub mod kv;
 pub mod open;

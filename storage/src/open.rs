@@ -4,7 +4,7 @@
 //! its last-signed watermark (the height, round and step that this node signed last) must cover
 //! every signed message in the WAL and every committed height.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,9 @@ use std::time::Duration;
 use protocol::digest::{ChainId, Digest};
 use protocol::keys::PublicKey;
 use protocol::signing::LastSigned;
+use protocol::units::ByteLen;
 
+use crate::attestations::AttestationStore;
 use crate::audit::checkpoint::CheckpointSigner;
 use crate::audit::log::{AuditError, AuditLog};
 use crate::blobs::{BlobConfig, BlobError, BlobStore};
@@ -25,17 +27,17 @@ use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::handle::Storage;
 use crate::home::{HomeError, HomeLock, PreviousRun, check_store};
-use crate::journal::{Journal, Signer};
+use crate::input_files::InputFiles;
+use crate::journal::Journal;
 use crate::kv::StoreError;
 use crate::paths::{
-    AUDIT, BLOBS, BLOCKS, EVIDENCE, HEADERS, SIGN_STATE, SMALL_SEGMENT_BYTES, SNAPSHOTS, STATE,
-    SegmentSizes, WAL,
+    ATTESTATIONS, AUDIT, BLOBS, BLOCKS, EVIDENCE, HEADERS, INPUTS, SIGN_STATE, SMALL_SEGMENT_BYTES,
+    SNAPSHOTS, STATE, SegmentSizes, WAL,
 };
 use crate::record::log::LogError;
 use crate::request::Observer;
 use crate::set_changes::SetChanges;
 use crate::shared_status::SharedStatus;
-use crate::sign::commits::{SeatCommits, SeatKey};
 use crate::sign::slot::SignerIdentity;
 use crate::sign::state::{SignState, SignStateError};
 use crate::snapshots::SnapshotStore;
@@ -58,8 +60,12 @@ pub struct StorageConfig {
     pub segments: SegmentSizes,
     /// Maximum total length of all blobs.
     pub blob_quota_bytes: u64,
+    /// Disk space that snapshots leave free.
+    pub disk_reserve: ByteLen,
     /// Minimum number of recent blocks to keep. `None` keeps all.
     pub blocks_kept: Option<u64>,
+    /// How long the output of a job is served after this node has attested it.
+    pub output_retention: Duration,
     /// The database of the state.
     pub backend: Backend,
     /// File system calls; tests inject faults here.
@@ -79,14 +85,14 @@ impl fmt::Debug for StorageConfig {
 /// Stored data and results of the recovery at start.
 #[derive(Clone, Debug)]
 pub struct Recovered {
+    /// The saved inputs of waiting jobs, which the node reads and writes itself.
+    pub input_files: InputFiles,
     /// The highest committed block.
     pub tip: Option<Tip>,
     /// Entries of the write-ahead log above the tip, in order.
     pub wal: Vec<WalRecord>,
     /// The last-signed watermark; `None` without a signer.
     pub last_signed: Option<LastSigned>,
-    /// This node's commits to job results, by committee seat.
-    pub seat_commits: BTreeMap<SeatKey, Digest>,
     /// Evidence of equivocation that is neither included in a block nor expired, by id.
     pub open_evidence: Vec<(Digest, Vec<u8>)>,
     /// The stored state. The caller must verify its root.
@@ -141,14 +147,6 @@ impl OpenError {
     }
 }
 
-/// Result of `open_signer`: the open files for the journal thread, and copies of their content for
-/// [`Recovered`].
-struct RecoveredSigner {
-    signer: Option<Signer>,
-    last_signed: Option<LastSigned>,
-    seat_commits: BTreeMap<SeatKey, Digest>,
-}
-
 /// Opens the store in the home directory that `lock` holds, and starts its threads.
 ///
 /// # Errors
@@ -166,15 +164,16 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let committed = tip.map(|tip| tip.height).max(state.meta.map(|meta| meta.height));
     let logged = [last_signed(&records), committed.map(LastSigned::end_of)];
     let logged = logged.into_iter().flatten().reduce(LastSigned::max);
-    let RecoveredSigner { signer, last_signed, seat_commits } =
-        open_signer(&config, logged, wal.durable_seq())?;
+    let sign_state = open_sign_state(&config, logged, wal.durable_seq())?;
+    let attestations = open_attestations(&config)?;
     records.retain(|record| tip.is_none_or(|tip| record.entry.height() > tip.height));
     let evidence =
         EvidenceLog::open(Arc::clone(fs), &data.join(EVIDENCE), *chain, SMALL_SEGMENT_BYTES)?;
     let quota_bytes = config.blob_quota_bytes;
     let blobs = BlobStore::open(BlobConfig { dir: data.join(BLOBS), quota_bytes })?;
-    let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain);
+    let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain, config.disk_reserve);
     let set_changes = SetChanges::open(&data.join(HEADERS));
+    let input_files = InputFiles::new(data.join(INPUTS));
     let (audit, audit_intact) = AuditLog::open(
         Arc::clone(fs),
         &data.join(AUDIT),
@@ -184,10 +183,10 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         clock::wall(),
     )?;
     let recovered = Recovered {
+        input_files,
         tip,
         wal: records,
-        last_signed,
-        seat_commits,
+        last_signed: sign_state.as_ref().map(SignState::last_signed),
         open_evidence: evidence.open_pairs().map(|(id, bytes)| (id, bytes.to_vec())).collect(),
         state,
         rebuilt,
@@ -203,7 +202,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let (state_sender, state_requests) = crate::state_thread::state_queue();
     let journal = Journal {
         wal,
-        signer,
+        sign_state,
         blocks,
         evidence,
         audit,
@@ -218,26 +217,23 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         (state_store, state_requests),
         (snapshots, set_changes, config.blocks_kept),
         blobs,
+        attestations,
         reader,
         lock,
     )?;
     Ok((storage, recovered))
 }
 
-/// Opens the sign-state and the seat commits, if the node has a consensus key. `logged` is the
+/// Opens the sign-state, if the node has a consensus key. `logged` is the
 /// last-signed watermark that follows from the WAL and the committed height. `wal_end` is the last
 /// sequence number of the WAL.
-fn open_signer(
+fn open_sign_state(
     config: &StorageConfig,
     logged: Option<LastSigned>,
     wal_end: u64,
-) -> Result<RecoveredSigner, OpenError> {
+) -> Result<Option<SignState>, OpenError> {
     let Some(public_key) = config.signer else {
-        return Ok(RecoveredSigner {
-            signer: None,
-            last_signed: None,
-            seat_commits: BTreeMap::new(),
-        });
+        return Ok(None);
     };
     let chain = config.chain;
     let dir = config.data.join(SIGN_STATE);
@@ -250,11 +246,15 @@ fn open_signer(
         (Err(SignStateError::OtherKey { .. }), Some(next)) => open(next)?,
         (opened, _) => opened?,
     };
-    let fs = Arc::clone(&config.fs);
-    let seat_commits = SeatCommits::open(fs, &dir, chain, SMALL_SEGMENT_BYTES)?;
-    Ok(RecoveredSigner {
-        last_signed: Some(sign_state.last_signed()),
-        seat_commits: seat_commits.by_seat().clone(),
-        signer: Some(Signer { sign_state, seat_commits }),
-    })
+    Ok(Some(sign_state))
+}
+
+/// Opens the attestations of a validator. A node that has given up its key still has to serve and
+/// delete its outputs.
+fn open_attestations(config: &StorageConfig) -> Result<Option<AttestationStore>, LogError> {
+    let dir = config.data.join(ATTESTATIONS);
+    let (fs, segment_bytes) = (Arc::clone(&config.fs), config.segments.attestations);
+    let open =
+        || AttestationStore::open(fs, &dir, config.chain, segment_bytes, config.output_retention);
+    (config.signer.is_some() || dir.exists()).then(open).transpose()
 }

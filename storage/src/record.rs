@@ -1,5 +1,5 @@
 //! Record files: the crash-safe, append-only log format that the write-ahead log, the block log,
-//! the evidence log and the audit log share.
+//! the evidence log, the audit log and the attestations share.
 //!
 //! A record file is a directory of segments: preallocated files that are numbered by an `ordinal`.
 //! Records are appended to the active segment; earlier segments are closed (sealed). Each record
@@ -19,4 +19,4 @@ pub(crate) mod summary;
 
 pub(crate) use fold::RecordFold;
 pub(crate) use readback::{read_records, read_with};
-pub(crate) use segments::{segment_ordinal, segment_path};
+pub(crate) use segments::{read_record, segment_ordinal, segment_path};

@@ -35,6 +35,7 @@ pub enum StorageThread {
     State,
     Blobs,
     Snapshots,
+    Attestations,
 }
 
 impl fmt::Display for StorageThread {
@@ -44,6 +45,7 @@ impl fmt::Display for StorageThread {
             Self::State => "state",
             Self::Blobs => "blobs",
             Self::Snapshots => "snapshots",
+            Self::Attestations => "attestations",
         })
     }
 }
@@ -52,8 +54,9 @@ impl fmt::Display for StorageThread {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StorePart {
     Wal,
-    /// The last-signed watermark and this node's commits to job results.
+    /// The last-signed watermark.
     SignState,
+    Attestations,
     Blocks,
     Evidence,
     Audit,
@@ -87,14 +90,14 @@ pub trait Observer: Send + Sync {
     }
 }
 
-/// Why the journal thread could not handle a request.
+/// Why the journal thread or the attestation thread could not handle a request.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalError {
     /// A record file failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The sign-state could not be written, or has another commit for this committee seat.
+    /// The sign-state could not be written.
     #[error(transparent)]
     Sign(#[from] SignStateError),
     /// The last-signed watermark forbids a signature in the batch. Nothing of the batch was

@@ -1,10 +1,10 @@
-//! Values that the journal thread publishes, so that other threads can read them without sending a
-//! request.
+//! Values that are shared with the threads of the store without a request.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use protocol::digest::Digest;
+use protocol::units::Height;
 
 use crate::audit::log::AuditLog;
 
@@ -17,6 +17,8 @@ pub(crate) struct SharedStatus {
     /// Whether a vote or proposal was signed since the store was opened. A clean shutdown saves it
     /// as `PreviousRun::signed`, for the doppelganger check of the next start.
     signed: AtomicBool,
+    /// See `StorageHandle::keep_attestations_from`. Zero keeps all.
+    oldest_open_job: AtomicU64,
 }
 
 impl SharedStatus {
@@ -26,6 +28,14 @@ impl SharedStatus {
     pub(crate) fn set_audit(&self, log: &AuditLog) {
         *self.anchor.lock().unwrap_or_else(PoisonError::into_inner) = log.anchor();
         self.audit_size.store(log.size(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_oldest_open_job(&self, started: Height) {
+        self.oldest_open_job.store(started.0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn oldest_open_job(&self) -> Height {
+        Height(self.oldest_open_job.load(Ordering::Relaxed))
     }
 
     pub(crate) fn set_signed(&self) {

@@ -9,13 +9,11 @@
 //! the end of the last committed height, so it survives damage to one slot. Without a valid slot
 //! the node does not start.
 //!
-//! For job results, [`commits`] records the result hash that this validator committed to in each
-//! job's committee.
+//! For results of jobs, [`crate::attestations`] has the same purpose.
 //!
 //! Never restore a sign-state from a backup: it would allow signatures that contradict those made since. [`export`]
 //! moves a key to another host.
 
-pub mod commits;
 pub mod export;
 pub mod slot;
 pub mod state;

@@ -27,7 +27,7 @@ use protocol::snapshot::{
 };
 use protocol::units::{ByteLen, Height};
 
-use crate::disk::{self, FREE_SPACE_MIN};
+use crate::disk;
 use crate::durable_file;
 use crate::set_changes::SetChangeError;
 use crate::state::StateMeta;
@@ -84,6 +84,8 @@ struct StoredSnapshots {
     dir: PathBuf,
     chain: ChainId,
     manifests: RwLock<BTreeMap<Height, Arc<SnapshotManifest>>>,
+    /// Disk space that must stay free, because a failed write to any other file stops the node.
+    reserve: ByteLen,
     /// [`free_space`], except in tests.
     free_space: fn(&Path) -> io::Result<ByteLen>,
 }
@@ -94,13 +96,15 @@ pub struct SnapshotStore(Arc<StoredSnapshots>);
 
 impl SnapshotStore {
     /// Lists the snapshots in a directory, which need not exist. Removes those whose manifest is
-    /// unreadable, or is for another height, chain or format version.
+    /// unreadable, or is for another height, chain or format version. A snapshot is written only
+    /// while `reserve` bytes of the disk stay free.
     #[must_use]
-    pub fn open(dir: &Path, chain: ChainId) -> Self {
+    pub fn open(dir: &Path, chain: ChainId, reserve: ByteLen) -> Self {
         let store = Self(Arc::new(StoredSnapshots {
             dir: dir.to_path_buf(),
             chain,
             manifests: RwLock::default(),
+            reserve,
             free_space,
         }));
         match fs::read_dir(dir) {
@@ -286,10 +290,16 @@ impl SnapshotStore {
         Ok(manifest)
     }
 
-    /// Checks that [`FREE_SPACE_MIN`] stays free after writing `bytes`.
+    /// The disk space that snapshots leave free.
+    #[must_use]
+    pub fn reserve(&self) -> ByteLen {
+        self.0.reserve
+    }
+
+    /// Checks that the reserve stays free after writing `bytes`.
     fn check_space(&self, dir: &Path, bytes: ByteLen) -> Result<(), SnapshotStoreError> {
         let free = (self.0.free_space)(dir).map_err(io_error("find space for"))?;
-        let needed = FREE_SPACE_MIN.saturating_add(bytes);
+        let needed = self.0.reserve.saturating_add(bytes);
         if free < needed {
             return Err(SnapshotStoreError::DiskFull { free, needed });
         }
@@ -391,11 +401,13 @@ mod tests {
 
     use super::*;
 
+    const RESERVE: ByteLen = ByteLen(2 << 30);
+
     /// Reports enough free space for the first three checks, and a full disk afterwards.
     fn shrinking_free_space(_: &Path) -> io::Result<ByteLen> {
         static CALLS: AtomicU32 = AtomicU32::new(0);
         Ok(match CALLS.fetch_add(1, Ordering::Relaxed) {
-            0..=2 => FREE_SPACE_MIN,
+            0..=2 => RESERVE,
             _ => ByteLen::ZERO,
         })
     }
@@ -405,6 +417,7 @@ mod tests {
             dir: dir.to_path_buf(),
             chain: ChainId::of_genesis(b"storage-tests"),
             manifests: RwLock::default(),
+            reserve: RESERVE,
             free_space,
         }))
     }
@@ -419,14 +432,14 @@ mod tests {
         let Err(SnapshotStoreError::DiskFull { free, needed }) = written else {
             panic!("{written:?}");
         };
-        assert_eq!((free, needed), (ByteLen::ZERO, FREE_SPACE_MIN));
+        assert_eq!((free, needed), (ByteLen::ZERO, RESERVE));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]
     fn snapshots_must_leave_space_on_the_disk() {
         let dir = tempfile::tempdir().unwrap();
-        let store = SnapshotStore::open(dir.path(), ChainId::of_genesis(b"storage-tests"));
+        let store = SnapshotStore::open(dir.path(), ChainId::ZERO, ByteLen::ZERO);
         let result = store.check_space(dir.path(), ByteLen::MAX);
         assert!(matches!(result, Err(SnapshotStoreError::DiskFull { .. })));
     }
@@ -438,7 +451,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = store_with(dir.path(), |_| {
             let bytes = 8 * SNAPSHOT_CHUNK_BYTES_MAX as u64;
-            Ok(FREE_SPACE_MIN.saturating_add(ByteLen(bytes)))
+            Ok(RESERVE.saturating_add(ByteLen(bytes)))
         });
         let mut manifest = SnapshotManifest {
             version: SNAPSHOT_VERSION,

@@ -1,4 +1,4 @@
-//! The replicated state on disk, the events of recent heights, and the heights that actors have processed.
+//! The replicated state on disk, the chain index, and the heights that actors have processed.
 //!
 //! They share one key-value database, which the state thread writes. A leaf is one key-value pair
 //! of the ledger's state. The first byte of a key, called its module, selects the kind of row:
@@ -6,19 +6,18 @@
 //! ```text
 //!  [module][kind][key]         leaves of the state, keyed by the ledger; module below 0xF0
 //!  [0xF0][1]                   meta: schema, height, block id, state root
-//!  [0xF1][1][height][chunk]    events of the last 1,024 heights
+//!  [0xF0][2]                   extent of the log that holds the leaves of jobs (module `job_leaves`)
 //!  [0xF2][1][actor]            last height that an actor has processed; not part of the state root
 //!  [0xF3]...                   the chain index, of which only the header is read at start
 //! ```
 //! All changes of a block are written in one atomic batch. A database that cannot be read is set
 //! aside (renamed), and the state is rebuilt from a snapshot or genesis and the block log.
 
-mod events;
 mod image;
+mod job_leaves;
 mod set_aside;
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,19 +25,19 @@ use protocol::digest::{BlockId, Digest};
 use protocol::snapshot::Leaf;
 use protocol::units::Height;
 
-use crate::chain_index::{ChainIndex, Coverage, IndexHeader, IndexProgress, IndexRows, IndexRuns};
+use crate::chain_index::{ChainIndex, Coverage, HistoryLog, IndexHeader, IndexProgress, IndexRows};
 use crate::kv::guard::guarded;
 use crate::kv::mem::MemKv;
 use crate::kv::shared_kv::SharedKv;
 use crate::kv::sled::SledKv;
 use crate::kv::{Batch, Kv, StoreError};
-use events::{event_prefix, put_events};
 use image::{encode_meta, read_image};
+use job_leaves::JobLeaves;
 use set_aside::set_aside;
 
 /// First module byte that is reserved for the store. The ledger uses the lower ones.
 pub(crate) const MODULE_RESERVED: u8 = 0xF0;
-/// Number of heights of which the events are kept.
+/// Number of recent heights whose events a node keeps in memory, and restores with a lost state.
 pub const EVENT_HEIGHTS: u64 = 1_024;
 
 const META: &[u8] = &[0xF0, 1];
@@ -62,8 +61,6 @@ pub type LeafChange = (Vec<u8>, Option<Vec<u8>>);
 pub struct StateCommit {
     pub meta: StateMeta,
     pub changes: Vec<LeafChange>,
-    /// Encoded events of the block, opaque here.
-    pub events: Vec<u8>,
     /// Rows of the block for the chain index.
     pub index: IndexRows,
 }
@@ -109,8 +106,10 @@ pub struct StateStore {
     backend: Backend,
     /// The heights that the chain index covers, shared with its readers.
     progress: Arc<IndexProgress>,
-    /// The sorted runs of rows of which the chain index consists (see [`crate::chain_index`]).
-    runs: IndexRuns,
+    /// The header of the chain index as of the last commit.
+    header: IndexHeader,
+    log: Arc<HistoryLog>,
+    job_leaves: JobLeaves,
 }
 
 impl std::fmt::Debug for StateStore {
@@ -147,16 +146,19 @@ impl StateStore {
 
     fn open_and_scan(dir: &Path, backend: Backend) -> Result<(Self, StateImage), StoreError> {
         let kv = open_kv(dir, backend)?;
-        let (image, IndexHeader { coverage, runs }) = guarded(|| read_image(kv.as_ref()))??;
+        let (job_leaves, leaves) = guarded(|| JobLeaves::open(dir, kv.as_ref()))??;
+        let (image, header) = guarded(|| read_image(kv.as_ref(), leaves))??;
+        let (coverage, log) = (header.coverage, HistoryLog::open(dir, &header)?);
         let store = Self {
             kv: SharedKv::new(kv),
             dir: dir.to_path_buf(),
             backend,
             progress: Arc::default(),
-            runs,
+            header,
+            log: Arc::new(log),
+            job_leaves,
         };
-        // The index ends at a different height if the last blocks were committed by a release that
-        // had no index. All heights then count as missing, and are indexed again.
+        // If the index is lost, all heights count as missing, and are indexed again.
         let height = image.meta.map_or(Height::ZERO, |meta| meta.height);
         let is_current = coverage.last == height;
         store.progress.set(if is_current {
@@ -178,13 +180,17 @@ impl StateStore {
     ) -> Result<(), StoreError> {
         let (mut batch, mut rows) = (Batch::new(), IndexRows::default());
         let mut coverage = self.progress.get();
-        for mut commit in commits {
+        let mut changes = Vec::new();
+        for commit in commits {
             coverage = coverage.after_block(commit.meta.height);
-            rows.append(std::mem::take(&mut commit.index));
-            self.put_block(&mut batch, commit)?;
+            rows.append(commit.index);
+            changes.extend(commit.changes);
+            batch.put(META.to_vec(), encode_meta(&commit.meta))?;
         }
+        self.put_leaves(&mut batch, changes)?;
         put_processed_heights(&mut batch, processed_heights)?;
-        self.commit_indexed(batch, rows, coverage)
+        self.commit_indexed(batch, rows, coverage)?;
+        self.job_leaves.remove_obsolete()
     }
 
     /// Adds a batch of snapshot leaves to a state that started empty. The caller passes `meta` with
@@ -195,10 +201,7 @@ impl StateStore {
     /// When the database fails, or a leaf has a reserved key or is too long.
     pub fn load(&mut self, leaves: Vec<Leaf>, meta: Option<StateMeta>) -> Result<(), StoreError> {
         let mut batch = Batch::new();
-        for (key, value) in leaves {
-            check_leaf_key(&key)?;
-            batch.put(key, value)?;
-        }
+        self.put_leaves(&mut batch, leaves.into_iter().map(|(key, value)| (key, Some(value))))?;
         let Some(meta) = meta else {
             return self.kv.with(|kv| kv.commit(&batch));
         };
@@ -221,56 +224,62 @@ impl StateStore {
         self.commit_indexed(Batch::new(), rows, coverage)
     }
 
+    fn put_leaves(
+        &mut self,
+        batch: &mut Batch,
+        changes: impl IntoIterator<Item = LeafChange>,
+    ) -> Result<(), StoreError> {
+        let mut of_jobs = Vec::new();
+        for (key, value) in changes {
+            check_leaf_key(&key)?;
+            match value {
+                _ if key.first() == Some(&job_leaves::MODULE) => of_jobs.push((key, value)),
+                Some(value) => batch.put(key, value)?,
+                None => batch.delete(key)?,
+            }
+        }
+        self.job_leaves.append(of_jobs, batch)
+    }
+
     fn commit_indexed(
         &mut self,
         mut batch: Batch,
         rows: IndexRows,
         coverage: Coverage,
     ) -> Result<(), StoreError> {
-        let mut runs = self.runs.clone();
+        let mut header = self.header.clone();
+        header.coverage = coverage;
         self.kv.with(|kv| {
-            rows.put_into(&mut batch, kv, &mut runs)?;
-            let header = IndexHeader { coverage, runs };
+            rows.put_into(&mut batch, kv, &self.log, &mut header)?;
             header.put_into(&mut batch)?;
-            kv.commit(&batch)?;
-            self.runs = header.runs;
-            Ok(())
+            kv.commit(&batch)
         })?;
+        self.header = header;
         self.progress.set(coverage);
         Ok(())
+    }
+
+    /// Removes a bounded part of what the chain index knows about heights below `first`. Returns
+    /// whether there was anything to remove.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn prune_index(&mut self, first: Height) -> Result<bool, StoreError> {
+        let (mut header, mut batch) = (self.header.clone(), Batch::new());
+        self.kv.with(|kv| header.prune(first, kv, &self.log, &mut batch))?;
+        if batch.is_empty() {
+            return Ok(false);
+        }
+        header.put_into(&mut batch)?;
+        self.kv.with(|kv| kv.commit(&batch))?;
+        self.header = header;
+        Ok(true)
     }
 
     /// A reader of the chain index.
     #[must_use]
     pub fn index(&self) -> ChainIndex {
-        ChainIndex::new(self.kv.clone(), Arc::clone(&self.progress))
-    }
-
-    fn put_block(&self, batch: &mut Batch, commit: StateCommit) -> Result<(), StoreError> {
-        for (key, value) in commit.changes {
-            check_leaf_key(&key)?;
-            match value {
-                Some(value) => batch.put(key, value)?,
-                None => batch.delete(key)?,
-            }
-        }
-        batch.put(META.to_vec(), encode_meta(&commit.meta))?;
-        put_events(batch, commit.meta.height, &commit.events)?;
-        self.delete_old_events(batch, commit.meta.height)
-    }
-
-    /// Reads the events of a height, if they are still stored.
-    ///
-    /// # Errors
-    /// When the database fails.
-    pub fn events(&self, height: Height) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut events = None;
-        let mut append = |_: &[u8], chunk: &[u8]| {
-            events.get_or_insert_with(Vec::new).extend_from_slice(chunk);
-            ControlFlow::Continue(())
-        };
-        self.kv.with(|kv| kv.scan(&event_prefix(height), &mut append))?;
-        Ok(events)
+        ChainIndex::new(self.kv.clone(), Arc::clone(&self.log), Arc::clone(&self.progress))
     }
 
     /// Sets the directory aside and starts with an empty state.
@@ -283,22 +292,9 @@ impl StateStore {
         set_aside(&self.dir)?;
         self.kv.reopen(open_kv(&self.dir, self.backend)?);
         self.progress.set(Coverage::default());
-        self.runs = IndexRuns::default();
+        self.header = IndexHeader::default();
+        self.job_leaves = JobLeaves::new(&self.dir);
         Ok(())
-    }
-
-    /// Deletes the events of the height that is [`EVENT_HEIGHTS`] below this one. Each block deletes one height.
-    fn delete_old_events(&self, batch: &mut Batch, height: Height) -> Result<(), StoreError> {
-        let Some(old) = height.0.checked_sub(EVENT_HEIGHTS) else {
-            return Ok(());
-        };
-        let mut keys = Vec::new();
-        let mut collect = |key: &[u8], _: &[u8]| {
-            keys.push(key.to_vec());
-            ControlFlow::Continue(())
-        };
-        self.kv.with(|kv| kv.scan(&event_prefix(Height(old)), &mut collect))?;
-        keys.into_iter().try_for_each(|key| batch.delete(key))
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The journal thread ([`crate::journal`]) sends the state changes of each block once the block is
 //! durable in the block log. This thread collects requests for up to [`GROUP_DELAY`] and writes the
-//! changes of several blocks in one database commit. Any other request that reads or writes the
+//! changes of several blocks in one database commit. Any other request that writes the
 //! database first commits the pending changes, so requests take effect in order.
 
 use std::collections::BTreeMap;
@@ -51,11 +51,6 @@ pub(crate) enum StateRequest {
         height: Height,
         reply: StateReply<()>,
     },
-    /// Reads the events of a block.
-    Events {
-        height: Height,
-        reply: StateReply<Option<Vec<u8>>>,
-    },
     /// Adds rows of earlier blocks to the chain index; see [`StateStore::backfill_index`].
     BackfillIndex {
         rows: IndexRows,
@@ -80,7 +75,6 @@ impl fmt::Debug for StateRequest {
         f.write_str(match self {
             Self::Commit { .. } => "Commit",
             Self::ProcessedHeight { .. } => "ProcessedHeight",
-            Self::Events { .. } => "Events",
             Self::BackfillIndex { .. } => "BackfillIndex",
             Self::Load { .. } => "Load",
             Self::Reset { .. } => "Reset",
@@ -91,6 +85,8 @@ impl fmt::Debug for StateRequest {
 
 pub(crate) struct StateThread {
     pub(crate) store: StateStore,
+    /// Returns the first height whose block is kept. The chain index is pruned up to it.
+    pub(crate) first_height: Box<dyn Fn() -> Height + Send>,
     /// Number of blocks that the journal thread has sent and that are not committed yet.
     pub(crate) state_lag: Arc<AtomicU64>,
     pub(crate) journal: SyncSender<JournalRequest>,
@@ -146,10 +142,6 @@ impl StateThread {
                     group.commits.push(*commit);
                     group.replies.extend(reply);
                 }
-                StateRequest::Events { height, reply } => {
-                    self.commit(std::mem::take(&mut group))?;
-                    reply(self.store.events(height));
-                }
                 StateRequest::BackfillIndex { rows, missing_through, reply } => {
                     self.commit(std::mem::take(&mut group))?;
                     let outcome = self.store.backfill_index(rows, missing_through);
@@ -186,7 +178,13 @@ impl StateThread {
             self.state_lag.fetch_sub(from_journal, Ordering::AcqRel);
             self.wake_journal();
         }
-        result
+        result?;
+        let first = (self.first_height)();
+        if from_journal == 0 || first <= Height::ZERO.next() {
+            return Ok(());
+        }
+        let pruned = self.store.prune_index(first);
+        self.send_replies(pruned.map(|_| ()), Vec::new())
     }
 
     fn send_replies(
@@ -259,20 +257,25 @@ mod tests {
         }
     }
 
-    /// The queue holds only reads, so no commit of a block wakes the journal thread.
+    /// The queue holds only processed heights, so no commit of a block wakes the journal thread.
     #[test]
     fn draining_a_full_queue_wakes_the_journal() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _, _) = StateStore::open(&dir.path().join("state"), Backend::Memory).unwrap();
         let (sender, requests) = state_queue();
         for _ in 0..STATE_QUEUE {
-            let request = StateRequest::Events { height: Height(1), reply: Box::new(|_| {}) };
+            let request = StateRequest::ProcessedHeight {
+                actor: ActorId(1),
+                height: Height(1),
+                reply: Box::new(|_| {}),
+            };
             sender.try_send(request).unwrap();
         }
         drop(sender);
         let (journal, wakeups) = sync_channel(1);
         let thread = StateThread {
             store,
+            first_height: Box::new(|| Height(1)),
             state_lag: Arc::default(),
             journal,
             observer: Arc::new(PanicOnFatal),

@@ -7,7 +7,7 @@
 //! `seq` counts audit records from 0; `prev_hash` is the Merkle leaf hash of the previous record,
 //! or the genesis hash in the first record. Integers are big-endian.
 
-use protocol::digest::Digest;
+use protocol::digest::{Digest, sha256};
 use protocol::units::TimeMs;
 
 use super::tree::leaf_hash;
@@ -58,6 +58,20 @@ pub struct AuditRecord {
 }
 
 impl AuditEntry {
+    /// One entry for any number of deleted files. The subject is their number, and the body is their
+    /// sorted names, joined by line feeds.
+    #[must_use]
+    pub fn deletion(time: TimeMs, action: &str, mut names: Vec<String>) -> Self {
+        names.sort_unstable();
+        Self {
+            time,
+            actor: "storage".to_owned(),
+            action: action.to_owned(),
+            subject: format!("{} deleted", names.len()),
+            body_hash: sha256(names.join("\n").as_bytes()),
+        }
+    }
+
     /// Checks that the entry fits a record.
     ///
     /// # Errors

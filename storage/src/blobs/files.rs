@@ -3,6 +3,7 @@
 //! ```text
 //! ab/abcd..          a whole blob, named by its key in hex, under the first two digits
 //! chunks/ab/abcd..   a chunk of a file that is not assembled yet
+//! disputed/JOB.*     manifest and bundle of an input that is kept during a dispute
 //! tmp/abcd..         a blob that is being written; it is synced and then renamed into place
 //! ```
 

@@ -34,6 +34,10 @@ impl BlobIndex {
         self.by_key.get(key)
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = Digest> {
+        self.by_key.keys().copied()
+    }
+
     /// Adds or replaces a blob, and marks it as used.
     pub(super) fn insert(&mut self, key: Digest, bytes: u64, kind: BlobKind) {
         self.remove(&key);

@@ -1,7 +1,7 @@
 //! [`BlobStore`] with its basic writes and hash-checked reads. The modules `assembly`, `manifests`
 //! and `removal` add its other methods.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
@@ -31,8 +31,10 @@ pub struct BlobStore {
     pub(super) references: References,
     /// Chunk hashes of the blobs that were verified since the store was opened.
     pub(super) verified: BTreeMap<Digest, Vec<Digest>>,
-    /// Cache that maps the root of a manifest to the key of the file that it describes.
+    /// For the root of each stored manifest, the key of the file that it describes.
     pub(super) manifest_files: BTreeMap<Digest, Digest>,
+    /// The roots among them that are those of models.
+    pub(super) models: BTreeSet<Digest>,
 }
 
 pub(super) fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> BlobError {
@@ -47,7 +49,7 @@ fn check_length(limit: u64, found: u64) -> Result<(), BlobError> {
 }
 
 impl BlobStore {
-    /// Opens the directory, deletes unfinished writes, and lists the blobs without verifying them.
+    /// Opens the directory, deletes unfinished writes, and lists the blobs. Verifies only manifests.
     ///
     /// # Errors
     /// When the directory cannot be read or created.
@@ -57,10 +59,12 @@ impl BlobStore {
             references: References::default(),
             verified: BTreeMap::new(),
             manifest_files: BTreeMap::new(),
+            models: BTreeSet::new(),
             config,
         };
         for found in open_dir(&store.config.dir).map_err(io_error("list"))? {
             store.index.insert(found.key, found.bytes, found.kind);
+            store.note_if_manifest(found.key);
         }
         Ok(store)
     }
@@ -251,6 +255,7 @@ impl BlobStore {
     pub(super) fn forget(&mut self, key: &Digest) -> Option<BlobKind> {
         self.verified.remove(key);
         self.manifest_files.remove(key);
+        self.models.remove(key);
         self.index.remove(key).map(|blob| blob.kind)
     }
 }

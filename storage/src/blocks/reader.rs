@@ -1,9 +1,7 @@
 //! The reading side of the block log: looks up committed blocks by height. Any thread can read
 //! while the journal thread appends.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -14,9 +12,9 @@ use protocol::units::Height;
 
 use super::index::{BlockIndex, BlockLocation};
 use super::{BlockError, CertifiedHeader, CommittedBlock, Gap, Tip, first_height};
-use crate::record::format::{RECORD_HEADER_BYTES, array_at, decode_record};
+use crate::record::format::decode_record;
 use crate::record::log::{LogConfig, Position};
-use crate::record::{segment_path, summary};
+use crate::record::{read_record, summary};
 
 #[derive(Debug)]
 struct ReaderState {
@@ -171,17 +169,6 @@ impl BlockReader {
     /// Reads the bytes of the record at a position, without verifying them.
     fn read_record(&self, at: Position) -> io::Result<Vec<u8>> {
         self.state.records_read.fetch_add(1, Ordering::Relaxed);
-        let file = File::open(segment_path(self.dir(), at.ordinal))?;
-        let mut bytes = vec![0; RECORD_HEADER_BYTES];
-        file.read_exact_at(&mut bytes, at.offset)?;
-        // A record starts with the length of its payload.
-        let length = array_at(&bytes, 0).map_or(0, u32::from_be_bytes);
-        let length = usize::try_from(length).unwrap_or(usize::MAX);
-        // A damaged length must not cause a large allocation.
-        let payload_bytes = length.min(self.state.config.identity.payload_bytes_max);
-        bytes.resize(RECORD_HEADER_BYTES + payload_bytes, 0);
-        let payload_at = at.offset + RECORD_HEADER_BYTES as u64;
-        file.read_exact_at(&mut bytes[RECORD_HEADER_BYTES..], payload_at)?;
-        Ok(bytes)
+        read_record(self.dir(), at, self.state.config.identity.payload_bytes_max)
     }
 }

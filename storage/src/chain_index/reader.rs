@@ -6,16 +6,16 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use protocol::codec::{Canonical, decode_canonical};
-use protocol::digest::{Address, BlockId, Digest, JobId, TxId};
+use protocol::digest::{Address, BlockId, Digest, TxId};
 use protocol::events::{Event, Events};
 use protocol::units::Height;
 use protocol::validators::ValidatorSet;
 
-use super::rows::{key_of, newest_first};
+use super::rows::key_of;
 use super::runs::between;
 use super::txs::TxEntry;
 use super::{
-    Coverage, EventId, IndexedEvent, IndexedEvidence, IndexedJob, IndexedTx, TxPosition, accounts,
+    Coverage, EventId, HistoryLog, IndexedEvent, IndexedEvidence, IndexedTx, TxPosition, accounts,
     kind,
 };
 use crate::kv::shared_kv::SharedKv;
@@ -47,7 +47,8 @@ impl IndexProgress {
 /// Reads the chain index. Cheap to clone.
 #[derive(Clone)]
 pub struct ChainIndex {
-    kv: SharedKv,
+    pub(super) kv: SharedKv,
+    pub(super) log: Arc<HistoryLog>,
     progress: Arc<IndexProgress>,
 }
 
@@ -59,7 +60,7 @@ impl fmt::Debug for ChainIndex {
 
 type Result<T> = std::result::Result<T, StoreError>;
 
-const DAMAGED: StoreError = StoreError::Content("a row of the chain index");
+pub(super) const DAMAGED: StoreError = StoreError::Content("a row of the chain index");
 
 fn decode<T: Canonical>(bytes: &[u8]) -> Result<T> {
     decode_canonical(bytes).map_err(|_| DAMAGED)
@@ -78,7 +79,7 @@ fn event_id_of(key: &[u8]) -> Result<EventId> {
 }
 
 /// Reads at most `limit` rows whose keys start with `prefix`, from the key `first` on.
-fn read_rows<T>(
+pub(super) fn read_rows<T>(
     kv: &dyn Kv,
     (prefix, first): (&[u8], &[u8]),
     limit: usize,
@@ -95,12 +96,16 @@ fn read_rows<T>(
 }
 
 impl ChainIndex {
-    pub(crate) const fn new(kv: SharedKv, progress: Arc<IndexProgress>) -> Self {
-        Self { kv, progress }
+    pub(crate) const fn new(
+        kv: SharedKv,
+        log: Arc<HistoryLog>,
+        progress: Arc<IndexProgress>,
+    ) -> Self {
+        Self { kv, log, progress }
     }
 
-    /// The highest height that still needs indexing, as after a start from a snapshot or an upgrade
-    /// from a release without an index; zero if there is none. A node that lacks the first blocks
+    /// The highest height that still needs indexing, as after a start from a snapshot;
+    /// zero if there is none. A node that lacks the first blocks
     /// cannot index the missing heights and resets this to zero, although its index is incomplete.
     /// Queries on such a node omit the blocks that were never indexed, without an error.
     #[must_use]
@@ -162,70 +167,10 @@ impl ChainIndex {
         Ok(found)
     }
 
-    /// Ids of jobs from `first` through `last`, in ascending order, at most `limit`.
-    pub fn jobs_between(&self, first: &JobId, last: &JobId, limit: usize) -> Result<Vec<JobId>> {
-        let prefix = key_of(kind::JOB_EVENT, &[]);
-        let read_id = |key: &[u8], _: &[u8]| {
-            let id = array_at(key, prefix.len()).map(|id| JobId(Digest(id)));
-            id.ok_or(DAMAGED)
-        };
-        self.kv.with(|kv| {
-            let mut found = Vec::new();
-            let mut start = key_of(kind::JOB_EVENT, &[first.as_bytes()]);
-            while found.len() < limit {
-                let next = read_rows(kv, (&prefix, &start), 1, read_id)?.pop();
-                let Some(id) = next.filter(|id| id <= last) else {
-                    break;
-                };
-                found.push(id);
-                // Skip the other events of this job: an event id has 12 bytes, so 13 bytes of 0xFF
-                // sort after all of them.
-                start = key_of(kind::JOB_EVENT, &[id.as_bytes(), &[u8::MAX; 13]]);
-            }
-            Ok(found)
-        })
-    }
-
-    /// Events and final record of a job. An unknown job has no events.
-    pub fn job(&self, id: &JobId) -> Result<IndexedJob> {
-        let record_key = key_of(kind::JOB_RECORD, &[id.as_bytes()]);
-        self.kv.with(|kv| {
-            // Read the record before the events. If a block is committed in between, the result
-            // then never has a final record without the events that led to it.
-            let record = kv.get(&record_key)?;
-            let record = record.map(|row| {
-                let (end, record) = row.split_first_chunk().ok_or(DAMAGED)?;
-                Ok((Height(u64::from_be_bytes(*end)), record.to_vec()))
-            });
-            Ok(IndexedJob { events: job_events(kv, id, usize::MAX)?, record: record.transpose()? })
-        })
-    }
-
-    /// Ids of at most `limit` jobs, newest first. `after` is the last job of the previous page:
-    /// only jobs submitted earlier than it are listed, and none if its submission is not indexed.
-    pub fn jobs(&self, after: Option<&JobId>, limit: usize) -> Result<Vec<JobId>> {
-        let prefix = key_of(kind::JOB, &[]);
-        let read_id = |_: &[u8], value: &[u8]| {
-            let id = array_at(value, 0).map(|id| JobId(Digest(id)));
-            id.ok_or(DAMAGED)
-        };
-        self.kv.with(|kv| {
-            let Some(after) = after else {
-                return read_rows(kv, (&prefix, &prefix), limit, read_id);
-            };
-            // The row of `after` is keyed by its `Queued` event. That is the job's second event;
-            // the first one locks its price in escrow.
-            let first_events = job_events(kv, after, 2)?;
-            let queued =
-                first_events.iter().find(|found| matches!(found.event, Event::Queued { .. }));
-            let Some(queued) = queued else {
-                return Ok(Vec::new());
-            };
-            // The scan starts at `after` itself, so read one more row and skip the first.
-            let first = key_of(kind::JOB, &[&newest_first(queued.id)]);
-            let found = read_rows(kv, (&prefix, &first), limit.saturating_add(1), read_id)?;
-            Ok(found.into_iter().skip(1).collect())
-        })
+    /// The events of a block; `None` if it is pruned or not indexed.
+    pub fn events(&self, height: Height) -> Result<Option<Vec<Event>>> {
+        let block = self.kv.with(|kv| self.log.read(kv, height))?;
+        Ok(block.map(|block| block.events()))
     }
 
     /// All accepted evidence, oldest first.
@@ -276,15 +221,10 @@ fn validator_set_keys(height: Height) -> (Vec<u8>, Vec<u8>) {
     (prefix, key_of(kind::VALIDATOR_SET, &[&inverted]))
 }
 
-/// Decodes the height at which a validator set comes into force from the end of its key.
-fn first_height_of(key: &[u8]) -> Result<Height> {
+/// Decodes the inverted height at the end of a key.
+pub(super) fn first_height_of(key: &[u8]) -> Result<Height> {
     let inverted = key.last_chunk().ok_or(DAMAGED)?;
     Ok(Height(!u64::from_be_bytes(*inverted)))
-}
-
-fn job_events(kv: &dyn Kv, job: &JobId, limit: usize) -> Result<Vec<IndexedEvent>> {
-    let prefix = key_of(kind::JOB_EVENT, &[job.as_bytes()]);
-    read_rows(kv, (&prefix, &prefix), limit, indexed_event)
 }
 
 fn indexed_event(key: &[u8], value: &[u8]) -> Result<IndexedEvent> {

@@ -2,6 +2,8 @@
 //! [`IndexRows`], and the state thread commits them with the state. The parent module lists the key
 //! layouts.
 
+use std::collections::BTreeMap;
+
 use protocol::codec::encode;
 use protocol::digest::{Address, JobId, TxId};
 use protocol::events::{Event, Events};
@@ -9,8 +11,13 @@ use protocol::units::Height;
 use protocol::validators::ValidatorSet;
 
 use super::accounts::AccountTx;
+use super::block_history::BlockHistory;
+use super::history_log::NewBlock;
+use super::jobs::{JobHeight, queued_key};
 use super::txs::TxEntry;
-use super::{EventId, IndexHeader, IndexRuns, IndexedEvidence, IndexedTx, MODULE, kind};
+use super::{
+    EventId, HistoryLog, IndexHeader, IndexedEvidence, IndexedTx, JobRecords, MODULE, kind,
+};
 use crate::kv::{Batch, Kv, StoreError};
 
 /// Rows to add to the chain index with the next commit.
@@ -22,6 +29,10 @@ pub struct IndexRows {
     txs: Vec<TxEntry>,
     /// Entries for the sorted runs of transactions by account.
     accounts: Vec<AccountTx>,
+    /// Entries for the sorted runs of jobs.
+    jobs: Vec<JobHeight>,
+    /// Blocks for the history log.
+    blocks: Vec<NewBlock>,
 }
 
 impl IndexRows {
@@ -29,10 +40,10 @@ impl IndexRows {
         self.rows.push((key_of(kind, key), value));
     }
 
-    /// The number of plain rows plus the number of entries for sorted runs.
+    /// The number of rows and of entries for sorted runs.
     #[must_use]
     pub const fn len(&self) -> usize {
-        self.rows.len() + self.txs.len() + self.accounts.len()
+        self.rows.len() + self.txs.len() + self.accounts.len() + self.jobs.len() + self.blocks.len()
     }
 
     /// Whether there is nothing to add.
@@ -46,6 +57,8 @@ impl IndexRows {
         self.rows.append(&mut other.rows);
         self.txs.append(&mut other.txs);
         self.accounts.append(&mut other.accounts);
+        self.jobs.append(&mut other.jobs);
+        self.blocks.append(&mut other.blocks);
     }
 
     /// Adds an included transaction, with the accounts that it concerns.
@@ -56,25 +69,41 @@ impl IndexRows {
         self.txs.push(TxEntry { id, tx });
     }
 
-    /// Adds the rows for an event: one under its job if it has one, and one more if it queues a
-    /// job, reports a slash or names a block.
-    pub fn event(&mut self, id: EventId, event: &Event) {
-        let (height, index) = (id.height.0.to_be_bytes(), id.index.to_be_bytes());
-        // Only a list of events implements `Canonical`, so the value is a list of one.
-        let value = || encode(&Events(vec![event.clone()]));
-        if let Some(job) = event.job() {
-            self.put(kind::JOB_EVENT, &[job.as_bytes(), &height, &index], value());
-        }
-        match event {
-            Event::Queued { job, .. } => {
-                self.put(kind::JOB, &[&newest_first(id)], job.as_bytes().to_vec());
+    /// Adds the events of a block, and the records of the jobs that became final or ended in it.
+    pub fn block(
+        &mut self,
+        height: Height,
+        events: &[Event],
+        records: BTreeMap<JobId, JobRecords>,
+    ) {
+        let (height_bytes, mut block, mut has_queued) = (height.0.to_be_bytes(), None, false);
+        for (index, event) in (0_u32..).zip(events) {
+            match event {
+                Event::Queued { .. } => has_queued = true,
+                // Only a list of events implements `Canonical`, so the value is a list of one.
+                Event::Slashed { .. } => {
+                    let value = encode(&Events(vec![event.clone()]));
+                    self.put(kind::SLASH, &[&height_bytes, &index.to_be_bytes()], value);
+                }
+                // Block ids are random like transaction ids, but a block adds only one. A plain row
+                // therefore touches a single database page, and no sorted run is needed.
+                Event::Block { id, .. } => {
+                    block = Some(*id);
+                    self.put(kind::BLOCK, &[id.as_bytes()], height_bytes.to_vec());
+                }
+                _ => {}
             }
-            Event::Slashed { .. } => self.put(kind::SLASH, &[&height, &index], value()),
-            // Block ids are random like transaction ids, but a block adds only one. A plain row
-            // therefore touches a single database page, and no sorted run is needed.
-            Event::Block { id, .. } => self.put(kind::BLOCK, &[id.as_bytes()], height.to_vec()),
-            _ => {}
         }
+        if has_queued {
+            self.rows.push((queued_key(height), Vec::new()));
+        }
+        let history = BlockHistory::new(events, records);
+        let mut jobs: Vec<_> =
+            history.jobs.iter().map(|(id, _)| JobHeight::new(id, height)).collect();
+        // The keys within a run must differ, and two ids may have the same start.
+        jobs.dedup();
+        self.jobs.append(&mut jobs);
+        self.blocks.push(NewBlock { height, id: block, history });
     }
 
     /// Adds accepted evidence under the id of the event that reports it.
@@ -83,30 +112,28 @@ impl IndexRows {
         self.put(kind::EVIDENCE, &[&height, &index], encode(evidence));
     }
 
-    /// Adds the final record of a job that ended at this height.
-    pub fn job_record(&mut self, job: &JobId, end: Height, record: &[u8]) {
-        let value = [&end.0.to_be_bytes(), record].concat();
-        self.put(kind::JOB_RECORD, &[job.as_bytes()], value);
-    }
-
     /// Adds the validator set that is in force from this height on.
     pub fn validator_set(&mut self, from: Height, set: &ValidatorSet) {
         let key = (!from.0).to_be_bytes();
         self.put(kind::VALIDATOR_SET, &[&key], encode(set));
     }
 
-    /// Adds the rows to `batch`. `runs` must describe the sorted runs that `kv` holds now, and is
-    /// updated to describe them after the batch is committed.
+    /// Adds the rows to `batch`. `header` must describe the runs that `kv` holds now and the end of
+    /// `log`, and is updated to describe them after the batch is committed.
     pub(crate) fn put_into(
         self,
         batch: &mut Batch,
         kv: &dyn Kv,
-        runs: &mut IndexRuns,
+        log: &HistoryLog,
+        header: &mut IndexHeader,
     ) -> Result<(), StoreError> {
         let mut rows = self.rows.into_iter();
         rows.try_for_each(|(key, value)| batch.put(key, value))?;
-        runs.txs.add(kv, batch, self.txs)?;
-        runs.accounts.add(kv, batch, self.accounts)
+        log.append(self.blocks, batch, &mut header.log_end)?;
+        let (runs, last) = (&mut header.runs, header.coverage.last);
+        runs.txs.add(kv, batch, self.txs, last)?;
+        runs.accounts.add(kv, batch, self.accounts, last)?;
+        runs.jobs.add(kv, batch, self.jobs, last)
     }
 }
 
@@ -121,12 +148,4 @@ pub(super) fn key_of(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
     let mut key = vec![MODULE, kind];
     parts.iter().for_each(|part| key.extend_from_slice(part));
     key
-}
-
-/// Encodes an event id with all bits inverted, so that later events sort first.
-pub(super) fn newest_first(id: EventId) -> [u8; 12] {
-    let mut bytes = [0; 12];
-    bytes[..8].copy_from_slice(&(!id.height.0).to_be_bytes());
-    bytes[8..].copy_from_slice(&(!id.index).to_be_bytes());
-    bytes
 }

@@ -14,12 +14,16 @@
 //!
 //! Entries only move to higher levels, so a reader that starts at the lowest level finds all of
 //! them even during a merge.
+//!
+//! The number of a run is at least the height of each of its entries. So a run whose number is below
+//! the first stored block is deleted as a whole.
 
 mod merge;
 
 use bincode::{Decode, Encode};
 use protocol::codec::{Canonical, decode_canonical, encode};
 use protocol::limits::STATE_VALUE_BYTES_MAX;
+use protocol::units::Height;
 
 use super::rows::key_of;
 use crate::kv::{Batch, Flow, Kv, StoreError};
@@ -29,6 +33,8 @@ use crate::record::format::array_at;
 const ROW_BYTES: usize = 4 << 10;
 /// Number of runs of a level that are merged into one run of the next level.
 const MERGED_RUNS: u32 = 16;
+/// Maximum number of rows that one step of pruning deletes.
+const PRUNED_ROWS_MAX: usize = 256;
 
 const DAMAGED: StoreError = StoreError::Content("a sorted run of the chain index");
 
@@ -104,19 +110,20 @@ impl Run {
 /// Number and size of the runs of each level. Every commit stores this in the index's header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Runs {
-    /// The `Run::number` that the next run of level 0 gets.
+    /// The lowest `Run::number` that the next run of level 0 can get.
     next: u64,
     levels: Vec<Level>,
 }
 
 impl Runs {
     /// Adds the entries of a commit as a new run, and continues the merges of all levels. A commit
-    /// without entries does neither.
+    /// without entries does neither. No entry may be of a height above `last`.
     pub(super) fn add<E: Entry>(
         &mut self,
         kv: &dyn Kv,
         batch: &mut Batch,
         entries: Vec<E>,
+        last: Height,
     ) -> Result<(), StoreError> {
         if entries.is_empty() {
             return Ok(());
@@ -125,7 +132,41 @@ impl Runs {
         // level has collected enough runs for the next merge.
         let entries_to_move = 2 * E::BLOCK_ENTRIES.max(entries.len());
         self.merge::<E>(kv, batch, entries_to_move)?;
+        self.next = self.next.max(last.0);
         self.add_run(batch, entries)
+    }
+
+    /// Deletes rows of the oldest run if all its entries are of heights below `first`. `batch` must not
+    /// contain other changes of the runs.
+    pub(super) fn prune<E: Entry>(
+        &mut self,
+        first: Height,
+        kv: &dyn Kv,
+        batch: &mut Batch,
+    ) -> Result<(), StoreError> {
+        let Some(top) = self.levels.iter().rposition(|level| level.runs > 0) else {
+            return Ok(());
+        };
+        let level = u8::try_from(top).map_err(|_| DAMAGED)?;
+        let oldest = Run::first(E::KIND, level).find_next(kv)?.ok_or(DAMAGED)?;
+        // The sources of an unfinished merge are on the level below its output, with lower numbers.
+        let below = Run::first(E::KIND, level.saturating_sub(1)).find_next(kv)?;
+        let is_merging = below.is_some_and(|run| run.level < level && run.number <= oldest.number);
+        if oldest.number >= first.0 || is_merging {
+            return Ok(());
+        }
+        let mut rows = Vec::new();
+        kv.scan(&oldest.key(&[]), &mut |key, value| {
+            rows.push((key.to_vec(), decode_canonical::<Row<E>>(value).map(|row| row.0.len())));
+            if rows.len() > PRUNED_ROWS_MAX { Flow::Break(()) } else { Flow::Continue(()) }
+        })?;
+        let counts = &mut self.levels[top];
+        counts.runs -= u32::from(rows.len() <= PRUNED_ROWS_MAX);
+        for (key, entries) in rows.into_iter().take(PRUNED_ROWS_MAX) {
+            counts.entries = counts.entries.saturating_sub(entries.map_err(|_| DAMAGED)? as u64);
+            batch.delete(key)?;
+        }
+        Ok(())
     }
 
     fn add_run<E: Entry>(&mut self, batch: &mut Batch, entries: Vec<E>) -> Result<(), StoreError> {
@@ -207,7 +248,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use protocol::digest::{Digest, TxId, sha256};
-    use protocol::units::Height;
 
     use super::*;
     use crate::chain_index::IndexedTx;
@@ -226,7 +266,8 @@ mod tests {
     fn commit(kv: &MemKv, runs: &mut Runs, txs: impl IntoIterator<Item = u64>) {
         let mut batch = Batch::new();
         let txs: Vec<TxEntry> = txs.into_iter().map(entry).collect();
-        runs.add(kv, &mut batch, txs).unwrap();
+        let last = txs.iter().map(|entry| entry.tx.height).max().unwrap_or_default();
+        runs.add(kv, &mut batch, txs, last).unwrap();
         kv.commit(&batch).unwrap();
     }
 
@@ -263,16 +304,24 @@ mod tests {
         }
     }
 
-    /// Older releases stored one row per transaction, under the key `[0xF3][1][id]`.
+    /// Goal: pruning bounds the runs and keeps every entry of a stored block, also during merges.
+    /// Method: each commit adds a height, moves few entries, and prunes all but the last 100 heights.
     #[test]
-    fn rows_of_an_older_release_are_ignored() {
-        let (kv, mut batch) = (MemKv::new(), Batch::new());
-        let old = [&[0xF3, 1][..], entry(1).id.as_bytes()].concat();
-        batch.put(old, encode(&entry(1).tx)).unwrap();
-        kv.commit(&batch).unwrap();
-        commit(&kv, &mut Runs::default(), [2]);
-        assert_eq!(find(&kv, &entry(1).id), None);
-        assert_eq!(find(&kv, &entry(2).id), Some(entry(2).tx));
+    fn pruning_keeps_the_entries_of_stored_blocks() {
+        let (kv, mut runs) = (MemKv::new(), Runs::default());
+        for height in 0..600_u64 {
+            let mut batch = Batch::new();
+            runs.merge::<TxEntry>(&kv, &mut batch, 6).unwrap();
+            runs.add_run(&mut batch, (height * 3..height * 3 + 3).map(entry).collect()).unwrap();
+            kv.commit(&batch).unwrap();
+            let (first, mut batch) = (Height(height).minus(100), Batch::new());
+            runs.prune::<TxEntry>(first, &kv, &mut batch).unwrap();
+            kv.commit(&batch).unwrap();
+            let found = between::<TxEntry>(&kv, (MIN_ID, MAX_ID), usize::MAX).unwrap();
+            let kept = found.iter().filter(|entry| entry.tx.height >= first).count();
+            assert_eq!(kept as u64, 3 * (height + 1 - first.0), "at height {height}");
+            assert!(found.len() <= 3 * 120, "{} entries at height {height}", found.len());
+        }
     }
 
     /// Each commit moves so few entries that a merge takes many commits, and several levels are merged

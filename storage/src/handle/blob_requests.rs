@@ -1,35 +1,23 @@
 //! The methods of [`StorageHandle`] that send requests to the blob thread.
 //!
-//! A blob is a file of a job (model, input or output), a chunk of such a file, or a manifest. A
+//! A blob is a file of a job (model or input), a chunk of such a file, or a manifest. A
 //! manifest lists the hashes of a file and its chunks, and is identified by a hash called its root
 //! (see `protocol::manifest`).
 //!
 //! A read that finds a blob damaged deletes it, so that it can be fetched again.
 //! [`crate::blobs::BlobStore`] documents the errors of the requests.
 
-use std::collections::BTreeSet;
-
 use protocol::digest::Digest;
 use protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX};
 
 use super::{StorageHandle, enqueue};
 use crate::blob_thread::BlobRequest;
-use crate::blobs::{BLOB_BYTES_MAX, BlobError, Requester};
+use crate::blobs::{BLOB_BYTES_MAX, BlobError, Requester, Retention};
 use crate::request::{QueueError, Reply, StorageThread};
 
 impl StorageHandle {
     fn enqueue_blob(&self, request: BlobRequest) -> Result<(), QueueError> {
         enqueue(&self.blobs, StorageThread::Blobs, request)
-    }
-
-    /// Stores a file under its SHA-256.
-    pub fn put_blob(
-        &self,
-        key: Digest,
-        bytes: Vec<u8>,
-        reply: Reply<(), BlobError>,
-    ) -> Result<(), QueueError> {
-        self.enqueue_blob(BlobRequest::Put { key, bytes, reply })
     }
 
     /// Stores a chunk under its SHA-256, until the file that it belongs to is assembled.
@@ -42,9 +30,7 @@ impl StorageHandle {
         self.enqueue_blob(BlobRequest::PutChunk { key, bytes, reply })
     }
 
-    /// Stores a manifest under its root. Its file must be stored already, match the manifest, and
-    /// not be the output of a job: otherwise anyone who knows the hash of another client's output
-    /// could read it by naming it as a model or input.
+    /// Stores a manifest under its root. Its file must be stored already, and match it.
     pub fn put_manifest(
         &self,
         root: Digest,
@@ -150,10 +136,14 @@ impl StorageHandle {
         self.enqueue_blob(BlobRequest::Assemble { file, reply })
     }
 
-    /// Sets the roots of the manifests that open jobs refer to. These manifests and their files are
-    /// protected from eviction. No blob is evicted before the first call, because until then the
-    /// store does not know which ones are needed.
-    pub fn pin_blobs(&self, roots: BTreeSet<Digest>) -> Result<(), QueueError> {
-        self.enqueue_blob(BlobRequest::Pin { roots })
+    /// Protects the files of open jobs from eviction, and deletes inputs that are no longer needed.
+    /// The reply names those. No blob is evicted before the first call, because until then the store
+    /// does not know which ones are needed.
+    pub fn retain_blobs(
+        &self,
+        retention: Retention,
+        reply: Reply<Vec<String>, BlobError>,
+    ) -> Result<(), QueueError> {
+        self.enqueue_blob(BlobRequest::Retain { retention, reply })
     }
 }

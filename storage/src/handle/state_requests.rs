@@ -1,5 +1,5 @@
 //! The methods of [`StorageHandle`] that send requests to the state thread, which writes the
-//! database of the replicated state, the recent events and the chain index. Any failed write is
+//! database of the replicated state and the chain index. Any failed write is
 //! fatal: the thread reports it to the `Observer` and ends.
 
 use protocol::snapshot::Leaf;
@@ -53,16 +53,6 @@ impl StorageHandle {
     /// when the stored state is unusable, for example because its root is wrong.
     pub fn reset_state(&self, reply: Reply<(), StoreError>) -> Result<(), QueueError> {
         self.enqueue_state(StateRequest::Reset { reply })
-    }
-
-    /// Reads the events of a height; `None` if they are not stored. Only the last `EVENT_HEIGHTS`
-    /// heights are kept, and a snapshot contains no events.
-    pub fn events(
-        &self,
-        height: Height,
-        reply: Reply<Option<Vec<u8>>, StoreError>,
-    ) -> Result<(), QueueError> {
-        self.enqueue_state(StateRequest::Events { height, reply })
     }
 
     /// Adds rows to the chain index for blocks that were committed without them. `missing_through`

@@ -8,7 +8,6 @@ use protocol::keys::PublicKey;
 use crate::audit::record::AuditEntry;
 use crate::blocks::CommittedBlock;
 use crate::request::{JournalError, Reply};
-use crate::sign::commits::SeatKey;
 use crate::state::StateCommit;
 use crate::wal::WalEntry;
 
@@ -41,11 +40,6 @@ pub(crate) enum JournalRequest {
         block: Box<CommittedBlock>,
         reply: JournalReply<()>,
     },
-    RecordSeatCommit {
-        seat: SeatKey,
-        commit: Digest,
-        reply: JournalReply<()>,
-    },
     ChangeKey {
         public_key: PublicKey,
         reply: JournalReply<()>,
@@ -74,7 +68,6 @@ impl fmt::Debug for JournalRequest {
             Self::Wal { .. } => "Wal",
             Self::Commit { .. } => "Commit",
             Self::RestoreBlock { .. } => "RestoreBlock",
-            Self::RecordSeatCommit { .. } => "RecordSeatCommit",
             Self::ChangeKey { .. } => "ChangeKey",
             Self::StoreEvidence { .. } => "StoreEvidence",
             Self::CloseEvidence { .. } => "CloseEvidence",

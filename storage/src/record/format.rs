@@ -34,8 +34,8 @@ pub enum FileKind {
     Evidence = 3,
     // 4 is reserved for headers without their blocks.
     Audit = 5,
-    /// Commits to job results that this node has signed, kept to prevent double signing.
-    Commits = 6,
+    /// The attestations of this node, with the outputs of their jobs.
+    Attestations = 6,
 }
 
 /// Identifies a record file. The header of every segment must match `kind` and `genesis`.

@@ -352,7 +352,7 @@ impl RecordLog {
     }
 
     /// Syncs the active segment, switches to the next one, and starts to create its successor.
-    fn rotate(&mut self) -> Result<(), LogError> {
+    pub(crate) fn rotate(&mut self) -> Result<(), LogError> {
         self.sync()?;
         let ordinal = self.active.ordinal + 1;
         let path = segment_path(&self.config.dir, ordinal);

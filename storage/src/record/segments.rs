@@ -3,12 +3,16 @@
 //! A segment is filled with zeroes before it is needed. This reserves its disk space, so that the
 //! append of a vote to the active segment does not fail on a full disk.
 
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
+use super::format::{RECORD_HEADER_BYTES, array_at};
+use super::log::Position;
 use crate::file_system::{FileHandle, FileSystem};
 
 /// Size of the writes that fill a segment with zeroes.
@@ -28,6 +32,25 @@ pub(crate) fn segment_path(dir: &Path, ordinal: u32) -> PathBuf {
 pub(crate) fn segment_ordinal(name: &str) -> Option<u32> {
     let digits = name.strip_suffix(SUFFIX)?;
     (digits.len() == ORDINAL_DIGITS).then(|| digits.parse().ok()).flatten()
+}
+
+/// Reads the bytes of the record at a position, without verifying them.
+pub(crate) fn read_record(
+    dir: &Path,
+    at: Position,
+    payload_bytes_max: usize,
+) -> io::Result<Vec<u8>> {
+    let file = File::open(segment_path(dir, at.ordinal))?;
+    let mut bytes = vec![0; RECORD_HEADER_BYTES];
+    file.read_exact_at(&mut bytes, at.offset)?;
+    // A record starts with the length of its payload.
+    let length = array_at(&bytes, 0).map_or(0, u32::from_be_bytes);
+    // A damaged length must not cause a large allocation.
+    let payload_bytes = usize::try_from(length).unwrap_or(usize::MAX).min(payload_bytes_max);
+    bytes.resize(RECORD_HEADER_BYTES + payload_bytes, 0);
+    let payload_at = at.offset + RECORD_HEADER_BYTES as u64;
+    file.read_exact_at(&mut bytes[RECORD_HEADER_BYTES..], payload_at)?;
+    Ok(bytes)
 }
 
 /// Creates segment `ordinal`, filled with zeroes, and syncs it and its directory.

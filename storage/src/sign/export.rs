@@ -11,22 +11,28 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use protocol::digest::Digest;
+use protocol::digest::JobId;
 use protocol::keys::PublicKey;
 use protocol::signing::{LastSigned, SignPoint};
 use protocol::units::Height;
 
-use super::commits::{SeatCommits, SeatKey, decode, log_config};
 use super::slot::{SignerIdentity, Slot};
 use super::state::{SignStateError, check_identity, init, read_slots, write_new};
+use crate::attestations::{self, Attestation, AttestationStore};
 use crate::blocks;
+use crate::clock;
 use crate::file_system::FileSystem;
 use crate::home::HomeLock;
-use crate::paths::{BLOCKS, SIGN_STATE, SMALL_SEGMENT_BYTES, WAL};
+use crate::paths::{ATTESTATIONS, BLOCKS, SIGN_STATE, SMALL_SEGMENT_BYTES, WAL};
 use crate::record::format::Record;
 use crate::record::{read_records, read_with};
 use crate::wal;
+
+/// Maximum number of attestations in an export. Only those of open jobs matter, which are among the
+/// newest. A validator that was drained before it stopped has none.
+pub const EXPORTED_ATTESTATIONS_MAX: usize = 1 << 15;
 
 /// The signing history that must move with a consensus key to another host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +40,8 @@ pub struct SignStateExport {
     pub identity: SignerIdentity,
     /// The watermark: nothing at or below this height, round and step may be signed.
     pub point: SignPoint,
-    /// The commits to job results that were made so far, by committee seat.
-    pub commits: BTreeMap<SeatKey, Digest>,
+    /// The newest attestations, without their outputs.
+    pub attestations: BTreeMap<JobId, Attestation>,
 }
 
 /// Result of an import.
@@ -43,10 +49,10 @@ pub struct SignStateExport {
 pub struct Imported {
     /// The last-signed watermark afterwards.
     pub point: SignPoint,
-    /// Number of imported commits that were not stored before.
-    pub commits_added: usize,
-    /// Seats for which a different commit was already stored. The stored commit is kept.
-    pub conflicts: Vec<SeatKey>,
+    /// Number of imported attestations that were not stored before.
+    pub attestations_added: usize,
+    /// Jobs for which a different attestation was already stored. The stored one is kept.
+    pub conflicts: Vec<JobId>,
 }
 
 /// Sign-state of a stopped node.
@@ -96,13 +102,13 @@ impl<'a> StoppedSignState<'a> {
         init(self.fs.as_ref(), &self.data.join(SIGN_STATE), self.identity, through)
     }
 
-    /// Reads the watermark and the result commits. As at node start, the watermark is the maximum
+    /// Reads the watermark and the attestations. As at node start, the watermark is the maximum
     /// over the slots, the WAL and the committed blocks, so that it survives damage to one slot. A
     /// damaged block log counts as empty, which is safe because a signature is broadcast only after
     /// it is durable in the WAL and in a slot.
     ///
     /// # Errors
-    /// When there is no sign-state, it is another signer's, or the WAL or the log of result commits
+    /// When there is no sign-state, it is another signer's, or the WAL or the log of attestations
     /// is damaged.
     pub fn export(&self) -> Result<SignStateExport, SignStateError> {
         let dir = self.data.join(SIGN_STATE);
@@ -120,17 +126,15 @@ impl<'a> StoppedSignState<'a> {
             *highest = (*highest).max(block.map(|block| block.height));
         };
         let committed = read_with(fs, &config, || None, keep_highest)?.map(LastSigned::end_of);
-        let config = log_config(&dir, chain, SMALL_SEGMENT_BYTES);
-        let records = read_records(fs, &config, |_, payload| payload.to_vec())?;
-        // The first commit of a seat counts. The map keeps the last insert, so iterate backwards.
-        let commits = records.iter().filter_map(|record| decode(&record.payload)).rev().collect();
+        let dir = self.data.join(ATTESTATIONS);
+        let attestations = attestations::read_newest(fs, &dir, chain, EXPORTED_ATTESTATIONS_MAX)?;
         let slots = slots.iter().map(|(_, slot)| slot.last_signed);
         let last = slots.chain(logged).chain(committed).reduce(LastSigned::max);
         let point = last.map_or_else(|| SignPoint::end_of(Height::ZERO), |last| last.point);
-        Ok(SignStateExport { identity: self.identity, point, commits })
+        Ok(SignStateExport { identity: self.identity, point, attestations })
     }
 
-    /// Merges an exported sign-state: takes the higher watermark and adds missing commits. Creates the
+    /// Merges an exported sign-state: takes the higher watermark and adds missing attestations. Creates the
     /// sign-state if there is none.
     ///
     /// # Errors
@@ -150,27 +154,28 @@ impl<'a> StoppedSignState<'a> {
             other => other?,
         };
         self.check_identity(&slots)?;
-        let (commits_added, conflicts) = self.import_commits(&dir, &import.commits)?;
+        let (attestations_added, conflicts) = self.import_attestations(&import.attestations)?;
         let point = self.import_last_signed(&dir, &slots, import.point)?;
-        Ok(Imported { point, commits_added, conflicts })
+        Ok(Imported { point, attestations_added, conflicts })
     }
 
-    /// Stores the commits. Returns the number of new ones, and the seats with a conflict.
-    fn import_commits(
+    /// Stores the attestations. Returns the number of new ones, and the jobs with a conflict.
+    fn import_attestations(
         &self,
-        dir: &Path,
-        commits: &BTreeMap<SeatKey, Digest>,
-    ) -> Result<(usize, Vec<SeatKey>), SignStateError> {
-        let fs = Arc::clone(&self.fs);
-        let mut stored = SeatCommits::open(fs, dir, self.identity.chain, SMALL_SEGMENT_BYTES)?;
+        attestations: &BTreeMap<JobId, Attestation>,
+    ) -> Result<(usize, Vec<JobId>), SignStateError> {
+        let (fs, dir) = (Arc::clone(&self.fs), self.data.join(ATTESTATIONS));
+        let chain = self.identity.chain;
+        let mut stored =
+            AttestationStore::open(fs, &dir, chain, SMALL_SEGMENT_BYTES, Duration::MAX)?;
         let (mut added, mut conflicts) = (0, Vec::new());
-        for (&seat, &commit) in commits {
-            let is_new = !stored.by_seat().contains_key(&seat);
-            match stored.record(seat, commit) {
-                Err(SignStateError::OtherCommit { seat }) => conflicts.push(seat),
-                other => {
-                    other?;
-                    added += usize::from(is_new);
+        for (job, attestation) in attestations {
+            match stored.get(job, attestation.started)? {
+                Some(first) if first == *attestation => {}
+                Some(_) => conflicts.push(*job),
+                None => {
+                    stored.insert(attestation.clone(), &[], clock::wall())?;
+                    added += 1;
                 }
             }
         }

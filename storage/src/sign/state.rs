@@ -44,14 +44,10 @@ pub enum SignStateError {
     /// The last-signed watermark forbids this signature.
     #[error(transparent)]
     Refused(#[from] SignRefused),
-    /// A different commit to a job result was already made for this committee seat. Unlike a
-    /// refused signature this is not fatal: the node only withholds the new commit.
-    #[error("another commit was already made for seat {} of job {}", .seat.seat, .seat.job)]
-    OtherCommit { seat: super::commits::SeatKey },
     /// Reading, writing or syncing failed.
     #[error("{action} {path}: {source}")]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    /// A record log failed: the log of result commits, or a log that an export reads.
+    /// A record log failed: that of the attestations, or one that an export reads.
     #[error(transparent)]
     Log(#[from] LogError),
     /// An earlier write failed; it is never retried.
@@ -71,7 +67,6 @@ impl SignStateError {
             Self::OtherChain { .. } => Some(ExitKind::Configuration),
             Self::Newer(_) => Some(ExitKind::NewerLayout),
             Self::WalLost { .. } | Self::Io { .. } | Self::Poisoned => Some(ExitKind::Durability),
-            Self::OtherCommit { .. } => None,
             Self::Log(error) => error.exit(),
         }
     }

@@ -2,6 +2,7 @@
 //! meta record, which identifies the last applied block. The parent module shows the key layout.
 
 use protocol::digest::{BlockId, Digest};
+use protocol::snapshot::Leaf;
 use protocol::units::Height;
 
 use super::{ActorId, META, MODULE_RESERVED, PROCESSED_HEIGHTS, StateImage, StateMeta};
@@ -13,8 +14,12 @@ use crate::record::format::{array_at, take_array};
 const SCHEMA: u16 = 1;
 
 /// Reads everything except the chain index, which grows with the chain: only its header is read.
-pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), StoreError> {
-    let mut image = StateImage::default();
+/// `leaves` are those that are not in the database.
+pub(super) fn read_image(
+    kv: &dyn Kv,
+    leaves: Vec<Leaf>,
+) -> Result<(StateImage, IndexHeader), StoreError> {
+    let mut image = StateImage { leaves, ..StateImage::default() };
     let mut index = IndexHeader::default();
     let mut corruption = None;
     kv.scan(&[], &mut |key, value| match key.first() {
@@ -35,12 +40,15 @@ pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), Store
         // The chain index sorts last and begins with its header, so the scan can end here.
         Some(&chain_index::MODULE) => {
             if key == chain_index::HEADER_KEY {
-                index = IndexHeader::read(value);
+                match IndexHeader::read(value) {
+                    Some(header) => index = header,
+                    None => corruption = Some("header of the chain index"),
+                }
             }
             Flow::Break(())
         }
-        // The remaining rows are processed heights, and events, which are skipped. A malformed
-        // processed height is skipped too; its actor then processes recent events again.
+        // The remaining rows of interest are processed heights. A malformed one is
+        // skipped; its actor then processes recent events again.
         _ => {
             if let (Some(actor), Some(height)) =
                 (key.strip_prefix(&PROCESSED_HEIGHTS), array_at(value, 0))
@@ -51,6 +59,7 @@ pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), Store
             Flow::Continue(())
         }
     })?;
+    image.leaves.sort_unstable();
     if image.meta.is_none() && !image.leaves.is_empty() {
         corruption = corruption.or(Some("leaves without meta record"));
     }

@@ -110,7 +110,7 @@ fn log_files_are_stable() {
         let end = bytes.iter().rposition(|&byte| byte != 0).unwrap();
         sha256(&bytes[..=end]).to_string()
     };
-    let hashes = ["wal", "blocks", "evidence", "sign-state/commits"]
+    let hashes = ["wal", "blocks", "evidence"]
         .map(|dir| hash(&home.path().join("data").join(dir).join("0000000001.plsr")));
     assert_eq!(hashes, FILE_HASHES);
 }
@@ -123,9 +123,6 @@ fn write_fixtures(handle: &StorageHandle) {
     ask(|answer| handle.append_wal(vec![input, body, own], Durability::Now, answer)).unwrap();
     ask(|answer| handle.commit_block(block(1), state(1), answer)).unwrap();
     ask(|answer| handle.store_evidence(digest("pair"), b"pair".to_vec(), answer)).unwrap();
-    let job = protocol::digest::JobId(digest("job"));
-    let seat = storage::sign::commits::SeatKey { job, attempt: 1, seat: 2 };
-    ask(|answer| handle.record_seat_commit(seat, digest("commit"), answer)).unwrap();
 }
 
 // Both checksums were computed bit by bit from the polynomial, without the `crc32c` crate.
@@ -133,10 +130,9 @@ const SEGMENT_CRC: &str = "0964c7b5";
 const RECORD_CRC: &str = "9b7faeb5";
 const SLOT_HASH: &str = "1f661e36590ec1d3c5a825f432837fc730f5fec3d01af48a73bcbcadb4108896";
 const CHECKPOINT_HASH: &str = "c6ead17c242261e1cf286cedb0f30ffae82462f04bad7e89b661b0d70a8884f3";
-/// Hashes of the first segment of the WAL, the block log, the evidence log and the seat commits.
-const FILE_HASHES: [&str; 4] = [
+/// Hashes of the first segment of the WAL, the block log and the evidence log.
+const FILE_HASHES: [&str; 3] = [
     "3c0c0961c8f66eab46c144095b0452eab91da298d69615f7d9d40706b16f6c20",
     "2a3813f3569f578d1d3f20f7a8636cb3d997c66bebe161775411d61174f98466",
     "f66721f6448a83d649ccff070f1780e80f720a9113c9c53dd21fe4ab850732a3",
-    "3e8cd3c0e9a73f534913180c630686143f51c29737282913fb2cea8e1f254235",
 ];

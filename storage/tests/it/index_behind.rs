@@ -1,6 +1,6 @@
 //! Goal: the chain index covers every committed block, or reports which heights are missing.
 //! Method: commit blocks with known index rows and read them back after restarts. Then delete the
-//! index from the database, as if a release without an index had written the blocks.
+//! index from the database.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use protocol::events::{Event, Offence};
 use protocol::units::{Amount, Height};
 use protocol::validators::{ValidatorEntry, ValidatorSet};
 use storage::StorageHandle;
-use storage::chain_index::{ChainIndex, EventId, IndexRows, IndexedTx, TxFailure, TxPosition};
+use storage::chain_index::{ChainIndex, IndexRows, IndexedTx, JobRecords, TxFailure, TxPosition};
 use storage::kv::sled::SledKv;
 use storage::kv::{Batch, Flow, Kv};
 
@@ -47,6 +47,13 @@ fn events(height: u64) -> [Event; 3] {
     [Event::Locked { job, payer, amount }, Event::Queued { job, client, tx }, slashed]
 }
 
+fn block_events(height: u64) -> Vec<Event> {
+    let (id, builder) = (block_id(height), ValidatorId::ZERO);
+    let committed = Event::Block { height: Height(height), id, builder, txs: 1 };
+    let [locked, queued, slashed] = events(height);
+    vec![locked, committed, queued, slashed]
+}
+
 /// A validator set that is different for each height.
 fn validator_set(height: u64) -> ValidatorSet {
     ValidatorSet::new(vec![ValidatorEntry {
@@ -66,15 +73,8 @@ fn rows(height: u64) -> IndexRows {
     let entry = IndexedTx { height: Height(height), index, failure };
     let accounts = if height.is_multiple_of(3) { 2 } else { 1 };
     rows.tx(tx(height), entry, &ACCOUNTS[..accounts]);
-    for (index, event) in (0..).zip(events(height)) {
-        let height = Height(height);
-        rows.event(EventId { height, index }, &event);
-    }
-    let (id, builder) = (block_id(height), ValidatorId::ZERO);
-    let committed = Event::Block { height: Height(height), id, builder, txs: 1 };
-    let last = EventId { height: Height(height), index: 3 };
-    rows.event(last, &committed);
-    rows.job_record(&job(height), Height(height), b"record");
+    let records = JobRecords { proven: Some(vec![7; 99]), last: Some(b"record".to_vec()) };
+    rows.block(Height(height), &block_events(height), [(job(height), records)].into());
     rows.validator_set(Height(height), &validator_set(height));
     rows
 }
@@ -111,6 +111,8 @@ fn assert_indexed(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
         let found_events: Vec<_> = found.events.iter().map(|found| found.event.clone()).collect();
         assert_eq!(found_events, events(height));
         assert_eq!(found.record, Some((Height(height), b"record".to_vec())));
+        assert_eq!(index.proven_record(&job(height), Height(height)).unwrap(), Some(vec![7; 99]));
+        assert_eq!(index.events(Height(height)).unwrap(), Some(block_events(height)));
         assert_eq!(index.validator_set(Height(height)).unwrap(), Some(validator_set(height)));
     }
     let newest_first: Vec<_> = heights.clone().rev().map(job).collect();
@@ -159,7 +161,6 @@ fn committed_blocks_are_indexed_after_every_restart() {
     assert_eq!(sets.unwrap(), [2, 3].map(Height));
 }
 
-/// Removes the index, as if the state had been written by a release that has none.
 fn delete_index(home: &Path) {
     let kv = SledKv::open(&home.join("data/state")).unwrap();
     let mut batch = Batch::new();
@@ -174,7 +175,7 @@ fn delete_index(home: &Path) {
 }
 
 #[test]
-fn blocks_of_an_older_release_count_as_missing_until_indexed() {
+fn blocks_of_a_lost_index_count_as_missing_until_indexed() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
     (1..=8).for_each(|height| commit(&storage.handle(), height, rows(height)));

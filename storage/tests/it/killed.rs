@@ -10,14 +10,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use protocol::digest::JobId;
 use protocol::signing::{SignPoint, Step};
 use protocol::units::Height;
 use storage::Durability;
-use storage::sign::commits::SeatKey;
 use storage::wal::WalEntry;
 
-use crate::setup::{ask, block, digest, home, mark, noise, open, reply, state};
+use crate::setup::{ask, attest, attestation, block, home, mark, noise, open, reply, state};
 
 const HOME_VAR: &str = "STORAGE_TEST_HOME";
 const KILLS: u64 = 30;
@@ -31,8 +29,8 @@ fn writer() {
     write_until_killed(Path::new(&home));
 }
 
-/// Writes as a validator does. Each height has consensus inputs, a signed prevote and precommit, a
-/// commit to a job result, and the block.
+/// Writes as a validator does. Each height has consensus inputs, a signed prevote and precommit, an
+/// attestation, and the block.
 fn write_until_killed(home: &Path) {
     let (storage, recovered) = open(home).unwrap();
     let handle = storage.handle();
@@ -59,10 +57,8 @@ fn write_until_killed(home: &Path) {
                 .unwrap();
             print_ack(&format!("signed {next} {round} {}", step as u8));
         }
-        let seat =
-            SeatKey { job: JobId(digest("job")), attempt: u32::try_from(next).unwrap(), seat: 0 };
-        ask(|answer| handle.record_seat_commit(seat, digest(&next.to_string()), answer)).unwrap();
-        print_ack(&format!("seat {next}"));
+        attest(&handle, next, &noise(next, 3_000));
+        print_ack(&format!("attested {next}"));
         ask(|answer| handle.commit_block(block(next), state(next), answer)).unwrap();
         print_ack(&format!("block {next}"));
         next += 1;
@@ -93,8 +89,8 @@ fn spawn_writer(home: &Path) -> Child {
 struct Acknowledged {
     /// Height, round and step of the last signed vote.
     signed: Option<(u64, u32, u8)>,
-    /// Height at which the last commit to a job result was recorded. There is one per height.
-    seat: u64,
+    /// Height at which the last attestation was stored. There is one per height.
+    attested: u64,
     /// Height of the last committed block.
     block: u64,
 }
@@ -111,7 +107,7 @@ impl Acknowledged {
                 assert!(Some(signed) > self.signed, "signed {signed:?} after {:?}", self.signed);
                 self.signed = Some(signed);
             }
-            "seat" => self.seat = number(),
+            "attested" => self.attested = number(),
             "block" => self.block = number(),
             other => panic!("{other}"),
         }
@@ -171,6 +167,10 @@ fn assert_recovered(home: &Path, acknowledged: &Acknowledged, run: u64) {
             assert!(marks.map(|mark| mark.point).any(|found| found == point), "run {run}");
         }
     }
-    assert!(recovered.seat_commits.len() as u64 >= acknowledged.seat);
+    for number in 1..=acknowledged.attested {
+        let output = noise(number, 3_000);
+        let stored = storage.handle().attestations().find(&attestation(number, &output).job);
+        assert_eq!(stored.unwrap().unwrap().read().unwrap(), output, "run {run}");
+    }
     storage.close().unwrap();
 }

@@ -114,9 +114,9 @@ proptest! {
 #[test]
 fn key_and_value_lengths_are_limited() {
     let mut batch = Batch::new();
-    assert!(batch.put(vec![1], vec![0; 32 << 10]).is_ok());
-    let long = batch.put(vec![1], vec![0; (32 << 10) + 1]).unwrap_err();
-    assert!(matches!(long, StoreError::ValueTooLong { found: 32_769, limit: 32_768 }), "{long}");
+    assert!(batch.put(vec![1], vec![0; 64 << 10]).is_ok());
+    let long = batch.put(vec![1], vec![0; (64 << 10) + 1]).unwrap_err();
+    assert!(matches!(long, StoreError::ValueTooLong { found: 65_537, limit: 65_536 }), "{long}");
     assert!(matches!(
         batch.put(Vec::new(), Vec::new()),
         Err(StoreError::KeyLength { found: 0, .. })

@@ -2,9 +2,11 @@
 //! a power cut or a damaged file, and check the data after recovery. `setup` has the shared
 //! fixtures.
 
+mod attestations;
 mod audit_proofs;
 mod audit_tampered;
 mod blob_damaged;
+mod blob_retention;
 mod blob_shared;
 mod block_log_damaged;
 mod disk_faults;
@@ -18,7 +20,7 @@ mod locked_twice;
 mod log_damaged;
 mod log_torn;
 mod long_logs;
-mod output_claimed;
+mod many_jobs;
 mod power_cut;
 mod pruned;
 mod set_changes;

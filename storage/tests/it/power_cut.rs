@@ -10,14 +10,18 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use protocol::signing::{SignMark, Step};
-use protocol::units::Height;
+use protocol::units::{Height, TimeMs};
+use storage::attestations::AttestationStore;
 use storage::file_system::{FileHandle, FileSystem};
 use storage::record::log::{LogConfig, RecordLog};
 use storage::sign::state::{SignState, init};
 
-use crate::setup::{identity, log_config, mark, noise, os};
+use crate::setup::{
+    ATTESTATION_SEGMENT_BYTES, attestation, chain, identity, log_config, mark, noise, os,
+};
 
 const SECTOR: usize = 512;
 
@@ -234,6 +238,39 @@ fn nothing_acknowledged_is_lost_and_nothing_is_refused() {
         let (_, again) = RecordLog::open(os(), wal_config(disk.path()), keep).unwrap();
         assert_eq!(again.records.len() as u64, found + 1, "seed {seed}");
         assert!(!again.tail_zeroed, "seed {seed}");
+    }
+}
+
+/// The power fails during the sync of a second group, whose last output spans two segments.
+#[test]
+fn an_attestation_survives_only_with_its_whole_output() {
+    let open = |fs, home: &Path| {
+        let dir = home.join("attestations");
+        AttestationStore::open(fs, &dir, chain(), ATTESTATION_SEGMENT_BYTES, Duration::MAX).unwrap()
+    };
+    let outputs = [noise(1, 100), noise(2, 200), noise(3, 256 << 10 | 20_000)];
+    let (root, fs) = (tempfile::tempdir().unwrap(), PowerCutFileSystem::default());
+    let mut store = open(Arc::new(fs.clone()), root.path());
+    for (number, output) in (0..).zip(&outputs) {
+        store.insert(attestation(number, output), output, TimeMs(1)).unwrap();
+        if number == 0 {
+            store.sync().unwrap();
+        }
+    }
+    fs.run_without_sync(Path::new("attestations/0000000002.plsr"), || store.sync().unwrap());
+    drop(store);
+    for seed in 0..4 {
+        let disk = tempfile::tempdir().unwrap();
+        fs.cut(disk.path(), seed);
+        let mut store = open(os(), disk.path());
+        let reader = store.reader();
+        let read = |job| reader.find(&job).unwrap().map(|stored| stored.read().unwrap());
+        assert_eq!(read(attestation(0, &[]).job).as_ref(), Some(&outputs[0]), "seed {seed}");
+        let torn = attestation(2, &outputs[2]);
+        assert_eq!(read(torn.job), None, "seed {seed}");
+        store.insert(torn.clone(), &outputs[2], TimeMs(2)).unwrap();
+        store.sync().unwrap();
+        assert_eq!(read(torn.job).as_ref(), Some(&outputs[2]), "seed {seed}");
     }
 }
 

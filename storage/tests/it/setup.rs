@@ -5,12 +5,16 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use protocol::attestation::{Answer, Trace};
 use protocol::block::HEADER_BYTES;
-use protocol::digest::{BlockId, ChainId, Digest, sha256};
+use protocol::digest::{Address, BlockId, ChainId, Digest, JobId, sha256};
+use protocol::job::Outcome;
 use protocol::keys::SecretKey;
 use protocol::signing::{SignMark, SignPoint, Step};
-use protocol::units::{Height, Round, TimeMs};
+use protocol::units::{Fuel, Height, Round, TimeMs};
+use storage::attestations::Attestation;
 use storage::audit::record::AuditEntry;
 use storage::blocks::CommittedBlock;
 use storage::chain_index::IndexRows;
@@ -27,6 +31,9 @@ use storage::{
     StorageHandle,
 };
 use tempfile::TempDir;
+
+/// A little more than the longest record.
+pub(crate) const ATTESTATION_SEGMENT_BYTES: u64 = 272 << 10;
 
 pub(crate) fn chain() -> ChainId {
     ChainId::of_genesis(b"storage-tests")
@@ -94,9 +101,16 @@ pub(crate) fn config(home: &Path) -> StorageConfig {
         signer: Some(key().public()),
         next_signer: None,
         checkpoint_signer: Some(Box::new(key())),
-        segments: SegmentSizes { wal: 2 << 20, blocks: 2 << 20, audit: 64 << 10 },
+        segments: SegmentSizes {
+            wal: 2 << 20,
+            blocks: 2 << 20,
+            audit: 64 << 10,
+            attestations: ATTESTATION_SEGMENT_BYTES,
+        },
         blob_quota_bytes: 64 << 20,
+        disk_reserve: protocol::units::ByteLen::ZERO,
         blocks_kept: None,
+        output_retention: Duration::from_secs(3_600),
         backend: Backend::Sled,
         fs: os(),
         observer: Arc::new(FatalRecorder::default()),
@@ -194,7 +208,6 @@ pub(crate) fn state(height: u64) -> StateCommit {
             root: sha256(&height.to_be_bytes()),
         },
         changes: vec![(key, Some(height.to_be_bytes().to_vec()))],
-        events: format!("events {height}").into_bytes(),
         index: IndexRows::default(),
     }
 }
@@ -204,6 +217,26 @@ pub(crate) fn commit(handle: &StorageHandle, heights: RangeInclusive<u64>) {
     for height in heights {
         ask(|answer| handle.commit_block(block(height), state(height), answer)).unwrap();
     }
+}
+
+/// The attestation of this output for the job that started at the height `number`.
+pub(crate) fn attestation(number: u64, output: &[u8]) -> Attestation {
+    let trace = Trace(digest(&format!("trace {number}")));
+    let answer = Answer {
+        outcome: Outcome::Ok,
+        result_root: sha256(output),
+        output_bytes: output.len().try_into().unwrap(),
+        fuel: Fuel(7),
+        trace_hash: trace.hash(),
+    };
+    let job = JobId(digest(&format!("job {number}")));
+    Attestation { job, started: Height(number), client: Address([9; 20]), answer, trace }
+}
+
+/// Stores `attestation(number, output)`, and returns the attestation that may be sent.
+pub(crate) fn attest(handle: &StorageHandle, number: u64, output: &[u8]) -> Attestation {
+    let attestation = attestation(number, output);
+    ask(|answer| handle.store_attestation(attestation, output.to_vec(), answer)).unwrap().unwrap()
 }
 
 pub(crate) fn audit_entry(index: u64) -> AuditEntry {

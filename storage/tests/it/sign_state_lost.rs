@@ -8,10 +8,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol::digest::JobId;
 use protocol::signing::{SignMark, SignPoint, Step};
 use protocol::units::Height;
-use storage::sign::commits::SeatKey;
 use storage::sign::export::{SignStateExport, StoppedSignState};
 use storage::sign::slot::{SLOT_BYTES, SignerIdentity};
 use storage::sign::state::{SignStateError, init};
@@ -19,8 +17,8 @@ use storage::wal::WalEntry;
 use storage::{Durability, ExitKind, HomeLock, JournalError, OpenError, StorageHandle};
 
 use crate::setup::{
-    ask, chain, commit, config, digest, home, identity, init_sign_state, key, mark, open,
-    open_with, os, recover, reply,
+    ask, attest, attestation, chain, commit, config, digest, home, identity, init_sign_state, key,
+    mark, open, open_with, os, recover, reply,
 };
 
 fn vote(handle: &StorageHandle, mark: SignMark) -> Result<u64, JournalError> {
@@ -193,54 +191,28 @@ fn a_node_without_key_signs_nothing() {
     storage.close().unwrap();
 }
 
-fn seat(seat: u16) -> SeatKey {
-    SeatKey { job: JobId(digest("job")), attempt: 1, seat }
-}
-
-/// Records this validator's commit to a job result for one seat of the job's committee.
-fn commit_seat(handle: &StorageHandle, key: SeatKey, commit: &str) -> Result<(), JournalError> {
-    ask(|answer| handle.record_seat_commit(key, digest(commit), answer))
-}
-
 #[test]
-fn each_seat_has_one_commit_across_restarts() {
-    let home = home();
-    for _ in 0..2 {
-        let (storage, _) = open(home.path()).unwrap();
-        let handle = storage.handle();
-        commit_seat(&handle, seat(1), "a").unwrap();
-        let error = commit_seat(&handle, seat(1), "b").unwrap_err();
-        let other = JournalError::Sign(SignStateError::OtherCommit { seat: seat(1) });
-        assert_eq!(error.to_string(), other.to_string());
-        assert_eq!(error.exit(), None);
-        commit_seat(&handle, seat(2), "b").unwrap();
-        storage.close().unwrap();
-    }
-    let recovered = recover(home.path());
-    assert_eq!(recovered.seat_commits, [(seat(1), digest("a")), (seat(2), digest("b"))].into());
-}
-
-#[test]
-fn an_import_merges_commits_and_never_lowers_the_watermark() {
+fn an_import_merges_attestations_and_never_lowers_the_watermark() {
     let home = tempfile::tempdir().unwrap();
     let expected = init_with_votes(home.path());
     let (storage, _) = open(home.path()).unwrap();
-    commit_seat(&storage.handle(), seat(1), "a").unwrap();
+    let own = attest(&storage.handle(), 1, b"a");
     storage.close().unwrap();
     let lock = HomeLock::acquire(home.path()).unwrap();
     let data = home.path().join("data");
     let stopped = StoppedSignState::new(os(), &data, identity(), &lock);
     let export = stopped.export().unwrap();
     assert_eq!(export.point, expected);
-    assert_eq!(export.commits, [(seat(1), digest("a"))].into());
+    assert_eq!(export.attestations, [(own.job, own.clone())].into());
+    let foreign = [attestation(1, b"other"), attestation(5, b"e")];
     let lower = SignStateExport {
         point: SignPoint::end_of(Height(2)),
-        commits: [(seat(1), digest("other")), (seat(5), digest("e"))].into(),
+        attestations: foreign.map(|it| (it.job, it)).into(),
         ..export.clone()
     };
     let imported = stopped.import(&lower).unwrap();
-    assert_eq!((imported.point, imported.commits_added), (expected, 1));
-    assert_eq!(imported.conflicts, [seat(1)]);
+    assert_eq!((imported.point, imported.attestations_added), (expected, 1));
+    assert_eq!(imported.conflicts, [own.job]);
     let higher = SignStateExport { point: SignPoint::end_of(Height(8)), ..export.clone() };
     assert_eq!(stopped.import(&higher).unwrap().point, SignPoint::end_of(Height(8)));
     let own_identity = SignerIdentity { public_key: key().public(), chain: chain() };
@@ -255,4 +227,12 @@ fn an_import_merges_commits_and_never_lowers_the_watermark() {
     assert!(matches!(stopped.export(), Err(SignStateError::Missing { .. })));
     stopped.import(&export).unwrap();
     assert_eq!(stopped.export().unwrap(), export);
+    drop(lock);
+    // The new host attests nothing else, and has the output once it has run the job itself.
+    let (storage, _) = open(fresh.path()).unwrap();
+    let handle = storage.handle();
+    assert_eq!(attest(&handle, 1, b"other"), own);
+    assert!(handle.attestations().find(&own.job).unwrap().is_none());
+    assert_eq!(attest(&handle, 1, b"a"), own);
+    assert_eq!(handle.attestations().find(&own.job).unwrap().unwrap().read().unwrap(), b"a");
 }

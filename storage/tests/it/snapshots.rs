@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use protocol::snapshot::{Leaf, SnapshotManifest};
-use protocol::units::Height;
+use protocol::units::{ByteLen, Height};
 use storage::request::SnapshotOutcome;
 use storage::snapshots::{LeafSource, SNAPSHOTS_KEPT, SnapshotStore, SnapshotStoreError};
 
@@ -51,12 +51,12 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 #[test]
 fn the_newest_snapshots_are_kept_and_found_again() {
     let dir = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::open(&dir.path().join("snapshots"), chain());
+    let store = SnapshotStore::open(&dir.path().join("snapshots"), chain(), ByteLen::ZERO);
     assert!(heights(&store).is_empty());
     for height in [10, 20, 30, 40, 50] {
         write(&store, height).unwrap();
     }
-    let reopened = SnapshotStore::open(&dir.path().join("snapshots"), chain());
+    let reopened = SnapshotStore::open(&dir.path().join("snapshots"), chain(), ByteLen::ZERO);
     for store in [store, reopened] {
         assert_eq!(heights(&store), [50, 40, 30]);
         for manifest in store.manifests() {
@@ -69,7 +69,7 @@ fn the_newest_snapshots_are_kept_and_found_again() {
     }
     assert_eq!(files(&dir.path().join("snapshots")).len(), SNAPSHOTS_KEPT);
     let other = protocol::digest::ChainId::of_genesis(b"another chain");
-    let other = SnapshotStore::open(&dir.path().join("snapshots"), other);
+    let other = SnapshotStore::open(&dir.path().join("snapshots"), other, ByteLen::ZERO);
     assert!(heights(&other).is_empty());
 }
 
@@ -77,14 +77,14 @@ fn the_newest_snapshots_are_kept_and_found_again() {
 fn damaged_snapshots_are_not_read() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("10");
-    write(&SnapshotStore::open(dir.path(), chain()), 10).unwrap();
+    write(&SnapshotStore::open(dir.path(), chain(), ByteLen::ZERO), 10).unwrap();
     for file in files(&path) {
         let intact = fs::read(&file).unwrap();
         let mut flipped = intact.clone();
         flipped[intact.len() / 2] ^= 1;
         for damaged in [flipped, intact[..intact.len() - 1].to_vec(), Vec::new()] {
             fs::write(&file, damaged).unwrap();
-            let store = SnapshotStore::open(dir.path(), chain());
+            let store = SnapshotStore::open(dir.path(), chain(), ByteLen::ZERO);
             let is_read = store.manifests().iter().any(|m| read(&store, m).is_ok());
             assert!(!is_read, "{}", file.display());
             if !path.exists() {
@@ -95,7 +95,7 @@ fn damaged_snapshots_are_not_read() {
         }
         fs::write(&file, intact).unwrap();
     }
-    let store = SnapshotStore::open(dir.path(), chain());
+    let store = SnapshotStore::open(dir.path(), chain(), ByteLen::ZERO);
     assert_eq!(read(&store, &store.manifests()[0]).unwrap(), leaves(10));
     store.remove(Height(10));
     assert!(!path.exists() && heights(&store).is_empty());
@@ -104,12 +104,12 @@ fn damaged_snapshots_are_not_read() {
 #[test]
 fn unfinished_snapshots_are_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::open(dir.path(), chain());
+    let store = SnapshotStore::open(dir.path(), chain(), ByteLen::ZERO);
     let stopping = AtomicBool::new(true);
     let stopped = store.write(&state(1).meta, leaves(1).into_iter(), &stopping);
     assert!(matches!(stopped, Err(SnapshotStoreError::Stopping)));
     assert_eq!((heights(&store).len(), files(dir.path()).len()), (0, 1));
-    let store = SnapshotStore::open(dir.path(), chain());
+    let store = SnapshotStore::open(dir.path(), chain(), ByteLen::ZERO);
     write(&store, 2).unwrap();
     assert_eq!(files(dir.path()), [dir.path().join("2")]);
 }
@@ -119,10 +119,10 @@ fn unfinished_snapshots_are_removed() {
 #[test]
 fn chunks_of_an_interrupted_join_are_kept() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let peer_store = SnapshotStore::open(from.path(), chain());
+    let peer_store = SnapshotStore::open(from.path(), chain(), ByteLen::ZERO);
     write(&peer_store, 10).unwrap();
     let manifest = peer_store.manifests()[0].clone();
-    let store = SnapshotStore::open(to.path(), chain());
+    let store = SnapshotStore::open(to.path(), chain(), ByteLen::ZERO);
     let (writer, stored) = store.resume(&manifest).unwrap();
     assert!(stored.is_empty());
     for hash in &manifest.chunks[..2] {
@@ -131,7 +131,7 @@ fn chunks_of_an_interrupted_join_are_kept() {
     let unfinished = to.path().join("unfinished");
     fs::write(unfinished.join(manifest.chunks[1].to_string()), b"half").unwrap();
 
-    let store = SnapshotStore::open(to.path(), chain());
+    let store = SnapshotStore::open(to.path(), chain(), ByteLen::ZERO);
     let (writer, stored) = store.resume(&manifest).unwrap();
     assert_eq!(stored, BTreeSet::from([manifest.chunks[0]]));
     assert!(writer.leaves(&manifest).any(|leaf| leaf.is_err()));

@@ -87,15 +87,12 @@ fn a_reset_sets_the_state_aside_and_keeps_the_last_three() {
 }
 
 #[test]
-fn processed_heights_and_events_are_stored_beside_the_leaves() {
+fn processed_heights_are_stored_beside_the_leaves() {
     let home = tempfile::tempdir().unwrap();
     let before = init_with_ten_blocks(home.path());
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
     ask(|answer| handle.store_processed_height(ActorId(3), Height(9), answer)).unwrap();
-    for (height, expected) in [(10, Some(b"events 10".to_vec())), (11, None)] {
-        assert_eq!(ask(|answer| handle.events(Height(height), answer)).unwrap(), expected);
-    }
     storage.close().unwrap();
     let recovered = recover(home.path());
     assert_eq!(recovered.state.leaves, before.leaves);

@@ -7,7 +7,6 @@ use protocol::units::Height;
 use storage::blocks::BlockError;
 use storage::journal::STATE_LAG_MAX;
 use storage::request::StorageThread;
-use storage::state::EVENT_HEIGHTS;
 use storage::wal::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, WalEntry};
 use storage::{Durability, JournalError, QueueError};
 
@@ -22,11 +21,11 @@ fn a_commit_waits_once_the_state_lags_by_eight() {
     let handle = storage.handle();
     let (release, released) = channel::<()>();
     let (blocked_sender, blocked) = channel();
-    let blocking_reply = Box::new(move |_: Result<Option<Vec<u8>>, _>| {
+    let blocking_reply = Box::new(move |_: Result<(), _>| {
         blocked_sender.send(()).unwrap();
         released.recv().unwrap();
     });
-    handle.events(Height(1), blocking_reply).unwrap();
+    handle.store_processed_height(storage::state::ActorId(1), Height(1), blocking_reply).unwrap();
     blocked.recv().unwrap();
     let mut outcomes = Vec::new();
     for height in 1..=STATE_LAG_MAX + 1 {
@@ -146,28 +145,6 @@ fn evidence_is_kept_until_it_is_closed() {
     storage.close().unwrap();
     let recovered = recover(home.path());
     assert_eq!(recovered.open_evidence, [(digest("b"), b"b".to_vec())]);
-}
-
-#[test]
-fn events_of_old_heights_are_deleted() {
-    let home = home();
-    let mut memory = crate::setup::config(home.path());
-    memory.backend = storage::state::Backend::Memory;
-    let (storage, _) = crate::setup::open_with(memory, home.path()).unwrap();
-    let handle = storage.handle();
-    let last = EVENT_HEIGHTS + 3;
-    for height in 1..=last {
-        let mut commit = state(height);
-        // Even heights have 70,000 bytes of events, more than one database value holds. Odd heights
-        // have none.
-        commit.events = vec![1; 70_000 * usize::from(height % 2 == 0)];
-        ask(|answer| handle.commit_state(commit, answer)).unwrap();
-    }
-    let events = |height| ask(|answer| handle.events(Height(height), answer)).unwrap();
-    assert_eq!(events(last - EVENT_HEIGHTS), None);
-    assert_eq!(events(last - EVENT_HEIGHTS + 1), Some(vec![1; 70_000]));
-    assert_eq!(events(last), Some(Vec::new()), "an empty event list must not read as deleted");
-    storage.close().unwrap();
 }
 
 #[test]

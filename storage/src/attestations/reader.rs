@@ -1,0 +1,147 @@
+//! Reads durable attestations and outputs. Any thread that may block can do so while the store
+//! appends.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+use std::{fmt, io};
+
+use protocol::codec::{Canonical, decode_canonical};
+use protocol::digest::{Address, Digest, JobId};
+use protocol::units::{Height, TimeMs};
+
+use super::index::Index;
+use super::record::{AttestationRecord, ChunkRecord, PAYLOAD_BYTES_MAX, Place};
+use crate::clock;
+use crate::record::format::decode_record;
+use crate::record::log::Position;
+use crate::record::read_record;
+
+/// Reader of the outputs that this node has attested. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct AttestationReader {
+    dir: Arc<PathBuf>,
+    index: Arc<RwLock<Index>>,
+    retention: Duration,
+}
+
+impl AttestationReader {
+    /// The reader of a node that has never been a validator.
+    pub(crate) fn empty() -> Self {
+        Self::new(Path::new(""), Index::default(), Duration::ZERO)
+    }
+
+    pub(super) fn new(dir: &Path, index: Index, retention: Duration) -> Self {
+        Self { dir: Arc::new(dir.to_path_buf()), index: Arc::new(RwLock::new(index)), retention }
+    }
+
+    /// How long an output is served after it was stored.
+    #[must_use]
+    pub const fn retention(&self) -> Duration {
+        self.retention
+    }
+
+    /// Returns the output of a job; `None` if this node has attested none, or its retention is over.
+    ///
+    /// # Errors
+    /// When the record is damaged or cannot be read.
+    pub fn find(&self, job: &JobId) -> io::Result<Option<StoredOutput>> {
+        let is_served = |record: &AttestationRecord| {
+            !record.last_chunk.is_empty() && !self.has_expired(record.stored_at, clock::wall())
+        };
+        Ok(self.record(job, Height::ZERO)?.filter(is_served).map(|record| StoredOutput {
+            client: record.attestation.client,
+            result_root: record.attestation.answer.result_root,
+            bytes: record.attestation.answer.output_bytes.into(),
+            dir: Arc::clone(&self.dir),
+            record,
+        }))
+    }
+
+    pub(super) fn has_expired(&self, stored_at: TimeMs, now: TimeMs) -> bool {
+        Duration::from_millis(now.0.saturating_sub(stored_at.0)) >= self.retention
+    }
+
+    /// Reads the attestation for a job that started at `started` or later.
+    pub(super) fn record(
+        &self,
+        job: &JobId,
+        started: Height,
+    ) -> io::Result<Option<AttestationRecord>> {
+        // Held during the read, so that the segment is not deleted meanwhile.
+        let index = self.index();
+        let Some(place) = index.find(&self.dir, job, started)? else {
+            return Ok(None);
+        };
+        let record: AttestationRecord = read(&self.dir, place)?;
+        if record.attestation.job != *job {
+            return Err(damaged(place));
+        }
+        Ok(Some(record))
+    }
+
+    pub(super) fn index(&self) -> RwLockReadGuard<'_, Index> {
+        self.index.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
+        self.index.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The output blob of a job.
+pub struct StoredOutput {
+    /// The account that may read it.
+    pub client: Address,
+    pub result_root: Digest,
+    /// Length of the blob.
+    pub bytes: u64,
+    dir: Arc<PathBuf>,
+    record: AttestationRecord,
+}
+
+impl StoredOutput {
+    /// Reads the piece that begins at `index` times `CHUNK_BYTES`.
+    ///
+    /// # Errors
+    /// When the blob is shorter, is damaged, or was deleted meanwhile.
+    pub fn chunk(&self, index: u64) -> io::Result<Vec<u8>> {
+        let leading = &self.record.leading_chunks;
+        let index = usize::try_from(index).unwrap_or(usize::MAX);
+        match leading.get(index) {
+            Some(place) => Ok(read::<ChunkRecord>(&self.dir, *place)?.bytes),
+            None if index == leading.len() => Ok(self.record.last_chunk.clone()),
+            None => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+
+    /// Reads the whole blob.
+    ///
+    /// # Errors
+    /// When it is damaged, or was deleted meanwhile.
+    pub fn read(&self) -> io::Result<Vec<u8>> {
+        let mut blob = Vec::new();
+        for index in 0..=self.record.leading_chunks.len() {
+            blob.append(&mut self.chunk(index as u64)?);
+        }
+        Ok(blob)
+    }
+}
+
+impl fmt::Debug for StoredOutput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StoredOutput({})", self.record.attestation.job)
+    }
+}
+
+fn read<T: Canonical>(dir: &Path, place: Place) -> io::Result<T> {
+    let at = Position { ordinal: place.segment, offset: place.offset.into() };
+    let bytes = read_record(dir, at, PAYLOAD_BYTES_MAX)?;
+    let record = decode_record(&bytes, 0, PAYLOAD_BYTES_MAX);
+    record.and_then(|record| decode_canonical(record.payload).ok()).ok_or_else(|| damaged(place))
+}
+
+fn damaged(Place { segment, offset }: Place) -> io::Error {
+    let text = format!("the record at offset {offset} of segment {segment} is damaged");
+    io::Error::new(io::ErrorKind::InvalidData, text)
+}

@@ -1,0 +1,127 @@
+//! The thread that owns the [`AttestationStore`]. It is separate from the journal thread, so that
+//! votes never wait for an output. The requests that are queued together share one sync.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
+use std::time::Duration;
+
+use protocol::digest::JobId;
+use protocol::units::Height;
+
+use super::store::SEGMENTS_PER_RETENTION;
+use super::{Attestation, AttestationStore};
+use crate::audit::record::AuditEntry;
+use crate::clock;
+use crate::journal::{JournalReply, JournalRequest, PendingReplies};
+use crate::record::log::LogError;
+use crate::request::{Observer, StorePart};
+use crate::shared_status::SharedStatus;
+
+/// Capacity of the thread's queue.
+pub(crate) const ATTESTATION_QUEUE: usize = 4_096;
+/// Maximum number of requests that share a sync.
+const GROUP_REQUESTS_MAX: usize = 256;
+/// Bounds of the time between two searches for expired segments.
+const EXPIRY_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const EXPIRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The methods of `StorageHandle` that send these requests document them.
+pub(crate) enum AttestationRequest {
+    Insert { attestation: Box<Attestation>, output: Vec<u8>, reply: AttestationReply },
+    Get { job: JobId, started: Height, reply: AttestationReply },
+    Stop,
+}
+
+type AttestationReply = JournalReply<Option<Attestation>>;
+
+impl fmt::Debug for AttestationRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Insert { .. } => "Insert",
+            Self::Get { .. } => "Get",
+            Self::Stop => "Stop",
+        })
+    }
+}
+
+pub(crate) struct AttestationThread {
+    pub(crate) store: AttestationStore,
+    /// For the audit records of deletions.
+    pub(crate) journal: SyncSender<JournalRequest>,
+    pub(crate) status: Arc<SharedStatus>,
+    pub(crate) observer: Arc<dyn Observer>,
+}
+
+impl AttestationThread {
+    /// Serves requests until `Stop` arrives or all senders are dropped.
+    pub(crate) fn run(mut self, requests: &Receiver<AttestationRequest>) {
+        let interval = self.store.reader().retention() / SEGMENTS_PER_RETENTION;
+        let interval = interval.clamp(EXPIRY_INTERVAL_MIN, EXPIRY_INTERVAL_MAX);
+        let mut expiry_due = clock::now() + interval;
+        loop {
+            match requests.recv_timeout(expiry_due.saturating_duration_since(clock::now())) {
+                Ok(first) => {
+                    let group = [first].into_iter().chain(requests.try_iter());
+                    if !self.handle_group(group.take(GROUP_REQUESTS_MAX).collect()) {
+                        return;
+                    }
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            if expiry_due <= clock::now() {
+                self.delete_expired();
+                expiry_due = clock::now() + interval;
+            }
+        }
+    }
+
+    /// Returns false if the group contains `Stop`.
+    fn handle_group(&mut self, group: Vec<AttestationRequest>) -> bool {
+        let (mut replies, mut goes_on) = (PendingReplies::new(), true);
+        for request in group {
+            let (outcome, reply) = match request {
+                AttestationRequest::Insert { attestation, output, reply } => {
+                    (self.store.insert(*attestation, &output, clock::wall()).map(Some), reply)
+                }
+                AttestationRequest::Get { job, started, reply } => {
+                    (self.store.get(&job, started), reply)
+                }
+                AttestationRequest::Stop => {
+                    goes_on = false;
+                    continue;
+                }
+            };
+            match outcome.inspect_err(|error| self.report_fatal(error)) {
+                Ok(attestation) => replies.push(reply, attestation),
+                Err(error) => reply(Err(error.into())),
+            }
+        }
+        if !replies.is_empty() {
+            let started = clock::now();
+            let outcome = self.store.sync().inspect_err(|error| self.report_fatal(error));
+            self.observer.flushed(StorePart::Attestations, clock::now() - started);
+            replies.send(outcome.map_err(Into::into));
+        }
+        goes_on
+    }
+
+    fn delete_expired(&mut self) {
+        let time = clock::wall();
+        let deleted = self.store.delete_expired(time, self.status.oldest_open_job());
+        let deleted = deleted.inspect_err(|error| self.report_fatal(error)).unwrap_or_default();
+        if !deleted.is_empty() {
+            let names = deleted.iter().map(u32::to_string).collect();
+            let entry = AuditEntry::deletion(time, "outputs_deleted", names);
+            // The journal reports its own failures, and a send fails only after one.
+            drop(self.journal.send(JournalRequest::Audit { entry, reply: Box::new(drop) }));
+        }
+    }
+
+    fn report_fatal(&self, error: &LogError) {
+        if let Some(exit) = error.exit() {
+            self.observer.fatal(exit, &error.to_string());
+        }
+    }
+}

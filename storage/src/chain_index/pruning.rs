@@ -1,0 +1,76 @@
+//! Removes what the chain index knows about pruned blocks. The state thread takes one bounded step after
+//! each commit, so readers may still find a part of it for a while.
+
+use protocol::codec::decode_canonical;
+use protocol::units::Height;
+
+use super::accounts::AccountTx;
+use super::history_log::{HeightRow, height_key};
+use super::jobs::{JobHeight, queued_key};
+use super::reader::{DAMAGED, read_rows};
+use super::rows::key_of;
+use super::txs::TxEntry;
+use super::{HistoryLog, IndexHeader, kind};
+use crate::kv::{Batch, Flow, Kv, StoreError};
+
+/// Maximum number of heights, and of segments of the history log, that one step removes.
+const HEIGHTS_PER_STEP: usize = 256;
+const SEGMENTS_PER_STEP: usize = 16;
+
+impl IndexHeader {
+    /// Adds to `batch` the next deletions of data from heights below `first`; nothing if there are none.
+    pub(crate) fn prune(
+        &mut self,
+        first: Height,
+        kv: &dyn Kv,
+        log: &HistoryLog,
+        batch: &mut Batch,
+    ) -> Result<(), StoreError> {
+        prune_heights(first, kv, batch)?;
+        prune_segments(first, kv, log, batch)?;
+        self.runs.txs.prune::<TxEntry>(first, kv, batch)?;
+        self.runs.accounts.prune::<AccountTx>(first, kv, batch)?;
+        self.runs.jobs.prune::<JobHeight>(first, kv, batch)
+    }
+}
+
+fn prune_heights(first: Height, kv: &dyn Kv, batch: &mut Batch) -> Result<(), StoreError> {
+    let (end, mut rows) = (height_key(first), Vec::new());
+    kv.scan(&key_of(kind::HEIGHT, &[]), &mut |key, value| {
+        if key >= end.as_slice() || rows.len() >= HEIGHTS_PER_STEP {
+            return Flow::Break(());
+        }
+        rows.push((key.to_vec(), decode_canonical::<HeightRow>(value)));
+        Flow::Continue(())
+    })?;
+    for (key, row) in rows {
+        if let Some(id) = row.map_err(|_| DAMAGED)?.block {
+            batch.delete(key_of(kind::BLOCK, &[id.as_bytes()]))?;
+        }
+        let height = key.last_chunk().ok_or(DAMAGED)?;
+        batch.delete(queued_key(Height(u64::from_be_bytes(*height))))?;
+        batch.delete(key)?;
+    }
+    Ok(())
+}
+
+/// Deletes each file before its row, so that a crash leaves no file without a row.
+fn prune_segments(
+    first: Height,
+    kv: &dyn Kv,
+    log: &HistoryLog,
+    batch: &mut Batch,
+) -> Result<(), StoreError> {
+    let prefix = key_of(kind::SEGMENT, &[]);
+    let read = |key: &[u8], value: &[u8]| {
+        let (segment, highest) = key.last_chunk().zip(value.first_chunk()).ok_or(DAMAGED)?;
+        Ok((u32::from_be_bytes(*segment), Height(u64::from_be_bytes(*highest))))
+    };
+    for (segment, highest) in read_rows(kv, (&prefix, &prefix), SEGMENTS_PER_STEP, read)? {
+        if highest < first {
+            log.remove(segment)?;
+            batch.delete(key_of(kind::SEGMENT, &[&segment.to_be_bytes()]))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,205 @@
+//! Goal: a job adds little to the state database and its index, and nothing stays after its blocks are
+//! pruned. Method: commit the leaves, events and records of some thousand jobs with two seats each.
+//! The records have the sizes and the repeated hashes of the ledger's.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+
+use protocol::attestation::Answer;
+use protocol::codec::encode;
+use protocol::digest::{Address, Digest, JobId, TxId, ValidatorId, sha256};
+use protocol::events::Event;
+use protocol::job::Outcome;
+use protocol::units::{Amount, Fuel, Height};
+use storage::chain_index::{IndexRows, IndexedTx, JobRecords};
+use storage::state::{Backend, LeafChange, RebuildCause, StateCommit, StateStore};
+
+use crate::setup::state;
+
+const JOBS_PER_BLOCK: u64 = 50;
+const CLIENT: Address = Address([1; 20]);
+/// Number of hashes in a Merkle proof of a state with 30,000 leaves.
+const PROOF_DEPTH: u64 = 16;
+
+fn hash(what: &str, number: u64) -> Digest {
+    sha256(format!("{what} {number}").as_bytes())
+}
+
+fn id(job: u64) -> JobId {
+    JobId(hash("job", job))
+}
+
+fn tx(job: u64) -> TxId {
+    TxId(hash("tx", job))
+}
+
+fn validators(job: u64) -> [ValidatorId; 2] {
+    [job % 4, (job + 1) % 4].map(|number| ValidatorId(hash("validator", number)))
+}
+
+fn answer(job: u64) -> Answer {
+    let (result_root, trace_hash) = (hash("result", job), hash("trace", job));
+    Answer { outcome: Outcome::Ok, result_root, output_bytes: 99, fuel: Fuel(21_000), trace_hash }
+}
+
+/// The record of a job after it is queued (0), final (1) or settled (2).
+fn record(job: u64, stage: u64) -> Vec<u8> {
+    let numbers = |count: u64| (0..count).flat_map(move |n| (job * n + stage).to_be_bytes());
+    let answer = if stage == 0 { Vec::new() } else { encode(&answer(job)) };
+    let mut record = [hash("spec", job).as_bytes(), &[1; 40][..], &answer].concat();
+    record.extend(numbers(14));
+    for (seat, validator) in (0..).zip(validators(job)) {
+        record.extend(validator.as_bytes().iter().copied().chain(numbers(5)));
+        if stage > 0 {
+            record.extend(answer.iter().chain(hash("seal", 2 * job + seat).as_bytes()));
+        }
+    }
+    record
+}
+
+/// The jobs that were submitted `age` blocks before `height`.
+fn jobs_of(height: u64, age: u64) -> Range<u64> {
+    let submitted = height.saturating_sub(age);
+    submitted.saturating_sub(1) * JOBS_PER_BLOCK..submitted * JOBS_PER_BLOCK
+}
+
+fn leaf(kind: u8, job: u64, value: Option<Vec<u8>>) -> LeafChange {
+    ([&[4, kind], &id(job).as_bytes()[..]].concat(), value)
+}
+
+/// A block in which jobs start, become final, settle, and leave the state at the age `record_blocks`.
+fn block(height: u64, record_blocks: u64) -> StateCommit {
+    let (mut changes, mut events, mut records) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut index = IndexRows::default();
+    let (client, amount, report) = (CLIENT, Amount(1_234), TxId(hash("report", height)));
+    for (position, number) in (0..).zip(jobs_of(height, 0)) {
+        let (job, tx) = (id(number), tx(number));
+        let request = (0..9).flat_map(|part| hash("request", 9 * number + part).0).collect();
+        changes.extend([leaf(0, number, Some(record(number, 0))), leaf(1, number, Some(request))]);
+        index.tx(
+            tx,
+            IndexedTx { height: Height(height), index: position, failure: None },
+            &[client],
+        );
+        events.extend([
+            Event::Burned { amount, job: None, tx: Some(tx) },
+            Event::Locked { job, payer: client, amount },
+            Event::Queued { job, client, tx },
+            Event::Called { job, validators: validators(number).to_vec() },
+        ]);
+    }
+    for number in jobs_of(height, 1) {
+        let (job, answer) = (id(number), answer(number));
+        let attested = |validator| Event::Attested { job, validator, answer, tx: report };
+        events.extend(validators(number).map(attested));
+        events.extend([
+            Event::Final { job, client, answer },
+            Event::Refunded { job, to: client, amount },
+        ]);
+        changes.push(leaf(0, number, Some(record(number, 1))));
+        let mut proven = record(number, 1);
+        proven.extend((0..PROOF_DEPTH + 2).flat_map(|depth| hash("proof", 99 * number + depth).0));
+        records.insert(job, JobRecords { proven: Some(proven), last: None });
+    }
+    for number in jobs_of(height, 2) {
+        let (job, validators) = (id(number), validators(number));
+        events.push(Event::TraceRevealed { job, validator: validators[0], tx: report });
+        events.extend(validators.map(|validator| Event::Released {
+            job,
+            to: client,
+            amount,
+            validator,
+        }));
+        events.push(Event::Settled { job, client });
+        changes.push(leaf(0, number, Some(record(number, 2))));
+        records.insert(job, JobRecords { proven: None, last: Some(record(number, 2)) });
+    }
+    changes.extend(
+        jobs_of(height, record_blocks).flat_map(|job| [0, 1].map(|kind| leaf(kind, job, None))),
+    );
+    index.block(Height(height), &events, records);
+    StateCommit { changes, index, ..state(height) }
+}
+
+fn bytes_in(dir: &Path) -> u64 {
+    let size = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
+        // sled deletes files in the background.
+        metadata => metadata.map_or(0, |metadata| metadata.len()),
+    };
+    fs::read_dir(dir).unwrap().flatten().map(size).sum()
+}
+
+fn commit(store: &mut StateStore, height: u64, record_blocks: u64) {
+    store.commit(vec![block(height, record_blocks)], &BTreeMap::new()).unwrap();
+}
+
+/// The records of the last 1,000 jobs are still in the state, and are found after a restart.
+#[test]
+fn a_job_takes_less_than_three_kilobytes() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || StateStore::open(&dir.path().join("state"), Backend::Sled).unwrap();
+    let (mut store, _, _) = open();
+    (1..=100).for_each(|height| commit(&mut store, height, 20));
+    let per_job = bytes_in(dir.path()) / (100 * JOBS_PER_BLOCK);
+    assert!(per_job < 3_000, "{per_job} bytes");
+    drop(store);
+    let (_, image, rebuilt) = open();
+    assert_eq!((image.leaves.len(), rebuilt), (2_000, None));
+    let (key, value) = leaf(0, 4_500, Some(record(4_500, 2)));
+    assert!(image.leaves.contains(&(key, value.unwrap())));
+}
+
+#[test]
+fn the_index_is_pruned_with_the_blocks() {
+    const BLOCKS_KEPT: u64 = 20;
+    let dir = tempfile::tempdir().unwrap();
+    let (mut store, _, _) = StateStore::open(&dir.path().join("state"), Backend::Memory).unwrap();
+    for height in 1..=120 {
+        commit(&mut store, height, 5);
+        store.prune_index(Height(height).minus(BLOCKS_KEPT)).unwrap();
+    }
+    assert!(!store.prune_index(Height(100)).unwrap(), "one step for each block keeps up");
+    assert!(bytes_in(dir.path()) < 6 << 20, "{} bytes in the logs", bytes_in(dir.path()));
+    assert!(!dir.path().join("state/history/0000000000").exists());
+    let index = store.index();
+    let (pruned, kept) = (jobs_of(80, 0).start, jobs_of(100, 0).start);
+    assert_eq!((index.tx(&tx(pruned)).unwrap(), index.events(Height(99)).unwrap()), (None, None));
+    assert!(index.job(&id(pruned)).unwrap().events.is_empty());
+    assert!(index.account_txs(&CLIENT, None, usize::MAX).unwrap().len() < 2_000);
+    assert!(index.tx(&tx(kept)).unwrap().is_some());
+    let job = index.job(&id(kept)).unwrap();
+    assert_eq!((job.events.len(), job.record), (11, Some((Height(102), record(kept, 2)))));
+    assert!(index.proven_record(&id(kept), Height(101)).unwrap().is_some());
+    let newest_first: Vec<JobId> = (kept..120 * JOBS_PER_BLOCK).rev().map(id).collect();
+    assert_eq!(index.jobs(None, usize::MAX).unwrap(), newest_first);
+    assert_eq!(index.jobs(Some(&newest_first[9]), 60).unwrap(), newest_first[10..70]);
+}
+
+#[test]
+fn a_lost_or_damaged_history_log_causes_a_rebuild() {
+    for damage in ["lost", "truncated", "changed"] {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || StateStore::open(&dir.path().join("state"), Backend::Sled).unwrap();
+        commit(&mut open().0, 1, 20);
+        let segment = dir.path().join("state/history/0000000000");
+        let mut bytes = fs::read(&segment).unwrap();
+        match damage {
+            "lost" => fs::remove_dir_all(segment.parent().unwrap()).unwrap(),
+            "truncated" => fs::write(&segment, &bytes[..bytes.len() - 1]).unwrap(),
+            _ => {
+                bytes[9] ^= 1;
+                fs::write(&segment, bytes).unwrap();
+                let (store, _, rebuilt) = open();
+                assert_eq!(rebuilt, None);
+                store.index().events(Height(1)).unwrap_err();
+            }
+        }
+        let (mut store, image, rebuilt) = open();
+        assert_eq!((image.meta, rebuilt), (None, Some(RebuildCause::Error)), "{damage}");
+        commit(&mut store, 1, 20);
+        assert!(store.index().events(Height(1)).unwrap().is_some());
+    }
+}
