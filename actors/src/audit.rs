@@ -1,15 +1,17 @@
-//! Writes the actors' records, such as payments, model runs and evidence, to the node's audit log.
-//! If a record cannot be written, the node stops.
+//! Writes the actors' records, such as killed runs, deletions and evidence, to the node's audit log.
+//! If a record cannot be written, the node stops. The log is never pruned, so an ordinary job must
+//! not cause a record of its own.
 //!
 //! Records are passed to the journal thread of `storage` in order, at most `PENDING_MAX` at a time.
 //! The limit protects the journal's queue, which the writes for votes use as well: after a node has
-//! lost its state, the actors process all stored heights again and write thousands of records.
+//! lost its state, the actors process all stored heights again and may write many records.
 //!
 //! The last processed height of an actor is stored only after all earlier records are durable, so
 //! that a crash repeats records instead of losing them.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use palisade_metrics::{IntCounter, IntCounterVec, Registry};
 use protocol::digest::Digest;
@@ -18,7 +20,7 @@ use storage::audit::record::AuditEntry;
 use storage::handle::StorageHandle;
 use storage::state::ActorId;
 
-use crate::clock::wall;
+use crate::clock::{monotonic, wall};
 use crate::feed::EVENTS_MAX;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
@@ -27,6 +29,27 @@ const PENDING_MAX: usize = 128;
 /// Maximum number of queued items. It is more than the replay of events at start can produce.
 const WAITING_MAX: usize = 1 << 17;
 const _: () = assert!(WAITING_MAX >= 2 * EVENTS_MAX);
+/// Shortest time between two records of deleted inputs.
+const DELETIONS_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The deleted inputs that no record covers yet.
+#[derive(Debug, Default)]
+struct Deletions {
+    names: Vec<String>,
+    recorded_at: Option<Instant>,
+}
+
+impl Deletions {
+    /// Returns the names for the next record, or none if the last record is too recent.
+    fn take_due(&mut self, now: Instant) -> Vec<String> {
+        let is_early = self.recorded_at.is_some_and(|at| now < at + DELETIONS_INTERVAL);
+        if is_early || self.names.is_empty() {
+            return Vec::new();
+        }
+        self.recorded_at = Some(now);
+        std::mem::take(&mut self.names)
+    }
+}
 
 #[derive(Debug, PartialEq, Eq)]
 enum AuditItem {
@@ -65,10 +88,12 @@ impl WriteQueue {
 #[derive(Clone, Debug)]
 pub struct AuditTrail {
     queue: Arc<Mutex<WriteQueue>>,
+    deletions: Arc<Mutex<Deletions>>,
     storage: StorageHandle,
     supervisor: Supervisor,
     records: IntCounterVec,
     failures: IntCounter,
+    deleted: IntCounter,
 }
 
 impl AuditTrail {
@@ -81,14 +106,15 @@ impl AuditTrail {
         supervisor: Supervisor,
         registry: &Registry,
     ) -> Result<Self, palisade_metrics::Error> {
-        let (records, failures) = Self::register_metrics(registry)?;
-        Ok(Self { queue: Arc::default(), storage, supervisor, records, failures })
+        let (records, failures, deleted) = Self::register_metrics(registry)?;
+        let (queue, deletions) = (Arc::default(), Arc::default());
+        Ok(Self { queue, deletions, storage, supervisor, records, failures, deleted })
     }
 
-    /// The counters of written records and of failed writes.
+    /// The counters of written records, failed writes and deleted inputs.
     pub(crate) fn register_metrics(
         registry: &Registry,
-    ) -> Result<(IntCounterVec, IntCounter), palisade_metrics::Error> {
+    ) -> Result<(IntCounterVec, IntCounter, IntCounter), palisade_metrics::Error> {
         let records = registry.counters(
             "palisade_audit_records_total",
             "Audit records written",
@@ -98,7 +124,11 @@ impl AuditTrail {
             "palisade_audit_write_failures_total",
             "Audit records that could not be written",
         )?;
-        Ok((records, failures))
+        let deleted = registry.counter(
+            "palisade_audit_deleted_inputs_total",
+            "Inputs and files of disputed inputs that were deleted from the disk",
+        )?;
+        Ok((records, failures, deleted))
     }
 
     /// Records that `actor` did `action` to `subject`; `actor` names a part of the node or a
@@ -112,6 +142,35 @@ impl AuditTrail {
             body_hash: body,
         };
         self.enqueue(AuditItem::Record(entry, action));
+    }
+
+    /// Notes deleted inputs for the next record of deletions.
+    pub(crate) fn inputs_deleted(&self, names: Vec<String>) {
+        self.deleted.inc_by(names.len() as u64);
+        self.deletions().names.extend(names);
+    }
+
+    /// Writes one record for the noted deletions, unless the last such record is too recent.
+    pub(crate) fn record_due_deletions(&self) {
+        let names = self.deletions().take_due(monotonic());
+        self.record_deletions(names);
+    }
+
+    /// Writes one record for the noted deletions, because the node stops.
+    pub(crate) fn record_last_deletions(&self) {
+        let names = std::mem::take(&mut self.deletions().names);
+        self.record_deletions(names);
+    }
+
+    fn record_deletions(&self, names: Vec<String>) {
+        if !names.is_empty() {
+            let action = "inputs_deleted";
+            self.enqueue(AuditItem::Record(AuditEntry::deletion(wall(), action, names), action));
+        }
+    }
+
+    fn deletions(&self) -> MutexGuard<'_, Deletions> {
+        self.deletions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stores the last height that an actor has processed, once all earlier records are durable.
@@ -167,10 +226,10 @@ impl AuditTrail {
     }
 }
 
-/// Stores the last height that an actor has processed, without waiting for audit records. The jobs
-/// actor, which writes none, calls this directly. Errors are ignored: if the write is lost, the
+/// Stores the last height that an actor has processed, without waiting for audit records.
+/// Errors are ignored: if the write is lost, the
 /// actor processes the height again after a restart.
-pub(crate) fn save_processed_height(storage: &StorageHandle, actor: ActorId, height: Height) {
+fn save_processed_height(storage: &StorageHandle, actor: ActorId, height: Height) {
     let _replayed_instead = storage.store_processed_height(actor, height, Box::new(|_| ()));
 }
 
@@ -179,10 +238,7 @@ pub(crate) mod actor_id {
     use storage::state::ActorId;
 
     pub(crate) const STAKING: ActorId = ActorId(1);
-    pub(crate) const ESCROW: ActorId = ActorId(2);
-    pub(crate) const JOBS: ActorId = ActorId(3);
-    // 4 was used by execution, and may still be on disk.
-    pub(crate) const EVIDENCE: ActorId = ActorId(5);
+    pub(crate) const EVIDENCE: ActorId = ActorId(2);
 }
 
 #[cfg(test)]
@@ -192,12 +248,12 @@ mod tests {
     fn record(number: u64) -> AuditItem {
         let entry = AuditEntry {
             time: protocol::units::TimeMs(number),
-            actor: "escrow".to_owned(),
-            action: "escrow_locked".to_owned(),
+            actor: "staking".to_owned(),
+            action: "validator_jailed".to_owned(),
             subject: String::new(),
             body_hash: Digest::ZERO,
         };
-        AuditItem::Record(entry, "escrow_locked")
+        AuditItem::Record(entry, "validator_jailed")
     }
 
     /// Goal: a height is not stored as processed before its records are durable. After a crash, the
@@ -205,13 +261,30 @@ mod tests {
     #[test]
     fn a_processed_height_waits_for_earlier_records() {
         let mut queue = WriteQueue::default();
-        let height = || AuditItem::ProcessedHeight(actor_id::ESCROW, Height(7));
+        let height = || AuditItem::ProcessedHeight(actor_id::STAKING, Height(7));
         queue.waiting.extend([record(1), height(), record(2)]);
         assert_eq!(queue.next(), Some(record(1)));
         assert_eq!(queue.next(), None);
         queue.record_written();
         assert_eq!(queue.next(), Some(height()));
         assert_eq!(queue.next(), Some(record(2)));
+    }
+
+    #[test]
+    fn the_deletions_of_an_interval_share_one_record() {
+        let (mut deletions, start) = (Deletions::default(), monotonic());
+        assert!(deletions.take_due(start).is_empty());
+        deletions.names.push("first".to_owned());
+        assert_eq!(deletions.take_due(start), ["first"]);
+        for name in ["c", "a", "b"] {
+            deletions.names.push(name.to_owned());
+            assert!(deletions.take_due(start + DELETIONS_INTERVAL / 2).is_empty());
+        }
+        let names = deletions.take_due(start + DELETIONS_INTERVAL);
+        let entry = AuditEntry::deletion(wall(), "inputs_deleted", names);
+        assert_eq!(entry.subject, "3 deleted");
+        assert_eq!(entry.body_hash, protocol::digest::sha256(b"a\nb\nc"));
+        assert!(deletions.take_due(start + DELETIONS_INTERVAL * 2).is_empty());
     }
 
     #[test]

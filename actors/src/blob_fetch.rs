@@ -1,8 +1,41 @@
-//! Downloads models, inputs and outputs from peers when the jobs actor asks for them.
+//! Brings the models and inputs of jobs to the seats, and deletes inputs when their jobs have ended.
 //!
-//! `workflow` decides which piece to request from which peer, `effects` sends the requests to the
-//! network and to storage, and `actor` connects the two.
+//! A small input stays in memory (`inputs`, `held_inputs`). The node that accepts its job pushes it
+//! to the likely seats, and a seat that lacks it asks for a push (`exchange`). Models and larger
+//! inputs are downloaded in chunks: `workflow` decides which piece to request from which peer, and
+//! `effects` sends the requests to the network and to storage. `job_files` tells storage what to
+//! keep, and `actor` connects all of these. `saved_inputs` lets small inputs survive a restart.
 
 pub(crate) mod actor;
 pub(crate) mod effects;
+pub(crate) mod exchange;
+pub(crate) mod held_inputs;
+pub(crate) mod inputs;
+pub(crate) mod job_files;
+pub(crate) mod saved_inputs;
 mod workflow;
+
+use protocol::digest::{Digest, JobId};
+
+pub use inputs::{InputError, Inputs};
+
+/// A manifest with its file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Artifact {
+    Model(Digest),
+    /// Peers serve an input only for a job, and only to its seats.
+    Input {
+        job: JobId,
+        root: Digest,
+    },
+}
+
+impl Artifact {
+    /// The root of the manifest.
+    #[must_use]
+    pub const fn root(&self) -> Digest {
+        match self {
+            Self::Model(root) | Self::Input { root, .. } => *root,
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! Blocking reads of blobs (models, inputs, outputs and their manifests) from storage.
+//! Blocking reads of blobs (models, large inputs and their manifests) from storage.
 //!
 //! Only threads that may block call these functions: the threads that run models, and the threads
 //! that read from disk for peers and for the API.

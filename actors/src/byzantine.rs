@@ -4,8 +4,8 @@
 //! run their normal code, and call the methods of the active [`ByzantineProfile`] at these points:
 //!
 //! ```text
-//!   machine --Broadcast--> broadcast() --> network        sandbox --> result() --> commit, reveal
-//!   build   --Block------> block()     --> machine        workflow --> seat_message() --> mempool
+//!   machine --Broadcast--> broadcast() --> network        sandbox --> result() --> storage
+//!   build   --Block------> block()     --> machine        workflow --> report() --> mempool
 //!   file request --------> file_delay() --> answer
 //!   other requests ------> round_messages(), decided_blocks(), own_block() --> answer
 //!   every commit --------> committed(), which may sign and send anything
@@ -17,11 +17,10 @@ use std::time::Duration;
 
 use net::{ConsensusEvent, DecidedBlock};
 use protocol::block::Block;
-use protocol::digest::{BlockId, ChainId, ValidatorId};
-use protocol::job::SeatRef;
+use protocol::digest::{BlockId, ChainId, Digest, JobId, ValidatorId};
 use protocol::keys::{PublicKey, SecretKey};
 use protocol::signed::Signed;
-use protocol::tx::{Tx, TxBody};
+use protocol::tx::{Report, Tx};
 use protocol::units::Height;
 use protocol::vote::{Proposal, RelayedCertificate, Vote};
 use protocol::vrf::VrfSecretKey;
@@ -121,23 +120,42 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
         block
     }
 
-    /// Replaces the result of a run, before the seat (this validator's place in the job's
-    /// committee) commits to it. Seats numbered `committee_size` or higher belong to the other
-    /// validators, which run the job if the committee's results are disputed.
-    fn result(&self, seat: &SeatRef, committee_size: u16, result: SeatResult) -> SeatResult {
-        let _ = (seat, committee_size);
+    /// Replaces the result of a run, before it is stored and attested.
+    fn result(&self, job: &JobId, result: SeatResult) -> SeatResult {
+        let _ = job;
         result
     }
 
-    /// Replaces a transaction of a seat, such as a commit or a reveal, by any number of others.
-    fn seat_message(&self, body: TxBody, context: &ByzantineContext) -> Vec<TxBody> {
-        let _ = context;
-        vec![body]
+    /// Replaces or drops a report before it is signed. `state` is that of `report.seen`. What the
+    /// chain does not show is offered again every other block.
+    fn report(
+        &self,
+        report: Report,
+        state: &ledger::State,
+        context: &ByzantineContext,
+    ) -> Option<Report> {
+        let _ = (state, context);
+        Some(report)
+    }
+
+    /// Replaces the digest that the engine's conformance check has found.
+    fn conformance(&self, found: Digest) -> Digest {
+        found
+    }
+
+    /// Whether seats get the inputs that are too large to be pushed.
+    fn serves_large_inputs(&self) -> bool {
+        true
     }
 
     /// Delay before a peer's request for a file is answered.
     fn file_delay(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Replaces a chunk of an output that answers a peer's request, and delays it.
+    fn output_chunk(&self, chunk: net::OutputChunk) -> (net::OutputChunk, Duration) {
+        (chunk, Duration::ZERO)
     }
 
     /// Replaces the decided blocks that answer a peer's request. Runs on a thread that may block.

@@ -9,17 +9,19 @@ use std::fmt;
 use std::sync::Arc;
 
 use consensus::{Load, TimerId, WalSeq};
-use protocol::digest::{Digest, EvidenceId, TxId};
+use protocol::attestation::{Answer, Trace};
+use protocol::digest::{Digest, EvidenceId, JobId, TxId};
 use protocol::events::Event;
-use protocol::job::{DeclineReason, SeatRef};
+use protocol::job::DeclineReason;
 use protocol::signed::Verified;
 use protocol::tx::Tx;
 use protocol::units::{Height, Round};
 use tokio::sync::oneshot;
 
+use crate::blob_fetch::Artifact;
+use crate::blob_fetch::job_files::JobRoots;
 use crate::engine::RunEnd;
 use crate::execution::workflow::RunOrder;
-use crate::jobs::workflow::{Artifact, Capacity};
 use crate::mailbox::{ActorMessage, MessageClass};
 use crate::mempool::AdmissionResult;
 use crate::seat::SeatResult;
@@ -97,11 +99,8 @@ messages! {
     MempoolMessage {
         /// api -> mempool; Ask
         Ask Submit { tx: Box<Verified<Tx>>, reply: oneshot::Sender<AdmissionResult> },
-        /// `deadline` is the last height for which `tx` is broadcast, not its expiry.
         /// staking, jobs, evidence -> mempool; Flow
-        Flow ValidatorTx { tx: Box<Verified<Tx>>, deadline: Height },
-        /// clock -> mempool; Vital
-        Vital BroadcastOwnTxs,
+        Flow ValidatorTx(Box<Verified<Tx>>),
         /// consensus -> mempool; Vital
         Vital GetPendingTxs { height: Height, round: Round },
         /// consensus -> mempool; Vital
@@ -119,11 +118,16 @@ messages! {
 messages! {
     /// Messages that the blob fetch actor receives.
     BlobFetchMessage {
+        /// consensus -> blob_fetch; Vital
+        Vital Committed(DomainEvents),
+        /// The mempool holds a job that a client of this node has submitted.
+        /// api -> blob_fetch; Shed
+        Shed JobSubmitted { job: JobId, roots: JobRoots, valid_until: Height },
         /// jobs -> blob_fetch; Flow
         Flow FetchBlob(Artifact),
-        /// Prefetches an artifact (a model or an input) that a committee seat may need later.
-        /// jobs -> blob_fetch; Shed
-        Shed FetchAhead(Artifact),
+        /// Asks peers for the small inputs of all `FetchBlob` messages before it.
+        /// blob_fetch -> blob_fetch; Vital
+        Vital AskForInputs,
         /// Cancels the fetch of an artifact that no seat needs.
         /// jobs -> blob_fetch; Shed
         Shed LeaveBlob(Artifact),
@@ -131,12 +135,15 @@ messages! {
         Vital ManifestRead { artifact: Artifact, bytes: Option<Vec<u8>> },
         /// storage -> blob_fetch; Vital
         Vital MissingListed { artifact: Artifact, missing: Option<Vec<Digest>> },
-        /// The write of a chunk, a manifest or an output has ended; `stored` is false if it failed.
+        /// The write of a chunk or a manifest has ended; `stored` is false if it is invalid.
         /// storage -> blob_fetch; Vital
         Vital ChunkStored { artifact: Artifact, stored: bool },
         /// `whole` is true if the complete file was assembled from its chunks.
         /// storage -> blob_fetch; Vital
         Vital Assembled { artifact: Artifact, whole: bool },
+        /// The disk is full or has failed, which is not the fault of the job.
+        /// storage -> blob_fetch; Vital
+        Vital StorageFailed(Artifact),
         /// Periodic tick, which handles late requests and repeats deferred ones.
         /// clock -> blob_fetch; Vital
         Vital RetryBlobs,
@@ -168,15 +175,17 @@ messages! {
         /// blob_fetch -> jobs; Vital
         Vital Fetched { artifact: Artifact, held: bool },
         /// execution -> jobs; Vital
-        Vital RunEnded { seat: SeatRef, end: Result<SeatResult, DeclineReason> },
-        /// `allowed` is false if storage has another commit for this seat.
+        Vital RunStarted(JobId),
+        /// execution -> jobs; Vital
+        Vital RunEnded { job: JobId, end: Result<Box<SeatResult>, DeclineReason> },
+        /// The job's durable attestation, if it has one.
         /// storage -> jobs; Vital
-        Vital CommitSaved { seat: SeatRef, allowed: bool },
-        /// storage -> jobs; Vital
-        Vital OutputStored(SeatRef),
-        /// Whether this host accepts new seats.
-        /// api -> jobs; Flow
-        Flow Capacity(Capacity),
+        Vital Stored { job: JobId, attested: Option<(Answer, Trace)> },
+        /// clock -> jobs; Vital
+        Vital ReportDue,
+        /// If this is dropped, the actor notices the change at the next block.
+        /// api -> jobs; Shed
+        Shed HostChanged,
     }
 }
 
@@ -186,9 +195,9 @@ messages! {
         /// jobs -> execution; Vital
         Vital Run(Box<RunOrder>),
         /// jobs -> execution; Vital
-        Vital Stop(SeatRef),
+        Vital Stop(JobId),
         /// slot -> execution; Vital
-        Vital RunEnded { seat: SeatRef, end: Box<RunEnd> },
+        Vital RunEnded { job: JobId, end: Box<RunEnd> },
     }
 }
 

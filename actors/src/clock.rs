@@ -39,8 +39,8 @@ pub(crate) enum TimerKey {
     /// Fires periodically while the blob fetch actor has pending requests. The actor then sends
     /// overdue requests to other peers, and repeats those that storage was too busy for.
     RetryBlobs,
-    /// Fires when the rate limit allows the mempool to gossip another transaction of this node.
-    BroadcastOwnTxs,
+    /// Fires when a report has waited long enough for seats that are about to finish.
+    ReportDue,
 }
 
 enum Command<K> {

@@ -1,17 +1,17 @@
 //! Converts an applied block to the rows that storage writes: the changed leaves (key-value pairs)
-//! of the state, the events, and the entries of the chain index, which the API queries. It is
+//! of the state, and the entries of the chain index, which the API queries. It is
 //! called for each commit, and for each block that is replayed at start.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use ledger::{AppliedBlock, State};
 use protocol::codec::encode;
 use protocol::digest::JobId;
-use protocol::events::{Event, Events};
+use protocol::events::Event;
 use protocol::evidence::evidence_id;
 use protocol::limits::SET_DELAY_BLOCKS;
 use protocol::units::Round;
-use storage::chain_index::{EventId, IndexRows, IndexedEvidence, IndexedTx, TxFailure};
+use storage::chain_index::{EventId, IndexRows, IndexedEvidence, IndexedTx, JobRecords, TxFailure};
 use storage::state::{StateCommit, StateMeta};
 
 /// Number of consensus rounds that `evidence_of` tries. The state does not store the round of an
@@ -26,7 +26,6 @@ pub fn from_genesis(state: &State) -> StateCommit {
     StateCommit {
         meta: meta_of(state),
         changes: leaves.map(|(key, value)| (key, Some(value))).collect(),
-        events: Vec::new(),
         index: validator_set_rows(state),
     }
 }
@@ -38,7 +37,6 @@ pub fn from_block(applied: &AppliedBlock) -> StateCommit {
     StateCommit {
         meta: meta_of(&applied.state),
         changes: changes.map(|c| (c.key.clone(), c.value.clone())).collect(),
-        events: encode(&Events(applied.events.clone())),
         index: block_rows(applied),
     }
 }
@@ -72,32 +70,39 @@ pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
         rows.tx(outcome.id, tx, &outcome.accounts);
     }
     for (index, event) in (0..).zip(&applied.events) {
-        let id = EventId { height, index };
-        rows.event(id, event);
         if let Some(evidence) = evidence_of(state, event) {
-            rows.evidence(id, &evidence);
+            rows.evidence(EventId { height, index }, &evidence);
         }
     }
-    for job in jobs_ended(applied) {
-        if let Some(record) = state.prove_job(&job) {
-            rows.job_record(&job, height, &encode(&record));
-        }
-    }
+    rows.block(height, &applied.events, job_records(applied));
     if let Some(set) = &applied.next_set {
         rows.validator_set(height.plus(SET_DELAY_BLOCKS), set);
     }
     rows
 }
 
-/// The jobs that ended in this block.
-fn jobs_ended(applied: &AppliedBlock) -> BTreeSet<JobId> {
-    let (state, height) = (&applied.state, applied.state.height());
-    // The `deadline` of an ended job is the height at which it ended.
-    let has_ended = |job: &JobId| {
-        let head = state.jobs.get(job);
-        head.is_some_and(|head| head.phase.is_end() && head.deadline == height)
-    };
-    applied.events.iter().filter_map(Event::job).filter(has_ended).collect()
+/// The records of the jobs that became final or ended in this block.
+fn job_records(applied: &AppliedBlock) -> BTreeMap<JobId, JobRecords> {
+    let mut records: BTreeMap<JobId, JobRecords> = BTreeMap::new();
+    for event in &applied.events {
+        let (job, has_receipt, has_ended) = match event {
+            Event::Final { job, .. } => (job, true, false),
+            Event::Settled { job, .. } => (job, false, true),
+            Event::Failed { job, .. }
+            | Event::Ambiguous { job, .. }
+            | Event::Cancelled { job, .. }
+            | Event::Expired { job, .. } => (job, true, true),
+            _ => continue,
+        };
+        let records = records.entry(*job).or_default();
+        if has_receipt {
+            records.proven = applied.state.prove_job(job).as_ref().map(encode);
+        }
+        if has_ended {
+            records.last = applied.state.jobs.get(job).map(encode);
+        }
+    }
+    records
 }
 
 /// Creates the index entry for an `EvidenceAccepted` event; `None` for other events.

@@ -1,38 +1,50 @@
-//! Interface to the engine that runs models for committee seats.
+//! Interface to the engine that runs the models of this validator's seats.
 //!
-//! A seat is this validator's place in a job's committee. A slot runs one model at a time on its
-//! own thread (`slots`). The execution actor requests the runs, and `sandboxed` performs them.
+//! A slot runs one model at a time on its own thread (`slots`). The execution actor requests the runs,
+//! and `sandboxed` performs them as long as the engine passes the check in `conformance`.
 
+mod conformance;
 mod run_limits;
 pub mod sandboxed;
 pub(crate) mod slots;
 
 use std::fmt;
+use std::sync::Arc;
 
+use protocol::attestation::{Answer, TraceHasher};
 use protocol::digest::Digest;
-use protocol::job::{DeclineReason, Outcome};
+use protocol::job::{DeclineReason, JobSecret, Outcome};
 use protocol::manifest::{InputManifest, ModelManifest};
 use protocol::units::Fuel;
 use sandbox::CancelToken;
 
+use crate::byzantine::ByzantineProfile;
 use crate::execution::workflow::RunOrder;
 use crate::seat::SeatResult;
 
+pub use conformance::{EngineStatus, VectorResults, VectorsFailed};
+
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct SeatWork {
     pub order: RunOrder,
     pub model: ModelManifest,
     pub input: InputManifest,
     pub model_file: Vec<u8>,
-    /// The encoded input tensors.
+    /// The job secret and the encoded input tensors.
     pub bundle: Vec<u8>,
+}
+
+impl fmt::Debug for SeatWork {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SeatWork({})", self.order.job)
+    }
 }
 
 /// Result and resource usage of a run.
 #[derive(Clone, Debug)]
 pub struct RunEnd {
-    /// The result to commit to, or the reason to decline the seat.
+    /// The result to attest, or the reason to decline the seat.
     pub result: Result<SeatResult, DeclineReason>,
     /// Label in metrics: how the sandboxed process ended.
     pub outcome: &'static str,
@@ -45,17 +57,21 @@ pub struct RunEnd {
 }
 
 impl RunEnd {
-    /// The end of a run that was not started because the job is invalid. The seat commits to
-    /// `outcome`, which must be a failure, with the error code 0.
+    /// The end of a run that was not started because the client has not shown that it had the input.
+    /// The trace has no samples.
     #[must_use]
-    pub fn job_failed(outcome: Outcome) -> Self {
-        let result = SeatResult {
+    pub fn input_not_shown(work: &SeatWork) -> Self {
+        let secret = JobSecret::of_bundle(&work.bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
+        let trace = TraceHasher::new(&work.order.job, &secret).finish();
+        let outcome = Outcome::InputNotShown;
+        let answer = Answer {
             outcome,
             result_root: outcome.root(0).unwrap_or(Digest::ZERO),
+            output_bytes: 0,
             fuel: Fuel(0),
-            output: Vec::new(),
-            code: 0,
+            trace_hash: trace.hash(),
         };
+        let result = SeatResult { answer, trace, output: Vec::new() };
         // Labelled "exited" like a normal run, because the alert on killed runs counts all other labels.
         Self::without_run(Ok(result), "exited")
     }
@@ -99,6 +115,16 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
 
     /// Name of the sandbox tier, for status output.
     fn tier(&self) -> String;
+
+    /// Result of the newest conformance check. After a failed one, the slots decline every run.
+    fn status(&self) -> EngineStatus {
+        EngineStatus::Conforming
+    }
+
+    /// Repeats the conformance check soon. From now on, `profile` may falsify the digest.
+    fn check_again(&self, profile: Option<Arc<dyn ByzantineProfile>>) {
+        let _ = profile;
+    }
 }
 
 /// Engine of a host whose sandbox could not be opened. It has no slots and runs no models.
@@ -118,5 +144,9 @@ impl Engine for ClosedEngine {
 
     fn tier(&self) -> String {
         format!("closed: {}", self.reason)
+    }
+
+    fn status(&self) -> EngineStatus {
+        EngineStatus::SandboxFailed(self.reason.clone())
     }
 }

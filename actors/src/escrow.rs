@@ -1,18 +1,16 @@
-//! The escrow actor writes an audit record for each escrow payment from or to this node's operator.
-//! It moves no money: the rules of escrow are in `ledger`.
+//! The escrow actor accounts for the money that passes through escrow, and for the part that this
+//! node's operator pays or earns. It moves no money: the rules of escrow are in `ledger`.
 //!
-//! Owns: the last height whose records were written. Consumes: escrow events of each height. Emits:
-//! audit records and metrics.
+//! Owns: the last height that it has counted. Consumes: escrow events of each height. Emits: metrics.
 
 pub mod workflow;
 
-use palisade_metrics::{IntCounterVec, Registry};
+use palisade_metrics::{IntCounter, IntCounterVec, Registry};
 use protocol::digest::Address;
 use protocol::events::Event;
 use protocol::units::Amount;
 
 use self::workflow::{Committed, Escrow, Intent};
-use crate::audit::{AuditTrail, actor_id};
 use crate::catalogue::{DomainEvents, EscrowMessage};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
@@ -22,8 +20,6 @@ use crate::validator_keys::ValidatorKeys;
 pub(crate) struct EscrowActor {
     pub(crate) workflow: Escrow,
     pub(crate) effects: EscrowEffects,
-    /// Heights that were not processed before the restart. They are processed first.
-    pub(crate) backlog: Vec<DomainEvents>,
 }
 
 impl EscrowActor {
@@ -40,12 +36,6 @@ impl EscrowActor {
 impl Receive for EscrowActor {
     type Message = EscrowMessage;
 
-    fn started(&mut self) {
-        for committed in std::mem::take(&mut self.backlog) {
-            self.committed(committed);
-        }
-    }
-
     fn receive(&mut self, message: EscrowMessage) {
         match message {
             EscrowMessage::Committed(committed) => self.committed(committed),
@@ -59,6 +49,7 @@ pub(crate) struct EscrowMetrics {
     flow: IntCounterVec,
     /// The part of `flow` that this node's operator paid or received.
     own: IntCounterVec,
+    seats_paid: IntCounter,
 }
 
 impl EscrowMetrics {
@@ -74,6 +65,10 @@ impl EscrowMetrics {
                 "Amount locked by, paid to or refunded to the operator since the node started",
                 &[("kind", &["locked", "released", "refunded"])],
             )?,
+            seats_paid: registry.counter(
+                "palisade_escrow_seats_paid_total",
+                "Seats for which the operator was paid since the node started",
+            )?,
         })
     }
 }
@@ -81,7 +76,6 @@ impl EscrowMetrics {
 #[derive(Debug)]
 pub(crate) struct EscrowEffects {
     pub(crate) keys: ValidatorKeys,
-    pub(crate) audit: AuditTrail,
     pub(crate) metrics: EscrowMetrics,
 }
 
@@ -101,18 +95,15 @@ impl EscrowEffects {
     }
 
     pub(crate) fn perform(&self, intent: Intent) {
-        match intent {
-            Intent::Audit { action, job, amount, body } => {
-                self.audit.record("escrow", action, job.to_string(), body);
-                // The metric's `kind` label is the action without its prefix.
-                let kind = action.trim_start_matches("escrow_");
-                let own = self.metrics.own.with_label_values(&[kind]);
-                own.inc_by(amount.0);
+        let (kind, amount) = match intent {
+            Intent::Locked(amount) => ("locked", amount),
+            Intent::Refunded(amount) => ("refunded", amount),
+            Intent::Earned(amount) => {
+                self.metrics.seats_paid.inc();
+                ("released", amount)
             }
-            Intent::SaveHeight(height) => {
-                self.audit.save_processed_height(actor_id::ESCROW, height)
-            }
-        }
+        };
+        self.metrics.own.with_label_values(&[kind]).inc_by(amount.0);
     }
 }
 

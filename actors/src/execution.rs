@@ -1,5 +1,4 @@
-//! Runs models in the sandbox for the jobs actor: one run for each *seat*, which is this
-//! validator's place in the committee of a job.
+//! Runs models in the sandbox for the jobs actor, and decides which run gets the next free slot.
 
 pub(crate) mod actor;
 pub(crate) mod effects;

@@ -25,9 +25,9 @@ impl HeightEvents {
     }
 }
 
-/// Maximum number of events in memory (a few megabytes). The newest height is kept even if it
-/// alone has more.
-pub(crate) const EVENTS_MAX: usize = 1 << 14;
+/// Maximum number of events in memory: about eight megabytes, or some thousand jobs. The newest
+/// height is kept even if it alone has more.
+pub(crate) const EVENTS_MAX: usize = 48 << 10;
 
 /// The events of the last [`EVENT_HEIGHTS`] heights, or of fewer if there are many events. Clones share
 /// the buffer.
@@ -86,7 +86,9 @@ impl EventFeed {
     /// Returns the events of one height, if they are still in memory.
     #[must_use]
     pub fn at(&self, height: Height) -> Option<HeightEvents> {
-        self.after(height.previous()).into_iter().next().filter(|entry| entry.height == height)
+        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let at = ring.entries.binary_search_by_key(&height, |entry| entry.height).ok()?;
+        ring.entries.get(at).cloned()
     }
 
     /// Returns the oldest height in memory.

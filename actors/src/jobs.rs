@@ -1,18 +1,17 @@
-//! Serves the committee seats of this node's validator.
+//! Serves the seats of this node's validator.
 //!
-//! A *seat* is a validator's place in the committee that is drawn to run a job. For each seat, the
-//! node fetches the model and its input, runs the model, commits to a hash of the result, and then
-//! reveals the result. [`workflow`] describes these stages.
+//! For each seat, the node fetches the model and its input, runs the model, stores the result, and
+//! attests it. [`view`] reads the seats from the chain's state, and [`workflow`] decides what to do.
 
 pub(crate) mod actor;
 mod assignment;
-pub mod commit_opening;
 pub(crate) mod effects;
 pub(crate) mod fetches;
+pub(crate) mod host;
 mod interface;
-pub mod orders;
-pub mod prefetch;
+pub(crate) mod metrics;
+pub mod view;
 pub mod workflow;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -18,9 +18,12 @@
 //! |---|---|
 //! | arbiter 1 | consensus |
 //! | arbiter 2 | mempool |
-//! | arbiter 3 | staking, escrow, jobs, execution, evidence, blob fetch |
+//! | arbiter 3 | staking, escrow, jobs, execution, evidence |
+//! | arbiter 4 | blob fetch |
 //! | `clock` | all timers |
 //! | `slot-N` | one model run at a time |
+//! | `conformance` | the periodic check of the engine |
+//! | `saved-inputs` | writes the small inputs of jobs that wait to the disk |
 //! | threads of `net` | the event loop, signature checks, reads for peers |
 //! | threads of `storage` | see that crate |
 //!
@@ -38,7 +41,7 @@
 
 pub mod agreement;
 pub mod audit;
-mod blob_fetch;
+pub mod blob_fetch;
 pub mod blobs;
 pub mod byzantine;
 mod catalogue;

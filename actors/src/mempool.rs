@@ -1,22 +1,21 @@
 //! The mempool: transactions that wait for a block, from clients, peers and this node itself.
 //!
-//! Reading order: [`admission`], [`pool`], [`rebroadcast`], [`actor`].
+//! Reading order: [`admission`], [`pool`], [`actor`].
 
 pub mod actor;
 pub mod admission;
 mod deferred;
 mod error;
 pub mod pool;
-pub mod rebroadcast;
-pub mod token_bucket;
+mod strikes;
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeSet;
 
-use protocol::digest::TxId;
+use protocol::digest::{Address, TxId};
 
-/// Maximum number of entries in [`SubmittedJobs`]; the oldest are removed first.
-const SUBMITTED_MAX: usize = 4_096;
+/// Accounts whose gossip is dropped unverified for some blocks, because too many of their
+/// transactions paid no fee. The mempool publishes them to the network's admission policy.
+pub(crate) type MutedAccounts = BTreeSet<Address>;
 
 /// Result of submitting a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,27 +31,4 @@ pub enum AdmissionResult {
         /// The reason as text for the user.
         detail: String,
     },
-}
-
-/// Jobs submitted through this node's API. The node fetches their outputs, because their clients will
-/// request them here. Lost at a restart; clients must then ask a validator that ran the job.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SubmittedJobs {
-    /// Ids of their `SubmitJob` transactions, oldest first.
-    submissions: Arc<Mutex<VecDeque<TxId>>>,
-}
-
-impl SubmittedJobs {
-    pub(crate) fn insert(&self, id: TxId) {
-        let submissions = self.submissions.lock();
-        let mut submissions = submissions.unwrap_or_else(PoisonError::into_inner);
-        submissions.push_back(id);
-        while submissions.len() > SUBMITTED_MAX {
-            submissions.pop_front();
-        }
-    }
-
-    pub(crate) fn contains(&self, id: &TxId) -> bool {
-        self.submissions.lock().unwrap_or_else(PoisonError::into_inner).contains(id)
-    }
 }

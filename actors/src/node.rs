@@ -2,6 +2,7 @@
 
 mod build;
 mod core_actors;
+mod delivery;
 mod domain_actors;
 mod handle;
 mod mailboxes;
@@ -12,9 +13,11 @@ mod threads;
 mod uploads;
 
 pub use build::{NodeParts, StartError, start};
+pub use delivery::SubmitJobError;
 pub use handle::{NodeHandle, SubmitError};
 pub use metrics::register_metrics;
 pub use uploads::{BlobAccessError, ManifestPut};
 
 pub use crate::mailbox::AskError;
+pub use crate::network::outputs::OutputError;
 pub use crate::validator_keys::NodeKeys;

@@ -29,6 +29,7 @@ const fn store_label(store: StorePart) -> &'static str {
     match store {
         StorePart::Wal => "wal",
         StorePart::SignState => "sign_state",
+        StorePart::Attestations => "attestations",
         StorePart::Blocks => "blocks",
         StorePart::Evidence => "evidence",
         StorePart::Audit => "audit",

@@ -1,12 +1,11 @@
-//! Signs validator transactions, such as commits, reveals and heartbeats, with the session key.
+//! Signs validator transactions, such as reports and heartbeats, with the session key.
 //!
 //! The staking, jobs and evidence actors submit them through [`Submitter`] to the node's own
 //! mempool, which checks them like the transactions of users.
 
 use std::sync::Arc;
 
-use protocol::digest::{ChainId, Digest, ValidatorId};
-use protocol::job::SeatRef;
+use protocol::digest::ChainId;
 use protocol::keys::SecretKey;
 use protocol::signed::Verified;
 use protocol::tx::{Tx, TxBody};
@@ -41,30 +40,16 @@ pub(crate) struct Submitter {
 
 impl Submitter {
     /// Signs and submits a transaction that expires [`VALIDITY_BLOCKS`] after `height`, the last
-    /// committed height. `deadline` is the last height for which it is broadcast; earlier deadlines
-    /// are sent first.
-    pub(crate) fn submit(&self, body: TxBody, deadline: Height, height: Height) {
-        // An active byzantine profile may replace or drop the transactions of a committee seat.
-        let bodies = match self.byzantine.at(height.next()) {
-            Some((byzantine, context)) if body.seat().is_some() => {
-                byzantine.seat_message(body, context)
-            }
-            _ => vec![body],
-        };
-        for body in bodies {
-            if let Some(tx) = self.sign(body, height.plus(VALIDITY_BLOCKS)) {
-                let tx = Box::new(tx);
-                // If the mailbox is full, the actor submits the transaction again later.
-                let _dropped = self.mempool.try_tell(MempoolMessage::ValidatorTx { tx, deadline });
-            }
+    /// committed height.
+    pub(crate) fn submit(&self, body: TxBody, height: Height) {
+        if let Some(tx) = self.sign(body, height.plus(VALIDITY_BLOCKS)) {
+            // If the mailbox is full, the actor submits the transaction again later.
+            let _dropped = self.mempool.try_tell(MempoolMessage::ValidatorTx(Box::new(tx)));
         }
     }
 
     fn sign(&self, body: TxBody, valid_until: Height) -> Option<Verified<Tx>> {
-        let session = match body.seat() {
-            Some(seat) => self.seat_key(&seat)?,
-            None => self.session()?,
-        };
+        let session = self.session()?;
         // The anchor records the newest audit checkpoint on the chain, which makes a later
         // truncation of the audit log detectable.
         let anchor = self.storage.audit_anchor();
@@ -77,16 +62,5 @@ impl Submitter {
     /// The session key of the next height.
     pub(crate) fn session(&self) -> Option<Arc<SecretKey>> {
         self.keys.session(&self.snapshots.borrow().state)
-    }
-
-    fn seat_key(&self, seat: &SeatRef) -> Option<Arc<SecretKey>> {
-        self.keys.seat_key(&self.snapshots.borrow().state, seat)
-    }
-
-    /// Derives the salt for one of this validator's seats. Returns zero without a session key;
-    /// no commit can be signed then, so that salt is never published.
-    pub(crate) fn salt(&self, seat: &SeatRef, validator: &ValidatorId) -> Digest {
-        self.seat_key(seat)
-            .map_or(Digest::ZERO, |session| seat::salt(&session, &self.chain, seat, validator))
     }
 }

@@ -11,7 +11,6 @@ use consensus::{Machine, Signer};
 use ledger::staking::Validator;
 use ledger::{BuilderKeys, State};
 use protocol::digest::ValidatorId;
-use protocol::job::SeatRef;
 use protocol::keys::{KeyError, PublicKey, SecretKey};
 use protocol::tx::Heartbeat;
 use protocol::vrf::{VrfPublicKey, VrfSecretKey};
@@ -132,8 +131,7 @@ impl ValidatorKeys {
     }
 
     /// Like [`Self::validator`], but returns `None` unless this host has the consensus and session
-    /// keys of the next height. A copy of the host that missed a rotation must not serve committee
-    /// seats.
+    /// keys of the next height. A copy of the host that missed a rotation must not serve seats.
     pub(crate) fn serving_validator(&self, state: &State) -> Option<ValidatorId> {
         let row = self.record(state)?;
         self.secret(&row.consensus_pk)?;
@@ -201,15 +199,6 @@ impl ValidatorKeys {
         })
     }
 
-    /// Returns the session key that the validator had when the seat was assigned, which signs for
-    /// the seat even after a rotation. Falls back to the current key if the seat is unknown or this
-    /// host lacks its key. In the latter case the ledger refuses the transaction (`OtherSeatKey`).
-    pub(crate) fn seat_key(&self, state: &State, seat: &SeatRef) -> Option<Arc<SecretKey>> {
-        let seats = state.jobs.get(&seat.job).map(|job| &job.seats);
-        let holder = seats.and_then(|seats| seats.get(usize::from(seat.seat)));
-        holder.and_then(|holder| self.secret(&holder.session_pk)).or_else(|| self.session(state))
-    }
-
     /// Signs a heartbeat over the last block. `None` if the validator is not registered, a key is missing, or
     /// before the first block.
     pub(crate) fn heartbeat(&self, snapshot: &ChainSnapshot) -> Option<Heartbeat> {
@@ -233,7 +222,7 @@ mod tests {
         SecretKey::from_bytes(&[seed; 32]).unwrap()
     }
 
-    /// Goal: a copy of the host that lacks one of the current keys does not serve committee seats.
+    /// Goal: a copy of the host that lacks one of the current keys does not serve seats.
     #[test]
     fn seats_are_served_by_the_host_with_both_keys() {
         let chain_id = ChainId::of_genesis(b"");
@@ -252,6 +241,7 @@ mod tests {
             chain_name: "palisade-local-keys".to_owned(),
             time_ms: TimeMs(1),
             params: Params::local(),
+            conformance: protocol::engine::CONFORMANCE_DIGEST,
             accounts: Vec::new(),
             validators: vec![validator],
         };

@@ -2,7 +2,7 @@
 //!
 //! A transaction is verified when it enters the mempool. When a proposed block contains it, its
 //! bytes are looked up here instead of being verified again. A transaction stays until a block
-//! includes it, or until `ENTRIES_MAX` newer ones have been inserted.
+//! includes it, or until some time after it has left the mempool.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,11 +14,13 @@ use protocol::tx::{Tx, digest_of_bytes};
 
 /// Maximum number of cached transactions, a little more than the mempool can hold.
 const ENTRIES_MAX: usize = 24_000;
+/// Number of newer transactions after which one that has left the mempool is removed.
+const UNPOOLED_MAX: usize = 512;
 
 #[derive(Debug, Default)]
 struct Inner {
     cached: HashMap<TxId, Arc<Verified<Tx>>>,
-    /// Ids in order of insertion. Ids of included transactions stay until they are the oldest.
+    /// Ids in order of insertion. Ids of removed transactions stay until they are the oldest.
     order: VecDeque<TxId>,
 }
 
@@ -47,6 +49,16 @@ impl VerifiedTxs {
         let mut inner = self.lock();
         for id in ids {
             inner.cached.remove(id);
+        }
+        // A transaction that only the cache holds has left the mempool, as a replaced report does.
+        // The newest of them stay, because a proposed block may still contain them.
+        while inner.order.front().is_some_and(|oldest| {
+            let is_old = inner.order.len() > UNPOOLED_MAX;
+            inner.cached.get(oldest).is_none_or(|tx| is_old && Arc::strong_count(tx) == 1)
+        }) {
+            if let Some(oldest) = inner.order.pop_front() {
+                inner.cached.remove(&oldest);
+            }
         }
     }
 

@@ -371,6 +371,7 @@ impl Connections {
 
     /// Frees the rate limit buckets that are no longer needed.
     pub(crate) fn prune(&self) {
+        self.dialer.on_demand.prune();
         self.swarm.behaviour().gossip_filter.prune();
         self.swarm.behaviour().ip_guard.prune();
     }

@@ -47,9 +47,11 @@ use crate::requests::blob_relay::BlobRelay;
 use crate::requests::fetch::Fetch;
 use crate::requests::frame::Request;
 use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmission, Responder};
+use crate::requests::input_batches::InputBatches;
 use crate::requests::messages::{
-    BlobRequest, Hello, PeersRequest, VotesetRequest, decode_block_request, decode_height_request,
-    decode_records, decode_tip, decode_voteset_response, encode_tip,
+    BlobRequest, Hello, OutputRequest, PeersRequest, VotesetRequest, decode_block_request,
+    decode_height_request, decode_input_batch, decode_output_response, decode_records, decode_tip,
+    decode_voteset_response, encode_tip,
 };
 use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::requests::request_protocol::RequestProtocol;
@@ -79,6 +81,7 @@ pub(crate) struct EventLoop {
     outbound: OutboundRequests,
     inbound: InboundRequests,
     relay: BlobRelay,
+    input_batches: InputBatches,
     stopping: bool,
 }
 
@@ -109,6 +112,7 @@ impl EventLoop {
             outbound: OutboundRequests::new(Arc::clone(&env)),
             inbound: InboundRequests::new(Arc::clone(&env)),
             relay: BlobRelay::new(Arc::clone(&env)),
+            input_batches: InputBatches::default(),
             stopping: false,
             env,
         })
@@ -124,6 +128,7 @@ impl EventLoop {
         }
         has_more |= self.drain(|this| this.connections.poll_swarm(cx), Self::on_swarm_event);
         has_more |= self.drain(|this| this.inbound.poll_prepared(cx), Self::on_prepared_response);
+        has_more |= self.drain(|this| this.inbound.poll_awaited(cx), Self::on_awaited_response);
         self.gossip.poll_timers(&mut self.connections, cx);
         while self.ticks.poll_tick(cx) {
             self.on_tick();
@@ -133,6 +138,9 @@ impl EventLoop {
             |this, dial| this.connections.dial_peer(&dial),
         );
         has_more |= self.drain(|this| this.channels.bulk.poll_recv(cx), Self::on_bulk_command);
+        self.input_batches.send(&mut self.connections, &mut self.outbound);
+        // The swarm does not wake this task for a request that was handed to it after its poll.
+        has_more |= self.outbound.take_has_sent();
         if has_more {
             cx.waker().wake_by_ref();
         }
@@ -185,6 +193,7 @@ impl EventLoop {
             }
             UrgentCommand::SetProofs { own, sentries } => {
                 self.handshakes.set_proofs(connections, outbound, own, sentries);
+                self.update_own_limits();
             }
             UrgentCommand::ReportOffence { peer, offence } => self.penalize(peer, offence, 1),
             UrgentCommand::Ban(peer) => {
@@ -202,9 +211,31 @@ impl EventLoop {
             BulkCommand::FetchDecidedBlocks { peer, from } => (peer, Fetch::Sync { from }),
             BulkCommand::FetchSnapshotOffer { peer, from } => (peer, Fetch::Snapshot { from }),
             BulkCommand::FetchChunk { peer, request } => (peer, Fetch::Blob { request }),
+            BulkCommand::SendInputs { peer, messages } => {
+                if !messages.iter().all(|message| self.input_batches.add(peer, message)) {
+                    self.env.metrics.count_request(RequestProtocol::Input, "held_back");
+                }
+                return;
+            }
+            BulkCommand::FetchOutput { peer, request, reply } => {
+                return self.outbound.fetch_output(&mut self.connections, peer, &request, reply);
+            }
             BulkCommand::Dial(address) => return self.connections.dial(address.into()),
+            BulkCommand::Connect(peer) => {
+                if let Some(dial) = self.connections.dialer().dial_on_demand(peer) {
+                    self.connections.dial_peer(&dial);
+                }
+                return;
+            }
         };
         self.outbound.fetch(&mut self.connections, peer, fetch);
+    }
+
+    fn on_awaited_response(&mut self, (responder, response): (Responder, Option<Vec<u8>>)) {
+        match response {
+            Some(bytes) => self.inbound.respond(&mut self.connections, responder, bytes),
+            None => self.env.metrics.count_request(responder.protocol, "refused"),
+        }
     }
 
     /// Runs the tasks of every tick, and those with a longer interval that are due.
@@ -230,6 +261,7 @@ impl EventLoop {
         }
         if self.ticks.take_due(Task::Status, now) {
             self.outbound.request_status(&mut self.connections);
+            self.handshakes.update_outdated(&mut self.connections, &mut self.outbound);
         }
         if self.ticks.take_due(Task::SilenceCheck, now) {
             self.connections.redial_silent_validators();
@@ -297,6 +329,8 @@ impl EventLoop {
             BehaviourEvent::Blob(event) => (RequestProtocol::Blob, event),
             BehaviourEvent::Peers(event) => (RequestProtocol::Peers, event),
             BehaviourEvent::Snapshot(event) => (RequestProtocol::Snapshot, event),
+            BehaviourEvent::Input(event) => (RequestProtocol::Input, event),
+            BehaviourEvent::Output(event) => (RequestProtocol::Output, event),
             // Events of the other behaviours are not needed.
             _ => return,
         };
@@ -322,7 +356,12 @@ impl EventLoop {
         match event {
             gossipsub::Event::Message { propagation_source: peer, message_id, message } => {
                 let offences = gossip.on_message(connections, penalties, peer, message_id, message);
-                self.penalize_each(peer, offences);
+                let (excess, others): (Vec<_>, Vec<_>) =
+                    offences.into_iter().partition(|offence| *offence == Offence::Overflow);
+                if let Ok(count @ 1..) = u32::try_from(excess.len()) {
+                    self.on_rate_limit_exceeded(peer, "relayer", count);
+                }
+                self.penalize_each(peer, others);
             }
             gossipsub::Event::Subscribed { peer_id, topic } => {
                 if connections.on_subscribed(&peer_id, &topic) {
@@ -431,6 +470,12 @@ impl EventLoop {
                 let from = decode_height_request(bytes)?;
                 inbound.serve_snapshot(connections.peers_mut(), responder, from);
             }
+            RequestProtocol::Input => {
+                inbound.serve_inputs(connections.peers(), responder, decode_input_batch(bytes)?);
+            }
+            RequestProtocol::Output => {
+                inbound.serve_output(connections.peers(), responder, OutputRequest::decode(bytes)?);
+            }
         }
         Ok(())
     }
@@ -481,6 +526,11 @@ impl EventLoop {
             RequestKind::Fetch(fetch) => fetch.deliver(&self.env.events, peer, bytes)?,
             RequestKind::RelayedBlob { relay_id } => {
                 self.relay.on_response(connections, outbound, inbound, relay_id, peer, bytes)?;
+            }
+            RequestKind::Inputs => {}
+            RequestKind::Output { reply_id } => {
+                let chunk = decode_output_response(bytes)?;
+                outbound.end_output(reply_id, chunk.ok_or(FetchFailure::NotHeld));
             }
         }
         Ok(())
@@ -535,7 +585,9 @@ impl EventLoop {
             RequestKind::Hello
             | RequestKind::Status
             | RequestKind::Voteset
-            | RequestKind::Peers => {}
+            | RequestKind::Peers
+            | RequestKind::Inputs => {}
+            RequestKind::Output { reply_id } => outbound.end_output(reply_id, Err(failure)),
             RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, failure),
             RequestKind::RelayedBlob { relay_id } => {
                 self.relay.on_failure(connections, outbound, inbound, relay_id, failure);
@@ -558,6 +610,7 @@ impl EventLoop {
         if let Some(proof) = sentry_proof {
             let Self { handshakes, connections, outbound, .. } = self;
             handshakes.accept_sentry_proof(connections, outbound, peer, proof);
+            self.update_own_limits();
         }
     }
 
@@ -574,6 +627,13 @@ impl EventLoop {
     fn recheck_proofs(&mut self) {
         self.validators.recheck_proofs(&mut self.connections);
         self.update_validator_peers();
+        self.update_own_limits();
+        self.refresh_view();
+    }
+
+    fn update_own_limits(&mut self) {
+        let own = self.handshakes.own_validator();
+        self.outbound.is_validator = own.is_some_and(|own| self.validators.is_admitted(&own));
     }
 
     fn update_validator_peers(&mut self) {

@@ -34,7 +34,9 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 use libp2p::gossipsub::{Message, MessageAcceptance, MessageId};
-use protocol::envelope::{EnvelopeHeader, EnvelopeKind};
+use protocol::envelope::{Envelope, EnvelopeHeader, EnvelopeKind};
+use protocol::signed::Signed;
+use protocol::tx::Tx;
 use protocol::units::Height;
 use protocol::vote::BodyPlace;
 use tokio::sync::mpsc;
@@ -54,11 +56,12 @@ use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::interface::event::{ConsensusEvent, EvidenceEvent, TxEvent};
 use crate::interface::event_queues::SendResult;
-use crate::interface::node_interface::Admission;
+use crate::interface::node_interface::{Admission, TxPrecheck};
 use crate::metrics::INBOUND;
 use crate::penalties::Penalties;
 use crate::penalties::peer_score::Offence;
 use crate::rate_limits::per_signer::SignerBuckets;
+use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::requests::outbound::OutboundRequests;
 
 /// Minimal time between two [`ConsensusEvent::PeerAhead`] events about one peer.
@@ -93,6 +96,7 @@ pub(crate) struct Gossip {
     history: MessageHistory,
     /// Rate limits for each signer, by [`Topic::index`].
     signer_limits: [SignerBuckets; 4],
+    unpayable_limits: TokenBuckets<PeerId>,
     publisher: Publisher,
     forwarder: Forwarder,
     missing_votes: MissingVotes,
@@ -109,6 +113,7 @@ impl Gossip {
             history: MessageHistory::default(),
             signer_limits: Topic::ALL
                 .map(|topic| SignerBuckets::new(limits.topic(topic).signer_messages, clock)),
+            unpayable_limits: TokenBuckets::new(limits.unpayable_txs, clock),
             publisher: Publisher::new(Arc::clone(&env)),
             forwarder: Forwarder::default(),
             missing_votes: MissingVotes::new(Arc::clone(&env)),
@@ -155,6 +160,7 @@ impl Gossip {
     /// Frees the rate limit buckets that are no longer needed.
     pub(crate) fn prune(&mut self, now: Duration) {
         self.signer_limits.iter_mut().for_each(|buckets| buckets.prune(now));
+        self.unpayable_limits.prune();
     }
 
     /// Counts messages that the [`filter`] has dropped.
@@ -284,7 +290,10 @@ impl Gossip {
         if topic_of(header.kind) != topic {
             return Err(malformed());
         }
-        let admission = self.env.node.admission.admit(&header);
+        let admission = match self.env.node.admission.admit(&header) {
+            admission if topic == Topic::Tx => self.precheck_tx(&peer, &bytes, admission)?,
+            admission => admission,
+        };
         match admission {
             Admission::Admit | Admission::Late => {}
             Admission::UnknownSigner => return Err(malformed()),
@@ -327,6 +336,28 @@ impl Gossip {
             self.missing_votes.mark_round_incomplete(&job.header);
             PartResult::without_offence("overflow")
         })
+    }
+
+    /// Restricts the `admission` of a wallet's transaction by the state of its account. Anybody can
+    /// sign transactions, so only those that can pay a fee get the high limits of [`Topic::Tx`].
+    fn precheck_tx(
+        &self,
+        peer: &PeerId,
+        bytes: &[u8],
+        admission: Admission,
+    ) -> Result<Admission, PartResult> {
+        let tx = Envelope::parse(bytes).ok().and_then(|envelope| envelope.to_tx_bytes().ok());
+        let tx = tx.and_then(|bytes| Signed::<Tx>::from_bytes(&bytes).ok());
+        let tx = tx.ok_or(PartResult::rejected(Offence::Malformed))?;
+        match self.env.node.admission.precheck_tx(&tx.message) {
+            TxPrecheck::Payable => Ok(admission),
+            TxPrecheck::Ignore => Ok(Admission::Ignore),
+            TxPrecheck::Unpayable if self.unpayable_limits.take(peer, 1) != Taken::Yes => {
+                Err(PartResult { outcome: "overflow", offence: Some(Offence::Overflow) })
+            }
+            TxPrecheck::Unpayable if admission == Admission::Admit => Ok(Admission::Late),
+            TxPrecheck::Unpayable => Ok(admission),
+        }
     }
 
     /// Counts a message above the limit of its signer. The peer that forwarded it is not penalized.

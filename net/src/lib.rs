@@ -59,17 +59,21 @@ pub use identity::node_key::{NodeKey, NodeKeyError};
 pub use identity::peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof, PeerProofError};
 pub use identity::role::Role;
 pub use interface::event::{
-    ChunkEvent, ConsensusEvent, EventQueues, EvidenceEvent, FetchFailure, SnapshotEvent, TxEvent,
+    ChunkEvent, ConsensusEvent, EventQueues, EvidenceEvent, FetchFailure, InputEvent, OutputEvent,
+    SnapshotEvent, TxEvent,
 };
 pub use interface::handle::{CommandError, NetHandle, NetworkView};
 pub use interface::node_interface::{
-    Admission, AdmissionPolicy, BlobAccess, Blobs, Chain, NodeInterface, PeerStore,
+    Admission, AdmissionPolicy, BlobAccess, Blobs, Chain, NodeInterface, PeerStore, TxPrecheck,
 };
 pub use interface::peer_store::JsonPeerStore;
 pub use metrics::Metrics;
 pub use penalties::bans::{Ban, banned_addresses};
 pub use penalties::peer_score::Offence;
 pub use rate_limits::{Rate, RateLimits, RequestLimits, TopicLimits};
-pub use requests::messages::{BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, SYNC_BLOCKS_MAX, Tip};
+pub use requests::messages::{
+    BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, InputMessage, InputPush, InputWant, OutputChunk,
+    OutputRequest, SYNC_BLOCKS_MAX, Tip,
+};
 pub use requests::request_protocol::RequestProtocol;
 pub use start::{StartError, start};

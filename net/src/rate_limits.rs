@@ -11,8 +11,6 @@ pub(crate) mod token_bucket;
 
 use std::time::Duration;
 
-use protocol::limits::{SUBMITTER_TXS_BURST, SUBMITTER_TXS_PER_SECOND};
-
 use crate::gossip::topic::Topic;
 use crate::requests::request_protocol::RequestProtocol;
 
@@ -104,7 +102,12 @@ pub struct RateLimits {
     pub evidence: TopicLimits,
     /// Limits of transactions signed with a validator's session key.
     pub validator_tx: TopicLimits,
+    /// Limits of transactions signed by wallets. One account may fill every block if it pays.
     pub tx: TopicLimits,
+    /// Transactions from one peer whose accounts cannot pay their fees. Honest nodes do not forward
+    /// them. The burst covers a new account that uses all its nonces before this node has the block
+    /// that funded it.
+    pub unpayable_txs: Rate,
     pub hello: RequestLimits,
     pub status: RequestLimits,
     pub voteset: RequestLimits,
@@ -113,6 +116,12 @@ pub struct RateLimits {
     pub blob: RequestLimits,
     pub peers: RequestLimits,
     pub snapshot: RequestLimits,
+    /// Each message of a batch, and each 16 KiB of it, counts as a request.
+    pub input: RequestLimits,
+    pub output: RequestLimits,
+    /// A peer that belongs to a validator may send this many times the requests of `blob`, `input`
+    /// and `output`.
+    pub validator_factor: u32,
     /// Maximum number of signature checks a second, for all topics together.
     pub verify_checks_per_second: u32,
 }
@@ -133,15 +142,16 @@ impl Default for RateLimits {
                 signer_messages: Rate::per_second(1, 5),
             },
             validator_tx: TopicLimits {
-                peer_messages: Rate::per_second(50, 200),
-                peer_bytes: Rate::per_second(512 * KIB, 512 * KIB),
-                signer_messages: Rate::per_second(SUBMITTER_TXS_PER_SECOND, SUBMITTER_TXS_BURST),
+                peer_messages: Rate::per_second(1_000, 2_000),
+                peer_bytes: Rate::per_second(4 * MIB, 8 * MIB),
+                signer_messages: Rate::per_second(20, 30),
             },
             tx: TopicLimits {
-                peer_messages: Rate::per_second(100, 300),
-                peer_bytes: Rate::per_second(512 * KIB, 2 * MIB),
-                signer_messages: Rate::per_second(5, 20),
+                peer_messages: Rate::per_second(2_500, 5_000),
+                peer_bytes: Rate::per_second(3 * MIB, 6 * MIB),
+                signer_messages: Rate::per_second(2_500, 5_000),
             },
+            unpayable_txs: Rate::per_second(100, 1_100),
             hello: RequestLimits {
                 requests: Rate { count: 1, per: Duration::from_secs(10), burst: 2 },
                 response_bytes: Rate::per_second(KIB, 4 * KIB),
@@ -174,7 +184,16 @@ impl Default for RateLimits {
                 requests: Rate::per_second(1, 4),
                 response_bytes: Rate::per_second(4 * MIB, 8 * MIB),
             },
-            verify_checks_per_second: 4_000,
+            input: RequestLimits {
+                requests: Rate::per_second(256, 512),
+                response_bytes: Rate::per_second(KIB, KIB),
+            },
+            output: RequestLimits {
+                requests: Rate::per_second(128, 256),
+                response_bytes: Rate::per_second(32 * MIB, 64 * MIB),
+            },
+            validator_factor: 16,
+            verify_checks_per_second: 8_000,
         }
     }
 }
@@ -216,17 +235,28 @@ impl RateLimits {
             RequestProtocol::Blob => &self.blob,
             RequestProtocol::Peers => &self.peers,
             RequestProtocol::Snapshot => &self.snapshot,
+            RequestProtocol::Input => &self.input,
+            RequestProtocol::Output => &self.output,
         }
     }
 
-    /// Signature checks a second for one topic: 70 % of all for consensus, 10 % for each other topic.
+    /// The limit on the requests of a peer that belongs to a validator.
+    #[must_use]
+    pub const fn validator_requests(&self, protocol: RequestProtocol) -> Rate {
+        let factor = if protocol.carries_job_files() { self.validator_factor } else { 1 };
+        self.protocol(protocol).requests.times(factor)
+    }
+
+    /// Signature checks a second for one topic. Consensus messages are checked first.
     #[must_use]
     pub const fn verify_share(&self, topic: Topic) -> u32 {
-        let tenths = match topic {
+        let twentieths = match topic {
             Topic::Consensus => 7,
-            Topic::Evidence | Topic::ValidatorTx | Topic::Tx => 1,
+            Topic::Evidence => 1,
+            Topic::ValidatorTx => 4,
+            Topic::Tx => 8,
         };
-        let share = self.verify_checks_per_second / 10 * tenths;
+        let share = self.verify_checks_per_second / 20 * twentieths;
         if share == 0 { 1 } else { share }
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod blob_relay;
 pub(crate) mod fetch;
 pub(crate) mod frame;
 pub(crate) mod inbound;
+pub(crate) mod input_batches;
 pub(crate) mod messages;
 pub(crate) mod outbound;
 pub(crate) mod request_protocol;

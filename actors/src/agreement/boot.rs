@@ -17,7 +17,6 @@ use consensus::Record;
 use ledger::State;
 use protocol::block::Block;
 use protocol::codec::decode_canonical;
-use protocol::events::Events;
 use protocol::genesis::Genesis;
 use protocol::roster::Roster;
 use protocol::snapshot::Leaf;
@@ -220,9 +219,7 @@ fn recent_events(storage: &StorageHandle, tip: Height) -> Vec<HeightEvents> {
     let mut capacity = EVENTS_MAX;
     let first = tip.minus(EVENT_HEIGHTS.saturating_sub(1)).0.max(1);
     for height in (first..=tip.0).rev().map(Height) {
-        let bytes = request_state(|reply| storage.events(height, reply)).ok().flatten();
-        let events = bytes.and_then(|bytes| decode_canonical::<Events>(&bytes).ok());
-        let Some(Events(events)) = events else {
+        let Ok(Some(events)) = storage.index().events(height) else {
             continue;
         };
         let Some(left) = capacity.checked_sub(events.len()) else {

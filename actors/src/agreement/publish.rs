@@ -12,7 +12,9 @@ use tokio::sync::watch;
 
 use crate::agreement::block_executor::ExecutedBlock;
 use crate::byzantine::{ByzantineSwitch, CommitEvent};
-use crate::catalogue::{DomainEvents, EscrowMessage, EvidenceMessage, JobsMessage, StakingMessage};
+use crate::catalogue::{
+    BlobFetchMessage, DomainEvents, EscrowMessage, EvidenceMessage, JobsMessage, StakingMessage,
+};
 use crate::evidence::pairs;
 use crate::feed::{EventFeed, HeightEvents};
 use crate::mailbox::Outbox;
@@ -25,6 +27,7 @@ pub(crate) struct Publisher {
     pub(crate) staking: Outbox<StakingMessage>,
     pub(crate) escrow: Outbox<EscrowMessage>,
     pub(crate) jobs: Outbox<JobsMessage>,
+    pub(crate) blob_fetch: Outbox<BlobFetchMessage>,
     pub(crate) evidence: Outbox<EvidenceMessage>,
 }
 
@@ -49,15 +52,20 @@ impl Publisher {
     /// because the actors measure deadlines in heights. The execution actor gets no events; it
     /// takes its orders from the jobs actor.
     pub(crate) fn send_events(&self, snapshot: &Arc<ChainSnapshot>, events: &[Event]) {
-        let events_of = |domain: Domain| DomainEvents {
+        let events_of = |domains: &[Domain]| DomainEvents {
             height: snapshot.height,
-            events: events.iter().filter(|event| event.domain() == domain).cloned().collect(),
+            events: events
+                .iter()
+                .filter(|event| domains.contains(&event.domain()))
+                .cloned()
+                .collect(),
             snapshot: snapshot.clone(),
         };
-        self.staking.tell(StakingMessage::Committed(events_of(Domain::Staking)));
-        self.escrow.tell(EscrowMessage::Committed(events_of(Domain::Escrow)));
-        self.jobs.tell(JobsMessage::Committed(events_of(Domain::Jobs)));
-        self.evidence.tell(EvidenceMessage::Committed(events_of(Domain::Evidence)));
+        self.staking.tell(StakingMessage::Committed(events_of(&[Domain::Staking])));
+        self.escrow.tell(EscrowMessage::Committed(events_of(&[Domain::Escrow])));
+        self.blob_fetch.tell(BlobFetchMessage::Committed(events_of(&[Domain::Jobs])));
+        self.jobs.tell(JobsMessage::Committed(events_of(&[Domain::Jobs, Domain::Execution])));
+        self.evidence.tell(EvidenceMessage::Committed(events_of(&[Domain::Evidence])));
     }
 
     /// Sends an equivocation to the evidence actor, as two signed envelopes.

@@ -1,28 +1,73 @@
-//! The blob fetch actor, which downloads models, inputs and outputs (artifacts) from peers.
+//! The blob fetch actor, which gets the models and inputs (artifacts) of this validator's seats.
 //!
-//! Owns: the active transfers. Consumes: requests of the jobs actor, chunks from peers, replies
-//! from storage. Emits: requests to peers and to storage, `Fetched` to the jobs actor.
+//! Owns: the active transfers. Consumes: requests of the jobs actor, committed blocks, chunks and
+//! small inputs from peers, replies from storage. Emits: requests and small inputs to peers,
+//! requests to storage, `Fetched` to the jobs actor.
 
-use std::time::Instant;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use net::ChunkEvent;
+use net::{ChunkEvent, InputEvent};
+use protocol::digest::ValidatorId;
+use protocol::events::Event;
+use protocol::limits::SMALL_INPUT_BYTES_MAX;
+use tokio::sync::watch;
 
-use crate::blob_fetch::effects::BlobFetchEffects;
-use crate::blob_fetch::workflow::{Fetcher, Intent};
-use crate::catalogue::BlobFetchMessage;
-use crate::clock::monotonic;
+use super::effects::BlobFetchEffects;
+use super::exchange::Exchange;
+use super::job_files::JobFiles;
+use super::workflow::{Fetcher, Intent, Moment};
+use super::{Artifact, Inputs};
+use crate::catalogue::{BlobFetchMessage, DomainEvents};
+use crate::clock::{monotonic, wall};
 use crate::mailbox::Receive;
+use crate::snapshot::ChainSnapshot;
+use crate::validator_keys::ValidatorKeys;
 
 #[derive(Debug)]
 pub(crate) struct BlobFetchActor {
     workflow: Fetcher,
+    exchange: Exchange,
+    files: JobFiles,
+    inputs: Inputs,
     effects: BlobFetchEffects,
+    snapshots: watch::Receiver<Arc<ChainSnapshot>>,
+    keys: ValidatorKeys,
+    /// This node's validator, as of the last block that this actor has handled.
+    own: Option<ValidatorId>,
+    /// Whether [`BlobFetchMessage::AskForInputs`] is in the mailbox.
+    is_about_to_ask: bool,
+    /// Fetches that this host's storage has failed. They start again after the next block.
+    interrupted: BTreeSet<Artifact>,
     started: Instant,
 }
 
 impl BlobFetchActor {
-    pub(crate) fn new(effects: BlobFetchEffects) -> Self {
-        Self { workflow: Fetcher::default(), effects, started: monotonic() }
+    pub(crate) fn new(
+        effects: BlobFetchEffects,
+        exchange: Exchange,
+        inputs: Inputs,
+        snapshots: watch::Receiver<Arc<ChainSnapshot>>,
+        keys: ValidatorKeys,
+    ) -> Self {
+        let snapshot = snapshots.borrow().clone();
+        let params = snapshot.state.params();
+        let blocks = params.file_wait_blocks;
+        let time = Duration::from_millis(params.block_interval_ms.0.saturating_mul(blocks));
+        Self {
+            workflow: Fetcher::new(Moment { time, blocks }),
+            exchange,
+            files: JobFiles::new(&snapshot.state),
+            inputs,
+            effects,
+            snapshots,
+            own: keys.serving_validator(&snapshot.state),
+            keys,
+            is_about_to_ask: false,
+            interrupted: BTreeSet::new(),
+            started: monotonic(),
+        }
     }
 
     /// Handles a peer's response to a chunk request, or the failure of the request.
@@ -30,16 +75,117 @@ impl BlobFetchActor {
         self.step(|fetcher| fetcher.received(event.peer, event.request, event.outcome));
     }
 
+    /// Handles pushed inputs, and requests for them.
+    pub(crate) fn inputs_received(&mut self, event: InputEvent) {
+        self.exchange.received(&self.snapshot().state, self.own, event.peer, event.messages);
+        self.report_arrived();
+    }
+
+    fn snapshot(&self) -> Arc<ChainSnapshot> {
+        self.snapshots.borrow().clone()
+    }
+
+    fn now(&self) -> Duration {
+        monotonic().saturating_duration_since(self.started)
+    }
+
+    fn fetch(&mut self, artifact: Artifact) {
+        if let Artifact::Input { job, root } = artifact {
+            if self.inputs.holds(&job) {
+                return self.effects.report(artifact, true);
+            }
+            let snapshot = self.snapshot();
+            let request = snapshot.state.requests.get(&job);
+            if request.is_some_and(|job| job.spec.input.file_bytes < SMALL_INPUT_BYTES_MAX as u64) {
+                self.exchange.want(job, root);
+                // The other seats of this block are in the mailbox already, so one batch has them all.
+                if !std::mem::replace(&mut self.is_about_to_ask, true) {
+                    self.effects.own.tell(BlobFetchMessage::AskForInputs);
+                }
+                return;
+            }
+        }
+        self.step_with_peers(|fetcher| fetcher.fetch(artifact));
+    }
+
+    fn forget(&mut self, artifact: Artifact) {
+        self.workflow.forget(&artifact);
+        self.exchange.forget(&artifact);
+        self.effects.forget(artifact);
+        self.interrupted.remove(&artifact);
+    }
+
+    fn report_arrived(&mut self) {
+        for artifact in self.exchange.take_arrived() {
+            self.forget(artifact);
+            self.effects.report(artifact, true);
+        }
+    }
+
+    /// Asks for small inputs. Those that do not come may have been uploaded, and be on a disk.
+    fn ask_for_inputs(&mut self) {
+        self.report_arrived();
+        let (snapshot, now) = (self.snapshot(), self.now());
+        let late = self.own.map(|own| self.exchange.ask(&snapshot.state, own, now));
+        self.step_with_peers(|fetcher| {
+            late.into_iter().flatten().flat_map(|artifact| fetcher.fetch(artifact)).collect()
+        });
+    }
+
+    fn committed(&mut self, committed: &DomainEvents) {
+        let state = &committed.snapshot.state;
+        self.own = self.keys.serving_validator(state);
+        self.files.committed(state, &committed.events, self.own, &self.inputs);
+        self.files.tell_storage(wall(), |retention| self.effects.retain(retention));
+        self.effects.audit.record_due_deletions();
+        self.inputs.retain(state, self.own);
+        self.exchange.committed(state);
+        let mut new_models = BTreeSet::new();
+        for event in &committed.events {
+            match event {
+                Event::Queued { job, .. } if self.own.is_some() => {
+                    new_models.extend(self.files.model_of(job));
+                }
+                // A seat can ask only its peers, and this node may be the only one with the files.
+                Event::Called { job, validators }
+                    if self.files.was_submitted_here(job)
+                        || self.inputs.held().is_from_client(job) =>
+                {
+                    for validator in validators.iter().filter(|id| Some(**id) != self.own) {
+                        self.effects.routes.reach(state, validator, job);
+                    }
+                }
+                _ => {}
+            }
+        }
+        new_models.retain(|root| !self.effects.public.contains(root));
+        if self.workflow.is_prefetching() {
+            self.workflow.keep_prefetches_of(&self.files.models());
+        }
+        let interrupted = std::mem::take(&mut self.interrupted);
+        if !new_models.is_empty() || !interrupted.is_empty() {
+            self.step_with_peers(|fetcher| {
+                let mut intents: Vec<_> =
+                    interrupted.into_iter().flat_map(|artifact| fetcher.fetch(artifact)).collect();
+                intents.extend(new_models.into_iter().flat_map(|root| fetcher.prefetch(root)));
+                intents
+            });
+        }
+    }
+
     /// Runs one step of the workflow at the current time, and performs the resulting intents.
     fn step(&mut self, step: impl FnOnce(&mut Fetcher) -> Vec<Intent>) {
-        let now = monotonic().saturating_duration_since(self.started);
-        self.workflow.set_time(now);
+        let blocks = self.snapshots.borrow().height.0;
+        self.workflow.set_time(Moment { time: self.now(), blocks });
         for intent in step(&mut self.workflow) {
+            if let Intent::Finished(artifact, _) = &intent {
+                self.exchange.forget(artifact);
+            }
             if let Err((peer, request)) = self.effects.perform(intent) {
                 self.workflow.request_not_sent(peer, request);
             }
         }
-        self.effects.set_timer(self.workflow.is_requesting());
+        self.effects.set_timer(self.workflow.is_requesting() || self.exchange.is_waiting());
     }
 
     /// As [`Self::step`], after updating the list of connected peers.
@@ -55,15 +201,15 @@ impl Receive for BlobFetchActor {
 
     fn receive(&mut self, message: BlobFetchMessage) {
         match message {
-            BlobFetchMessage::FetchBlob(artifact) => {
-                self.step_with_peers(|fetcher| fetcher.fetch(artifact));
+            BlobFetchMessage::Committed(committed) => self.committed(&committed),
+            BlobFetchMessage::JobSubmitted { job, roots, valid_until } => {
+                self.files.submitted(job, roots, valid_until);
             }
-            BlobFetchMessage::FetchAhead(artifact) => {
-                self.step_with_peers(|fetcher| fetcher.prefetch(artifact));
-            }
-            BlobFetchMessage::LeaveBlob(artifact) => {
-                self.workflow.forget(&artifact);
-                self.effects.forget(artifact);
+            BlobFetchMessage::FetchBlob(artifact) => self.fetch(artifact),
+            BlobFetchMessage::LeaveBlob(artifact) => self.forget(artifact),
+            BlobFetchMessage::AskForInputs => {
+                self.is_about_to_ask = false;
+                self.ask_for_inputs();
             }
             BlobFetchMessage::ManifestRead { artifact, bytes } => {
                 self.step(|fetcher| fetcher.manifest_read(artifact, bytes));
@@ -77,9 +223,16 @@ impl Receive for BlobFetchActor {
             BlobFetchMessage::Assembled { artifact, whole } => {
                 self.step(|fetcher| fetcher.assembled(artifact, whole));
             }
+            BlobFetchMessage::StorageFailed(artifact) => {
+                if self.workflow.is_needed(&artifact) {
+                    self.interrupted.insert(artifact);
+                }
+                self.workflow.forget(&artifact);
+            }
             BlobFetchMessage::RetryBlobs => {
                 let mut intents = self.effects.take_deferred();
-                self.step_with_peers(|fetcher| {
+                self.ask_for_inputs();
+                self.step(|fetcher| {
                     intents.extend(fetcher.tick());
                     intents
                 });

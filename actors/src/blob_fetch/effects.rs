@@ -4,20 +4,21 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use net::{BlobRequest, NetHandle, Offence, PeerId, Role};
+use net::{BlobRequest, Offence, PeerId, Role};
 use protocol::digest::Digest;
-use protocol::limits::OUTPUT_BYTES_MAX;
-use protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX};
-use storage::blobs::BlobError;
+use protocol::manifest::FileDigest;
+use storage::blobs::{BlobError, Retention};
 use storage::handle::StorageHandle;
 use storage::request::Reply;
 
+use crate::audit::AuditTrail;
+use crate::blob_fetch::Artifact;
 use crate::blob_fetch::workflow::Intent;
 use crate::catalogue::{BlobFetchMessage, JobsMessage};
 use crate::clock::{TimerKey, Timers};
-use crate::jobs::workflow::Artifact;
 use crate::mailbox::Outbox;
 use crate::network::PublicBlobs;
+use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
 
 /// Interval at which pending transfers are checked for late responses.
@@ -25,7 +26,8 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct BlobFetchEffects {
-    pub(crate) net: NetHandle,
+    pub(crate) routes: Routes,
+    pub(crate) audit: AuditTrail,
     pub(crate) network: NetworkSender,
     pub(crate) storage: StorageHandle,
     pub(crate) own: Outbox<BlobFetchMessage>,
@@ -44,8 +46,8 @@ pub(crate) struct BlobFetchEffects {
 impl BlobFetchEffects {
     /// Peers to request blobs from: validators and their sentries, then full nodes, then the rest.
     pub(crate) fn peers(&self) -> Vec<PeerId> {
-        let view = self.net.view();
-        let mut rows: Vec<_> = view.peers.iter().collect();
+        let view = self.routes.net.view();
+        let mut rows: Vec<_> = view.peers.iter().filter(|row| row.role != Role::Seed).collect();
         rows.sort_by_cached_key(|row| {
             let hash = self.peer_order.hash_one(row.peer);
             (row.validator.is_none(), row.role != Role::Full, hash)
@@ -55,7 +57,7 @@ impl BlobFetchEffects {
 
     /// Connected peers that are proven sentries of any validator, not only of this one.
     pub(crate) fn sentries(&self) -> BTreeSet<PeerId> {
-        let view = self.net.view();
+        let view = self.routes.net.view();
         view.peers.iter().filter(|row| row.role == Role::Sentry).map(|row| row.peer).collect()
     }
 
@@ -85,7 +87,7 @@ impl BlobFetchEffects {
     pub(crate) fn perform(&mut self, intent: Intent) -> Result<(), (PeerId, BlobRequest)> {
         match intent {
             Intent::Request(peer, request) => {
-                return self.net.fetch_chunk(peer, request).map_err(|_| (peer, request));
+                return self.routes.net.fetch_chunk(peer, request).map_err(|_| (peer, request));
             }
             Intent::ReadManifest(artifact) => self.read_manifest(artifact),
             Intent::ListMissing(artifact, file) => self.list_missing(artifact, file),
@@ -99,75 +101,86 @@ impl BlobFetchEffects {
                 if held && let Artifact::Model(root) = artifact {
                     self.public.add_model(&self.storage, root);
                 }
-                self.jobs.tell(JobsMessage::Fetched { artifact, held });
+                self.report(artifact, held);
             }
         }
         Ok(())
     }
 
-    /// Reads the stored manifest. An output has no manifest, so its whole blob is read instead.
-    fn read_manifest(&mut self, artifact: Artifact) {
-        let own = self.own.clone();
-        let reply = Box::new(move |outcome: Result<Vec<u8>, _>| {
-            let bytes = outcome.ok();
-            own.tell(BlobFetchMessage::ManifestRead { artifact, bytes });
+    /// Tells the jobs actor that an artifact is here, or that its job is to blame for its absence.
+    pub(crate) fn report(&self, artifact: Artifact, held: bool) {
+        self.jobs.tell(JobsMessage::Fetched { artifact, held });
+    }
+
+    /// Tells storage what to keep, and audits what it deletes. Returns false if storage is busy.
+    pub(crate) fn retain(&self, retention: Retention) -> bool {
+        let audit = self.audit.clone();
+        let reply = Box::new(move |deleted: Result<Vec<String>, _>| {
+            audit.inputs_deleted(deleted.unwrap_or_default());
         });
-        let limit = match artifact {
-            Artifact::Output { .. } => OUTPUT_BYTES_MAX,
-            Artifact::Model(_) | Artifact::Input(_) => MANIFEST_BYTES_MAX as u64,
-        };
-        let storage = &self.storage;
-        let queued = storage.get_blob_within(artifact.root(), limit, reply);
-        if queued.is_err() {
+        self.storage.retain_blobs(retention, reply).is_ok()
+    }
+
+    /// A reply that becomes a message. It is given `None` if storage refuses the data. A failure of
+    /// this host is not the job's fault, so it is reported differently.
+    fn reply<T>(
+        &self,
+        artifact: Artifact,
+        message: impl FnOnce(Option<T>) -> BlobFetchMessage + Send + 'static,
+    ) -> Reply<T, BlobError> {
+        let own = self.own.clone();
+        Box::new(move |outcome| match outcome {
+            Err(
+                error @ (BlobError::Io { .. }
+                | BlobError::QuotaFull { .. }
+                | BlobError::Corrupt { .. }),
+            ) => {
+                tracing::warn!(%error, "fetch_not_stored");
+                own.tell(BlobFetchMessage::StorageFailed(artifact));
+            }
+            outcome => own.tell(message(outcome.ok())),
+        })
+    }
+
+    fn read_manifest(&mut self, artifact: Artifact) {
+        let reply =
+            self.reply(artifact, move |bytes| BlobFetchMessage::ManifestRead { artifact, bytes });
+        if self.storage.get_manifest(artifact.root(), reply).is_err() {
             self.deferred.push(Intent::ReadManifest(artifact));
         }
     }
 
     fn list_missing(&mut self, artifact: Artifact, file: FileDigest) {
-        let own = self.own.clone();
-        let reply = Box::new(move |outcome: Result<Vec<Digest>, _>| {
-            let missing = outcome.ok();
-            own.tell(BlobFetchMessage::MissingListed { artifact, missing });
-        });
-        if self.storage.missing_chunks(file.clone(), reply).is_err() {
+        let message = move |missing| BlobFetchMessage::MissingListed { artifact, missing };
+        if self.storage.missing_chunks(file.clone(), self.reply(artifact, message)).is_err() {
             self.deferred.push(Intent::ListMissing(artifact, file));
         }
     }
 
     fn put(&mut self, artifact: Artifact, key: Digest, bytes: Vec<u8>) {
-        let (storage, copy) = (&self.storage, bytes.clone());
-        let queued = match artifact {
-            Artifact::Output { .. } => storage.put_blob(key, copy, self.stored_reply(artifact)),
-            Artifact::Model(_) | Artifact::Input(_) => {
-                storage.put_chunk(key, copy, self.stored_reply(artifact))
-            }
-        };
-        if queued.is_err() {
+        if self.storage.put_chunk(key, bytes.clone(), self.stored_reply(artifact)).is_err() {
             self.deferred.push(Intent::Store(artifact, key, bytes));
         }
     }
 
     fn put_manifest(&mut self, artifact: Artifact, bytes: Vec<u8>) {
         let (root, reply) = (artifact.root(), self.stored_reply(artifact));
-        let storage = &self.storage;
-        if storage.put_manifest(root, bytes.clone(), reply).is_err() {
+        if self.storage.put_manifest(root, bytes.clone(), reply).is_err() {
             self.deferred.push(Intent::PutManifest(artifact, bytes));
         }
     }
 
     fn stored_reply(&self, artifact: Artifact) -> Reply<(), BlobError> {
-        let own = self.own.clone();
-        Box::new(move |outcome| {
-            let stored = outcome.is_ok();
-            own.tell(BlobFetchMessage::ChunkStored { artifact, stored });
+        self.reply(artifact, move |stored| BlobFetchMessage::ChunkStored {
+            artifact,
+            stored: stored.is_some(),
         })
     }
 
     fn assemble(&mut self, artifact: Artifact, file: FileDigest) {
-        let own = self.own.clone();
-        let reply = Box::new(move |outcome: Result<Vec<Digest>, _>| {
-            let whole = outcome.is_ok_and(|missing| missing.is_empty());
-            own.tell(BlobFetchMessage::Assembled { artifact, whole });
+        let reply = self.reply(artifact, move |missing: Option<Vec<Digest>>| {
+            let whole = missing.is_some_and(|missing| missing.is_empty());
+            BlobFetchMessage::Assembled { artifact, whole }
         });
         if self.storage.assemble(file.clone(), reply).is_err() {
             self.deferred.push(Intent::Assemble(artifact, file));

@@ -1,24 +1,19 @@
-//! Downloads models, inputs and outputs in pieces from several peers. Pure.
+//! Downloads models and inputs in pieces from several peers. Pure.
 //!
 //! ```text
-//!  Models and inputs, each with a manifest:
 //!  ReadManifest --stored--------------------> ListMissing --> request chunks --> Assemble --> PutManifest
 //!      |                                          ^                                         (if it was new)
 //!      `--not stored--> request the manifest -----`
-//!
-//!  Outputs, which have no manifest:
-//!  ReadManifest --not stored--> request all chunks from one peer --> Store
 //! ```
-//! An artifact is a model, an input or an output. A piece is the unit of one request: a manifest or
-//! a chunk of a file. [`Fetcher`] takes events and returns [`Intent`]s, which the actor performs.
+//! A piece is the unit of one request: a manifest or a chunk of a file. [`Fetcher`] takes events and
+//! returns [`Intent`]s, which the actor performs.
 //!
 //! Every piece is verified before it is stored ([`responses`]). Peers serve a file completely or not at
 //! all, so after one failed piece a peer gets no requests for the others. If a response is late
 //! ([`pending_requests`]), the piece is requested from other peers, too, and the late peer is ranked lower
 //! ([`peer_ranking`]). After all peers have failed, there is a pause before the next round
-//! ([`peer_backoff`]). The fetch fails after 4 rounds without success in which every peer responded, or if
-//! a round fails 60 seconds or more after the first failed one. While no peer is connected, no
-//! round ends and the fetch waits.
+//! ([`peer_backoff`]). The fetch fails when no piece has arrived for the chain's `file_wait_blocks`,
+//! whatever the peers do. While no peer is connected, it waits.
 #![cfg_attr(
     not(test),
     deny(
@@ -33,7 +28,6 @@
 )]
 
 mod manifests;
-mod outputs;
 mod peer_backoff;
 mod peer_ranking;
 mod pending_requests;
@@ -45,29 +39,45 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use net::{BlobRequest, PeerId};
 use protocol::digest::Digest;
-use protocol::limits::OUTPUT_BYTES_MAX;
 use protocol::manifest::{CHUNK_BYTES, FileDigest};
 
 use self::manifests::file_in_manifest;
 use self::peer_backoff::{Failure, PeerBackoff};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
-use crate::jobs::workflow::Artifact;
+use crate::blob_fetch::Artifact;
 
 /// [`CHUNK_BYTES`] as `u64`, the type of offsets.
 const CHUNK_LEN: u64 = 256 << 10;
 const _: () = assert!(CHUNK_BYTES == 256 << 10);
+/// Maximum number of models that are prefetched at once. Together they take at most 2 GiB.
+const PREFETCHES_MAX: usize = 4;
+
+/// A point or a span of time, by the host's clock and by the chain's height. A wait ends only by both,
+/// because a host can stall, and blocks come faster while a node catches up.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Moment {
+    pub(crate) time: Duration,
+    pub(crate) blocks: u64,
+}
+
+impl Moment {
+    fn is_after(self, start: Self, span: Self) -> bool {
+        self.time.saturating_sub(start.time) >= span.time
+            && self.blocks.saturating_sub(start.blocks) >= span.blocks
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Intent {
-    /// Read the manifest, or the whole output, from storage; the result goes to
+    /// Read the manifest from storage; the result goes to
     /// [`Fetcher::manifest_read`].
     ReadManifest(Artifact),
     /// List the missing chunks of a file; the result goes to [`Fetcher::missing_listed`].
     ListMissing(Artifact, FileDigest),
     /// Send a request to a peer; the response goes to [`Fetcher::received`].
     Request(PeerId, BlobRequest),
-    /// Store a chunk or an output under its hash; the result goes to [`Fetcher::piece_stored`].
+    /// Store a chunk under its hash; the result goes to [`Fetcher::piece_stored`].
     Store(Artifact, Digest, Vec<u8>),
     /// Assemble the file from its chunks; the result goes to [`Fetcher::assembled`].
     Assemble(Artifact, FileDigest),
@@ -76,7 +86,7 @@ pub(crate) enum Intent {
     /// Report a peer whose data do not match the requested key or the size stated in its response.
     Report(PeerId),
     /// The fetch has ended. `true`: the artifact is complete and stored. `false`: no peer served it in
-    /// time, it is invalid, or it could not be stored.
+    /// time, or it is invalid.
     Finished(Artifact, bool),
 }
 
@@ -105,29 +115,38 @@ enum Stage {
         unstored: usize,
     },
     Assembling,
-    /// Fetching an output. There are no hashes of its chunks, so all are fetched from one peer and verified
-    /// together.
-    FetchingOutput {
-        source: Option<PeerId>,
-        /// The chunks received so far, by offset.
-        received: BTreeMap<u64, Vec<u8>>,
-    },
-    /// Storing the manifest of a complete file, or a complete output.
-    StoringLast,
+    StoringManifest,
 }
 
 /// Identifies a piece: artifact, key of the blob, offset in bytes. The artifact is part of the key
 /// because two artifacts can share a file.
 type PieceKey = (Artifact, Digest, u64);
 
+/// The request for a piece. The hashes of an input are private, so its pieces are named by their job.
+fn request_for(&(artifact, key, offset): &PieceKey) -> BlobRequest {
+    match artifact {
+        Artifact::Model(_) => BlobRequest { key, offset },
+        Artifact::Input { job, root } if key == root => BlobRequest::input(job, 0),
+        Artifact::Input { job, .. } => {
+            BlobRequest::input(job, (offset / CHUNK_LEN).saturating_add(1))
+        }
+    }
+}
+
 /// State of all transfers. Lost at a restart, after which the jobs actor repeats its requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetcher {
-    now: Duration,
+    now: Moment,
+    /// How long a fetch may make no progress.
+    patience: Moment,
+    /// When each fetch last made progress.
+    progress: BTreeMap<Artifact, Moment>,
+    /// Number of requests to each peer since the last tick, for artifacts that no peer had.
+    retries: BTreeMap<PeerId, usize>,
     transfers: BTreeMap<Artifact, Stage>,
-    /// Artifacts that no committee seat of this node needs yet. They are fetched with low priority.
+    /// Artifacts that no seat of this node needs yet. They are fetched with low priority.
     prefetches: BTreeSet<Artifact>,
-    /// Missing pieces with their expected hashes; `None` for manifests and outputs, which are verified as a
+    /// Missing pieces with their expected hashes; `None` for manifests, which are verified as a
     /// whole.
     pieces: BTreeMap<PieceKey, Option<Digest>>,
     /// Received manifests, which are stored after their files.
@@ -139,8 +158,13 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    /// Sets the current time, from any monotonic clock.
-    pub(crate) const fn set_time(&mut self, now: Duration) {
+    /// `patience` is how long a fetch may make no progress.
+    pub(crate) fn new(patience: Moment) -> Self {
+        Self { patience, ..Self::default() }
+    }
+
+    /// Sets the current time, from any monotonic clock, and the height.
+    pub(crate) const fn set_time(&mut self, now: Moment) {
         self.now = now;
     }
 
@@ -160,17 +184,38 @@ impl Fetcher {
 
     /// Starts to fetch an artifact. If it is being prefetched, it gets normal priority instead.
     pub(crate) fn fetch(&mut self, artifact: Artifact) -> Vec<Intent> {
-        self.prefetches.remove(&artifact);
+        if self.prefetches.remove(&artifact) {
+            self.progress.insert(artifact, self.now);
+        }
         self.start(artifact)
     }
 
-    /// Starts to fetch an artifact that a seat may need later, unless this has started already.
-    pub(crate) fn prefetch(&mut self, artifact: Artifact) -> Vec<Intent> {
-        let intents = self.start(artifact);
-        if !intents.is_empty() {
-            self.prefetches.insert(artifact);
+    /// Starts to fetch a model that a seat may need later, unless too many are being prefetched.
+    pub(crate) fn prefetch(&mut self, model: Digest) -> Vec<Intent> {
+        let artifact = Artifact::Model(model);
+        if self.prefetches.len() >= PREFETCHES_MAX || self.transfers.contains_key(&artifact) {
+            return Vec::new();
         }
-        intents
+        self.prefetches.insert(artifact);
+        self.start(artifact)
+    }
+
+    pub(crate) fn is_prefetching(&self) -> bool {
+        !self.prefetches.is_empty()
+    }
+
+    /// Cancels the prefetches of all other models.
+    pub(crate) fn keep_prefetches_of(&mut self, models: &BTreeSet<Digest>) {
+        for artifact in self.prefetches.clone() {
+            if !models.contains(&artifact.root()) {
+                self.forget(&artifact);
+            }
+        }
+    }
+
+    /// Whether a seat waits for this artifact.
+    pub(crate) fn is_needed(&self, artifact: &Artifact) -> bool {
+        self.transfers.contains_key(artifact) && !self.prefetches.contains(artifact)
     }
 
     fn start(&mut self, artifact: Artifact) -> Vec<Intent> {
@@ -181,7 +226,7 @@ impl Fetcher {
         vec![Intent::ReadManifest(artifact)]
     }
 
-    /// Called with the manifest or output from storage; `None` if it is not stored.
+    /// Called with the manifest from storage; `None` if it is not stored.
     pub(crate) fn manifest_read(
         &mut self,
         artifact: Artifact,
@@ -190,27 +235,18 @@ impl Fetcher {
         if !matches!(self.transfers.get(&artifact), Some(Stage::ReadingManifest)) {
             return Vec::new();
         }
-        if let Artifact::Output { size, .. } = artifact {
-            return match bytes {
-                Some(bytes) => self.output_read(artifact, &bytes),
-                // The ledger rejects results with longer outputs. The check is repeated here to
-                // bound the number of pieces.
-                None if size > OUTPUT_BYTES_MAX => self.finish(artifact, false),
-                None => self.fetch_output(artifact),
-            };
-        }
         match bytes.and_then(|bytes| file_in_manifest(&artifact, &bytes)) {
             Some(file) => self.list_missing(artifact, file),
             None => {
                 self.transfers.insert(artifact, Stage::FetchingManifest);
                 self.pieces.insert((artifact, artifact.root(), 0), None);
+                self.progress.insert(artifact, self.now);
                 self.schedule_requests()
             }
         }
     }
 
-    /// Called with the missing chunks of a file; `None` if storage returned an error, for example
-    /// because the manifest contradicts a stored file.
+    /// Called with the missing chunks of a file; `None` if the manifest contradicts a stored file.
     pub(crate) fn missing_listed(
         &mut self,
         artifact: Artifact,
@@ -227,6 +263,7 @@ impl Fetcher {
             self.transfers.insert(artifact, Stage::Assembling);
             return vec![Intent::Assemble(artifact, file)];
         }
+        let missing: BTreeSet<Digest> = missing.into_iter().collect();
         let mut offset: u64 = 0;
         let mut unstored: usize = 0;
         for chunk in &file.chunks {
@@ -237,17 +274,18 @@ impl Fetcher {
             offset = offset.saturating_add(CHUNK_LEN);
         }
         self.transfers.insert(artifact, Stage::FetchingChunks { file, unstored });
+        self.progress.insert(artifact, self.now);
         self.schedule_requests()
     }
 
     /// Called if a request could not be sent to the network.
     pub(crate) fn request_not_sent(&mut self, peer: PeerId, request: BlobRequest) {
-        self.requests.remove(&peer, &request, self.now);
+        self.requests.remove(&peer, &request, self.now.time);
     }
 
     /// Called when storage has written a piece, or could not.
     pub(crate) fn piece_stored(&mut self, artifact: Artifact, stored: bool) -> Vec<Intent> {
-        if matches!(self.transfers.get(&artifact), Some(Stage::StoringLast)) {
+        if matches!(self.transfers.get(&artifact), Some(Stage::StoringManifest)) {
             return self.finish(artifact, stored);
         }
         let Some(Stage::FetchingChunks { file, unstored }) = self.transfers.get_mut(&artifact)
@@ -273,27 +311,43 @@ impl Fetcher {
         }
         match self.manifests.remove(&artifact) {
             Some(manifest) if whole => {
-                self.transfers.insert(artifact, Stage::StoringLast);
+                self.transfers.insert(artifact, Stage::StoringManifest);
                 vec![Intent::PutManifest(artifact, manifest)]
             }
             _ => self.finish(artifact, whole),
         }
     }
 
-    /// Handles timeouts: late requests are sent to other peers, and peers that failed may be asked
-    /// again.
+    /// Handles timeouts: late requests are sent to other peers, peers that failed may be asked
+    /// again, and fetches without progress fail.
     pub(crate) fn tick(&mut self) -> Vec<Intent> {
-        for (peer, artifact) in self.requests.mark_late(self.now) {
+        for (peer, artifact) in self.requests.mark_late(self.now.time) {
             self.ranking.record_slow(peer);
-            // Outputs have a longer timeout, because another peer would have to send them from the
-            // start.
-            if !matches!(artifact, Artifact::Output { .. }) {
-                self.backoff.record_failure(artifact, peer, Failure::NoResponse);
+            if self.transfers.contains_key(&artifact) {
+                self.backoff.record_failure(artifact, peer, Failure::NotServed);
             }
         }
-        self.abandon_slow_sources();
-        self.backoff.end_pauses(self.now);
-        self.schedule_requests()
+        self.retries.clear();
+        self.backoff.end_pauses(self.now.time);
+        let mut intents = Vec::new();
+        for (artifact, since) in self.progress.clone() {
+            if self.ranking.peers().is_empty() || self.pieces_of(&artifact).next().is_none() {
+                self.progress.insert(artifact, self.now);
+            } else if self.now.is_after(since, self.patience) {
+                intents.extend(self.finish(artifact, false));
+            } else {
+                self.end_round(&artifact);
+            }
+        }
+        intents.extend(self.schedule_requests());
+        intents
+    }
+
+    /// The missing pieces of an artifact, in order.
+    fn pieces_of(&self, artifact: &Artifact) -> impl Iterator<Item = PieceKey> + use<'_> {
+        let artifact = *artifact;
+        let pieces = self.pieces.range((artifact, Digest::ZERO, 0)..).map(|(piece, _)| *piece);
+        pieces.take_while(move |(owner, ..)| *owner == artifact)
     }
 
     fn list_missing(&mut self, artifact: Artifact, file: FileDigest) -> Vec<Intent> {
@@ -303,8 +357,10 @@ impl Fetcher {
 
     /// Ends the fetch. `held` says whether the artifact is complete and stored.
     fn finish(&mut self, artifact: Artifact, held: bool) -> Vec<Intent> {
+        // A seat that has just asked for the model would take the failure of a prefetch for its own.
+        let is_reported = held || self.is_needed(&artifact);
         self.forget(&artifact);
-        vec![Intent::Finished(artifact, held)]
+        is_reported.then_some(Intent::Finished(artifact, held)).into_iter().collect()
     }
 
     /// Stops fetching an artifact. Responses that still arrive are ignored.
@@ -313,7 +369,10 @@ impl Fetcher {
         self.prefetches.remove(artifact);
         self.manifests.remove(artifact);
         self.backoff.forget(artifact);
-        self.pieces.retain(|(owner, ..), _| owner != artifact);
+        self.progress.remove(artifact);
+        for piece in self.pieces_of(artifact).collect::<Vec<_>>() {
+            self.pieces.remove(&piece);
+        }
     }
 }
 

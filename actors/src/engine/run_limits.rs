@@ -17,7 +17,7 @@ const FUEL_PER_SECOND: u64 = 250_000_000;
 const START_SECONDS: u64 = 10;
 
 /// Resource limits of a job. The wall-clock limit stays at the maximum of the sandbox's runner profile, because the
-/// run is cancelled when the commit window closes.
+/// run is cancelled when its seat ends.
 pub(super) fn sandbox_limits(spec: &JobSpec) -> Limits {
     let ceiling = Limits::ceiling(Profile::Runner);
     let seconds = spec.fuel_limit.0.div_ceil(FUEL_PER_SECOND);

@@ -1,7 +1,7 @@
 //! The slot threads: each takes the next order, loads its files, runs the model, and reports the end.
 //!
 //! A slot runs one model at a time, and has a *launcher*: the helper process that starts its
-//! sandboxed processes. The execution actor queues one `RunOrder` per committee seat through
+//! sandboxed processes. The execution actor queues one `RunOrder` per seat through
 //! `Slots`, and receives the result by a callback.
 
 use std::collections::HashMap;
@@ -11,17 +11,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::Builder;
 use std::time::Duration;
 
-use protocol::codec::{Canonical, decode_canonical};
-use protocol::digest::Digest;
-use protocol::job::{DeclineReason, Outcome, SeatRef};
+use protocol::codec::decode_canonical;
+use protocol::digest::JobId;
+use protocol::job::DeclineReason;
+use protocol::manifest::ModelManifest;
 use sandbox::CancelToken;
 use storage::handle::StorageHandle;
 
+use crate::blob_fetch::Inputs;
+use crate::blobs;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
 use crate::execution::workflow::RunOrder;
 
-/// Maximum number of runs that wait for a slot. The jobs actor does not order more runs than there are
-/// slots, but it orders the next run as soon as it stops one, which may take some time to end.
+/// Maximum number of runs that wait for a slot. The execution actor starts no more runs than there
+/// are slots, so this is only a precaution.
 const QUEUE_MAX: usize = 256;
 /// Maximum time to wait for the slot threads at shutdown. A slot gives its launcher one second to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,7 +37,7 @@ struct QueuedRun {
 
 /// Receives the end of each run. It is called on the slot's thread, or from [`Slots::start_run`] if
 /// the run cannot be queued.
-pub(crate) type RunCallback = Arc<dyn Fn(SeatRef, RunEnd) + Send + Sync>;
+pub(crate) type RunCallback = Arc<dyn Fn(JobId, RunEnd) + Send + Sync>;
 
 /// Starts and stops runs on the slot threads.
 pub(crate) struct Slots {
@@ -42,7 +45,7 @@ pub(crate) struct Slots {
     orders: Option<SyncSender<QueuedRun>>,
     /// Closed when the last thread has ended. Never receives a value.
     ended: Receiver<()>,
-    running: HashMap<SeatRef, CancelToken>,
+    running: HashMap<JobId, CancelToken>,
     on_end: RunCallback,
 }
 
@@ -52,6 +55,7 @@ impl Slots {
     pub(crate) fn start(
         engine: &Arc<dyn Engine>,
         storage: &StorageHandle,
+        inputs: &Inputs,
         on_end: RunCallback,
     ) -> std::io::Result<Self> {
         let (orders, queue) = sync_channel(QUEUE_MAX);
@@ -61,6 +65,7 @@ impl Slots {
             let thread = SlotThread {
                 engine: engine.clone(),
                 storage: storage.clone(),
+                inputs: inputs.clone(),
                 on_end: on_end.clone(),
                 queue: queue.clone(),
                 index,
@@ -72,29 +77,29 @@ impl Slots {
     }
 
     pub(crate) fn start_run(&mut self, order: RunOrder) {
-        let seat = order.seat;
+        let job = order.job;
         let Ok(cancel) = CancelToken::new() else {
-            (self.on_end)(seat, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
+            (self.on_end)(job, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
             return;
         };
-        self.running.insert(seat, cancel.clone());
+        self.running.insert(job, cancel.clone());
         let run = QueuedRun { order, cancel };
         let queue = self.orders.as_ref();
         if queue.is_none_or(|queue| queue.try_send(run).is_err()) {
-            self.running.remove(&seat);
-            (self.on_end)(seat, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
+            self.running.remove(&job);
+            (self.on_end)(job, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
         }
     }
 
-    pub(crate) fn stop(&mut self, seat: &SeatRef) {
-        if let Some(cancel) = self.running.remove(seat) {
+    pub(crate) fn stop(&mut self, job: &JobId) {
+        if let Some(cancel) = self.running.remove(job) {
             cancel.cancel();
         }
     }
 
     /// Forgets a run whose end was reported.
-    pub(crate) fn ended(&mut self, seat: &SeatRef) {
-        self.running.remove(seat);
+    pub(crate) fn ended(&mut self, job: &JobId) {
+        self.running.remove(job);
     }
 
     /// Number of runs that are queued or in progress, without those that were stopped.
@@ -118,6 +123,7 @@ impl Drop for Slots {
 struct SlotThread {
     engine: Arc<dyn Engine>,
     storage: StorageHandle,
+    inputs: Inputs,
     on_end: RunCallback,
     queue: Arc<Mutex<Receiver<QueuedRun>>>,
     index: u32,
@@ -133,16 +139,16 @@ impl SlotThread {
             let Ok(QueuedRun { order, cancel }) = next else {
                 return;
             };
-            let seat = order.seat;
+            let job = order.job;
             // A node's panic hook ends the process. Without such a hook, the thread must survive, or its
             // seats would get no result. The state of the old slot is unknown, so a new one is created.
             let run = AssertUnwindSafe(|| self.serve(&mut slot, order, &cancel));
             let end = catch_unwind(run).unwrap_or_else(|_| {
-                tracing::error!(target: LOG_TARGET, slot = self.index, job = %seat.job, "slot_panicked");
+                tracing::error!(target: LOG_TARGET, slot = self.index, %job, "slot_panicked");
                 slot = None;
                 RunEnd::declined(DeclineReason::Unavailable, "launcher_lost")
             });
-            (self.on_end)(seat, end);
+            (self.on_end)(job, end);
         }
     }
 
@@ -154,15 +160,16 @@ impl SlotThread {
         order: RunOrder,
         cancel: &CancelToken,
     ) -> RunEnd {
-        let job = order.seat.job;
+        let job = order.job;
         let Some(slot) = self.slot(slot) else {
             return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
         };
         match self.load(order) {
-            Ok(work) if work.order.spec.proves_input(&work.order.client, &work.bundle) => {
-                slot.run(&work, cancel)
+            Ok(work) => {
+                let is_proven = work.order.spec.proves_input(&work.order.client, &work.bundle);
+                self.inputs.note_proof(job, &work.input, is_proven);
+                if is_proven { slot.run(&work, cancel) } else { RunEnd::input_not_shown(&work) }
             }
-            Ok(_) => RunEnd::job_failed(Outcome::InputNotShown),
             Err(missing) => {
                 tracing::warn!(target: LOG_TARGET, %job, missing, "run_files_missing");
                 RunEnd::declined(DeclineReason::Unavailable, "setup_failed")
@@ -184,24 +191,13 @@ impl SlotThread {
     /// Reads manifests and files. Storage verifies their hashes; the roots of the manifests are
     /// verified here. The error names the missing item.
     fn load(&self, order: RunOrder) -> Result<SeatWork, &'static str> {
-        let (model, input) = (order.spec.model_root(), order.spec.input_root());
-        let model: protocol::manifest::ModelManifest =
-            self.manifest(model).ok_or("model manifest")?;
-        let input: protocol::manifest::InputManifest =
-            self.manifest(input).ok_or("input manifest")?;
-        if model.reference() != order.spec.model || input.reference() != order.spec.input {
-            return Err("manifest with that root");
-        }
-        let model_file = self.blob(model.file.sha256).ok_or("model file")?;
-        let bundle = self.blob(input.bundle.sha256).ok_or("input bundle")?;
+        let model = blobs::manifest(&self.storage, order.spec.model_root())
+            .and_then(|bytes| decode_canonical::<ModelManifest>(&bytes).ok())
+            .filter(|model| model.reference() == order.spec.model)
+            .ok_or("model manifest")?;
+        let (input, bundle) =
+            self.inputs.load(&self.storage, &order.job, &order.spec).ok_or("input")?;
+        let model_file = blobs::read(&self.storage, model.file.sha256).ok_or("model file")?;
         Ok(SeatWork { order, model, input, model_file, bundle })
-    }
-
-    fn manifest<T: Canonical>(&self, root: Digest) -> Option<T> {
-        decode_canonical(&crate::blobs::manifest(&self.storage, root)?).ok()
-    }
-
-    fn blob(&self, key: Digest) -> Option<Vec<u8>> {
-        crate::blobs::read(&self.storage, key)
     }
 }

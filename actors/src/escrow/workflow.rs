@@ -1,4 +1,4 @@
-//! Creates an audit record for every movement of escrowed money from or to this node's operator.
+//! Finds every movement of escrowed money from or to this node's operator.
 //! This reducer does no I/O: it returns [`Intent`]s, which the escrow actor performs.
 #![cfg_attr(
     not(test),
@@ -13,8 +13,7 @@
     )
 )]
 
-use protocol::codec::encode;
-use protocol::digest::{Address, Digest, JobId, sha256};
+use protocol::digest::Address;
 use protocol::events::Event;
 use protocol::units::{Amount, Height};
 
@@ -26,21 +25,17 @@ pub struct Committed {
     pub events: Vec<Event>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A payment from or to the operator, to be counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// Write a payment from or to the operator into the audit log.
-    Audit {
-        action: &'static str,
-        job: JobId,
-        amount: Amount,
-        /// Hash of the event's canonical bytes.
-        body: Digest,
-    },
-    /// Store this height as processed by the actor.
-    SaveHeight(Height),
+    /// The operator has locked this for a job of its own.
+    Locked(Amount),
+    /// The operator was paid for a seat.
+    Earned(Amount),
+    Refunded(Amount),
 }
 
-/// State of the reducer. Only `height`, the last processed height, survives a restart.
+/// State of the reducer. Nothing survives a restart.
 #[derive(Clone, Debug)]
 pub struct Escrow {
     operator: Option<Address>,
@@ -54,46 +49,34 @@ impl Escrow {
         Self { operator: None, height }
     }
 
-    /// Sets the operator of this node's validator. With `None`, no payment is recorded.
+    /// Sets the operator of this node's validator. With `None`, no payment is counted.
     pub const fn set_operator(&mut self, operator: Option<Address>) {
         self.operator = operator;
     }
 
-    /// Returns the audit records of a height, followed by `SaveHeight`. Heights that were processed
-    /// already are ignored.
+    /// Returns the operator's payments in a height. Heights that were processed already are ignored.
     pub fn step(&mut self, input: &Committed) -> Vec<Intent> {
         if input.height <= self.height {
             return Vec::new();
         }
         self.height = input.height;
-        let mut intents: Vec<Intent> =
-            input.events.iter().filter_map(|event| self.audit(event)).collect();
-        intents.push(Intent::SaveHeight(input.height));
-        intents
+        input.events.iter().filter_map(|event| self.own_payment(event)).collect()
     }
 
-    fn audit(&self, event: &Event) -> Option<Intent> {
-        let (action, party, job, amount) = match event {
-            Event::Locked { job, payer, amount } => ("escrow_locked", payer, job, amount),
-            Event::Released { job, to, amount, .. } => ("escrow_released", to, job, amount),
-            Event::Refunded { job, to, amount } => ("escrow_refunded", to, job, amount),
+    fn own_payment(&self, event: &Event) -> Option<Intent> {
+        let (party, intent) = match event {
+            Event::Locked { payer, amount, .. } => (payer, Intent::Locked(*amount)),
+            Event::Released { to, amount, .. } => (to, Intent::Earned(*amount)),
+            Event::Refunded { to, amount, .. } => (to, Intent::Refunded(*amount)),
             _ => return None,
         };
-        (self.operator.as_ref() == Some(party)).then(|| Intent::Audit {
-            action,
-            job: *job,
-            amount: *amount,
-            body: sha256(&encode(event)),
-        })
+        (self.operator.as_ref() == Some(party)).then_some(intent)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tests of the escrow workflow: it writes an audit record for each escrow payment from or to this
-    //! node's operator, and processes no height twice.
-
-    use protocol::digest::{Address, JobId, sha256};
+    use protocol::digest::{Address, JobId, ValidatorId, sha256};
     use protocol::events::Event;
     use protocol::units::{Amount, Height};
 
@@ -106,33 +89,20 @@ mod tests {
         JobId(sha256(b"job"))
     }
 
-    /// Returns the actions of the audit records, and checks that each has the test's job and amount.
-    fn audit_actions(intents: &[Intent]) -> Vec<&'static str> {
-        let action = |intent: &Intent| match intent {
-            Intent::Audit { action, job: audited_job, amount, body } => {
-                assert_eq!((*audited_job, *amount), (job(), Amount(5)));
-                assert_ne!(*body, protocol::digest::Digest::ZERO);
-                Some(*action)
-            }
-            Intent::SaveHeight(_) => None,
-        };
-        intents.iter().filter_map(action).collect()
-    }
-
     #[test]
-    fn only_payments_of_the_own_operator_get_a_record() {
-        let (job, amount, seat) = (job(), Amount(5), 0);
+    fn only_payments_of_the_own_operator_are_counted() {
+        let (job, amount, validator) = (job(), Amount(5), ValidatorId(sha256(b"validator")));
         let (to, payer, tx) = (OPERATOR, OPERATOR, None);
         let locked = Event::Locked { job, payer, amount };
-        let released = Event::Released { job, to, amount, seat };
+        let released = Event::Released { job, to, amount, validator };
         let refunded = Event::Refunded { job, to, amount };
         let (to, payer) = (OTHER_ACCOUNT, OTHER_ACCOUNT);
         let cases = [
-            (locked, vec!["escrow_locked"]),
+            (locked, vec![Intent::Locked(amount)]),
             (Event::Locked { job, payer, amount }, vec![]),
-            (released, vec!["escrow_released"]),
-            (Event::Released { job, to, amount, seat }, vec![]),
-            (refunded, vec!["escrow_refunded"]),
+            (released, vec![Intent::Earned(amount)]),
+            (Event::Released { job, to, amount, validator }, vec![]),
+            (refunded, vec![Intent::Refunded(amount)]),
             (Event::Refunded { job, to, amount }, vec![]),
             (Event::Burned { amount, job: Some(job), tx }, vec![]),
         ];
@@ -141,27 +111,26 @@ mod tests {
         for (height, (event, expected)) in (1..).zip(cases) {
             let height = Height(height);
             let intents = escrow.step(&Committed { height, events: vec![event.clone()] });
-            assert_eq!(audit_actions(&intents), expected, "{event:?}");
-            assert_eq!(intents.last(), Some(&Intent::SaveHeight(height)));
+            assert_eq!(intents, expected, "{event:?}");
         }
     }
 
     #[test]
-    fn a_replayed_height_gets_no_second_record() {
+    fn a_replayed_height_is_not_counted_again() {
         let event = Event::Refunded { job: job(), to: OPERATOR, amount: Amount(5) };
         let input = |height| Committed { height: Height(height), events: vec![event.clone()] };
         let mut escrow = Escrow::new(Height(7));
         escrow.set_operator(Some(OPERATOR));
         assert_eq!(escrow.step(&input(7)), []);
-        assert_eq!(audit_actions(&escrow.step(&input(8))), ["escrow_refunded"]);
+        assert_eq!(escrow.step(&input(8)), [Intent::Refunded(Amount(5))]);
         assert_eq!(escrow.step(&input(8)), []);
     }
 
     #[test]
-    fn a_node_without_a_validator_writes_no_records() {
+    fn a_node_without_a_validator_counts_no_payments() {
         let mut escrow = Escrow::new(Height(0));
         let event = Event::Locked { job: job(), payer: OPERATOR, amount: Amount(5) };
         let intents = escrow.step(&Committed { height: Height(1), events: vec![event] });
-        assert_eq!(intents, [Intent::SaveHeight(Height(1))]);
+        assert_eq!(intents, []);
     }
 }

@@ -102,10 +102,8 @@ impl EvidenceEffects {
     }
 
     fn submit(&self, proof: &EquivocationProof) {
-        // `deadline` is the last height at which the transaction is broadcast, not its expiry.
-        let (body, deadline) = pairs::report(&proof.pair, self.height);
         self.metrics.evidence.with_label_values(&[proof.pair.kind().name(), "submitted"]).inc();
-        self.submitter.submit(body, deadline, self.height);
+        self.submitter.submit(pairs::report(&proof.pair), self.height);
     }
 
     pub(crate) fn perform(&mut self, intent: Intent) {

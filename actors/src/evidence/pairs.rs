@@ -18,15 +18,9 @@
 use ledger::State;
 use protocol::envelope::{seal_proposal, seal_vote};
 use protocol::evidence::{Equivocation, EvidenceKind};
-use protocol::limits::VALID_UNTIL_BLOCKS_MAX;
 use protocol::tx::{SubmitEvidence, TxBody};
-use protocol::units::Height;
 
 use crate::evidence::workflow::EquivocationProof;
-
-/// The broadcast deadline of a report advances in steps of this many blocks. The mempool sends the
-/// earliest deadline first, so a report whose deadline moved with each block would always wait.
-const DEADLINE_STEP_BLOCKS: u64 = VALID_UNTIL_BLOCKS_MAX / 2;
 
 /// Verifies a pair as the ledger does: first its form, then membership in the validator set, then the
 /// signatures. Returns `None` if the pair proves no offence.
@@ -73,14 +67,9 @@ pub fn from_disk(bytes: &[u8]) -> Option<(EvidenceKind, Vec<u8>, Vec<u8>)> {
     Some((kind, first.to_vec(), second.to_vec()))
 }
 
-/// Creates the transaction body that reports a pair. Also returns a deadline for its broadcast, at least two
-/// blocks after the last committed `height`, so that the next block does not end the broadcast.
+/// Creates the transaction body that reports a pair.
 #[must_use]
-pub fn report(pair: &Equivocation, height: Height) -> (TxBody, Height) {
+pub fn report(pair: &Equivocation) -> TxBody {
     let (a, b) = envelopes(pair);
-    let kind = pair.kind();
-    let steps = height.0.checked_div(DEADLINE_STEP_BLOCKS).unwrap_or(0);
-    let step_end = steps.saturating_add(1).saturating_mul(DEADLINE_STEP_BLOCKS);
-    let body = TxBody::SubmitEvidence(SubmitEvidence { kind, a, b });
-    (body, Height(step_end).next())
+    TxBody::SubmitEvidence(SubmitEvidence { kind: pair.kind(), a, b })
 }

@@ -1,6 +1,6 @@
 //! The execution actor, which runs the models of jobs in the sandbox.
 //!
-//! Owns: the sandbox slots, which are threads that run one model at a time. Consumes: requests of
+//! Owns: the sandbox slots, which are threads that run one model at a time, and their queue. Consumes: requests of
 //! the jobs actor to start and stop runs, and the slots' reports of finished runs. Emits: the
 //! results of runs to the jobs actor.
 
@@ -21,13 +21,13 @@ impl Receive for ExecutionActor {
     fn receive(&mut self, message: ExecutionMessage) {
         let input = match message {
             ExecutionMessage::Run(order) => Input::Run(order),
-            ExecutionMessage::Stop(seat) => Input::Stop(seat),
-            ExecutionMessage::RunEnded { seat, end } => {
-                self.effects.ended(&seat, &end);
-                Input::RunEnded { seat, end: end.result }
+            ExecutionMessage::Stop(job) => Input::Stop(job),
+            ExecutionMessage::RunEnded { job, end } => {
+                self.effects.ended(&job, &end);
+                Input::RunEnded { job, end: end.result.map(Box::new) }
             }
         };
-        if let Some(intent) = self.workflow.step(input) {
+        for intent in self.workflow.step(input) {
             self.effects.perform(intent);
         }
     }

@@ -3,8 +3,7 @@
 use std::fmt;
 
 use palisade_metrics::{Histogram, IntCounterVec, IntGauge, IntGaugeVec, Registry};
-use protocol::digest::{Digest, sha256};
-use protocol::job::SeatRef;
+use protocol::digest::{JobId, sha256};
 
 use crate::audit::AuditTrail;
 use crate::catalogue::JobsMessage;
@@ -64,7 +63,7 @@ impl ExecutionMetrics {
                 "Peak memory usage of a run",
                 &[16.0 * mib, 64.0 * mib, 128.0 * mib, 256.0 * mib, 512.0 * mib, 2_048.0 * mib],
             )?,
-            running: registry.gauge("palisade_sandbox_running", "Runs queued or in progress")?,
+            running: registry.gauge("palisade_sandbox_running", "Runs in progress")?,
             slots: registry.gauge("palisade_sandbox_slots", "Maximum concurrent runs")?,
             tier: registry.gauges(
                 "palisade_sandbox_tier",
@@ -93,6 +92,14 @@ impl ExecutionMetrics {
     }
 }
 
+/// Describes the end of a run that started and gave no answer, unless this node cancelled it. The
+/// chain shows the answers, and runs are cancelled whenever others decide the job first.
+fn abnormal_end(run: &RunEnd) -> Option<String> {
+    let reason = run.result.as_ref().err()?;
+    let is_abnormal = !matches!(run.outcome, "cancelled" | "setup_failed");
+    is_abnormal.then(|| format!("{} {}", run.outcome, reason.name()))
+}
+
 pub(crate) struct ExecutionEffects {
     pub(crate) slots: Slots,
     pub(crate) jobs: Outbox<JobsMessage>,
@@ -107,16 +114,15 @@ impl fmt::Debug for ExecutionEffects {
 }
 
 impl ExecutionEffects {
-    /// Removes a finished run from the slots, updates the metrics, and writes an audit record.
-    pub(crate) fn ended(&mut self, seat: &SeatRef, run: &RunEnd) {
-        self.slots.ended(seat);
+    /// Removes a finished run from the slots, updates the metrics, and audits an abnormal end.
+    pub(crate) fn ended(&mut self, job: &JobId, run: &RunEnd) {
+        self.slots.ended(job);
         self.update_running();
         self.metrics.ended(run);
-        let result = run.result.as_ref();
-        let root = result.map_or(Digest::ZERO, |result| result.result_root);
-        let subject = format!("{} seat {} {}", seat.job, seat.seat, run.outcome);
-        let body = sha256(format!("{} {}", root, run.tier).as_bytes());
-        self.audit.record("execution", "sandbox_outcome", subject, body);
+        if let Some(end) = abnormal_end(run) {
+            let body = sha256(run.tier.as_bytes());
+            self.audit.record("execution", "sandbox_outcome", format!("{job} {end}"), body);
+        }
     }
 
     fn update_running(&self) {
@@ -126,14 +132,48 @@ impl ExecutionEffects {
     pub(crate) fn perform(&mut self, intent: Intent) {
         match intent {
             Intent::Start(order) => {
+                self.jobs.tell(JobsMessage::RunStarted(order.job));
                 self.slots.start_run(*order);
                 self.update_running();
             }
-            Intent::Kill(seat) => {
-                self.slots.stop(&seat);
+            Intent::Kill(job) => {
+                self.slots.stop(&job);
                 self.update_running();
             }
-            Intent::Report { seat, end } => self.jobs.tell(JobsMessage::RunEnded { seat, end }),
+            Intent::Report { job, end } => self.jobs.tell(JobsMessage::RunEnded { job, end }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::attestation::{Answer, TraceHasher};
+    use protocol::job::{DeclineReason, JobSecret, Outcome};
+    use protocol::units::Fuel;
+
+    use super::*;
+    use crate::seat::SeatResult;
+
+    #[test]
+    fn only_abnormal_ends_are_audited() {
+        let declined = |reason, outcome| abnormal_end(&RunEnd::declined(reason, outcome));
+        assert_eq!(declined(DeclineReason::Unavailable, "cancelled"), None);
+        assert_eq!(declined(DeclineReason::Unavailable, "setup_failed"), None);
+        let killed = declined(DeclineReason::SandboxKilled, "seccomp_violation");
+        assert_eq!(killed.as_deref(), Some("seccomp_violation sandbox_killed"));
+
+        let mut run = RunEnd::declined(DeclineReason::EnginePanic, "exited");
+        assert_eq!(abnormal_end(&run).as_deref(), Some("exited engine_panic"));
+        let digest = sha256(b"any");
+        let trace = TraceHasher::new(&JobId(digest), &JobSecret([0; JobSecret::LEN])).finish();
+        let answer = Answer {
+            outcome: Outcome::InputNotShown,
+            result_root: digest,
+            output_bytes: 0,
+            fuel: Fuel(0),
+            trace_hash: trace.hash(),
+        };
+        run.result = Ok(SeatResult { answer, trace, output: Vec::new() });
+        assert_eq!(abnormal_end(&run), None);
     }
 }

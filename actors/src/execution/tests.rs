@@ -1,88 +1,79 @@
-//! Tests of the execution workflow, which starts and kills the model runs of this validator's
-//! committee seats and reports their results.
+//! Tests of the execution workflow. Jobs are named by a number.
 
-use protocol::digest::{Address, Digest, JobId, sha256};
-use protocol::engine::ENGINE_ONNX;
-use protocol::job::{DeclineReason, JobParams, JobSpec, SeatRef};
-use protocol::manifest::ManifestRef;
-use protocol::units::{Amount, Fuel, Height};
+use protocol::job::DeclineReason;
+use protocol::params::Lane::{self, Long, Short};
 
-use super::workflow::{Execution, Input, Intent, RunOrder};
+use super::workflow::{Execution, Input, Intent};
+use crate::jobs::tests::{job, order};
 
-fn order() -> Box<RunOrder> {
-    let spec = JobSpec {
-        model: ManifestRef::new(1, sha256(b"model")),
-        engine: ENGINE_ONNX,
-        input: ManifestRef::new(1, sha256(b"input")),
-        input_proof: Digest::ZERO,
-        params: JobParams::default(),
-        fuel_limit: Fuel(1),
-        k: 3,
-        max_price: Amount(1),
-        expiry: Height(99),
-    };
-    let seat = SeatRef { job: JobId(sha256(b"job")), attempt: 0, seat: 1 };
-    Box::new(RunOrder {
-        seat,
-        client: Address([1; 20]),
-        spec,
-        commit_closes: Height(20),
-        committed: None,
-        reveal_closes: None,
-    })
+const FAILURE: DeclineReason = DeclineReason::OutOfMemory;
+
+fn run(number: u16, lane: Lane, deadline: u64) -> Input {
+    Input::Run(Box::new(order(number, lane, deadline)))
 }
 
-/// The input that reports that the run of `order()` has failed for this reason.
-fn ended(reason: DeclineReason) -> Input {
-    let seat = order().seat;
-    let end = Err(reason);
-    Input::RunEnded { seat, end }
+fn ended(number: u16) -> Input {
+    Input::RunEnded { job: job(number), end: Err(FAILURE) }
+}
+
+/// Asserts that each input starts exactly the given job.
+fn assert_starts<const N: usize>(slots: usize, steps: [(Input, Option<u16>); N]) {
+    let mut execution = Execution::new(slots);
+    for (index, (input, expected)) in steps.into_iter().enumerate() {
+        let started = execution.step(input).into_iter().filter_map(|intent| match intent {
+            Intent::Start(order) => Some(order.job),
+            _ => None,
+        });
+        assert!(started.eq(expected.map(job)), "step {index}");
+    }
 }
 
 #[test]
-fn a_run_is_started_once_and_its_result_is_reported() {
-    let mut execution = Execution::default();
-    let (order, seat) = (order(), order().seat);
-    let started = execution.step(Input::Run(order.clone()));
-    assert_eq!(started, Some(Intent::Start(order.clone())));
-    assert_eq!(execution.step(Input::Run(order)), None);
-    let end = Err(DeclineReason::OutOfMemory);
-    assert_eq!(
-        execution.step(ended(DeclineReason::OutOfMemory)),
-        Some(Intent::Report { seat, end })
-    );
-    assert_eq!(execution.step(ended(DeclineReason::OutOfMemory)), None);
-    assert_eq!(execution.step(Input::Stop(seat)), None);
-}
-
-/// Goal: the end of a killed run is never mistaken for the end of the next run. Method: start the
-/// seat's run again before the killed process has ended.
-#[test]
-fn a_new_run_waits_for_the_end_of_the_killed_one() {
-    let mut execution = Execution::default();
-    let (order, seat) = (order(), order().seat);
-    execution.step(Input::Run(order.clone()));
-    let killed = execution.step(Input::Stop(seat));
-    assert_eq!(killed, Some(Intent::Kill(seat)));
-    assert_eq!(execution.step(Input::Stop(seat)), None, "a run is killed only once");
-    assert_eq!(execution.step(Input::Run(order.clone())), None);
-    assert_eq!(execution.step(ended(DeclineReason::SandboxKilled)), Some(Intent::Start(order)));
-    let end = Err(DeclineReason::OutOfMemory);
-    assert_eq!(
-        execution.step(ended(DeclineReason::OutOfMemory)),
-        Some(Intent::Report { seat, end })
-    );
+fn short_jobs_go_first_and_then_the_earliest_deadline() {
+    let steps = [
+        (run(1, Long, 50), Some(1)),
+        (run(2, Long, 20), None),
+        (run(3, Long, 10), None),
+        (run(4, Short, 40), None),
+        (run(5, Short, 30), None),
+        (ended(1), Some(5)),
+        (ended(5), Some(4)),
+        (ended(4), Some(3)),
+        (ended(3), Some(2)),
+    ];
+    assert_starts(1, steps);
 }
 
 #[test]
-fn the_end_of_a_stopped_run_is_not_reported() {
-    let mut execution = Execution::default();
-    let seat = order().seat;
-    execution.step(Input::Run(order()));
-    execution.step(Input::Stop(seat));
-    execution.step(Input::Run(order()));
-    execution.step(Input::Stop(seat));
-    assert_eq!(execution.step(ended(DeclineReason::SandboxKilled)), None);
-    let started = execution.step(Input::Run(order()));
-    assert!(matches!(started, Some(Intent::Start(_))));
+fn long_jobs_leave_one_slot_to_short_ones() {
+    let steps = [
+        (run(1, Long, 10), Some(1)),
+        (run(2, Long, 10), Some(2)),
+        (run(3, Long, 10), None),
+        (run(4, Short, 10), Some(4)),
+        (run(5, Short, 10), None),
+        (ended(1), Some(5)),
+        (ended(4), Some(3)),
+        (ended(5), None),
+    ];
+    assert_starts(3, steps);
+}
+
+#[test]
+fn a_stopped_run_keeps_its_slot_until_it_ends_and_is_not_reported() {
+    let mut execution = Execution::new(1);
+    for number in 1..=3 {
+        execution.step(run(number, Short, 10));
+    }
+    assert_eq!(execution.step(Input::Stop(job(1))), [Intent::Kill(job(1))]);
+    assert_eq!(execution.step(Input::Stop(job(1))), []);
+    assert_eq!(execution.step(Input::Stop(job(2))), [], "it has not started");
+    assert_eq!(execution.step(ended(1)), [Intent::Start(Box::new(order(3, Short, 10)))]);
+    assert_eq!(execution.step(ended(3)), [Intent::Report { job: job(3), end: Err(FAILURE) }]);
+}
+
+#[test]
+fn a_host_without_slots_declines() {
+    let declined = Intent::Report { job: job(1), end: Err(DeclineReason::Unavailable) };
+    assert_eq!(Execution::new(0).step(run(1, Short, 10)), [declined]);
 }

@@ -1,15 +1,8 @@
-//! State machine of the execution actor. Tracks the model runs of this host, at most one for each
-//! *seat*: this validator's place in the committee of a job. It performs no I/O.
+//! Assigns the sandbox slots to the runs of this host. Pure.
 //!
-//! ```text
-//!  Input::Run --> Running --run ended--> Intent::Report
-//!                    |
-//!                    | Input::Stop
-//!                    v
-//!                Stopping --run ended--> nothing, or Running if the seat was ordered again
-//! ```
-//! A killed run takes some time to end. Until then, no new run of the same seat starts, so that the end of
-//! the old run is not taken for that of the new one.
+//! Short jobs go first, and within a lane the earliest deadline. Long jobs leave one slot to short
+//! ones, unless there is only one. A killed run keeps its slot until it has ended. The jobs actor
+//! orders at most one run for each job.
 #![cfg_attr(
     not(test),
     deny(
@@ -23,100 +16,119 @@
     )
 )]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::digest::{Address, Digest};
-use protocol::job::{DeclineReason, JobSpec, SeatRef};
+use protocol::digest::{Address, JobId};
+use protocol::job::{DeclineReason, JobSpec};
+use protocol::params::Lane;
 use protocol::units::Height;
 
 use crate::seat::SeatResult;
 
-/// An order to run the model of a committee seat, created from the chain's state at one height.
+/// An order to run the model of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunOrder {
-    pub seat: SeatRef,
+    pub job: JobId,
     /// The client that submitted the job.
     pub client: Address,
     pub spec: JobSpec,
-    /// The last height at which a block can include the seat's commit. Once the reveal window has
-    /// opened, no commit is accepted any more, and this is set to `reveal_closes`.
-    pub commit_closes: Height,
-    /// The commit of this seat that is already on the chain, for example after a restart.
-    pub committed: Option<Digest>,
-    /// The last height at which a block can include the seat's reveal; `None` before the reveal window.
-    pub reveal_closes: Option<Height>,
+    pub lane: Lane,
+    /// The last height at which a block can include the seat's entry.
+    pub deadline: Height,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// From the jobs actor: start a run. Its model and input are already in the blob store.
+    /// From the jobs actor: queue a run. Its model and input are stored.
     Run(Box<RunOrder>),
-    /// From the jobs actor: stop a run, because its result is not needed any more.
-    Stop(SeatRef),
+    /// From the jobs actor: the result of a run is not needed any more.
+    Stop(JobId),
     RunEnded {
-        seat: SeatRef,
+        job: JobId,
         /// The result, or the reason why there is none.
-        end: Result<SeatResult, DeclineReason>,
+        end: Result<Box<SeatResult>, DeclineReason>,
     },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
+    /// Start a run, and tell the jobs actor.
     Start(Box<RunOrder>),
-    Kill(SeatRef),
-    /// Send the result of the run to the jobs actor.
-    Report {
-        seat: SeatRef,
-        /// The result, or the reason why there is none.
-        end: Result<SeatResult, DeclineReason>,
-    },
+    /// Kill a run. Its end must still be passed in.
+    Kill(JobId),
+    /// Send the end of a run to the jobs actor.
+    Report { job: JobId, end: Result<Box<SeatResult>, DeclineReason> },
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    lane: Lane,
+    is_killed: bool,
+}
+
+/// The runs of this host. After a restart, the jobs actor orders them again.
 #[derive(Clone, Debug)]
-enum RunState {
-    Running,
-    /// The run was killed. Contains the next order of the same seat, if there is one.
-    Stopping(Option<Box<RunOrder>>),
-}
-
-/// State of all runs. Ephemeral: after a restart the jobs actor orders its runs again.
-#[derive(Clone, Debug, Default)]
 pub struct Execution {
-    runs: BTreeMap<SeatRef, RunState>,
+    slots: usize,
+    queued: BTreeMap<JobId, Box<RunOrder>>,
+    /// The jobs of `queued`, in the order in which they start.
+    turns: BTreeSet<(Lane, Height, JobId)>,
+    running: BTreeMap<JobId, Run>,
 }
 
 impl Execution {
-    /// Processes an input, which results in one intent at most.
-    pub fn step(&mut self, input: Input) -> Option<Intent> {
+    /// `slots` is the number of models that the sandbox runs at once.
+    #[must_use]
+    pub const fn new(slots: usize) -> Self {
+        Self { slots, queued: BTreeMap::new(), turns: BTreeSet::new(), running: BTreeMap::new() }
+    }
+
+    /// Processes an input and returns the intents to perform, in order.
+    pub fn step(&mut self, input: Input) -> Vec<Intent> {
+        let mut intents = Vec::new();
         match input {
-            Input::Run(order) => self.run(order),
-            Input::Stop(seat) => self.stop(seat),
-            Input::RunEnded { seat, end } => match self.runs.remove(&seat)? {
-                RunState::Running => Some(Intent::Report { seat, end }),
-                RunState::Stopping(next) => self.run(next?),
-            },
+            Input::Run(order) if self.slots == 0 => {
+                intents
+                    .push(Intent::Report { job: order.job, end: Err(DeclineReason::Unavailable) });
+            }
+            Input::Run(order) => {
+                self.turns.insert((order.lane, order.deadline, order.job));
+                self.queued.insert(order.job, order);
+            }
+            Input::Stop(job) => {
+                self.dequeue(&job);
+                if let Some(run) = self.running.get_mut(&job).filter(|run| !run.is_killed) {
+                    run.is_killed = true;
+                    intents.push(Intent::Kill(job));
+                }
+            }
+            Input::RunEnded { job, end } => {
+                if self.running.remove(&job).is_some_and(|run| !run.is_killed) {
+                    intents.push(Intent::Report { job, end });
+                }
+            }
         }
+        while let Some(order) = self.next_run() {
+            self.running.insert(order.job, Run { lane: order.lane, is_killed: false });
+            intents.push(Intent::Start(order));
+        }
+        intents
     }
 
-    fn run(&mut self, order: Box<RunOrder>) -> Option<Intent> {
-        match self.runs.get_mut(&order.seat) {
-            Some(RunState::Running) => None,
-            Some(RunState::Stopping(next)) => {
-                *next = Some(order);
-                None
-            }
-            None => {
-                self.runs.insert(order.seat, RunState::Running);
-                Some(Intent::Start(order))
-            }
-        }
+    fn dequeue(&mut self, job: &JobId) -> Option<Box<RunOrder>> {
+        let order = self.queued.remove(job)?;
+        self.turns.remove(&(order.lane, order.deadline, order.job));
+        Some(order)
     }
 
-    fn stop(&mut self, seat: SeatRef) -> Option<Intent> {
-        let run = self.runs.get_mut(&seat)?;
-        match std::mem::replace(run, RunState::Stopping(None)) {
-            RunState::Running => Some(Intent::Kill(seat)),
-            RunState::Stopping(_) => None,
+    /// Takes the first run from the queue if there is a slot for it.
+    fn next_run(&mut self) -> Option<Box<RunOrder>> {
+        let (lane, _, job) = *self.turns.first()?;
+        let long = self.running.values().filter(|run| run.lane == Lane::Long).count();
+        let is_kept = lane == Lane::Long && long >= self.slots.saturating_sub(1).max(1);
+        if is_kept || self.running.len() >= self.slots {
+            return None;
         }
+        self.dequeue(&job)
     }
 }

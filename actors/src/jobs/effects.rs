@@ -1,265 +1,135 @@
-//! Effects of the jobs actor: fetches files, starts runs, stores commits and outputs, and submits the
-//! transactions of seats (this validator's places in committees). Also derives the workflow's
-//! inputs from the chain state.
-//!
-//! A job is *escalated* if its committee disagrees. The other active validators then run it
-//! too. Metrics call this stage `whole_set`.
+//! Effects of the jobs actor: fetches files, orders runs, stores attestations and submits reports.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use palisade_metrics::{IntCounterVec, IntGauge, Registry};
-use protocol::digest::{Digest, JobId, ValidatorId, sha256};
-use protocol::events::Event;
-use protocol::job::SeatRef;
-use protocol::units::Height;
-use storage::blobs::BlobError;
-use storage::request::JournalError;
-use storage::sign::commits::SeatKey;
-use storage::sign::state::SignStateError;
+use net::NetHandle;
+use protocol::attestation::Support;
+use protocol::digest::{JobId, ValidatorId};
+use protocol::tx::{Report, TxBody};
+use protocol::units::Amount;
+use storage::attestations::Attestation;
+use storage::{JournalError, QueueError, Reply};
 
-use crate::audit::{actor_id, save_processed_height};
-use crate::catalogue::{DomainEvents, ExecutionMessage, JobsMessage};
-use crate::execution::workflow::RunOrder;
-use crate::jobs::commit_opening::Opening;
+use crate::blob_fetch::{Artifact, Inputs};
+use crate::catalogue::{ExecutionMessage, JobsMessage};
+use crate::clock::{TimerKey, Timers};
 use crate::jobs::fetches::FetchRequests;
-use crate::jobs::orders;
-use crate::jobs::prefetch::UpcomingJob;
-use crate::jobs::workflow::{Artifact, Intent};
+use crate::jobs::metrics::JobsMetrics;
+use crate::jobs::workflow::{Input, Intent};
 use crate::mailbox::Outbox;
-use crate::mempool::SubmittedJobs;
-use crate::network::PublicBlobs;
 use crate::seat::SeatResult;
 use crate::snapshot::ChainSnapshot;
 use crate::submitter::Submitter;
 
-#[derive(Clone, Debug)]
-pub(crate) struct JobsMetrics {
-    stages: IntCounterVec,
-    settled: IntCounterVec,
-    queue: IntGauge,
-    past_deadline: IntGauge,
-}
-
-impl JobsMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
-        Ok(Self {
-            stages: registry.counters(
-                "palisade_jobs_total",
-                "Jobs that entered a stage",
-                &[("stage", &["queued", "assigned", "whole_set"])],
-            )?,
-            settled: registry.counters(
-                "palisade_jobs_settled_total",
-                "Jobs that ended",
-                &[("outcome", &["paid", "refunded", "failed"])],
-            )?,
-            queue: registry.gauge(
-                "palisade_jobs_queue_depth",
-                "Committee seats of this validator that wait for files or a sandbox slot",
-            )?,
-            past_deadline: registry
-                .gauge("palisade_jobs_past_deadline", "Open jobs whose deadline has passed")?,
-        })
-    }
-
-    pub(crate) fn set_waiting(&self, count: usize) {
-        self.queue.set(i64::try_from(count).unwrap_or(i64::MAX));
-    }
-
-    fn count_event(&self, event: &Event) {
-        let stage = match event {
-            Event::Queued { .. } => "queued",
-            Event::Assigned { .. } => "assigned",
-            Event::Escalated { .. } => "whole_set",
-            Event::Settled { .. } | Event::Resolved { .. } => return self.count_ended("paid"),
-            Event::Ambiguous { .. } | Event::Cancelled { .. } | Event::Expired { .. } => {
-                return self.count_ended("refunded");
-            }
-            Event::Failed { .. } => return self.count_ended("failed"),
-            _ => return,
-        };
-        self.stages.with_label_values(&[stage]).inc();
-    }
-
-    fn count_ended(&self, outcome: &str) {
-        self.settled.with_label_values(&[outcome]).inc();
-    }
-}
+/// A node that lacks this many blocks serves no seats until it has caught up.
+const FAR_BEHIND_BLOCKS: u64 = 10;
 
 #[derive(Debug)]
 pub(crate) struct JobsEffects {
     pub(crate) submitter: Submitter,
     pub(crate) fetches: FetchRequests,
+    pub(crate) inputs: Inputs,
     pub(crate) execution: Outbox<ExecutionMessage>,
     /// This actor's own mailbox, for the replies of storage.
     pub(crate) own: Outbox<JobsMessage>,
-    pub(crate) public: PublicBlobs,
-    pub(crate) submitted_jobs: SubmittedJobs,
-    /// Roots of the manifests that storage protects from eviction; `None` until first set.
-    pub(crate) pinned: Option<BTreeSet<Digest>>,
+    pub(crate) timers: Timers<TimerKey>,
+    pub(crate) net: NetHandle,
     pub(crate) metrics: JobsMetrics,
-    /// The last committed height.
-    pub(crate) height: Height,
-    /// This node's validator, if it was registered at `height` and this host has its keys.
-    pub(crate) validator: Option<ValidatorId>,
+    /// The newest state that the workflow has seen.
+    pub(crate) snapshot: Arc<ChainSnapshot>,
 }
 
 impl JobsEffects {
     /// Moves to the state after a new block, and resends the deferred fetch requests.
-    pub(crate) fn set_snapshot(&mut self, snapshot: &ChainSnapshot) {
-        self.height = snapshot.height;
-        self.validator = self.submitter.keys.serving_validator(&snapshot.state);
+    pub(crate) fn set_snapshot(&mut self, snapshot: Arc<ChainSnapshot>) {
+        self.snapshot = snapshot;
         self.fetches.retry();
     }
 
-    pub(crate) fn update_metrics(&self, committed: &DomainEvents) {
-        committed.events.iter().for_each(|event| self.metrics.count_event(event));
-        let late = committed.snapshot.state.jobs_past_deadline();
-        self.metrics.past_deadline.set(i64::try_from(late).unwrap_or(i64::MAX));
-    }
-
-    /// Publishes the files of the jobs that the committed block has escalated.
-    pub(crate) fn publish_escalated_files(&self, committed: &DomainEvents) {
-        let escalated = committed.events.iter().filter_map(|event| match event {
-            Event::Escalated { job, .. } => Some(*job),
-            _ => None,
-        });
-        self.publish_files(&committed.snapshot, escalated);
-    }
-
-    /// Makes the files of all escalated jobs public again after a restart.
-    pub(crate) fn restore_public_files(&self, snapshot: &ChainSnapshot) {
-        self.publish_files(snapshot, orders::escalated_jobs(&snapshot.state));
-    }
-
-    /// Makes the files of escalated jobs public if they are stored here, so that anybody can verify the
-    /// result. A node without a validator skips this, because the committee serves the files.
-    fn publish_files(&self, snapshot: &ChainSnapshot, escalated: impl IntoIterator<Item = JobId>) {
-        if self.validator.is_none() {
-            return;
+    /// Whether the chain is far ahead of this state. Peers may lie about their height, so that counts
+    /// only if validators with more than a third of the stake say so, or this validator's own sentry.
+    pub(crate) fn is_far_behind(&self, snapshot: &ChainSnapshot) -> bool {
+        let (view, far) = (self.net.view(), snapshot.height.plus(FAR_BEHIND_BLOCKS));
+        let ahead = view.peers.iter().filter(|peer| peer.tip.height >= far);
+        let ahead: BTreeSet<ValidatorId> = ahead.filter_map(|peer| peer.validator).collect();
+        if ahead.is_empty() {
+            return false;
         }
-        let (requests, storage) = (&snapshot.state.requests, &self.submitter.storage);
-        for request in escalated.into_iter().filter_map(|job| requests.get(&job)) {
-            self.public.add_model(storage, request.spec.model_root());
-            self.public.add_input(storage, request.spec.input_root());
-        }
+        let (set, own) =
+            (snapshot.next_validator_set(), self.submitter.keys.validator(&snapshot.state));
+        let stakes = ahead.iter().filter_map(|id| Some(Amount(set.get(id)?.power)));
+        Support::of(stakes).exceeds(1, 3, Amount(set.total_power()))
+            || own.is_some_and(|own| ahead.contains(&own))
     }
 
-    /// Returns the jobs whose committee is not drawn yet and may include this validator.
-    pub(crate) fn upcoming_jobs(&self, committed: &DomainEvents) -> Vec<UpcomingJob> {
-        let state = &committed.snapshot.state;
-        self.validator
-            .map(|own| orders::upcoming_jobs(state, own, &committed.events))
-            .unwrap_or_default()
-    }
-
-    /// Returns the outputs of ended jobs that were submitted through this node. The node fetches
-    /// them because their clients will request them here.
-    pub(crate) fn outputs_to_fetch(&self, committed: &DomainEvents) -> Vec<Artifact> {
-        let state = &committed.snapshot.state;
-        let ended = |event: &Event| match event {
-            Event::Settled { job, .. } | Event::Resolved { job, .. } => Some(*job),
-            _ => None,
-        };
-        let jobs = committed.events.iter().filter_map(ended);
-        jobs.filter(|job| {
-            state.submission_tx(job).is_some_and(|tx| self.submitted_jobs.contains(&tx))
-        })
-        .filter_map(|job| orders::output_of(state, job))
-        .collect()
-    }
-
-    /// Protects the files of all open jobs from eviction, because this node may be the only one
-    /// that has them.
-    pub(crate) fn pin_job_files(&mut self, snapshot: &ChainSnapshot) {
-        let state = &snapshot.state;
-        let jobs = state.live_jobs().into_iter();
-        let specs = jobs.filter_map(|job| Some(&state.requests.get(&job)?.spec));
-        let roots: BTreeSet<Digest> =
-            specs.flat_map(|spec| [spec.model_root(), spec.input_root()]).collect();
-        if self.pinned.as_ref() != Some(&roots)
-            && self.submitter.storage.pin_blobs(roots.clone()).is_ok()
-        {
-            self.pinned = Some(roots);
-        }
-    }
-
-    pub(crate) fn open_seats(&self, snapshot: &ChainSnapshot) -> Vec<RunOrder> {
-        self.validator.map(|own| orders::open_seats(&snapshot.state, own)).unwrap_or_default()
-    }
-
-    /// Creates the opening of a commit from the result of a run. `own` is this node's validator.
-    pub(crate) fn opening(
-        &self,
-        order: &RunOrder,
-        own: ValidatorId,
-        result: SeatResult,
-    ) -> Box<Opening> {
-        // On test networks, a byzantine profile may falsify the result.
-        let result = match self.submitter.byzantine.at(self.height.next()) {
-            Some((byzantine, _)) => byzantine.result(&order.seat, order.spec.k, result),
-            None => result,
-        };
-        let salt = self.submitter.salt(&order.seat, &own);
-        let chain = self.submitter.chain;
-        Box::new(Opening::new(chain, order.seat, own, salt, result))
-    }
-
-    pub(crate) fn perform(&mut self, intent: Intent) {
+    /// Performs an intent. Returns its answer if that is known at once.
+    pub(crate) fn perform(&mut self, intent: Intent) -> Option<Input> {
+        let storage = &self.submitter.storage;
         match intent {
+            Intent::Fetch(artifact @ Artifact::Input { job, .. }) if self.inputs.holds(&job) => {
+                return Some(Input::Fetched { artifact, held: true });
+            }
             Intent::Fetch(artifact) => self.fetches.fetch(artifact),
-            Intent::Prefetch(artifact) => self.fetches.prefetch(artifact),
             Intent::CancelFetch(artifact) => self.fetches.cancel(artifact),
             Intent::Run(order) => self.execution.tell(ExecutionMessage::Run(order)),
-            Intent::Stop(seat) => self.execution.tell(ExecutionMessage::Stop(seat)),
-            Intent::SaveCommit { seat, commit } => self.save_commit(seat, commit),
-            Intent::StoreOutput { seat, bytes } => self.store_output(seat, bytes),
-            Intent::Submit { body, valid_until } => {
-                // `valid_until` is the end of the seat's commit or reveal window, and ends the
-                // broadcast. It is not `Tx::valid_until`, which the submitter sets itself.
-                self.submitter.submit(*body, valid_until, self.height);
+            Intent::Stop(job) => self.execution.tell(ExecutionMessage::Stop(job)),
+            Intent::Store { job, client, started, result } => {
+                let SeatResult { answer, trace, output } = self.falsified(&job, *result);
+                let attestation = Attestation { job, started, client, answer, trace };
+                return self.ask_storage(job, |reply| {
+                    storage.store_attestation(attestation, output, reply)
+                });
             }
-            Intent::SaveHeight(height) => {
-                save_processed_height(&self.submitter.storage, actor_id::JOBS, height)
+            Intent::Load { job, started } => {
+                return self
+                    .ask_storage(job, |reply| storage.load_attestation(job, started, reply));
+            }
+            Intent::Report(report) => self.submit(report),
+            Intent::SetReportTimer { after_ms } => {
+                self.timers.set(TimerKey::ReportDue, Duration::from_millis(after_ms));
             }
         }
+        None
     }
 
-    /// Stores a commit before it is sent. Storage refuses a different commit for the same seat.
-    fn save_commit(&self, seat: SeatRef, commit: Digest) {
-        let key = SeatKey { job: seat.job, attempt: seat.attempt, seat: seat.seat };
-        let own = self.own.clone();
-        // If the write fails or cannot be queued, the workflow retries at the next height.
-        let reply = Box::new(move |outcome| match is_commit_allowed(outcome) {
-            Ok(allowed) => own.tell(JobsMessage::CommitSaved { seat, allowed }),
-            Err(error) => tracing::warn!(%error, "commit_not_marked"),
-        });
-        if let Err(error) = self.submitter.storage.record_seat_commit(key, commit, reply) {
-            tracing::warn!(%error, "commit_not_marked");
+    /// On test networks, a byzantine profile may replace a result.
+    fn falsified(&self, job: &JobId, result: SeatResult) -> SeatResult {
+        match self.submitter.byzantine.at(self.snapshot.height.next()) {
+            Some((profile, _)) => profile.result(job, result),
+            None => result,
         }
     }
 
-    /// Stores the output of a seat. If this fails, the workflow repeats the intent at the next height.
-    fn store_output(&self, seat: SeatRef, bytes: Vec<u8>) {
-        let key = sha256(&bytes);
+    /// Sends a request whose reply is the job's attestation. Returns the answer if it cannot be queued.
+    fn ask_storage(
+        &self,
+        job: JobId,
+        send: impl FnOnce(Reply<Option<Attestation>, JournalError>) -> Result<(), QueueError>,
+    ) -> Option<Input> {
         let own = self.own.clone();
-        let reply = Box::new(move |outcome: Result<(), BlobError>| match outcome {
-            Ok(()) => own.tell(JobsMessage::OutputStored(seat)),
-            Err(error) => tracing::warn!(%key, %error, "output_not_stored"),
-        });
-        if let Err(error) = self.submitter.storage.put_blob(key, bytes, reply) {
-            tracing::warn!(%key, %error, "output_not_stored");
-        }
+        let reply = move |outcome: Result<Option<Attestation>, JournalError>| {
+            let stored =
+                outcome.inspect_err(|error| tracing::warn!(%job, %error, "attestation_not_stored"));
+            let attested = stored.ok().flatten().map(|it| (it.answer, it.trace));
+            own.tell(JobsMessage::Stored { job, attested });
+        };
+        let error = send(Box::new(reply)).err()?;
+        tracing::warn!(%job, %error, "attestation_not_stored");
+        Some(Input::Stored { job, attested: None })
     }
-}
 
-/// Whether a seat may send the commit that storage was asked to save. It may not if another commit was
-/// saved for the seat before. Any other error is returned: it is then unknown whether the commit is
-/// on disk, so it must not be sent yet, but saving it again is safe.
-pub(super) fn is_commit_allowed(outcome: Result<(), JournalError>) -> Result<bool, JournalError> {
-    match outcome {
-        Ok(()) => Ok(true),
-        Err(JournalError::Sign(SignStateError::OtherCommit { .. })) => Ok(false),
-        Err(error) => Err(error),
+    /// Submits a report unless the node is far behind. The workflow repeats it.
+    fn submit(&self, report: Report) {
+        let snapshot = &self.snapshot;
+        let report = match self.submitter.byzantine.at(snapshot.height.next()) {
+            Some((profile, context)) => profile.report(report, &snapshot.state, context),
+            None => Some(report),
+        };
+        if let Some(report) = report.filter(|_| !self.is_far_behind(snapshot)) {
+            self.metrics.reports.inc();
+            self.submitter.submit(TxBody::Report(report), snapshot.height);
+        }
     }
 }

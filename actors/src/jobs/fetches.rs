@@ -1,14 +1,11 @@
-//! Sends the jobs actor's requests for models, inputs and outputs to the blob fetch actor. A fetch
+//! Sends the jobs actor's requests for models and inputs to the blob fetch actor. A fetch
 //! that finds the mailbox full is deferred and sent again after the next block.
 
 use std::collections::BTreeSet;
 
+use crate::blob_fetch::Artifact;
 use crate::catalogue::BlobFetchMessage;
-use crate::jobs::workflow::Artifact;
 use crate::mailbox::Outbox;
-
-/// Maximum number of deferred requests; far more than the jobs of one validator need at once.
-const DEFERRED_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct FetchRequests {
@@ -21,18 +18,12 @@ impl FetchRequests {
         Self { blob_fetch, deferred: BTreeSet::new() }
     }
 
-    /// Requests an artifact. If the mailbox is full, the request is deferred, or dropped if
-    /// [`DEFERRED_MAX`] are deferred already. A dropped request gets no answer, so a seat that
-    /// needs the artifact waits for it until its deadline.
+    /// Requests an artifact. If the mailbox is full, the request is deferred; the number of open seats
+    /// bounds these.
     pub(crate) fn fetch(&mut self, artifact: Artifact) {
-        if self.try_send(artifact) {
-            return;
-        }
-        let full = self.deferred.len() >= DEFERRED_MAX;
-        if !full {
+        if !self.try_send(artifact) {
             self.deferred.insert(artifact);
         }
-        tracing::warn!(root = %artifact.root(), kept = !full, "fetch_not_taken");
     }
 
     /// Sends deferred requests until the mailbox is full.
@@ -43,11 +34,6 @@ impl FetchRequests {
             }
             self.deferred.remove(&artifact);
         }
-    }
-
-    /// Requests an artifact that a seat may need later. Dropped if the mailbox is full.
-    pub(crate) fn prefetch(&self, artifact: Artifact) {
-        self.blob_fetch.tell(BlobFetchMessage::FetchAhead(artifact));
     }
 
     /// Cancels the request for an artifact. If the mailbox is full, the cancellation is dropped and
@@ -78,7 +64,7 @@ mod tests {
         let factory = MailboxFactory::new(metrics, Supervisor::new());
         let (outbox, mut queue) = factory.queue("blob_fetch", capacity);
         let mut fetches = FetchRequests::new(outbox);
-        let (first, second) = (Artifact::Model(Digest([1; 32])), Artifact::Input(Digest([2; 32])));
+        let (first, second) = (Artifact::Model(Digest([1; 32])), Artifact::Model(Digest([2; 32])));
         let mut next = || match queue.take() {
             Some(BlobFetchMessage::FetchBlob(artifact)) => Some(artifact),
             _ => None,

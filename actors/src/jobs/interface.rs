@@ -1,113 +1,73 @@
 //! The [`Input`]s that the jobs workflow ([`super::workflow`]) consumes, and the [`Intent`]s that
-//! it returns for the actor to perform. A *seat* is a validator's place in the committee of a job.
+//! it returns for the actor to perform.
 
-use protocol::digest::Digest;
-use protocol::events::Event;
-use protocol::job::{DeclineReason, SeatRef};
-use protocol::tx::TxBody;
+use protocol::attestation::{Answer, Trace};
+use protocol::digest::{Address, JobId};
+use protocol::job::DeclineReason;
+use protocol::tx::{HostStatus, Report};
 use protocol::units::Height;
 
-use super::commit_opening::Opening;
-use super::prefetch::UpcomingJob;
+use super::view::ChainView;
+use crate::blob_fetch::Artifact;
 use crate::execution::workflow::RunOrder;
-
-/// Data to fetch from peers: a manifest with its file, or an output.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Artifact {
-    Model(Digest),
-    Input(Digest),
-    /// The output of a job, which has no manifest.
-    Output {
-        /// SHA-256 of the blob.
-        sha256: Digest,
-        /// Length in bytes.
-        size: u64,
-        /// Root of the result on which the committee agreed. It covers the blob's hash and length.
-        result_root: Digest,
-    },
-}
-
-impl Artifact {
-    /// The key in requests to peers: the root of the manifest, or the hash of the output.
-    #[must_use]
-    pub const fn root(&self) -> Digest {
-        match self {
-            Self::Model(root) | Self::Input(root) => *root,
-            Self::Output { sha256, .. } => *sha256,
-        }
-    }
-}
-
-/// Whether this host accepts new seats. Seats that it has accepted are served in either case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Capacity {
-    Open,
-    /// New seats are declined, because the operator drains the node or the disk is nearly full.
-    Closed,
-}
+use crate::seat::SeatResult;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The node has started. Contains this validator's open seats: those that still have to commit
-    /// or reveal.
-    Started(Vec<RunOrder>),
-    /// A job whose committee may include this validator.
-    UpcomingJob(UpcomingJob),
-    /// From blob fetch: the fetch of an artifact has ended.
+    /// The state at start or after a block. Heights may be skipped.
+    Committed(Box<ChainView>),
+    /// Whether this host wants seats. Until the first such input it serves them, and leaves the
+    /// validator's availability as it is.
+    Host(HostStatus),
+    /// The answer to [`Intent::Fetch`].
     Fetched {
         artifact: Artifact,
-        /// False if no peer served it in time, it is invalid, or it could not be stored.
+        /// False if no peer has served it in time, or it is invalid.
         held: bool,
     },
+    /// The run of an [`Intent::Run`] has got a sandbox slot.
+    RunStarted(JobId),
     RunEnded {
-        seat: SeatRef,
+        job: JobId,
         /// The result, or the reason why there is none.
-        end: Result<Box<Opening>, DeclineReason>,
+        end: Result<Box<SeatResult>, DeclineReason>,
     },
-    /// From storage: the commit is durable, or storage has another commit for this seat.
-    CommitSaved {
-        seat: SeatRef,
-        /// Whether the commit may be sent.
-        allowed: bool,
+    /// The answer to [`Intent::Store`] and [`Intent::Load`].
+    Stored {
+        job: JobId,
+        /// The job's durable attestation; `None` if there is none, or storage has failed.
+        attested: Option<(Answer, Trace)>,
     },
-    /// From storage: the seat's output is durable.
-    OutputStored(SeatRef),
-    Capacity(Capacity),
-    Committed {
-        height: Height,
-        /// Events of the jobs domain, in order.
-        events: Vec<Event>,
-        /// The open seats of this validator after this height.
-        open: Vec<RunOrder>,
-    },
+    /// The timer of [`Intent::SetReportTimer`] has expired.
+    ReportDue,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
     /// Fetch an artifact from peers, unless it is stored.
     Fetch(Artifact),
-    /// Fetch an artifact that a seat may need later, with low priority.
-    Prefetch(Artifact),
     /// Stop fetching an artifact that no seat needs.
     CancelFetch(Artifact),
+    /// Queue a run, whose files are stored.
     Run(Box<RunOrder>),
-    Stop(SeatRef),
-    /// Make the commit of a seat durable, before it is sent.
-    SaveCommit {
-        seat: SeatRef,
-        commit: Digest,
+    /// Remove a run from the queue, or kill it.
+    Stop(JobId),
+    /// Store a result durably, unless the job has one already.
+    Store {
+        job: JobId,
+        client: Address,
+        /// The height at which the job started.
+        started: Height,
+        result: Box<SeatResult>,
     },
-    /// Store an output that is too long for a reveal. Repeated until it is durable.
-    StoreOutput {
-        seat: SeatRef,
-        bytes: Vec<u8>,
+    /// Read what was stored for a job before a restart.
+    Load {
+        job: JobId,
+        started: Height,
     },
-    /// Sign and submit a transaction.
-    Submit {
-        body: Box<TxBody>,
-        /// The last height at which a block can include it.
-        valid_until: Height,
+    /// Sign and submit a report.
+    Report(Report),
+    SetReportTimer {
+        after_ms: u64,
     },
-    /// Store this height as processed by the actor.
-    SaveHeight(Height),
 }

@@ -1,116 +1,137 @@
-//! Tests of the jobs workflow, and their shared fixtures. The workflow serves this validator's
-//! *seats*, its places in job committees, from the draw of a committee to the reveal of the result.
+//! Tests of the jobs workflow, and their fixtures. Jobs are named by a number, and all use one model.
 
-mod answering;
 mod any_order;
-mod chain;
-mod outputs;
-mod scheduling;
+mod availability;
+mod reports;
+mod seats;
 
-use protocol::digest::{Address, Digest, JobId, sha256};
+use protocol::attestation::{Answer, Trace};
+use protocol::digest::{Address, Digest, JobId, ValidatorId, sha256};
 use protocol::engine::ENGINE_ONNX;
-use protocol::events::Event;
-use protocol::job::{JobParams, JobSpec, SeatRef};
+use protocol::events::Availability;
+use protocol::job::{JobParams, JobSpec, Outcome};
 use protocol::manifest::ManifestRef;
-use protocol::units::{Amount, Fuel, Height};
+use protocol::params::Lane;
+use protocol::tx::{Report, Statement};
+use protocol::units::{Amount, Fuel, Height, TimeMs};
 
-use super::workflow::{Artifact, Input, Intent, Jobs};
+use super::view::{ChainView, SeatTask, SeatView};
+use super::workflow::{Input, Intent, Jobs};
+use crate::blob_fetch::Artifact;
 use crate::execution::workflow::RunOrder;
+use crate::seat::SeatResult;
 
-/// The workflow under test, and the seats that are open on the chain: those that still have to
-/// commit or to reveal.
-struct Host {
-    jobs: Jobs,
-    open: Vec<RunOrder>,
+const VALIDATOR: ValidatorId = ValidatorId(Digest([1; 32]));
+/// The height at which all jobs start.
+const START: u64 = 10;
+const DEADLINE: u64 = 40;
+const FILE_WAIT_BLOCKS: u64 = 10;
+const RUN_BLOCKS: u64 = 8;
+
+/// Ids ascend with their numbers.
+pub(crate) fn job(number: u16) -> JobId {
+    let mut id = [0; 32];
+    id[..2].copy_from_slice(&number.to_be_bytes());
+    JobId(Digest(id))
 }
 
-impl Host {
-    /// Creates a host that can run `slots` models at a time and has processed height 9.
-    fn new(slots: usize) -> Self {
-        Self { jobs: Jobs::new(slots, Height(9)), open: Vec::new() }
-    }
-
-    /// Adds or updates a seat. The workflow learns of it at the next height.
-    fn open_seat(&mut self, order: &RunOrder) {
-        self.close_seat(&order.seat);
-        self.open.push(order.clone());
-    }
-
-    /// Removes a seat, because it has sent its transaction or its job has ended.
-    fn close_seat(&mut self, seat: &SeatRef) {
-        self.open.retain(|open| open.seat != *seat);
-    }
-
-    /// Opens a seat and passes all open seats to the workflow, as the node does at its start.
-    fn start_seat(&mut self, order: &RunOrder) -> Vec<Intent> {
-        self.open_seat(order);
-        self.jobs.step(Input::Started(self.open.clone()))
-    }
-
-    fn fetched(&mut self, artifact: Artifact, held: bool) -> Vec<Intent> {
-        self.jobs.step(Input::Fetched { artifact, held })
-    }
-
-    /// Completes the fetches of both files of a seat.
-    fn fetch_files(&mut self, order: &RunOrder) -> Vec<Intent> {
-        let mut intents = self.fetched(model(order), true);
-        intents.extend(self.fetched(input(order), true));
-        intents
-    }
-
-    /// Passes a committed block with these events to the workflow.
-    fn new_block(&mut self, height: u64, events: Vec<Event>) -> Vec<Intent> {
-        self.jobs.step(Input::Committed { height: Height(height), events, open: self.open.clone() })
-    }
-}
-
-/// Creates the order to run a seat. Each seat number has its own job and input; all share one
-/// model.
-fn order(seat: u16, commit_closes: u64) -> RunOrder {
+pub(crate) fn order(number: u16, lane: Lane, deadline: u64) -> RunOrder {
     let spec = JobSpec {
         model: ManifestRef::new(1, sha256(b"model")),
         engine: ENGINE_ONNX,
-        input: ManifestRef::new(1, sha256(&seat.to_be_bytes())),
+        input: ManifestRef::new(1, sha256(&number.to_be_bytes())),
         input_proof: Digest::ZERO,
         params: JobParams::default(),
         fuel_limit: Fuel(1),
-        k: 3,
         max_price: Amount(1),
         expiry: Height(99),
     };
-    let seat = SeatRef { job: JobId(sha256(&seat.to_be_bytes())), attempt: 0, seat };
-    RunOrder {
-        seat,
-        client: Address([1; 20]),
-        spec,
-        commit_closes: Height(commit_closes),
-        committed: None,
-        reveal_closes: None,
+    RunOrder { job: job(number), client: Address([1; 20]), spec, lane, deadline: Height(deadline) }
+}
+
+fn seat(number: u16, task: SeatTask) -> SeatView {
+    let order = order(number, Lane::Short, DEADLINE);
+    SeatView { task, order, started: Height(START), run_blocks: RUN_BLOCKS }
+}
+
+fn open(numbers: impl IntoIterator<Item = u16>) -> Vec<SeatView> {
+    numbers.into_iter().map(|number| seat(number, SeatTask::Attest)).collect()
+}
+
+fn model() -> Artifact {
+    Artifact::Model(order(0, Lane::Short, 0).spec.model_root())
+}
+
+fn input(number: u16) -> Artifact {
+    Artifact::Input { job: job(number), root: order(number, Lane::Short, 0).spec.input_root() }
+}
+
+fn result(output: &[u8]) -> SeatResult {
+    let trace = Trace(sha256(&[b"trace", output].concat()));
+    let answer = Answer {
+        outcome: Outcome::Ok,
+        result_root: sha256(output),
+        output_bytes: output.len().try_into().unwrap(),
+        fuel: Fuel(1),
+        trace_hash: trace.hash(),
+    };
+    SeatResult { answer, trace, output: output.to_vec() }
+}
+
+fn stored(number: u16, output: &[u8]) -> Input {
+    let SeatResult { answer, trace, .. } = result(output);
+    Input::Stored { job: job(number), attested: Some((answer, trace)) }
+}
+
+fn attest(output: &[u8]) -> Statement {
+    let SeatResult { answer, trace, .. } = result(output);
+    Statement::Attest { answer, seal: trace.seal(&VALIDATOR) }
+}
+
+fn view(height: u64, availability: Availability, seats: Vec<SeatView>) -> Input {
+    Input::Committed(Box::new(ChainView {
+        height: Height(height),
+        validator: VALIDATOR,
+        availability: Some(availability),
+        seats,
+        block_interval: TimeMs(300),
+        file_wait_blocks: FILE_WAIT_BLOCKS,
+    }))
+}
+
+fn block(height: u64, seats: Vec<SeatView>) -> Input {
+    view(height, Availability::Available, seats)
+}
+
+/// A workflow with these open seats, whose runs are queued.
+fn queued(seats: Vec<SeatView>) -> Jobs {
+    let mut jobs = Jobs::new();
+    for intent in jobs.step(block(START, seats)) {
+        let Intent::Fetch(artifact) = intent else { panic!("{intent:?}") };
+        jobs.step(Input::Fetched { artifact, held: true });
     }
+    jobs
 }
 
-fn model(order: &RunOrder) -> Artifact {
-    Artifact::Model(order.spec.model_root())
+/// Ends a run with the output "a" and stores it. Returns the intents that follow.
+fn finish(jobs: &mut Jobs, number: u16) -> Vec<Intent> {
+    jobs.step(Input::RunEnded { job: job(number), end: Ok(Box::new(result(b"a"))) });
+    jobs.step(stored(number, b"a"))
 }
 
-fn input(order: &RunOrder) -> Artifact {
-    Artifact::Input(order.spec.input_root())
-}
-
-/// Returns the kinds of the submitted transactions.
-fn sent(intents: &[Intent]) -> Vec<&'static str> {
-    let kind = |intent: &Intent| match intent {
-        Intent::Submit { body, .. } => Some(body.kind().name()),
+fn report_in(intents: &[Intent]) -> Option<&Report> {
+    intents.iter().find_map(|intent| match intent {
+        Intent::Report(report) => Some(report),
         _ => None,
-    };
-    intents.iter().filter_map(kind).collect()
+    })
 }
 
-/// Returns the seats whose runs are started.
-fn started(intents: &[Intent]) -> Vec<SeatRef> {
-    let seat = |intent: &Intent| match intent {
-        Intent::Run(order) => Some(order.seat),
-        _ => None,
-    };
-    intents.iter().filter_map(seat).collect()
+/// The entries of the report among the intents, with the numbers of their jobs.
+fn said(intents: &[Intent]) -> Vec<(u16, Statement)> {
+    let entries = report_in(intents).into_iter().flat_map(|report| &report.entries);
+    entries.map(|entry| (number_of(entry.job), entry.statement)).collect()
+}
+
+fn number_of(job: JobId) -> u16 {
+    u16::from_be_bytes([job.0.0[0], job.0.0[1]])
 }

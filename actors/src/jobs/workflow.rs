@@ -1,30 +1,19 @@
-//! Serves the committee seats of this validator, from the draw to the reveal. Performs no I/O.
+//! Serves the seats of this validator, and keeps its availability equal to that of its host. The
+//! jobs actor passes each [`Input`] to [`Jobs::step`] and performs the returned [`Intent`]s. Pure.
 //!
-//! A *seat* is a validator's place in the committee that is drawn to run a job. It is *open* while
-//! it still has to commit to its result or to reveal it. The jobs actor passes each [`Input`] to
-//! [`Jobs::step`] and performs the returned [`Intent`]s.
-//!
-//! Each open seat has an `Assignment` with one of these stages:
+//! The chain's state says which seats there are and what each has to do ([`super::view`]). An open
+//! seat goes through these stages, and any work for it stops when it is no longer open:
 //! ```text
-//!  Fetching --------> Ready --------> Running --------> SavingCommit --------> Submitting
-//!     |  files stored   |  slot free     |  run succeeded     |  commit durable   CommitResult, then
-//!     |                 |                |                    |                   RevealResult
-//!     | no peer has     | too late       | too late, or       | another commit
-//!     | them, too late  |                | the host failed    | exists
-//!     v                 v                v                    v
-//!  GivenUp <-----------------------------+               Conflicting
+//!  Fetching ---------> Queued ---------> Running ---------> Storing ---------> Attested
+//!     |  files stored    |   slot free      |     result       |     durable
+//!     `------------------+------------------+------------------+--> Declined
+//!       a file is missing, the host has failed, or the deadline is near
 //! ```
-//! An assignment ends when the chain's state does not contain the open seat any more, or its window has
-//! closed. In `GivenUp`, a seat submits `InputUnavailable` or `Decline`. But if its commit is on
-//! the chain (for example from before a restart), it must reveal, so it returns to `Fetching`.
+//! After a restart an open seat runs again, and storage answers with its first attestation.
 //!
-//! The state after each height shows which seats are open and which commits are included. Transactions
-//! are submitted at each height until a block includes them. After a restart, a seat runs again: the
-//! model is deterministic and the salt is derived from the session key, so the result matches the
-//! old commit. An output that is too long for the reveal is stored first; the reveal waits for that
-//! until shortly before its window closes.
-//!
-//! Files of jobs that may draw this validator are prefetched ([`super::prefetch`]).
+//! A report carries all that the chain does not show yet, so it replaces the earlier ones. It is
+//! sent at once unless another seat is about to finish. Then it waits for that seat, but at most
+//! for a third of a block interval.
 #![cfg_attr(
     not(test),
     deny(
@@ -39,239 +28,295 @@
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
+use protocol::attestation::{Answer, Trace};
 use protocol::digest::JobId;
-use protocol::events::Event;
-use protocol::job::{DeclineReason, SeatRef};
+use protocol::events::Availability;
+use protocol::job::DeclineReason;
+use protocol::limits::REPORT_ENTRIES_MAX;
+use protocol::tx::{HostStatus, Report, ReportEntry, UnavailableReason};
 use protocol::units::Height;
 
-use super::assignment::{Assignment, Stage, files};
-pub use super::interface::{Artifact, Capacity, Input, Intent};
-use super::prefetch::{Prefetches, UpcomingJob};
-use crate::execution::workflow::RunOrder;
+use super::assignment::{Assignment, Stage};
+pub use super::interface::{Input, Intent};
+use super::view::{ChainView, SeatTask, SeatView};
+use crate::blob_fetch::Artifact;
+use crate::seat::SeatResult;
 
-/// The open seats of this validator and its prefetches. Seats are derived from the chain's state.
-#[derive(Clone, Debug)]
+/// Maximum number of reports between two blocks.
+const REPORTS_PER_HEIGHT: u8 = 3;
+/// Blocks after which a report that no block has included is sent again. One would be too few,
+/// because the next block may have been built already.
+const REPEAT_BLOCKS: u64 = 2;
+
+/// The progress of this validator's seats. None of it is durable.
+#[derive(Clone, Debug, Default)]
 pub struct Jobs {
-    assignments: BTreeMap<SeatRef, Assignment>,
-    prefetches: Prefetches,
-    /// Number of models that the sandbox runs at once; zero if it is unavailable.
-    slots: usize,
-    capacity: Capacity,
-    height: Height,
+    /// The newest view, without its seats.
+    chain: ChainView,
+    host: Option<HostStatus>,
+    assignments: BTreeMap<JobId, Assignment>,
+    /// The seats that wait for each artifact.
+    waiting: BTreeMap<Artifact, BTreeSet<JobId>>,
+    /// Artifacts to ask for again after the next block.
+    refetch: BTreeSet<Artifact>,
+    reports: Reports,
+    /// The intents of the current step.
+    intents: Vec<Intent>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Reports {
+    /// Whether there may be something to say that the newest report lacks, or a repetition is due.
+    has_news: bool,
+    is_timer_set: bool,
+    /// Number of reports at the current height.
+    count: u8,
+    /// The height and the availability of the newest report.
+    seen: Height,
+    availability: Option<HostStatus>,
 }
 
 impl Jobs {
-    /// Creates the state without assignments. `height` is the last height that was processed.
+    /// Creates the workflow without seats.
     #[must_use]
-    pub const fn new(slots: usize, height: Height) -> Self {
-        Self {
-            assignments: BTreeMap::new(),
-            prefetches: Prefetches::new(),
-            slots,
-            capacity: Capacity::Open,
-            height,
-        }
+    pub fn new() -> Self {
+        Self::default()
     }
 
-    /// Returns the seats that wait for files or for a slot.
-    pub fn waiting(&self) -> impl Iterator<Item = SeatRef> {
-        self.assignments
-            .values()
-            .filter(|assignment| matches!(assignment.stage, Stage::Fetching | Stage::Ready))
-            .map(|assignment| assignment.order.seat)
-    }
-
-    /// Returns the order of a seat whose model is running.
+    /// Number of seats that wait for files or for a slot.
     #[must_use]
-    pub fn running(&self, seat: &SeatRef) -> Option<&RunOrder> {
-        let assignment = self.assignments.get(seat)?;
-        (assignment.stage == Stage::Running).then_some(&assignment.order)
+    pub fn waiting(&self) -> usize {
+        let waits = |it: &&Assignment| matches!(it.stage, Stage::Fetching { .. } | Stage::Queued);
+        self.assignments.values().filter(waits).count()
     }
 
     /// Processes an input and returns the intents to perform, in order.
     pub fn step(&mut self, input: Input) -> Vec<Intent> {
-        let height = self.height;
+        let has_waited = matches!(input, Input::ReportDue);
         match input {
-            Input::Started(open) => self.started(open),
-            Input::UpcomingJob(job) => self.prefetch(&job),
-            Input::Fetched { artifact, held } => {
-                self.prefetches.fetched(&artifact);
-                let intents = self
-                    .assignments
-                    .values_mut()
-                    .flat_map(|assignment| assignment.fetched(artifact, held, height))
-                    .collect();
-                self.start_runs(intents)
-            }
-            Input::RunEnded { seat, end } => {
-                let running = self.assignments.get_mut(&seat);
-                match running.filter(|assignment| assignment.stage == Stage::Running) {
-                    Some(assignment) => {
-                        let intents = assignment.run_ended(end, height);
-                        self.start_runs(intents)
-                    }
-                    None => Vec::new(),
-                }
-            }
-            Input::CommitSaved { seat, allowed } => {
-                let Some(assignment) = self.assignments.get_mut(&seat) else {
-                    return Vec::new();
-                };
-                assignment.commit_saved(allowed, height)
-            }
-            Input::OutputStored(seat) => {
-                let Some(assignment) = self.assignments.get_mut(&seat) else {
-                    return Vec::new();
-                };
-                assignment.output_stored(height)
-            }
-            Input::Capacity(capacity) => {
-                self.capacity = capacity;
-                Vec::new()
-            }
-            Input::Committed { height, events, open } => self.committed(height, &events, open),
+            Input::Committed(view) => self.committed(*view),
+            Input::Host(status) => self.host = Some(status),
+            Input::Fetched { artifact, held: true } => self.fetched(&artifact),
+            Input::Fetched { artifact, held: false } => self.fetch_failed(artifact),
+            Input::RunStarted(job) => self.run_started(&job),
+            Input::RunEnded { job, end } => self.run_ended(job, end),
+            Input::Stored { job, attested } => self.stored(&job, attested),
+            Input::ReportDue => self.reports.is_timer_set = false,
         }
+        self.report_if_due(has_waited);
+        mem::take(&mut self.intents)
     }
 
-    fn started(&mut self, open: Vec<RunOrder>) -> Vec<Intent> {
-        let (mut intents, _) = self.update_assignments(open);
-        let assignments = self.assignments.values();
-        intents.extend(assignments.flat_map(|assignment| assignment.pending_intents(self.height)));
-        intents
-    }
-
-    /// Starts to prefetch the files of a job, unless this host would decline the seat.
-    fn prefetch(&mut self, job: &UpcomingJob) -> Vec<Intent> {
-        let seated = self.assignments.keys().any(|seat| seat.job == job.id);
-        if seated || !self.accepts_seats() {
-            return Vec::new();
+    fn committed(&mut self, mut view: ChainView) {
+        if view.height > self.chain.height {
+            self.reports.count = 0;
         }
-        let artifacts = self.prefetches.add(job).into_iter();
-        artifacts.map(Intent::Prefetch).collect()
-    }
-
-    fn committed(&mut self, height: Height, events: &[Event], open: Vec<RunOrder>) -> Vec<Intent> {
-        if height <= self.height {
-            return Vec::new();
-        }
-        self.height = height;
-        let (mut intents, ended) = self.update_assignments(open);
-        for event in events {
-            if let (true, Some(job)) = (ends_prefetch(event), event.job()) {
-                intents.extend(self.cancel_fetches(job, &ended));
-            }
-        }
-        for assignment in self.assignments.values_mut() {
-            intents.extend(assignment.tick(height));
-        }
-        let mut intents = self.start_runs(intents);
-        intents.push(Intent::SaveHeight(height));
-        intents
-    }
-
-    /// Creates, updates and removes assignments to match the `open` seats. Returns the intents that
-    /// fetch files for new seats and stop obsolete runs, and the removed assignments.
-    fn update_assignments(&mut self, open: Vec<RunOrder>) -> (Vec<Intent>, Vec<Assignment>) {
-        let mut previous = std::mem::take(&mut self.assignments);
-        let mut intents = Vec::new();
-        for order in open {
-            if has_expired(&order, self.height) {
-                continue;
-            }
-            let seat = order.seat;
-            let assignment = match previous.remove(&seat) {
-                Some(mut assignment) => {
-                    assignment.order = order;
-                    assignment
-                }
-                None => {
-                    let (assignment, fetches) = self.assign(order);
-                    intents.extend(fetches);
-                    assignment
-                }
+        let seats = mem::take(&mut view.seats);
+        self.chain = view;
+        let mut previous = mem::take(&mut self.assignments);
+        for seat in seats {
+            let job = seat.order.job;
+            let mut assignment = match previous.remove(&job) {
+                Some(known) => Assignment { seat, ..known },
+                None => self.assign(seat),
             };
-            self.assignments.insert(seat, assignment);
+            self.advance(&mut assignment);
+            self.assignments.insert(job, assignment);
         }
-        let ended: Vec<Assignment> = previous.into_values().collect();
-        let running = ended.iter().filter(|assignment| assignment.stage == Stage::Running);
-        intents.extend(running.map(|assignment| Intent::Stop(assignment.order.seat)));
-        (intents, ended)
+        for ended in previous.values_mut() {
+            self.stop_work(ended, Stage::Idle);
+        }
+        let refetch = mem::take(&mut self.refetch).into_iter();
+        self.intents.extend(refetch.filter(|it| self.waiting.contains_key(it)).map(Intent::Fetch));
+        self.reports.has_news |= self.chain.height >= self.reports.seen.plus(REPEAT_BLOCKS);
     }
 
-    fn accepts_seats(&self) -> bool {
-        self.slots > 0 && self.capacity == Capacity::Open
+    /// Begins to serve a seat. A host that wants no seats declines it, but finishes those it has.
+    fn assign(&mut self, seat: SeatView) -> Assignment {
+        let stage = match (seat.task, self.host) {
+            (SeatTask::Attest, Some(HostStatus::Unavailable(reason))) => {
+                Stage::Declined(match reason {
+                    UnavailableReason::NotConforming => DeclineReason::NotConforming,
+                    _ => DeclineReason::Unavailable,
+                })
+            }
+            (SeatTask::Attest, _) => Stage::Fetching { since: self.chain.height },
+            _ => Stage::Idle,
+        };
+        let assignment = Assignment { seat, stage, reported: None };
+        for artifact in assignment.files().into_iter().filter(|_| assignment.is_working()) {
+            let seats = self.waiting.entry(artifact).or_default();
+            if seats.is_empty() {
+                self.intents.push(Intent::Fetch(artifact));
+            }
+            seats.insert(assignment.seat.order.job);
+        }
+        assignment
     }
 
-    /// Creates the assignment of a new seat, and the intents that fetch its files. If this host
-    /// accepts no seats, it is declined, unless its commit is on the chain and must be revealed.
-    fn assign(&self, order: RunOrder) -> (Assignment, Vec<Intent>) {
-        let prefetching = self.prefetches.pending(&files(&order));
-        let is_declined = !self.accepts_seats() && order.committed.is_none();
-        let mut assignment = Assignment::new(order, prefetching);
-        if is_declined {
-            assignment.stage = Stage::GivenUp(Some(DeclineReason::Unavailable));
-            return (assignment, Vec::new());
+    /// Adapts a seat to the new state.
+    fn advance(&mut self, assignment: &mut Assignment) {
+        let height = self.chain.height;
+        if assignment.seat.task == SeatTask::Attest {
+            if let Some(reason) = assignment.reason_to_give_up(height, self.chain.file_wait_blocks)
+            {
+                self.stop_work(assignment, Stage::Declined(reason));
+            }
+        } else if !matches!(assignment.stage, Stage::Storing | Stage::Attested { .. }) {
+            self.stop_work(assignment, Stage::Idle);
+            if assignment.is_its_turn_to_reveal(height) {
+                let SeatView { order, started, .. } = &assignment.seat;
+                self.intents.push(Intent::Load { job: order.job, started: *started });
+                assignment.stage = Stage::Storing;
+            }
         }
-        let fetches = assignment.fetch_files();
-        (assignment, fetches)
+        let statement = assignment.statement(height);
+        self.reports.has_news |= statement.is_some() && statement != assignment.reported;
     }
 
-    /// Called after the draw or the end of a job. Stops fetching its files, unless another seat or job
-    /// needs them. `ended` are the assignments that were removed at this height.
-    fn cancel_fetches(&mut self, job: JobId, ended: &[Assignment]) -> Vec<Intent> {
-        let mut unneeded: BTreeSet<Artifact> = ended
-            .iter()
-            .filter(|assignment| assignment.order.seat.job == job)
-            .flat_map(|assignment| &assignment.missing)
-            .copied()
-            .collect();
-        unneeded.extend(self.prefetches.remove(job));
-        for needed in self.prefetches.pending(&unneeded) {
-            unneeded.remove(&needed);
+    /// Ends the fetches or the run of a seat, and moves it to another stage.
+    fn stop_work(&mut self, assignment: &mut Assignment, next: Stage) {
+        let job = assignment.seat.order.job;
+        match mem::replace(&mut assignment.stage, next) {
+            Stage::Queued | Stage::Running { .. } => self.intents.push(Intent::Stop(job)),
+            Stage::Fetching { .. } => {
+                for artifact in assignment.files() {
+                    let seats = self.waiting.get_mut(&artifact);
+                    if seats.is_some_and(|seats| seats.remove(&job) && seats.is_empty()) {
+                        self.waiting.remove(&artifact);
+                        self.intents.push(Intent::CancelFetch(artifact));
+                    }
+                }
+            }
+            _ => {}
         }
-        for assignment in self.assignments.values() {
-            unneeded.retain(|artifact| !assignment.missing.contains(artifact));
-        }
-        unneeded.into_iter().map(Intent::CancelFetch).collect()
     }
 
-    /// Appends intents to run ready seats while sandbox slots are free, earliest deadline first.
-    fn start_runs(&mut self, mut intents: Vec<Intent>) -> Vec<Intent> {
-        let at = |stage| move |assignment: &&mut Assignment| assignment.stage == stage;
-        let running = self.assignments.values_mut().filter(at(Stage::Running));
-        let free = self.slots.saturating_sub(running.count());
-        let ready = self.assignments.values_mut().filter(at(Stage::Ready));
-        let mut ready: Vec<&mut Assignment> = ready.collect();
-        ready.sort_by_key(|assignment| assignment.order.commit_closes);
-        for assignment in ready.into_iter().take(free) {
-            assignment.stage = Stage::Running;
-            intents.push(Intent::Run(Box::new(assignment.order.clone())));
+    fn fetched(&mut self, artifact: &Artifact) {
+        for job in self.waiting.remove(artifact).unwrap_or_default() {
+            let is_awaited =
+                |file| self.waiting.get(file).is_some_and(|seats| seats.contains(&job));
+            if let Some(assignment) = self.assignments.get_mut(&job)
+                && !assignment.files().iter().any(is_awaited)
+            {
+                assignment.stage = Stage::Queued;
+                self.intents.push(Intent::Run(Box::new(assignment.seat.order.clone())));
+            }
         }
-        intents
     }
-}
 
-/// Whether no block after this height can include the next transaction of the seat.
-fn has_expired(order: &RunOrder, height: Height) -> bool {
-    let closes = match order.committed {
-        None => Some(order.commit_closes),
-        Some(_) => order.reveal_closes,
-    };
-    closes.is_some_and(|closes| height >= closes)
-}
+    /// Declines the seats that have waited for the artifact. The fetch may have begun for an earlier
+    /// job, so a seat that joined it in its second half asks again.
+    fn fetch_failed(&mut self, artifact: Artifact) {
+        let (height, patience) = (self.chain.height, self.chain.file_wait_blocks.div_ceil(2));
+        for job in self.waiting.get(&artifact).cloned().unwrap_or_default() {
+            let Some(mut assignment) = self.assignments.remove(&job) else { continue };
+            match assignment.stage {
+                Stage::Fetching { since } if height < since.plus(patience) => {
+                    self.refetch.insert(artifact);
+                }
+                _ => {
+                    self.stop_work(&mut assignment, Stage::Declined(DeclineReason::FileMissing));
+                    self.reports.has_news = true;
+                }
+            }
+            self.assignments.insert(job, assignment);
+        }
+    }
 
-/// Whether an event makes the prefetch for its job obsolete: the committee is drawn, or the job has
-/// ended.
-const fn ends_prefetch(event: &Event) -> bool {
-    matches!(
-        event,
-        Event::Assigned { .. }
-            | Event::Settled { .. }
-            | Event::Resolved { .. }
-            | Event::Ambiguous { .. }
-            | Event::Cancelled { .. }
-            | Event::Expired { .. }
-            | Event::Failed { .. }
-    )
+    fn run_started(&mut self, job: &JobId) {
+        if let Some(assignment) =
+            self.assignments.get_mut(job).filter(|it| it.stage == Stage::Queued)
+        {
+            assignment.stage = Stage::Running { since: self.chain.height };
+        }
+    }
+
+    fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
+        let Some(assignment) = self.assignments.get_mut(&job) else { return };
+        if !matches!(assignment.stage, Stage::Queued | Stage::Running { .. }) {
+            return;
+        }
+        match end {
+            Ok(result) => {
+                let (client, started) = (assignment.seat.order.client, assignment.seat.started);
+                assignment.stage = Stage::Storing;
+                self.intents.push(Intent::Store { job, client, started, result });
+            }
+            Err(reason) => {
+                assignment.stage = Stage::Declined(reason);
+                self.reports.has_news = true;
+            }
+        }
+    }
+
+    fn stored(&mut self, job: &JobId, attested: Option<(Answer, Trace)>) {
+        let Some(assignment) =
+            self.assignments.get_mut(job).filter(|it| it.stage == Stage::Storing)
+        else {
+            return;
+        };
+        assignment.stage = match attested {
+            Some((answer, trace)) => {
+                Stage::Attested { answer, seal: trace.seal(&self.chain.validator), trace }
+            }
+            None => Stage::Declined(DeclineReason::Unavailable),
+        };
+        self.reports.has_news |= assignment.statement(self.chain.height).is_some();
+    }
+
+    /// The host's status, if the chain shows another and would accept the change.
+    fn availability_change(&self) -> Option<HostStatus> {
+        let host = self.host?;
+        let differs = match self.chain.availability? {
+            Availability::Available => host != HostStatus::Available,
+            Availability::Unavailable(reason) => host != HostStatus::Unavailable(reason),
+            Availability::Suspended { until } => self.chain.height >= until,
+        };
+        differs.then_some(host)
+    }
+
+    fn report_if_due(&mut self, has_waited: bool) {
+        let availability = self.availability_change();
+        // Forgotten once the chain shows it, so that the same change is news the next time.
+        self.reports.availability = self.reports.availability.filter(|_| availability.is_some());
+        self.reports.has_news |= availability != self.reports.availability;
+        if !self.reports.has_news || self.reports.count >= REPORTS_PER_HEIGHT {
+            return;
+        }
+        let height = self.chain.height;
+        if availability.is_none()
+            && self.assignments.values().all(|it| it.statement(height).is_none())
+        {
+            self.reports.has_news = false;
+        } else if has_waited || !self.assignments.values().any(Assignment::is_about_to_finish) {
+            self.report(availability);
+        } else if !mem::replace(&mut self.reports.is_timer_set, true) {
+            let after_ms = self.chain.block_interval.0.div_ceil(REPORTS_PER_HEIGHT.into());
+            self.intents.push(Intent::SetReportTimer { after_ms });
+        }
+    }
+
+    /// Reports as many statements as fit, those with the earliest deadlines first. The next block
+    /// makes news of the others.
+    fn report(&mut self, availability: Option<HostStatus>) {
+        let seen = self.chain.height;
+        let mut speaking: Vec<&mut Assignment> = Vec::new();
+        for assignment in self.assignments.values_mut() {
+            assignment.reported = assignment.statement(seen);
+            speaking.extend(assignment.reported.is_some().then_some(assignment));
+        }
+        speaking.sort_by_key(|assignment| assignment.seat.order.deadline);
+        speaking.iter_mut().skip(REPORT_ENTRIES_MAX).for_each(|omitted| omitted.reported = None);
+        let entry = |(job, assignment): (&JobId, &Assignment)| {
+            Some(ReportEntry { job: *job, statement: assignment.reported? })
+        };
+        let entries = self.assignments.iter().filter_map(entry).collect();
+        let number = self.reports.count;
+        self.intents.push(Intent::Report(Report { seen, number, availability, entries }));
+        let count = number.saturating_add(1);
+        self.reports = Reports { has_news: false, count, seen, availability, ..self.reports };
+    }
 }

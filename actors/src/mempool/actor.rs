@@ -1,26 +1,23 @@
 //! The mempool actor.
 //!
-//! Owns: the pool, and the rebroadcast of this node's own transactions. Consumes: transactions from the
-//! API, peers and this node's actors, and the included transactions of each block. Emits: transactions
-//! for a block to consensus, gossip to the network.
+//! Owns: the pool. Consumes: transactions from the API, peers and this node's actors, and the included
+//! transactions of each block. Emits: transactions for a block and the load to consensus, gossip and
+//! the muted accounts to the network.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use consensus::Load;
 use net::TxEvent;
 use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use protocol::digest::TxId;
 use protocol::signed::Verified;
-use protocol::tx::{Tx, TxKind};
-use protocol::units::Height;
+use protocol::tx::Tx;
+use tokio::sync::watch;
 
 use crate::catalogue::{ConsensusMessage, MempoolMessage};
-use crate::clock::{self, TimerKey, Timers};
 use crate::mailbox::{Outbox, Receive};
 use crate::mempool::admission::{Offered, TxAdmission, TxSource, view_of};
-use crate::mempool::rebroadcast::{NextBroadcast, Rebroadcast, Validity};
-use crate::mempool::{AdmissionResult, SubmittedJobs};
+use crate::mempool::{AdmissionResult, MutedAccounts};
 use crate::network::sender::NetworkSender;
 use crate::snapshot::ChainSnapshot;
 use crate::verified_txs::VerifiedTxs;
@@ -62,13 +59,9 @@ impl MempoolMetrics {
 #[derive(Debug)]
 pub(crate) struct MempoolActor {
     admission: TxAdmission,
-    rebroadcast: Rebroadcast,
-    /// Origin of the monotonic time that is passed to `rebroadcast`.
-    started: Instant,
-    timers: Timers<TimerKey>,
     snapshot: Arc<ChainSnapshot>,
     verified: VerifiedTxs,
-    submitted_jobs: SubmittedJobs,
+    muted: watch::Sender<MutedAccounts>,
     /// The load that was last reported to consensus.
     load: Load,
     consensus: Outbox<ConsensusMessage>,
@@ -80,21 +73,16 @@ impl MempoolActor {
     pub(crate) fn new(
         snapshot: Arc<ChainSnapshot>,
         verified: VerifiedTxs,
-        submitted_jobs: SubmittedJobs,
+        muted: watch::Sender<MutedAccounts>,
         consensus: Outbox<ConsensusMessage>,
         network: NetworkSender,
-        timers: Timers<TimerKey>,
         metrics: MempoolMetrics,
     ) -> Self {
         Self {
             admission: TxAdmission::new(snapshot.state.chain_id()),
-            // The rate limits of peers are unknown, so the defaults are assumed.
-            rebroadcast: Rebroadcast::new(net::RateLimits::default().validator_tx.signer_messages),
-            started: clock::monotonic(),
-            timers,
             snapshot,
             verified,
-            submitted_jobs,
+            muted,
             // Consensus starts with the same value.
             load: Load::Busy,
             consensus,
@@ -103,11 +91,15 @@ impl MempoolActor {
         }
     }
 
-    fn offer(&mut self, tx: Verified<Tx>, source: TxSource) -> AdmissionResult {
+    fn offer(&mut self, tx: Verified<Tx>, source: TxSource) -> Offered {
         let offered = self.admission.offer(&self.snapshot.state, tx, source);
-        self.perform(&offered);
-        self.update_load();
-        offered.admission
+        self.record(&offered);
+        // The network itself forwards the transactions of peers, also those that are deferred here.
+        if let Some(tx) = offered.admitted_tx.as_ref().filter(|_| source != TxSource::Peer) {
+            self.network.send(|net| net.broadcast_tx(tx));
+        }
+        self.publish();
+        offered
     }
 
     /// Handles a transaction that a peer has gossiped.
@@ -115,69 +107,48 @@ impl MempoolActor {
         self.offer(event.tx, TxSource::Peer);
     }
 
-    /// Performs the effects of an offer: counts it and, if it was admitted, caches the verified
-    /// transaction and gossips it if it came from the API.
-    fn perform(&self, offered: &Offered) {
+    /// Counts an offer and, if it was admitted, caches the verified transaction.
+    fn record(&self, offered: &Offered) {
         self.metrics.count(offered.source, &offered.admission);
-        let (Some(tx), AdmissionResult::Admitted(id)) = (&offered.admitted_tx, &offered.admission)
-        else {
-            return;
-        };
-        self.verified.insert(*id, tx.clone());
-        // The jobs actor fetches the outputs of these jobs, because their clients will request them here.
-        if offered.source == TxSource::Api && tx.message().body.kind() == TxKind::SubmitJob {
-            self.submitted_jobs.insert(*id);
-        }
-        // The network itself forwards transactions of peers; `broadcast_own_txs` sends this node's.
-        if offered.source == TxSource::Api {
-            self.network.send(|net| net.broadcast_tx(tx));
+        if let (Some(tx), AdmissionResult::Admitted(id)) =
+            (&offered.admitted_tx, &offered.admission)
+        {
+            self.verified.insert(*id, tx.clone());
         }
     }
 
-    /// Handles a transaction that this node has signed. Unless no block can ever include it, it is
-    /// broadcast even if the pool refuses it, because the pool may contain an earlier copy, be
-    /// full, or be a block behind.
-    fn submit_own(&mut self, tx: Verified<Tx>, deadline: Height) {
-        if TxAdmission::validity(&self.snapshot.state, &tx) != Validity::Never {
-            self.rebroadcast.add(Arc::new(tx.clone()), deadline);
-        }
-        if let AdmissionResult::Refused { code, detail } = self.offer(tx, TxSource::Actor) {
+    /// Handles a transaction that this node has signed. It is gossiped once; its actor signs it again
+    /// if no block includes it.
+    fn submit_own(&mut self, tx: Verified<Tx>) {
+        let offered = self.offer(tx.clone(), TxSource::Actor);
+        if offered.is_deferred {
+            // The actor has seen a block that is still in this mailbox.
+            self.network.send(|net| net.broadcast_tx(&tx));
+        } else if let AdmissionResult::Refused { code, detail } = offered.admission {
             tracing::debug!(code, detail, "validator_transaction_refused");
-        }
-        self.broadcast_own_txs();
-    }
-
-    fn broadcast_own_txs(&mut self) {
-        let (height, now) = (self.snapshot.height, self.started.elapsed());
-        loop {
-            match self.rebroadcast.next(height, now) {
-                NextBroadcast::Send(tx) => self.network.send(|net| net.broadcast_tx(&tx)),
-                NextBroadcast::Wait(wait) => {
-                    return self.timers.set(TimerKey::BroadcastOwnTxs, wait);
-                }
-                NextBroadcast::Idle => return,
-            }
         }
     }
 
     /// Handles a committed block. `ids` are its transactions, and `snapshot` is the state after it.
     fn included(&mut self, ids: &[TxId], snapshot: Arc<ChainSnapshot>) {
         self.verified.remove(ids);
-        // Deferred transactions are offered again, because this block may have made them valid.
         let reoffered = self.admission.included(ids, &snapshot.state);
         self.snapshot = snapshot;
-        reoffered.iter().for_each(|offered| self.perform(offered));
-        let state = &self.snapshot.state;
-        self.rebroadcast.retain(state.height(), |tx| TxAdmission::validity(state, tx));
-        self.broadcast_own_txs();
-        self.update_load();
+        reoffered.iter().for_each(|offered| self.record(offered));
+        self.muted.send_replace(self.admission.muted().clone());
+        self.publish();
     }
 
-    /// Updates the metric, and tells consensus when the node becomes idle or busy.
-    fn update_load(&mut self) {
+    /// Updates the metric and the muted accounts, and tells consensus when the node becomes idle or busy.
+    fn publish(&mut self) {
         let waiting = self.admission.pool().len();
         self.metrics.waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
-        let is_busy = waiting > 0 || self.snapshot.state.has_live_jobs();
+        // Between two blocks, accounts are only added.
+        let muted = self.admission.muted();
+        if muted.len() != self.muted.borrow().len() {
+            self.muted.send_replace(muted.clone());
+        }
+        let is_busy = self.admission.is_busy(&self.snapshot.state);
         let load = if is_busy { Load::Busy } else { Load::Idle };
         if std::mem::replace(&mut self.load, load) != load {
             self.consensus.tell(ConsensusMessage::Load(load));
@@ -191,12 +162,11 @@ impl Receive for MempoolActor {
     fn receive(&mut self, message: MempoolMessage) {
         match message {
             MempoolMessage::Submit { tx, reply } => {
-                let admission = self.offer(*tx, TxSource::Api);
+                let admission = self.offer(*tx, TxSource::Api).admission;
                 // The client may have disconnected; the transaction stays.
                 let _gone = reply.send(admission);
             }
-            MempoolMessage::ValidatorTx { tx, deadline } => self.submit_own(*tx, deadline),
-            MempoolMessage::BroadcastOwnTxs => self.broadcast_own_txs(),
+            MempoolMessage::ValidatorTx(tx) => self.submit_own(*tx),
             MempoolMessage::GetPendingTxs { height, round } => {
                 let txs = self.admission.pool().candidates();
                 self.consensus.tell(ConsensusMessage::PendingTxs { height, round, txs });
@@ -204,7 +174,7 @@ impl Receive for MempoolActor {
             MempoolMessage::Included { ids, snapshot } => self.included(&ids, snapshot),
             MempoolMessage::Refused(ids) => {
                 self.admission.forget(&ids);
-                self.update_load();
+                self.publish();
             }
             MempoolMessage::Lookup { id, reply } => {
                 let _gone = reply.send(self.admission.pool().get(&id));

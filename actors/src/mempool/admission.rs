@@ -1,7 +1,6 @@
 //! Admits a transaction to the mempool if the ledger accepts it and the pool has space for it.
-//! Validator transactions (signed with a session key, such as the reveal of a job's result) that
-//! arrive before the block that makes them valid are deferred. Pure; [`super::actor`] performs the
-//! effects.
+//! Transactions that arrive before the block that makes them valid are deferred. Pure;
+//! [`super::actor`] performs the effects.
 #![cfg_attr(
     not(test),
     deny(
@@ -17,16 +16,15 @@
 
 use std::sync::Arc;
 
-use ledger::State;
+use ledger::{State, TxError};
 use protocol::digest::{Address, ChainId, TxId};
 use protocol::signed::Verified;
-use protocol::tx::Tx;
-use protocol::units::Height;
+use protocol::tx::{KeyKind, Tx};
 
-use crate::mempool::AdmissionResult;
-use crate::mempool::deferred::Deferred;
-use crate::mempool::pool::{AccountView, Pool};
-use crate::mempool::rebroadcast::Validity;
+use crate::mempool::deferred::{Deferred, DeferredTx};
+use crate::mempool::pool::{AccountView, Pool, PoolError};
+use crate::mempool::strikes::Strikes;
+use crate::mempool::{AdmissionResult, MutedAccounts};
 
 /// Where a transaction comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,20 +56,34 @@ pub struct Offered {
     pub source: TxSource,
     /// The transaction, if it was added to the pool.
     pub admitted_tx: Option<Arc<Verified<Tx>>>,
+    /// Whether the transaction was refused only for now: [`TxAdmission::included`] offers it again.
+    pub is_deferred: bool,
 }
 
 /// The pool with the deferred transactions. Lost at a restart.
 #[derive(Debug)]
 pub struct TxAdmission {
     pool: Pool,
-    deferred: Deferred<TxSource>,
+    deferred: Deferred,
+    strikes: Strikes,
     chain: ChainId,
+}
+
+/// Why a transaction does not enter the pool.
+enum AdmissionError {
+    Ledger(TxError),
+    Pool(PoolError),
 }
 
 impl TxAdmission {
     #[must_use]
     pub fn new(chain: ChainId) -> Self {
-        Self { pool: Pool::default(), deferred: Deferred::new(), chain }
+        Self {
+            pool: Pool::default(),
+            deferred: Deferred::default(),
+            strikes: Strikes::default(),
+            chain,
+        }
     }
 
     /// The transactions that wait for a block.
@@ -80,27 +92,33 @@ impl TxAdmission {
         &self.pool
     }
 
-    /// Checks a transaction against the newest state, and adds, defers or refuses it. A deferred
-    /// transaction is reported as [`AdmissionResult::Refused`]; [`Self::included`] offers it again
-    /// and returns the new result.
+    pub(crate) const fn muted(&self) -> &MutedAccounts {
+        self.strikes.muted()
+    }
+
+    /// Whether the next block has something to do, and so must not wait for the idle interval.
+    #[must_use]
+    pub fn is_busy(&self, state: &State) -> bool {
+        self.pool.has_ready_txs() || state.has_work()
+    }
+
+    /// Checks a transaction against the newest state, and adds, defers or refuses it.
     pub fn offer(&mut self, state: &State, tx: Verified<Tx>, source: TxSource) -> Offered {
-        self.offer_since(state.height(), state, tx, source)
+        self.offer_since(state, DeferredTx { tx: Arc::new(tx), source, arrived: state.height() })
     }
 
     /// Updates the pool after a commit and offers the deferred transactions again; returns their
-    /// results.
+    /// results. Paid transactions in the pool are not executed again.
     pub fn included(&mut self, ids: &[TxId], state: &State) -> Vec<Offered> {
+        self.strikes.next_block();
         // Advance the nonces first. Otherwise, removing an included transaction would leave a nonce
         // gap before the account's later transactions.
-        self.pool.advance(state.height().next(), |address| view_of(state, address));
+        let expired = self.pool.advance(state.height().next(), |address| view_of(state, address));
+        expired.into_iter().for_each(|account| self.strikes.add(account));
         self.forget(ids);
         // Validator transactions pay no fee and have no nonce, so the ledger checks them again.
         self.pool.retain_free(|tx| state.admit(tx).is_ok());
-        let deferred = self.deferred.take(state.height());
-        deferred
-            .into_iter()
-            .map(|(arrived, tx, source)| self.offer_since(arrived, state, tx, source))
-            .collect()
+        self.deferred.take().map(|deferred| self.offer_since(state, deferred)).collect()
     }
 
     /// Removes transactions that a block has included, or could not include.
@@ -110,58 +128,52 @@ impl TxAdmission {
         }
     }
 
-    /// Whether the next block, or a later one, may include a transaction.
-    #[must_use]
-    pub fn validity(state: &State, tx: &Verified<Tx>) -> Validity {
-        match state.admit(tx) {
-            Ok(_) => Validity::Now,
-            Err(error) if Deferred::<TxSource>::may_apply_later(tx.message(), error.code()) => {
-                Validity::Later
-            }
-            Err(_) => Validity::Never,
-        }
-    }
-
-    /// As [`Self::offer`]. `arrived` is the height at which the transaction was first offered.
-    fn offer_since(
-        &mut self,
-        arrived: Height,
-        state: &State,
-        tx: Verified<Tx>,
-        source: TxSource,
-    ) -> Offered {
-        let tx = Arc::new(tx);
-        let admission = self.admit(state, &tx);
-        let admitted_tx = match &admission {
-            AdmissionResult::Admitted(_) => Some(tx),
-            AdmissionResult::Known(_) => None,
-            AdmissionResult::Refused { code, .. } => {
-                if Deferred::<TxSource>::may_apply_later(tx.message(), code) {
-                    self.deferred.add(arrived, Arc::unwrap_or_clone(tx), source);
-                }
-                None
-            }
-        };
-        Offered { admission, source, admitted_tx }
-    }
-
-    fn admit(&mut self, state: &State, tx: &Arc<Verified<Tx>>) -> AdmissionResult {
+    fn offer_since(&mut self, state: &State, offer: DeferredTx) -> Offered {
+        let (tx, source) = (offer.tx.clone(), offer.source);
         let id = tx.tx_id(&self.chain);
+        let known = AdmissionResult::Known(id);
+        let unchanged = Offered { admission: known, source, admitted_tx: None, is_deferred: false };
         if self.pool.contains(&id) {
-            return AdmissionResult::Known(id);
+            return unchanged;
         }
-        let admitted = match state.admit(tx) {
-            Ok(admitted) => admitted,
-            Err(error) => {
-                return AdmissionResult::Refused { code: error.code(), detail: error.to_string() };
-            }
+        let Err(error) = self.admit(state, &tx) else {
+            let admission = AdmissionResult::Admitted(id);
+            return Offered { admission, admitted_tx: Some(tx), ..unchanged };
         };
-        match self.pool.insert(tx.clone(), &admitted) {
-            Ok(()) => AdmissionResult::Admitted(id),
-            Err(error) => {
-                AdmissionResult::Refused { code: error.code(), detail: error.to_string() }
+        let (code, detail, is_deferred) = match &error {
+            AdmissionError::Ledger(error) => {
+                (error.code(), error.to_string(), self.deferred.add(offer, error, state.height()))
             }
+            AdmissionError::Pool(error) => (error.code(), error.to_string(), false),
+        };
+        // Anybody can repeat a transaction that a block has included, so a used nonce is no strike.
+        // The API limits its refused requests itself.
+        let is_replay = matches!(error, AdmissionError::Ledger(TxError::StaleNonce { .. }));
+        let account = tx.message().signer.address();
+        if source == TxSource::Peer
+            && tx.message().key_kind == KeyKind::Wallet
+            && !is_deferred
+            && !is_replay
+            && state.accounts.contains(&account)
+        {
+            self.strikes.add(account);
         }
+        Offered { admission: AdmissionResult::Refused { code, detail }, is_deferred, ..unchanged }
+    }
+
+    fn admit(&mut self, state: &State, tx: &Arc<Verified<Tx>>) -> Result<(), AdmissionError> {
+        // Checked first, so that an outdated report is not executed.
+        self.pool.check_supersedes(tx.message()).map_err(AdmissionError::Pool)?;
+        let admitted = state.admit(tx).map_err(AdmissionError::Ledger)?;
+        let account = admitted.sender.account();
+        if self.muted().contains(&account)
+            && tx.message().nonce > self.pool.next_nonce(&account, view_of(state, &account))
+        {
+            return Err(AdmissionError::Pool(PoolError::Muted));
+        }
+        let evicted = self.pool.insert(tx.clone(), &admitted).map_err(AdmissionError::Pool)?;
+        evicted.into_iter().for_each(|account| self.strikes.add(account));
+        Ok(())
     }
 }
 

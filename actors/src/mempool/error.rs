@@ -3,7 +3,7 @@
 use protocol::units::Amount;
 use thiserror::Error;
 
-use crate::mempool::pool::SIGNER_REPORTS_MAX;
+use crate::mempool::pool::SIGNER_EVIDENCE_MAX;
 
 /// Why a transaction that the ledger admits does not enter the mempool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -12,15 +12,20 @@ pub enum PoolError {
     /// The eviction policy cannot free enough space for this transaction.
     #[error("the mempool is full")]
     Full,
-    /// The signer has reached its limit of pending reports of evidence.
-    #[error("the signer already has {SIGNER_REPORTS_MAX} pending evidence reports")]
+    /// The signer has reached its limit of pending evidence.
+    #[error("the signer already has {SIGNER_EVIDENCE_MAX} pending pieces of evidence")]
     SignerFull,
     /// A pending transaction has the same nonce, and the new fee is too low to replace it.
     #[error("a replacement needs a fee of {needed}, but the fee is {offered}")]
     ReplaceFee { needed: Amount, offered: Amount },
     /// Validator transactions pay no fee, so the pool holds only one per signer and purpose.
-    #[error("a transaction of this signer for the same seat, evidence or activation is pending")]
-    SeatTaken,
+    #[error("this signer has a pending transaction for the same purpose that is at least as new")]
+    Superseded,
+    /// The account may not leave a gap in its nonces for a few blocks.
+    #[error(
+        "too many transactions of this account were dropped; send the lowest missing nonce first"
+    )]
+    Muted,
     /// The account cannot pay for this transaction in addition to its pending ones.
     #[error("pending transactions would spend {spent}, but the balance is {balance}")]
     Overspent { spent: Amount, balance: Amount },
@@ -31,10 +36,10 @@ impl PoolError {
     #[must_use]
     pub const fn code(&self) -> &'static str {
         match self {
-            Self::Full => "mempool.full",
+            Self::Full | Self::Muted => "mempool.full",
             Self::SignerFull => "mempool.signer_full",
             Self::ReplaceFee { .. } => "mempool.replace_fee",
-            Self::SeatTaken => "mempool.seat_taken",
+            Self::Superseded => "mempool.superseded",
             Self::Overspent { .. } => "tx.insufficient_balance",
         }
     }

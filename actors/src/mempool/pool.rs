@@ -3,12 +3,12 @@
 //! | transaction | key | fee | space |
 //! |---|---|---|---|
 //! | of a wallet | account, nonce | paid | at most three quarters |
-//! | of a committee seat | seat, signer | free | the whole pool; may evict paid transactions |
-//! | activation of stake | signer | free | as for seats |
-//! | report of evidence | evidence, signer | free | as for seats |
+//! | report | signer | free | the whole pool; may evict paid transactions |
+//! | activation of stake | signer | free | as for reports |
+//! | evidence | evidence, signer | free | as for reports |
 //!
-//! A *seat* is a validator's place in the committee of a job. The node signs free transactions with
-//! the validator's session key; they have no nonce.
+//! The node signs free transactions with the validator's session key; they have no nonce. A newer
+//! report or activation replaces the older one.
 //!
 //! The ledger decides which transactions may enter the pool, and selects transactions for a block.
 //! The `eviction` module decides which ones leave a full pool.
@@ -27,13 +27,12 @@
 
 mod eviction;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ledger::AdmittedTx;
 use protocol::codec::encode;
 use protocol::digest::{Address, Digest, TxId, sha256};
-use protocol::job::SeatRef;
 use protocol::keys::PublicKey;
 use protocol::limits::SIGNED_TX_BYTES_MAX;
 use protocol::signed::Verified;
@@ -43,8 +42,8 @@ use protocol::units::{Amount, Height};
 pub use crate::mempool::error::PoolError;
 use eviction::{PaidTxs, PoolLimits, SessionTxs};
 
-/// Maximum number of reports of evidence from one session key.
-pub(crate) const SIGNER_REPORTS_MAX: usize = 64;
+/// Maximum number of pieces of evidence from one session key.
+pub(crate) const SIGNER_EVIDENCE_MAX: usize = 64;
 pub(crate) const POOL_TXS_MAX: usize = 20_000;
 pub(crate) const POOL_BYTES_MAX: usize = 32 << 20;
 /// Each transaction counts as at least this many bytes, so that one limit bounds both number and size.
@@ -81,16 +80,38 @@ enum PoolKey {
         account: Address,
         nonce: u64,
     },
-    /// `seat` is `None` for an activation of stake.
-    Seat {
-        seat: Option<SeatRef>,
+    Report {
+        signer: PublicKey,
+    },
+    Activation {
         signer: PublicKey,
     },
     /// `body` is the hash of the evidence.
-    Report {
+    Evidence {
         body: Digest,
         signer: PublicKey,
     },
+}
+
+impl PoolKey {
+    fn of(tx: &Tx) -> Self {
+        let signer = tx.signer;
+        match (tx.key_kind, &tx.body) {
+            (KeyKind::Wallet, _) => Self::Wallet { account: signer.address(), nonce: tx.nonce },
+            (KeyKind::Session, TxBody::Report(_)) => Self::Report { signer },
+            (KeyKind::Session, TxBody::Activate(_)) => Self::Activation { signer },
+            (KeyKind::Session, body) => Self::Evidence { body: sha256(&encode(body)), signer },
+        }
+    }
+}
+
+/// Orders the free transactions with one key. Copies of the same evidence are equal.
+const fn sequence(tx: &Tx) -> (Height, u8) {
+    match &tx.body {
+        TxBody::Report(report) => report.sequence(),
+        TxBody::Activate(_) => (tx.valid_until, 0),
+        _ => (Height::ZERO, 0),
+    }
 }
 
 impl PoolEntry {
@@ -104,8 +125,8 @@ impl PoolEntry {
 #[derive(Clone, Debug, Default)]
 pub struct Pool {
     entries: BTreeMap<TxId, PoolEntry>,
-    /// Keys of the free transactions.
-    free_keys: BTreeSet<PoolKey>,
+    /// The free transactions by key.
+    free: BTreeMap<PoolKey, TxId>,
     wallets: BTreeMap<Address, WalletTxs>,
     sessions: BTreeMap<PublicKey, SessionTxs>,
     paid: PaidTxs,
@@ -120,6 +141,8 @@ pub struct Pool {
 struct WalletTxs {
     /// Nonce of the next transaction that a block can include.
     next: u64,
+    /// The lowest nonce from `next` on that no waiting transaction has. Those above it are *gapped*.
+    missing: u64,
     /// The waiting transactions, by nonce.
     waiting: BTreeMap<u64, TxId>,
     /// Sum of the amounts that the waiting transactions can spend.
@@ -151,20 +174,21 @@ impl Pool {
         self.entries.is_empty()
     }
 
-    /// Returns the lowest nonce of an account that neither the chain nor the pool has used.
+    /// Whether the pool has a transaction that does not wait for a missing nonce.
     #[must_use]
-    pub fn next_nonce(&self, account: &Address, view: AccountView) -> u64 {
-        let Some(wallet) = self.wallets.get(account) else {
-            return view.nonce;
-        };
-        let mut next = view.nonce;
-        while wallet.waiting.contains_key(&next) {
-            next = next.saturating_add(1);
-        }
-        next
+    pub fn has_ready_txs(&self) -> bool {
+        self.entries.len() > self.paid.gapped.len()
     }
 
-    /// Adds a transaction that [`ledger::State::admit`] has accepted.
+    /// Returns the lowest nonce of an account that neither the chain nor the pool has used. `view`
+    /// is of the state to which the pool was advanced.
+    #[must_use]
+    pub fn next_nonce(&self, account: &Address, view: AccountView) -> u64 {
+        self.wallets.get(account).map_or(view.nonce, |wallet| wallet.missing)
+    }
+
+    /// Adds a transaction that [`ledger::State::admit`] has accepted. Returns the account of each
+    /// transaction that it has evicted because too many wait for a missing nonce.
     ///
     /// # Errors
     /// [`PoolError`]; the pool has not changed then.
@@ -172,25 +196,18 @@ impl Pool {
         &mut self,
         tx: Arc<Verified<Tx>>,
         admitted: &AdmittedTx,
-    ) -> Result<(), PoolError> {
+    ) -> Result<Vec<Address>, PoolError> {
         let entry = self.entry(tx, admitted.spends);
         let replaced = match entry.key {
             PoolKey::Wallet { account, nonce } => {
                 self.check_wallet(&account, nonce, &entry, admitted.balance)?
             }
-            PoolKey::Seat { .. } | PoolKey::Report { .. } => {
-                self.check_free(&entry.key)?;
-                None
-            }
+            _ => self.check_free(&entry)?,
         };
         let evicted = self.evicted_by(&entry, replaced, admitted.next_nonce)?;
         evicted.iter().for_each(|id| self.remove(id));
-        if let PoolKey::Wallet { account, .. } = entry.key {
-            self.wallets.entry(account).or_default().next = admitted.next_nonce;
-        }
-        self.add_entry(admitted.id, entry);
-        self.evict_gapped();
-        Ok(())
+        self.add_entry(admitted.id, entry, admitted.next_nonce);
+        Ok(self.evict_gapped())
     }
 
     /// Removes a transaction if the pool contains it.
@@ -199,74 +216,73 @@ impl Pool {
             return;
         };
         self.size = self.size.saturating_sub(entry.size());
-        match entry.key {
-            PoolKey::Wallet { account, nonce } => {
-                self.paid.remove(&entry);
-                if let Some(wallet) = self.wallets.get_mut(&account) {
-                    wallet.waiting.remove(&nonce);
-                    wallet.spends = wallet.spends.saturating_sub(entry.spends);
-                    if wallet.waiting.is_empty() {
-                        self.wallets.remove(&account);
-                    } else if nonce >= wallet.next {
-                        self.update_gaps(&account);
-                    }
+        let PoolKey::Wallet { account, nonce } = entry.key else {
+            let signer = entry.tx.message().signer;
+            self.free.remove(&entry.key);
+            if let Some(session) = self.sessions.get_mut(&signer) {
+                session.remove(&entry);
+                if session.is_empty() {
+                    self.sessions.remove(&signer);
                 }
             }
-            PoolKey::Seat { signer, .. } | PoolKey::Report { signer, .. } => {
-                self.free_keys.remove(&entry.key);
-                if let Some(session) = self.sessions.get_mut(&signer) {
-                    session.remove(&entry);
-                    if session.is_empty() {
-                        self.sessions.remove(&signer);
-                    }
-                }
+            return;
+        };
+        self.paid.remove(&entry);
+        if let Some(wallet) = self.wallets.get_mut(&account) {
+            wallet.waiting.remove(&nonce);
+            wallet.spends = wallet.spends.saturating_sub(entry.spends);
+            if wallet.waiting.is_empty() {
+                self.wallets.remove(&account);
+            } else {
+                self.open_gap(&account, nonce);
             }
         }
     }
 
     /// Removes transactions that the next block cannot include any more: expired ones, those with used
-    /// nonces, and those that their accounts cannot pay. `next` is the height of that block.
-    pub fn advance(&mut self, next: Height, view: impl Fn(&Address) -> AccountView) {
-        let mut obsolete: BTreeSet<TxId> = BTreeSet::new();
-        for (id, entry) in &self.entries {
-            if entry.valid_until < next {
-                obsolete.insert(*id);
-            }
-        }
-        let mut nonce_changed: Vec<Address> = Vec::new();
+    /// nonces, and those that their accounts cannot pay. `next` is the height of that block. Returns
+    /// the account of each transaction that has expired behind a missing nonce.
+    pub fn advance(
+        &mut self,
+        next: Height,
+        view: impl Fn(&Address) -> AccountView,
+    ) -> Vec<Address> {
+        let (mut obsolete, mut expired_gapped) = (Vec::new(), Vec::new());
+        let mut nonce_changed = Vec::new();
         for (account, wallet) in &mut self.wallets {
             let on_chain = view(account);
             if std::mem::replace(&mut wallet.next, on_chain.nonce) != on_chain.nonce {
+                wallet.missing = wallet.missing.max(wallet.next);
                 nonce_changed.push(*account);
             }
             let mut remaining = Some(on_chain.balance);
             for (nonce, id) in &wallet.waiting {
-                if *nonce >= wallet.next {
-                    let entry = self.entries.get(id);
-                    let spend = entry.map_or(Amount::ZERO, |entry| entry.spends);
-                    remaining = remaining.and_then(|remaining| remaining.checked_sub(spend));
+                let Some(entry) = self.entries.get(id).filter(|_| *nonce >= wallet.next) else {
+                    obsolete.push(*id);
+                    continue;
+                };
+                remaining = remaining.and_then(|remaining| remaining.checked_sub(entry.spends));
+                let is_expired = entry.valid_until < next;
+                if is_expired || remaining.is_none() {
+                    obsolete.push(*id);
                 }
-                if *nonce < wallet.next || remaining.is_none() {
-                    obsolete.insert(*id);
+                if is_expired && *nonce > wallet.missing {
+                    expired_gapped.push(*account);
                 }
             }
         }
-        for id in obsolete {
-            self.remove(&id);
-        }
-        for account in nonce_changed {
-            self.update_gaps(&account);
-        }
+        let is_expired = |id: &&TxId| self.entries.get(id).is_some_and(|e| e.valid_until < next);
+        obsolete.extend(self.free.values().filter(is_expired));
+        nonce_changed.iter().for_each(|account| self.close_gap(account));
+        obsolete.iter().for_each(|id| self.remove(id));
+        expired_gapped
     }
 
     /// Removes free transactions for which `is_valid` returns false, for example because a block
-    /// has included a copy with another id.
+    /// has included a newer report.
     pub(crate) fn retain_free(&mut self, is_valid: impl Fn(&Verified<Tx>) -> bool) {
-        let obsolete = self
-            .sessions
-            .values()
-            .flat_map(SessionTxs::ids)
-            .filter(|id| self.get(id).is_some_and(|tx| !is_valid(&tx)));
+        let obsolete =
+            self.free.values().filter(|id| self.get(id).is_some_and(|tx| !is_valid(&tx)));
         for id in obsolete.copied().collect::<Vec<TxId>>() {
             self.remove(&id);
         }
@@ -282,23 +298,13 @@ impl Pool {
 
     fn entry(&self, tx: Arc<Verified<Tx>>, spends: Amount) -> PoolEntry {
         let message = tx.message();
-        let signer = message.signer;
-        let key = match (message.key_kind, &message.body) {
-            (KeyKind::Session, TxBody::SubmitEvidence(_)) => {
-                PoolKey::Report { body: sha256(&encode(&message.body)), signer }
-            }
-            (KeyKind::Session, body) => PoolKey::Seat { seat: body.seat(), signer },
-            (KeyKind::Wallet, _) => {
-                PoolKey::Wallet { account: signer.address(), nonce: message.nonce }
-            }
-        };
         PoolEntry {
             bytes: tx.byte_len(),
             fee: message.fee,
             spends,
             valid_until: message.valid_until,
             arrival: self.arrivals,
-            key,
+            key: PoolKey::of(message),
             tx,
         }
     }
@@ -331,39 +337,50 @@ impl Pool {
         Ok(replaced)
     }
 
-    /// Checks that the pool has no free transaction with this key, and that the signer of a report
-    /// is below [`SIGNER_REPORTS_MAX`].
-    fn check_free(&self, key: &PoolKey) -> Result<(), PoolError> {
-        if self.free_keys.contains(key) {
-            return Err(PoolError::SeatTaken);
+    /// Checks that a free transaction is newer than the one with its key, and returns that one.
+    pub(crate) fn check_supersedes(&self, tx: &Tx) -> Result<Option<TxId>, PoolError> {
+        if tx.key_kind == KeyKind::Wallet {
+            return Ok(None);
         }
-        match key {
-            PoolKey::Report { signer, .. } => {
-                let reports = self.sessions.get(signer).map_or(0, SessionTxs::reports);
-                (reports < SIGNER_REPORTS_MAX).then_some(()).ok_or(PoolError::SignerFull)
-            }
-            PoolKey::Seat { .. } | PoolKey::Wallet { .. } => Ok(()),
+        let replaced = self.free.get(&PoolKey::of(tx)).copied();
+        match replaced.and_then(|id| self.entries.get(&id)) {
+            Some(old) if sequence(old.tx.message()) >= sequence(tx) => Err(PoolError::Superseded),
+            _ => Ok(replaced),
         }
     }
 
-    fn add_entry(&mut self, id: TxId, entry: PoolEntry) {
+    /// As [`Self::check_supersedes`], and checks that a signer of evidence is below
+    /// [`SIGNER_EVIDENCE_MAX`].
+    fn check_free(&self, entry: &PoolEntry) -> Result<Option<TxId>, PoolError> {
+        let replaced = self.check_supersedes(entry.tx.message())?;
+        if let PoolKey::Evidence { signer, .. } = entry.key
+            && self.sessions.get(&signer).map_or(0, SessionTxs::evidence) >= SIGNER_EVIDENCE_MAX
+        {
+            return Err(PoolError::SignerFull);
+        }
+        Ok(replaced)
+    }
+
+    /// `next_nonce` is the nonce of the sender's account on the chain.
+    fn add_entry(&mut self, id: TxId, entry: PoolEntry, next_nonce: u64) {
         self.arrivals = self.arrivals.saturating_add(1);
         self.size = self.size.saturating_add(entry.size());
-        match entry.key {
-            PoolKey::Wallet { account, nonce } => {
-                self.paid.insert(id, &entry);
-                let wallet = self.wallets.entry(account).or_default();
-                wallet.waiting.insert(nonce, id);
-                wallet.spends = wallet.spends.saturating_add(entry.spends);
-                self.entries.insert(id, entry);
-                self.update_gaps(&account);
-            }
-            PoolKey::Seat { signer, .. } | PoolKey::Report { signer, .. } => {
-                self.free_keys.insert(entry.key);
-                self.sessions.entry(signer).or_default().insert(id, &entry);
-                self.entries.insert(id, entry);
-            }
+        let PoolKey::Wallet { account, nonce } = entry.key else {
+            self.free.insert(entry.key, id);
+            self.sessions.entry(entry.tx.message().signer).or_default().insert(id, &entry);
+            self.entries.insert(id, entry);
+            return;
+        };
+        self.paid.insert(id, &entry);
+        let new = WalletTxs { next: next_nonce, missing: next_nonce, ..WalletTxs::default() };
+        let wallet = self.wallets.entry(account).or_insert(new);
+        wallet.waiting.insert(nonce, id);
+        wallet.spends = wallet.spends.saturating_add(entry.spends);
+        if nonce > wallet.missing {
+            self.paid.gapped.insert(entry.arrival, id);
         }
+        self.entries.insert(id, entry);
+        self.close_gap(&account);
     }
 }
 

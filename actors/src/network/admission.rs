@@ -1,17 +1,23 @@
-//! Decides which gossip messages are admitted, by their headers alone. The `net` crate calls this
+//! Decides which gossip messages are admitted, by their headers and a few fields. The `net` crate calls this
 //! policy before it verifies a signature, so that unwanted messages cost little.
 
 use std::sync::Arc;
 
 use consensus::AdmissionWindow;
-use net::Admission;
+use net::{Admission, TxPrecheck};
 use protocol::envelope::{EnvelopeHeader, EnvelopeKind};
 use protocol::keys::PublicKey;
 use protocol::limits::VALID_UNTIL_BLOCKS_MAX;
-use protocol::units::Height;
+use protocol::tx::Tx;
+use protocol::units::{Amount, Height};
 use tokio::sync::watch;
 
+use crate::clock::wall;
+use crate::mempool::MutedAccounts;
 use crate::snapshot::ChainSnapshot;
+
+/// A node whose last block is older than this may lack the block that funded an account.
+const CURRENT_MS_MAX: u64 = 10_000;
 
 /// Receivers of the newest chain state and the newest [`AdmissionWindow`], which is the consensus
 /// machine's snapshot of its height, round, validators and known messages.
@@ -19,6 +25,8 @@ use crate::snapshot::ChainSnapshot;
 pub(crate) struct ChainViews {
     pub(crate) window: watch::Receiver<Arc<AdmissionWindow>>,
     pub(crate) snapshots: watch::Receiver<Arc<ChainSnapshot>>,
+    /// Written by the mempool.
+    pub(crate) muted: watch::Sender<MutedAccounts>,
 }
 
 /// Admits consensus messages by the admission window, and others by expiry height and session keys.
@@ -69,6 +77,20 @@ impl net::AdmissionPolicy for AdmissionPolicy {
             // A pair is evidence of equivocation that a validator relays.
             EnvelopeKind::Pair if self.is_session_key(&header.signer) => Admission::Admit,
             EnvelopeKind::ValidatorTx | EnvelopeKind::Pair => Admission::Ignore,
+        }
+    }
+
+    fn precheck_tx(&self, tx: &Tx) -> TxPrecheck {
+        let (address, snapshot) = (tx.signer.address(), self.0.snapshots.borrow());
+        let account = snapshot.state.account(&address);
+        if tx.nonce < account.nonce || self.0.muted.borrow().contains(&address) {
+            TxPrecheck::Ignore
+        } else if account.balance >= tx.fee.max(Amount(1)) {
+            TxPrecheck::Payable
+        } else if wall().saturating_sub(snapshot.state.head().time_ms).0 > CURRENT_MS_MAX {
+            TxPrecheck::Ignore
+        } else {
+            TxPrecheck::Unpayable
         }
     }
 }

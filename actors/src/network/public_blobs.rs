@@ -1,21 +1,20 @@
-//! The blobs that every peer may download. All other blobs, such as the inputs and outputs of
-//! jobs, are served only to peers that belong to a validator.
+//! The blobs that every peer may download. No other blob is served by its hash.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use protocol::codec::decode_canonical;
 use protocol::digest::Digest;
-use protocol::manifest::{InputManifest, ModelManifest};
+use protocol::manifest::ModelManifest;
 use storage::handle::StorageHandle;
 
 /// Maximum number of public blobs: manifests and files of 16,000 models.
 const PUBLIC_BLOBS_MAX: usize = 1 << 15;
 
-/// Keys of the public blobs: models, and the files of escalated jobs (jobs with a disputed result).
+/// Keys of the public blobs: the manifests and files of models.
 ///
 /// The set is in memory only. After a restart, the node adds its uploaded models and those of open
-/// jobs again, and a validator also adds the files of escalated jobs.
+/// jobs again.
 #[derive(Clone, Debug, Default)]
 pub struct PublicBlobs {
     inner: Arc<RwLock<BlobKeys>>,
@@ -52,29 +51,11 @@ impl PublicBlobs {
 
     /// Makes manifest and file of a model public, if the manifest is stored.
     pub(crate) fn add_model(&self, storage: &StorageHandle, root: Digest) {
-        self.add_with_file(storage, root, |bytes| {
-            decode_canonical::<ModelManifest>(bytes).ok().map(|model| model.file.sha256)
-        });
-    }
-
-    /// Makes manifest and bundle of an input public, if the manifest is stored.
-    pub(crate) fn add_input(&self, storage: &StorageHandle, root: Digest) {
-        self.add_with_file(storage, root, |bytes| {
-            decode_canonical::<InputManifest>(bytes).ok().map(|input| input.bundle.sha256)
-        });
-    }
-
-    fn add_with_file(
-        &self,
-        storage: &StorageHandle,
-        root: Digest,
-        file_of: impl FnOnce(&[u8]) -> Option<Digest> + Send + 'static,
-    ) {
         let public = self.clone();
         let reply = Box::new(move |outcome: Result<Vec<u8>, _>| {
-            if let Some(file) = outcome.ok().and_then(|bytes| file_of(&bytes)) {
+            if let Ok(Ok(model)) = outcome.map(|bytes| decode_canonical::<ModelManifest>(&bytes)) {
                 public.add(root);
-                public.add(file);
+                public.add(model.file.sha256);
             }
         });
         // If storage is busy, the blob stays private until it is added again.

@@ -4,13 +4,15 @@
 use std::sync::{Arc, OnceLock};
 
 use net::{BlobAccess, BlobRequest, Chunk, DecidedBlock, NodeInterface, PeerStore, Tip};
-use protocol::digest::BlockId;
+use protocol::digest::{BlockId, JobId, ValidatorId};
 use protocol::genesis::Genesis;
 use protocol::light_client::TrustedSet;
 use protocol::snapshot::SnapshotOffer;
 use protocol::units::{Height, Round};
 use storage::handle::StorageHandle;
 
+use crate::blob_fetch::Inputs;
+use crate::blob_fetch::inputs::has_open_seat;
 use crate::blobs;
 use crate::byzantine::{ByzantineProfile, ByzantineSwitch};
 use crate::network::admission::{AdmissionPolicy, ChainViews};
@@ -28,6 +30,7 @@ pub(crate) struct ServedData {
     views: ChainViews,
     storage: StorageHandle,
     public: PublicBlobs,
+    inputs: Inputs,
     /// Fault injection that makes this node misbehave. Set after the network has started, because
     /// it uses the network.
     pub(crate) byzantine: OnceLock<ByzantineSwitch>,
@@ -39,12 +42,14 @@ impl ServedData {
         views: &ChainViews,
         storage: &StorageHandle,
         public: &PublicBlobs,
+        inputs: &Inputs,
     ) -> Arc<Self> {
         Arc::new(Self {
             genesis_set: TrustedSet::of_genesis(genesis),
             views: views.clone(),
             storage: storage.clone(),
             public: public.clone(),
+            inputs: inputs.clone(),
             byzantine: OnceLock::new(),
         })
     }
@@ -121,15 +126,33 @@ impl net::Blobs for ServedData {
             let size = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             return (request.offset == 0).then_some(Chunk { size, bytes });
         }
-        if access == BlobAccess::Public && !self.public.contains(&request.key) {
+        let input = request.input_piece();
+        let is_allowed = match (input, access) {
+            (None, _) => self.public.contains(&request.key),
+            (Some((job, _)), BlobAccess::Peer(validators)) => self.has_seat(&job, &validators),
+            (Some(_), BlobAccess::OwnSentry) => true,
+        };
+        if !is_allowed {
             return None;
         }
         if let Some(byzantine) = self.byzantine() {
+            if input.is_some() && !byzantine.serves_large_inputs() {
+                return None;
+            }
             // Sleeping is allowed here, because `net` calls this on a thread for blocking reads.
             std::thread::sleep(byzantine.file_delay());
+        }
+        if let Some((job, piece)) = input {
+            let snapshot = self.views.snapshots.borrow().clone();
+            return self.inputs.piece(&self.storage, &snapshot.state, &job, piece);
         }
         let size = blobs::length(&self.storage, request.key)?;
         let bytes = blobs::chunk(&self.storage, request.key, request.offset)?;
         Some(Chunk { size, bytes })
+    }
+
+    fn has_seat(&self, job: &JobId, validators: &[ValidatorId]) -> bool {
+        let state = &self.views.snapshots.borrow().state;
+        validators.iter().any(|validator| has_open_seat(state, job, validator))
     }
 }

@@ -28,18 +28,22 @@ use super::threads::{self, ActorSystem};
 use crate::agreement::actor::ConsensusActor;
 use crate::agreement::boot::{self, JoinSettings, Restored};
 use crate::audit::AuditTrail;
+use crate::blob_fetch::Inputs;
 use crate::blob_fetch::actor::BlobFetchActor;
+use crate::blob_fetch::saved_inputs::InputSaver;
 use crate::byzantine::{ByzantineSwitch, Profiles};
 use crate::clock::monotonic;
 use crate::engine::Engine;
 use crate::evidence::actor::EvidenceActor;
 use crate::feed::EventFeed;
+use crate::jobs::host::Host;
 use crate::mailbox::inbound_queue;
-use crate::mempool::SubmittedJobs;
 use crate::mempool::actor::MempoolActor;
 use crate::network::PublicBlobs;
 use crate::network::ban_audit::LoggedBans;
+use crate::network::outputs::Outputs;
 use crate::network::peer_proof::ProofSigner;
+use crate::network::routes::{Routes, Topology};
 use crate::network::sender::NetworkSender;
 use crate::network::served_data::ServedData;
 use crate::snapshot::ChainSnapshot;
@@ -123,15 +127,17 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let (actors, mailboxes) = mailboxes::create(registry, &supervisor)?;
     let (status_sender, validator_status) =
         watch::channel(ValidatorStatus::of(&snapshot.state, keys.validator(&snapshot.state)));
-    let public_blobs = PublicBlobs::default();
+    let (public_blobs, inputs) = (PublicBlobs::default(), Inputs::default());
 
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
     // With the proofs in the first handshake, peers recognise a restarted validator at once.
     proofs.add_to(&mut parts.net, &snapshot);
-    let served = ServedData::new(&parts.genesis, &views, &storage, &public_blobs);
+    let served = ServedData::new(&parts.genesis, &views, &storage, &public_blobs, &inputs);
     let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
     let interface = served.node_interface(parts.peer_store);
+    let topology = Topology::of(&parts.net);
     let (net, queues) = net::start(parts.net, interface, metrics.net.clone())?;
+    let routes = Routes::new(net.clone(), topology);
     let network = NetworkSender::new(net.clone(), supervisor.clone());
     let sender = UnlimitedSender { net: net.clone(), network: network.clone() };
     let context = keys.byzantine_context(&snapshot.state, Arc::new(sender));
@@ -144,13 +150,17 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         recovered: parts.recovered,
         metrics,
         verified: VerifiedTxs::default(),
-        submitted_jobs: SubmittedJobs::default(),
+        muted: views.muted,
     };
     let node = Node {
         audit: AuditTrail::new(storage.clone(), supervisor.clone(), registry)?,
         feed: EventFeed::new(restored.recent_events, snapshot.height),
+        outputs: Outputs::new(&routes, &storage, &keys, &views.snapshots),
+        inputs,
+        routes,
         snapshots: views.snapshots,
         window: views.window,
+        host: Host::new(parts.engine.clone()),
         engine: parts.engine,
         byzantine: byzantine.clone(),
         chain: parts.genesis.chain_id,
@@ -163,10 +173,12 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         public_blobs,
         supervisor,
     };
+    let files = startup.recovered.input_files.clone();
+    let saver = InputSaver::start(files, node.inputs.clone(), node.audit.clone(), &snapshot.state)?;
     let system = start_actors(&node, &startup, consensus, mailboxes, queues, status_sender)?;
     proofs.start_renewal(&node.net, node.network.clone(), node.snapshots.clone());
     logged_bans.start(&node.net, node.audit.clone());
-    Ok(NodeHandle::new(node, parts.storage, system))
+    Ok(NodeHandle::new(node, saver, parts.storage, system))
 }
 
 /// Restores the state, and measures how long that takes.
@@ -209,7 +221,11 @@ fn start_actors(
     let gossiped = inbound_queue(queues.evidence, EvidenceActor::gossiped);
     mailboxes.evidence.start(domains, evidence, vec![gossiped]);
     let answers = inbound_queue(queues.bulk, BlobFetchActor::received);
-    mailboxes.blob_fetch.start(domains, blob_fetch, vec![answers]);
+    let [of_validators, of_others] = [queues.validator_input, queues.input]
+        .map(|queue| inbound_queue(queue, BlobFetchActor::inputs_received));
+    let inbound = vec![answers, of_validators, of_others];
+    mailboxes.blob_fetch.start(&arbiters.blob_fetch, blob_fetch, inbound);
+    node.net.spawn(node.outputs.clone().serve(queues.output, node.byzantine.clone()));
     // Validator transactions have a separate queue, so that user transactions cannot delay them.
     let relayed =
         [queues.validator_tx, queues.tx].map(|queue| inbound_queue(queue, MempoolActor::relayed));
@@ -222,7 +238,7 @@ fn start_actors(
 /// Makes the models of open jobs public again after a restart.
 fn publish_models(node: &Node, snapshot: &ChainSnapshot) {
     let requests = &snapshot.state.requests;
-    let jobs = snapshot.state.live_jobs().into_iter();
+    let jobs = snapshot.state.live_jobs();
     for request in jobs.filter_map(|job| requests.get(&job)) {
         node.public_blobs.add_model(&node.storage, request.spec.model_root());
     }

@@ -19,6 +19,7 @@ use crate::agreement::refetch::{MissingBlocks, Refetch};
 use crate::agreement::snapshot_schedule::SnapshotSchedule;
 use crate::blob_fetch::actor::BlobFetchActor;
 use crate::blob_fetch::effects::BlobFetchEffects;
+use crate::blob_fetch::exchange::Exchange;
 use crate::mempool::actor::MempoolActor;
 use crate::network::admission::ChainViews;
 use crate::snapshot::ChainSnapshot;
@@ -85,12 +86,16 @@ pub(super) fn boot(
         missing,
         snapshot_interval: parts.snapshot_interval,
     };
-    Ok((start, ChainViews { window, snapshots }))
+    Ok((start, ChainViews { window, snapshots, muted: watch::Sender::default() }))
 }
 
 pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
-    BlobFetchActor::new(BlobFetchEffects {
-        net: node.net.clone(),
+    let (inputs, routes) = (node.inputs.clone(), node.routes.clone());
+    let verified = startup.verified.clone();
+    let exchange = Exchange::new(inputs.clone(), routes.clone(), node.network.clone(), verified);
+    let effects = BlobFetchEffects {
+        routes,
+        audit: node.audit.clone(),
         network: node.network.clone(),
         storage: node.storage.clone(),
         own: node.actors.blob_fetch.clone(),
@@ -100,17 +105,17 @@ pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
         deferred: Vec::new(),
         ticking: false,
         peer_order: RandomState::new(),
-    })
+    };
+    BlobFetchActor::new(effects, exchange, inputs, node.snapshots.clone(), node.keys.clone())
 }
 
 pub(super) fn mempool(node: &Node, startup: &Startup) -> MempoolActor {
     MempoolActor::new(
         startup.snapshot.clone(),
         startup.verified.clone(),
-        startup.submitted_jobs.clone(),
+        startup.muted.clone(),
         node.actors.consensus.clone(),
         node.network.clone(),
-        startup.timers.clone(),
         startup.metrics.mempool.clone(),
     )
 }
@@ -129,6 +134,7 @@ pub(super) fn consensus(node: &Node, startup: &Startup, start: ConsensusStart) -
             staking: actors.staking.clone(),
             escrow: actors.escrow.clone(),
             jobs: actors.jobs.clone(),
+            blob_fetch: actors.blob_fetch.clone(),
             evidence: actors.evidence.clone(),
         },
         window: start.window_sender,

@@ -71,33 +71,26 @@ pub(super) fn staking(
 
 pub(super) fn escrow(node: &Node, startup: &Startup) -> EscrowActor {
     EscrowActor {
-        workflow: Escrow::new(startup.processed(actor_id::ESCROW)),
-        effects: EscrowEffects {
-            keys: node.keys.clone(),
-            audit: node.audit.clone(),
-            metrics: startup.metrics.escrow.clone(),
-        },
-        backlog: startup.backlog(&node.feed, actor_id::ESCROW, Domain::Escrow),
+        workflow: Escrow::new(startup.snapshot.height),
+        effects: EscrowEffects { keys: node.keys.clone(), metrics: startup.metrics.escrow.clone() },
     }
 }
 
 pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
     JobsActor {
-        workflow: Jobs::new(node.engine.slots(), startup.processed(actor_id::JOBS)),
+        workflow: Jobs::new(),
         effects: JobsEffects {
             submitter: node.submitter(),
             fetches: FetchRequests::new(node.actors.blob_fetch.clone()),
+            inputs: node.inputs.clone(),
             execution: node.actors.execution.clone(),
             own: node.actors.jobs.clone(),
-            public: node.public_blobs.clone(),
-            submitted_jobs: startup.submitted_jobs.clone(),
-            pinned: None,
+            timers: startup.timers.clone(),
+            net: node.net.clone(),
             metrics: startup.metrics.jobs.clone(),
-            height: startup.snapshot.height,
-            validator: None,
+            snapshot: startup.snapshot.clone(),
         },
-        startup_snapshot: Some(startup.snapshot.clone()),
-        backlog: startup.backlog(&node.feed, actor_id::JOBS, Domain::Jobs),
+        host: node.host.clone(),
     }
 }
 
@@ -106,13 +99,13 @@ pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionA
     let metrics = &startup.metrics.execution;
     metrics.set_host(engine.slots(), &engine.tier());
     let outbox = node.actors.execution.clone();
-    let report = Arc::new(move |seat, end| {
-        outbox.tell(ExecutionMessage::RunEnded { seat, end: Box::new(end) });
+    let report = Arc::new(move |job, end| {
+        outbox.tell(ExecutionMessage::RunEnded { job, end: Box::new(end) });
     });
     Ok(ExecutionActor {
-        workflow: Execution::default(),
+        workflow: Execution::new(engine.slots()),
         effects: ExecutionEffects {
-            slots: Slots::start(engine, &node.storage, report)?,
+            slots: Slots::start(engine, &node.storage, &node.inputs, report)?,
             jobs: node.actors.jobs.clone(),
             audit: node.audit.clone(),
             metrics: startup.metrics.execution.clone(),

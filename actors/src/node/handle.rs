@@ -1,14 +1,17 @@
 //! Handle through which the HTTP API and the binary query and control a running node.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use net::{NetHandle, NetworkView};
 use protocol::digest::{Address, ChainId, Digest, TxId};
+use protocol::events::Availability;
 use protocol::keys::{PublicKey, SecretKey};
 use protocol::signed::{Signed, Verified};
-use protocol::tx::{Heartbeat, HostKeys, RegisterValidator, Registrant, Tx};
+use protocol::tx::{Heartbeat, HostKeys, RegisterValidator, Registrant, Tx, UnavailableReason};
 use protocol::units::{Amount, Height};
 use protocol::vrf::VrfSecretKey;
 use storage::handle::{Storage, StorageHandle};
@@ -18,10 +21,13 @@ use tokio::sync::watch;
 use super::parts::Node;
 use super::threads::ActorSystem;
 use crate::audit::AuditTrail;
+use crate::blob_fetch::saved_inputs::InputSaver;
 use crate::byzantine::UnknownProfile;
 use crate::catalogue::{JobsMessage, MempoolMessage};
+use crate::clock::monotonic;
+use crate::engine::EngineStatus;
 use crate::feed::EventFeed;
-use crate::jobs::workflow::Capacity;
+use crate::jobs::view::ChainView;
 use crate::mailbox::AskError;
 use crate::mempool::AdmissionResult;
 use crate::network::PublicBlobs;
@@ -29,12 +35,16 @@ use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::ValidatorStatus;
 use crate::supervisor::Fatal;
 
+/// How long the shutdown of a draining node waits for its seats, and how often it looks.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+const DRAIN_POLL: Duration = Duration::from_millis(20);
+
 /// A running node. Clones share it.
 #[derive(Clone)]
 pub struct NodeHandle {
     pub(super) node: Arc<Node>,
     /// `None` after the shutdown.
-    running: Arc<Mutex<Option<(Storage, ActorSystem)>>>,
+    running: Arc<Mutex<Option<(InputSaver, Storage, ActorSystem)>>>,
 }
 
 impl fmt::Debug for NodeHandle {
@@ -66,8 +76,13 @@ impl SubmitError {
 }
 
 impl NodeHandle {
-    pub(super) fn new(node: Node, storage: Storage, system: ActorSystem) -> Self {
-        Self { node: Arc::new(node), running: Arc::new(Mutex::new(Some((storage, system)))) }
+    pub(super) fn new(
+        node: Node,
+        saver: InputSaver,
+        storage: Storage,
+        system: ActorSystem,
+    ) -> Self {
+        Self { node: Arc::new(node), running: Arc::new(Mutex::new(Some((saver, storage, system)))) }
     }
 
     #[must_use]
@@ -82,8 +97,15 @@ impl NodeHandle {
     pub async fn submit(&self, signed: Signed<Tx>) -> Result<AdmissionResult, SubmitError> {
         let verified = signed.verify(&self.node.chain);
         let tx = Box::new(verified.map_err(|_| SubmitError::Signature)?);
+        let submitted = super::delivery::job_submitted(&self.node.chain, tx.message());
         let mempool = &self.node.actors.mempool;
-        Ok(mempool.ask(|reply| MempoolMessage::Submit { tx, reply }).await?)
+        let result = mempool.ask(|reply| MempoolMessage::Submit { tx, reply }).await?;
+        if let (AdmissionResult::Admitted(_) | AdmissionResult::Known(_), Some(message)) =
+            (&result, submitted)
+        {
+            self.node.actors.blob_fetch.tell(message);
+        }
+        Ok(result)
     }
 
     /// Returns a transaction if it waits in the mempool.
@@ -189,12 +211,46 @@ impl NodeHandle {
         self.node.engine.tier()
     }
 
-    /// Sets whether the validator accepts or declines new jobs. If the mailbox of the jobs actor is
-    /// full, the change is dropped with a warning, so the caller must repeat it periodically.
-    pub fn set_capacity(&self, capacity: Capacity) {
-        let jobs = &self.node.actors.jobs;
-        if jobs.try_tell(JobsMessage::Capacity(capacity)).is_err() {
-            tracing::warn!("capacity_not_taken");
+    /// Result of the engine's newest conformance check.
+    #[must_use]
+    pub fn engine_status(&self) -> EngineStatus {
+        self.node.engine.status()
+    }
+
+    /// Sets or clears a reason for which this host wants no seats. While there is one, the node keeps
+    /// its validator unavailable and declines new seats. It finishes those that it has.
+    pub fn set_host_problem(&self, problem: UnavailableReason, is_present: bool) {
+        if self.node.host.set_problem(problem, is_present) {
+            self.node.actors.jobs.tell(JobsMessage::HostChanged);
+        }
+    }
+
+    /// The reasons that were set, and that of the engine.
+    #[must_use]
+    pub fn host_problems(&self) -> BTreeSet<UnavailableReason> {
+        self.node.host.problems()
+    }
+
+    /// Whether the node can stop without missing a seat: its validator, if it has one, is not available
+    /// and has nothing left to do for any job.
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        let state = &self.snapshot().state;
+        self.node.keys.serving_validator(state).is_none_or(|own| {
+            let view = ChainView::of(state, own);
+            view.seats.is_empty() && view.availability != Some(Availability::Available)
+        })
+    }
+
+    /// Lets a draining node finish, so that `drain` and an immediate stop cost it no seats.
+    fn finish_drain(&self) {
+        let began = monotonic();
+        while self.host_problems().contains(&UnavailableReason::Drained)
+            && !self.is_drained()
+            && !self.node.supervisor.is_closed()
+            && began.elapsed() < DRAIN_TIMEOUT
+        {
+            std::thread::sleep(DRAIN_POLL);
         }
     }
 
@@ -242,7 +298,11 @@ impl NodeHandle {
         &self,
         profile: Option<(&str, Height)>,
     ) -> Result<(), UnknownProfile> {
-        self.node.byzantine.set(profile)
+        self.node.byzantine.set(profile)?;
+        // The check knows no heights, so the profile applies to it at once.
+        let selected = self.node.byzantine.at(Height(u64::MAX));
+        self.node.engine.check_again(selected.map(|(profile, _)| profile));
+        Ok(())
     }
 
     /// Name of the selected byzantine profile, even if its first height is not reached yet.
@@ -265,17 +325,21 @@ impl NodeHandle {
         self.node.supervisor.watch()
     }
 
-    /// Stops the node. Blocks until its threads have ended. Further calls do nothing.
+    /// Stops the node. Blocks until its threads have ended. A draining node first waits up to ten
+    /// seconds until it [is drained](Self::is_drained). Further calls do nothing.
     ///
     /// # Errors
     /// If storage cannot record the orderly shutdown.
     pub fn shutdown(&self) -> io::Result<()> {
         let running = self.running.lock();
         let running = running.unwrap_or_else(PoisonError::into_inner).take();
-        let Some((storage, system)) = running else {
+        let Some((saver, storage, system)) = running else {
             return Ok(());
         };
+        self.finish_drain();
         let node = &self.node;
+        drop(saver);
+        node.audit.record_last_deletions();
         node.audit.record("node", "stop", node.chain.to_string(), Digest::ZERO);
         node.supervisor.close();
         node.net.shutdown();

@@ -23,8 +23,10 @@ use crate::supervisor::Supervisor;
 const CONSENSUS: MailboxCapacity = MailboxCapacity { vital_messages: 4_096, other_messages: 1_024 };
 const MEMPOOL: MailboxCapacity = MailboxCapacity { vital_messages: 256, other_messages: 4_096 };
 const BLOB_FETCH: MailboxCapacity =
-    MailboxCapacity { vital_messages: 4_096, other_messages: 1_024 };
-/// Capacity for each of the staking, escrow, jobs, execution and evidence actors.
+    MailboxCapacity { vital_messages: 16_384, other_messages: 16_384 };
+/// Capacity for each of the jobs and execution actors: a few messages for each open seat.
+const SEATS: MailboxCapacity = MailboxCapacity { vital_messages: 65_536, other_messages: 256 };
+/// Capacity for each of the staking, escrow and evidence actors.
 const DOMAIN: MailboxCapacity = MailboxCapacity { vital_messages: 4_096, other_messages: 256 };
 
 /// Metrics label of the blob fetch actor. It differs from the actor's name because labels are a
@@ -86,8 +88,8 @@ pub(super) fn create(
     let (blob_fetch, blob_fetch_mailbox) = factory.mailbox(BLOB_FETCH_LABEL, BLOB_FETCH);
     let (staking, staking_mailbox) = factory.mailbox("staking", DOMAIN);
     let (escrow, escrow_mailbox) = factory.mailbox("escrow", DOMAIN);
-    let (jobs, jobs_mailbox) = factory.mailbox("jobs", DOMAIN);
-    let (execution, execution_mailbox) = factory.mailbox("execution", DOMAIN);
+    let (jobs, jobs_mailbox) = factory.mailbox("jobs", SEATS);
+    let (execution, execution_mailbox) = factory.mailbox("execution", SEATS);
     let (evidence, evidence_mailbox) = factory.mailbox("evidence", DOMAIN);
     let handles =
         ActorHandles { consensus, mempool, blob_fetch, staking, escrow, jobs, execution, evidence };

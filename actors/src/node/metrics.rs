@@ -7,7 +7,7 @@ use crate::audit::AuditTrail;
 use crate::escrow::EscrowMetrics;
 use crate::evidence::effects::EvidenceMetrics;
 use crate::execution::effects::ExecutionMetrics;
-use crate::jobs::effects::JobsMetrics;
+use crate::jobs::metrics::JobsMetrics;
 use crate::mailbox::MailboxMetrics;
 use crate::mempool::actor::MempoolMetrics;
 use crate::observer::StorageObserver;

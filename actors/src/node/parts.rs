@@ -12,12 +12,16 @@ use tokio::sync::watch;
 use super::mailboxes::ActorHandles;
 use super::metrics::Metrics;
 use crate::audit::AuditTrail;
+use crate::blob_fetch::Inputs;
 use crate::byzantine::ByzantineSwitch;
 use crate::clock::{TimerKey, Timers};
 use crate::engine::Engine;
 use crate::feed::EventFeed;
-use crate::mempool::SubmittedJobs;
+use crate::jobs::host::Host;
+use crate::mempool::MutedAccounts;
 use crate::network::PublicBlobs;
+use crate::network::outputs::Outputs;
+use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::ValidatorStatus;
@@ -41,7 +45,11 @@ pub(super) struct Node {
     /// Sends commands through `net`, and halts the node if the queue of urgent ones is full.
     pub(super) network: NetworkSender,
     pub(super) public_blobs: PublicBlobs,
+    pub(super) inputs: Inputs,
+    pub(super) outputs: Outputs,
+    pub(super) routes: Routes,
     pub(super) engine: Arc<dyn Engine>,
+    pub(super) host: Host,
     pub(super) audit: AuditTrail,
     pub(super) byzantine: ByzantineSwitch,
     pub(super) supervisor: Supervisor,
@@ -67,5 +75,5 @@ pub(super) struct Startup {
     pub(super) metrics: Metrics,
     pub(super) timers: Timers<TimerKey>,
     pub(super) verified: VerifiedTxs,
-    pub(super) submitted_jobs: SubmittedJobs,
+    pub(super) muted: watch::Sender<MutedAccounts>,
 }

@@ -8,15 +8,17 @@ use actix::{Arbiter, ArbiterHandle, System};
 use tokio::sync::oneshot;
 
 use super::mailboxes::ActorHandles;
-use crate::catalogue::{BlobFetchMessage, ConsensusMessage, MempoolMessage};
+use crate::catalogue::{BlobFetchMessage, ConsensusMessage, JobsMessage};
 use crate::clock::{TimerKey, Timers};
 use crate::supervisor::Supervisor;
 
 pub(super) struct Arbiters {
     pub(super) consensus: ArbiterHandle,
     pub(super) mempool: ArbiterHandle,
-    /// Shared by the actors for staking, escrow, jobs, execution, evidence and blob fetch.
+    /// Shared by the actors for staking, escrow, jobs, execution and evidence.
     pub(super) domains: ArbiterHandle,
+    /// Separate, because any peer can make this actor check signatures.
+    pub(super) blob_fetch: ArbiterHandle,
 }
 
 /// The running actix system. Dropping it stops the system; [`Self::stop`] also waits for that.
@@ -33,7 +35,7 @@ impl ActorSystem {
         let (stop, stopped) = oneshot::channel::<()>();
         let system = move || {
             System::new().block_on(async move {
-                let arbiters = [(); 3].map(|()| Arbiter::new());
+                let arbiters = [(); 4].map(|()| Arbiter::new());
                 let handles = arbiters.each_ref().map(Arbiter::handle);
                 if sender.send(handles).is_err() {
                     return;
@@ -48,8 +50,8 @@ impl ActorSystem {
         };
         let thread = Builder::new().name("actors".into()).spawn(system)?;
         let ended = |_| io::Error::other("the actor system has ended");
-        let [consensus, mempool, domains] = receiver.recv().map_err(ended)?;
-        let arbiters = Arbiters { consensus, mempool, domains };
+        let [consensus, mempool, domains, blob_fetch] = receiver.recv().map_err(ended)?;
+        let arbiters = Arbiters { consensus, mempool, domains, blob_fetch };
         Ok((Self { stop, thread }, arbiters))
     }
 
@@ -65,11 +67,12 @@ pub(super) fn start_clock(
     actors: &ActorHandles,
     supervisor: &Supervisor,
 ) -> io::Result<Timers<TimerKey>> {
-    let (consensus, mempool) = (actors.consensus.clone(), actors.mempool.clone());
+    let consensus = actors.consensus.clone();
     let blob_fetch = actors.blob_fetch.clone();
+    let jobs = actors.jobs.clone();
     Timers::start(supervisor.clone(), move |key| match key {
         TimerKey::Consensus(id) => consensus.tell(ConsensusMessage::Timeout(id)),
+        TimerKey::ReportDue => jobs.tell(JobsMessage::ReportDue),
         TimerKey::RetryBlobs => blob_fetch.tell(BlobFetchMessage::RetryBlobs),
-        TimerKey::BroadcastOwnTxs => mempool.tell(MempoolMessage::BroadcastOwnTxs),
     })
 }

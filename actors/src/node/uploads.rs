@@ -1,13 +1,11 @@
-//! Upload and download of models, inputs and outputs through the API.
+//! Upload of models and large inputs through the API.
 //!
 //! A client uploads a file in chunks, and then the *manifest* that lists the chunks' hashes. Jobs
 //! refer to a model or an input by the *root*, a hash that identifies its manifest.
 
 use protocol::codec::decode_canonical;
 use protocol::digest::{Digest, sha256};
-use protocol::limits::OUTPUT_BYTES_MAX;
 use protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest, ManifestError, ModelManifest};
-use protocol::result::root_of_blob;
 use storage::blobs::BlobError;
 use storage::handle::StorageHandle;
 use storage::request::{QueueError, Reply};
@@ -15,7 +13,6 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 
 use super::handle::NodeHandle;
-use crate::jobs::workflow::Artifact;
 
 /// Why a blob could not be stored or read.
 #[derive(Debug, Error)]
@@ -65,7 +62,7 @@ impl NodeHandle {
     /// [`BlobAccessError`] if the manifest is invalid or does not match its file, or storage does
     /// not reply.
     pub async fn missing_chunks(&self, manifest: &[u8]) -> Result<Vec<Digest>, BlobAccessError> {
-        let (_, file) = read_manifest(manifest)?;
+        let Uploaded { file, .. } = read_manifest(manifest)?;
         self.request_blobs(|storage, reply| storage.chunks_to_upload(file, reply)).await
     }
 
@@ -74,15 +71,13 @@ impl NodeHandle {
     ///
     /// # Errors
     /// [`BlobAccessError`] if the manifest is invalid, does not match its file, or cannot be
-    /// stored. A file in the format of a long job output is rejected too, because a manifest could
-    /// otherwise expose the output of another client.
+    /// stored.
     pub async fn put_manifest(&self, bytes: Vec<u8>) -> Result<ManifestPut, BlobAccessError> {
-        let (artifact, file) = read_manifest(&bytes)?;
-        let root = artifact.root();
+        let Uploaded { root, file, is_model } = read_manifest(&bytes)?;
         let missing = self.request_blobs(|storage, reply| storage.assemble(file, reply)).await?;
         if missing.is_empty() {
             self.request_blobs(|storage, reply| storage.put_manifest(root, bytes, reply)).await?;
-            if let Artifact::Model(_) = artifact {
+            if is_model {
                 self.node.public_blobs.add_model(&self.node.storage, root);
             }
         }
@@ -106,27 +101,6 @@ impl NodeHandle {
         self.request_blobs(|storage, reply| storage.has_file_of(root, reply)).await
     }
 
-    /// Reads an output blob and checks it against `result_root`, on which the committee agreed.
-    /// A blob that does not match is reported as missing.
-    ///
-    /// # Errors
-    /// [`BlobAccessError`] if the blob is missing or damaged.
-    pub async fn output(
-        &self,
-        sha256: Digest,
-        result_root: Digest,
-    ) -> Result<Vec<u8>, BlobAccessError> {
-        let read = |storage: &StorageHandle, reply: Reply<Vec<u8>, BlobError>| {
-            storage.get_blob_within(sha256, OUTPUT_BYTES_MAX, reply)
-        };
-        let bytes = self.request_blobs(read).await?;
-        if root_of_blob(&bytes) == Ok(result_root) {
-            Ok(bytes)
-        } else {
-            Err(BlobError::Missing { key: sha256 }.into())
-        }
-    }
-
     async fn request_blobs<T: Send + 'static>(
         &self,
         send: impl FnOnce(&StorageHandle, Reply<T, BlobError>) -> Result<(), QueueError>,
@@ -143,14 +117,21 @@ impl NodeHandle {
     }
 }
 
+#[derive(Debug)]
+struct Uploaded {
+    root: Digest,
+    file: FileDigest,
+    is_model: bool,
+}
+
 /// Decodes and checks the manifest of a model or an input. If the bytes decode as neither, the
 /// intended kind is unknown, so the error gives both reasons.
-fn read_manifest(bytes: &[u8]) -> Result<(Artifact, FileDigest), BlobAccessError> {
+fn read_manifest(bytes: &[u8]) -> Result<Uploaded, BlobAccessError> {
     let broken_rule = |error: ManifestError| BlobAccessError::Manifest(error.to_string());
     let not_a_model = match decode_canonical::<ModelManifest>(bytes) {
         Ok(model) => {
             model.check().map_err(broken_rule)?;
-            return Ok((Artifact::Model(model.root()), model.file));
+            return Ok(Uploaded { root: model.root(), file: model.file, is_model: true });
         }
         Err(error) => error,
     };
@@ -160,7 +141,7 @@ fn read_manifest(bytes: &[u8]) -> Result<(Artifact, FileDigest), BlobAccessError
         ))
     })?;
     input.check().map_err(broken_rule)?;
-    Ok((Artifact::Input(input.root()), input.bundle))
+    Ok(Uploaded { root: input.root(), file: input.bundle, is_model: false })
 }
 
 #[cfg(test)]

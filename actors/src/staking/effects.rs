@@ -2,32 +2,28 @@
 //! writes audit records and sends heartbeats.
 
 use net::{NetHandle, ValidatorIdentity};
-use palisade_metrics::{IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use palisade_metrics::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use protocol::digest::ValidatorId;
-use protocol::events::JailCause;
 use protocol::tx::TxBody;
-use protocol::units::Height;
 use tokio::sync::watch;
 
 use crate::audit::{AuditTrail, actor_id};
 use crate::snapshot::ChainSnapshot;
-use crate::staking::workflow::{Intent, ValidatorState, ValidatorStatus};
+use crate::staking::workflow::{Intent, ValidatorStatus};
 use crate::submitter::Submitter;
-
-const JAIL_CAUSES: [JailCause; 2] = [JailCause::WrongResult, JailCause::Absence];
 
 #[derive(Clone, Debug)]
 pub(crate) struct StakingMetrics {
     state: IntGaugeVec,
     stake: IntGauge,
-    last_jail: IntGaugeVec,
+    contradicted: IntCounter,
     slashes: IntCounterVec,
     slashed: IntCounterVec,
 }
 
 impl StakingMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
-        let offences = ["double_vote", "double_proposal", "wrong_result", "wrong_juror"];
+        let offences = ["double_vote", "double_proposal", "wrong_result"];
         Ok(Self {
             state: registry.gauges(
                 "palisade_validator_state",
@@ -36,10 +32,9 @@ impl StakingMetrics {
             )?,
             stake: registry
                 .gauge("palisade_validator_stake_upal", "Bonded stake of this node's validator")?,
-            last_jail: registry.gauges(
-                "palisade_validator_last_jail",
-                "1 for the cause of this validator's last jailing since the node started",
-                &[("cause", &JAIL_CAUSES.map(JailCause::name))],
+            contradicted: registry.counter(
+                "palisade_seats_contradicted_total",
+                "Slashes held against this validator, because a final answer differs from its attestation",
             )?,
             slashes: registry.counters(
                 "palisade_slashing_slashes_total",
@@ -74,7 +69,11 @@ impl StakingEffects {
         match intent {
             Intent::Admit => self.admit(snapshot),
             Intent::Publish(status) => self.publish(status),
-            Intent::Activate { deadline } => self.activate(snapshot, deadline),
+            Intent::Activate => self.activate(snapshot),
+            Intent::Contradicted { job, until } => {
+                self.metrics.contradicted.inc();
+                tracing::error!(%job, slash_held_until = %until, "attestation_contradicted");
+            }
             Intent::Audit { action, body } => {
                 let subject =
                     self.own_validator(snapshot).map(|own| own.to_text()).unwrap_or_default();
@@ -112,21 +111,15 @@ impl StakingEffects {
         }
     }
 
-    fn activate(&self, snapshot: &ChainSnapshot, deadline: Height) {
+    fn activate(&self, snapshot: &ChainSnapshot) {
         if let Some(heartbeat) = self.submitter.keys.heartbeat(snapshot) {
             tracing::info!(height = %heartbeat.height, "validator_activation_sent");
             let body = TxBody::Activate(heartbeat);
-            self.submitter.submit(body, deadline, snapshot.height);
+            self.submitter.submit(body, snapshot.height);
         }
     }
 
     fn publish(&self, status: ValidatorStatus) {
-        if let ValidatorState::Jailed { cause, .. } = status.state {
-            for label in JAIL_CAUSES {
-                let gauge = self.metrics.last_jail.with_label_values(&[label.name()]);
-                gauge.set(i64::from(label == cause));
-            }
-        }
         self.metrics.state.reset();
         self.metrics.state.with_label_values(&[status.state.name()]).set(1);
         self.metrics.stake.set(i64::try_from(status.bonded.0).unwrap_or(i64::MAX));

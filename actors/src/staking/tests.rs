@@ -2,8 +2,8 @@
 //! the validators that the network admits (`Intent::Admit`), activates new stake, and writes audit
 //! records.
 
-use protocol::digest::{Address, Digest, EvidenceId, ValidatorId, sha256};
-use protocol::events::{Event, JailCause, Offence};
+use protocol::digest::{Address, Digest, EvidenceId, JobId, ValidatorId, sha256};
+use protocol::events::{Event, Offence};
 use protocol::units::{Amount, Height};
 
 use super::workflow::{Committed, Intent, Staking, ValidatorState, ValidatorStatus};
@@ -81,28 +81,33 @@ fn a_restart_publishes_the_status_of_a_processed_height() {
 fn the_node_activates_pending_stake_with_a_heartbeat() {
     let mut staking = Staking::new(Height(0));
     let awaiting = ValidatorStatus { awaits_heartbeat: true, ..active() };
-    // Returns the height and the last valid height of the heartbeat, if one is sent.
-    let mut sent = |height: u64, status: &ValidatorStatus| {
-        let intents = staking.step(&committed(height, vec![], status.clone(), b"set"));
-        let until = intents.iter().find_map(|intent| match intent {
-            Intent::Activate { deadline } => Some(deadline.0),
-            _ => None,
-        });
-        until.map(|until| (height, until))
+    let mut is_sent = |height: u64, status: &ValidatorStatus| {
+        staking.step(&committed(height, vec![], status.clone(), b"set")).contains(&Intent::Activate)
     };
-    assert_eq!(sent(1, &active()), None);
-    let found: Vec<_> = (2..14).filter_map(|height| sent(height, &awaiting)).collect();
-    assert_eq!(found, [(2, 7), (8, 13)]);
-    assert_eq!(sent(14, &active()), None);
-    assert_eq!(sent(15, &awaiting), Some((15, 20)));
+    assert!(!is_sent(1, &active()));
+    let found: Vec<_> = (2..14).filter(|height| is_sent(*height, &awaiting)).collect();
+    assert_eq!(found, [2, 8]);
+    assert!(!is_sent(14, &active()));
+    assert!(is_sent(15, &awaiting));
+}
+
+#[test]
+fn only_the_own_held_slash_raises_an_alert() {
+    let (me, job, until) = (id(b"me"), JobId(sha256(b"job")), Height(9));
+    let mut staking = Staking::new(Height(0));
+    staking.set_validator(Some(me));
+    for (height, validator) in [(1, id(b"other")), (2, me)] {
+        let held = Event::SlashHeld { validator, job, amount: Amount(3), until };
+        let intents = staking.step(&committed(height, vec![held], active(), b"set"));
+        assert_eq!(intents.contains(&Intent::Contradicted { job, until }), validator == me);
+    }
 }
 
 #[test]
 fn only_events_of_the_own_validator_are_audited() {
     let me = id(b"me");
     let evidence = EvidenceId(Digest::ZERO);
-    let jailed =
-        |validator| Event::Jailed { validator, cause: JailCause::Absence, until: Height(9) };
+    let jailed = |validator| Event::Jailed { validator, until: Height(9) };
     let cases = [
         (jailed(me), Some("validator_jailed")),
         (jailed(id(b"other")), None),

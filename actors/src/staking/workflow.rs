@@ -19,8 +19,8 @@
 use ledger::State;
 use ledger::staking::Exit;
 use protocol::codec::encode;
-use protocol::digest::{Digest, EvidenceId, ValidatorId, sha256};
-use protocol::events::{Event, JailCause};
+use protocol::digest::{Digest, EvidenceId, JobId, ValidatorId, sha256};
+use protocol::events::Event;
 use protocol::limits::HEARTBEAT_BLOCKS_MAX;
 use protocol::units::{Amount, Height};
 
@@ -38,14 +38,13 @@ pub enum ValidatorState {
         /// First height at which the node can activate the stake.
         active_from: Height,
     },
-    /// Can be a member of the validator set and of committees, if its stake is high enough.
+    /// Can be a member of the validator set, if its stake is high enough.
     Active,
     BelowMinBond {
         /// The minimum bond of the chain.
         needed: Amount,
     },
     Jailed {
-        cause: JailCause,
         /// First height at which the validator can be unjailed.
         until: Height,
     },
@@ -96,7 +95,7 @@ impl ValidatorStatus {
         let validator_state = match (row.exit, row.jail) {
             (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned { evidence },
             (Some(Exit::Gone), _) => ValidatorState::Gone,
-            (None, Some(jail)) => ValidatorState::Jailed { cause: jail.cause, until: jail.until },
+            (None, Some(jail)) => ValidatorState::Jailed { until: jail.until },
             (None, None) if row.bonded < needed => ValidatorState::BelowMinBond { needed },
             (None, None) if !row.is_active(needed) => {
                 ValidatorState::Waiting { active_from: row.active_from }
@@ -130,10 +129,7 @@ pub enum Intent {
     Admit,
     Publish(ValidatorStatus),
     /// Sign and submit an `Activate` transaction with a heartbeat.
-    Activate {
-        /// The last height for which the transaction is broadcast.
-        deadline: Height,
-    },
+    Activate,
     /// Write an event about this node's validator into the audit log.
     Audit {
         action: &'static str,
@@ -146,6 +142,12 @@ pub enum Intent {
         amount: Amount,
         /// Whether this node's validator was slashed.
         own: bool,
+    },
+    /// Alert the operator: the final answer of `job` differs from this validator's attestation.
+    Contradicted {
+        job: JobId,
+        /// The first height at which the slash can be executed.
+        until: Height,
     },
     /// Store this height as processed by the actor.
     SaveHeight(Height),
@@ -204,13 +206,12 @@ impl Staking {
             self.activation_sent_at = None;
             return None;
         }
-        let deadline = |sent: Height| sent.plus(ACTIVATE_BLOCKS);
-        let is_pending = |sent: Height| input.height <= deadline(sent);
+        let is_pending = |sent: Height| input.height <= sent.plus(ACTIVATE_BLOCKS);
         if self.activation_sent_at.is_some_and(is_pending) {
             return None;
         }
         self.activation_sent_at = Some(input.height);
-        Some(Intent::Activate { deadline: deadline(input.height) })
+        Some(Intent::Activate)
     }
 
     fn is_own(&self, event: &Event) -> bool {
@@ -223,6 +224,8 @@ impl Staking {
             | Event::Unjailed { validator }
             | Event::KeysRotated { validator, .. }
             | Event::Activated { validator, .. }
+            | Event::AvailabilityChanged { validator, .. }
+            | Event::SlashHeld { validator, .. }
             | Event::Slashed { validator, .. }
             | Event::Tombstoned { validator, .. } => validator,
             _ => return false,
@@ -236,7 +239,12 @@ impl Staking {
         if let Event::Slashed { offence, amount, .. } = event {
             intents.push(Intent::Slashed { offence: *offence, amount: *amount, own });
         }
+        if let (Event::SlashHeld { job, until, .. }, true) = (event, own) {
+            intents.push(Intent::Contradicted { job: *job, until: *until });
+        }
         let action = match event {
+            Event::AvailabilityChanged { .. } => "validator_availability_changed",
+            Event::SlashHeld { .. } => "validator_slash_held",
             Event::Jailed { .. } => "validator_jailed",
             Event::Unjailed { .. } => "validator_unjailed",
             Event::Activated { .. } => "validator_activated",

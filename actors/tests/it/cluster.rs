@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::fake::Gate;
-use crate::node::{JOINER_SEED, NODES_MAX, Node, key, node_key, start_node, vrf_key};
+use crate::node::{Configure, JOINER_SEED, NODES_MAX, Node, key, node_key, start_node, vrf_key};
 
 /// Timeout for all conditions, far longer than any of them needs.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
@@ -43,8 +43,7 @@ pub(crate) fn operator(seed: u8) -> SecretKey {
 /// The genesis of a local chain with this many validators of equal stake, funded wallets and a
 /// block interval of 200 ms.
 ///
-/// The commit and reveal windows of jobs are long, so that no committee member is late on a busy
-/// machine. A job still ends as soon as all members have revealed their results.
+/// Seats have much time, so that none is late on a busy machine.
 pub(crate) fn genesis(validators: u8) -> Genesis {
     let account = |key: SecretKey, pal| GenesisAccount {
         address: key.public().address(),
@@ -66,16 +65,16 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
     let params = Params {
         block_interval_ms: TimeMs(200),
         idle_block_interval_ms: TimeMs(200),
-        commit_slack_blocks: 60,
+        seat_slack_blocks: 60,
         reveal_blocks: 40,
         unbonding_blocks: 1_000,
-        k: Params::local().k.min(validators.into()),
         ..Params::local()
     };
     let draft = Genesis {
         chain_id: ChainId::of_genesis(b""),
         chain_name: "palisade-local-actors".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
+        conformance: protocol::engine::CONFORMANCE_DIGEST,
         params,
         accounts,
         validators: (1..=validators).map(validator).collect(),
@@ -116,6 +115,7 @@ pub(crate) struct Cluster {
     profiles: Arc<dyn Profiles>,
     /// Checkpoint of the nodes that are started from now on.
     pub(crate) checkpoint: Option<Checkpoint>,
+    pub(crate) configure: Configure,
     /// One gate for each node. While it is closed, the node's model runs are blocked.
     pub(crate) gates: Vec<Gate>,
 }
@@ -172,6 +172,7 @@ impl Cluster {
             nodes,
             profiles,
             checkpoint: None,
+            configure: |_, _| (),
             gates: (0..NODES_MAX).map(|_| Gate::default()).collect(),
         }
     }
@@ -186,7 +187,7 @@ impl Cluster {
             &self.genesis,
             &self.home(index),
             index,
-            self.addresses(),
+            (self.addresses(), self.configure),
             self.checkpoint,
             &self.profiles,
             &self.gates[index],

@@ -24,22 +24,19 @@ use protocol::units::{Amount, Fuel, Height, Round};
 use crate::cluster::{WALLETS, genesis, transfer, wallet};
 use crate::node::{key, vrf_key};
 
-/// Pending transactions of one client: the next nonce and sixteen future ones.
+/// Pending transactions of one client.
 const TXS_PER_CLIENT: u64 = 17;
+
+/// The `max_price` of each job.
+const PRICE: Amount = Amount::pal(1);
 
 /// Returns a genesis and the key of a sponsor whose balance covers one job.
 fn sponsored_genesis() -> (Genesis, SecretKey) {
     let mut genesis = genesis(1);
     let sponsor = SecretKey::from_bytes(&[7; 32]).unwrap();
-    genesis
-        .accounts
-        .push(GenesisAccount { address: sponsor.public().address(), balance: price(&genesis) });
+    genesis.accounts.push(GenesisAccount { address: sponsor.public().address(), balance: PRICE });
     let genesis = Genesis::parse(genesis.to_toml().as_bytes()).unwrap();
     (genesis, sponsor)
-}
-
-fn price(genesis: &Genesis) -> Amount {
-    genesis.params.price_min(genesis.params.k, Fuel(1))
 }
 
 fn sign(key: &SecretKey, nonce: u64, fee: u64, body: TxBody, chain: &ChainId) -> Verified<Tx> {
@@ -60,8 +57,7 @@ fn job(genesis: &Genesis, client: &SecretKey, nonce: u64, sponsor: Option<&Secre
             ..JobParams::default()
         },
         fuel_limit: Fuel(1),
-        k: genesis.params.k,
-        max_price: price(genesis),
+        max_price: PRICE,
         expiry: Height(40),
     };
     let job = spec.job_id(&genesis.chain_id, &client.public().address(), nonce);

@@ -88,9 +88,9 @@ fn included_evidence_is_redundant_except_against_the_own_key() {
         Signed::sign(vote, &own, &chain)
     };
     let pair = Equivocation::votes(vote(b"one"), vote(b"other")).unwrap();
-    let (body, valid_until) = pairs::report(&pair, Height(0));
+    let body = pairs::report(&pair);
     let report =
-        Tx { fee: Amount(100_000), ..Tx::of_account(wallet(1).public(), 0, valid_until, body) };
+        Tx { fee: Amount(100_000), ..Tx::of_account(wallet(1).public(), 0, Height(10), body) };
     let report = Signed::sign(report, &wallet(1), &chain);
     let block = BlockContext {
         height: Height(1),

@@ -1,12 +1,13 @@
 //! A fake model engine for the cluster tests. It replaces the sandbox and runs no model: the output
-//! of a job is the sum of the bytes of its input (the *bundle*).
+//! of a job is the sum of the bytes of its input tensor.
 
 use std::sync::{Arc, Condvar, Mutex};
 
 use actors::engine::{Engine, RunEnd, RunSlot, SeatWork};
 use actors::seat::SeatResult;
-use protocol::job::Outcome;
-use protocol::result::{Dtype, OutputTensor, encode_blob, result_root};
+use protocol::attestation::{Answer, TraceHasher};
+use protocol::job::{JobSecret, Outcome};
+use protocol::result::{Dtype, OutputTensor, encode_blob, root_of_blob};
 use protocol::units::Fuel;
 use sandbox::CancelToken;
 
@@ -58,24 +59,28 @@ impl Engine for FakeEngine {
 impl RunSlot for FakeSlot {
     fn run(&mut self, work: &SeatWork, _: &CancelToken) -> RunEnd {
         self.0.wait_until_open();
-        assert_ne!(work.bundle.first(), Some(&PANIC_BYTE), "the input requests a panic");
-        let sum = work.bundle.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
-        let count: u32 = if work.bundle.first() == Some(&LONG_OUTPUT_BYTE) { 300_000 } else { 1 };
+        let (secret, tensor) = work.bundle.split_first_chunk().unwrap();
+        let (job, secret) = (work.order.job, JobSecret(*secret));
+        assert_ne!(tensor.first(), Some(&PANIC_BYTE), "the input requests a panic");
+        let sum = tensor.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
+        let count: u32 = if tensor.first() == Some(&LONG_OUTPUT_BYTE) { 300_000 } else { 1 };
         let outputs = [OutputTensor {
             name: "sum".to_owned(),
             dtype: Dtype::U8,
             dims: vec![u64::from(count)],
             elements: (0..count).map(|_| sum).collect(),
         }];
-        let result = SeatResult {
+        let output = encode_blob(&secret.output_salt(&job), &outputs).unwrap();
+        let trace = TraceHasher::new(&job, &secret).finish();
+        let answer = Answer {
             outcome: Outcome::Ok,
-            result_root: result_root(&outputs).unwrap(),
+            result_root: root_of_blob(&output).unwrap(),
+            output_bytes: output.len().try_into().unwrap(),
             fuel: Fuel(1_000_000),
-            output: encode_blob(&outputs).unwrap(),
-            code: 0,
+            trace_hash: trace.hash(),
         };
         RunEnd {
-            result: Ok(result),
+            result: Ok(SeatResult { answer, trace, output }),
             outcome: "exited",
             tier: "fake".to_owned(),
             wall_seconds: 0.001,

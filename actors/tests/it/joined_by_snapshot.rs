@@ -97,7 +97,7 @@ fn the_start_fails_if_stored_blocks_contradict_the_snapshot() {
         &cluster.genesis,
         &cluster.home(OBSERVER),
         OBSERVER,
-        cluster.addresses(),
+        (cluster.addresses(), cluster.configure),
         Some(Checkpoint { height, block }),
         &profiles,
         &Gate::default(),

@@ -29,9 +29,16 @@ fn the_fourth_node() {
     };
     let peers: Vec<Multiaddr> = peers.split(',').map(|text| text.parse().unwrap()).collect();
     let profiles: Arc<dyn Profiles> = Arc::new(NoProfiles);
-    let _node =
-        start_node(&genesis(4), Path::new(&home), FOURTH, peers, None, &profiles, &Gate::default())
-            .unwrap();
+    let _node = start_node(
+        &genesis(4),
+        Path::new(&home),
+        FOURTH,
+        (peers, |_, _| ()),
+        None,
+        &profiles,
+        &Gate::default(),
+    )
+    .unwrap();
     let mut buffer = [0];
     while std::io::stdin().read(&mut buffer).is_ok_and(|count| count > 0) {}
 }

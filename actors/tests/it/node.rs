@@ -51,6 +51,9 @@ pub(crate) fn node_key(seed: u8) -> NodeKey {
     NodeKey::from_bytes(*sha256(&[seed, 99]).as_bytes()).unwrap()
 }
 
+/// Changes the network settings of the node with this index.
+pub(crate) type Configure = fn(usize, &mut net::Config);
+
 pub(crate) struct Node {
     pub(crate) handle: NodeHandle,
     pub(crate) registry: Registry,
@@ -70,7 +73,7 @@ pub(crate) fn start_node(
     genesis: &Genesis,
     home: &Path,
     index: usize,
-    peers: Vec<Multiaddr>,
+    (peers, configure): (Vec<Multiaddr>, Configure),
     checkpoint: Option<Checkpoint>,
     profiles: &Arc<dyn Profiles>,
     gate: &Gate,
@@ -105,12 +108,16 @@ pub(crate) fn start_node(
         checkpoint_signer: Some(Box::new(key(seed, "peer"))),
         segments: SegmentSizes::local(),
         blob_quota_bytes: 64 << 20,
+        disk_reserve: protocol::units::ByteLen::ZERO,
         blocks_kept: None,
+        output_retention: Duration::from_secs(3_600),
         backend: Backend::Sled,
         fs: Arc::new(OsFileSystem),
         observer: Arc::new(StorageObserver::new(supervisor.clone(), &registry).unwrap()),
     };
     let (storage, recovered) = storage::open(config, lock).unwrap();
+    let mut net = net_config(genesis, seed, peers);
+    configure(index, &mut net);
     let handle = actors::node::start(NodeParts {
         genesis: genesis.clone(),
         keys,
@@ -118,7 +125,7 @@ pub(crate) fn start_node(
         recovered,
         snapshot_interval: SNAPSHOT_INTERVAL,
         checkpoint,
-        net: net_config(genesis, seed, peers),
+        net,
         peer_store: Arc::new(JsonPeerStore::new(&data)),
         engine: Arc::new(FakeEngine(gate.clone())),
         profiles: profiles.clone(),

@@ -1,8 +1,7 @@
-//! Goal: a job is completed and paid. Its committee downloads model and input from the node that
-//! accepted them, each member (*seat*) commits to its result and reveals it, and the escrow pays
-//! the seats. Other tests use the helpers of this file to submit jobs.
+//! Goal: a job is completed and paid. Its seats download model and input from the node that accepted
+//! them, attest their results and reveal the trace, and the escrow pays them. Other tests use the
+//! helpers of this file to submit jobs.
 
-use ledger::execution::{Output, Reveal, SeatState};
 use protocol::codec::encode;
 use protocol::engine::ENGINE_ONNX;
 use protocol::events::Event;
@@ -11,19 +10,18 @@ use protocol::manifest::{
     DimSpec, FileDigest, InputManifest, InputSpec, InputTensor, MANIFEST_VERSION, ModelKind,
     ModelManifest, OutputSpec,
 };
-use protocol::result::Dtype;
+use protocol::result::{Dtype, root_of_blob};
 use protocol::tx::{SubmitJob, TxBody};
 use protocol::units::{Amount, Fuel};
 
 use crate::cluster::{Cluster, wallet};
-use crate::fake::LONG_OUTPUT_BYTE;
 
 /// A dummy model file. It is larger than one chunk, so that it has to be assembled.
-fn model_file() -> Vec<u8> {
+pub(crate) fn model_file() -> Vec<u8> {
     (0..300_000_u32).map(|n| u8::try_from(n % 251).unwrap()).collect()
 }
 
-fn model(file: &[u8]) -> ModelManifest {
+pub(crate) fn model(file: &[u8]) -> ModelManifest {
     let dims = vec![DimSpec::Fixed(4)];
     ModelManifest {
         version: MANIFEST_VERSION,
@@ -36,21 +34,21 @@ fn model(file: &[u8]) -> ModelManifest {
     }
 }
 
-fn input(bundle: &[u8]) -> InputManifest {
+pub(crate) fn input(bundle: &[u8]) -> InputManifest {
     InputManifest {
         version: MANIFEST_VERSION,
         inputs: vec![InputTensor {
             name: "x".to_owned(),
             dtype: Dtype::U8,
             dims: vec![4],
-            offset: 0,
+            offset: 32,
         }],
         bundle: FileDigest::of(bundle),
     }
 }
 
 /// Uploads a file and its encoded manifest to a node.
-fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
+pub(crate) fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
     let node = cluster.node(index);
     cluster.runtime.block_on(async {
         for chunk in file.chunks(protocol::manifest::CHUNK_BYTES) {
@@ -62,23 +60,15 @@ fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
     });
 }
 
-/// Submits a job with three seats to the first node. Returns the amount that it locks in escrow.
+/// Submits a job to the first node. Returns the amount that it locks in escrow.
 pub(crate) fn submit(cluster: &Cluster) -> Amount {
     submit_with(cluster, 1, [1, 2, 3, 4])
 }
 
-/// As [`submit`], for the wallet with the seed `client`, and with `bundle` as the input.
-pub(crate) fn submit_with(cluster: &Cluster, client: u8, bundle: [u8; 4]) -> Amount {
-    submit_with_terms(cluster, client, bundle, (3, Fuel(2_000_000_000)))
-}
-
-/// As [`submit_with`], with `k` seats and this fuel limit.
-pub(crate) fn submit_with_terms(
-    cluster: &Cluster,
-    client: u8,
-    bundle: [u8; 4],
-    (k, fuel_limit): (u16, Fuel),
-) -> Amount {
+/// As [`submit`], for the wallet with the seed `client`, and with `tensor` as the input.
+pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amount {
+    // The job secret.
+    let bundle = [&[client; 32][..], &tensor].concat();
     let file = model_file();
     let (model, input) = (model(&file), input(&bundle));
     upload(cluster, 0, &file, encode(&model));
@@ -90,8 +80,7 @@ pub(crate) fn submit_with_terms(
         input: input.reference(),
         input_proof: input_proof(&wallet(client).public().address(), &bundle),
         params: JobParams::default(),
-        fuel_limit,
-        k,
+        fuel_limit: Fuel(2_000_000_000),
         max_price,
         expiry: cluster.node(0).snapshot().height.plus(100),
     };
@@ -100,55 +89,40 @@ pub(crate) fn submit_with_terms(
     max_price
 }
 
+/// Waits for the start of the first job, and returns the nodes that were called, in order.
+pub(crate) fn first_call(cluster: &Cluster) -> [usize; 2] {
+    let (_, called) =
+        cluster.wait_event(0, "a call", |event| matches!(event, Event::Called { .. }));
+    let Event::Called { validators, .. } = called else { unreachable!() };
+    let index = |id| (0..4).find(|index| cluster.validator(*index) == id).unwrap();
+    <[_; 2]>::try_from(validators).unwrap().map(index)
+}
+
 /// Whether the event ends a job whose result is not disputed.
 pub(crate) fn is_job_end(event: &Event) -> bool {
     matches!(event, Event::Settled { .. } | Event::Failed { .. } | Event::Expired { .. })
 }
 
 #[test]
-fn a_job_is_run_revealed_and_paid() {
+fn a_job_is_run_attested_and_paid() {
     let cluster = Cluster::start(4);
     cluster.wait_height(2);
     let locked = submit(&cluster);
     let (_, settled) = cluster.wait_event(1, "the end of the job", is_job_end);
-    let Event::Settled { job, outcome, .. } = settled else { panic!("{settled:?}") };
-    assert_eq!(outcome, Outcome::Ok);
+    let Event::Settled { job, .. } = settled else { panic!("{settled:?}") };
     let snapshot = cluster.node(1).snapshot();
     let head = snapshot.state.jobs.get(&job).unwrap();
+    let answer = head.answer.unwrap();
+    assert_eq!(answer.outcome, Outcome::Ok);
+    assert!(head.seats.len() == 2 && head.seats.iter().all(|seat| seat.paid > Amount::ZERO));
+    for index in first_call(&cluster) {
+        let output = cluster.node(index).storage().attestations().find(&job).unwrap().unwrap();
+        assert_eq!(output.client, wallet(1).public().address());
+        assert_eq!(root_of_blob(&output.read().unwrap()), Ok(answer.result_root));
+    }
     let amounts = &head.amounts;
     assert_eq!(amounts.locked, locked);
     assert_eq!(amounts.held, Amount::ZERO);
     assert!(amounts.paid > Amount::ZERO && amounts.refunded > Amount::ZERO);
     cluster.assert_agreement();
-}
-
-const JOBS: u8 = 30;
-
-/// Goal: the node that accepted a job fetches its long output from the seats, because the client
-/// will request it there.
-#[test]
-fn the_node_that_accepted_a_job_fetches_its_output() {
-    let cluster = Cluster::start(4);
-    cluster.wait_height(2);
-    let own = cluster.validator(0);
-    // Each committee has three of the four nodes. The probability that the first node is in all
-    // committees is below 1 in 5,000.
-    for client in 1..=JOBS {
-        submit_with(&cluster, client, [LONG_OUTPUT_BYTE, 2, 3, client]);
-    }
-    cluster.wait_settled(1, JOBS);
-    let snapshot = cluster.node(1).snapshot();
-    let mut heads = snapshot.state.jobs.iter();
-    let (job, head) = heads
-        .find(|(_, head)| head.seats.iter().all(|holder| holder.validator != own))
-        .expect("a committee without the first node");
-    let seat = protocol::job::SeatRef { job: *job, attempt: head.attempt, seat: 0 };
-    let SeatState::Revealed(Reveal { output: Output::Blob { sha256, size }, .. }) =
-        snapshot.state.seats.get(&seat).unwrap().state
-    else {
-        panic!("a long output is a blob");
-    };
-    let node = cluster.node(0);
-    let stored_size = || actors::blobs::length(node.storage(), sha256);
-    cluster.wait(0, "the output", |_| stored_size() == Some(size));
 }

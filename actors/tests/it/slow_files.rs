@@ -1,11 +1,11 @@
-//! Goal: validators that delay their responses to file requests cannot make a committee member miss
-//! its deadline. Method: three of four validators delay them, and each job's input is uploaded only
+//! Goal: validators that delay their responses to file requests cannot make a seat give
+//! up. Method: three of four validators delay them, and each job's input is uploaded only
 //! to the honest one.
 
 use std::time::Duration;
 
 use actors::byzantine::ByzantineProfile;
-use ledger::execution::SeatState;
+use ledger::jobs::SeatState;
 
 use crate::cluster::Cluster;
 use crate::paid_job;
@@ -34,8 +34,8 @@ fn a_stalled_file_request_does_not_make_a_seat_give_up() {
     }
     cluster.wait_settled(1, JOBS);
     let snapshot = cluster.node(1).snapshot();
-    for (seat_ref, seat) in snapshot.state.seats.iter() {
-        let has_revealed = matches!(seat.state, SeatState::Revealed(_));
-        assert!(has_revealed, "{seat_ref:?}: {:?}", seat.state);
+    for (job, head) in snapshot.state.jobs.iter() {
+        let has_attested = |state| matches!(state, SeatState::Attested(_));
+        assert!(head.seats.iter().all(|seat| has_attested(seat.state)), "{job}: {:?}", head.seats);
     }
 }

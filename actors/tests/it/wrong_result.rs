@@ -1,18 +1,16 @@
-//! Goal: a validator that reveals a wrong job result is slashed by the exact amount and jailed, and
-//! no other validator is slashed. The differing results *escalate* the job: all validators run it
-//! and vote on the result.
+//! Goal: a wrong attestation does not become the result. Its validator, and no other, has a slash
+//! held and then executed, and its node raises an alert.
 
 use actors::byzantine::{ByzantineProfile, SeatResult};
-use protocol::digest::{JobId, sha256};
+use protocol::digest::JobId;
 use protocol::events::{Event, Offence};
-use protocol::job::SeatRef;
-use protocol::result::{Dtype, OutputTensor, encode_blob, result_root};
-use protocol::units::Amount;
+use protocol::result::root_of_blob;
+use protocol::units::{Amount, Height};
 
 use crate::cluster::Cluster;
-use crate::paid_job;
+use crate::paid_job::{first_call, submit};
 
-/// Byzantine profile that replaces the result of each run with a wrong one.
+/// Byzantine profile that changes the last byte of each output.
 #[derive(Debug)]
 struct FaultySeat;
 
@@ -21,82 +19,63 @@ impl ByzantineProfile for FaultySeat {
         "faulty"
     }
 
-    fn result(&self, _: &SeatRef, _: u16, result: SeatResult) -> SeatResult {
-        let outputs = [OutputTensor {
-            name: "sum".to_owned(),
-            dtype: Dtype::U8,
-            dims: vec![1],
-            elements: vec![sha256(&result.output).as_bytes()[0] ^ 1],
-        }];
-        SeatResult {
-            result_root: result_root(&outputs).unwrap(),
-            output: encode_blob(&outputs).unwrap(),
-            ..result
-        }
+    fn result(&self, _: &JobId, mut result: SeatResult) -> SeatResult {
+        *result.output.last_mut().unwrap() ^= 1;
+        result.answer.result_root = root_of_blob(&result.output).unwrap();
+        result
     }
-}
-
-/// Asserts that a restarted node still lets every peer download the input of an escalated job.
-fn assert_input_is_public_after_restart(cluster: &mut Cluster, index: usize, job: JobId) {
-    let snapshot = cluster.node(index).snapshot();
-    let input = snapshot.state.requests.get(&job).unwrap().spec.input_root();
-    cluster.stop_node(index);
-    cluster.start_node(index);
-    let is_public = || cluster.node(index).public_blobs().contains(&input);
-    cluster.wait(index, "a public input", |_| is_public());
 }
 
 #[test]
-fn a_wrong_result_is_slashed_after_escalation() {
-    let mut cluster = Cluster::start_byzantine(1, FaultySeat);
-    let faulty = cluster.validator(3);
-    // Each committee has three of the four validators. Submit jobs until one has the faulty
-    // validator.
-    let mut faulty_job = None;
-    for submitted in 0..8 {
-        paid_job::submit(&cluster);
-        let drawn = |event: &Event| match event {
-            Event::Assigned { job, seats, .. } => Some((*job, seats.contains(&faulty))),
-            _ => None,
-        };
-        let is_draw = |event: &Event| drawn(event).is_some();
-        cluster.wait_events(1, "another draw", submitted + 1, is_draw);
-        let events = cluster.events(1);
-        let mut draws = events.iter().filter_map(|(_, event)| drawn(event));
-        faulty_job = draws.find_map(|(job, has_faulty)| has_faulty.then_some(job));
-        if faulty_job.is_some() {
-            break;
-        }
-    }
-    let job = faulty_job.expect("one of eight committees has the faulty validator");
-    let (_, end) = cluster.wait_event(1, "the end of the job", |event| {
-        event.job() == Some(job)
-            && matches!(
-                event,
-                Event::Resolved { .. } | Event::Ambiguous { .. } | Event::Failed { .. }
-            )
-    });
-    let events = cluster.events(1);
-    let job_events: Vec<_> = events.iter().filter(|(_, event)| event.job() == Some(job)).collect();
-    assert!(matches!(end, Event::Resolved { .. }), "{job_events:#?}");
-    let slashes: Vec<_> = events
-        .iter()
-        .filter_map(|(_, event)| match event {
-            Event::Slashed { validator, offence, amount, .. } => {
-                Some((*validator, *offence, *amount))
-            }
-            _ => None,
-        })
-        .collect();
-    assert_eq!(slashes, [(faulty, Offence::WrongResult, Amount::pal(50))]);
-    let state = &cluster.node(1).snapshot().state;
-    assert!(state.validators.get(&faulty).unwrap().jail.is_some());
-    let (_, paid) = cluster.wait_event(
-        1,
-        "a payment",
-        |event| matches!(event, Event::Released { job: paid_for, .. } if *paid_for == job),
-    );
-    assert!(matches!(paid, Event::Released { .. }));
-    assert_input_is_public_after_restart(&mut cluster, 3, job);
+fn a_wrong_result_is_outvoted_and_slashed() {
+    let cluster = Cluster::start_byzantine(0, FaultySeat);
+    cluster.gates.iter().for_each(|gate| gate.close());
+    submit(&cluster);
+    let [index, honest] = first_call(&cluster);
+    let faulty = cluster.validator(index);
+    cluster.node(index).set_byzantine_profile(Some(("faulty", Height(0)))).unwrap();
+    cluster.gates.iter().for_each(|gate| gate.open());
+
+    cluster.wait_settled(honest, 1);
+    let is_slash = |event: &Event| matches!(event, Event::Slashed { .. });
+    let (_, slash) = cluster.wait_event(honest, "the slash", is_slash);
+    let Event::Slashed { validator, offence, amount, job: Some(job), .. } = slash else {
+        panic!("{slash:?}")
+    };
+    assert_eq!((validator, offence, amount), (faulty, Offence::WrongResult, Amount::pal(50)));
+    let state = &cluster.node(honest).snapshot().state;
+    let head = state.jobs.get(&job).unwrap();
+    assert!(head.is_contested());
+    assert!(head.attesters().count() == 3 && head.attesters().all(|seat| seat.validator != faulty));
+    let held = cluster
+        .events(honest)
+        .into_iter()
+        .filter(|(_, event)| matches!(event, Event::SlashHeld { .. }));
+    assert_eq!(held.count(), 1);
+    let has_alert = |index: usize| {
+        let metrics = cluster.nodes[index].as_ref().unwrap().registry.gather();
+        let alert = metrics.iter().find(|it| it.name() == "palisade_seats_contradicted_total");
+        alert.unwrap().get_metric()[0].get_counter().get_value() > 0.0
+    };
+    cluster.wait(index, "the alert", |_| has_alert(index));
+    assert!(!has_alert(honest));
+    // Only the contradicted node has kept copies of manifest and bundle until the end of the hold.
+    let deletions = |index: usize| {
+        let metrics = cluster.nodes[index].as_ref().unwrap().registry.gather();
+        let deleted = metrics.iter().find(|it| it.name() == "palisade_audit_deleted_inputs_total");
+        deleted.unwrap().get_metric()[0].get_counter().get_value()
+    };
+    cluster.wait(index, "the deletion of the copies", |_| deletions(index) == 3.0);
+    cluster.wait(honest, "the deletion of the input", |_| deletions(honest) == 1.0);
+    // The run and the payment are on the chain, so the job leaves only the record of its deletion.
+    let audited = || -> Vec<String> {
+        let metrics = cluster.nodes[honest].as_ref().unwrap().registry.gather();
+        let records = metrics.iter().filter(|it| it.name() == "palisade_audit_records_total");
+        let series = records.flat_map(|it| it.get_metric());
+        let kinds = series.map(|it| it.get_label()[0].value().to_owned());
+        kinds.filter(|kind| !kind.starts_with("validator_")).collect()
+    };
+    cluster.wait(honest, "its record", |_| audited().iter().any(|kind| kind == "inputs_deleted"));
+    assert_eq!(audited(), ["inputs_deleted", "start"]);
     cluster.assert_agreement();
 }

@@ -44,6 +44,8 @@ pub(crate) struct Behaviour {
     pub(crate) blob: RequestBehaviour,
     pub(crate) peers: RequestBehaviour,
     pub(crate) snapshot: RequestBehaviour,
+    pub(crate) input: RequestBehaviour,
+    pub(crate) output: RequestBehaviour,
 }
 
 /// Why the behaviours could not be set up. All causes are wrong constants in this crate.
@@ -87,6 +89,8 @@ impl Behaviour {
             blob: requests(RequestProtocol::Blob),
             peers: requests(RequestProtocol::Peers),
             snapshot: requests(RequestProtocol::Snapshot),
+            input: requests(RequestProtocol::Input),
+            output: requests(RequestProtocol::Output),
         })
     }
 
@@ -100,6 +104,8 @@ impl Behaviour {
             RequestProtocol::Blob => &mut self.blob,
             RequestProtocol::Peers => &mut self.peers,
             RequestProtocol::Snapshot => &mut self.snapshot,
+            RequestProtocol::Input => &mut self.input,
+            RequestProtocol::Output => &mut self.output,
         }
     }
 }

@@ -19,11 +19,14 @@ use crate::discovery::address_book::{AddressBook, KnownPeer};
 use crate::discovery::peer_record::PeerRecord;
 use crate::environment::Environment;
 use crate::identity::role::Role;
+use crate::rate_limits::Rate;
+use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::requests::wire::WireError;
 
 /// Maximal number of anchors: connected peers that are stored and dialled first after a restart.
 /// They prevent an attacker who has filled the address book from choosing all peers of this node.
 const ANCHORS_MAX: usize = 2;
+const ON_DEMAND_DIALS: Rate = Rate { count: 1, per: Duration::from_secs(5), burst: 1 };
 
 /// The peers that this node knows, and those that it stays connected to.
 pub(crate) struct Dialer {
@@ -36,6 +39,8 @@ pub(crate) struct Dialer {
     address_book_changed: bool,
     /// Whether addresses were learned from peers that are not stored yet.
     has_unsaved_addresses: bool,
+    /// Limits [`Self::dial_on_demand`]. Only peers of the address book get a bucket.
+    pub(super) on_demand: TokenBuckets<PeerId>,
 }
 
 impl Dialer {
@@ -46,6 +51,7 @@ impl Dialer {
             resolving: FuturesUnordered::new(),
             address_book_changed: false,
             has_unsaved_addresses: false,
+            on_demand: TokenBuckets::new(ON_DEMAND_DIALS, &env.config.clock),
             env,
         }
     }
@@ -122,6 +128,17 @@ impl Dialer {
             }
         }
         ready
+    }
+
+    /// A dial of a peer that the node needs now; `None` if its addresses are unknown, it was dialled
+    /// in this way just before, or this node connects only to its sentries.
+    pub(crate) fn dial_on_demand(&self, peer: PeerId) -> Option<Dial> {
+        let addresses = self.address_book.addresses_of(&peer);
+        let may_dial = self.env.config.sentries.is_empty()
+            && peer != self.env.local
+            && !addresses.is_empty()
+            && self.on_demand.take(&peer, 1) == Taken::Yes;
+        may_dial.then_some(Dial { peer: Some(peer), addresses })
     }
 
     /// The next dial whose DNS names have been resolved.

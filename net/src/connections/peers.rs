@@ -49,6 +49,8 @@ pub struct PeerInfo {
     pub role: Role,
     /// The validator that it has proved to belong to.
     pub validator: Option<ValidatorId>,
+    /// For a sentry of several validators, the others.
+    pub further_validators: Vec<ValidatorId>,
     /// Agent string, as received: printable ASCII.
     pub agent: String,
     /// The last block that it claims to have.
@@ -63,6 +65,14 @@ pub struct PeerInfo {
     /// The restrictions on its gossip: `open` (none), `muted` (all is dropped) or `quarantined`
     /// (consensus messages only).
     pub standing: &'static str,
+}
+
+impl PeerInfo {
+    /// Whether the peer has proved to be the node or a sentry of this validator.
+    #[must_use]
+    pub fn belongs_to(&self, validator: &ValidatorId) -> bool {
+        self.validator.as_ref() == Some(validator) || self.further_validators.contains(validator)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -84,6 +94,9 @@ pub(crate) struct Handshake {
     /// The validator that `proof` names. It is set only if the proof was valid at its last check
     /// and the validator is among those passed to [`crate::NetHandle::set_validators`].
     pub(crate) validator: Option<ValidatorId>,
+    pub(crate) further_proofs: Vec<PeerProof>,
+    /// The validators that the valid ones of `further_proofs` name.
+    pub(crate) further_validators: Vec<ValidatorId>,
 }
 
 impl Handshake {
@@ -202,6 +215,19 @@ impl Peers {
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut Peer)> {
         self.connected.iter_mut()
+    }
+
+    /// Whether the peer has proved to belong to a validator.
+    pub(crate) fn is_validator(&self, peer: &PeerId) -> bool {
+        self.get(peer).is_some_and(|peer| peer.validator().is_some())
+    }
+
+    /// All validators that the peer has proved to belong to.
+    pub(crate) fn validators_of(&self, peer: &PeerId) -> Vec<ValidatorId> {
+        let handshake = self.get(peer).and_then(|peer| peer.handshake.as_ref());
+        let proved =
+            |h: &Handshake| h.validator.iter().chain(&h.further_validators).copied().collect();
+        handshake.map(proved).unwrap_or_default()
     }
 
     pub(crate) fn is_connected(&self, peer: &PeerId) -> bool {

@@ -31,7 +31,7 @@ use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 
 /// Maximal number of messages that wait for our rate limit, for each topic. Further messages are
 /// dropped, which only a metric shows.
-const PUBLISH_QUEUE_MAX: usize = 512;
+const PUBLISH_QUEUE_MAX: usize = 2_048;
 /// Wallet transactions are gossiped in bundles. After a bundle, the next one waits this long to
 /// fill up.
 const BUNDLE_DELAY: Duration = Duration::from_millis(20);

@@ -10,8 +10,8 @@ pub enum Topic {
     Consensus,
     /// Evidence of double signing.
     Evidence,
-    /// Transactions that a validator's node signs with its session key, such as commits and reveals
-    /// of job results. Their own topic protects them from a flood on [`Self::Tx`].
+    /// Transactions that a validator's node signs with its session key, such as its
+    /// reports. Their own topic protects them from a flood on [`Self::Tx`].
     ValidatorTx,
     /// Transactions signed by wallets.
     Tx,

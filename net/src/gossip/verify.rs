@@ -30,7 +30,7 @@ use crate::rate_limits::{Rate, RateLimits};
 
 const THREADS: usize = 2;
 /// Maximal number of waiting jobs, for each topic in the order of [`Topic::ALL`].
-const QUEUE_MAX: [usize; 4] = [1_024, 64, 256, 512];
+const QUEUE_MAX: [usize; 4] = [1_024, 64, 512, 2_048];
 /// Age at which a job expires.
 const JOB_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a thread sleeps if all waiting jobs exceed the rate limit of their topics.
@@ -526,7 +526,7 @@ mod tests {
     #[test]
     fn checks_are_rate_limited_and_every_job_gets_one_result() {
         let clock = Clock::manual();
-        let limits = RateLimits { verify_checks_per_second: 100, ..RateLimits::default() };
+        let limits = RateLimits { verify_checks_per_second: 200, ..RateLimits::default() };
         let (pool, mut results) = VerifyPool::start(chain(), &limits, &clock).unwrap();
         for height in 0..100 {
             assert!(pool.submit(job(seal_vote(&vote(height)), clock.now())).is_ok());
@@ -541,7 +541,7 @@ mod tests {
             }
             verified
         };
-        assert_eq!(count_verified(70), 70, "consensus messages get 70 % of the checks");
+        assert_eq!(count_verified(70), 70, "consensus messages get 35 % of the checks");
         clock.advance(JOB_AGE_MAX + Duration::from_millis(1));
         assert_eq!(count_verified(30), 0, "the other jobs have expired in the queue");
     }
@@ -555,7 +555,7 @@ mod tests {
         // This topic gets one check a second. The first job uses it, and the clock does not advance.
         assert!(pool.submit(job(bytes.clone(), clock.now())).is_ok());
         assert!(results.blocking_recv().is_some());
-        let refused = (0..2_000).filter(|_| pool.submit(job(bytes.clone(), clock.now())).is_err());
-        assert_eq!(refused.count(), 2_000 - QUEUE_MAX[Topic::Tx.index()]);
+        let refused = (0..3_000).filter(|_| pool.submit(job(bytes.clone(), clock.now())).is_err());
+        assert_eq!(refused.count(), 3_000 - QUEUE_MAX[Topic::Tx.index()]);
     }
 }

@@ -8,11 +8,12 @@
 //! each of its sentries and sends it to that sentry. The sentry then presents the proof to its
 //! other peers, to show that it belongs to the validator.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use libp2p::PeerId;
 use libp2p::request_response::OutboundFailure;
+use protocol::digest::ValidatorId;
 
 use super::peer_proof::PeerProof;
 use super::role::Role;
@@ -23,7 +24,7 @@ use crate::connections::peers::{Direction, Handshake, Peers, peer_transport_labe
 use crate::environment::Environment;
 use crate::interface::event::ConsensusEvent;
 use crate::penalties::peer_score::Offence;
-use crate::requests::messages::{Hello, InstanceId};
+use crate::requests::messages::{FURTHER_PROOFS_MAX, Hello, InstanceId};
 use crate::requests::outbound::{OutboundRequests, RequestKind};
 
 /// A handshake was refused. If that is an offence, the peer is to be penalized.
@@ -38,6 +39,11 @@ pub(crate) struct Handshakes {
     proof: Option<PeerProof>,
     /// Proofs that the sentries of this node's validator belong to it.
     sentry_proofs: HashMap<PeerId, PeerProof>,
+    /// At a sentry of several validators: the proofs of those that `proof` does not name. Without
+    /// them, peers would not send the inputs of their jobs here.
+    further_proofs: BTreeMap<ValidatorId, PeerProof>,
+    /// Peers that did not accept a repeated handshake, and so lack the newest proofs.
+    outdated: HashSet<PeerId>,
 }
 
 impl Handshakes {
@@ -46,8 +52,15 @@ impl Handshakes {
             instance: InstanceId::random(),
             proof: env.config.proof.clone(),
             sentry_proofs: by_peer(env.config.sentry_proofs.clone()),
+            further_proofs: BTreeMap::new(),
+            outdated: HashSet::new(),
             env,
         }
+    }
+
+    /// The validator that this node claims to belong to.
+    pub(crate) fn own_validator(&self) -> Option<ValidatorId> {
+        self.proof.as_ref().map(|proof| proof.validator)
     }
 
     /// The handshake message of this node for a peer.
@@ -60,6 +73,7 @@ impl Handshakes {
             agent: self.env.config.agent.clone(),
             proof: self.proof.clone(),
             sentry_proof: self.sentry_proofs.get(peer).cloned(),
+            further_proofs: self.further_proofs.values().cloned().collect(),
         }
     }
 
@@ -119,7 +133,12 @@ impl Handshakes {
             .proof
             .as_ref()
             .and_then(|proof| validators.verify_proof(connections.peers(), peer, proof));
+        let further = hello.further_proofs;
+        let further_validators =
+            validators.verify_further(connections.peers(), peer, validator, &further);
         let handshake = Handshake {
+            further_proofs: further,
+            further_validators,
             instance: hello.instance,
             claimed_role: hello.role,
             agent: hello.agent,
@@ -150,17 +169,18 @@ impl Handshakes {
     }
 
     /// Handles a failed handshake request; tries again if its connection closed and another one
-    /// exists. A repeated handshake, which carries a renewed proof, is not retried. Returns the
-    /// offence of the peer, if any.
+    /// exists. A repeated handshake, which carries a renewed proof, waits for
+    /// [`Self::update_outdated`]. Returns the offence of the peer, if any.
     #[must_use]
     pub(crate) fn on_hello_failure(
-        &self,
+        &mut self,
         connections: &mut Connections,
         outbound: &mut OutboundRequests,
         peer: PeerId,
         error: &OutboundFailure,
     ) -> Option<Offence> {
         if connections.peers().is_handshaked(&peer) {
+            self.outdated.insert(peer);
             return None;
         }
         match error {
@@ -171,6 +191,19 @@ impl Handshakes {
                 None
             }
             _ => None,
+        }
+    }
+
+    /// Repeats the handshake with the peers that lack the newest proofs.
+    pub(crate) fn update_outdated(
+        &mut self,
+        connections: &mut Connections,
+        outbound: &mut OutboundRequests,
+    ) {
+        for peer in std::mem::take(&mut self.outdated) {
+            if connections.peers().is_handshaked(&peer) {
+                self.send_hello(connections, outbound, peer);
+            }
         }
     }
 
@@ -205,7 +238,7 @@ impl Handshakes {
 
     /// Adopts a proof for this sentry, if a validator behind it has sent the proof. An existing
     /// proof is replaced only by one that expires later, and, unless it has expired, only by one of
-    /// the same validator: a sentry presents one proof, even if several validators are behind it.
+    /// the same validator. Proofs of other validators behind it become further proofs.
     /// The signature is not verified here, but by the peers that receive the proof.
     pub(crate) fn accept_sentry_proof(
         &mut self,
@@ -224,8 +257,28 @@ impl Handshakes {
         });
         if is_ours && is_newer {
             tracing::info!(event = "sentry_proof_received", validator = %proof.validator);
+            self.further_proofs.remove(&proof.validator);
             self.set_proofs(connections, outbound, proof, Vec::new());
+        } else if is_ours
+            && self.add_further_proof(proof, now_ms)
+            && let Some(own) = self.proof.clone()
+        {
+            self.set_proofs(connections, outbound, own, Vec::new());
         }
+    }
+
+    /// Returns whether the proof is news to the peers.
+    fn add_further_proof(&mut self, proof: PeerProof, now_ms: u64) -> bool {
+        self.further_proofs.retain(|_, known| known.expires_ms > now_ms);
+        let is_news = self.own_validator() != Some(proof.validator)
+            && match self.further_proofs.get(&proof.validator) {
+                Some(known) => known.expires_ms < proof.expires_ms,
+                None => self.further_proofs.len() < FURTHER_PROOFS_MAX,
+            };
+        if is_news {
+            self.further_proofs.insert(proof.validator, proof);
+        }
+        is_news
     }
 }
 

@@ -95,6 +95,23 @@ impl ValidatorPeers {
         }
     }
 
+    /// The validators that the further proofs of a sentry name. They are checked only if its first
+    /// proof was valid (`first`), so that a stranger cannot cause more signature checks.
+    pub(crate) fn verify_further(
+        &self,
+        peers: &Peers,
+        peer: PeerId,
+        first: Option<ValidatorId>,
+        proofs: &[PeerProof],
+    ) -> Vec<ValidatorId> {
+        let proofs = proofs.iter().filter(|_| first.is_some());
+        proofs.filter_map(|proof| self.verify_proof(peers, peer, proof)).collect()
+    }
+
+    pub(crate) fn is_admitted(&self, validator: &ValidatorId) -> bool {
+        self.session_keys.contains_key(validator)
+    }
+
     /// Verifies all proofs again, after a change of the validator set or because they may have expired.
     pub(crate) fn recheck_proofs(&self, connections: &mut Connections) {
         for peer in connections.peers().handshaked() {
@@ -107,13 +124,17 @@ impl ValidatorPeers {
                 .proof
                 .as_ref()
                 .and_then(|proof| self.verify_proof(connections.peers(), peer, proof));
-            if validator == handshake.validator {
-                continue;
-            }
-            let handshake = Handshake { validator, ..handshake };
+            let further = &handshake.further_proofs;
+            let further_validators =
+                self.verify_further(connections.peers(), peer, validator, further);
+            let has_changed = validator != handshake.validator;
+            let handshake = Handshake { validator, further_validators, ..handshake };
             let (role, tip) = (handshake.role(), handshake.tip);
             if let Some(entry) = connections.peers_mut().get_mut(&peer) {
                 entry.handshake = Some(handshake);
+            }
+            if !has_changed {
+                continue;
             }
             connections.update_standing(peer);
             self.env.send_to_consensus(ConsensusEvent::PeerUp { peer, role, validator, tip });

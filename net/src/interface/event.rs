@@ -7,10 +7,12 @@ use protocol::signed::Verified;
 use protocol::tx::Tx;
 use protocol::units::Height;
 use protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::identity::role::Role;
-use crate::requests::messages::{BlobRequest, Chunk, DecidedBlock, Tip};
+use crate::requests::messages::{
+    BlobRequest, Chunk, DecidedBlock, InputMessage, OutputChunk, OutputRequest, Tip,
+};
 
 /// Receivers of all queues. Events for a full or closed queue are dropped and counted.
 #[derive(Debug)]
@@ -22,10 +24,35 @@ pub struct EventQueues {
     pub validator_tx: mpsc::Receiver<TxEvent>,
     /// Transactions signed by wallets.
     pub tx: mpsc::Receiver<TxEvent>,
-    /// Chunks that this node has requested: of models, job inputs and outputs, or state snapshots.
+    /// Chunks that this node has requested: of models, job inputs, or state snapshots.
     pub bulk: mpsc::Receiver<ChunkEvent>,
     /// Offers of state snapshots. Only a node that is joining the chain requests them.
     pub snapshot: mpsc::Receiver<SnapshotEvent>,
+    /// Input messages from peers that belong to validators.
+    pub validator_input: mpsc::Receiver<InputEvent>,
+    /// Input messages from all other peers.
+    pub input: mpsc::Receiver<InputEvent>,
+    /// Requests for outputs.
+    pub output: mpsc::Receiver<OutputEvent>,
+}
+
+/// A batch of input messages, none of them verified.
+#[derive(Debug)]
+pub struct InputEvent {
+    pub peer: PeerId,
+    pub messages: Vec<InputMessage>,
+    /// The peer gets its response when this is dropped, so it sends no faster than the node works.
+    pub handled: oneshot::Sender<()>,
+}
+
+/// A request for a chunk of an output. Its grant is not verified.
+#[derive(Debug)]
+pub struct OutputEvent {
+    pub peer: PeerId,
+    pub is_from_validator: bool,
+    pub request: OutputRequest,
+    /// `None` says that the output is missing or not for this grant. Dropping it refuses the request.
+    pub reply: oneshot::Sender<Option<OutputChunk>>,
 }
 
 /// An event for consensus.

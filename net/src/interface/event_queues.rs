@@ -4,19 +4,24 @@
 use tokio::sync::mpsc;
 
 use crate::interface::event::{
-    ChunkEvent, ConsensusEvent, EventQueues, EvidenceEvent, SnapshotEvent, TxEvent,
+    ChunkEvent, ConsensusEvent, EventQueues, EvidenceEvent, InputEvent, OutputEvent, SnapshotEvent,
+    TxEvent,
 };
 use crate::metrics::Metrics;
 
 /// Names of the queues in metric labels. Dashboards depend on them, so the queue of validator
 /// transactions keeps the label `duty`.
-pub(crate) const QUEUE_NAMES: [&str; 6] = [CONSENSUS, EVIDENCE, VALIDATOR_TX, TX, BULK, SNAPSHOT];
+pub(crate) const QUEUE_NAMES: [&str; 9] =
+    [CONSENSUS, EVIDENCE, VALIDATOR_TX, TX, BULK, SNAPSHOT, VALIDATOR_INPUT, INPUT, OUTPUT];
 const CONSENSUS: &str = "consensus";
 const EVIDENCE: &str = "evidence";
 const VALIDATOR_TX: &str = "duty";
 const TX: &str = "tx";
 const BULK: &str = "bulk";
 const SNAPSHOT: &str = "snapshot";
+const VALIDATOR_INPUT: &str = "validator_input";
+const INPUT: &str = "input";
+const OUTPUT: &str = "output";
 
 const CONSENSUS_EVENTS_MAX: usize = 1_024;
 const EVIDENCE_EVENTS_MAX: usize = 128;
@@ -26,6 +31,10 @@ const BULK_EVENTS_MAX: usize = 64;
 /// This queue is short because a snapshot offer can be 4 MiB long, and a joining node requests only
 /// one at a time.
 const SNAPSHOT_EVENTS_MAX: usize = 4;
+/// A batch of inputs has up to 256 KiB, and an honest peer waits for at most two.
+const VALIDATOR_INPUT_EVENTS_MAX: usize = 128;
+const INPUT_EVENTS_MAX: usize = 32;
+const OUTPUT_EVENTS_MAX: usize = 512;
 
 /// Whether an event was added to its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +51,9 @@ pub(crate) struct EventSenders {
     tx: mpsc::Sender<TxEvent>,
     bulk: mpsc::Sender<ChunkEvent>,
     snapshot: mpsc::Sender<SnapshotEvent>,
+    validator_input: mpsc::Sender<InputEvent>,
+    input: mpsc::Sender<InputEvent>,
+    output: mpsc::Sender<OutputEvent>,
     metrics: Metrics,
 }
 
@@ -53,6 +65,9 @@ impl EventSenders {
         let (tx, tx_rx) = mpsc::channel(TX_EVENTS_MAX);
         let (bulk, bulk_rx) = mpsc::channel(BULK_EVENTS_MAX);
         let (snapshot, snapshot_rx) = mpsc::channel(SNAPSHOT_EVENTS_MAX);
+        let (validator_input, validator_input_rx) = mpsc::channel(VALIDATOR_INPUT_EVENTS_MAX);
+        let (input, input_rx) = mpsc::channel(INPUT_EVENTS_MAX);
+        let (output, output_rx) = mpsc::channel(OUTPUT_EVENTS_MAX);
         let queues = EventQueues {
             consensus: consensus_rx,
             evidence: evidence_rx,
@@ -60,8 +75,25 @@ impl EventSenders {
             tx: tx_rx,
             bulk: bulk_rx,
             snapshot: snapshot_rx,
+            validator_input: validator_input_rx,
+            input: input_rx,
+            output: output_rx,
         };
-        (Self { consensus, evidence, validator_tx, tx, bulk, snapshot, metrics }, queues)
+        (
+            Self {
+                consensus,
+                evidence,
+                validator_tx,
+                tx,
+                bulk,
+                snapshot,
+                validator_input,
+                input,
+                output,
+                metrics,
+            },
+            queues,
+        )
     }
 
     pub(crate) fn consensus(&self, event: ConsensusEvent) -> SendResult {
@@ -88,6 +120,17 @@ impl EventSenders {
         self.send(&self.snapshot, event, SNAPSHOT)
     }
 
+    pub(crate) fn input(&self, event: InputEvent, is_from_validator: bool) -> SendResult {
+        match is_from_validator {
+            true => self.send(&self.validator_input, event, VALIDATOR_INPUT),
+            false => self.send(&self.input, event, INPUT),
+        }
+    }
+
+    pub(crate) fn output(&self, event: OutputEvent) -> SendResult {
+        self.send(&self.output, event, OUTPUT)
+    }
+
     fn send<T>(&self, queue: &mpsc::Sender<T>, event: T, name: &str) -> SendResult {
         if queue.try_send(event).is_ok() {
             return SendResult::Queued;
@@ -104,6 +147,9 @@ impl EventSenders {
         self.update_depth_gauge(&self.tx, TX);
         self.update_depth_gauge(&self.bulk, BULK);
         self.update_depth_gauge(&self.snapshot, SNAPSHOT);
+        self.update_depth_gauge(&self.validator_input, VALIDATOR_INPUT);
+        self.update_depth_gauge(&self.input, INPUT);
+        self.update_depth_gauge(&self.output, OUTPUT);
     }
 
     fn update_depth_gauge<T>(&self, queue: &mpsc::Sender<T>, name: &str) {

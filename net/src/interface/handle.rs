@@ -14,7 +14,7 @@ use protocol::signed::Signed;
 use protocol::tx::{KeyKind, Tx};
 use protocol::units::{Height, Round};
 use protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 pub use command::CommandError;
 pub(crate) use command::{BULK_COMMANDS_MAX, BulkCommand, URGENT_COMMANDS_MAX, UrgentCommand};
@@ -25,9 +25,10 @@ use crate::gossip::topic::Topic;
 use crate::gossip::tx_bundle::ENVELOPE_BYTES_MAX;
 use crate::gossip::verify::topic_of;
 use crate::identity::peer_proof::PeerProof;
+use crate::interface::event::FetchFailure;
 use crate::penalties::bans::Ban;
 use crate::penalties::peer_score::Offence;
-use crate::requests::messages::BlobRequest;
+use crate::requests::messages::{BlobRequest, InputMessage, OutputChunk, OutputRequest};
 
 /// Peers, bans and listen addresses of this node, updated at least once a second.
 #[derive(Clone, Debug, Default)]
@@ -212,6 +213,35 @@ impl NetHandle {
     /// [`crate::ChunkEvent`], unless the event queue is full.
     pub fn fetch_chunk(&self, peer: PeerId, request: BlobRequest) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::FetchChunk { peer, request })
+    }
+
+    /// Sends input messages to a peer. Those that cannot be sent are dropped without an error.
+    pub fn send_inputs(
+        &self,
+        peer: PeerId,
+        messages: Vec<InputMessage>,
+    ) -> Result<(), CommandError> {
+        self.send_bulk(BulkCommand::SendInputs { peer, messages })
+    }
+
+    /// Requests a chunk of an output, and waits for it.
+    ///
+    /// # Errors
+    /// [`FetchFailure`] if the peer does not send it.
+    pub async fn fetch_output(
+        &self,
+        peer: PeerId,
+        request: OutputRequest,
+    ) -> Result<OutputChunk, FetchFailure> {
+        let (reply, response) = oneshot::channel();
+        let sent = self.bulk.send(BulkCommand::FetchOutput { peer, request, reply }).await;
+        sent.map_err(|_| FetchFailure::NoAnswer)?;
+        response.await.unwrap_or(Err(FetchFailure::NoAnswer))
+    }
+
+    /// Dials a peer at its announced addresses, unless it is connected or was dialled just now.
+    pub fn connect(&self, peer: PeerId) -> Result<(), CommandError> {
+        self.send_bulk(BulkCommand::Connect(peer))
     }
 
     /// Dials an address once.

@@ -4,9 +4,10 @@
 use std::io;
 use std::sync::Arc;
 
-use protocol::digest::BlockId;
+use protocol::digest::{BlockId, JobId, ValidatorId};
 use protocol::envelope::EnvelopeHeader;
 use protocol::snapshot::SnapshotOffer;
+use protocol::tx::Tx;
 use protocol::units::{Height, Round};
 
 use crate::discovery::address_book::KnownPeer;
@@ -54,6 +55,10 @@ impl Blobs for WithoutChain {
     fn chunk(&self, _: BlobRequest, _: BlobAccess) -> Option<Chunk> {
         None
     }
+
+    fn has_seat(&self, _: &JobId, _: &[ValidatorId]) -> bool {
+        false
+    }
 }
 
 impl Chain for WithoutChain {
@@ -82,6 +87,23 @@ impl Chain for WithoutChain {
 pub trait AdmissionPolicy: Send + Sync + 'static {
     /// Classifies a message by its header. Its signature is not verified yet. Must not block.
     fn admit(&self, header: &EnvelopeHeader) -> Admission;
+
+    /// Classifies a wallet's transaction. Its signature is not verified yet. Must not block.
+    fn precheck_tx(&self, _tx: &Tx) -> TxPrecheck {
+        TxPrecheck::Payable
+    }
+}
+
+/// What the newest state says about a wallet's transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TxPrecheck {
+    /// Its account can pay the fee.
+    Payable,
+    /// Its account cannot pay the fee. It is never forwarded, and counts against
+    /// [`RateLimits::unpayable_txs`](crate::RateLimits::unpayable_txs).
+    Unpayable,
+    /// Drop it without a penalty, for example because its nonce is used.
+    Ignore,
 }
 
 /// What to do with a gossip message.
@@ -133,16 +155,18 @@ pub trait Blobs: Send + Sync + 'static {
     /// Reads at most [`CHUNK_BYTES`](crate::CHUNK_BYTES) bytes of a blob from the requested offset.
     /// `None` if this node does not have the blob, or the peer has no access to it.
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk>;
+    /// Whether one of these validators has a seat in the job. Must not block.
+    fn has_seat(&self, job: &JobId, validators: &[ValidatorId]) -> bool;
 }
 
-/// Access rights of the requesting peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Who requests a blob. Any peer may read models and state snapshots.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobAccess {
-    /// Any peer may read models, state snapshots and the inputs of escalated jobs. A job is
-    /// escalated when its result is disputed and all validators run it.
-    Public,
-    /// A peer that belongs to a validator may also read the inputs and outputs of all jobs.
-    Validator,
+    /// A peer that has proved to belong to these validators, none if it is a stranger. It may read
+    /// the inputs of the jobs in which they have seats.
+    Peer(Vec<ValidatorId>),
+    /// A sentry of this validator, which has checked the seat of the peer that it relays for.
+    OwnSentry,
 }
 
 /// Read access to the chain.

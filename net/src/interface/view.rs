@@ -47,6 +47,7 @@ fn peer_info(penalties: &Penalties, id: PeerId, peer: &Peer, now: Duration) -> O
         direction: connection.direction,
         role: handshake.role(),
         validator: handshake.validator,
+        further_validators: handshake.further_validators.clone(),
         agent: handshake.agent.clone(),
         tip: handshake.tip,
         connected_seconds: now.saturating_sub(peer.since).as_secs(),

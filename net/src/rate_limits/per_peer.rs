@@ -96,16 +96,16 @@ mod tests {
     /// Number of messages that `take` accepts when a new peer floods it.
     fn passed(take: impl Fn(&PeerId) -> bool) -> usize {
         let peer = PeerId::random();
-        (0..5_000).filter(|_| take(&peer)).count()
+        (0..10_000).filter(|_| take(&peer)).count()
     }
 
     #[test]
     fn both_messages_and_bytes_are_limited() {
         let buckets = PeerBuckets::new(&RateLimits::default(), &Clock::manual());
         let small = passed(|peer| buckets.take(peer, Topic::Tx, 1, 100));
-        assert_eq!(small, 300, "by messages");
+        assert_eq!(small, 5_000, "by messages");
         let large = passed(|peer| buckets.take(peer, Topic::Tx, 1, 32 << 10));
-        assert_eq!(large, 64, "by bytes");
+        assert_eq!(large, 192, "by bytes");
     }
 
     #[test]

@@ -3,9 +3,9 @@
 //!
 //! The sentry relays requests for blobs that it lacks. A request from a validator behind the sentry
 //! goes to all other peers, the *outside* peers. A request from an outside peer goes to the
-//! validators behind the sentry, but only if that peer itself belongs to a validator. Otherwise any
-//! peer could use the sentry's access to the inputs and outputs of all jobs
-//! ([`crate::BlobAccess`]). The peers that a request goes to are its *sources*; the sentry asks
+//! validators behind the sentry, but only if that peer itself belongs to a validator. A request
+//! for an input is relayed only for a validator with a seat in the job, because the next peer sees
+//! only the sentry ([`crate::BlobAccess`]). The peers that a request goes to are its *sources*; the sentry asks
 //! them one after another.
 //!
 //! A sentry cannot verify chunks, because it does not have the manifests that list their hashes.
@@ -84,7 +84,7 @@ struct Shares(TokenBuckets<(PeerId, PeerId)>);
 impl Shares {
     fn new(config: &Config, clock: &Clock) -> Self {
         let validator_count = u32::try_from(config.private_peers.len()).unwrap_or(u32::MAX);
-        let outbound_limit = config.limits.blob.requests.sending();
+        let outbound_limit = config.limits.validator_requests(RequestProtocol::Blob).sending();
         Self(TokenBuckets::new(outbound_limit.part(validator_count), clock))
     }
 
@@ -134,6 +134,11 @@ impl BlobRelay {
         let is_private = private.contains(peer);
         let belongs_to_validator = peers.get(peer).is_some_and(|entry| entry.validator().is_some());
         if !is_private && !belongs_to_validator {
+            return Vec::new();
+        }
+        if let Some((job, _)) = request.input_piece()
+            && !self.env.node.blobs.has_seat(&job, &peers.validators_of(peer))
+        {
             return Vec::new();
         }
         let mut sources = peers.handshaked();
@@ -268,12 +273,12 @@ mod tests {
         config.private_peers = [greedy, other].into();
         let shares = Shares::new(&config, &Clock::manual());
         let share_of = |validator| {
-            let taken = (0..100).filter(|_| shares.take(validator, source));
+            let taken = (0..10_000).filter(|_| shares.take(validator, source));
             u32::try_from(taken.count()).unwrap()
         };
         let (first, second) = (share_of(greedy), share_of(other));
         assert_eq!(first, second);
-        let outbound_limit = config.limits.blob.requests.sending().burst;
-        assert_eq!(first + second, outbound_limit);
+        let outbound_limit = config.limits.validator_requests(RequestProtocol::Blob).sending();
+        assert_eq!(first + second, outbound_limit.burst);
     }
 }

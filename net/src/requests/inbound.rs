@@ -7,21 +7,27 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use libp2p::PeerId;
 use libp2p::request_response::{InboundFailure, ResponseChannel};
 use protocol::codec::encode;
 use protocol::digest::BlockId;
 use protocol::units::Height;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::frame::Request;
 use super::messages::{
-    BlobRequest, SYNC_BLOCKS_MAX, encode_blob_response, encode_block_response, encode_sync_response,
+    BlobRequest, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, encode_blob_response,
+    encode_block_response, encode_output_response, encode_sync_response, tokens_of_batch,
 };
 use super::request_protocol::RequestProtocol;
 use crate::connections::Connections;
 use crate::connections::peers::Peers;
 use crate::environment::Environment;
+use crate::interface::event::{InputEvent, OutputEvent};
+use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::BlobAccess;
 use crate::metrics::{INBOUND, OUTBOUND};
 use crate::rate_limits::blob_rate;
@@ -69,9 +75,11 @@ enum ReadResponse {
 pub(crate) struct InboundRequests {
     env: Arc<Environment>,
     /// Rate limits on the requests of each peer, by [`RequestProtocol::index`].
-    request_limits: [TokenBuckets<PeerId>; 8],
+    request_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
+    /// The higher limits of peers that belong to validators, for the files of jobs.
+    validator_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
     /// Rate limits on the bytes of our responses to each peer, by [`RequestProtocol::index`].
-    response_limits: [TokenBuckets<PeerId>; 8],
+    response_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
     /// Rate limit on the bytes of blobs (models, job data, snapshots) sent to all peers together.
     uplink: TokenBuckets<()>,
     /// Number of responses that are being read from disk.
@@ -79,6 +87,8 @@ pub(crate) struct InboundRequests {
     /// Blocking threads send the responses that they have read through this channel.
     prepared_sender: mpsc::Sender<PreparedResponse>,
     prepared_responses: mpsc::Receiver<PreparedResponse>,
+    /// Responses that wait for the node, which has the request in one of its event queues.
+    awaited: FuturesUnordered<BoxFuture<'static, (Responder, Option<Vec<u8>>)>>,
 }
 
 impl InboundRequests {
@@ -88,6 +98,10 @@ impl InboundRequests {
         let (prepared_sender, prepared_responses) = mpsc::channel(PREPARED_MAX);
         Self {
             request_limits: limits.map(|limits| TokenBuckets::new(limits.requests, clock)),
+            validator_limits: RequestProtocol::ALL.map(|protocol| {
+                TokenBuckets::new(env.config.limits.validator_requests(protocol), clock)
+            }),
+            awaited: FuturesUnordered::new(),
             response_limits: limits.map(|limits| TokenBuckets::new(limits.response_bytes, clock)),
             uplink: TokenBuckets::new(blob_rate(env.config.uplink_bytes_per_second), clock),
             disk_reads: 0,
@@ -114,19 +128,26 @@ impl InboundRequests {
             self.env.metrics.count_request(protocol, "not_greeted");
             return RequestAdmission::NoHandshake;
         }
-        let limit = &self.request_limits[protocol.index()];
-        if !self.is_relayed_blob(protocol, &peer) && limit.take(&peer, 1) != Taken::Yes {
+        let limit = match protocol.carries_job_files() && peers.is_validator(&peer) {
+            true => &self.validator_limits[protocol.index()],
+            false => &self.request_limits[protocol.index()],
+        };
+        let tokens = match (protocol, request) {
+            (RequestProtocol::Input, Request::Bytes(bytes)) => tokens_of_batch(bytes),
+            _ => 1,
+        };
+        if !self.is_relayed_file(protocol, &peer) && limit.take(&peer, tokens) != Taken::Yes {
             self.env.metrics.count_request(protocol, "refused");
             return RequestAdmission::RateLimited;
         }
         RequestAdmission::Admitted
     }
 
-    /// Whether this is a blob request from one of this validator's sentries. Such requests are
+    /// Whether this is a file request from one of this validator's sentries. Such requests are
     /// exempt from per-peer rate limits. The sentry relays them for many peers and limits each peer
     /// itself; with one limit for the sentry, a single peer could use it up for all.
-    fn is_relayed_blob(&self, protocol: RequestProtocol, peer: &PeerId) -> bool {
-        protocol == RequestProtocol::Blob && self.env.config.sentries.contains(peer)
+    fn is_relayed_file(&self, protocol: RequestProtocol, peer: &PeerId) -> bool {
+        protocol.carries_job_files() && self.env.config.sentries.contains(peer)
     }
 
     pub(crate) fn serve_block(
@@ -153,15 +174,54 @@ impl InboundRequests {
         responder: Responder,
         request: BlobRequest,
     ) {
-        let access = peers
-            .get(&responder.peer)
-            .and_then(|peer| peer.validator())
-            .map_or(BlobAccess::Public, |_| BlobAccess::Validator);
+        let access = match self.env.config.sentries.contains(&responder.peer) {
+            true => BlobAccess::OwnSentry,
+            false => BlobAccess::Peer(peers.validators_of(&responder.peer)),
+        };
         let blobs = Arc::clone(&self.env.node.blobs);
         self.respond_from_disk(peers, responder, move || match blobs.chunk(request, access) {
             Some(chunk) => ReadResponse::Bytes(encode_blob_response(Some(&chunk))),
             None => ReadResponse::MissingBlob(request),
         });
+    }
+
+    /// Passes a batch to the node, and responds when the node has handled it.
+    pub(crate) fn serve_inputs(
+        &mut self,
+        peers: &Peers,
+        responder: Responder,
+        messages: Vec<InputMessage>,
+    ) {
+        let (peer, (handled, dropped)) = (responder.peer, oneshot::channel());
+        let event = InputEvent { peer, messages, handled };
+        if self.env.events.input(event, peers.is_validator(&peer)) == SendResult::Queued {
+            self.awaited.push(dropped.map(|_| (responder, Some(Vec::new()))).boxed());
+        }
+    }
+
+    pub(crate) fn serve_output(
+        &mut self,
+        peers: &Peers,
+        responder: Responder,
+        request: OutputRequest,
+    ) {
+        let (peer, (reply, replied)) = (responder.peer, oneshot::channel());
+        let is_from_validator = peers.is_validator(&peer);
+        let event = OutputEvent { peer, is_from_validator, request, reply };
+        if self.env.events.output(event) == SendResult::Queued {
+            self.awaited.push(Box::pin(async move {
+                let chunk = replied.await.ok();
+                (responder, chunk.map(|chunk| encode_output_response(chunk.as_ref())))
+            }));
+        }
+    }
+
+    /// The next request that the node has handled, with its response unless the node refuses it.
+    pub(crate) fn poll_awaited(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<(Responder, Option<Vec<u8>>)>> {
+        self.awaited.poll_next_unpin(cx)
     }
 
     pub(crate) fn serve_snapshot(&mut self, peers: &mut Peers, responder: Responder, from: Height) {
@@ -224,7 +284,7 @@ impl InboundRequests {
     }
 
     /// Sends a response, or refuses the request if the response would exceed the byte limit for
-    /// this peer or, for a blob, the limit of the uplink.
+    /// this peer or, for a file, the limit of the uplink.
     pub(crate) fn respond(
         &self,
         connections: &mut Connections,
@@ -234,9 +294,9 @@ impl InboundRequests {
         let Responder { protocol, peer, channel } = responder;
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let peer_limit = &self.response_limits[protocol.index()];
-        let allowed = (self.is_relayed_blob(protocol, &peer)
+        let allowed = (self.is_relayed_file(protocol, &peer)
             || peer_limit.take(&peer, length) == Taken::Yes)
-            && (protocol != RequestProtocol::Blob || self.uplink.take(&(), length) == Taken::Yes);
+            && (!protocol.carries_job_files() || self.uplink.take(&(), length) == Taken::Yes);
         if !allowed {
             self.env.metrics.count_rate_limited("egress", 1);
             self.env.metrics.count_request(protocol, "refused");
@@ -260,6 +320,7 @@ impl InboundRequests {
 
     /// Frees the rate limit buckets that are no longer needed.
     pub(crate) fn prune(&self) {
-        self.request_limits.iter().chain(&self.response_limits).for_each(TokenBuckets::prune);
+        let requests = self.request_limits.iter().chain(&self.validator_limits);
+        requests.chain(&self.response_limits).for_each(TokenBuckets::prune);
     }
 }

@@ -3,16 +3,22 @@
 //! [`crate::requests::wire`] has the primitives: big-endian integers, counts and length-prefixed byte
 //! strings. An optional value starts with a flag byte, 0 if it is absent and 1 if it follows.
 
+mod delivery;
 mod hello;
 mod peers;
 mod voteset;
 
 use protocol::codec::Canonical as _;
-use protocol::digest::{BlockId, Digest};
+use protocol::digest::{BlockId, Digest, JobId};
 use protocol::snapshot::SnapshotOffer;
 use protocol::units::Height;
 
-pub(crate) use hello::{Hello, InstanceId};
+pub(crate) use delivery::{
+    BATCH_MESSAGES_MAX, batch_tokens, decode_input_batch, decode_output_response,
+    encode_output_response, tokens_of_batch,
+};
+pub use delivery::{InputMessage, InputPush, InputWant, OutputChunk, OutputRequest};
+pub(crate) use hello::{FURTHER_PROOFS_MAX, Hello, InstanceId};
 pub(crate) use peers::{PeersRequest, RECORDS_MAX, decode_records, encode_records};
 pub(crate) use voteset::{
     OFFERED_MAX, VoteKey, VotesetRequest, decode_voteset_response, encode_voteset_response,
@@ -155,7 +161,10 @@ pub(crate) fn decode_sync_response(bytes: &[u8]) -> Result<Vec<DecidedBlock>, Wi
     Ok(blocks)
 }
 
-/// Request for a chunk of a blob. A blob is a file such as a model or the input of a job.
+/// The bit of [`BlobRequest::offset`] that marks a request for an input.
+const INPUT_BIT: u64 = 1 << 63;
+
+/// Request for a chunk of a public blob, such as a model, or for a [piece of an input](Self::input).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BlobRequest {
     /// SHA-256 of the blob, or the root hash of a manifest (`protocol::manifest`) to request that
@@ -175,6 +184,19 @@ pub struct Chunk {
 }
 
 impl BlobRequest {
+    /// Request for a piece of a job's input: 0 is the manifest, and the chunks of the bundle follow.
+    /// It names the job and not a hash, so it tells the peer nothing about the input.
+    #[must_use]
+    pub const fn input(job: JobId, piece: u64) -> Self {
+        Self { key: job.0, offset: INPUT_BIT | piece }
+    }
+
+    /// The job and the piece, if this is a request for an input.
+    #[must_use]
+    pub fn input_piece(&self) -> Option<(JobId, u64)> {
+        (self.offset & INPUT_BIT != 0).then_some((JobId(self.key), self.offset & !INPUT_BIT))
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = self.key.as_ref().to_vec();
         out.extend_from_slice(&self.offset.to_be_bytes());
@@ -249,6 +271,7 @@ mod tests {
             agent: "palisade/0".to_owned(),
             proof: Some(proof()),
             sentry_proof: None,
+            further_proofs: Vec::new(),
         }
     }
 
@@ -262,6 +285,8 @@ mod tests {
             assert!(bytes.len() <= RequestProtocol::Hello.request_bytes_max());
             assert_eq!(Hello::decode(&bytes), Ok(hello));
         }
+        let shared = Hello { further_proofs: vec![proof(); FURTHER_PROOFS_MAX], ..hello() };
+        assert_eq!(Hello::decode(&shared.encode()), Ok(shared));
     }
 
     #[test]

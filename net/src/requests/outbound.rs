@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 use libp2p::request_response::{OutboundFailure, OutboundRequestId};
+use tokio::sync::oneshot;
 
 use super::fetch::Fetch;
 use super::frame::Request;
-use super::messages::encode_tip;
+use super::messages::{OutputChunk, OutputRequest, encode_tip};
 use super::request_protocol::RequestProtocol;
 use crate::connections::Connections;
 use crate::environment::Environment;
@@ -20,6 +21,8 @@ use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 
 /// Maximal number of queued requests for each peer and protocol.
 const QUEUED_REQUESTS_MAX: usize = 16;
+/// The same for outputs, of which a node requests one for each job of its clients.
+const QUEUED_OUTPUT_REQUESTS_MAX: usize = 512;
 /// Protocols whose requests are queued until our outbound rate limit allows them. A node that is
 /// catching up would otherwise exceed the limits of its peers. `Hello`, `Status` and `Block`
 /// requests are not checked against that limit; they wait only for a free stream. A peer refuses
@@ -30,6 +33,9 @@ const PACED_PROTOCOLS: [RequestProtocol; 4] = [
     RequestProtocol::Peers,
     RequestProtocol::Snapshot,
 ];
+
+/// Where the response to a request for an output goes.
+pub(crate) type OutputReply = oneshot::Sender<Result<OutputChunk, FetchFailure>>;
 
 /// The kind of a request, with the arguments that the handler of its response or failure needs.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +49,10 @@ pub(crate) enum RequestKind {
     RelayedBlob {
         relay_id: u64,
     },
+    Inputs,
+    Output {
+        reply_id: u64,
+    },
 }
 
 impl RequestKind {
@@ -54,6 +64,8 @@ impl RequestKind {
             Self::Peers => RequestProtocol::Peers,
             Self::Fetch(fetch) => fetch.protocol(),
             Self::RelayedBlob { .. } => RequestProtocol::Blob,
+            Self::Inputs => RequestProtocol::Input,
+            Self::Output { .. } => RequestProtocol::Output,
         }
     }
 }
@@ -82,7 +94,14 @@ pub(crate) struct OutboundRequests {
     env: Arc<Environment>,
     /// Our rate limits for each peer, by [`RequestProtocol::index`]. They are lower than the ones
     /// that the peers enforce.
-    limits: [TokenBuckets<PeerId>; 8],
+    limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
+    /// The limits for the files of jobs while `is_validator` is set.
+    validator_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
+    /// Whether peers accept this node's proof that it belongs to a validator.
+    pub(crate) is_validator: bool,
+    output_replies: HashMap<u64, OutputReply>,
+    last_reply_id: u64,
+    has_sent: bool,
     in_flight: HashMap<(RequestProtocol, OutboundRequestId), InFlight>,
     queued_requests: HashMap<(PeerId, RequestProtocol), VecDeque<QueuedRequest>>,
 }
@@ -94,6 +113,13 @@ impl OutboundRequests {
             limits: RequestProtocol::ALL.map(|protocol| {
                 TokenBuckets::new(limits.protocol(protocol).requests.sending(), clock)
             }),
+            validator_limits: RequestProtocol::ALL.map(|protocol| {
+                TokenBuckets::new(limits.validator_requests(protocol).sending(), clock)
+            }),
+            is_validator: false,
+            output_replies: HashMap::new(),
+            last_reply_id: 0,
+            has_sent: false,
             in_flight: HashMap::new(),
             queued_requests: HashMap::new(),
             env,
@@ -102,6 +128,52 @@ impl OutboundRequests {
 
     pub(crate) fn fetch(&mut self, connections: &mut Connections, peer: PeerId, fetch: Fetch) {
         self.request(connections, peer, fetch.encode(), RequestKind::Fetch(fetch));
+    }
+
+    pub(crate) fn fetch_output(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        request: &OutputRequest,
+        reply: OutputReply,
+    ) {
+        self.last_reply_id += 1;
+        let reply_id = self.last_reply_id;
+        // Dropping `reply` reports the failure.
+        let kind = RequestKind::Output { reply_id };
+        if self.try_request(connections, peer, request.encode(), kind).is_ok() {
+            self.output_replies.insert(reply_id, reply);
+        }
+    }
+
+    pub(crate) fn end_output(&mut self, reply_id: u64, outcome: Result<OutputChunk, FetchFailure>) {
+        if let Some(reply) = self.output_replies.remove(&reply_id) {
+            // Sending fails only if the caller has stopped waiting.
+            let _gone = reply.send(outcome);
+        }
+    }
+
+    /// Whether a stream is free and the rate limit has these tokens. If so, takes them.
+    pub(super) fn may_send_inputs(&self, peer: PeerId, tokens: u32) -> bool {
+        let protocol = RequestProtocol::Input;
+        self.take_send_permit(peer, protocol) && self.take_file_tokens(peer, protocol, tokens)
+    }
+
+    pub(super) fn send_inputs(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        batch: Vec<u8>,
+    ) {
+        self.send(connections, peer, batch, RequestKind::Inputs);
+    }
+
+    /// Takes tokens for a request that carries the files of jobs. Requests to the validators behind
+    /// this sentry need none, because validators do not limit their sentries.
+    fn take_file_tokens(&self, peer: PeerId, protocol: RequestProtocol, tokens: u32) -> bool {
+        let limits = if self.is_validator { &self.validator_limits } else { &self.limits };
+        self.env.config.private_peers.contains(&peer)
+            || limits[protocol.index()].take(&peer, tokens) == Taken::Yes
     }
 
     /// Exchanges the last block with all peers.
@@ -147,20 +219,21 @@ impl OutboundRequests {
             self.env.metrics.count_request(protocol, "failed");
             return Err(NotSent);
         }
-        // Above the rate limit, blob requests fail instead of waiting: a file takes many requests,
-        // and the caller can send them to other peers. Requests to the validators behind this
-        // sentry (`private_peers`) are exempt, because validators do not limit their sentries.
-        let is_limited =
-            protocol == RequestProtocol::Blob && !self.env.config.private_peers.contains(&peer);
-        if is_limited && !self.take_request_token(peer, protocol) {
+        // Above the rate limit, requests for files fail instead of waiting: a file takes many
+        // requests, and the caller can send them to other peers.
+        if protocol.carries_job_files() && !self.take_file_tokens(peer, protocol, 1) {
             self.env.metrics.count_request(protocol, "held_back");
             return Err(NotSent);
         }
         let queue = self.queued_requests.get(&(peer, protocol));
         let queued_count = queue.map_or(0, VecDeque::len);
+        let queued_max = match protocol {
+            RequestProtocol::Output => QUEUED_OUTPUT_REQUESTS_MAX,
+            _ => QUEUED_REQUESTS_MAX,
+        };
         if queued_count == 0 && self.take_send_permit(peer, protocol) {
             self.send(connections, peer, bytes, kind);
-        } else if queued_count < QUEUED_REQUESTS_MAX {
+        } else if queued_count < queued_max {
             let queue = self.queued_requests.entry((peer, protocol)).or_default();
             queue.push_back(QueuedRequest { bytes, kind });
         } else {
@@ -200,6 +273,7 @@ impl OutboundRequests {
         self.env.metrics.count_bytes(OUTBOUND, bytes.len() as u64);
         let requests = connections.behaviour_mut().requests(protocol);
         let id = requests.send_request(&peer, Request::Bytes(bytes));
+        self.has_sent = true;
         let sent_at = self.env.now();
         let in_flight = InFlight { peer, kind, sent_at };
         self.in_flight.insert((protocol, id), in_flight);
@@ -268,9 +342,14 @@ impl OutboundRequests {
         Some((in_flight.peer, in_flight.kind))
     }
 
+    /// Whether a request was sent since the last call.
+    pub(crate) fn take_has_sent(&mut self) -> bool {
+        std::mem::take(&mut self.has_sent)
+    }
+
     /// Frees the rate limit buckets that are no longer needed.
     pub(crate) fn prune(&self) {
-        self.limits.iter().for_each(TokenBuckets::prune);
+        self.limits.iter().chain(&self.validator_limits).for_each(TokenBuckets::prune);
     }
 }
 

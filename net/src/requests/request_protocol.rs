@@ -17,19 +17,23 @@ pub enum RequestProtocol {
     Block,
     /// Request for decided blocks with their certificates, by height.
     Sync,
-    /// Request for one chunk of a blob (a job's model, input or output) or of a state snapshot.
+    /// Request for one chunk of a blob (a job's model or input) or of a state snapshot.
     Blob,
     /// Exchange of signed address records, for peer discovery.
     Peers,
     /// Request for the description of a snapshot of the state, with its proof.
     Snapshot,
+    /// A batch of small inputs of jobs, and of requests for them. The response is empty.
+    Input,
+    /// Request for one chunk of a job's output, with the grant of its client.
+    Output,
 }
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 impl RequestProtocol {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Hello,
         Self::Status,
         Self::Voteset,
@@ -38,6 +42,8 @@ impl RequestProtocol {
         Self::Blob,
         Self::Peers,
         Self::Snapshot,
+        Self::Input,
+        Self::Output,
     ];
 
     /// The name in the protocol id and in metrics. Peers and dashboards depend on it.
@@ -52,6 +58,8 @@ impl RequestProtocol {
             Self::Blob => "blob",
             Self::Peers => "peers",
             Self::Snapshot => "snapshot",
+            Self::Input => "input",
+            Self::Output => "output",
         }
     }
 
@@ -59,11 +67,12 @@ impl RequestProtocol {
     #[must_use]
     pub const fn request_bytes_max(self) -> usize {
         match self {
-            Self::Hello => KIB,
+            Self::Hello => 2 * KIB,
             Self::Status | Self::Snapshot => 64,
             Self::Voteset => 16 * KIB,
             Self::Block | Self::Blob => 128,
-            Self::Sync | Self::Peers => 256,
+            Self::Sync | Self::Peers | Self::Output => 256,
+            Self::Input => 256 * KIB,
         }
     }
 
@@ -72,12 +81,13 @@ impl RequestProtocol {
     #[must_use]
     pub const fn response_bytes_max(self) -> usize {
         match self {
-            Self::Hello => KIB,
+            Self::Hello => 2 * KIB,
+            Self::Input => 0,
             Self::Status => 128,
             Self::Voteset => 64 * KIB,
             Self::Block => MIB + KIB,
             Self::Sync | Self::Snapshot => 4 * MIB,
-            Self::Blob => 256 * KIB + 64,
+            Self::Blob | Self::Output => 256 * KIB + 64,
             Self::Peers => 16 * KIB,
         }
     }
@@ -88,19 +98,26 @@ impl RequestProtocol {
         Duration::from_secs(match self {
             Self::Hello | Self::Status | Self::Block => 3,
             Self::Voteset => 2,
-            Self::Peers => 5,
+            Self::Peers | Self::Input | Self::Output => 5,
             Self::Sync | Self::Snapshot => 15,
             Self::Blob => 10,
         })
     }
 
-    /// Maximal number of simultaneous requests in each direction of a connection.
+    /// Maximal number of simultaneous requests in each direction of a connection. Twice their sum
+    /// must leave room for gossip and pings among the 64 streams of a connection.
     pub(crate) const fn streams_max(self) -> usize {
         match self {
             Self::Hello | Self::Status | Self::Peers | Self::Snapshot => 1,
-            Self::Voteset | Self::Block | Self::Sync => 2,
+            Self::Voteset | Self::Block | Self::Sync | Self::Input => 2,
             Self::Blob => 4,
+            Self::Output => 12,
         }
+    }
+
+    /// Whether it carries the files of jobs, so that validators need higher limits.
+    pub(crate) const fn carries_job_files(self) -> bool {
+        matches!(self, Self::Blob | Self::Input | Self::Output)
     }
 
     /// The position in [`Self::ALL`], for arrays with one entry for each protocol.
@@ -114,6 +131,8 @@ impl RequestProtocol {
             Self::Blob => 5,
             Self::Peers => 6,
             Self::Snapshot => 7,
+            Self::Input => 8,
+            Self::Output => 9,
         }
     }
 }

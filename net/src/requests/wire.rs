@@ -77,6 +77,11 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads the next byte only if it has this value.
+    pub(crate) fn skip_byte(&mut self, value: u8) -> bool {
+        self.0.first() == Some(&value) && self.u8().is_ok()
+    }
+
     /// Reads a u16 count of at most `max`.
     pub(crate) fn count(&mut self, max: usize) -> Result<usize, WireError> {
         let found = usize::from(self.u16()?);

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::{Ban, Clock, Config, ConsensusEvent, Rate, RateLimits, Topic};
+use net::{Ban, Clock, Config, ConsensusEvent, Rate, Topic};
 use protocol::envelope::{seal_proposal, seal_vote};
 use protocol::units::Height;
 
@@ -142,10 +142,13 @@ fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
     Node::connect(config(2, Transport::Quic), &host);
 }
 
+const PEER_TXS: Rate = Rate::per_second(100, 300);
+
 /// Slows the per-peer rate limits for transactions, so that their token buckets do not refill
 /// during a test.
 fn without_refill(mut config: Config) -> Config {
     let tx = &mut config.limits.tx;
+    tx.peer_messages = PEER_TXS;
     for rate in [&mut tx.peer_messages, &mut tx.peer_bytes] {
         *rate = Rate { per: rate.per * 10_000, ..*rate };
     }
@@ -157,7 +160,7 @@ fn without_refill(mut config: Config) -> Config {
 fn forwarding_stays_within_the_rate_limit_of_the_neighbour() {
     let host = Node::start(without_refill(without_proof(1)));
     let neighbour = Node::connect(without_refill(without_proof(2)), &host);
-    let txs_per_peer = u64::from(RateLimits::default().tx.peer_messages.sending().burst);
+    let txs_per_peer = u64::from(PEER_TXS.sending().burst);
     let mut sent = 0.0;
     for guest in 0..3 {
         let node = Node::connect(without_refill(stranger(50 + guest, Transport::Quic)), &host);

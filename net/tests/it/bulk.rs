@@ -127,7 +127,8 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
     other.fetch_chunk(&host, request);
     assert_eq!(next_chunk(&mut other).outcome, Err(FetchFailure::NotHeld));
     let accesses = lock(&host.world.accesses).clone();
-    assert_eq!(accesses, [BlobAccess::Validator, BlobAccess::Validator, BlobAccess::Public]);
+    let proved = BlobAccess::Peer(vec![crate::support::validator(2)]);
+    assert_eq!(accesses, [proved.clone(), proved, BlobAccess::Peer(Vec::new())]);
 }
 
 /// A large file takes more requests than a peer accepts at once. The node fails the excess requests
@@ -138,6 +139,7 @@ fn chunk_requests_stay_within_the_limit_of_the_peer() {
         let mut config = config(seed, Transport::Quic);
         // The token buckets must not refill during the test.
         config.limits.blob.requests.per *= 1_000;
+        config.limits.validator_factor = 1;
         config
     };
     let host = Node::start(without_refill(1));

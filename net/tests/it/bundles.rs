@@ -3,12 +3,15 @@
 //! dropped. Method: a peer sends hand-made bundles to a host.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use net::Topic;
+use net::{Rate, Topic, TxPrecheck};
 
 use crate::forged_envelopes::host_and_stranger;
-use crate::support::{Node, Transport, cluster, config, consensus_key, next};
+use crate::support::{Node, Transport, cluster, config, consensus_key, next, stranger};
 use crate::transfers::{bundle, forged, transfer};
+use crate::world::{World, lock};
 
 /// Publishes bytes on the transaction topic as they are, without bundling them.
 pub(crate) fn publish_bundle(node: &Node, bytes: Vec<u8>) {
@@ -56,6 +59,36 @@ fn all_transactions_of_a_burst_arrive_once() {
         assert_eq!(received, sent);
         assert_eq!(tx_count(node, "accepted"), sent.len() as f64);
     }
+}
+
+/// One account may use all the nonces that the mempool accepts at once.
+#[test]
+fn a_thousand_transactions_of_one_account_arrive() {
+    let mut nodes = cluster(2, Transport::Quic);
+    let envelopes: Vec<_> = (0..1_024).map(|nonce| transfer(100, nonce)).collect();
+    envelopes.into_iter().for_each(|envelope| nodes[0].publish(Topic::Tx, envelope));
+    let nonce =
+        |_| next(&mut nodes[1].events.tx, "a transaction", |event| Some(event.tx.message().nonce));
+    assert_eq!((0..1_024).map(nonce).collect::<BTreeSet<u64>>().len(), 1_024);
+}
+
+/// Transactions that cannot pay a fee are not forwarded, and have a low limit for each peer.
+#[test]
+fn unpayable_transactions_are_limited_and_not_forwarded() {
+    let world = Arc::new(World::default());
+    lock(&world.prechecks).extend([(1, TxPrecheck::Unpayable), (2, TxPrecheck::Ignore)]);
+    let mut host_config = config(1, Transport::Quic);
+    host_config.limits.unpayable_txs = Rate { count: 1, per: Duration::from_secs(3_600), burst: 2 };
+    let host = Node::start_in(host_config, world);
+    let guest = Node::connect(stranger(50, Transport::Quic), &host);
+    let mut neighbour = neighbour_of(&host);
+    publish_bundle(&guest, bundle(&[transfer(100, 1), transfer(100, 2), transfer(100, 0)]));
+    assert_eq!(next_tx(&mut neighbour), (100, 0));
+    assert_eq!(["late", "ignored", "accepted"].map(|outcome| tx_count(&host, outcome)), [1.0; 3]);
+    publish_bundle(&guest, bundle(&[transfer(101, 1), transfer(102, 1), transfer(103, 1)]));
+    host.wait_count("p2p_rate_limited_total", &[("scope", "relayer")], 2.0);
+    wait_tx_count(&host, "late", 2.0);
+    assert_eq!(tx_count(&neighbour, "accepted"), 1.0);
 }
 
 /// Transactions submitted to a node without peers are published when a peer subscribes.

@@ -2,11 +2,11 @@
 //! arrive. Method: a node with raised rate limits publishes well-formed transactions as fast as it
 //! can.
 
-use net::{CommandError, Config, RateLimits, Topic};
+use net::{CommandError, Config, Rate, RateLimits, Topic};
 
 use protocol::units::Height;
 
-use crate::support::{Node, Transport, cluster, config, stranger, vote};
+use crate::support::{Node, Transport, cluster_of, config, stranger, vote};
 use crate::transfers::transfer;
 
 /// Raises the rate limits for transactions, which an honest node also applies to its own messages.
@@ -15,6 +15,14 @@ fn with_raised_limits(mut config: Config) -> Config {
     limits.tx.peer_messages = limits.tx.peer_messages.times(1_000);
     limits.tx.peer_bytes = limits.tx.peer_bytes.times(100);
     config.limits = limits;
+    config
+}
+
+/// A validator with limits that a flooder exceeds however slowly the test runs.
+fn with_low_limits(seed: u8) -> Config {
+    let mut config = config(seed, Transport::Quic);
+    config.limits.tx.peer_messages = Rate::per_second(100, 300);
+    config.limits.tx.signer_messages = Rate::per_second(5, 20);
     config
 }
 
@@ -33,7 +41,7 @@ fn flood(flooder: &Node, mut is_done: impl FnMut() -> bool) {
 
 #[test]
 fn flooder_is_rate_limited_then_banned() {
-    let host = Node::start(config(1, Transport::Quic));
+    let host = Node::start(with_low_limits(1));
     let flooder = Node::join(with_raised_limits(stranger(50, Transport::Quic)), &host);
     flooder.wait_for_peers(1);
     flood(&flooder, || !host.handle.view().bans.is_empty());
@@ -52,7 +60,7 @@ fn flooder_is_rate_limited_then_banned() {
 /// A quarantined peer may gossip only consensus messages for a while.
 #[test]
 fn validator_is_quarantined_not_banned() {
-    let mut host = Node::start(config(1, Transport::Quic));
+    let mut host = Node::start(with_low_limits(1));
     let flooder = Node::join(with_raised_limits(config(2, Transport::Quic)), &host);
     host.wait("the handshake", |view| view.peers.iter().any(|row| row.validator.is_some()));
     flooder.wait_for_peers(1);
@@ -70,7 +78,7 @@ fn validator_is_quarantined_not_banned() {
 
 #[test]
 fn other_messages_arrive_during_a_flood() {
-    let mut nodes = cluster(3, Transport::Quic);
+    let mut nodes = cluster_of(3, with_low_limits);
     let mut guest = with_raised_limits(stranger(50, Transport::Quic));
     guest.static_peers = nodes.iter().map(Node::address).collect();
     let flooder = Node::start(guest);

@@ -176,8 +176,8 @@ fn queued_votes_of_a_refused_peer_are_dropped() {
     let clock = Clock::manual();
     let mut host_config = config(1, Transport::Quic);
     host_config.clock = clock.clone();
-    // Consensus messages get seven of these ten checks a second.
-    host_config.limits.verify_checks_per_second = 10;
+    // Consensus messages get seven of these twenty checks a second.
+    host_config.limits.verify_checks_per_second = 20;
     let (mut host, guest) = host_and_stranger_with(host_config);
     let publish = |bytes| guest.publish(Topic::Consensus, bytes);
     for height in 1..=7 {

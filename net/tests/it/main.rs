@@ -12,6 +12,7 @@ mod bulk;
 mod bundles;
 mod canary_on_the_wire;
 mod certificates;
+mod delivery;
 mod discovery;
 mod dns_names;
 mod eclipse;

@@ -16,6 +16,8 @@ fn oversize_length_prefix_closes_the_stream() {
         RequestProtocol::Blob,
         RequestProtocol::Peers,
         RequestProtocol::Snapshot,
+        RequestProtocol::Input,
+        RequestProtocol::Output,
     ] {
         let host = Node::start(config(1, Transport::Noise));
         // The runtime keeps the connection open until the end, because the score is read from the

@@ -18,6 +18,8 @@ fn request(protocol: RequestProtocol) -> Vec<u8> {
         RequestProtocol::Block => vec![0; 32],
         RequestProtocol::Sync | RequestProtocol::Snapshot => vec![0; 8],
         RequestProtocol::Blob => vec![0; 40],
+        RequestProtocol::Input => vec![0; 2],
+        RequestProtocol::Output => vec![0; 39],
         // The length of a peer id (34), its identity multihash of 32 zeros, and a zero for "no
         // record".
         RequestProtocol::Peers => [vec![34, 0, 32], vec![0; 33]].concat(),
@@ -70,11 +72,16 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
         &mut config.limits.blob,
         &mut config.limits.peers,
         &mut config.limits.snapshot,
+        &mut config.limits.input,
+        &mut config.limits.output,
     ] {
         row.requests = Rate { per: row.requests.per * 100_000, ..row.requests };
     }
+    config.limits.input.requests.burst = 16;
+    config.limits.output.requests.burst = 16;
     let burst = config.limits.protocol(protocol).requests.burst;
-    let host = Node::start(config);
+    let mut host = Node::start(config);
+    host.ignore_deliveries();
     block_on(async {
         let mut raw = Raw::handshaked(host.address(), protocol).await;
         // The handshake has already used one `hello` request.

@@ -9,7 +9,7 @@ use net::{
     BlobRequest, Clock, Config, ConsensusEvent, PeerProof, Rate, RateLimits, RequestLimits, Role,
     Topic,
 };
-use protocol::digest::sha256;
+use protocol::digest::{JobId, sha256};
 
 use crate::support::{
     Node, Transport, chain, config, next, node_key, session_key, stranger, validator, vote,
@@ -98,6 +98,7 @@ fn each_requester_has_its_own_limit_at_a_sentry() {
     let without_refill = |burst| Rate { count: 1, per: Duration::from_secs(3_600), burst };
     let limits = RateLimits {
         blob: RequestLimits { requests: without_refill(5), response_bytes: without_refill(5_000) },
+        validator_factor: 1,
         ..RateLimits::default()
     };
     let (hidden, sentry, public) = start_with(&limits);
@@ -113,6 +114,45 @@ fn each_requester_has_its_own_limit_at_a_sentry() {
             assert_eq!(chunk.outcome.map(|chunk| chunk.size), Ok(1_000));
         }
     }
+}
+
+/// Goal: the hidden validator sees only its sentry, so the sentry must check the seat.
+#[test]
+fn a_sentry_relays_requests_for_an_input_only_for_a_seat() {
+    let (hidden, sentry, mut public) = start();
+    *lock(&hidden.world.blob) = b"input".to_vec();
+    let mut fetch = || {
+        public.fetch_chunk(&sentry, BlobRequest::input(JobId::ZERO, 0));
+        next(&mut public.events.bulk, "a response", Some).outcome.map(|chunk| chunk.bytes)
+    };
+    assert_eq!(fetch(), Err(net::FetchFailure::NotHeld));
+    assert_eq!(*lock(&hidden.world.accesses), []);
+    lock(&sentry.world.seats).push(validator(PUBLIC));
+    assert_eq!(fetch(), Ok(b"input".to_vec()));
+    assert_eq!(*lock(&hidden.world.accesses), [net::BlobAccess::OwnSentry]);
+}
+
+/// Goal: peers can send inputs to each validator behind a shared sentry, and to no other. Method:
+/// of three hidden validators, the last signs its proof with a wrong key.
+#[test]
+fn a_shared_sentry_proves_each_of_its_validators() {
+    let limits = RateLimits::local();
+    let config = |seed| Config { limits: limits.clone(), ..config(seed, Transport::Quic) };
+    let private_peers = [5, 6, 7].map(|seed| node_key(seed).peer_id()).into();
+    let sentry =
+        Node::start(Config { role: Role::Sentry, proof: None, private_peers, ..config(SENTRY) });
+    let id = sentry.handle.peer_id();
+    let _hidden = [(5, 5), (7, 5), (6, 6)].map(|(seed, signer)| {
+        let (key, now) = (session_key(signer), Clock::system().unix_ms());
+        let proof = PeerProof::sign(&key, &chain(), Role::Sentry, validator(seed), id, now);
+        let config = Config { sentries: [id].into(), sentry_proofs: vec![proof], ..config(seed) };
+        Node::connect(config, &sentry)
+    });
+    let public = Node::connect(config(PUBLIC), &sentry);
+    let view = public.wait("two validators", |view| {
+        view.peers.iter().any(|row| row.belongs_to(&validator(5)) && row.belongs_to(&validator(6)))
+    });
+    assert!(!view.peers[0].belongs_to(&validator(7)));
 }
 
 #[test]

@@ -22,7 +22,7 @@ use protocol::keys::SecretKey;
 use protocol::signed::Signed;
 use protocol::units::{Height, Round, TimeMs};
 use protocol::vote::{BodyPlace, Proposal, Vote, VoteKind};
-use tokio::sync::mpsc::Receiver;
+use tokio::sync::mpsc::{Receiver, channel};
 
 pub(crate) use crate::chain;
 use crate::world::World;
@@ -221,6 +221,19 @@ impl Node {
         self.handle.fetch_chunk(peer, request).unwrap();
     }
 
+    /// Handles the input messages of strangers, and all requests for outputs, as a node without
+    /// any job does.
+    pub(crate) fn ignore_deliveries(&mut self) {
+        let mut inputs = std::mem::replace(&mut self.events.input, channel(1).1);
+        let mut outputs = std::mem::replace(&mut self.events.output, channel(1).1);
+        self.handle.spawn(async move { while inputs.recv().await.is_some() {} });
+        self.handle.spawn(async move {
+            while let Some(event) = outputs.recv().await {
+                event.reply.send(None).unwrap();
+            }
+        });
+    }
+
     /// Shuts the node down and returns its storage, for a restart with [`Self::start_in`].
     pub(crate) fn stop(self) -> Arc<World> {
         let (world, mut ended) = (Arc::clone(&self.world), self.handle.ended());
@@ -382,9 +395,14 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 /// Starts validators `1..=count` and waits until all of them are connected to each other.
 pub(crate) fn cluster(count: u8, transport: Transport) -> Vec<Node> {
+    cluster_of(count, |seed| config(seed, transport))
+}
+
+/// As [`cluster`], with the configuration that `config_of` returns for each seed.
+pub(crate) fn cluster_of(count: u8, config_of: impl Fn(u8) -> Config) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for seed in 1..=count {
-        let mut config = config(seed, transport);
+        let mut config = config_of(seed);
         config.static_peers = nodes.iter().map(Node::address).collect();
         nodes.push(Node::start(config));
     }

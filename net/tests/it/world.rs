@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use net::{
     Admission, AdmissionPolicy, Ban, BlobAccess, BlobRequest, Blobs, Chain, Chunk, DecidedBlock,
-    KnownPeer, PeerStore, Tip,
+    KnownPeer, PeerStore, Tip, TxPrecheck,
 };
-use protocol::digest::{BlockId, sha256};
+use protocol::digest::{BlockId, JobId, ValidatorId, sha256};
 use protocol::envelope::EnvelopeHeader;
 use protocol::snapshot::SnapshotOffer;
+use protocol::tx::Tx;
 use protocol::units::{Height, Round};
 
 /// Envelopes by height and round.
@@ -22,6 +23,8 @@ type Rounds = BTreeMap<(u64, u32), Vec<Vec<u8>>>;
 pub(crate) struct World {
     /// Results of the admission policy by height. Messages of other heights are admitted.
     pub(crate) admissions: Mutex<BTreeMap<u64, Admission>>,
+    /// Results of the precheck by nonce. Transactions with other nonces are payable.
+    pub(crate) prechecks: Mutex<BTreeMap<u64, TxPrecheck>>,
     pub(crate) tip: Mutex<Tip>,
     pub(crate) rounds: Mutex<Rounds>,
     /// Encoded blocks that peers can request by id.
@@ -33,6 +36,8 @@ pub(crate) struct World {
     pub(crate) snapshot: Mutex<SnapshotOffer>,
     /// The access level of each chunk request so far.
     pub(crate) accesses: Mutex<Vec<BlobAccess>>,
+    /// The validators that have a seat in every job. The input of every job is `blob`.
+    pub(crate) seats: Mutex<Vec<ValidatorId>>,
     pub(crate) bans: Mutex<Vec<Ban>>,
     pub(crate) known: Mutex<Vec<KnownPeer>>,
 }
@@ -53,6 +58,10 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl AdmissionPolicy for World {
     fn admit(&self, header: &EnvelopeHeader) -> Admission {
         lock(&self.admissions).get(&header.height.0).copied().unwrap_or(Admission::Admit)
+    }
+
+    fn precheck_tx(&self, tx: &Tx) -> TxPrecheck {
+        lock(&self.prechecks).get(&tx.nonce).copied().unwrap_or(TxPrecheck::Payable)
     }
 }
 
@@ -83,6 +92,9 @@ impl Blobs for World {
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk> {
         lock(&self.accesses).push(access);
         let blob = lock(&self.blob);
+        if request.input_piece().is_some() && !blob.is_empty() {
+            return Some(Chunk { size: blob.len() as u64, bytes: blob.clone() });
+        }
         if sha256(&blob) != request.key {
             return None;
         }
@@ -90,6 +102,10 @@ impl Blobs for World {
         let end = blob.len().min(from + net::CHUNK_BYTES);
         let bytes = blob.get(from..end)?.to_vec();
         Some(Chunk { size: blob.len() as u64, bytes })
+    }
+
+    fn has_seat(&self, _: &JobId, validators: &[ValidatorId]) -> bool {
+        lock(&self.seats).iter().any(|seat| validators.contains(seat))
     }
 }
 

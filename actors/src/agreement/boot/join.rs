@@ -18,7 +18,6 @@ use protocol::genesis::Genesis;
 use protocol::light_client::{Checkpoint, TrustedSet};
 use protocol::snapshot::SnapshotManifest;
 use protocol::units::{ByteLen, Height, TimeMs};
-use storage::disk::FREE_SPACE_MIN;
 use storage::handle::StorageHandle;
 use storage::snapshots::{SnapshotStoreError, SnapshotWriter};
 use tokio::runtime::{Builder, Runtime};
@@ -250,8 +249,10 @@ impl Downloader {
                 self.fetch.skip_chunks(&stored);
                 Ok(Some(writer))
             }
-            // With less than `FREE_SPACE_MIN`, the disk is too full for any snapshot.
-            Err(SnapshotStoreError::DiskFull { free, needed }) if free >= FREE_SPACE_MIN => {
+            // With less than the reserve, the disk is too full for any snapshot.
+            Err(SnapshotStoreError::DiskFull { free, needed })
+                if free >= storage.snapshots().reserve() =>
+            {
                 self.space_needed = Some(needed);
                 self.fetch.postpone_snapshot();
                 Ok(None)

@@ -205,7 +205,7 @@ mod tests {
     fn own_files_do_not_count_against_peers() {
         let dir = tempfile::tempdir().unwrap();
         let chain = ChainId::of_genesis(b"palisade-local");
-        let store = SnapshotStore::open(dir.path(), chain);
+        let store = SnapshotStore::open(dir.path(), chain, protocol::units::ByteLen::ZERO);
         let leaf: Leaf = (vec![1], vec![2]);
         let chunk = encode(&SnapshotChunk(vec![leaf.clone()]));
         let hash = sha256(&chunk);

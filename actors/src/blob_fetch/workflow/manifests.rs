@@ -5,7 +5,7 @@
 use protocol::codec::decode_canonical;
 use protocol::manifest::{FileDigest, InputManifest, ModelManifest};
 
-use crate::jobs::workflow::Artifact;
+use crate::blob_fetch::Artifact;
 
 /// Returns the file that a manifest describes; `None` if the manifest is invalid or belongs to
 /// another artifact.
@@ -15,11 +15,9 @@ pub(super) fn file_in_manifest(artifact: &Artifact, manifest: &[u8]) -> Option<F
             let model: ModelManifest = decode_canonical(manifest).ok()?;
             (model.root() == *root && model.check().is_ok()).then_some(model.file)
         }
-        Artifact::Input(root) => {
+        Artifact::Input { root, .. } => {
             let input: InputManifest = decode_canonical(manifest).ok()?;
             (input.root() == *root && input.check().is_ok()).then_some(input.bundle)
         }
-        // Outputs have no manifest.
-        Artifact::Output { .. } => None,
     }
 }

@@ -1,28 +1,23 @@
 //! Backoff for peers that could not serve an artifact. Pure.
 //!
 //! The blob fetcher asks peers for an artifact in rounds. A round ends when every peer has failed.
-//! The next round starts after `ROUND_PAUSE`, which gives peers time to obtain the artifact. The
-//! fetch fails after `ROUNDS_MAX` rounds in which every peer responded, or after `SILENCE_MAX`.
+//! The next round starts after a pause, which gives peers time to obtain the artifact.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use net::PeerId;
 
-use crate::jobs::workflow::Artifact;
+use crate::blob_fetch::Artifact;
 
-/// Number of rounds in which no peer had the artifact, after which the search ends.
-pub(super) const ROUNDS_MAX: usize = 4;
+/// The first pause is short, because a peer serves an input only once it has the block with the seat.
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const ROUND_PAUSE: Duration = Duration::from_millis(500);
-/// Time from the first failed round after which the search ends, unless a valid piece arrives. The
-/// jobs actor cancels the fetch earlier if no committee seat needs the artifact any more.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    NotHeld,
-    /// The peer was busy or too slow, or its response was missing or malformed.
-    NoResponse,
+    /// The peer lacks the piece, was busy or too slow, or its response was malformed.
+    NotServed,
     /// The peer sent wrong data. Unlike other failures, this one lasts beyond the round.
     InvalidData,
 }
@@ -32,10 +27,10 @@ struct Backoff {
     failed: BTreeMap<PeerId, Failure>,
     /// Peers that have sent a valid piece of this artifact. They are preferred for the rest.
     served_by: BTreeSet<PeerId>,
-    /// Number of failed rounds since the last success. Rounds with a `NoResponse` do not count.
-    rounds: usize,
-    /// End of the first failed round since the last success.
-    failing_since: Option<Duration>,
+    /// Number of failures since the last success.
+    failures: usize,
+    /// Whether a round has failed since the last success.
+    has_failed_round: bool,
     paused_until: Option<Duration>,
 }
 
@@ -49,6 +44,7 @@ impl PeerBackoff {
         if backoff.failed.get(&peer) != Some(&Failure::InvalidData) {
             backoff.failed.insert(peer, failure);
         }
+        backoff.failures = backoff.failures.saturating_add(1);
     }
 
     /// Called when a peer has sent a valid piece. Resets the backoff of the artifact.
@@ -58,8 +54,8 @@ impl PeerBackoff {
         if backoff.failed.get(&peer) != Some(&Failure::InvalidData) {
             backoff.failed.remove(&peer);
         }
-        backoff.rounds = 0;
-        backoff.failing_since = None;
+        backoff.failures = 0;
+        backoff.has_failed_round = false;
         backoff.paused_until = None;
     }
 
@@ -73,31 +69,39 @@ impl PeerBackoff {
             .is_none_or(|entry| entry.paused_until.is_none() && !entry.failed.contains_key(peer))
     }
 
-    /// Ends the round if all of these peers have failed. Returns whether to give up on the
-    /// artifact. Without peers no round ends, so the fetch waits until one connects.
-    pub(super) fn end_round(
+    pub(super) fn failures(&self, artifact: &Artifact) -> usize {
+        self.0.get(artifact).map_or(0, |entry| entry.failures)
+    }
+
+    /// Number of peers that have failed in this round.
+    pub(super) fn failed_peers(&self, artifact: &Artifact) -> usize {
+        self.0.get(artifact).map_or(0, |entry| entry.failed.len())
+    }
+
+    pub(super) fn has_failed_round(&self, artifact: &Artifact) -> bool {
+        self.0.get(artifact).is_some_and(|entry| entry.has_failed_round)
+    }
+
+    pub(super) fn is_paused(&self, artifact: &Artifact) -> bool {
+        self.0.get(artifact).is_some_and(|entry| entry.paused_until.is_some())
+    }
+
+    /// Ends the round if all of these peers have failed.
+    pub(super) fn end_round<'a>(
         &mut self,
         artifact: &Artifact,
-        peers: &[PeerId],
+        mut peers: impl Iterator<Item = &'a PeerId>,
         now: Duration,
-    ) -> bool {
-        let Some(backoff) = self.0.get_mut(artifact) else {
-            return false;
-        };
-        let failures = peers.iter().map(|peer| backoff.failed.get(peer));
-        let Some(failures) = failures.collect::<Option<Vec<_>>>() else {
-            return false;
-        };
-        if failures.is_empty() || backoff.paused_until.is_some() {
-            return false;
+    ) {
+        if let Some(backoff) = self.0.get_mut(artifact)
+            && backoff.paused_until.is_none()
+            && !backoff.failed.is_empty()
+            && peers.all(|peer| backoff.failed.contains_key(peer))
+        {
+            let pause = if backoff.has_failed_round { ROUND_PAUSE } else { FIRST_PAUSE };
+            backoff.paused_until = Some(now.saturating_add(pause));
+            backoff.has_failed_round = true;
         }
-        let any_unresponsive = failures.contains(&&Failure::NoResponse);
-        if !any_unresponsive {
-            backoff.rounds = backoff.rounds.saturating_add(1);
-        }
-        backoff.paused_until = Some(now.saturating_add(ROUND_PAUSE));
-        let failing_since = *backoff.failing_since.get_or_insert(now);
-        backoff.rounds >= ROUNDS_MAX || now.saturating_sub(failing_since) >= SILENCE_MAX
     }
 
     /// Starts the next round of each artifact whose pause is over.

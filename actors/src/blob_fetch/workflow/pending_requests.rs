@@ -1,7 +1,7 @@
 //! Tracks the blob fetcher's unanswered requests for pieces (manifests and chunks). Pure.
 //!
-//! When a request is late, the same piece is requested from another peer (except for outputs, which
-//! have a single source). The late request no longer counts against `scheduling::IN_FLIGHT_MAX`. It
+//! When a request is late, the same piece is requested from another peer. The late request
+//! no longer counts against `scheduling::IN_FLIGHT_MAX`. It
 //! still counts against `scheduling::PER_PEER_MAX`, and its response is accepted.
 
 use std::collections::BTreeMap;
@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use net::{BlobRequest, PeerId};
 
-use super::PieceKey;
-use crate::jobs::workflow::Artifact;
+use super::{PieceKey, request_for};
+use crate::blob_fetch::Artifact;
 
-/// Time after which a request without a response is late. It is a fifth of the shortest commit window of a
-/// local chain, and far longer than an honest peer needs.
+/// Time after which a request without a response is late. It is far longer than an honest peer needs.
 pub(super) const LATE_AFTER: Duration = Duration::from_millis(500);
 /// Time after which a response lowers the rank of its peer. It is less than [`LATE_AFTER`], so that
 /// a peer cannot keep its rank by always responding just before a request becomes late.
@@ -45,9 +44,7 @@ impl PendingRequests {
         now: Duration,
     ) -> Option<(PieceKey, Duration)> {
         let requests = self.0.get_mut(peer)?;
-        let is_match =
-            |(_, key, offset): &&PieceKey| (*key, *offset) == (request.key, request.offset);
-        let piece = *requests.keys().find(is_match)?;
+        let piece = *requests.keys().find(|piece| request_for(piece) == *request)?;
         let pending = requests.remove(&piece)?;
         if requests.is_empty() {
             self.0.remove(peer);
@@ -57,6 +54,11 @@ impl PendingRequests {
 
     pub(super) fn count_for(&self, peer: &PeerId) -> usize {
         self.0.get(peer).map_or(0, BTreeMap::len)
+    }
+
+    /// The artifact of each pending request to this peer.
+    pub(super) fn artifacts_at(&self, peer: &PeerId) -> impl Iterator<Item = &Artifact> {
+        self.0.get(peer).into_iter().flat_map(BTreeMap::keys).map(|(artifact, ..)| artifact)
     }
 
     pub(super) fn is_requested(&self, peer: &PeerId, piece: &PieceKey) -> bool {
@@ -69,13 +71,13 @@ impl PendingRequests {
         self.0.values().flat_map(BTreeMap::values).filter(|pending| !pending.late).count()
     }
 
-    /// Whether to request a piece from another peer. One peer is asked at first, then as many as
-    /// are late, so that a few silent peers cannot use up the commit window one by one.
-    pub(super) fn needs_another_peer(&self, piece: &PieceKey) -> bool {
+    /// Whether to request a piece from another peer. `width` peers are asked at once, or as many as
+    /// are late, so that a few silent peers cannot use up the wait one by one.
+    pub(super) fn needs_another_peer(&self, piece: &PieceKey, width: usize) -> bool {
         let requests = self.0.values().filter_map(|requests| requests.get(piece));
         let (late, in_time): (Vec<&PendingRequest>, Vec<&PendingRequest>) =
             requests.partition(|pending| pending.late);
-        in_time.len() < late.len().max(1)
+        in_time.len() < late.len().max(width).max(1)
     }
 
     pub(super) fn is_piece_requested(&self, piece: &PieceKey) -> bool {
@@ -88,14 +90,19 @@ impl PendingRequests {
         all.any(|((owner, ..), pending)| owner == artifact && !pending.late)
     }
 
-    /// Returns the time of the oldest pending request for this artifact to this peer.
-    pub(super) fn oldest_request(&self, peer: &PeerId, artifact: &Artifact) -> Option<Duration> {
-        self.0
-            .get(peer)?
-            .iter()
-            .filter(|((owner, ..), _)| owner == artifact)
-            .map(|(_, pending)| pending.since)
-            .min()
+    /// Number of pending requests that are not late, for each artifact that has any.
+    pub(super) fn in_time_by_artifact(&self) -> BTreeMap<Artifact, usize> {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for ((artifact, ..), _) in self.0.values().flatten().filter(|(_, pending)| !pending.late) {
+            let count = counts.entry(*artifact).or_default();
+            *count = count.saturating_add(1);
+        }
+        counts
+    }
+
+    /// Whether a request to this peer is late.
+    pub(super) fn is_stalled(&self, peer: &PeerId) -> bool {
+        self.0.get(peer).is_some_and(|requests| requests.values().any(|pending| pending.late))
     }
 
     /// Marks requests that have become late, and returns their peers and artifacts. Also removes

@@ -4,10 +4,8 @@
 //! key (the hash of the whole blob), or the size stated in the same response. A sentry that relayed
 //! such data is reported too, but `net` only logs this offence for validators and their sentries.
 //!
-//! Other expected values come from third parties and can be wrong: a client supplies the chunk
-//! hashes in a manifest, and a committee supplies the length of an output. A peer whose response
-//! does not match these values is not reported. Unless it is a sentry, it is not asked for the
-//! artifact again.
+//! A client supplies the chunk hashes in a manifest, and they can be wrong. A peer whose response
+//! does not match them is not reported. Unless it is a sentry, it is not asked for the artifact again.
 
 use net::{BlobRequest, Chunk, FetchFailure, PeerId};
 use protocol::digest::{Digest, sha256};
@@ -17,7 +15,7 @@ use super::manifests::file_in_manifest;
 use super::peer_backoff::Failure;
 use super::pending_requests::SLOW_AFTER;
 use super::{CHUNK_LEN, Fetcher, Intent, PieceKey};
-use crate::jobs::workflow::Artifact;
+use crate::blob_fetch::Artifact;
 
 /// Result of comparing a response with its request, without other data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +50,7 @@ impl Fetcher {
         request: BlobRequest,
         outcome: Result<Chunk, FetchFailure>,
     ) -> Vec<Intent> {
-        let Some((piece, took)) = self.requests.remove(&peer, &request, self.now) else {
+        let Some((piece, took)) = self.requests.remove(&peer, &request, self.now.time) else {
             return Vec::new();
         };
         if took > SLOW_AFTER {
@@ -64,31 +62,23 @@ impl Fetcher {
         let Some(expected) = self.pieces.get(&piece).copied() else {
             return self.schedule_requests();
         };
-        let (artifact, ..) = piece;
-        let response = match outcome {
-            Ok(response) => response,
-            Err(FetchFailure::NotHeld) => {
-                return self.peer_failed(artifact, peer, Failure::NotHeld);
-            }
-            Err(_) => return self.peer_failed(artifact, peer, Failure::NoResponse),
+        let (artifact, key, offset) = piece;
+        let Ok(response) = outcome else {
+            return self.peer_failed(artifact, peer, Failure::NotServed);
         };
-        let check = check_response(&request, &response);
+        let check = check_response(&BlobRequest { key, offset }, &response);
         if check == ResponseCheck::Contradictory {
             let mut intents = vec![Intent::Report(peer)];
             intents.extend(self.peer_failed(artifact, peer, Failure::InvalidData));
             return intents;
         }
-        match (artifact, expected) {
-            (Artifact::Output { .. }, _) => {
-                self.output_piece_received(artifact, peer, request.offset, response)
-            }
-            (_, Some(chunk)) if sha256(&response.bytes) == chunk => {
+        match expected {
+            Some(chunk) if sha256(&response.bytes) == chunk => {
                 self.chunk_received(piece, peer, chunk, response.bytes)
             }
-            // Apart from outputs, only a manifest has no expected hash.
-            (_, None) => self.manifest_received(artifact, peer, check, response.bytes),
             // Either the manifest or the peer is wrong, and there is no way to tell which.
-            (_, Some(_)) => self.peer_failed(artifact, peer, Failure::InvalidData),
+            Some(_) => self.peer_failed(artifact, peer, Failure::InvalidData),
+            None => self.manifest_received(artifact, peer, check, response.bytes),
         }
     }
 
@@ -101,6 +91,7 @@ impl Fetcher {
     ) -> Vec<Intent> {
         let (artifact, ..) = piece;
         self.pieces.remove(&piece);
+        self.progress.insert(artifact, self.now);
         self.backoff.record_success(artifact, peer);
         let mut intents = vec![Intent::Store(artifact, chunk, bytes)];
         intents.extend(self.schedule_requests());
@@ -139,11 +130,11 @@ impl Fetcher {
         failure: Failure,
     ) -> Vec<Intent> {
         let failure = match failure {
-            Failure::InvalidData if self.sentries.contains(&peer) => Failure::NoResponse,
+            Failure::InvalidData if self.sentries.contains(&peer) => Failure::NotServed,
             failure => failure,
         };
         self.backoff.record_failure(artifact, peer, failure);
-        self.abandon_source(artifact, peer);
+        self.end_round(&artifact);
         self.schedule_requests()
     }
 }
@@ -154,17 +145,18 @@ mod tests {
 
     use super::*;
     use crate::blob_fetch::workflow::peer_backoff::ROUND_PAUSE;
+    use crate::blob_fetch::workflow::tests::PATIENCE;
 
     /// Goal: a sentry is retried after wrong data, because it may be a validator's only peer.
     #[test]
     fn sentries_are_asked_again_after_wrong_data() {
-        let (peer, artifact) = (PeerId::random(), Artifact::Input(sha256(b"manifest")));
+        let (peer, artifact) = (PeerId::random(), Artifact::Model(sha256(b"manifest")));
         let request = BlobRequest { key: artifact.root(), offset: 0 };
         let asked = vec![Intent::Request(peer, request)];
         for (sentries, asked_again) in
             [(BTreeSet::from([peer]), asked.clone()), (BTreeSet::new(), Vec::new())]
         {
-            let mut fetcher = Fetcher::default();
+            let mut fetcher = Fetcher::new(PATIENCE);
             fetcher.set_peers(vec![peer]);
             fetcher.set_sentries(sentries);
             fetcher.fetch(artifact);
@@ -172,7 +164,7 @@ mod tests {
             let wrong = Chunk { size: 1, bytes: vec![1] };
             let reported = fetcher.received(peer, request, Ok(wrong));
             assert_eq!(reported, [Intent::Report(peer)]);
-            fetcher.set_time(ROUND_PAUSE);
+            fetcher.now.time = ROUND_PAUSE;
             assert_eq!(fetcher.tick(), asked_again);
         }
     }

@@ -1,71 +1,96 @@
-//! Schedules the blob fetcher's requests: assigns missing pieces (manifests and chunks) to peers,
-//! and gives up on artifacts that no peer has. Pure.
+//! Schedules the blob fetcher's requests: assigns missing pieces (manifests and chunks) to peers.
+//! Pure.
+//!
+//! Artifacts take turns, so the size that a file claims gives it no advantage. A job can name files
+//! that do not exist. An artifact that no peer had is therefore searched for in the background, as
+//! are prefetches, and leaves half of the requests and most of the peers' rate limits to the others.
 
-use std::collections::BTreeSet;
+use net::PeerId;
 
-use net::{BlobRequest, PeerId};
-
-use super::{Fetcher, Intent, PieceKey, Stage};
-use crate::jobs::workflow::Artifact;
+use super::{Fetcher, Intent, PieceKey, request_for};
+use crate::blob_fetch::Artifact;
 
 /// Maximum number of pending requests to one peer. A peer refuses more simultaneous reads than this
 /// (`DISK_READS_PER_PEER_MAX` in `net`).
 pub(super) const PER_PEER_MAX: usize = 4;
 /// Maximum number of pending requests to all peers, not counting late ones (`pending_requests`).
 pub(super) const IN_FLIGHT_MAX: usize = 16;
-/// Prefetched artifacts are requested only while fewer requests than this are pending.
-pub(super) const PREFETCH_IN_FLIGHT_MAX: usize = IN_FLIGHT_MAX / 2;
+/// Prefetches are requested only while fewer requests than this are pending, and artifacts that no
+/// peer had only while fewer of their own kind are.
+pub(super) const BACKGROUND_IN_FLIGHT_MAX: usize = IN_FLIGHT_MAX / 2;
+/// Number of requests that one peer gets, from tick to tick, for artifacts that no peer had.
+pub(super) const RETRIES_PER_TICK: usize = 8;
 
 impl Fetcher {
-    /// Returns requests for missing pieces, and `Intent::Finished` for artifacts that are given up.
+    /// Returns requests for missing pieces.
     pub(super) fn schedule_requests(&mut self) -> Vec<Intent> {
         let mut intents = Vec::new();
-        let mut pieces: Vec<PieceKey> = self.pieces.keys().copied().collect();
-        // Sort prefetches last. The sort is stable, so the pieces of an artifact stay in order.
-        pieces.sort_by_key(|(artifact, ..)| self.prefetches.contains(artifact));
         let mut in_flight = self.requests.in_time_count();
-        let mut without_peer = BTreeSet::new();
-        for piece in pieces {
-            let (artifact, key, offset) = piece;
-            let limit = if self.prefetches.contains(&artifact) {
-                PREFETCH_IN_FLIGHT_MAX
-            } else {
-                IN_FLIGHT_MAX
-            };
-            if in_flight >= limit {
-                break;
-            }
-            while in_flight < limit
-                && !without_peer.contains(&artifact)
-                && self.requests.needs_another_peer(&piece)
-            {
-                let Some(peer) = self.choose_peer(&piece) else {
-                    // If no peer is left for a piece without requests, none is left for the artifact's
-                    // other pieces either.
-                    if !self.requests.is_piece_requested(&piece) {
-                        without_peer.insert(artifact);
-                    }
-                    break;
-                };
-                self.requests.add(peer, piece, self.now);
-                self.set_source(&artifact, peer);
-                in_flight = in_flight.saturating_add(1);
-                intents.push(Intent::Request(peer, BlobRequest { key, offset }));
-            }
+        if in_flight >= IN_FLIGHT_MAX {
+            return intents;
         }
-        intents.extend(self.end_rounds());
+        let pending = self.requests.in_time_by_artifact();
+        let mut turns: Vec<Artifact> = self.transfers.keys().copied().collect();
+        turns.retain(|artifact| !self.backoff.is_paused(artifact));
+        turns.sort_by_cached_key(|artifact| {
+            let is_prefetch = self.prefetches.contains(artifact);
+            (is_prefetch, pending.get(artifact).copied(), self.backoff.failures(artifact))
+        });
+        while !turns.is_empty() {
+            turns.retain(|artifact| {
+                let request = self.next_request(artifact, in_flight);
+                in_flight = in_flight.saturating_add(usize::from(request.is_some()));
+                let has_sent = request.is_some();
+                intents.extend(request);
+                has_sent
+            });
+        }
         intents
     }
 
-    fn choose_peer(&self, piece: &PieceKey) -> Option<PeerId> {
-        let (artifact, ..) = piece;
-        let source = match self.transfers.get(artifact) {
-            Some(Stage::FetchingOutput { source, .. }) => *source,
-            _ => None,
+    fn next_request(&mut self, artifact: &Artifact, in_flight: usize) -> Option<Intent> {
+        let is_retry = self.backoff.has_failed_round(artifact);
+        let limit = match self.prefetches.contains(artifact) {
+            true => BACKGROUND_IN_FLIGHT_MAX,
+            false => IN_FLIGHT_MAX,
         };
+        let retries_in_flight = || {
+            let pending = self.requests.in_time_by_artifact();
+            let retries = pending.iter().filter(|(other, _)| self.backoff.has_failed_round(other));
+            retries.map(|(_, count)| count).sum::<usize>()
+        };
+        if in_flight >= limit || is_retry && retries_in_flight() >= BACKGROUND_IN_FLIGHT_MAX {
+            return None;
+        }
+        // The more peers have failed, the more are asked at once, so that a search among a hundred
+        // takes a few round trips.
+        let width = self.backoff.failed_peers(artifact) / 2;
+        let mut chosen = None;
+        // One piece suffices to learn whether a peer has the file by now.
+        for piece in self.pieces_of(artifact).take(if is_retry { 1 } else { usize::MAX }) {
+            let is_manifest = piece.1 == artifact.root();
+            if self.requests.needs_another_peer(&piece, if is_manifest { width } else { 1 }) {
+                chosen = self.choose_peer(&piece, is_retry).map(|peer| (peer, piece));
+                // If no peer is left for a piece without requests, none is left for the others.
+                if chosen.is_some() || !self.requests.is_piece_requested(&piece) {
+                    break;
+                }
+            }
+        }
+        let (peer, piece) = chosen?;
+        self.requests.add(peer, piece, self.now.time);
+        if is_retry {
+            let retries = self.retries.entry(peer).or_default();
+            *retries = retries.saturating_add(1);
+        }
+        Some(Intent::Request(peer, request_for(&piece)))
+    }
+
+    fn choose_peer(&self, piece: &PieceKey, is_retry: bool) -> Option<PeerId> {
+        let (artifact, ..) = piece;
         let can_serve = |peer: &PeerId| {
-            source.is_none_or(|source| source == *peer)
-                && self.requests.count_for(peer) < PER_PEER_MAX
+            self.has_room(peer, is_retry)
+                && (!is_retry || self.retries.get(peer).is_none_or(|sent| *sent < RETRIES_PER_TICK))
                 && !self.requests.is_requested(peer, piece)
                 && self.backoff.may_request(artifact, peer)
         };
@@ -73,18 +98,23 @@ impl Fetcher {
         self.ranking.choose(has_served, can_serve)
     }
 
-    /// Ends the round (see `peer_backoff`) of each artifact for which all peers have failed.
-    fn end_rounds(&mut self) -> Vec<Intent> {
-        let incomplete: BTreeSet<Artifact> = self.pieces.keys().map(|(owner, ..)| *owner).collect();
-        let mut intents = Vec::new();
-        for artifact in incomplete {
-            let peers = self.ranking.peers();
-            if !self.requests.is_any_in_time(&artifact)
-                && self.backoff.end_round(&artifact, peers, self.now)
-            {
-                intents.extend(self.finish(artifact, false));
-            }
+    fn has_room(&self, peer: &PeerId, is_retry: bool) -> bool {
+        let retries =
+            self.requests.artifacts_at(peer).filter(|other| self.backoff.has_failed_round(other));
+        self.requests.count_for(peer) < PER_PEER_MAX
+            && (!is_retry || retries.count() < PER_PEER_MAX / 2)
+    }
+
+    /// Ends the round of an artifact (see `peer_backoff`) if all peers have failed. A peer that cannot
+    /// be asked because it is silent about other requests does not hold up the next round.
+    pub(super) fn end_round(&mut self, artifact: &Artifact) {
+        if self.requests.is_any_in_time(artifact) {
+            return;
         }
-        intents
+        let is_retry = self.backoff.has_failed_round(artifact);
+        let is_awaited =
+            |peer: &&PeerId| self.has_room(peer, is_retry) || !self.requests.is_stalled(peer);
+        let peers: Vec<&PeerId> = self.ranking.peers().iter().filter(is_awaited).collect();
+        self.backoff.end_round(artifact, peers.into_iter(), self.now.time);
     }
 }

@@ -1,41 +1,45 @@
-//! Tests of [`Fetcher`], which downloads *artifacts* (models, inputs and outputs of jobs) from
+//! Tests of [`Fetcher`], which downloads *artifacts* (models and inputs of jobs) from
 //! peers. The tests act as its actor: they check each intent and pass the outcome back.
 
 use net::FetchFailure::{NoAnswer, NotHeld};
 use net::{Chunk, FetchFailure};
 use protocol::codec::encode;
-use protocol::digest::sha256;
-use protocol::manifest::{InputManifest, InputTensor, MANIFEST_VERSION};
-use protocol::result::{Dtype, OutputTensor, encode_blob, result_root};
+use protocol::digest::{JobId, sha256};
+use protocol::manifest::{
+    InputManifest, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
+};
+use protocol::result::Dtype;
 
-use super::peer_backoff::{ROUND_PAUSE, ROUNDS_MAX, SILENCE_MAX};
+use super::peer_backoff::{FIRST_PAUSE, ROUND_PAUSE};
 use super::pending_requests::LATE_AFTER;
-use super::scheduling::{IN_FLIGHT_MAX, PER_PEER_MAX, PREFETCH_IN_FLIGHT_MAX};
+use super::scheduling::{BACKGROUND_IN_FLIGHT_MAX, IN_FLIGHT_MAX, PER_PEER_MAX, RETRIES_PER_TICK};
 use super::*;
 
 fn peer() -> PeerId {
     PeerId::random()
 }
 
-/// An input of one tensor with these bytes, and its manifest.
-fn input_of(bytes: &[u8]) -> (Artifact, InputManifest) {
-    let manifest = InputManifest {
+/// Five seconds and ten blocks.
+pub(super) const PATIENCE: Moment = Moment { time: Duration::from_secs(5), blocks: 10 };
+
+/// A model with this file, and its manifest.
+fn model_of(bytes: &[u8]) -> (Artifact, ModelManifest) {
+    let manifest = ModelManifest {
         version: MANIFEST_VERSION,
-        inputs: vec![InputTensor {
-            name: "x".to_owned(),
-            dtype: Dtype::F32,
-            dims: vec![u64::try_from(bytes.len() / 4).unwrap()],
-            offset: 0,
-        }],
-        bundle: FileDigest::of(bytes),
+        kind: ModelKind::Probe,
+        name: "x".to_owned(),
+        licence: String::new(),
+        file: FileDigest::of(bytes),
+        inputs: Vec::new(),
+        outputs: vec![OutputSpec { name: "y".to_owned(), dtype: None, rank: None }],
     };
-    (Artifact::Input(manifest.root()), manifest)
+    (Artifact::Model(manifest.root()), manifest)
 }
 
-/// An input of three chunks: its artifact, its manifest and its bytes.
-fn input() -> (Artifact, InputManifest, Vec<u8>) {
+/// A model of three chunks: its artifact, its manifest and its bytes.
+fn model() -> (Artifact, ModelManifest, Vec<u8>) {
     let bytes: Vec<u8> = (0..CHUNK_BYTES * 2 + 4).map(|n| u8::try_from(n % 251).unwrap()).collect();
-    let (artifact, manifest) = input_of(&bytes);
+    let (artifact, manifest) = model_of(&bytes);
     (artifact, manifest, bytes)
 }
 
@@ -49,7 +53,7 @@ fn index(request: BlobRequest) -> usize {
 }
 
 fn root(artifact: Artifact) -> BlobRequest {
-    request(artifact.root(), 0)
+    request_for(&(artifact, artifact.root(), 0))
 }
 
 fn chunk(bytes: &[u8], index: usize) -> Vec<u8> {
@@ -62,7 +66,7 @@ fn answer(bytes: &[u8], index: usize) -> Result<Chunk, FetchFailure> {
 }
 
 fn fetcher(peers: &[PeerId]) -> Fetcher {
-    let mut fetcher = Fetcher::default();
+    let mut fetcher = Fetcher::new(PATIENCE);
     fetcher.set_peers(peers.to_vec());
     fetcher
 }
@@ -85,31 +89,32 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Advances the fetcher's clock and runs one tick.
+/// Advances the fetcher's clock, with ten blocks a second, and runs one tick.
 fn advance(fetcher: &mut Fetcher, time: Duration) -> Vec<Intent> {
-    fetcher.set_time(fetcher.now + time);
+    let time = fetcher.now.time + time;
+    fetcher.set_time(Moment { time, blocks: u64::try_from(time.as_millis() / 100).unwrap() });
     fetcher.tick()
 }
 
 #[test]
 fn stored_artifacts_are_not_fetched() {
-    let (artifact, manifest, _) = input();
-    let mut fetcher = Fetcher::default();
+    let (artifact, manifest, _) = model();
+    let mut fetcher = Fetcher::new(PATIENCE);
     assert_eq!(fetcher.fetch(artifact), [Intent::ReadManifest(artifact)]);
     assert_eq!(fetcher.fetch(artifact), []);
-    let bundle = manifest.bundle.clone();
-    let check = Intent::ListMissing(artifact, bundle.clone());
+    let file = manifest.file.clone();
+    let check = Intent::ListMissing(artifact, file.clone());
     let read = fetcher.manifest_read(artifact, Some(encode(&manifest)));
     assert_eq!(read, [check]);
     let listed = fetcher.missing_listed(artifact, Some(vec![]));
-    assert_eq!(listed, [Intent::Assemble(artifact, bundle)]);
+    assert_eq!(listed, [Intent::Assemble(artifact, file)]);
     let assembled = fetcher.assembled(artifact, true);
     assert_eq!(assembled, [Intent::Finished(artifact, true)]);
 }
 
 #[test]
 fn pieces_are_fetched_and_verified() {
-    let (artifact, manifest, bytes) = input();
+    let (artifact, manifest, bytes) = model();
     let (good, bad, other) = (peer(), peer(), peer());
     let (mut fetcher, intents) = start_fetch(artifact, &[bad, other, good]);
     let (root, encoded) = (root(artifact), encode(&manifest));
@@ -125,9 +130,9 @@ fn pieces_are_fetched_and_verified() {
     );
     assert_eq!(
         fetcher.received(other, root, answer(&encoded, 0)),
-        [Intent::ListMissing(artifact, manifest.bundle.clone())]
+        [Intent::ListMissing(artifact, manifest.file.clone())]
     );
-    let file = manifest.bundle;
+    let file = manifest.file;
     let missing = vec![file.chunks[0], file.chunks[2]];
     assert_eq!(
         fetcher.missing_listed(artifact, Some(missing)),
@@ -158,65 +163,175 @@ fn pieces_are_fetched_and_verified() {
     assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Finished(artifact, true)]);
 }
 
-#[test]
-fn an_artifact_that_no_peer_has_is_given_up() {
-    let (artifact, ..) = input();
-    let peers = [peer(), peer()];
-    let (mut fetcher, mut intents) = start_fetch(artifact, &peers);
-    let root = root(artifact);
-    for round in 1..=ROUNDS_MAX {
-        for peer in peers {
-            assert_eq!(intents, [Intent::Request(peer, root)]);
-            intents = fetcher.received(peer, root, Err(NotHeld));
+/// Denies every request for this long. Returns the intents that are not requests, and when they came.
+fn deny_all(
+    fetcher: &mut Fetcher,
+    mut intents: Vec<Intent>,
+    time: Duration,
+) -> Vec<(Duration, Intent)> {
+    let (end, mut others) = (fetcher.now.time + time, Vec::new());
+    loop {
+        while let Some(intent) = intents.pop() {
+            match intent {
+                Intent::Request(peer, request) => {
+                    intents.extend(fetcher.received(peer, request, Err(NotHeld)));
+                }
+                other => others.push((fetcher.now.time, other)),
+            }
         }
-        if round < ROUNDS_MAX {
-            assert_eq!(intents, [], "a pause after round {round}");
-            assert_eq!(advance(&mut fetcher, ROUND_PAUSE / 2), []);
-            intents = advance(&mut fetcher, ROUND_PAUSE / 2);
+        if fetcher.now.time >= end {
+            return others;
         }
+        intents = advance(fetcher, ms(100));
     }
-    assert_eq!(intents, [Intent::Finished(artifact, false)]);
 }
 
-/// Goal: rounds in which a busy or rate-limited peer is silent do not count towards `ROUNDS_MAX`.
 #[test]
-fn a_missing_response_is_not_a_denial() {
-    let (artifact, manifest, _) = input();
-    let (holder, other) = (peer(), peer());
-    let (mut fetcher, mut intents) = start_fetch(artifact, &[holder, other]);
-    let root = root(artifact);
-    for _ in 0..ROUNDS_MAX * 3 {
-        assert_eq!(intents, [Intent::Request(holder, root)]);
-        let next = fetcher.received(holder, root, Err(NoAnswer));
-        assert_eq!(next, [Intent::Request(other, root)]);
-        assert_eq!(fetcher.received(other, root, Err(NotHeld)), []);
-        intents = advance(&mut fetcher, ROUND_PAUSE);
+fn a_fetch_fails_after_the_wait_and_finds_a_file_until_then() {
+    let ((artifact, manifest, _), peers) = (model(), [peer(), peer()]);
+    let (mut fetcher, intents) = start_fetch(artifact, &peers);
+    assert_eq!(deny_all(&mut fetcher, intents, ms(4_000)), []);
+    let mut late = fetcher.clone();
+    let failed = deny_all(&mut fetcher, Vec::new(), ms(9_000));
+    assert_eq!(failed, [(PATIENCE.time, Intent::Finished(artifact, false))]);
+
+    assert_eq!(advance(&mut late, ROUND_PAUSE), [Intent::Request(peers[0], root(artifact))]);
+    late.received(peers[0], root(artifact), answer(&encode(&manifest), 0));
+    let intents = late.missing_listed(artifact, Some(manifest.file.chunks));
+    let failed = deny_all(&mut late, intents, ms(9_000));
+    assert_eq!(failed, [(ms(4_500) + PATIENCE.time, Intent::Finished(artifact, false))]);
+}
+
+#[test]
+fn a_silent_peer_does_not_prolong_a_search() {
+    let (artifact, ..) = model();
+    let (mut fetcher, _) = start_fetch(artifact, &[peer()]);
+    assert_eq!(advance(&mut fetcher, PATIENCE.time), [Intent::Finished(artifact, false)]);
+}
+
+#[test]
+fn neither_a_stalled_host_nor_a_burst_of_blocks_ends_the_wait() {
+    let (artifact, ..) = model();
+    for now in [Moment { time: ms(60_000), blocks: 9 }, Moment { time: ms(4_000), blocks: 999 }] {
+        let (mut fetcher, _) = start_fetch(artifact, &[peer()]);
+        fetcher.set_time(now);
+        assert!(!fetcher.tick().contains(&Intent::Finished(artifact, false)), "{now:?}");
     }
-    let mut timed_out = fetcher.clone();
-    assert_eq!(
-        fetcher.received(holder, root, answer(&encode(&manifest), 0)),
-        [Intent::ListMissing(artifact, manifest.bundle)]
-    );
-    timed_out.received(holder, root, Err(NoAnswer));
-    timed_out.set_time(timed_out.now + SILENCE_MAX);
-    assert_eq!(
-        timed_out.received(other, root, Err(NotHeld)),
-        [Intent::Finished(artifact, false)],
-        "the fetch fails after `SILENCE_MAX`"
-    );
+}
+
+/// Goal: a missing response is not a denial: the peer is asked again.
+#[test]
+fn a_busy_peer_is_asked_again() {
+    let ((artifact, ..), holder) = (model(), peer());
+    let (mut fetcher, _) = start_fetch(artifact, &[holder]);
+    assert_eq!(fetcher.received(holder, root(artifact), Err(NoAnswer)), []);
+    assert_eq!(advance(&mut fetcher, FIRST_PAUSE), [Intent::Request(holder, root(artifact))]);
+}
+
+#[test]
+fn the_requests_for_an_input_name_only_its_job() {
+    let bytes = vec![7; CHUNK_BYTES + 32];
+    let x =
+        InputTensor { name: "x".to_owned(), dtype: Dtype::U8, dims: vec![CHUNK_LEN], offset: 32 };
+    let manifest = InputManifest {
+        version: MANIFEST_VERSION,
+        inputs: vec![x],
+        bundle: FileDigest::of(&bytes),
+    };
+    let (job, holder) = (JobId(sha256(b"job")), peer());
+    let artifact = Artifact::Input { job, root: manifest.root() };
+    let piece = |piece| BlobRequest::input(job, piece);
+    let (mut fetcher, intents) = start_fetch(artifact, &[holder]);
+    assert_eq!(intents, [Intent::Request(holder, piece(0))]);
+    fetcher.received(holder, piece(0), answer(&encode(&manifest), 0));
+    let intents = fetcher.missing_listed(artifact, Some(manifest.bundle.chunks.clone()));
+    assert_eq!(intents, [1, 2].map(|index| Intent::Request(holder, piece(index))));
+    let stored = Intent::Store(artifact, manifest.bundle.chunks[1], chunk(&bytes, 1));
+    assert_eq!(fetcher.received(holder, piece(2), answer(&bytes, 1)), [stored]);
+}
+
+/// Method: fifty files of 512 MiB that no peer has, of which one peer says nothing.
+#[test]
+fn huge_files_that_do_not_exist_do_not_delay_others() {
+    let peers = [peer(), peer(), peer()];
+    let (silent, holder) = (peers[0], peers[2]);
+    let (mut fetcher, mut intents) = (fetcher(&peers), Vec::new());
+    for number in 0..50 {
+        let (artifact, key) = (Artifact::Model(sha256(&[number])), sha256(&[number, 0]));
+        let chunks = (0..2_048_u32).map(|n| sha256(&n.to_be_bytes())).collect();
+        fetcher.fetch(artifact);
+        let file = FileDigest { sha256: key, size: 512 << 20, chunks };
+        intents.extend(request_chunks(&mut fetcher, artifact, &file));
+    }
+    let (artifact, manifest, bytes) = model();
+    let mut stored = 0;
+    for tick in 0..=20 {
+        if tick == 20 {
+            fetcher.fetch(artifact);
+            intents.extend(request_chunks(&mut fetcher, artifact, &manifest.file));
+        }
+        let mut sent_to_holder = 0;
+        while let Some(intent) = intents.pop() {
+            match intent {
+                Intent::Request(peer, _) if peer == silent => {}
+                Intent::Request(peer, request) => {
+                    let is_held = peer == holder && request.key == manifest.file.sha256;
+                    sent_to_holder += usize::from(peer == holder && !is_held);
+                    let outcome =
+                        if is_held { answer(&bytes, index(request)) } else { Err(NotHeld) };
+                    intents.extend(fetcher.received(peer, request, outcome));
+                }
+                Intent::Store(..) => stored += 1,
+                other => panic!("{other:?}"),
+            }
+        }
+        assert!(tick < 10 || sent_to_holder <= RETRIES_PER_TICK, "{sent_to_holder} in tick {tick}");
+        intents = advance(&mut fetcher, ms(100));
+    }
+    assert_eq!(stored, 3, "all chunks have arrived without any wait");
+}
+
+/// Goal: a file that its holder denied at first is not starved by a long download from that holder.
+#[test]
+fn a_second_attempt_gets_its_turn_beside_a_long_download() {
+    let ((denied, ..), (long, file), holder) = (model(), long_model(20), peer());
+    let (mut fetcher, _) = start_fetch(denied, &[holder]);
+    fetcher.received(holder, root(denied), Err(NotHeld));
+    fetcher.fetch(long);
+    assert_eq!(request_chunks(&mut fetcher, long, &file).len(), PER_PEER_MAX);
+    assert_eq!(advance(&mut fetcher, FIRST_PAUSE), []);
+    let chunk = Chunk { size: file.size, bytes: vec![20; CHUNK_BYTES] };
+    let next = fetcher.received(holder, request(file.sha256, 0), Ok(chunk));
+    assert_eq!(next[1..], [Intent::Request(holder, root(denied))]);
+}
+
+#[test]
+fn a_search_among_a_hundred_peers_takes_few_round_trips() {
+    let peers: Vec<_> = (0..100).map(|_| peer()).collect();
+    let (mut fetcher, mut intents) = start_fetch(model().0, &peers);
+    let (mut trips, mut asked) = (0, 0);
+    while !intents.is_empty() {
+        (trips, asked) = (trips + 1, asked + intents.len());
+        let deny = |intent| match intent {
+            Intent::Request(peer, request) => fetcher.received(peer, request, Err(NotHeld)),
+            other => panic!("{other:?}"),
+        };
+        intents = intents.into_iter().flat_map(deny).collect();
+    }
+    assert!(asked == 100 && trips <= 15, "{asked} peers in {trips} round trips");
 }
 
 /// Goal: a false manifest harms only the job that names it. Method: the manifest has the right file
 /// hash but wrong chunk hashes, and the peers serve the true file.
 #[test]
 fn no_peer_is_reported_for_a_false_manifest() {
-    let (_, mut manifest, bytes) = input();
-    manifest.bundle.chunks = [5, 6, 7].map(|n| sha256(&[n])).to_vec();
-    let artifact = Artifact::Input(manifest.root());
+    let (_, mut manifest, bytes) = model();
+    manifest.file.chunks = [5, 6, 7].map(|n| sha256(&[n])).to_vec();
+    let artifact = Artifact::Model(manifest.root());
     let (first, honest) = (peer(), peer());
     let (mut fetcher, _) = start_fetch(artifact, &[first, honest]);
     fetcher.received(first, root(artifact), answer(&encode(&manifest), 0));
-    let file = manifest.bundle.clone();
+    let file = manifest.file.clone();
     let mut intents = fetcher.missing_listed(artifact, Some(file.chunks));
     let mut rounds = 0;
     while intents != [Intent::Finished(artifact, false)] {
@@ -241,11 +356,11 @@ fn a_large_file_is_fetched_from_its_only_holder() {
     let pieces = 264;
     let bytes: Vec<u8> =
         (0..pieces * CHUNK_BYTES).map(|n| u8::try_from(n / CHUNK_BYTES % 251).unwrap()).collect();
-    let (artifact, manifest) = input_of(&bytes);
+    let (artifact, manifest) = model_of(&bytes);
     let holder = peer();
     let mut fetcher = fetcher(&[peer(), peer(), holder]);
     fetcher.fetch(artifact);
-    let mut intents = request_chunks(&mut fetcher, artifact, &manifest.bundle);
+    let mut intents = request_chunks(&mut fetcher, artifact, &manifest.file);
     let (mut denials, mut stored) = (0, 0);
     while let Some(intent) = intents.pop() {
         // Peers without the file respond first, so requests to the holder are postponed.
@@ -281,10 +396,10 @@ fn a_large_file_is_fetched_from_its_only_holder() {
 /// Goal: a fetch does not fail while the node has no peers, as after a start.
 #[test]
 fn fetches_wait_for_the_first_peer() {
-    let (artifact, ..) = input();
+    let (artifact, ..) = model();
     let (mut fetcher, intents) = start_fetch(artifact, &[]);
     assert_eq!(intents, []);
-    for _ in 0..ROUNDS_MAX * 2 {
+    for _ in 0..20 {
         assert_eq!(advance(&mut fetcher, ROUND_PAUSE), []);
         assert!(fetcher.is_requesting());
     }
@@ -293,14 +408,14 @@ fn fetches_wait_for_the_first_peer() {
     assert_eq!(fetcher.tick(), [Intent::Request(late, root(artifact))]);
 }
 
-/// Goal: a job can name any blob as its input. A peer that serves this blob is not at fault.
+/// Goal: a job can name any blob as its file. A peer that serves this blob is not at fault.
 #[test]
 fn a_peer_may_serve_a_blob_of_another_type() {
-    let (artifact, manifest, bytes) = input();
+    let (artifact, manifest, bytes) = model();
     let (honest, other) = (peer(), peer());
     for (named, held) in [
-        (Artifact::Model(artifact.root()), encode(&manifest)),
-        (Artifact::Input(sha256(b"some file")), b"some file".to_vec()),
+        (Artifact::Input { job: JobId::ZERO, root: artifact.root() }, encode(&manifest)),
+        (Artifact::Model(sha256(b"some file")), b"some file".to_vec()),
     ] {
         let (mut fetcher, _) = start_fetch(named, &[honest, other]);
         assert_eq!(
@@ -309,7 +424,7 @@ fn a_peer_may_serve_a_blob_of_another_type() {
             "the hash matches, so no peer can have a valid manifest"
         );
     }
-    let long = Artifact::Input(sha256(&bytes));
+    let long = Artifact::Model(sha256(&bytes));
     let (mut fetcher, _) = start_fetch(long, &[honest, other]);
     assert_eq!(
         fetcher.received(honest, root(long), answer(&bytes, 0)),
@@ -322,8 +437,8 @@ fn a_peer_may_serve_a_blob_of_another_type() {
 /// preimage has the requested hash, so it could be mistaken for a blob of another type.
 #[test]
 fn the_preimage_of_a_root_is_not_its_manifest() {
-    let (artifact, manifest, _) = input();
-    let tag = sha256(b"palisade/input/v1");
+    let (artifact, manifest, _) = model();
+    let tag = sha256(b"palisade/model/v1");
     let preimage = [tag.as_ref(), tag.as_ref(), &encode(&manifest.reference())].concat();
     assert_eq!(sha256(&preimage), artifact.root());
     let (bad, good) = (peer(), peer());
@@ -334,16 +449,16 @@ fn the_preimage_of_a_root_is_not_its_manifest() {
     );
 }
 
-/// Goal: two inputs whose manifests name the same file both receive its chunks.
+/// Goal: two models whose manifests name the same file both receive its chunks.
 #[test]
 fn artifacts_that_share_a_file_do_not_starve_each_other() {
-    let (artifact, manifest, bytes) = input();
+    let (artifact, manifest, bytes) = model();
     let mut renamed = manifest.clone();
-    renamed.inputs[0].name = "y".to_owned();
-    let other = Artifact::Input(renamed.root());
+    renamed.name = "y".to_owned();
+    let other = Artifact::Model(renamed.root());
     let from = peer();
     let mut fetcher = fetcher(&[from]);
-    let file = manifest.bundle.clone();
+    let file = manifest.file.clone();
     for (artifact, manifest) in [(artifact, &manifest), (other, &renamed)] {
         fetcher.fetch(artifact);
         fetcher.manifest_read(artifact, Some(encode(manifest)));
@@ -370,27 +485,27 @@ fn count_requests(intents: &[Intent], key: Digest) -> usize {
     intents.iter().filter(has_key).count()
 }
 
-/// An input with this number of distinct chunks, and the digest of its file.
-fn long_input(chunks: u8) -> (Artifact, FileDigest) {
+/// A model with this number of distinct chunks, and the digest of its file.
+fn long_model(chunks: u8) -> (Artifact, FileDigest) {
     let bytes: Vec<u8> = (0..chunks).flat_map(|n| vec![n + chunks; CHUNK_BYTES]).collect();
-    let (artifact, manifest) = input_of(&bytes);
-    (artifact, manifest.bundle)
+    let (artifact, manifest) = model_of(&bytes);
+    (artifact, manifest.file)
 }
 
-/// Goal: a prefetch does not delay a file that a committee seat needs. Method: prefetch one file,
+/// Goal: a prefetch does not delay a file that a seat needs. Method: prefetch one file,
 /// then fetch another, with enough peers to reach the limit of pending requests.
 #[test]
 fn seats_have_priority_over_prefetches() {
-    let ((prefetched, prefetched_file), (needed, needed_file)) = (long_input(40), long_input(60));
+    let ((prefetched, prefetched_file), (needed, needed_file)) = (long_model(40), long_model(60));
     let peers: Vec<_> = (0..8).map(|_| peer()).collect();
     let mut fetcher = fetcher(&peers);
-    assert_ne!(fetcher.prefetch(prefetched), []);
+    assert_ne!(fetcher.prefetch(prefetched.root()), []);
     let first = request_chunks(&mut fetcher, prefetched, &prefetched_file);
     let prefetches = count_requests(&first, prefetched_file.sha256);
-    assert_eq!(prefetches, PREFETCH_IN_FLIGHT_MAX);
+    assert_eq!(prefetches, BACKGROUND_IN_FLIGHT_MAX);
     assert_ne!(fetcher.fetch(needed), []);
     let second = request_chunks(&mut fetcher, needed, &needed_file);
-    let remaining = IN_FLIGHT_MAX - PREFETCH_IN_FLIGHT_MAX;
+    let remaining = IN_FLIGHT_MAX - BACKGROUND_IN_FLIGHT_MAX;
     assert_eq!(count_requests(&second, needed_file.sha256), remaining);
     // When a request of the prefetch ends, the next request is for the seat's file.
     let Some(Intent::Request(peer, request)) = first.first() else { panic!("{first:?}") };
@@ -403,10 +518,10 @@ fn seats_have_priority_over_prefetches() {
 
 #[test]
 fn a_prefetch_can_be_cancelled() {
-    let (artifact, file) = long_input(5);
+    let (artifact, file) = long_model(5);
     let only = peer();
     let mut fetcher = fetcher(&[only]);
-    fetcher.prefetch(artifact);
+    fetcher.prefetch(artifact.root());
     let intents = request_chunks(&mut fetcher, artifact, &file);
     let Some(Intent::Request(_, request)) = intents.first() else { panic!("{intents:?}") };
     fetcher.forget(&artifact);
@@ -420,97 +535,6 @@ fn a_prefetch_can_be_cancelled() {
     );
 }
 
-#[test]
-fn an_output_with_an_invalid_size_is_not_requested() {
-    let artifact = Artifact::Output {
-        sha256: sha256(b"claimed"),
-        size: u64::MAX,
-        result_root: sha256(b"agreed"),
-    };
-    let (_, intents) = start_fetch(artifact, &[peer()]);
-    assert_eq!(intents, [Intent::Finished(artifact, false)]);
-}
-
-/// An output of three chunks: its artifact and its bytes.
-fn output() -> (Artifact, Vec<u8>) {
-    let length = CHUNK_BYTES * 2;
-    let outputs = [OutputTensor {
-        name: "y".to_owned(),
-        dtype: Dtype::U8,
-        dims: vec![u64::try_from(length).unwrap()],
-        elements: vec![7; length],
-    }];
-    let blob = encode_blob(&outputs).unwrap();
-    let artifact = Artifact::Output {
-        sha256: sha256(&blob),
-        size: u64::try_from(blob.len()).unwrap(),
-        result_root: result_root(&outputs).unwrap(),
-    };
-    (artifact, blob)
-}
-
-/// Goal: all chunks of an output are requested from one peer, which is reported if the hash of the
-/// assembled output is wrong.
-#[test]
-fn an_output_is_checked_as_a_whole() {
-    let (artifact, bytes) = output();
-    let (faulty, good) = (peer(), peer());
-    let (mut fetcher, intents) = start_fetch(artifact, &[faulty, good]);
-    let requests =
-        |peer| [0, 1, 2].map(|index| Intent::Request(peer, request(artifact.root(), index)));
-    assert_eq!(intents, requests(faulty));
-    let mut wrong = bytes.clone();
-    wrong[5] ^= 1;
-    fetcher.received(faulty, request(artifact.root(), 0), answer(&wrong, 0));
-    fetcher.received(faulty, request(artifact.root(), 1), answer(&bytes, 1));
-    let retry = fetcher.received(faulty, request(artifact.root(), 2), answer(&bytes, 2));
-    assert_eq!(retry[0], Intent::Report(faulty));
-    assert_eq!(retry[1..], requests(good));
-    fetcher.received(good, request(artifact.root(), 0), answer(&bytes, 0));
-    fetcher.received(good, request(artifact.root(), 1), answer(&bytes, 1));
-    let completed = fetcher.received(good, request(artifact.root(), 2), answer(&bytes, 2));
-    assert_eq!(completed, [Intent::Store(artifact, sha256(&bytes), bytes)]);
-    assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Finished(artifact, true)]);
-}
-
-/// Goal: if the committee has agreed on a wrong blob, no peer is penalized. Method: a right hash with a
-/// wrong size, and a blob that does not match the result; both are served honestly.
-#[test]
-fn no_peer_is_reported_for_a_wrongly_revealed_output() {
-    let (artifact, bytes) = output();
-    let Artifact::Output { sha256, size, .. } = artifact else { panic!("{artifact:?}") };
-    let (honest, result_root) = (peer(), sha256);
-    let wrong_size = Artifact::Output { sha256, size: size + 1, result_root };
-    let (mut fetcher, _) = start_fetch(wrong_size, &[honest]);
-    let first = request(sha256, 0);
-    assert_eq!(fetcher.received(honest, first, answer(&bytes, 0)), []);
-    let wrong_root = Artifact::Output { sha256, size, result_root };
-    let (mut fetcher, _) = start_fetch(wrong_root, &[honest]);
-    let outcomes = [0, 1, 2]
-        .map(|index| fetcher.received(honest, request(sha256, index), answer(&bytes, index)));
-    assert_eq!(outcomes[2], [Intent::Finished(wrong_root, false)]);
-    assert_eq!(fetcher.fetch(wrong_root), [Intent::ReadManifest(wrong_root)]);
-    assert_eq!(
-        fetcher.manifest_read(wrong_root, Some(bytes)),
-        [Intent::Finished(wrong_root, false)],
-        "a stored blob that does not match the result is rejected, too"
-    );
-}
-
-#[test]
-fn a_stalled_output_is_fetched_from_another_peer() {
-    let (artifact, bytes) = output();
-    let (stalled, good) = (peer(), peer());
-    let (mut fetcher, _) = start_fetch(artifact, &[stalled, good]);
-    fetcher.received(stalled, request(artifact.root(), 0), answer(&bytes, 0));
-    let mut intents = Vec::new();
-    for _ in 0..20 {
-        intents.extend(advance(&mut fetcher, ms(100)));
-    }
-    let requests = [0, 1, 2].map(|index| Intent::Request(good, request(artifact.root(), index)));
-    assert_eq!(intents, requests);
-}
-
 /// Simulates the download of a file. Returns its duration, or `None` if it failed.
 ///
 /// `answers` maps a peer and a chunk index to the delay of the response and whether the peer has
@@ -520,7 +544,7 @@ fn download_time(
     peers: &[PeerId],
     answers: impl Fn(PeerId, usize) -> (Duration, bool),
 ) -> Option<Duration> {
-    let (artifact, manifest) = input_of(bytes);
+    let (artifact, manifest) = model_of(bytes);
     let (mut fetcher, mut intents) = start_fetch(artifact, peers);
     // Pending responses: arrival time, peer, request, and whether the peer has the chunk.
     let mut pending: Vec<(Duration, PeerId, BlobRequest, bool)> = Vec::new();
@@ -530,21 +554,21 @@ fn download_time(
             match intent {
                 Intent::Request(peer, request) => {
                     let (delay, held) = answers(peer, index(request));
-                    pending.push((fetcher.now + delay, peer, request, held));
+                    pending.push((fetcher.now.time + delay, peer, request, held));
                 }
                 Intent::ListMissing(..) => {
-                    let missing = Some(manifest.bundle.chunks.clone());
+                    let missing = Some(manifest.file.chunks.clone());
                     intents.extend(fetcher.missing_listed(artifact, missing));
                 }
                 Intent::Store(..) | Intent::PutManifest(..) => {
                     intents.extend(fetcher.piece_stored(artifact, true));
                 }
                 Intent::Assemble(..) => intents.extend(fetcher.assembled(artifact, true)),
-                Intent::Finished(_, held) => return held.then_some(fetcher.now),
+                Intent::Finished(_, held) => return held.then_some(fetcher.now.time),
                 Intent::ReadManifest(_) | Intent::Report(_) => panic!("{intent:?}"),
             }
         }
-        let due = pending.iter().position(|(at, ..)| *at <= fetcher.now);
+        let due = pending.iter().position(|(at, ..)| *at <= fetcher.now.time);
         let Some(next) = due else {
             intents = advance(&mut fetcher, step);
             continue;
@@ -561,12 +585,11 @@ fn download_time(
     }
 }
 
-/// Goal: slow peers cannot use up the commit window, the time in which a committee member must
-/// fetch a job's files, run it and commit to the result. Method: one honest peer has the file and
+/// Goal: slow peers cannot use up the time that a seat has for its files. Method: one honest peer has the file and
 /// responds at once. The three other peers are asked first and delay the download in various ways.
 #[test]
-fn slow_peers_do_not_use_up_the_commit_window() {
-    let short = chunk(&input().2, 0);
+fn slow_peers_do_not_use_up_the_time_of_a_seat() {
+    let short = chunk(&model().2, 0);
     let long: Vec<u8> = (0..12_u8).flat_map(|n| vec![n; CHUNK_BYTES]).collect();
     let never = ms(10_000);
     let peers = [peer(), peer(), peer(), peer()];
@@ -605,7 +628,7 @@ fn a_slow_holder_is_not_given_up() {
 /// Goal: a peer that was slow in one transfer is asked last in later transfers.
 #[test]
 fn slow_peers_are_ranked_lower() {
-    let ((first, ..), (second, _)) = (input(), long_input(5));
+    let ((first, ..), (second, _)) = (model(), long_model(5));
     let (slow, good) = (peer(), peer());
     let (mut fetcher, intents) = start_fetch(first, &[slow, good]);
     assert_eq!(intents, [Intent::Request(slow, root(first))]);
@@ -620,7 +643,7 @@ fn slow_peers_are_ranked_lower() {
 /// Goal: a peer that delays its `NotHeld` response is ranked lower, too.
 #[test]
 fn a_slow_denial_counts_as_a_slow_response() {
-    let ((first, ..), (second, _)) = (input(), long_input(5));
+    let ((first, ..), (second, _)) = (model(), long_model(5));
     let (slow, good) = (peer(), peer());
     let (mut fetcher, _) = start_fetch(first, &[slow, good]);
     advance(&mut fetcher, ms(450));
@@ -637,7 +660,7 @@ fn one_stalled_peer_does_not_delay_many_transfers() {
     let mut fetcher = fetcher(&[stalled, good]);
     let mut intents = Vec::new();
     for n in 0..40_u8 {
-        let artifact = Artifact::Input(sha256(&[n]));
+        let artifact = Artifact::Model(sha256(&[n]));
         fetcher.fetch(artifact);
         intents.extend(fetcher.manifest_read(artifact, None));
     }

@@ -1,270 +1,143 @@
-//! Property test of the jobs workflow. In any order of blocks, fetches, runs, disk writes and
-//! restarts, a committee seat sends no conflicting transactions and responds before its deadline.
-//!
-//! Method: a host with one run slot serves three seats on a model of the chain (`chain.rs`). A
-//! random list of actions is applied first. After that all I/O succeeds, and every seat that still
-//! has enough time must reveal its result or give up on the chain.
+//! Goal: whatever the order of answers, blocks and restarts, the node attests one answer for a job
+//! and only a durable one, keeps the trace until the job is final, and misses no seat. Method: a
+//! random schedule against a model of the chain. Every run gives another result.
 
 use std::collections::BTreeMap;
 
-use proptest::collection::vec;
 use proptest::prelude::*;
-use protocol::digest::Digest;
-use protocol::events::Event;
-use protocol::job::{DeclineReason, SeatRef};
-use protocol::tx::{RevealedOutput, TxBody};
-use protocol::units::Height;
 
-use super::Host;
-use super::answering::opening;
-use super::chain::{OnChain, START_HEIGHT, Seat};
-use crate::jobs::prefetch::UpcomingJob;
-use crate::jobs::workflow::{Artifact, Capacity, Input, Intent, Jobs};
+use super::*;
 
-/// Number of blocks that a healthy host needs to start a seat and get its transaction included.
-const ENOUGH_BLOCKS: u64 = 3;
+const JOBS: u16 = 4;
+/// All seats have ended by this height.
+const END: u64 = DEADLINE + 10;
 
-/// The host under test, with a simulated chain, disk, network and sandbox.
+#[derive(Default)]
 struct World {
-    host: Host,
+    jobs: Jobs,
     height: u64,
-    seats: Vec<Seat>,
-    /// Commits on disk, which survive a restart.
-    saved_commits: BTreeMap<SeatRef, Digest>,
-    fetching: Vec<Artifact>,
-    running: Vec<SeatRef>,
-    /// `SaveCommit` intents that the disk has not completed yet.
-    writing: Vec<Intent>,
+    /// The pending seats on the chain.
+    seats: BTreeMap<u16, SeatTask>,
+    /// The newest report, which the next block includes unless it is omitted.
+    pool: Option<Report>,
+    was_omitted: bool,
+    store: BTreeMap<u16, SeatResult>,
+    /// Intents that await their answers.
+    pending: Vec<Intent>,
+    runs: u32,
 }
 
 impl World {
-    fn new() -> Self {
-        Self {
-            host: Host::new(1),
-            height: START_HEIGHT,
-            seats: (0..3).map(Seat::new).collect(),
-            saved_commits: BTreeMap::new(),
-            fetching: Vec::new(),
-            running: Vec::new(),
-            writing: Vec::new(),
-        }
-    }
-
-    /// Applies one random action. `kind` selects it, and `pick` supplies its random arguments.
-    fn apply(&mut self, kind: u8, pick: u8) {
-        match kind {
-            // Two bits of `pick` select the transaction of each seat.
-            0..=3 => self.next_height(|seat| usize::from(pick >> (2 * seat)) % 4),
-            4..=7 => self.complete_fetch(pick.into(), !pick.is_multiple_of(8)),
-            8..=10 => self.end_run(pick.into(), pick % 8),
-            11..=13 => self.complete_write(pick.into()),
-            14 => self.restart(pick.into()),
-            _ => {
-                let capacity =
-                    if pick.is_multiple_of(2) { Capacity::Closed } else { Capacity::Open };
-                self.step(Input::Capacity(capacity));
-            }
-        }
-    }
-
     fn step(&mut self, input: Input) {
-        let intents = self.host.jobs.step(input);
-        self.perform(intents);
-    }
-
-    /// Copies the open seats from the chain to the host.
-    fn update_open_seats(&mut self) {
-        let open = self.seats.iter().filter_map(|seat| seat.open_order(self.height));
-        self.host.open = open.collect();
-    }
-
-    /// Commits a block with at most one transaction of each seat. `tx_index` maps a seat's index to
-    /// a position in its `pool`; a position past the end includes nothing.
-    fn next_height(&mut self, tx_index: impl Fn(usize) -> usize) {
-        self.height += 1;
-        let mut events = Vec::new();
-        for index in 0..self.seats.len() {
-            let seat = &mut self.seats[index];
-            seat.include(tx_index(index), self.height);
-            let SeatRef { job, attempt, .. } = seat.order.seat;
-            if seat.drawn == self.height {
-                events.push(Event::Assigned { job, attempt, seats: Vec::new() });
-            } else if seat.drawn == self.height + 1 {
-                let (model, input) = (seat.order.spec.model_root(), seat.order.spec.input_root());
-                self.step(Input::UpcomingJob(UpcomingJob { id: job, model, input }));
-            }
-        }
-        self.update_open_seats();
-        let intents = self.host.new_block(self.height, events);
-        self.perform(intents);
-        self.seats.iter().for_each(|seat| self.check_deadline(seat));
-    }
-
-    /// Checks that, in the last two blocks of its commit window, an open seat has sent a
-    /// transaction or is saving its commit.
-    fn check_deadline(&self, seat: &Seat) {
-        let seat_ref = seat.order.seat;
-        let is_its_commit = |intent: &Intent| match intent {
-            Intent::SaveCommit { seat, .. } => *seat == seat_ref,
-            _ => false,
-        };
-        let is_late = (seat.commit_closes() - 2..seat.commit_closes()).contains(&self.height);
-        // Storage may refuse the commit of a seat whose runs differ, which then sends nothing.
-        let has_responded =
-            !seat.sent.is_empty() || self.writing.iter().any(is_its_commit) || seat.is_flaky;
-        assert!(
-            !is_late || seat.state != OnChain::Open || has_responded,
-            "{seat_ref:?} has sent nothing"
-        );
-    }
-
-    fn complete_fetch(&mut self, pick: usize, held: bool) {
-        if !self.fetching.is_empty() {
-            let artifact = self.fetching.remove(pick % self.fetching.len());
-            self.step(Input::Fetched { artifact, held });
-        }
-    }
-
-    /// Ends a run. Outcome 0 is a wrong result, 1 and 2 are failures, and the rest the right
-    /// result.
-    fn end_run(&mut self, pick: usize, outcome: u8) {
-        if self.running.is_empty() {
-            return;
-        }
-        let seat_ref = self.running.remove(pick % self.running.len());
-        let seat = self.seats.iter_mut().find(|seat| seat.order.seat == seat_ref);
-        let seat = seat.unwrap();
-        seat.is_flaky |= outcome == 0;
-        let end = match outcome {
-            0 => Ok(opening(&seat.order, &[2])),
-            1 | 2 => Err(DeclineReason::OutOfMemory),
-            _ => Ok(opening(&seat.order, &[1])),
-        };
-        self.step(Input::RunEnded { seat: seat_ref, end });
-    }
-
-    fn complete_write(&mut self, pick: usize) {
-        if self.writing.is_empty() {
-            return;
-        }
-        if let Intent::SaveCommit { seat, commit } = self.writing.remove(pick % self.writing.len())
-        {
-            let allowed = *self.saved_commits.entry(seat).or_insert(commit) == commit;
-            self.step(Input::CommitSaved { seat, allowed });
-        }
-    }
-
-    /// Restarts the host. Pending I/O is lost, and up to two heights are replayed because they were
-    /// not saved as processed.
-    fn restart(&mut self, pick: usize) {
-        self.fetching.clear();
-        self.running.clear();
-        self.writing.clear();
-        self.seats.iter_mut().for_each(|seat| seat.sent.clear());
-        let missed = u64::try_from(pick % 3).unwrap().min(self.height - START_HEIGHT);
-        let saved = self.height - missed;
-        self.host.jobs = Jobs::new(1, Height(saved));
-        for height in saved + 1..=self.height {
-            self.step(Input::Committed {
-                height: Height(height),
-                events: Vec::new(),
-                open: Vec::new(),
-            });
-        }
-        self.update_open_seats();
-        self.step(Input::Started(self.host.open.clone()));
-    }
-
-    fn perform(&mut self, intents: Vec<Intent>) {
-        for intent in intents {
+        for intent in self.jobs.step(input) {
             match intent {
-                Intent::Fetch(artifact) | Intent::Prefetch(artifact) => {
-                    self.fetching.retain(|other| *other != artifact);
-                    self.fetching.push(artifact);
-                }
-                Intent::CancelFetch(artifact) => self.fetching.retain(|other| *other != artifact),
-                Intent::Run(order) => {
-                    self.running.push(order.seat);
-                    assert_eq!(self.running.len(), 1, "there is one slot");
-                }
-                Intent::Stop(seat) => assert_eq!(self.running.pop(), Some(seat)),
-                Intent::SaveCommit { .. } => self.writing.push(intent),
-                Intent::Submit { body, valid_until } => self.submit(*body, valid_until),
-                Intent::StoreOutput { .. } | Intent::SaveHeight(_) => {}
+                Intent::Report(report) => self.submit(report),
+                Intent::CancelFetch(_) | Intent::Stop(_) => {}
+                other => self.pending.push(other),
             }
         }
     }
 
-    /// Checks a submitted transaction against the rules for seats, and adds it to the mempool.
-    fn submit(&mut self, body: TxBody, valid_until: Height) {
-        let seat_ref = body.seat().unwrap();
-        let mut seats = self.seats.iter_mut();
-        let seat = seats.find(|seat| seat.order.seat == seat_ref).unwrap();
-        assert!(self.height < valid_until.0, "{body:?} has expired");
-        match &body {
-            TxBody::RevealResult(sent) => {
-                let RevealedOutput::Inline(output) = &sent.output else { panic!("{sent:?}") };
-                let commit = opening(&seat.order, output).commit();
-                assert_eq!(seat.state, OnChain::Committed(commit));
-                assert!(self.height >= seat.commit_closes(), "revealed too early");
+    fn submit(&mut self, report: Report) {
+        for entry in &report.entries {
+            let number = number_of(entry.job);
+            match entry.statement {
+                Statement::Attest { .. } => {
+                    assert_eq!(entry.statement, attest(&self.store[&number].output))
+                }
+                Statement::RevealTrace(trace) => {
+                    assert!(matches!(self.seats[&number], SeatTask::Reveal { .. }));
+                    assert_eq!(trace, self.store[&number].trace);
+                }
+                Statement::Decline(_) => {}
             }
-            TxBody::CommitResult(sent) => {
-                assert_eq!(seat.state, OnChain::Open);
-                assert_eq!(self.saved_commits.get(&seat_ref), Some(&sent.commit), "not durable");
-            }
-            _ => assert_eq!(seat.state, OnChain::Open),
         }
-        if !seat.sent.contains(&body) {
-            seat.sent.push(body.clone());
-        }
-        let reveals = |body: &&TxBody| matches!(body, TxBody::RevealResult(_));
-        let revealed = seat.sent.iter().filter(reveals).count();
-        assert!(revealed <= 1 && seat.sent.len() - revealed <= 1, "{:?}", seat.sent);
-        if !seat.pool.contains(&body) {
-            seat.pool.push(body);
-        }
+        self.pool = Some(report);
     }
 
-    /// Completes all pending fetches, runs and writes successfully.
-    fn complete_io(&mut self) {
-        while !(self.fetching.is_empty() && self.running.is_empty() && self.writing.is_empty()) {
-            self.complete_fetch(0, true);
-            self.end_run(0, 7);
-            self.complete_write(0);
+    fn answer(&mut self, pick: usize) {
+        if self.pending.is_empty() {
+            return;
         }
+        let stored = |job, result: Option<&SeatResult>| Input::Stored {
+            job,
+            attested: result.map(|result| (result.answer, result.trace)),
+        };
+        let input = match self.pending.swap_remove(pick % self.pending.len()) {
+            Intent::Fetch(artifact) => Input::Fetched { artifact, held: pick > 10 },
+            Intent::Run(order) => {
+                self.runs += 1;
+                Input::RunEnded {
+                    job: order.job,
+                    end: Ok(Box::new(result(&self.runs.to_be_bytes()))),
+                }
+            }
+            Intent::Store { job, result, .. } => {
+                stored(job, Some(self.store.entry(number_of(job)).or_insert(*result)))
+            }
+            Intent::Load { job, .. } => stored(job, self.store.get(&number_of(job))),
+            _ => Input::ReportDue,
+        };
+        self.step(input);
+    }
+
+    /// Writes and timers take less than a block, and no two builders in a row omit a report.
+    fn commit(&mut self, omits: bool) {
+        let is_quick = |intent: &Intent| !matches!(intent, Intent::Fetch(_) | Intent::Run(_));
+        while let Some(index) = self.pending.iter().position(is_quick) {
+            self.answer(index);
+        }
+        self.height += 1;
+        for task in self.seats.values_mut().filter(|task| **task == SeatTask::Wait) {
+            *task = SeatTask::Reveal { from: Height(self.height) };
+        }
+        self.was_omitted = omits && !self.was_omitted;
+        let included = self.pool.take_if(|_| !self.was_omitted);
+        for entry in included.into_iter().flat_map(|report| report.entries) {
+            let number = number_of(entry.job);
+            match (self.seats.get(&number), entry.statement) {
+                (Some(SeatTask::Attest), Statement::Attest { .. }) => {
+                    self.seats.insert(number, SeatTask::Wait)
+                }
+                (Some(SeatTask::Attest), Statement::Decline(_))
+                | (_, Statement::RevealTrace(_)) => self.seats.remove(&number),
+                _ => None,
+            };
+        }
+        let is_open = self.seats.values().any(|task| *task == SeatTask::Attest);
+        assert!(self.height < DEADLINE || !is_open, "a seat was missed");
+        self.show_state();
+    }
+
+    fn show_state(&mut self) {
+        let seats = self.seats.iter().map(|(number, task)| seat(*number, *task)).collect();
+        self.step(block(self.height, seats));
+    }
+
+    fn restart(&mut self) {
+        (self.jobs, self.pending) = (Jobs::new(), Vec::new());
+        self.show_state();
     }
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(128))]
+
     #[test]
-    fn every_seat_sends_consistent_messages_in_time(
-        actions in vec((0..16_u8, any::<u8>()), 0..160),
-    ) {
-        let mut world = World::new();
-        for (kind, pick) in actions {
-            world.apply(kind, pick);
+    fn seats_are_served_safely_in_any_order(schedule in prop::collection::vec((0..10_u8, 0..100_usize), 0..120)) {
+        let seats = (0..JOBS).map(|number| (number, SeatTask::Attest)).collect();
+        let mut world = World { height: START, seats, ..World::default() };
+        world.show_state();
+        for (action, pick) in schedule {
+            match action {
+                0 => world.restart(),
+                1..=3 => world.commit(pick < 40),
+                _ => world.answer(pick),
+            }
         }
-        world.step(Input::Capacity(Capacity::Open));
-        let must_finish = |seat: &Seat| {
-            let closes = match seat.state {
-                OnChain::Open => seat.commit_closes(),
-                _ => seat.reveal_closes(),
-            };
-            !seat.is_flaky && world.height + ENOUGH_BLOCKS <= closes
-        };
-        let required: Vec<bool> = world.seats.iter().map(must_finish).collect();
-        let last = world.seats.iter().map(Seat::reveal_closes).max().unwrap();
-        while world.height < last {
-            world.complete_io();
-            // Each block includes the newest transaction of each seat.
-            let pool_lengths: Vec<usize> = world.seats.iter().map(|seat| seat.pool.len()).collect();
-            world.next_height(|seat| pool_lengths[seat].saturating_sub(1));
+        for _ in START..END {
+            world.commit(false);
         }
-        for (seat, must_finish) in world.seats.iter().zip(required) {
-            let is_finished = matches!(seat.state, OnChain::Revealed | OnChain::GivenUp);
-            prop_assert!(is_finished || !must_finish, "{:?}: {:?}", seat.order.seat, seat.state);
-        }
-        prop_assert_eq!(world.running.len(), 0);
-        prop_assert_eq!(world.host.jobs.waiting().count(), 0);
+        prop_assert!(world.seats.is_empty(), "{:?}", world.seats);
     }
 }

@@ -12,7 +12,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use protocol::digest::{Address, TxId};
 use protocol::keys::PublicKey;
@@ -33,7 +32,7 @@ pub(super) struct PoolLimits {
 
 impl Default for PoolLimits {
     fn default() -> Self {
-        Self { all: POOL_BYTES_MAX, paid: POOL_BYTES_MAX / 4 * 3, gapped: 2_048 }
+        Self { all: POOL_BYTES_MAX, paid: POOL_BYTES_MAX / 4 * 3, gapped: 4_096 }
     }
 }
 
@@ -54,8 +53,8 @@ pub(super) struct PaidTxs {
 #[derive(Clone, Debug, Default)]
 pub(super) struct SessionTxs {
     by_arrival: BTreeMap<u64, TxId>,
-    /// How many of them report evidence of double signing.
-    reports: usize,
+    /// How many of them are evidence of double signing.
+    evidence: usize,
     size: usize,
 }
 
@@ -66,8 +65,8 @@ impl PoolEntry {
         (fee.checked_div(bytes).unwrap_or(0), Reverse(self.arrival))
     }
 
-    fn report_count(&self) -> usize {
-        usize::from(matches!(self.key, PoolKey::Report { .. }))
+    fn evidence_count(&self) -> usize {
+        usize::from(matches!(self.key, PoolKey::Evidence { .. }))
     }
 }
 
@@ -95,22 +94,18 @@ impl PaidTxs {
 impl SessionTxs {
     pub(super) fn insert(&mut self, id: TxId, entry: &PoolEntry) {
         self.by_arrival.insert(entry.arrival, id);
-        self.reports = self.reports.saturating_add(entry.report_count());
+        self.evidence = self.evidence.saturating_add(entry.evidence_count());
         self.size = self.size.saturating_add(entry.size());
     }
 
     pub(super) fn remove(&mut self, entry: &PoolEntry) {
         self.by_arrival.remove(&entry.arrival);
-        self.reports = self.reports.saturating_sub(entry.report_count());
+        self.evidence = self.evidence.saturating_sub(entry.evidence_count());
         self.size = self.size.saturating_sub(entry.size());
     }
 
-    pub(super) fn ids(&self) -> impl Iterator<Item = &TxId> {
-        self.by_arrival.values()
-    }
-
-    pub(super) const fn reports(&self) -> usize {
-        self.reports
+    pub(super) const fn evidence(&self) -> usize {
+        self.evidence
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -153,21 +148,23 @@ impl Pool {
         if let Some((id, replaced)) = replaced.and_then(|id| Some((id, self.entries.get(&id)?))) {
             evicted.add(id, replaced);
         }
+        if self.fits(entry, &evicted) {
+            return Ok(evicted.ids);
+        }
         let (gapped, by_fee) = (self.paid.gapped.values(), self.paid.ranks.values());
         match entry.key {
             PoolKey::Wallet { account, nonce } => {
                 // No block can include a gapped transaction, so its fee counts as zero.
-                let offered_fee = if self.has_gap(&account, next_nonce..nonce) {
-                    Amount::ZERO
-                } else {
-                    entry.fee
-                };
+                let missing = self.wallets.get(&account).map_or(next_nonce, |own| own.missing);
+                let offered_fee = if nonce > missing { Amount::ZERO } else { entry.fee };
                 let cheap = by_fee.take_while(|id| self.is_outbid(id, entry.bytes, offered_fee));
                 // Transactions of the same account are not evicted: the new one may depend on their nonces.
                 let candidates = gapped.chain(cheap).filter(|id| !self.belongs_to(id, &account));
                 self.evict_until_it_fits(entry, candidates, &mut evicted);
             }
-            PoolKey::Seat { signer, .. } | PoolKey::Report { signer, .. } => {
+            PoolKey::Report { signer }
+            | PoolKey::Activation { signer }
+            | PoolKey::Evidence { signer, .. } => {
                 let free = self.newest_of_largest(&signer, entry.size());
                 self.evict_until_it_fits(entry, gapped.chain(by_fee).chain(free), &mut evicted);
             }
@@ -212,8 +209,8 @@ impl Pool {
     }
 
     fn belongs_to(&self, id: &TxId, account: &Address) -> bool {
-        let wallet = self.wallets.get(account);
-        wallet.is_some_and(|wallet| wallet.waiting.values().any(|own| own == id))
+        let key = self.entries.get(id).map(|entry| entry.key);
+        matches!(key, Some(PoolKey::Wallet { account: owner, .. }) if owner == *account)
     }
 
     /// Returns the transactions of the signer that takes the most space, newest first. Returns none
@@ -228,37 +225,48 @@ impl Pool {
         largest.into_iter().flat_map(|session| session.by_arrival.values().rev())
     }
 
-    fn has_gap(&self, account: &Address, mut nonces: Range<u64>) -> bool {
-        let waiting = self.wallets.get(account).map(|wallet| &wallet.waiting);
-        nonces.any(|nonce| waiting.is_none_or(|waiting| !waiting.contains_key(&nonce)))
-    }
-
-    /// Updates which transactions of an account come after a missing nonce.
-    pub(super) fn update_gaps(&mut self, account: &Address) {
-        let Some(wallet) = self.wallets.get(account) else {
+    /// Moves the missing nonce of an account past the transactions that follow without a gap.
+    pub(super) fn close_gap(&mut self, account: &Address) {
+        let Some(wallet) = self.wallets.get_mut(account) else {
             return;
         };
-        let mut expected = wallet.next;
-        for (nonce, id) in &wallet.waiting {
-            let Some(entry) = self.entries.get(id) else {
-                continue;
-            };
-            if *nonce <= expected {
-                self.paid.gapped.remove(&entry.arrival);
-                expected = nonce.saturating_add(1);
-            } else {
+        while let Some(id) = wallet.waiting.get(&wallet.missing)
+            && let Some(entry) = self.entries.get(id)
+            && let Some(next) = wallet.missing.checked_add(1)
+        {
+            self.paid.gapped.remove(&entry.arrival);
+            wallet.missing = next;
+        }
+    }
+
+    /// Marks the transactions after `nonce` as gapped, if the removal of that one has left a gap.
+    pub(super) fn open_gap(&mut self, account: &Address, nonce: u64) {
+        let wallet = self.wallets.get_mut(account);
+        let Some(wallet) = wallet.filter(|wallet| (wallet.next..wallet.missing).contains(&nonce))
+        else {
+            return;
+        };
+        for (_, id) in wallet.waiting.range(nonce..wallet.missing) {
+            if let Some(entry) = self.entries.get(id) {
                 self.paid.gapped.insert(entry.arrival, *id);
             }
         }
+        wallet.missing = nonce;
     }
 
-    /// Evicts the oldest transactions after a missing nonce if there are too many. Gossip reorders
-    /// transactions only for a moment, so an old gap is less likely to be filled.
-    pub(super) fn evict_gapped(&mut self) {
+    /// Evicts the oldest transactions after a missing nonce if there are too many, and returns the
+    /// account of each. Gossip reorders transactions only for a moment, so an old gap is less likely
+    /// to be filled.
+    pub(super) fn evict_gapped(&mut self) -> Vec<Address> {
+        let mut accounts = Vec::new();
         while self.paid.gapped.len() > self.limits.gapped
             && let Some((_, id)) = self.paid.gapped.pop_first()
         {
+            if let Some(PoolKey::Wallet { account, .. }) = self.entries.get(&id).map(|e| e.key) {
+                accounts.push(account);
+            }
             self.remove(&id);
         }
+        accounts
     }
 }

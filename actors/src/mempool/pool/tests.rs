@@ -2,16 +2,17 @@
 //! signer, removal after a block, and eviction.
 //!
 //! *Paid* transactions are signed by wallets and pay a fee. *Free* ones are signed by validators:
-//! the transactions of committee seats, and evidence reports. A *gapped* transaction follows a
+//! reports and evidence. A *gapped* transaction follows a
 //! missing nonce.
+
+use std::collections::BTreeSet;
 
 use ledger::{TxClass, TxSender};
 use protocol::digest::ChainId;
 use protocol::evidence::EvidenceKind;
-use protocol::job::DeclineReason;
 use protocol::keys::SecretKey;
 use protocol::signed::Signed;
-use protocol::tx::{Decline, SubmitEvidence, Transfer};
+use protocol::tx::{HostStatus, Report, SubmitEvidence, Transfer};
 
 use super::*;
 use crate::seat::sign_validator_tx;
@@ -36,7 +37,7 @@ impl Pool {
             balance: view.balance,
             spends: amount.saturating_add(message.fee),
         };
-        self.insert(tx, &admitted).map(|()| admitted.id)
+        self.insert(tx, &admitted).map(|_| admitted.id)
     }
 }
 
@@ -67,13 +68,13 @@ fn validator_tx(seed: u8, body: TxBody) -> Arc<Verified<Tx>> {
     Arc::new(signed.verify(&chain()).unwrap())
 }
 
-/// A validator transaction that declines this seat in a job's committee.
-fn decline(seed: u8, seat: u16) -> Arc<Verified<Tx>> {
-    let seat = SeatRef { job: protocol::digest::JobId(sha256(b"job")), attempt: 0, seat };
-    validator_tx(seed, TxBody::Decline(Decline { seat, reason: DeclineReason::Unavailable }))
+fn report(seed: u8, seen: u64, number: u8) -> Arc<Verified<Tx>> {
+    let availability = Some(HostStatus::Available);
+    let report = Report { seen: Height(seen), number, availability, entries: Vec::new() };
+    validator_tx(seed, TxBody::Report(report))
 }
 
-/// An evidence report with `bytes` bytes of dummy content.
+/// Evidence with `bytes` bytes of dummy content.
 fn evidence(seed: u8, bytes: usize) -> Arc<Verified<Tx>> {
     let (a, b) = (vec![seed; bytes], Vec::new());
     validator_tx(
@@ -123,16 +124,20 @@ fn waiting_transactions_count_against_the_balance() {
 }
 
 #[test]
-fn a_seat_has_one_transaction_in_the_pool() {
+fn a_newer_report_replaces_the_older() {
     let mut pool = Pool::default();
-    pool.offer(decline(1, 0), RICH).unwrap();
-    assert_eq!(pool.offer(decline(1, 0), RICH), Err(PoolError::SeatTaken));
-    pool.offer(decline(1, 1), RICH).unwrap();
-    pool.offer(decline(2, 0), RICH).unwrap();
+    for (seen, number) in [(4, 0), (4, 1), (5, 0)] {
+        pool.offer(report(1, seen, number), RICH).unwrap();
+    }
+    for (seen, number) in [(4, 9), (5, 0)] {
+        assert_eq!(pool.offer(report(1, seen, number), RICH), Err(PoolError::Superseded));
+    }
+    pool.offer(report(2, 1, 0), RICH).unwrap();
+    assert_eq!(pool.candidates(), [report(1, 5, 0), report(2, 1, 0)]);
 }
 
 #[test]
-fn only_reports_of_evidence_are_limited_per_signer() {
+fn evidence_is_limited_per_signer() {
     let mut pool = Pool::default();
     for number in 0..64 {
         pool.offer(evidence(1, 100 + number), RICH).unwrap();
@@ -140,9 +145,8 @@ fn only_reports_of_evidence_are_limited_per_signer() {
     let refused = pool.offer(evidence(1, 99), RICH);
     assert_eq!(refused, Err(PoolError::SignerFull));
     pool.offer(evidence(2, 99), RICH).unwrap();
-    for seat in 0..100 {
-        pool.offer(decline(1, seat), RICH).unwrap();
-    }
+    assert_eq!(pool.offer(evidence(2, 99), RICH), Err(PoolError::Superseded));
+    pool.offer(report(1, 0, 0), RICH).unwrap();
 }
 
 #[test]
@@ -151,7 +155,7 @@ fn expired_and_used_transactions_are_removed() {
     for nonce in 0..3 {
         pool.offer(transfer(1, nonce, 700), RICH).unwrap();
     }
-    pool.offer(decline(2, 0), RICH).unwrap();
+    pool.offer(report(2, 0, 0), RICH).unwrap();
     pool.advance(Height(11), |_| AccountView { nonce: 2, ..RICH });
     assert_eq!(fees(&pool), [700, 0]);
     pool.advance(Height(21), |_| AccountView { nonce: 2, ..RICH });
@@ -191,7 +195,7 @@ fn free_transactions_enter_a_pool_full_of_paid_ones() {
     }
     let refused = pool.offer(transfer(1, 4, 9_000), RICH);
     assert_eq!(refused, Err(PoolError::Full), "a sender cannot evict its own transactions");
-    pool.offer(decline(2, 0), RICH).unwrap();
+    pool.offer(report(2, 0, 0), RICH).unwrap();
     pool.offer(evidence(3, 10), RICH).unwrap();
 }
 
@@ -303,7 +307,7 @@ fn the_index_of_gapped_transactions_is_exact() {
     assert!(seen_gaps > 1_000, "too few gaps were tested: {seen_gaps}");
 }
 
-/// A paid transaction with an evidence report of this length.
+/// A paid transaction with evidence of this length.
 fn long_tx(seed: u8, nonce: u64, fee: u64, bytes: usize) -> Arc<Verified<Tx>> {
     let report = evidence(seed, bytes).message().body.clone();
     let tx = Tx { body: report, ..transfer(seed, nonce, fee).message().clone() };
@@ -344,11 +348,11 @@ fn check_bounds(pool: &Pool) {
 }
 
 /// Goal: after any sequence of insertions, replacements and removals, the pool is within its
-/// limits, a refused transaction has changed nothing, and an honest seat's transaction is admitted.
-/// Method: the pool has space for 40 transactions. Four honest validators (seeds 20 to 23) have
-/// eight seats each, a faulty one (seed 25) floods the pool, and six accounts pay random fees.
+/// limits, a refused transaction has changed nothing, and an honest validator's report is admitted.
+/// Method: the pool has space for 40 transactions. Four honest validators (seeds 20 to 23) send
+/// reports, a faulty one (seed 25) floods the pool, and six accounts pay random fees.
 #[test]
-fn the_pool_keeps_its_bounds_and_admits_seats() {
+fn the_pool_keeps_its_bounds_and_admits_reports() {
     const { assert!(POOL_BYTES_MAX / TX_SIZE_MIN <= POOL_TXS_MAX) };
     // `below` draws a number below its bound from a linear congruential generator.
     let mut random = 11_u64;
@@ -360,8 +364,8 @@ fn the_pool_keeps_its_bounds_and_admits_seats() {
     let mut pool = small_pool(30);
     pool.limits.all = 40 * TX_SIZE_MIN;
     pool.limits.gapped = 6;
-    let (mut seat_txs, mut full) = (0, 0);
-    for _ in 0..4_000 {
+    let mut full = 0;
+    for step in 0..4_000 {
         let seed = u8::try_from(1 + below(6)).unwrap();
         let (nonce, fee) = (below(6), 700 + 100 * below(2_000));
         let bytes = usize::try_from(below(6_000)).unwrap();
@@ -369,12 +373,9 @@ fn the_pool_keeps_its_bounds_and_admits_seats() {
             0..4 => transfer(seed, nonce, fee),
             4..8 => long_tx(seed, nonce, fee, bytes),
             8..10 => evidence(25, bytes),
-            10..12 => decline(25, u16::try_from(below(60)).unwrap()),
+            10..12 => report(25, below(60), 0),
             12..15 => {
-                let seat_tx = decline(20 + seed % 4, u16::try_from(below(8)).unwrap());
-                let result = pool.offer(seat_tx, RICH);
-                assert!(matches!(result, Ok(_) | Err(PoolError::SeatTaken)), "{result:?}");
-                seat_txs += usize::from(result.is_ok());
+                pool.offer(report(20 + seed % 4, step, 0), RICH).unwrap();
                 check_bounds(&pool);
                 continue;
             }
@@ -395,5 +396,5 @@ fn the_pool_keeps_its_bounds_and_admits_seats() {
         full += usize::from(result == Err(PoolError::Full));
         check_bounds(&pool);
     }
-    assert!(seat_txs > 100 && full > 100, "too few cases: {seat_txs} admitted, {full} refused");
+    assert!(full > 100, "too few cases: {full} refused");
 }

@@ -11,15 +11,16 @@ use crate::connections::peers::ValidatorIdentity;
 use crate::gossip::topic::Topic;
 use crate::identity::peer_proof::PeerProof;
 use crate::penalties::peer_score::Offence;
-use crate::requests::messages::BlobRequest;
+use crate::requests::messages::{BlobRequest, InputMessage, OutputRequest};
+use crate::requests::outbound::OutputReply;
 
 /// Size of the queue of urgent commands. If it is full, the event loop is stuck.
-pub(crate) const URGENT_COMMANDS_MAX: usize = 256;
+pub(crate) const URGENT_COMMANDS_MAX: usize = 2_048;
 /// Number of slots in the urgent queue that wallet transactions may not use. Otherwise a burst of
 /// transactions could fill the queue, and the event loop would seem to be stuck.
 const URGENT_COMMANDS_RESERVED: usize = URGENT_COMMANDS_MAX / 4;
-/// Size of the queue of bulk commands.
-pub(crate) const BULK_COMMANDS_MAX: usize = 64;
+/// Size of the queue of bulk commands. One block can make a node ask for the inputs of many jobs.
+pub(crate) const BULK_COMMANDS_MAX: usize = 1_024;
 
 /// Why a command was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -84,5 +85,8 @@ pub(crate) enum BulkCommand {
     FetchDecidedBlocks { peer: PeerId, from: Height },
     FetchSnapshotOffer { peer: PeerId, from: Height },
     FetchChunk { peer: PeerId, request: BlobRequest },
+    SendInputs { peer: PeerId, messages: Vec<InputMessage> },
+    FetchOutput { peer: PeerId, request: OutputRequest, reply: OutputReply },
     Dial(Multiaddr),
+    Connect(PeerId),
 }

@@ -16,10 +16,18 @@ const HELLO_VERSION: u16 = 3;
 
 pub(super) const AGENT_BYTES_MAX: usize = 64;
 
+/// A sentry proves that it belongs to at most this many validators beyond the first.
+pub(crate) const FURTHER_PROOFS_MAX: usize = 7;
+
 /// Maximal length of an encoded [`Hello`]. The terms are the version, chain, instance, role, tip,
-/// the agent with its length, and two proofs with their flags.
-const HELLO_BYTES_MAX: usize =
-    2 + 32 + 8 + 1 + (8 + 32) + (1 + AGENT_BYTES_MAX) + 2 * (1 + PROOF_BYTES_MAX);
+/// the agent with its length, and the proofs with their flags.
+const HELLO_BYTES_MAX: usize = 2
+    + 32
+    + 8
+    + 1
+    + (8 + 32)
+    + (1 + AGENT_BYTES_MAX)
+    + (2 + FURTHER_PROOFS_MAX) * (1 + PROOF_BYTES_MAX);
 const _: () = assert!(HELLO_BYTES_MAX <= RequestProtocol::Hello.request_bytes_max());
 
 /// Random id of a running process. If it changes, the peer has restarted.
@@ -45,6 +53,8 @@ pub(crate) struct Hello {
     pub(crate) proof: Option<PeerProof>,
     /// Proof that the receiver is a sentry of the sender's validator.
     pub(crate) sentry_proof: Option<PeerProof>,
+    /// From a sentry of several validators: its proofs for the others. Each follows a byte 1.
+    pub(crate) further_proofs: Vec<PeerProof>,
 }
 
 impl Hello {
@@ -63,6 +73,10 @@ impl Hello {
             if let Some(proof) = proof {
                 proof.encode(&mut out);
             }
+        }
+        for proof in &self.further_proofs {
+            out.push(1);
+            proof.encode(&mut out);
         }
         out
     }
@@ -83,8 +97,12 @@ impl Hello {
         let agent = parse_agent(reader.bytes(length)?)?;
         let proof = get_proof(&mut reader)?;
         let sentry_proof = get_proof(&mut reader)?;
+        let mut further_proofs = Vec::new();
+        while further_proofs.len() < FURTHER_PROOFS_MAX && reader.skip_byte(1) {
+            further_proofs.push(PeerProof::decode(&mut reader)?);
+        }
         reader.end()?;
-        Ok(Self { chain, instance, role, tip, agent, proof, sentry_proof })
+        Ok(Self { chain, instance, role, tip, agent, proof, sentry_proof, further_proofs })
     }
 }
 

@@ -1,0 +1,358 @@
+//! Pushes small inputs to validators, and asks for those that this validator lacks.
+//!
+//! An input is pushed only to a validator that has a seat in its job or, by the accepting node, will
+//! probably get one. A request for it ([`InputWant`]) names only the job, so any peer may see it.
+//! Sentries pass both on between their validators and all other peers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ledger::State;
+use net::{InputMessage, InputPush, InputWant, Offence, PeerId, Role};
+use protocol::digest::{ChainId, Digest, JobId, TxId, ValidatorId};
+use protocol::signed::Signed;
+use protocol::tx::{Tx, TxBody};
+
+use super::Artifact;
+use super::held_inputs::{InputSource, JobStatus};
+use super::inputs::{Inputs, SmallInput, has_open_seat, job_status};
+use crate::network::routes::Routes;
+use crate::network::sender::NetworkSender;
+use crate::verified_txs::VerifiedTxs;
+
+/// Number of blocks for which a pushed input waits for its job to start.
+const PUSH_BLOCKS: u64 = 32;
+/// Time from the first request for an input to the second, with which the search on disks begins.
+const FIRST_WAIT: Duration = Duration::from_millis(200);
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximal number of requests that wait for the next block.
+const EARLY_WANTS_MAX: usize = 8_192;
+
+/// Messages that are to be sent, by peer.
+#[derive(Debug, Default)]
+pub(crate) struct Outgoing(BTreeMap<PeerId, Vec<InputMessage>>);
+
+impl Outgoing {
+    fn add(&mut self, peer: PeerId, message: InputMessage) {
+        self.0.entry(peer).or_default().push(message);
+    }
+
+    /// Adds a push. `tx` proves the job to a validator that does not know it yet.
+    pub(crate) fn push(
+        &mut self,
+        peer: PeerId,
+        (job, validator): (JobId, ValidatorId),
+        tx: &[u8],
+        input: &SmallInput,
+    ) {
+        let (tx, manifest, bundle) = (tx.to_vec(), input.manifest.clone(), input.bundle.clone());
+        self.add(peer, InputMessage::Push(InputPush { job, validator, tx, manifest, bundle }));
+    }
+
+    pub(crate) fn send(&mut self, network: &NetworkSender) {
+        for (peer, messages) in std::mem::take(&mut self.0) {
+            network.send(|net| net.send_inputs(peer, messages));
+        }
+    }
+}
+
+/// An input that a seat of this validator waits for.
+#[derive(Clone, Copy, Debug)]
+struct Wanted {
+    root: Digest,
+    asked: u32,
+    ask_at: Duration,
+}
+
+/// Why a push is dropped.
+#[derive(Debug, PartialEq, Eq)]
+enum Unproven {
+    /// The job is not known, and its transaction is not admissible here. An honest peer with
+    /// another height may send that.
+    NoJob,
+    Forged,
+}
+
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    inputs: Inputs,
+    routes: Routes,
+    network: NetworkSender,
+    verified: VerifiedTxs,
+    outgoing: Outgoing,
+    wanted: BTreeMap<JobId, Wanted>,
+    /// Requests of validators whose seats this node does not see yet.
+    early_wants: BTreeSet<(JobId, ValidatorId)>,
+    /// Requests that were answered since the last block. Repeating them has no effect.
+    answered: BTreeSet<(JobId, ValidatorId)>,
+}
+
+impl Exchange {
+    pub(crate) fn new(
+        inputs: Inputs,
+        routes: Routes,
+        network: NetworkSender,
+        verified: VerifiedTxs,
+    ) -> Self {
+        Self {
+            inputs,
+            routes,
+            network,
+            verified,
+            outgoing: Outgoing::default(),
+            wanted: BTreeMap::new(),
+            early_wants: BTreeSet::new(),
+            answered: BTreeSet::new(),
+        }
+    }
+
+    /// Notes that a seat lacks its input. [`Self::ask`] sends the request.
+    pub(crate) fn want(&mut self, job: JobId, root: Digest) {
+        self.wanted.entry(job).or_insert(Wanted { root, asked: 0, ask_at: Duration::ZERO });
+    }
+
+    pub(crate) fn forget(&mut self, artifact: &Artifact) {
+        if let Artifact::Input { job, .. } = artifact {
+            self.wanted.remove(job);
+        }
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.wanted.is_empty()
+    }
+
+    /// Removes the wanted inputs that are in memory now.
+    pub(crate) fn take_arrived(&mut self) -> Vec<Artifact> {
+        let arrived = self.wanted.extract_if(.., |job, _| self.inputs.holds(job));
+        arrived.map(|(job, wanted)| Artifact::Input { job, root: wanted.root }).collect()
+    }
+
+    /// Sends the requests that are due. Returns the inputs that did not come after the first one.
+    pub(crate) fn ask(&mut self, state: &State, own: ValidatorId, now: Duration) -> Vec<Artifact> {
+        let (view, mut late) = (self.routes.net.view(), Vec::new());
+        for (job, wanted) in self.wanted.iter_mut().filter(|(_, wanted)| wanted.ask_at <= now) {
+            let seats = state.jobs.get(job).map_or(&[][..], |head| &head.seats);
+            let attesters = seats.iter().filter(|seat| seat.answer().is_some());
+            let mut holders = attesters.filter_map(|seat| {
+                Some((self.routes.reach(state, &seat.validator, job)?, seat.validator))
+            });
+            let want = |holder| InputMessage::Want(InputWant { job: *job, validator: own, holder });
+            // Without an attestation, only the accepting node is sure to have it, and any peer may
+            // be that node.
+            match holders.next().filter(|_| wanted.asked == 0) {
+                Some((peer, holder)) => self.outgoing.add(peer, want(Some(holder))),
+                None => {
+                    for row in view.peers.iter().filter(|row| row.role != Role::Seed) {
+                        self.outgoing.add(row.peer, want(None));
+                    }
+                }
+            }
+            if wanted.asked == 1 {
+                late.push(Artifact::Input { job: *job, root: wanted.root });
+            }
+            wanted.ask_at = now + if wanted.asked == 0 { FIRST_WAIT } else { ASK_INTERVAL };
+            wanted.asked = wanted.asked.saturating_add(1);
+        }
+        self.outgoing.send(&self.network);
+        late
+    }
+
+    /// Answers the requests that came just before the block that gave their seats.
+    pub(crate) fn committed(&mut self, state: &State) {
+        self.answered.clear();
+        self.wanted.retain(|job, _| job_status(state, job, None) != JobStatus::Decided);
+        for (job, validator) in std::mem::take(&mut self.early_wants) {
+            self.answer(state, job, validator);
+        }
+        self.outgoing.send(&self.network);
+    }
+
+    /// Handles a batch from a peer. `own` is this node's validator.
+    pub(crate) fn received(
+        &mut self,
+        state: &State,
+        own: Option<ValidatorId>,
+        peer: PeerId,
+        messages: Vec<InputMessage>,
+    ) {
+        let view = self.routes.net.view();
+        let sender = view.peers.iter().find(|row| row.peer == peer);
+        let source = match sender.and_then(|row| row.validator) {
+            Some(_) => InputSource::Validator(peer),
+            None => InputSource::Stranger(peer),
+        };
+        for message in messages {
+            match message {
+                InputMessage::Push(push) => {
+                    let outcome = match Some(push.validator) == own {
+                        true => self.accept(state, source, push),
+                        false => self.forward_push(state, peer, push),
+                    };
+                    if let Err(Unproven::Forged) = outcome {
+                        self.network.send(|net| net.report_offence(peer, Offence::InvalidChunk));
+                        break;
+                    }
+                }
+                // A sentry has checked the sender of what it passes on.
+                InputMessage::Want(want)
+                    if self.routes.is_own_sentry(&peer)
+                        || sender.is_some_and(|row| row.belongs_to(&want.validator)) =>
+                {
+                    self.on_want(state, peer, want);
+                }
+                InputMessage::Want(_) => {}
+            }
+        }
+        self.outgoing.send(&self.network);
+    }
+
+    fn accept(&self, state: &State, source: InputSource, push: InputPush) -> Result<(), Unproven> {
+        let source = match job_status(state, &push.job, Some(push.validator)) {
+            JobStatus::Unknown | JobStatus::Queued => source,
+            JobStatus::Running { has_seat: true } => InputSource::Seat,
+            JobStatus::Running { has_seat: false } | JobStatus::Decided => return Ok(()),
+        };
+        let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
+        if !self.inputs.holds(&push.job)
+            && self.inputs.held().has_room(&push.job, &source, input.bytes())
+        {
+            self.prove(state, &push.job, &push.tx, &input)?;
+            let until = state.height().plus(PUSH_BLOCKS);
+            // A seat whose push found no room asks for the input.
+            let _no_room = self.inputs.held().insert(push.job, Arc::new(input), source, until);
+        }
+        Ok(())
+    }
+
+    /// A sentry checks a push before it passes it on, because the receiver blames the sentry.
+    fn forward_push(
+        &mut self,
+        state: &State,
+        from: PeerId,
+        push: InputPush,
+    ) -> Result<(), Unproven> {
+        let status = job_status(state, &push.job, Some(push.validator));
+        if matches!(status, JobStatus::Running { has_seat: false } | JobStatus::Decided) {
+            return Ok(());
+        }
+        let next = self.routes.towards(&push.validator, &push.job);
+        if let Some(next) = next.filter(|next| self.crosses_sentry(&from, next)) {
+            let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
+            self.prove(state, &push.job, &push.tx, &input)?;
+            // `prove` has not read the transaction of a job that is in the state, but a receiver
+            // that is a block behind will.
+            let tx = match state.requests.get(&push.job) {
+                Some(job) => included_tx(&self.verified, &state.chain_id(), job.tx, &push.tx)?,
+                None => &push.tx,
+            };
+            self.outgoing.push(next, (push.job, push.validator), tx, &input);
+        }
+        Ok(())
+    }
+
+    fn crosses_sentry(&self, from: &PeerId, to: &PeerId) -> bool {
+        from != to && (self.routes.is_private(from) || self.routes.is_private(to))
+    }
+
+    /// Checks that `input` belongs to a job that is in the state, or that `tx` can submit now.
+    fn prove(
+        &self,
+        state: &State,
+        job: &JobId,
+        tx: &[u8],
+        input: &SmallInput,
+    ) -> Result<(), Unproven> {
+        if let (Some(head), Some(request)) = (state.jobs.get(job), state.requests.get(job)) {
+            return input.check(&head.client, &request.spec).map_err(|_| Unproven::Forged);
+        }
+        if tx.is_empty() {
+            return Err(Unproven::NoJob);
+        }
+        let message = Signed::<Tx>::from_bytes(tx).map_err(|_| Unproven::Forged)?.message;
+        let TxBody::SubmitJob(submit) = &message.body else { return Err(Unproven::Forged) };
+        let (chain, client) = (state.chain_id(), message.signer.address());
+        if submit.spec.job_id(&chain, &client, message.nonce) != *job {
+            return Err(Unproven::Forged);
+        }
+        // Keys without money cost no signature check.
+        if state.balance(&client) < message.fee {
+            return Err(Unproven::NoJob);
+        }
+        input.check(&client, &submit.spec).map_err(|_| Unproven::Forged)?;
+        let verified = self.verified.verify(tx, &chain).ok_or(Unproven::Forged)?;
+        state.admit(&verified).map(drop).map_err(|_| Unproven::NoJob)
+    }
+
+    fn on_want(&mut self, state: &State, from: PeerId, want: InputWant) {
+        if self.inputs.holds(&want.job) {
+            if !self.answer(state, want.job, want.validator)
+                && self.early_wants.len() < EARLY_WANTS_MAX
+            {
+                self.early_wants.insert((want.job, want.validator));
+            }
+            return;
+        }
+        for row in &self.routes.net.view().peers {
+            let is_asked = want.holder.is_none_or(|holder| row.belongs_to(&holder));
+            if is_asked && row.role != Role::Seed && self.crosses_sentry(&from, &row.peer) {
+                self.outgoing.add(row.peer, InputMessage::Want(want));
+            }
+        }
+    }
+
+    /// Pushes an input to a validator that has asked for it. Returns whether it has a seat.
+    fn answer(&mut self, state: &State, job: JobId, validator: ValidatorId) -> bool {
+        let has_seat = has_open_seat(state, &job, &validator);
+        if has_seat
+            && let Some(input) = self.inputs.small(&job)
+            && let Some(peer) = self.routes.towards(&validator, &job)
+            && self.answered.insert((job, validator))
+        {
+            self.outgoing.push(peer, (job, validator), &[], &input);
+        }
+        has_seat
+    }
+}
+
+/// Returns `tx` if it is the transaction `id` with a valid signature, and no bytes if it is another
+/// one: a client may have signed its job more than once.
+fn included_tx<'a>(
+    verified: &VerifiedTxs,
+    chain: &ChainId,
+    id: TxId,
+    tx: &'a [u8],
+) -> Result<&'a [u8], Unproven> {
+    if !Signed::<Tx>::from_bytes(tx).is_ok_and(|signed| signed.tx_id(chain) == id) {
+        return Ok(&[]);
+    }
+    verified.verify(tx, chain).map(|_| tx).ok_or(Unproven::Forged)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::keys::SecretKey;
+    use protocol::tx::Transfer;
+    use protocol::units::{Amount, Height};
+
+    use super::*;
+
+    #[test]
+    fn a_sentry_passes_on_no_transaction_but_the_included_one() {
+        let (key, chain) = (SecretKey::from_bytes(&[1; 32]).unwrap(), ChainId::of_genesis(b"test"));
+        let sign = |nonce| {
+            let body = TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(1) });
+            Signed::sign(Tx::of_account(key.public(), nonce, Height(9), body), &key, &chain)
+        };
+        let (id, genuine) = (sign(0).tx_id(&chain), sign(0).to_bytes());
+        let passed =
+            |tx: &[u8]| included_tx(&VerifiedTxs::default(), &chain, id, tx).map(Vec::from);
+        assert_eq!(passed(&genuine), Ok(genuine.clone()));
+        for other in [Vec::new(), vec![7; 200], sign(1).to_bytes()] {
+            assert_eq!(passed(&other), Ok(Vec::new()));
+        }
+        let mut badly_signed = genuine;
+        *badly_signed.last_mut().unwrap() ^= 1;
+        assert_eq!(passed(&badly_signed), Err(Unproven::Forged));
+    }
+}

@@ -1,0 +1,209 @@
+//! Access to the inputs of jobs, whether they are in memory or on disk.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ledger::State;
+use ledger::jobs::Phase;
+use net::Chunk;
+use protocol::codec::decode_canonical;
+use protocol::digest::{Address, Digest, JobId, ValidatorId};
+use protocol::job::JobSpec;
+use protocol::limits::SMALL_INPUT_BYTES_MAX;
+use protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest};
+use storage::handle::StorageHandle;
+use storage::input_files::Submission;
+use thiserror::Error;
+
+use super::held_inputs::{HeldInputs, JobStatus};
+use crate::blobs;
+
+const _: () = assert!(SMALL_INPUT_BYTES_MAX <= CHUNK_BYTES);
+
+/// Why bytes are not the small input of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum InputError {
+    #[error("manifest and input have {0} bytes, at most {SMALL_INPUT_BYTES_MAX} allowed")]
+    TooLong(usize),
+    #[error("input manifest: {0}")]
+    Manifest(String),
+    #[error("manifest or input are not those that the job names")]
+    NotOfJob,
+    #[error("the job's input_proof is not that of its client and this input")]
+    Proof,
+}
+
+/// The encoded manifest and the bundle of an input that is kept in memory.
+pub(crate) struct SmallInput {
+    pub(crate) manifest: Vec<u8>,
+    pub(crate) bundle: Vec<u8>,
+}
+
+/// Omits the input, which is private.
+impl fmt::Debug for SmallInput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SmallInput").finish_non_exhaustive()
+    }
+}
+
+impl SmallInput {
+    pub(crate) const fn bytes(&self) -> usize {
+        self.manifest.len() + self.bundle.len()
+    }
+
+    /// Checks that this is the input of a job, and that its client had it.
+    pub(crate) fn check(&self, client: &Address, spec: &JobSpec) -> Result<(), InputError> {
+        if self.bytes() > SMALL_INPUT_BYTES_MAX {
+            return Err(InputError::TooLong(self.bytes()));
+        }
+        let manifest: InputManifest = decode_canonical(&self.manifest)
+            .map_err(|error| InputError::Manifest(error.to_string()))?;
+        manifest.check().map_err(|error| InputError::Manifest(error.to_string()))?;
+        if manifest.reference() != spec.input || manifest.bundle != FileDigest::of(&self.bundle) {
+            return Err(InputError::NotOfJob);
+        }
+        spec.proves_input(client, &self.bundle).then_some(()).ok_or(InputError::Proof)
+    }
+}
+
+/// The status of a job for the node of validator `own`.
+pub(crate) fn job_status(state: &State, job: &JobId, own: Option<ValidatorId>) -> JobStatus {
+    let Some(head) = state.jobs.get(job) else { return JobStatus::Unknown };
+    match head.phase {
+        Phase::Queued => JobStatus::Queued,
+        Phase::Running => {
+            JobStatus::Running { has_seat: own.is_some_and(|own| head.seat(&own).is_some()) }
+        }
+        _ => JobStatus::Decided,
+    }
+}
+
+/// Whether a validator may get the input of a job.
+pub(crate) fn has_open_seat(state: &State, job: &JobId, validator: &ValidatorId) -> bool {
+    state.jobs.get(job).and_then(|head| head.seat(validator)).is_some_and(|seat| seat.is_open())
+}
+
+/// The inputs that this node has. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Inputs {
+    held: Arc<Mutex<HeldInputs>>,
+    /// Jobs of this node's clients that the thread which saves inputs has not seen yet.
+    accepted: Arc<Mutex<Vec<(JobId, Submission)>>>,
+    /// Running jobs whose input was loaded and compared with their proof of possession: key and
+    /// length of the bundle, or `None` if the proof is wrong.
+    proven: Arc<Mutex<BTreeMap<JobId, Option<StoredBundle>>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct StoredBundle {
+    key: Digest,
+    size: u64,
+}
+
+impl StoredBundle {
+    const fn of(manifest: &InputManifest) -> Self {
+        Self { key: manifest.bundle.sha256, size: manifest.bundle.size }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Inputs {
+    /// Whether the input of a job is in memory.
+    #[must_use]
+    pub fn holds(&self, job: &JobId) -> bool {
+        self.small(job).is_some()
+    }
+
+    /// Returns manifest and bundle of a job's input. Blocks if they are on disk.
+    #[must_use]
+    pub fn load(
+        &self,
+        storage: &StorageHandle,
+        job: &JobId,
+        spec: &JobSpec,
+    ) -> Option<(InputManifest, Vec<u8>)> {
+        if let Some(input) = self.small(job) {
+            return Some((decode_canonical(&input.manifest).ok()?, input.bundle.clone()));
+        }
+        let manifest = blobs::manifest(storage, spec.input_root())?;
+        let manifest: InputManifest = decode_canonical(&manifest).ok()?;
+        if manifest.reference() != spec.input {
+            return None;
+        }
+        let bundle = blobs::read(storage, manifest.bundle.sha256)?;
+        Some((manifest, bundle))
+    }
+
+    /// Records whether a job's proof of possession matches the input that [`Self::load`] returned.
+    pub(crate) fn note_proof(&self, job: JobId, manifest: &InputManifest, is_proven: bool) {
+        lock(&self.proven).insert(job, is_proven.then_some(StoredBundle::of(manifest)));
+    }
+
+    /// Whether this node has verified a job's proof of possession.
+    pub(crate) fn is_proven(&self, job: &JobId) -> bool {
+        self.holds(job) || lock(&self.proven).get(job).is_some_and(Option::is_some)
+    }
+
+    pub(crate) fn small(&self, job: &JobId) -> Option<Arc<SmallInput>> {
+        self.held().get(job)
+    }
+
+    /// Notes that a client relies on this node for a held input.
+    pub(crate) fn note_accepted(&self, job: JobId, submission: Submission) {
+        lock(&self.accepted).push((job, submission));
+    }
+
+    pub(super) fn take_accepted(&self) -> Vec<(JobId, Submission)> {
+        std::mem::take(&mut lock(&self.accepted))
+    }
+
+    pub(crate) fn held(&self) -> MutexGuard<'_, HeldInputs> {
+        lock(&self.held)
+    }
+
+    /// Drops what the node of validator `own` does not need in this state.
+    pub(crate) fn retain(&self, state: &State, own: Option<ValidatorId>) {
+        self.held().retain(state.height(), |job| job_status(state, job, own));
+        lock(&self.proven)
+            .retain(|job, _| matches!(job_status(state, job, own), JobStatus::Running { .. }));
+    }
+
+    /// Reads a piece of an input for a seat ([`net::BlobRequest::input`]). Anybody can name the root
+    /// of another client's input, so the job must prove that its client had the bundle. Blocks.
+    pub(crate) fn piece(
+        &self,
+        storage: &StorageHandle,
+        state: &State,
+        job: &JobId,
+        piece: u64,
+    ) -> Option<Chunk> {
+        let whole = |bytes: Vec<u8>| Some(Chunk { size: bytes.len() as u64, bytes });
+        if let Some(input) = self.small(job) {
+            return match piece {
+                0 => whole(input.manifest.clone()),
+                1 => whole(input.bundle.clone()),
+                _ => None,
+            };
+        }
+        let (client, spec) = (state.jobs.get(job)?.client, &state.requests.get(job)?.spec);
+        let checked = lock(&self.proven).get(job).copied();
+        let bundle = match checked {
+            Some(bundle) => bundle?,
+            None => {
+                let (manifest, bytes) = self.load(storage, job, spec)?;
+                let is_proven = spec.proves_input(&client, &bytes);
+                self.note_proof(*job, &manifest, is_proven);
+                is_proven.then_some(StoredBundle::of(&manifest))?
+            }
+        };
+        let Some(chunk) = piece.checked_sub(1) else {
+            return whole(blobs::manifest(storage, spec.input_root())?);
+        };
+        let bytes = blobs::chunk(storage, bundle.key, chunk.checked_mul(CHUNK_BYTES as u64)?)?;
+        Some(Chunk { size: bundle.size, bytes })
+    }
+}

@@ -1,0 +1,178 @@
+//! Follows the jobs of the chain, to tell storage which files to keep and which to delete. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ledger::State;
+use protocol::digest::{Digest, JobId, ValidatorId};
+use protocol::events::Event;
+use protocol::job::JobSpec;
+use protocol::units::{Height, TimeMs};
+use storage::blobs::{DisputedInput, Retention};
+
+use super::inputs::Inputs;
+
+/// Interval at which storage looks for old uploads.
+const SWEEP_INTERVAL: TimeMs = TimeMs(60_000);
+
+/// The roots of a job's model and input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct JobRoots {
+    pub(crate) model: Digest,
+    pub(crate) input: Digest,
+}
+
+impl JobRoots {
+    pub(crate) fn of(spec: &JobSpec) -> Self {
+        Self { model: spec.model_root(), input: spec.input_root() }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct JobFiles {
+    /// The queued and running jobs.
+    open: BTreeMap<JobId, JobRoots>,
+    /// Jobs that were submitted through this node, and the expiry of their transactions. Their
+    /// files are kept from the submission on, even if another job with the same input ends.
+    submitted: BTreeMap<JobId, (JobRoots, Height)>,
+    /// Inputs that are to be deleted as soon as no job names them.
+    ended: BTreeSet<Digest>,
+    /// What storage has not been told yet.
+    untold: Retention,
+    has_changed: bool,
+    sweep_at: TimeMs,
+}
+
+impl JobFiles {
+    pub(crate) fn new(state: &State) -> Self {
+        let mut files = Self::default();
+        for job in state.live_jobs() {
+            if state.jobs.get(&job).is_some_and(|head| !head.phase.is_decided()) {
+                files.add(state, job);
+            }
+        }
+        files
+    }
+
+    fn add(&mut self, state: &State, job: JobId) {
+        if let Some(request) = state.requests.get(&job) {
+            self.open.insert(job, JobRoots::of(&request.spec));
+            self.has_changed = true;
+        }
+    }
+
+    pub(crate) fn submitted(&mut self, job: JobId, roots: JobRoots, valid_until: Height) {
+        self.submitted.insert(job, (roots, valid_until));
+        self.has_changed = true;
+    }
+
+    pub(crate) fn was_submitted_here(&self, job: &JobId) -> bool {
+        self.submitted.contains_key(job)
+    }
+
+    pub(crate) fn model_of(&self, job: &JobId) -> Option<Digest> {
+        self.open.get(job).map(|roots| roots.model)
+    }
+
+    /// The models of the queued and running jobs.
+    pub(crate) fn models(&self) -> BTreeSet<Digest> {
+        self.open.values().map(|roots| roots.model).collect()
+    }
+
+    /// Follows a block. `inputs` must still hold the inputs of the jobs that it has decided.
+    pub(crate) fn committed(
+        &mut self,
+        state: &State,
+        events: &[Event],
+        own: Option<ValidatorId>,
+        inputs: &Inputs,
+    ) {
+        for event in events {
+            match event {
+                Event::Queued { job, .. } => self.add(state, *job),
+                Event::Final { job, answer, .. } => {
+                    let seat = own.and_then(|own| state.jobs.get(job)?.seat(&own));
+                    // The attesters of a result have verified the proof.
+                    let is_proven = answer.failure_code().is_none() || inputs.is_proven(job);
+                    if let Some(root) = self.decided(job, is_proven)
+                        && seat.and_then(|seat| seat.answer()).is_some_and(|own| own != *answer)
+                    {
+                        let small = inputs.small(job);
+                        let bytes =
+                            small.map(|input| (input.manifest.clone(), input.bundle.clone()));
+                        self.untold.disputed.push(DisputedInput { job: *job, root, bytes });
+                    }
+                }
+                Event::Failed { job, .. }
+                | Event::Ambiguous { job, .. }
+                | Event::Cancelled { job, .. }
+                | Event::Expired { job, .. } => _ = self.decided(job, inputs.is_proven(job)),
+                _ => {}
+            }
+        }
+        let (open, before) = (&self.open, self.submitted.len());
+        self.submitted.retain(|job, (_, until)| open.contains_key(job) || state.height() < *until);
+        self.has_changed |= self.submitted.len() != before;
+        let is_slash_held = own.is_some_and(|own| state.held_slashes_of(&own).next().is_some());
+        if self.untold.is_slash_held && !is_slash_held {
+            self.sweep_at = TimeMs(0);
+        }
+        self.untold.is_slash_held = is_slash_held;
+    }
+
+    /// Releases the files of a job, and returns the root of its input. Anybody can name the root of
+    /// another client's upload, so the input of a job without proof of possession is left to the sweep.
+    fn decided(&mut self, job: &JobId, is_proven: bool) -> Option<Digest> {
+        self.submitted.remove(job);
+        let roots = self.open.remove(job)?;
+        if is_proven {
+            self.ended.insert(roots.input);
+        }
+        self.has_changed = true;
+        Some(roots.input)
+    }
+
+    /// Passes the changes to `tell`, if there are any. If it returns false, they are kept for the
+    /// next call.
+    pub(crate) fn tell_storage(&mut self, now: TimeMs, tell: impl FnOnce(Retention) -> bool) {
+        let sweep_at = (self.sweep_at <= now).then_some(now);
+        if !self.has_changed && sweep_at.is_none() {
+            return;
+        }
+        let jobs = self.open.values().chain(self.submitted.values().map(|(roots, _)| roots));
+        let pinned: BTreeSet<_> = jobs.flat_map(|roots| [roots.model, roots.input]).collect();
+        let ended = self.ended.difference(&pinned).copied().collect();
+        let still_named = &self.ended & &pinned;
+        if tell(Retention { pinned, ended, sweep_at, ..self.untold.clone() }) {
+            self.ended = still_named;
+            self.untold.disputed.clear();
+            self.has_changed = false;
+            if sweep_at.is_some() {
+                self.sweep_at = now.saturating_add(SWEEP_INTERVAL);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_job_with_proof_of_possession_ends_an_input() {
+        let roots = JobRoots { model: Digest::ZERO, input: Digest([9; 32]) };
+        let mut files = JobFiles::default();
+        let [first, owner, last] = [1, 2, 3].map(|byte| JobId(Digest([byte; 32])));
+        let end = |files: &mut JobFiles, job, is_proven| {
+            files.decided(&job, is_proven);
+            let mut ended = None;
+            files.tell_storage(TimeMs(0), |retention| ended.replace(retention.ended).is_none());
+            ended.unwrap()
+        };
+        files.open.insert(first, roots);
+        assert_eq!(end(&mut files, first, false), []);
+        files.open.extend([(owner, roots), (last, roots)]);
+        assert_eq!(end(&mut files, owner, true), []);
+        assert_eq!(end(&mut files, last, false), [roots.input]);
+        assert!(files.ended.is_empty());
+    }
+}

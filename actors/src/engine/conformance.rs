@@ -1,0 +1,278 @@
+//! The conformance check: a validator runs the conformance vectors in its sandbox, at its start and
+//! from time to time, and compares their digest with the one in the genesis. An engine that computes
+//! other bits would be slashed for wrong results, so it runs no jobs.
+//!
+//! The check has a thread of its own, and delays neither the start of the node nor a job's slot.
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+use std::{fmt, io};
+
+use protocol::digest::Digest;
+use protocol::job::DeclineReason;
+use sandbox::CancelToken;
+
+use crate::byzantine::ByzantineProfile;
+
+/// Time between two checks.
+const INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// Time until the next check if the sandbox has failed, which a short overload can cause.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const LOG_TARGET: &str = "sandbox";
+
+/// Whether this host's engine may run jobs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum EngineStatus {
+    /// No check has ended yet. Only validators check their engine.
+    Unchecked,
+    Conforming,
+    /// The vectors have another digest, or the engine cannot run them on this processor.
+    NotConforming(String),
+    /// The sandbox cannot be opened, or has failed to run the vectors.
+    SandboxFailed(String),
+}
+
+impl EngineStatus {
+    /// Judges a run of the vectors. `expected` is the digest in the genesis.
+    #[must_use]
+    pub fn of(results: Result<VectorResults, VectorsFailed>, expected: &Digest) -> Self {
+        match results {
+            Ok(results) if results.digest == *expected => Self::Conforming,
+            Ok(VectorResults { digest, remark }) => Self::NotConforming(format!(
+                "the conformance vectors have the digest {digest}, the chain requires {expected}; {remark}"
+            )),
+            Err(VectorsFailed::Engine(why)) => Self::NotConforming(why),
+            Err(VectorsFailed::Sandbox(why)) => Self::SandboxFailed(why),
+        }
+    }
+
+    /// The reason to decline every run; `None` unless a check has failed.
+    #[must_use]
+    pub const fn decline_reason(&self) -> Option<DeclineReason> {
+        match self {
+            Self::Unchecked | Self::Conforming => None,
+            Self::NotConforming(_) => Some(DeclineReason::NotConforming),
+            Self::SandboxFailed(_) => Some(DeclineReason::Unavailable),
+        }
+    }
+}
+
+impl fmt::Display for EngineStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unchecked => f.write_str("the conformance vectors have not run yet"),
+            Self::Conforming => f.write_str("the conformance vectors have the required digest"),
+            Self::NotConforming(why) => f.write_str(why),
+            Self::SandboxFailed(why) => write!(f, "the sandbox has failed: {why}"),
+        }
+    }
+}
+
+/// What the conformance vectors gave on this host.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VectorResults {
+    pub digest: Digest,
+    /// Which results differ from those that this release expects.
+    pub remark: String,
+}
+
+/// Why the conformance vectors gave no digest.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum VectorsFailed {
+    Engine(String),
+    Sandbox(String),
+}
+
+/// The result of the newest check.
+#[derive(Debug)]
+pub(super) struct SharedStatus {
+    status: Mutex<EngineStatus>,
+    changed: Condvar,
+}
+
+impl SharedStatus {
+    pub(super) fn get(&self) -> EngineStatus {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Blocks until the first check has ended.
+    pub(super) fn checked(&self) -> EngineStatus {
+        let status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
+        let status = self.changed.wait_while(status, |status| *status == EngineStatus::Unchecked);
+        status.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the previous status.
+    fn replace(&self, next: EngineStatus) -> EngineStatus {
+        let mut status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
+        self.changed.notify_all();
+        std::mem::replace(&mut *status, next)
+    }
+}
+
+/// Asks for a check at once. The profile falsifies this and all later checks.
+type CheckRequest = Option<Arc<dyn ByzantineProfile>>;
+
+/// Handle of the thread that checks. Dropping it ends the thread.
+#[derive(Debug)]
+pub(super) struct ConformanceCheck {
+    pub(super) status: Arc<SharedStatus>,
+    cancel: CancelToken,
+    /// The thread ends when the sender is dropped.
+    thread: Option<(Sender<CheckRequest>, JoinHandle<()>)>,
+}
+
+impl ConformanceCheck {
+    /// Starts the thread, which calls `run_vectors` for each check.
+    pub(super) fn start(
+        expected: Digest,
+        run_vectors: impl FnMut(&CancelToken) -> Result<VectorResults, VectorsFailed> + Send + 'static,
+    ) -> io::Result<Self> {
+        let status = Mutex::new(EngineStatus::Unchecked);
+        let status = Arc::new(SharedStatus { status, changed: Condvar::new() });
+        let cancel = CancelToken::new()?;
+        let (sender, requests) = channel();
+        let checker =
+            Checker { expected, status: status.clone(), cancel: cancel.clone(), requests };
+        let thread =
+            Builder::new().name("conformance".to_owned()).spawn(|| checker.run(run_vectors))?;
+        Ok(Self { status, cancel, thread: Some((sender, thread)) })
+    }
+
+    pub(super) fn repeat(&self, profile: CheckRequest) {
+        if let Some((requests, _)) = &self.thread {
+            // The thread receives for as long as this sender exists.
+            requests.send(profile).ok();
+        }
+    }
+}
+
+impl Drop for ConformanceCheck {
+    fn drop(&mut self) {
+        if let Some((requests, thread)) = self.thread.take() {
+            drop(requests);
+            self.cancel.cancel();
+            // The thread removes the control group of a check in progress.
+            thread.join().ok();
+        }
+    }
+}
+
+struct Checker {
+    expected: Digest,
+    status: Arc<SharedStatus>,
+    cancel: CancelToken,
+    requests: Receiver<CheckRequest>,
+}
+
+impl Checker {
+    fn run(
+        self,
+        mut run_vectors: impl FnMut(&CancelToken) -> Result<VectorResults, VectorsFailed>,
+    ) {
+        let mut profile: CheckRequest = None;
+        loop {
+            let mut results = run_vectors(&self.cancel);
+            if let (Ok(results), Some(profile)) = (&mut results, &profile) {
+                results.digest = profile.conformance(results.digest);
+            }
+            let status = EngineStatus::of(results, &self.expected);
+            let previous = self.status.replace(status.clone());
+            let waiting = self.requests.try_recv();
+            if matches!(waiting, Err(TryRecvError::Disconnected)) {
+                // The node stops and may have cancelled this check, so its failure is not logged.
+                return;
+            }
+            match status {
+                _ if status == previous => {}
+                EngineStatus::Conforming => tracing::info!(target: LOG_TARGET, "engine_conforms"),
+                _ => tracing::error!(target: LOG_TARGET, reason = %status, "engine_check_failed"),
+            }
+            let pause = match status {
+                EngineStatus::SandboxFailed(_) => RETRY_INTERVAL,
+                _ => INTERVAL,
+            };
+            match waiting.or_else(|_| self.requests.recv_timeout(pause)) {
+                Ok(next) => profile = next,
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{SyncSender, sync_channel};
+
+    use super::*;
+
+    const EXPECTED: Digest = Digest([1; 32]);
+    const OTHER: Digest = Digest([2; 32]);
+
+    type Results = Result<VectorResults, VectorsFailed>;
+
+    fn found(digest: Digest) -> Results {
+        Ok(VectorResults { digest, remark: "functions/Exp-3 differs".to_owned() })
+    }
+
+    /// A check whose runs end when the test sends their results. The sender must be dropped first.
+    fn start() -> (ConformanceCheck, SyncSender<Results>) {
+        let (sender, results) = sync_channel(0);
+        let run = move |_: &CancelToken| results.recv().unwrap_or_else(|_| found(EXPECTED));
+        (ConformanceCheck::start(EXPECTED, run).unwrap(), sender)
+    }
+
+    fn next_status(check: &ConformanceCheck, previous: &EngineStatus) -> EngineStatus {
+        let SharedStatus { status, changed } = &*check.status;
+        changed.wait_while(status.lock().unwrap(), |status| status == previous).unwrap().clone()
+    }
+
+    #[test]
+    fn another_digest_stops_runs_until_a_check_passes() {
+        let (check, results) = start();
+        assert_eq!(check.status.get(), EngineStatus::Unchecked);
+        results.send(found(OTHER)).unwrap();
+        let status = check.status.checked();
+        assert_eq!(status.decline_reason(), Some(DeclineReason::NotConforming));
+        for part in [&OTHER.to_string(), &EXPECTED.to_string(), "functions/Exp-3"] {
+            assert!(status.to_string().contains(part), "{status}");
+        }
+        check.repeat(None);
+        results.send(found(EXPECTED)).unwrap();
+        assert_eq!(next_status(&check, &status), EngineStatus::Conforming);
+    }
+
+    #[test]
+    fn a_check_without_a_digest_fails() {
+        let reason = |failed| EngineStatus::of(Err(failed), &EXPECTED).decline_reason();
+        assert_eq!(
+            reason(VectorsFailed::Engine(String::new())),
+            Some(DeclineReason::NotConforming)
+        );
+        assert_eq!(reason(VectorsFailed::Sandbox(String::new())), Some(DeclineReason::Unavailable));
+    }
+
+    #[test]
+    fn a_byzantine_profile_can_falsify_the_digest() {
+        #[derive(Debug)]
+        struct OtherEngine;
+        impl ByzantineProfile for OtherEngine {
+            fn name(&self) -> &'static str {
+                "other-engine"
+            }
+            fn conformance(&self, _: Digest) -> Digest {
+                OTHER
+            }
+        }
+        let check = ConformanceCheck::start(EXPECTED, |_| found(EXPECTED)).unwrap();
+        assert_eq!(check.status.checked(), EngineStatus::Conforming);
+        check.repeat(Some(Arc::new(OtherEngine)));
+        let falsified = next_status(&check, &EngineStatus::Conforming);
+        assert!(matches!(falsified, EngineStatus::NotConforming(_)));
+        check.repeat(None);
+        assert_eq!(next_status(&check, &falsified), EngineStatus::Conforming);
+    }
+}

@@ -1,0 +1,61 @@
+//! The validator's availability follows its host.
+
+use protocol::job::DeclineReason;
+use protocol::tx::{HostStatus, UnavailableReason};
+
+use super::*;
+
+const DRAINED: HostStatus = HostStatus::Unavailable(UnavailableReason::Drained);
+const SHOWN_DRAINED: Availability = Availability::Unavailable(UnavailableReason::Drained);
+
+fn announced(jobs: &mut Jobs, input: Input) -> Option<HostStatus> {
+    report_in(&jobs.step(input))?.availability
+}
+
+#[test]
+fn a_change_is_reported_at_once_and_until_the_chain_shows_it() {
+    let mut jobs = queued(vec![]);
+    assert_eq!(jobs.step(Input::Host(HostStatus::Available)), []);
+    assert_eq!(announced(&mut jobs, Input::Host(DRAINED)), Some(DRAINED));
+    assert_eq!(jobs.step(block(11, vec![])), []);
+    assert_eq!(announced(&mut jobs, block(12, vec![])), Some(DRAINED));
+    assert_eq!(jobs.step(view(14, SHOWN_DRAINED, vec![])), []);
+    for status in [HostStatus::Unavailable(UnavailableReason::DiskShort), HostStatus::Available] {
+        assert_eq!(announced(&mut jobs, Input::Host(status)), Some(status));
+    }
+}
+
+#[test]
+fn a_restarted_node_becomes_available_once_it_knows_its_host() {
+    let mut jobs = Jobs::new();
+    assert_eq!(jobs.step(view(START, SHOWN_DRAINED, vec![])), []);
+    let status = HostStatus::Available;
+    assert_eq!(announced(&mut jobs, Input::Host(status)), Some(status));
+}
+
+#[test]
+fn a_suspension_is_ended_when_its_term_is_over() {
+    for status in [HostStatus::Available, DRAINED] {
+        let (mut jobs, suspended) = (Jobs::new(), Availability::Suspended { until: Height(20) });
+        jobs.step(Input::Host(status));
+        assert_eq!(jobs.step(view(19, suspended, vec![])), []);
+        assert_eq!(announced(&mut jobs, view(20, suspended, vec![])), Some(status));
+    }
+}
+
+#[test]
+fn an_unavailable_host_finishes_its_seats_and_declines_new_ones() {
+    let cases = [
+        (UnavailableReason::Drained, DeclineReason::Unavailable),
+        (UnavailableReason::NotConforming, DeclineReason::NotConforming),
+    ];
+    for (problem, reason) in cases {
+        let mut jobs = queued(open([1]));
+        jobs.step(Input::Host(HostStatus::Unavailable(problem)));
+        assert_eq!(jobs.step(block(11, open([1, 2]))), [], "nothing is fetched");
+        assert_eq!(
+            said(&finish(&mut jobs, 1)),
+            [(1, attest(b"a")), (2, Statement::Decline(reason))]
+        );
+    }
+}

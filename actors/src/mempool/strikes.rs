@@ -1,0 +1,84 @@
+//! Limits the transactions of an account that cost work but pay no fee. Pure.
+//!
+//! An account may send as many transactions as it pays for. It gets a *strike* for each one that the
+//! mempool refuses, or drops behind a missing nonce. With too many strikes it is *muted* for a few
+//! blocks: its gossip is dropped before verification, and it may not leave gaps in its nonces.
+#![cfg_attr(
+    not(test),
+    deny(
+        clippy::arithmetic_side_effects,
+        clippy::indexing_slicing,
+        clippy::unwrap_used,
+        clippy::expect_used,
+        clippy::panic,
+        clippy::float_arithmetic,
+        clippy::as_conversions
+    )
+)]
+
+use std::collections::BTreeMap;
+
+use protocol::digest::Address;
+
+use super::MutedAccounts;
+
+/// An account with this many strikes is muted.
+pub(super) const STRIKES_TO_MUTE: u32 = 32;
+/// Further strikes are not counted, so a burst of refusals mutes an honest client only briefly.
+const STRIKES_MAX: u32 = 64;
+const STRIKES_FORGIVEN_PER_BLOCK: u32 = 8;
+/// Maximum number of accounts with strikes. Each has paid the fee for a new account.
+const ACCOUNTS_MAX: usize = 4_096;
+
+#[derive(Debug, Default)]
+pub(super) struct Strikes {
+    counts: BTreeMap<Address, u32>,
+    muted: MutedAccounts,
+}
+
+impl Strikes {
+    pub(super) fn add(&mut self, account: Address) {
+        if self.counts.len() >= ACCOUNTS_MAX && !self.counts.contains_key(&account) {
+            return;
+        }
+        let count = self.counts.entry(account).or_default();
+        *count = count.saturating_add(1).min(STRIKES_MAX);
+        if *count >= STRIKES_TO_MUTE {
+            self.muted.insert(account);
+        }
+    }
+
+    pub(super) fn next_block(&mut self) {
+        self.counts.retain(|account, count| {
+            *count = count.saturating_sub(STRIKES_FORGIVEN_PER_BLOCK);
+            if *count < STRIKES_TO_MUTE {
+                self.muted.remove(account);
+            }
+            *count > 0
+        });
+    }
+
+    pub(super) const fn muted(&self) -> &MutedAccounts {
+        &self.muted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_of_strikes_mutes_one_account_for_five_blocks() {
+        let (mut strikes, flooder, other) =
+            (Strikes::default(), Address([1; 20]), Address([2; 20]));
+        (0..1_000).for_each(|_| strikes.add(flooder));
+        (1..STRIKES_TO_MUTE).for_each(|_| strikes.add(other));
+        for _ in 0..5 {
+            assert_eq!(strikes.muted(), &MutedAccounts::from([flooder]));
+            strikes.next_block();
+        }
+        assert!(strikes.muted().is_empty());
+        (0..3).for_each(|_| strikes.next_block());
+        assert!(strikes.counts.is_empty());
+    }
+}

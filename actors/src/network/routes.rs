@@ -1,0 +1,101 @@
+//! Finds the peer through which a message about a job reaches a validator.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ledger::State;
+use net::{NetHandle, PeerId, PeerInfo, Role};
+use protocol::digest::{JobId, ValidatorId};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Routes {
+    pub(crate) net: NetHandle,
+    sentries: Arc<HashSet<PeerId>>,
+    private_peers: Arc<HashSet<PeerId>>,
+    /// Whether this node keeps connections to the validators by itself.
+    is_in_mesh: bool,
+}
+
+/// The roles of a node's peers in its configuration, which [`net::start`] consumes.
+#[derive(Debug)]
+pub(crate) struct Topology {
+    sentries: HashSet<PeerId>,
+    private_peers: HashSet<PeerId>,
+    role: Role,
+}
+
+impl Topology {
+    pub(crate) fn of(config: &net::Config) -> Self {
+        let (sentries, private_peers) = (config.sentries.clone(), config.private_peers.clone());
+        Self { sentries, private_peers, role: config.role }
+    }
+}
+
+/// One of the peers that pass `filter`. Different jobs and validators get different ones.
+fn choose(
+    peers: &[PeerInfo],
+    (job, validator): (&JobId, &ValidatorId),
+    filter: impl Fn(&PeerInfo) -> bool,
+) -> Option<PeerId> {
+    let mut peers = peers.iter().filter(|row| filter(row));
+    let turn = usize::from(job.as_bytes()[0] ^ validator.as_bytes()[0]);
+    peers.nth(turn.checked_rem(peers.clone().count())?).map(|row| row.peer)
+}
+
+impl Routes {
+    pub(crate) fn new(net: NetHandle, topology: Topology) -> Self {
+        Self {
+            net,
+            is_in_mesh: matches!(topology.role, Role::Validator | Role::Sentry),
+            sentries: Arc::new(topology.sentries),
+            private_peers: Arc::new(topology.private_peers),
+        }
+    }
+
+    pub(crate) fn is_own_sentry(&self, peer: &PeerId) -> bool {
+        self.sentries.contains(peer)
+    }
+
+    /// Whether this is a validator behind this sentry.
+    pub(crate) fn is_private(&self, peer: &PeerId) -> bool {
+        self.private_peers.contains(peer)
+    }
+
+    /// The node of a validator, else one of its sentries, else one of this node's sentries.
+    pub(crate) fn towards(&self, validator: &ValidatorId, job: &JobId) -> Option<PeerId> {
+        let (view, turn) = (self.net.view(), (job, validator));
+        choose(&view.peers, turn, |row| row.belongs_to(validator) && row.role == Role::Validator)
+            .or_else(|| choose(&view.peers, turn, |row| row.belongs_to(validator)))
+            .or_else(|| choose(&view.peers, turn, |row| self.is_own_sentry(&row.peer)))
+    }
+
+    /// As [`Self::towards`]. If there is no such peer, dials the validator for the next time.
+    pub(crate) fn reach(
+        &self,
+        state: &State,
+        validator: &ValidatorId,
+        job: &JobId,
+    ) -> Option<PeerId> {
+        let peer = self.towards(validator, job);
+        if peer.is_none()
+            && let Some(node) = state.validators.get(validator)
+            && let Ok(node) = node.peer_id.parse()
+        {
+            let _tried_again_later = self.net.connect(node);
+        }
+        peer
+    }
+
+    /// For a node outside the validators' mesh: a peer that is closer to it, other than `except`.
+    pub(crate) fn detour(
+        &self,
+        validator: &ValidatorId,
+        job: &JobId,
+        except: Option<PeerId>,
+    ) -> Option<PeerId> {
+        let (view, turn) = (self.net.view(), (job, validator));
+        let is_other = |row: &PeerInfo| !self.is_in_mesh && Some(row.peer) != except;
+        choose(&view.peers, turn, |row| is_other(row) && row.validator.is_some())
+            .or_else(|| choose(&view.peers, turn, |row| is_other(row) && row.role == Role::Full))
+    }
+}

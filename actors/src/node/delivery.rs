@@ -1,0 +1,129 @@
+//! Small jobs and outputs through the API.
+
+use std::sync::Arc;
+
+use ledger::jobs::{JobHead, Phase};
+use protocol::digest::{ChainId, JobId};
+use protocol::output_grant::OutputGrant;
+use protocol::signed::Signed;
+use protocol::tx::{Tx, TxBody};
+use storage::input_files::Submission;
+use thiserror::Error;
+
+use super::handle::{NodeHandle, SubmitError};
+use crate::blob_fetch::InputError;
+use crate::blob_fetch::exchange::Outgoing;
+use crate::blob_fetch::held_inputs::{InputSource, NoRoom};
+use crate::blob_fetch::inputs::SmallInput;
+use crate::blob_fetch::job_files::JobRoots;
+use crate::catalogue::BlobFetchMessage;
+use crate::mempool::AdmissionResult;
+use crate::network::outputs::OutputError;
+
+/// Why a job with its input did not reach the mempool.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SubmitJobError {
+    #[error("the transaction does not submit a job")]
+    NotAJob,
+    #[error(transparent)]
+    Input(#[from] InputError),
+    #[error("the node holds too many inputs of unfinished jobs")]
+    NoRoom,
+    #[error(transparent)]
+    Submit(#[from] SubmitError),
+}
+
+/// The message for the blob fetch actor, if `tx` submits a job.
+pub(super) fn job_submitted(chain: &ChainId, tx: &Tx) -> Option<BlobFetchMessage> {
+    let TxBody::SubmitJob(submit) = &tx.body else { return None };
+    Some(BlobFetchMessage::JobSubmitted {
+        job: submit.spec.job_id(chain, &tx.signer.address(), tx.nonce),
+        roots: JobRoots::of(&submit.spec),
+        valid_until: tx.valid_until,
+    })
+}
+
+impl NodeHandle {
+    /// Submits a job, keeps its small input in memory, and pushes that to the likely seats. A job
+    /// that is pending or included already counts as known, and gets its input all the same.
+    ///
+    /// # Errors
+    /// [`SubmitJobError`] if the input is not the job's, there is no memory for it, or as
+    /// [`Self::submit`].
+    pub async fn submit_job(
+        &self,
+        signed: Signed<Tx>,
+        manifest: Vec<u8>,
+        bundle: Vec<u8>,
+    ) -> Result<AdmissionResult, SubmitJobError> {
+        let (node, tx) = (&self.node, &signed.message);
+        let TxBody::SubmitJob(submit) = &tx.body else { return Err(SubmitJobError::NotAJob) };
+        let (client, input) = (tx.signer.address(), Arc::new(SmallInput { manifest, bundle }));
+        input.check(&client, &submit.spec)?;
+        let (job, source) =
+            (submit.spec.job_id(&node.chain, &client, tx.nonce), InputSource::Client(client));
+        if !node.inputs.held().has_room(&job, &source, input.bytes()) {
+            return Err(SubmitJobError::NoRoom);
+        }
+        let (id, valid_until, bytes) =
+            (signed.tx_id(&node.chain), tx.valid_until, signed.to_bytes());
+        let submission =
+            Submission { client, nonce: tx.nonce, spec: submit.spec.clone(), valid_until };
+        let mut result = self.submit(signed).await?;
+        if self.snapshot().state.requests.get(&job).is_some_and(|request| request.tx == id)
+            && matches!(result, AdmissionResult::Refused { .. })
+        {
+            result = AdmissionResult::Known(id);
+        }
+        if matches!(result, AdmissionResult::Refused { .. }) {
+            return Ok(result);
+        }
+        // Other requests may have taken the room meanwhile. The job is pending all the same, so its
+        // seats get the input, and the error makes the client send it again.
+        let inserted = node.inputs.held().insert(job, input.clone(), source, valid_until);
+        if inserted.is_ok() {
+            node.inputs.note_accepted(job, submission);
+        }
+        if inserted != Ok(false) {
+            self.push(job, &bytes, &input);
+        }
+        inserted.map(|_| result).map_err(|NoRoom| SubmitJobError::NoRoom)
+    }
+
+    fn push(&self, job: JobId, tx: &[u8], input: &SmallInput) {
+        let (node, snapshot) = (&self.node, self.snapshot());
+        let state = &snapshot.state;
+        let seats = match state.jobs.get(&job).filter(|head| head.phase != Phase::Queued) {
+            Some(head) => {
+                head.seats.iter().filter(|seat| seat.is_open()).map(|seat| seat.validator).collect()
+            }
+            None => state.likely_seats(&job),
+        };
+        let (own, mut outgoing) = (node.keys.serving_validator(state), Outgoing::default());
+        for validator in seats.into_iter().filter(|validator| Some(*validator) != own) {
+            if let Some(peer) = node.routes.reach(state, &validator, &job) {
+                outgoing.push(peer, (job, validator), tx, input);
+            }
+        }
+        outgoing.send(&node.network);
+    }
+
+    /// Whether the input of a job is in this node's memory.
+    #[must_use]
+    pub fn holds_input(&self, job: &JobId) -> bool {
+        self.node.inputs.holds(job)
+    }
+
+    /// Gets the output of the grant's job, from this node's store or from the attesters. `record` is
+    /// the job's last record, if that has left the state and the caller knows it.
+    ///
+    /// # Errors
+    /// [`OutputError`] if the grant is not valid or not the client's, or no attester sends the output.
+    pub async fn output(
+        &self,
+        grant: OutputGrant,
+        record: Option<JobHead>,
+    ) -> Result<Vec<u8>, OutputError> {
+        self.node.outputs.get(grant, record).await
+    }
+}

@@ -1,0 +1,540 @@
+//! Goal: inputs reach the seats and nobody else, and are deleted afterwards; outputs reach their
+//! client through any node, and nobody else.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actors::blob_fetch::InputError;
+use actors::byzantine::ByzantineProfile;
+use actors::clock::wall;
+use actors::mempool::AdmissionResult;
+use actors::node::{OutputError, SubmitJobError};
+use ledger::jobs::{JobHead, Phase, SeatState};
+use net::{
+    BlobRequest, EventQueues, FetchFailure, InputMessage, InputPush, JsonPeerStore, NetHandle,
+    NodeInterface, OutputChunk, OutputRequest, PeerProof, Role,
+};
+use protocol::codec::encode;
+use protocol::digest::{Digest, JobId, sha256};
+use protocol::engine::ENGINE_ONNX;
+use protocol::events::{Event, FailCode};
+use protocol::genesis::Genesis;
+use protocol::job::{JobParams, JobSpec, input_proof};
+use protocol::keys::SecretKey;
+use protocol::manifest::InputManifest;
+use protocol::output_grant::{GrantError, OutputGrant};
+use protocol::result::root_of_blob;
+use protocol::signed::Signed;
+use protocol::tx::{SubmitJob, Tx, TxBody};
+use protocol::units::{Amount, Fuel, TimeMs};
+
+use crate::cluster::{Cluster, TIMEOUT, wallet};
+use crate::fake::LONG_OUTPUT_BYTE;
+use crate::node::{OBSERVER, key, node_key};
+use crate::paid_job::{input, model, model_file, upload};
+
+/// A signed job with its input.
+#[derive(Clone)]
+struct Job {
+    id: JobId,
+    tx: Signed<Tx>,
+    manifest: InputManifest,
+    bundle: Vec<u8>,
+}
+
+impl Job {
+    /// The first job of wallet `client`.
+    fn new(cluster: &Cluster, client: u8, tensor: &[u8]) -> Self {
+        let bundle = [&[client; 32][..], tensor].concat();
+        let proof = input_proof(&wallet(client).public().address(), &bundle);
+        Self::signed(cluster, &wallet(client), 0, bundle, proof)
+    }
+
+    fn signed(
+        cluster: &Cluster,
+        key: &SecretKey,
+        nonce: u64,
+        bundle: Vec<u8>,
+        proof: Digest,
+    ) -> Self {
+        let (chain, expiry) =
+            (cluster.genesis.chain_id, cluster.node(0).snapshot().height.plus(100));
+        let mut manifest = input(&bundle);
+        manifest.inputs[0].dims = vec![bundle.len() as u64 - 32];
+        let spec = JobSpec {
+            model: model(&model_file()).reference(),
+            engine: ENGINE_ONNX,
+            input: manifest.reference(),
+            input_proof: proof,
+            params: JobParams::default(),
+            fuel_limit: Fuel(2_000_000),
+            max_price: Amount::pal(2),
+            expiry,
+        };
+        let id = spec.job_id(&chain, &key.public().address(), nonce);
+        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
+        let tx = Tx { fee: Amount(100_000), ..Tx::of_account(key.public(), nonce, expiry, body) };
+        Self { id, tx: Signed::sign(tx, key, &chain), manifest, bundle }
+    }
+
+    fn post(&self, cluster: &Cluster, index: usize) -> Result<AdmissionResult, SubmitJobError> {
+        let (tx, manifest) = (self.tx.clone(), encode(&self.manifest));
+        cluster.runtime.block_on(cluster.node(index).submit_job(tx, manifest, self.bundle.clone()))
+    }
+
+    /// Submits only the transaction.
+    fn submit(&self, cluster: &Cluster, index: usize) {
+        let result = cluster.runtime.block_on(cluster.node(index).submit(self.tx.clone()));
+        assert!(matches!(result, Ok(AdmissionResult::Admitted(_))), "{result:?}");
+    }
+
+    fn wait(&self, cluster: &Cluster, index: usize, phase: impl Fn(Phase) -> bool) -> JobHead {
+        let snapshot = cluster.wait(index, "the phase of the job", |snapshot| {
+            snapshot.state.jobs.get(&self.id).is_some_and(|head| phase(head.phase))
+        });
+        snapshot.state.jobs.get(&self.id).unwrap().clone()
+    }
+
+    /// Waits for the result, and asserts that no seat has failed.
+    fn wait_final(&self, cluster: &Cluster, index: usize) -> JobHead {
+        let head = self.wait(cluster, index, Phase::is_decided);
+        let has_attested = |state| matches!(state, SeatState::Attested(_));
+        assert!(
+            head.answer.is_some() && head.seats.iter().all(|seat| has_attested(seat.state)),
+            "{head:?}"
+        );
+        head
+    }
+
+    fn push(&self, cluster: &Cluster, to: usize) -> InputPush {
+        InputPush {
+            job: self.id,
+            validator: cluster.validator(to),
+            tx: self.tx.to_bytes(),
+            manifest: encode(&self.manifest),
+            bundle: self.bundle.clone(),
+        }
+    }
+
+    fn grant(&self, cluster: &Cluster, client: u8) -> OutputGrant {
+        OutputGrant::sign(&cluster.genesis.chain_id, self.id, wall(), &wallet(client))
+    }
+}
+
+fn seats(cluster: &Cluster, head: &JobHead) -> Vec<usize> {
+    let index = |id| (0..4).find(|index| cluster.validator(*index) == id).unwrap();
+    head.seats.iter().map(|seat| index(seat.validator)).collect()
+}
+
+fn output(cluster: &Cluster, index: usize, grant: OutputGrant) -> Result<Digest, OutputError> {
+    let blob = cluster.runtime.block_on(cluster.node(index).output(grant, None))?;
+    Ok(root_of_blob(&blob).unwrap())
+}
+
+fn is_on_disk(cluster: &Cluster, index: usize, job: &Job) -> bool {
+    let is_stored = |key| actors::blobs::length(cluster.node(index).storage(), key).is_some();
+    is_stored(job.manifest.root()) || is_stored(sha256(&job.bundle))
+}
+
+/// Waits until node `index` has verified proofs of this many validators.
+fn wait_for_validators(cluster: &Cluster, index: usize, count: usize) {
+    cluster.wait(index, "the validators among its peers", |_| {
+        let view = cluster.node(index).network();
+        let is_peer =
+            |other| view.peers.iter().any(|row| row.belongs_to(&cluster.validator(other)));
+        (0..4).filter(|other| is_peer(*other)).count() == count
+    });
+}
+
+fn upload_model(cluster: &Cluster, index: usize) {
+    upload(cluster, index, &model_file(), encode(&model(&model_file())));
+}
+
+/// Four validators, and a full node that has the model.
+fn with_full_node() -> Cluster {
+    add_full_node(Cluster::start(4))
+}
+
+fn add_full_node(mut cluster: Cluster) -> Cluster {
+    cluster.configure =
+        |index, config| config.role = if index == OBSERVER { Role::Full } else { config.role };
+    cluster.start_node(OBSERVER);
+    cluster.wait_height(2);
+    wait_for_validators(&cluster, OBSERVER, 4);
+    upload_model(&cluster, OBSERVER);
+    cluster
+}
+
+/// A peer without a chain that is connected to one node.
+struct Intruder {
+    net: NetHandle,
+    events: EventQueues,
+    host: net::PeerId,
+}
+
+impl Intruder {
+    /// With `validator`, it proves to be a sentry of that validator.
+    fn connect(cluster: &Cluster, seed: u8, host: usize, validator: Option<usize>) -> Self {
+        let (chain, peer) = (cluster.genesis.chain_id, node_key(seed).peer_id());
+        // A seed dials only its static peers.
+        let mut config = net::Config::new(chain, node_key(seed), Role::Seed);
+        config.static_peers = vec![cluster.nodes[host].as_ref().unwrap().address()];
+        config.proof = validator.map(|index| {
+            let session = key(u8::try_from(index + 1).unwrap(), "session");
+            PeerProof::sign(
+                &session,
+                &chain,
+                Role::Sentry,
+                cluster.validator(index),
+                peer,
+                wall().0,
+            )
+        });
+        let home = cluster.home(seed.into());
+        std::fs::create_dir_all(&home).unwrap();
+        let interface = NodeInterface::without_chain(Arc::new(JsonPeerStore::new(&home)));
+        let metrics = net::Metrics::new(&palisade_metrics::Registry::new()).unwrap();
+        let (net, events) = net::start(config, interface, metrics).unwrap();
+        let mut views = net.watch_view();
+        let connected =
+            async { drop(views.wait_for(|view| !view.peers.is_empty()).await.unwrap()) };
+        cluster.runtime.block_on(async { tokio::time::timeout(TIMEOUT, connected).await }).unwrap();
+        Self { net, events, host: cluster.node(host).net().peer_id() }
+    }
+
+    fn fetch(&mut self, request: BlobRequest) -> Result<Vec<u8>, FetchFailure> {
+        self.net.fetch_chunk(self.host, request).unwrap();
+        self.events.bulk.blocking_recv().unwrap().outcome.map(|chunk| chunk.bytes)
+    }
+}
+
+#[test]
+fn the_input_of_a_queued_job_survives_a_restart_of_its_node() {
+    // Each validator has room for one seat, so two jobs fill the network.
+    let mut cluster = Cluster::new(4);
+    let params = &mut cluster.genesis.params;
+    let work = params.work(Fuel(2_000_000), model_file().len() as u64);
+    params.short_work_max = Fuel(work.0 * 3 / 2);
+    (params.short_capacity, params.seat_slack_blocks) = (params.short_work_max, 200);
+    cluster.genesis = Genesis::parse(cluster.genesis.to_toml().as_bytes()).unwrap();
+    (0..4).for_each(|index| cluster.start_node(index));
+    let mut cluster = add_full_node(cluster);
+    cluster.gates.iter().for_each(|gate| gate.close());
+    upload_model(&cluster, 0);
+    for client in [1, 2] {
+        let job = Job::new(&cluster, client, &[1; 4]);
+        job.post(&cluster, 0).unwrap();
+        job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    }
+    let dir = cluster.home(OBSERVER).join("data/inputs");
+    let files = || std::fs::read_dir(&dir).map_or(0, Iterator::count);
+
+    // The first input is saved while the node runs, the second at the latest when it stops.
+    let jobs = [3, 4].map(|client| Job::new(&cluster, client, &[1; 4]));
+    jobs[0].post(&cluster, OBSERVER).unwrap();
+    cluster.wait(OBSERVER, "the file", |_| files() == 1);
+    jobs[1].post(&cluster, OBSERVER).unwrap();
+    jobs[1].wait(&cluster, 0, |phase| phase == Phase::Queued);
+    cluster.stop_node(OBSERVER);
+    assert_eq!(files(), 2);
+    std::fs::write(dir.join("7"), [7; 100]).unwrap();
+    for index in 0..4 {
+        let is_dropped = |job: &Job| !cluster.node(index).holds_input(&job.id);
+        cluster.wait(index, "the end of the pushes", |_| jobs.iter().all(is_dropped));
+    }
+
+    cluster.start_node(OBSERVER);
+    wait_for_validators(&cluster, OBSERVER, 4);
+    cluster.gates.iter().for_each(|gate| gate.open());
+    for job in &jobs {
+        assert_eq!(job.wait_final(&cluster, OBSERVER).answer.unwrap().failure_code(), None);
+    }
+    cluster.wait(OBSERVER, "the deletion of the files", |_| files() == 0);
+    cluster.assert_no_faults();
+}
+
+#[test]
+fn a_small_job_through_a_full_node_leaves_nothing_behind() {
+    let cluster = with_full_node();
+    let job = Job::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
+    let other = Job { bundle: Job::new(&cluster, 1, &[1; 4]).bundle, ..job.clone() };
+    assert_eq!(other.post(&cluster, OBSERVER), Err(InputError::NotOfJob.into()));
+    let unproven = Job::signed(&cluster, &wallet(2), 0, job.bundle.clone(), Digest::ZERO);
+    assert_eq!(unproven.post(&cluster, OBSERVER), Err(InputError::Proof.into()));
+
+    cluster.gates.iter().for_each(|gate| gate.close());
+    assert!(matches!(job.post(&cluster, OBSERVER), Ok(AdmissionResult::Admitted(_))));
+    let seats = seats(&cluster, &job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running));
+    assert!(matches!(job.post(&cluster, OBSERVER), Ok(AdmissionResult::Known(_))));
+    for index in [0, 1, 2, 3] {
+        let node = cluster.node(index);
+        cluster.wait(index, "the input", |_| node.holds_input(&job.id) == seats.contains(&index));
+        assert!(!is_on_disk(&cluster, index, &job));
+    }
+    cluster.gates.iter().for_each(|gate| gate.open());
+    let root = job.wait_final(&cluster, OBSERVER).answer.unwrap().result_root;
+    for index in [0, 1, 2, 3, OBSERVER] {
+        job.wait_final(&cluster, index);
+        assert_eq!(output(&cluster, index, job.grant(&cluster, 1)), Ok(root), "node {index}");
+        cluster.wait(index, "the deletion", |_| !cluster.node(index).holds_input(&job.id));
+    }
+
+    // Neither a node nor the attester itself accepts these grants.
+    let valid = job.grant(&cluster, 1);
+    let expired = OutputGrant::sign(&cluster.genesis.chain_id, job.id, TimeMs(1), &wallet(1));
+    let forged = OutputGrant { key: valid.key, ..job.grant(&cluster, 2) };
+    let of_other_job = OutputGrant { job: job.id, ..unproven.grant(&cluster, 1) };
+    let ask_attester = |grant: &OutputGrant| {
+        let validator = cluster.validator(seats[0]);
+        let request = OutputRequest { grant: encode(grant), validator, hops: 0, index: 0 };
+        let attester = cluster.node(seats[0]).net().peer_id();
+        let response = cluster.node(OBSERVER).net().fetch_output(attester, request);
+        cluster.runtime.block_on(response).map(|chunk| chunk.result_root)
+    };
+    assert_eq!(ask_attester(&valid), Ok(root));
+    for (grant, error) in [
+        (job.grant(&cluster, 2), OutputError::NotClient),
+        (expired, GrantError::Time.into()),
+        (forged, GrantError::Signature.into()),
+        (of_other_job, GrantError::Signature.into()),
+    ] {
+        assert_eq!(output(&cluster, OBSERVER, grant), Err(error));
+        assert_eq!(ask_attester(&grant), Err(FetchFailure::NotHeld), "{error}");
+    }
+}
+
+/// Method: both seats are down when the job is accepted, so that only the full node has the input.
+#[test]
+fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
+    let mut cluster = with_full_node();
+    let job = Job::new(&cluster, 1, &[1; 4]);
+    let model = model(&model_file()).root();
+    let likely = cluster.node(0).snapshot().state.likely_seats(&job.id);
+    let seats: Vec<usize> =
+        (0..4).filter(|index| likely.contains(&cluster.validator(*index))).collect();
+    seats.iter().for_each(|seat| cluster.stop_node(*seat));
+    wait_for_peers(&cluster, OBSERVER, 2);
+    job.post(&cluster, OBSERVER).unwrap();
+    seats.iter().for_each(|seat| cluster.start_node(*seat));
+    job.wait_final(&cluster, OBSERVER);
+    for seat in seats {
+        assert!(
+            !is_on_disk(&cluster, seat, &job) && cluster.node(seat).public_blobs().contains(&model)
+        );
+    }
+}
+
+/// Waits until a node has this many peers, without waiting for blocks.
+fn wait_for_peers(cluster: &Cluster, index: usize, count: usize) {
+    let mut views = cluster.node(index).net().watch_view();
+    let seen = async { drop(views.wait_for(|view| view.peers.len() == count).await.unwrap()) };
+    cluster.runtime.block_on(async { tokio::time::timeout(TIMEOUT, seen).await }).unwrap();
+}
+
+#[test]
+fn a_push_without_proof_is_not_held() {
+    let cluster = Cluster::start(4);
+    cluster.wait_height(2);
+    let job = |client| Job::new(&cluster, client, &[1; 4]);
+    let with_proof = |key: &SecretKey, nonce| {
+        let proof = input_proof(&key.public().address(), &[7; 36]);
+        Job::signed(&cluster, key, nonce, vec![7; 36], proof).push(&cluster, 0)
+    };
+    let mut badly_signed = job(4).push(&cluster, 0);
+    *badly_signed.tx.last_mut().unwrap() ^= 1;
+    let hostile = [
+        InputPush { tx: Vec::new(), ..job(1).push(&cluster, 0) },
+        InputPush { bundle: vec![9; 36], ..job(2).push(&cluster, 0) },
+        InputPush { job: JobId::ZERO, ..job(3).push(&cluster, 0) },
+        badly_signed,
+        Job::signed(&cluster, &wallet(5), 0, vec![7; 36], Digest::ZERO).push(&cluster, 0),
+        with_proof(&key(1, "no money"), 0),
+        with_proof(&wallet(6), 1 << 40),
+        job(7).push(&cluster, 1),
+    ];
+    for ((push, is_forged), client) in
+        hostile.iter().zip([false, true, true, true, true, false, false, false]).zip(20..)
+    {
+        // A node bans a peer after a few forgeries.
+        let intruder = Intruder::connect(&cluster, client + 30, 0, None);
+        let send = |push: &InputPush| {
+            intruder
+                .net
+                .send_inputs(intruder.host, vec![InputMessage::Push(push.clone())])
+                .unwrap();
+        };
+        send(push);
+        // A valid push that follows shows that the first was handled. It is repeated, because the
+        // rest of a batch is dropped after a forgery.
+        let valid = job(client).push(&cluster, 0);
+        cluster.wait(0, "the valid push", |_| {
+            send(&valid);
+            cluster.node(0).holds_input(&valid.job)
+        });
+        assert!(cluster.running().all(|node| !node.holds_input(&push.job)), "push {}", client - 20);
+        cluster.wait(0, "a penalty only for a forgery", |_| {
+            let view = cluster.node(0).network();
+            let row = view.peers.iter().find(|row| row.peer == intruder.net.peer_id());
+            row.is_some_and(|row| (row.score < 0.0) == is_forged)
+        });
+    }
+}
+
+/// Method: the input is uploaded only after its job has started. A second job names it without the
+/// proof of possession.
+#[test]
+fn a_large_input_goes_only_to_the_seats_of_its_job_and_is_deleted() {
+    let cluster = with_full_node();
+    let job = Job::new(&cluster, 1, &[3; 300_000]);
+    assert!(matches!(
+        job.post(&cluster, OBSERVER),
+        Err(SubmitJobError::Input(InputError::TooLong(_)))
+    ));
+    let thief = Job::signed(&cluster, &wallet(2), 0, job.bundle.clone(), Digest::ZERO);
+    let state = cluster.node(0).snapshot().state.clone();
+    let holder = |job: &Job, has_seat: bool| {
+        let likely = state.likely_seats(&job.id);
+        (0..4).find(|index| likely.contains(&cluster.validator(*index)) == has_seat)
+    };
+    cluster.gates.iter().for_each(|gate| gate.close());
+    job.submit(&cluster, OBSERVER);
+    let head = job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    cluster.wait_height(head.submitted.0 + 2);
+    upload(&cluster, OBSERVER, &job.bundle, encode(&job.manifest));
+    for (seed, validator, has_seat) in
+        [(50, None, false), (51, holder(&job, false), false), (52, holder(&job, true), true)]
+    {
+        let mut intruder = Intruder::connect(&cluster, seed, OBSERVER, validator);
+        let manifest = has_seat.then(|| encode(&job.manifest)).ok_or(FetchFailure::NotHeld);
+        assert_eq!(intruder.fetch(BlobRequest::input(job.id, 0)), manifest);
+        for key in [job.manifest.root(), job.manifest.bundle.sha256] {
+            assert_eq!(intruder.fetch(BlobRequest { key, offset: 0 }), Err(FetchFailure::NotHeld));
+        }
+    }
+    thief.submit(&cluster, OBSERVER);
+    thief.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    let mut thief_seat = Intruder::connect(&cluster, 53, OBSERVER, holder(&thief, true));
+    assert_eq!(thief_seat.fetch(BlobRequest::input(thief.id, 1)), Err(FetchFailure::NotHeld));
+    drop(thief_seat);
+    cluster.gates.iter().for_each(|gate| gate.open());
+    job.wait_final(&cluster, OBSERVER);
+    let end = thief.wait(&cluster, OBSERVER, Phase::is_decided);
+    assert!(end.answer.is_none_or(|answer| answer.output_bytes == 0), "{end:?}");
+    for index in [0, 1, 2, 3, OBSERVER] {
+        cluster.wait(index, "the deletion", |_| !is_on_disk(&cluster, index, &job));
+    }
+}
+
+/// Method: two validators share a sentry. Small and large inputs cross it in each direction.
+#[test]
+fn inputs_and_outputs_pass_a_shared_sentry() {
+    let mut cluster = Cluster::new(4);
+    cluster.configure = |index, config| {
+        let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
+        if index == OBSERVER {
+            (config.role, config.private_peers) = (Role::Sentry, HashSet::from([peer(0), peer(1)]));
+        } else if index < 2 {
+            config.sentries = HashSet::from([peer(OBSERVER)]);
+            config
+                .static_peers
+                .retain(|address| address.to_string().ends_with(&peer(OBSERVER).to_string()));
+        }
+    };
+    for index in [2, 3, OBSERVER, 0, 1] {
+        cluster.start_node(index);
+    }
+    cluster.wait_height(2);
+    for index in [2, 3] {
+        wait_for_validators(&cluster, index, 3);
+    }
+    upload_model(&cluster, 0);
+    let state = cluster.node(0).snapshot().state.clone();
+    for (seat, accepting, bytes) in
+        [(1, 0, 4), (2, 0, 4), (1, 2, 4), (3, 0, 70_000), (1, 3, 70_000)]
+    {
+        let client = u8::try_from(seat + 4 * accepting + bytes / 4_000).unwrap();
+        let jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, client, &vec![byte / 2; bytes]));
+        let mut jobs =
+            jobs.filter(|job| state.likely_seats(&job.id).contains(&cluster.validator(seat)));
+        let job = jobs.next().unwrap();
+        if job.post(&cluster, accepting).is_err() {
+            upload(&cluster, accepting, &job.bundle, encode(&job.manifest));
+            job.submit(&cluster, accepting);
+        }
+        let root = job.wait_final(&cluster, accepting).answer.unwrap().result_root;
+        for index in [0, 1, 2, 3, OBSERVER] {
+            assert_eq!(output(&cluster, index, job.grant(&cluster, client)), Ok(root), "{index}");
+        }
+    }
+}
+
+/// Byzantine profile that falsifies outputs, or answers only after the request has timed out.
+#[derive(Debug)]
+struct BadOutputs {
+    is_silent: bool,
+}
+
+impl ByzantineProfile for BadOutputs {
+    fn name(&self) -> &'static str {
+        "bad-outputs"
+    }
+
+    fn output_chunk(&self, mut chunk: OutputChunk) -> (OutputChunk, Duration) {
+        chunk.bytes[0] ^= 1;
+        chunk.result_root = root_of_blob(&chunk.bytes).unwrap_or(chunk.result_root);
+        (chunk, if self.is_silent { TIMEOUT } else { Duration::ZERO })
+    }
+}
+
+/// Method: the first attester of each job is faulty.
+#[test]
+fn an_output_arrives_despite_a_lying_or_silent_attester() {
+    for is_silent in [false, true] {
+        let cluster = Cluster::start_byzantine(1, BadOutputs { is_silent });
+        upload_model(&cluster, 0);
+        let state = cluster.node(0).snapshot().state.clone();
+        for (client, first_byte) in [(1, 0), (2, LONG_OUTPUT_BYTE)] {
+            let mut jobs =
+                (0..=u8::MAX).map(|byte| Job::new(&cluster, client, &[first_byte, byte, 0, 0]));
+            let job =
+                jobs.find(|job| state.likely_seats(&job.id)[0] == cluster.validator(3)).unwrap();
+            job.post(&cluster, 0).unwrap();
+            let head = job.wait_final(&cluster, 0);
+            let asked = (0..4).find(|index| !seats(&cluster, &head).contains(index)).unwrap();
+            let root = head.answer.unwrap().result_root;
+            job.wait_final(&cluster, asked);
+            assert_eq!(output(&cluster, asked, job.grant(&cluster, client)), Ok(root));
+        }
+    }
+}
+
+#[test]
+fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() {
+    let mut cluster = Cluster::new(4);
+    cluster.genesis.params.reveal_blocks = 15;
+    cluster.genesis.params.job_record_blocks = 15;
+    cluster.genesis.params.file_wait_blocks = 8;
+    cluster.genesis =
+        protocol::genesis::Genesis::parse(cluster.genesis.to_toml().as_bytes()).unwrap();
+    (0..4).for_each(|index| cluster.start_node(index));
+    cluster.wait_height(2);
+    upload_model(&cluster, 0);
+    let (job, withheld) = (Job::new(&cluster, 1, &[1; 4]), Job::new(&cluster, 2, &[1; 4]));
+    withheld.submit(&cluster, 0);
+    job.post(&cluster, 0).unwrap();
+    let is_final = |event: &Event| matches!(event, Event::Final { .. });
+    let (_, Event::Final { answer, .. }) = cluster.wait_event(0, "the result", is_final) else {
+        unreachable!()
+    };
+    for index in 0..4 {
+        let is_failed =
+            |event: &Event| matches!(event, Event::Failed { code: FailCode::FileMissing, .. });
+        cluster.wait_event(index, "the failure", is_failed);
+        cluster.wait(index, "the end of the record", |snapshot| {
+            !snapshot.state.jobs.contains(&job.id)
+        });
+        assert_eq!(output(&cluster, index, job.grant(&cluster, 1)), Ok(answer.result_root));
+        assert_eq!(output(&cluster, index, job.grant(&cluster, 2)), Err(OutputError::Missing));
+    }
+}

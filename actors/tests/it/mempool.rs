@@ -1,0 +1,138 @@
+//! The mempool's admission on the real ledger, block by block: reports, transactions that arrive before
+//! their block, long runs of nonces, and accounts whose transactions pay nothing.
+
+use std::sync::Arc;
+
+use actors::agreement::block_executor::BlockExecutor;
+use actors::mempool::AdmissionResult;
+use actors::mempool::admission::{Offered, TxAdmission, TxSource};
+use actors::seat::sign_validator_tx;
+use actors::verified_txs::VerifiedTxs;
+use ledger::{BuilderKeys, State};
+use protocol::genesis::Genesis;
+use protocol::limits::NONCE_AHEAD_MAX;
+use protocol::signed::{Signed, Verified};
+use protocol::tx::{HostStatus, Report, Tx, TxBody, UnavailableReason};
+use protocol::units::{Amount, Height, Round};
+
+use crate::cluster::{genesis, transfer, wallet};
+use crate::node::{key, vrf_key};
+
+const DRAINED: HostStatus = HostStatus::Unavailable(UnavailableReason::Drained);
+
+/// A chain of one validator, with its mempool.
+struct Chain {
+    genesis: Genesis,
+    executor: BlockExecutor,
+    mempool: TxAdmission,
+}
+
+impl Chain {
+    fn new() -> Self {
+        let genesis = genesis(1);
+        let executor =
+            BlockExecutor::new(State::genesis(&genesis).unwrap(), VerifiedTxs::default());
+        Self { mempool: TxAdmission::new(genesis.chain_id), executor, genesis }
+    }
+
+    fn offer(&mut self, tx: &Signed<Tx>) -> Offered {
+        let tx = tx.clone().verify(&self.genesis.chain_id).unwrap();
+        self.mempool.offer(self.executor.state(), tx, TxSource::Peer)
+    }
+
+    /// `admitted`, `deferred`, or the code of the error.
+    fn outcome(&mut self, tx: &Signed<Tx>) -> &'static str {
+        match self.offer(tx) {
+            Offered { is_deferred: true, .. } => "deferred",
+            Offered { admission: AdmissionResult::Refused { code, .. }, .. } => code,
+            Offered { .. } => "admitted",
+        }
+    }
+
+    /// Commits a block from the mempool's transactions, and returns the number of those included.
+    fn commit(&mut self) -> usize {
+        let candidates = self.mempool.pool().candidates();
+        self.commit_with(&candidates)
+    }
+
+    fn commit_with(&mut self, txs: &[Arc<Verified<Tx>>]) -> usize {
+        let (session, vrf) = (key(1, "session"), vrf_key(1));
+        let id = self.genesis.validators[0].id(&self.genesis.chain_id);
+        let builder = (BuilderKeys { id, session: &session, vrf: &vrf }, Round::ZERO);
+        let block = self.executor.build(builder, self.genesis.time_ms, txs).unwrap().block;
+        let applied = self.executor.validate(block.id(), &block.to_bytes()).unwrap().applied;
+        self.executor.advance(applied.state.clone());
+        let ids: Vec<_> = applied.outcomes.iter().map(|outcome| outcome.id).collect();
+        self.mempool.included(&ids, &applied.state);
+        ids.len()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.mempool.is_busy(self.executor.state())
+    }
+
+    fn report(&self, seen: u64, number: u8, status: HostStatus) -> Signed<Tx> {
+        let (seen, availability) = (Height(seen), Some(status));
+        let body = TxBody::Report(Report { seen, number, availability, entries: Vec::new() });
+        sign_validator_tx(&key(1, "session"), &self.genesis.chain_id, body, Height(50), None)
+    }
+
+    fn transfer(&self, nonce: u64, amount: Amount) -> Signed<Tx> {
+        let body = transfer(wallet(2).public().address(), amount);
+        let tx = Tx::of_account(wallet(1).public(), nonce, Height(50), body);
+        Signed::sign(Tx { fee: Amount(2_000), ..tx }, &wallet(1), &self.genesis.chain_id)
+    }
+}
+
+#[test]
+fn a_report_that_is_ahead_waits_for_two_blocks() {
+    let mut chain = Chain::new();
+    assert_eq!(chain.outcome(&chain.report(2, 0, DRAINED)), "deferred");
+    assert_ne!(chain.outcome(&chain.report(1, 0, DRAINED)), "deferred", "a newer one waits");
+    assert!(!chain.is_busy());
+    assert_eq!([(); 3].map(|()| chain.commit()), [0, 0, 1]);
+    assert_eq!(chain.outcome(&chain.report(6, 0, HostStatus::Available)), "deferred");
+    assert_eq!([(); 5].map(|()| chain.commit()), [0; 5]);
+}
+
+#[test]
+fn a_report_is_dropped_when_a_block_makes_it_stale() {
+    let mut chain = Chain::new();
+    let [older, newer] = [0, 1].map(|number| chain.report(0, number, DRAINED));
+    assert_eq!([&older, &newer].map(|report| chain.outcome(report)), ["admitted"; 2]);
+    assert_eq!(chain.outcome(&older), "mempool.superseded");
+    assert!(chain.is_busy() && chain.mempool.pool().len() == 1);
+    // Another proposer had only the older report, which leaves the newer one without an effect.
+    let older = older.verify(&chain.genesis.chain_id).unwrap();
+    assert_eq!(chain.commit_with(&[older.into()]), 1);
+    assert!(!chain.is_busy() && chain.mempool.pool().is_empty());
+}
+
+/// The transactions arrive in the worst order, and the last one before the block that admits it.
+#[test]
+fn one_account_fills_a_block_with_all_its_nonces() {
+    let mut chain = Chain::new();
+    assert_eq!(chain.outcome(&chain.transfer(NONCE_AHEAD_MAX + 1, Amount(1))), "deferred");
+    for nonce in (0..=NONCE_AHEAD_MAX).rev() {
+        assert!(!chain.is_busy(), "no block can include a transaction yet");
+        assert_eq!(chain.outcome(&chain.transfer(nonce, Amount(1))), "admitted");
+    }
+    assert!(chain.is_busy());
+    assert_eq!([(); 2].map(|()| chain.commit()), [1_025, 1]);
+}
+
+#[test]
+fn refused_transactions_mute_their_account_but_replays_do_not() {
+    let mut chain = Chain::new();
+    let included = chain.transfer(0, Amount(1));
+    chain.offer(&included);
+    chain.commit();
+    (0..40).for_each(|_| assert_eq!(chain.outcome(&included), "tx.stale_nonce"));
+    assert_eq!(chain.outcome(&chain.transfer(5, Amount(1))), "admitted");
+    let unpayable = chain.transfer(1, Amount::pal(9_999));
+    (0..32).for_each(|_| assert_eq!(chain.outcome(&unpayable), "tx.insufficient_balance"));
+    assert_eq!(chain.outcome(&chain.transfer(6, Amount(1))), "mempool.full");
+    assert_eq!(chain.outcome(&chain.transfer(1, Amount(1))), "admitted");
+    chain.commit();
+    assert_eq!(chain.outcome(&chain.transfer(6, Amount(1))), "admitted");
+}
