@@ -190,6 +190,9 @@ pub struct Drain {
     #[schema(inline)]
     pub schema: DrainSchema,
     pub quiet: bool,
+    /// Whether it can be stopped without missing a seat: the chain shows its validator unavailable,
+    /// and none of its seats is pending. Repeat the request until it is.
+    pub drained: bool,
 }
 
 /// The banned peers.

@@ -28,8 +28,12 @@ const LIFETIME_SECONDS: u64 = 60;
 /// Tolerated lead of a client's clock.
 const CLOCK_SKEW_SECONDS_MAX: u64 = 5;
 /// Maximum number of remembered nonces, of all keys together.
-const NONCES_MAX: usize = 100_000;
-const NONCES_PER_KEY_MAX: usize = 1_000;
+const NONCES_MAX: usize = 300_000;
+/// The part of [`NONCES_MAX`] that is reserved for keys with fewer than [`FEW_NONCES`].
+const NONCES_RESERVED: usize = 100_000;
+const FEW_NONCES: usize = 1_000;
+/// Seconds after which expired nonces are removed although the table is not full.
+const CLEANUP_SECONDS: u64 = 10;
 /// Length of a nonce: 16 bytes in base64url without padding.
 const NONCE_CHARS: usize = 22;
 
@@ -232,13 +236,12 @@ impl UsedNonces {
         now: u64,
     ) -> Result<(), Problem> {
         let (key, _) = key_and_nonce;
-        if self.is_full(&key) && self.last_cleanup < now {
+        let pause = if self.is_full(&key) { 1 } else { CLEANUP_SECONDS };
+        if self.last_cleanup.saturating_add(pause) <= now {
             self.remove_expired(now);
         }
-        if self.count_of(&key) >= NONCES_PER_KEY_MAX {
-            let text = format!(
-                "at most {NONCES_PER_KEY_MAX} requests signed by a key in {LIFETIME_SECONDS} s"
-            );
+        if self.is_full(&key) && self.count_of(&key) >= FEW_NONCES {
+            let text = format!("too many requests signed by this key in {LIFETIME_SECONDS} s");
             return Err(Problem::new(ErrorCode::ApiRate, text));
         }
         if self.expiry.len() >= NONCES_MAX {
@@ -250,9 +253,10 @@ impl UsedNonces {
         Ok(())
     }
 
-    /// Whether the table, or the share of this key, has reached its limit.
+    /// Whether the part of the table that this key may use is full.
     fn is_full(&self, key: &PublicKey) -> bool {
-        self.expiry.len() >= NONCES_MAX || self.count_of(key) >= NONCES_PER_KEY_MAX
+        let reserved = if self.count_of(key) >= FEW_NONCES { NONCES_RESERVED } else { 0 };
+        self.expiry.len() >= NONCES_MAX - reserved
     }
 
     fn count_of(&self, key: &PublicKey) -> usize {

@@ -8,6 +8,7 @@ use crate::accounts::{Account, AccountTransactionList, FaucetRequest, Payment};
 use crate::audit::{AuditAnchors, AuditCheckpoint, AuditProof, AuditRecords};
 use crate::blocks::{Block, BlockList, Certificate};
 use crate::chain::{Chain, ChainParams, Explanation};
+use crate::delivery::JobSubmission;
 use crate::error_code::ErrorCode::{self, *};
 use crate::evidence::{EvidenceItem, EvidenceList, EvidenceMessages, SlashList};
 use crate::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
@@ -112,12 +113,9 @@ const TX_REFUSED: &[ErrorCode] = &[
     JobBlobMissing,
     JobUnknownEngine,
     JobBadParams,
-    JobBadK,
     JobFuelLimit,
     JobPriceTooLow,
     JobBadExpiry,
-    JobTooMany,
-    JobCohortFrozen,
     JobBadSponsor,
     JobNotYours,
     JobNotQueued,
@@ -229,14 +227,14 @@ endpoints! {
     ///
     /// Sending the same bytes again changes nothing, so do that if there was no response. The model
     /// and the input of a job must be uploaded before. Transactions of validators have further
-    /// error codes, which begin with staking, seat or evidence.
+    /// error codes, which begin with staking, report or evidence.
     SubmitTransaction = POST "/v1/tx" -> TransactionId in Transactions
         .see("transactions.md", "Encoding of transactions")
         .bytes_body("A signed transaction, at most 32 KiB.")
         .status(200, "The node knows it already: it is pending or included.")
         .status(202, "It waits for a block. Only `GET /v1/tx/{id}` says whether it is included.")
         .errors(TX_REFUSED)
-        .errors(&[TxMalformed, JobUnknown, BlockPruned, MempoolSeatTaken, MempoolSignerFull])
+        .errors(&[TxMalformed, JobUnknown, BlockPruned, MempoolSignerFull])
         .errors(&[Internal, MempoolFull, NodeStopping]);
 
     /// The events that a signed transaction would cause now.
@@ -263,17 +261,31 @@ endpoints! {
         .parameter(after("Only jobs before this one"))
         .errors(&[ApiBadRequest, Internal]);
 
-    /// Price of a job with a given fuel limit.
+    /// Submit a job together with its small input.
+    ///
+    /// Manifest and input may have 64 KiB together. The model must be uploaded before. The node
+    /// keeps the input and sends it to the validators. Sending the same request again is harmless,
+    /// and restores an input that the node has lost by a crash within two seconds.
+    SubmitJob = POST "/v1/jobs" -> TransactionId in Jobs
+        .see("transactions.md", "Encoding of transactions and manifests")
+        .json_body::<JobSubmission>()
+        .status(200, "The node knows the transaction already: it is pending or included.")
+        .status(202, "The transaction waits for a block.")
+        .errors(TX_REFUSED)
+        .errors(&[ApiBadRequest, ApiBodyTooLarge, TxMalformed, BlobDigest, ModelRefused])
+        .errors(&[BlockPruned, MempoolSignerFull, Internal, MempoolFull, NodeStopping])
+        .errors(&[ApiOverloaded]);
+
+    /// Price of a job with given limits.
     ///
     /// Nothing is run.
     EstimateJobPrice = POST "/v1/jobs/estimate" -> JobPrice in Jobs
         .json_body::<PriceRequest>()
-        .errors(&[ApiBadRequest, JobTooFewValidators]);
+        .errors(&[ApiBadRequest]);
 
     /// A job with its seats and payments.
     ///
-    /// 404 until a block includes the job, and again when its record is deleted:
-    /// `job_record_blocks` after its end, or 100 blocks if it never had a committee.
+    /// 404 until a block includes the job, and again when the node has deleted its blocks.
     GetJob = GET "/v1/jobs/{id}" -> Job in Jobs
         .parameter(id_prefix())
         .errors(&[JobUnknown, BlockPruned, IdAmbiguous, Internal, CheckSync]);
@@ -283,11 +295,11 @@ endpoints! {
         .parameter(id_prefix())
         .errors(&[JobUnknown, BlockPruned, IdAmbiguous, Internal]);
 
-    /// The receipt of an ended job.
+    /// The receipt of a job that is final, or has ended without a result.
     ///
     /// Save the body as it is: `palisade verify receipt` accepts only these bytes, not the same
-    /// JSON in another form. The receipt exists once the block after the end of the job is
-    /// committed.
+    /// JSON in another form. The receipt needs the header of the following block, for which the
+    /// request waits a few seconds.
     GetReceipt = GET "/v1/jobs/{id}/receipt" -> Receipt in Jobs
         .see("transactions.md#receipt", "How to verify a receipt")
         .parameter(id_prefix())
@@ -296,16 +308,15 @@ endpoints! {
 
     /// The output of a job.
     ///
-    /// For the client and the payer of the job, for the validators with a seat in it, and for
-    /// auditors of the node. After an escalation it is public.
+    /// Only for the job's client, through any node: the node passes the grant on to the validators
+    /// that have attested the result. Compare the output with the result root of the receipt.
     GetOutput = GET "/v1/jobs/{id}/output" in Jobs
         .see("transactions.md#result", "Encoding of outputs")
-        .may_be_signed()
-        .parameter(id_prefix())
+        .parameter(in_path::<wire::Hash>("id"))
+        .parameter(output_grant())
         .bytes()
-        .errors(UNAUTHORIZED)
-        .errors(&[AuthRole, JobUnknown, BlobMissing, BlockPruned, ReceiptNoPath, IdAmbiguous])
-        .errors(&[Internal]);
+        .errors(&[AuthRequired, AuthForm, AuthExpired, AuthBadSignature, AuthRole])
+        .errors(&[JobUnknown, BlobMissing, ApiOverloaded]);
 
     /// Upload a chunk of a model or input.
     PutChunk = PUT "/v1/blobs/{sha256}" in Files
@@ -319,7 +330,7 @@ endpoints! {
 
     /// Download a chunk of a file.
     ///
-    /// Models and the inputs of disputed jobs are public. `GET /v1/models/{root}` has the size and
+    /// Models are public. `GET /v1/models/{root}` has the size and
     /// SHA-256 of a model; after a restart of the node, it also makes the file readable again.
     /// Other files are only for the accounts that have uploaded them, in signed requests and for
     /// about an hour.
@@ -411,6 +422,7 @@ endpoints! {
         .see("events.md", "All events, and limits of the stream")
         .may_be_signed()
         .parameter(topics())
+        .parameter(client())
         .parameter(last_event_id())
         .event_stream()
         .errors(UNAUTHORIZED)

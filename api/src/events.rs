@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 
 use protocol::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxId, ValidatorId};
 use protocol::events::{self as ledger, Domain};
-use protocol::job::{DeclineReason, Outcome};
-use protocol::units::{Amount, Fuel, Height};
+use protocol::job::DeclineReason;
+use protocol::units::{Amount, Height};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AnyOf, ArrayBuilder, ObjectBuilder, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 use crate::evidence::{EvidenceKind, Offence};
-use crate::jobs::Level;
+use crate::jobs::Answer;
 use crate::named;
-use crate::validators::JailCause;
+use crate::validators::Availability;
 use crate::wire::{self, Wire, names, schema_tag};
 
 schema_tag!(EventSchema = "palisade.event/1");
@@ -55,22 +55,20 @@ pub struct Behind {
 }
 
 names! {
-    /// Why a job failed.
+    /// Why a job failed. The client pays for its work unless the code is `not_attested`.
     pub enum FailCode {
-        NoQuorum = "no_quorum",
-        Declined = "declined",
-        InputUnavailable = "input_unavailable",
-        CohortFrozen = "cohort_frozen",
+        FileMissing = "file_missing",
+        TimeExceeded = "time_exceeded",
+        NotAttested = "not_attested",
     }
 }
 
 impl From<ledger::FailCode> for FailCode {
     fn from(code: ledger::FailCode) -> Self {
         match code {
-            ledger::FailCode::NoQuorum => Self::NoQuorum,
-            ledger::FailCode::Declined => Self::Declined,
-            ledger::FailCode::InputUnavailable => Self::InputUnavailable,
-            ledger::FailCode::CohortFrozen => Self::CohortFrozen,
+            ledger::FailCode::FileMissing => Self::FileMissing,
+            ledger::FailCode::TimeExceeded => Self::TimeExceeded,
+            ledger::FailCode::NotAttested => Self::NotAttested,
         }
     }
 }
@@ -143,9 +141,14 @@ events! {
         Unbonding { validator: ValidatorId, amount: Amount, matures: Height }
             = Unbonding { validator, amount, matures };
         Unbonded { validator: ValidatorId, amount: Amount } = Unbonded { validator, amount };
-        Jailed { validator: ValidatorId, cause: JailCause, until: Height }
-            = Jailed { validator, cause, until };
+        Jailed { validator: ValidatorId, until: Height } = Jailed { validator, until };
         Unjailed { validator: ValidatorId } = Unjailed { validator };
+        AvailabilityChanged { validator: ValidatorId, availability: Availability }
+            = AvailabilityChanged { validator, availability };
+        SlashHeld { validator: ValidatorId, job: JobId, amount: Amount, until: Height }
+            = SlashHeld { validator, job, amount, until };
+        SlashPaid { validator: ValidatorId, to: Address, amount: Amount }
+            = SlashPaid { validator, to, amount };
         Slashed {
             validator: ValidatorId, offence: Offence, amount: Amount, burned: Amount,
             job: Option<JobId>, evidence: Option<EvidenceId>
@@ -157,41 +160,31 @@ events! {
     }
     Escrow(EscrowEvent) {
         Locked { job: JobId, payer: Address, amount: Amount } = Locked { job, payer, amount };
-        Released { job: JobId, to: Address, amount: Amount, seat: u16 }
-            = Released { job, to, amount, seat };
+        Released { job: JobId, to: Address, amount: Amount, validator: ValidatorId }
+            = Released { job, to, amount, validator };
         Refunded { job: JobId, to: Address, amount: Amount } = Refunded { job, to, amount };
         Burned { amount: Amount, job: Option<JobId>, tx: Option<TxId> } = Burned { amount, job, tx };
     }
     Jobs(JobEvent) {
         Queued { job: JobId, client: Address, tx: TxId } = Queued { job, client, tx };
-        Assigned { job: JobId, attempt: u32, seats: Vec<ValidatorId> }
-            = Assigned { job, attempt, seats };
-        Escalated { job: JobId, attempt: u32, first_seat: u16, jurors: Vec<ValidatorId> }
-            = Escalated { job, attempt, first_seat, voters: jurors };
-        Settled { job: JobId, outcome: Outcome, result_root: Digest, fuel: Fuel }
-            = Settled { job, outcome, result_root, fuel };
-        Resolved { job: JobId, outcome: Outcome, result_root: Digest, fuel: Fuel }
-            = Resolved { job, outcome, result_root, fuel };
-        Ambiguous { job: JobId } = Ambiguous { job };
-        Cancelled { job: JobId } = Cancelled { job };
-        Expired { job: JobId } = Expired { job };
-        Failed { job: JobId, code: FailCode } = Failed { job, code };
+        Called { job: JobId, validators: Vec<ValidatorId> } = Called { job, validators };
+        Contested { job: JobId } = Contested { job };
+        Final { job: JobId, client: Address, answer: Answer } = Final { job, client, answer };
+        Settled { job: JobId, client: Address } = Settled { job, client };
+        Failed { job: JobId, client: Address, code: FailCode } = Failed { job, client, code };
+        Ambiguous { job: JobId, client: Address } = Ambiguous { job, client };
+        Cancelled { job: JobId, client: Address } = Cancelled { job, client };
+        Expired { job: JobId, client: Address } = Expired { job, client };
     }
     Execution(ExecutionEvent) {
-        CommitWindow { job: JobId, attempt: u32, level: Level, closes: Height }
-            = CommitWindow { job, attempt, level, closes };
-        Committed {
-            job: JobId, attempt: u32, seat: u16, validator: ValidatorId, commit: Digest, tx: TxId
-        } = Committed { job, attempt, seat, validator, commit, tx };
-        Declined {
-            job: JobId, attempt: u32, seat: u16, validator: ValidatorId, reason: Option<DeclineReason>
-        } = Declined { job, attempt, seat, validator, reason };
-        RevealWindow { job: JobId, attempt: u32, level: Level, closes: Height }
-            = RevealWindow { job, attempt, level, closes };
-        Revealed {
-            job: JobId, attempt: u32, seat: u16, validator: ValidatorId,
-            outcome: Outcome, result_root: Digest, fuel: Fuel, tx: TxId
-        } = Revealed { job, attempt, seat, validator, outcome, result_root, fuel, tx };
+        Attested { job: JobId, validator: ValidatorId, answer: Answer, tx: TxId }
+            = Attested { job, validator, answer, tx };
+        Declined { job: JobId, validator: ValidatorId, reason: DeclineReason }
+            = Declined { job, validator, reason };
+        Missed { job: JobId, validator: ValidatorId } = Missed { job, validator };
+        Dropped { job: JobId, validator: ValidatorId } = Dropped { job, validator };
+        TraceRevealed { job: JobId, validator: ValidatorId, tx: TxId }
+            = TraceRevealed { job, validator, tx };
     }
     Evidence(EvidenceEvent) {
         Accepted { evidence: EvidenceId, kind: EvidenceKind, validator: ValidatorId, reporter: Address }
@@ -222,7 +215,7 @@ macro_rules! as_is {
         }
     )*};
 }
-as_is!(u16, u32, EvidenceKind, FailCode, JailCause, Level, Offence);
+as_is!(u32, Answer, Availability, EvidenceKind, FailCode, Offence);
 
 /// The type of a member of an event.
 trait Member {
@@ -248,6 +241,7 @@ macro_rules! members {
         impl ToSchema for EventFields {
             fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
                 $(schemas.push((<$schema as ToSchema>::name().into(), <$schema>::schema()));)*
+                $(<$schema as ToSchema>::schemas(schemas);)*
             }
         }
     };
@@ -255,8 +249,8 @@ macro_rules! members {
 
 members! {
     inline {
-        u32: u16, u32;
-        u64: Fuel, Height;
+        u32: u32;
+        u64: Height;
     }
     named {
         wire::Hash: BlockId, Digest, EvidenceId, JobId, TxId;
@@ -265,11 +259,10 @@ members! {
         wire::ValidatorId: ValidatorId;
         named::DeclineReason: DeclineReason;
         named::Domain: Domain;
-        named::Outcome: Outcome;
+        Answer: Answer;
+        Availability: Availability;
         EvidenceKind: EvidenceKind;
         FailCode: FailCode;
-        JailCause: JailCause;
-        Level: Level;
         Offence: Offence;
     }
 }
@@ -351,9 +344,13 @@ mod tests {
     fn events_are_read_as_they_are_written() {
         let (job, validator) = (JobId::ZERO, ValidatorId::ZERO);
         for original in [
-            ledger::Event::Expired { job },
+            ledger::Event::Expired { job, client: Address::default() },
             ledger::Event::EvidenceExpired { evidence: EvidenceId::ZERO },
-            ledger::Event::Escalated { job, attempt: 0, first_seat: 3, voters: vec![validator] },
+            ledger::Event::Called { job, validators: vec![validator] },
+            ledger::Event::AvailabilityChanged {
+                validator,
+                availability: ledger::Availability::Suspended { until: Height(9) },
+            },
             ledger::Event::Block {
                 height: Height(7),
                 id: BlockId::ZERO,

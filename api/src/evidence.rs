@@ -123,7 +123,6 @@ names! {
         DoubleVote = "double_vote",
         DoubleProposal = "double_proposal",
         WrongResult = "wrong_result",
-        WrongEscalationVote = "wrong_juror",
     }
 }
 
@@ -133,7 +132,6 @@ impl From<events::Offence> for Offence {
             events::Offence::DoubleVote => Self::DoubleVote,
             events::Offence::DoubleProposal => Self::DoubleProposal,
             events::Offence::WrongResult => Self::WrongResult,
-            events::Offence::WrongEscalationVote => Self::WrongEscalationVote,
         }
     }
 }

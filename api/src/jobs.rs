@@ -1,5 +1,6 @@
 //! Jobs: their state, seats, payments and events, and the estimate of their price.
 
+use protocol::attestation;
 use protocol::digest::{Address, Digest, JobId, ValidatorId};
 use protocol::job::{DeclineReason, Outcome};
 use protocol::units::{Amount, Fuel, Height};
@@ -16,81 +17,72 @@ schema_tag!(JobEventsSchema = "palisade.job-events/1");
 schema_tag!(JobPriceSchema = "palisade.job-price/1");
 
 names! {
-    /// The last six are final. Only `settled` and `resolved` jobs have a result.
+    /// `final`: the job has its result, and its seats wait for their pay. `settled` follows it. Only these two have a result.
     pub enum JobState {
         Queued = "queued",
-        Commit = "commit",
-        Reveal = "reveal",
-        Disputed = "disputed",
-        WholeSetCommit = "whole_set_commit",
-        WholeSetReveal = "whole_set_reveal",
+        Running = "running",
+        Final = "final",
         Settled = "settled",
-        Resolved = "resolved",
+        Failed = "failed",
         Ambiguous = "ambiguous",
         Cancelled = "cancelled",
         Expired = "expired",
-        Failed = "failed",
     }
 }
 
 impl JobState {
-    /// Whether the job has ended.
+    /// Whether the job has its result or will never get one. Its receipt exists a block later.
     #[must_use]
-    pub const fn is_end(self) -> bool {
-        self.has_result()
-            || matches!(self, Self::Ambiguous | Self::Cancelled | Self::Expired | Self::Failed)
+    pub const fn is_decided(self) -> bool {
+        !matches!(self, Self::Queued | Self::Running)
     }
 
-    /// Whether the job has ended with an agreed result.
+    /// Whether the job has a final answer.
     #[must_use]
     pub const fn has_result(self) -> bool {
-        matches!(self, Self::Settled | Self::Resolved)
+        matches!(self, Self::Final | Self::Settled)
     }
 }
 
 names! {
-    /// Who decides on the result: the committee, or all validators after an escalation.
-    pub enum Level {
-        Committee = "committee",
-        WholeSet = "whole_set",
+    /// `missed`: silent for too long, or its seal was false. `dropped`: its holder attested a wrong result of another job. `overdue`: late when the job became final, and silent since. `released`: no longer needed.
+    pub enum SeatState {
+        Open = "open",
+        Attested = "attested",
+        Declined = "declined",
+        Missed = "missed",
+        Dropped = "dropped",
+        Overdue = "overdue",
+        Released = "released",
     }
 }
 
-impl From<protocol::events::Level> for Level {
-    fn from(level: protocol::events::Level) -> Self {
-        match level {
-            protocol::events::Level::Committee => Self::Committee,
-            protocol::events::Level::WholeSet => Self::WholeSet,
-        }
-    }
+/// The result of a run. Two answers agree only if all members are equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Answer {
+    #[serde(with = "wire")]
+    #[schema(value_type = named::Outcome)]
+    pub outcome: Outcome,
+    /// Salted hash of the output, or the hash of the failure.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub result_root: Digest,
+    /// Length of the output; 0 unless the outcome is `ok`.
+    pub output_bytes: u32,
+    /// Fuel that the run used.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub fuel: Fuel,
+    /// Hash of the trace, with which a seat shows that it has run the model.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub trace_hash: Digest,
 }
 
-names! {
-    /// Why a seat has no result: `no_show`, `input_unavailable`, or the reason that its host gave.
-    pub enum SeatFailure {
-        NoShow = "no_show",
-        InputUnavailable = "input_unavailable",
-        HostTimeout = "host_timeout",
-        OutOfMemory = "out_of_memory",
-        SandboxKilled = "sandbox_killed",
-        EnginePanic = "engine_panic",
-        NotConforming = "not_conforming",
-        UnsupportedCpu = "cpu_floor",
-        Unavailable = "unavailable",
-    }
-}
-
-impl From<DeclineReason> for SeatFailure {
-    fn from(reason: DeclineReason) -> Self {
-        match reason {
-            DeclineReason::HostTimeout => Self::HostTimeout,
-            DeclineReason::OutOfMemory => Self::OutOfMemory,
-            DeclineReason::SandboxKilled => Self::SandboxKilled,
-            DeclineReason::EnginePanic => Self::EnginePanic,
-            DeclineReason::NotConforming => Self::NotConforming,
-            DeclineReason::UnsupportedCpu => Self::UnsupportedCpu,
-            DeclineReason::Unavailable => Self::Unavailable,
-        }
+impl From<attestation::Answer> for Answer {
+    fn from(answer: attestation::Answer) -> Self {
+        let attestation::Answer { outcome, result_root, output_bytes, fuel, trace_hash } = answer;
+        Self { outcome, result_root, output_bytes, fuel, trace_hash }
     }
 }
 
@@ -114,20 +106,25 @@ pub struct Job {
     pub payer: Address,
     pub state: JobState,
     /// What the job waits for, or why it ended without a result. For `failed` jobs a code:
-    /// `no_quorum`, `declined`, `input_unavailable` or `cohort_frozen`.
+    /// `file_missing`, `time_exceeded` or `not_attested`.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub reason: Option<String>,
+    /// The final answer.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub answer: Option<Answer>,
+    /// Whether attestations have differed. An answer then needs more than half of `total_stake`,
+    /// otherwise more than a third.
+    pub contested: bool,
+    /// Stake that has attested the final answer or, until there is one, the leading answer.
     #[serde(with = "wire")]
-    #[schema(required, value_type = Option<named::Outcome>)]
-    pub outcome: Option<Outcome>,
+    #[schema(value_type = wire::Amount)]
+    pub attested_stake: Amount,
+    /// Stake of the validator set at the start of the job; 0 before.
     #[serde(with = "wire")]
-    #[schema(required, value_type = Option<wire::Hash>)]
-    pub result_root: Option<Digest>,
-    /// Fuel that the run used.
-    #[serde(with = "wire")]
-    #[schema(required, value_type = Option<u64>)]
-    pub fuel: Option<Fuel>,
+    #[schema(value_type = wire::Amount)]
+    pub total_stake: Amount,
     /// 2 is ONNX.
     pub engine: u16,
     #[serde(with = "wire")]
@@ -140,8 +137,11 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub fuel_limit: Fuel,
-    /// Number of seats of the committee.
-    pub k: u16,
+    /// What the job costs its payer, without the fee of the transaction: `locked` minus `refunded`.
+    /// Null while it is queued or running.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::Amount>)]
+    pub cost: Option<Amount>,
     /// The job's `max price`, locked at its submission.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
@@ -150,10 +150,6 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub paid: Amount,
-    /// Paid to seats of an escalation out of slashed stake, in addition to what was locked.
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Amount)]
-    pub paid_from_slashes: Amount,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub refunded: Amount,
@@ -164,49 +160,58 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub burned: Amount,
-    /// Paid to the payer out of slashed stake, in addition to what was locked.
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Amount)]
-    pub compensated: Amount,
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub inclusion_height: Height,
-    /// Height at which the current phase ends, or a waiting job is looked at again; of an ended
-    /// job, the height of its end.
+    /// The last height at which the job may start.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
-    pub deadline: Height,
+    pub expiry: Height,
+    /// Height at which the job became final, or ended without a result.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub end_height: Option<Height>,
+    /// In the order of their calls.
     pub seats: Vec<Seat>,
 }
 
 /// The task of one validator to run a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Seat {
-    /// Number of the seat in the job, from 0.
-    pub seat: u16,
-    pub level: Level,
     #[serde(with = "wire")]
     #[schema(value_type = wire::ValidatorId)]
     pub validator: ValidatorId,
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub moniker: Option<String>,
+    /// The stake with which its attestation counts.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub stake: Amount,
+    /// Whether it was called at the start of the job. The client pays only for these seats; later
+    /// ones share what these do not earn.
+    pub first_call: bool,
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub called_height: Height,
+    /// The last height for its attestation.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub deadline: Height,
+    pub state: SeatState,
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
-    pub commit_height: Option<Height>,
-    #[serde(with = "wire")]
-    #[schema(required, value_type = Option<u64>)]
-    pub reveal_height: Option<Height>,
-    #[serde(with = "wire")]
-    #[schema(required, value_type = Option<wire::Hash>)]
-    pub result_root: Option<Digest>,
+    pub attested_height: Option<Height>,
+    /// What it has attested.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
-    pub declined: Option<SeatFailure>,
-    /// What it was paid in all.
+    pub answer: Option<Answer>,
+    /// Whether its answer differs from the final one.
+    pub wrong: bool,
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<named::DeclineReason>)]
+    pub declined: Option<DeclineReason>,
+    /// What it was paid out of the job's price.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub paid: Amount,
@@ -242,18 +247,20 @@ pub struct PriceRequest {
     #[serde(with = "wire")]
     #[schema(value_type = u64, minimum = 1)]
     pub fuel_limit: Fuel,
-    /// Number of seats. The parameter `k` is the default and the minimum; the maximum is 64, or
-    /// `validators_max` divided by `eligible_per_seat` if that is less.
-    #[schema(minimum = 1, maximum = 64)]
-    pub k: Option<u16>,
-    /// Length of model and input together, at most `model_bytes_max` and `input_bytes_max`. It
-    /// extends the commit window by the time to fetch them.
+    /// Length of the model's file, at most the parameter `model_bytes_max`.
     #[serde(default)]
     #[schema(default = 0)]
-    pub file_bytes: u64,
+    pub model_bytes: u64,
+    /// Length of the input bundle, at most the parameter `input_bytes_max`.
+    #[serde(default)]
+    #[schema(default = 0)]
+    pub input_bytes: u64,
+    /// The job's limit for the length of its output. The parameter `output_bytes_max` is the default
+    /// and the maximum.
+    pub output_bytes: Option<u64>,
 }
 
-/// The price and the duration of a job with a given fuel limit.
+/// The price and the duration of a job with given limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobPrice {
     #[schema(inline)]
@@ -261,18 +268,17 @@ pub struct JobPrice {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub fuel_limit: Fuel,
-    pub k: u16,
-    /// What each seat is paid if the run uses all of the fuel.
+    /// The most that one seat of such a job can cost.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
-    pub seat_reward: Amount,
-    /// The least `max price` that such a job needs.
+    pub seat_price: Amount,
+    /// The least `max price` that such a job needs with the current validators. What the job does not
+    /// use is refunded.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub max_price: Amount,
-    /// Length of the commit window in blocks.
-    pub commit_blocks: u64,
-    /// About how many blocks the jobs that have not ended keep the validators busy. Add it to the
-    /// expiry.
+    /// Blocks from the call of a seat to its deadline, if its validator has no other work.
+    pub deadline_blocks: u64,
+    /// About how many blocks such a job may have to wait behind others. Add it to the expiry.
     pub queue_blocks: u64,
 }

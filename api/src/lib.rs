@@ -17,6 +17,7 @@ pub mod audit;
 pub mod auth;
 pub mod blocks;
 pub mod chain;
+pub mod delivery;
 pub mod endpoints;
 mod error_code;
 pub mod events;

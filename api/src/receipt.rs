@@ -2,12 +2,10 @@
 //!
 //! ```text
 //! genesis -> trust path -> certificate -> header -> state root -> Merkle proof
-//!         -> record of the job -> session keys of its seats -> signed commits and reveals
+//!         -> record of the job, with its answer and attesters -> spec
 //! ```
 //! Each item authenticates the next one. The trust path is a list of headers that leads from the
-//! validator set of genesis to a later set, as in a light client. A seat is a validator's place in
-//! the job's committee; it commits to a hash of its result and then reveals the result. Both
-//! messages are transactions, signed with the validator's session key.
+//! validator set of genesis to a later set, as in a light client.
 //!
 //! The file is one line of JSON with a fixed order of keys; binary data is the hex of its canonical
 //! encoding. Any other form is malformed, so that each receipt has exactly one encoding.
@@ -32,7 +30,7 @@ pub use certified_header::{
 };
 
 const SCHEMA: &str = "palisade.receipt/1";
-/// Maximum size of a receipt: 256 seats with two messages each, and a trust path.
+/// Maximum size of a receipt: nearly all of it is for the trust path.
 pub const RECEIPT_BYTES_MAX: u64 = 32 << 20;
 
 /// A receipt file. Binary data is encoded as hexadecimal strings.
@@ -48,19 +46,13 @@ pub struct Receipt {
     /// Canonical encoding of the job's `JobSpec`.
     #[schema(value_type = wire::Hex)]
     pub spec: String,
-    /// `Signed<Tx>` of each commit, by seat.
-    #[schema(value_type = Vec<wire::Hex>)]
-    pub commits: Vec<String>,
-    /// `Signed<Tx>` of each reveal, by seat.
-    #[schema(value_type = Vec<wire::Hex>)]
-    pub reveals: Vec<String>,
-    /// The job's record in the state tree.
+    /// The job's record in the state tree when it became final, or ended without a result.
     #[schema(value_type = wire::Hex)]
     pub record: String,
     /// Merkle proof of the record against the header's state root.
     #[schema(value_type = wire::Hex)]
     pub proof: String,
-    /// Header of the block after the job's end. A header holds the state root of its parent block.
+    /// Header of the block after that. A header holds the state root of its parent block.
     #[schema(value_type = wire::Hex)]
     pub header: String,
     #[schema(value_type = wire::Hex)]
@@ -76,15 +68,11 @@ pub struct ReceiptParts {
     pub job: JobId,
     /// Canonical encoding of the job's `JobSpec`.
     pub spec: Vec<u8>,
-    /// `Signed<Tx>` of each commit, by seat.
-    pub commits: Vec<Vec<u8>>,
-    /// `Signed<Tx>` of each reveal, by seat.
-    pub reveals: Vec<Vec<u8>>,
     /// The job's record in the state tree.
     pub record: Vec<u8>,
     /// Canonical encoding of the record's Merkle proof.
     pub proof: Vec<u8>,
-    /// Header of the block after the job's end.
+    /// Header of the block after the job became final, or ended without a result.
     pub header: Header,
     pub certificate: CommitCertificate,
     /// Leads from the validators of genesis to those that signed the certificate.
@@ -103,14 +91,11 @@ fn schema_member() -> RefOr<Schema> {
 impl Receipt {
     /// Encodes the parts of a receipt.
     pub fn of(parts: &ReceiptParts) -> Self {
-        let hexes = |list: &[Vec<u8>]| list.iter().map(hex::encode).collect();
         Self {
             schema: SCHEMA.to_owned(),
             chain_id: parts.chain.to_string(),
             job_id: parts.job.to_string(),
             spec: hex::encode(&parts.spec),
-            commits: hexes(&parts.commits),
-            reveals: hexes(&parts.reveals),
             record: hex::encode(&parts.record),
             proof: hex::encode(&parts.proof),
             header: encode_hex(&parts.header),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::ErrorCode;
-use crate::validators::ValidatorState;
+use crate::validators::{Availability, ValidatorState};
 use crate::wire::{self, names, schema_tag};
 
 schema_tag!(StatusSchema = "palisade.status/1");
@@ -50,7 +50,7 @@ pub struct Status {
     pub can_earn: bool,
     /// Whether all checks for voting pass.
     pub votes: bool,
-    /// Whether all checks for seats in committees pass.
+    /// Whether all checks for seats in jobs pass.
     pub seats: bool,
     /// Error code of the first check that fails.
     #[serde(deserialize_with = "Option::deserialize")]
@@ -64,13 +64,18 @@ pub struct Status {
     pub byzantine: Option<String>,
     /// Whether the operator drains the node, so that it takes no new jobs.
     pub quiet: bool,
+    /// Whether a draining node can be stopped without missing a seat: the chain shows its validator
+    /// unavailable, and none of its seats is pending.
+    pub drained: bool,
+    /// Seconds for which the node keeps the outputs that it has attested.
+    pub output_retention_seconds: u64,
     /// Whether other hosts can connect without TLS.
     pub plain_off_loopback: bool,
     /// Release of the node.
     pub version: String,
 }
 
-/// State and stake of a node's validator.
+/// State, stake and availability of a node's validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Standing {
     #[serde(with = "wire")]
@@ -80,6 +85,7 @@ pub struct Standing {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
+    pub availability: Availability,
 }
 
 /// Whether a node has the newest block. `lag` is the number of blocks that it is behind its peers.

@@ -3,12 +3,13 @@
 use protocol::digest::{Address, JobId, ValidatorId};
 use protocol::events;
 use protocol::keys::PublicKey;
-use protocol::units::{Amount, Height};
+use protocol::tx::UnavailableReason;
+use protocol::units::{Amount, Fuel, Height};
 use protocol::vrf::VrfPublicKey;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::jobs::{JobState, Level};
+use crate::jobs::SeatState;
 use crate::wire::{self, names, schema_tag};
 
 /// A registered validator.
@@ -28,7 +29,7 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
-    /// The part of it that counts for votes and draws.
+    /// The part of it that counts for votes and attestations.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub active_stake: Amount,
@@ -36,19 +37,22 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub jailed_until: Option<Height>,
-    #[serde(deserialize_with = "Option::deserialize")]
-    #[schema(required)]
-    pub jail_cause: Option<JailCause>,
+    pub availability: Availability,
+    /// The slashes for wrong results that are not executed yet. Meanwhile it is called to a job only
+    /// if the other validators do not suffice.
+    pub held_slashes: Vec<HeldSlash>,
     /// Seats missed among its last 20.
     pub misses: u32,
     /// Height from which its stake can be activated.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub active_from: Height,
-    /// Stake locked by seats in committees.
+    /// Seats in which it has neither attested nor given up.
+    pub open_seats: u32,
+    /// The work of those seats, in fuel.
     #[serde(with = "wire")]
-    #[schema(value_type = wire::Amount)]
-    pub seat_locked: Amount,
+    #[schema(value_type = u64)]
+    pub open_work: Fuel,
     pub peer_id: String,
     #[serde(with = "wire")]
     #[schema(value_type = wire::PublicKey)]
@@ -104,21 +108,59 @@ impl From<ValidatorStateDetail> for ValidatorState {
     }
 }
 
+/// Whether a validator is called to jobs early. It never changes voting power.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Availability {
+    pub state: AvailabilityState,
+    /// The height after which the node of a suspended validator ends the suspension.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<u64>)]
+    pub until: Option<Height>,
+}
+
 names! {
-    /// The reason for which a validator is jailed.
-    pub enum JailCause {
-        WrongResult = "wrong_result",
-        Absence = "absence",
+    /// `available`, or the reason why not. The ledger sets `suspended` after missed seats; the validator's node sets the others.
+    pub enum AvailabilityState {
+        Available = "available",
+        Drained = "drained",
+        SandboxFailed = "sandbox_failed",
+        NotConforming = "not_conforming",
+        DiskShort = "disk_short",
+        Suspended = "suspended",
     }
 }
 
-impl From<events::JailCause> for JailCause {
-    fn from(cause: events::JailCause) -> Self {
-        match cause {
-            events::JailCause::WrongResult => Self::WrongResult,
-            events::JailCause::Absence => Self::Absence,
-        }
+impl From<events::Availability> for Availability {
+    fn from(availability: events::Availability) -> Self {
+        use AvailabilityState as State;
+        let (state, until) = match availability {
+            events::Availability::Available => (State::Available, None),
+            events::Availability::Suspended { until } => (State::Suspended, Some(until)),
+            events::Availability::Unavailable(reason) => match reason {
+                UnavailableReason::Drained => (State::Drained, None),
+                UnavailableReason::SandboxFailed => (State::SandboxFailed, None),
+                UnavailableReason::NotConforming => (State::NotConforming, None),
+                UnavailableReason::DiskShort => (State::DiskShort, None),
+            },
+        };
+        Self { state, until }
     }
+}
+
+/// The slash for a wrong result, which is executed when its hold ends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HeldSlash {
+    /// The job whose final answer the validator has contradicted.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub job: JobId,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub amount: Amount,
+    /// Height at which it is executed at the earliest.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub until: Height,
 }
 
 schema_tag!(ValidatorListSchema = "palisade.validators/1");
@@ -182,38 +224,19 @@ pub struct Duties {
     #[serde(with = "wire")]
     #[schema(value_type = Vec<u64>)]
     pub proposes: Vec<Height>,
-    /// Its seats in jobs that have not ended.
-    pub seats: Vec<OpenSeat>,
+    /// Its seats in jobs that have not ended, as far as its node still has to act in them.
+    pub seats: Vec<PendingSeat>,
 }
 
-/// A seat in a job that has not ended.
+/// A seat in which a validator's node still has to act.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OpenSeat {
+pub struct PendingSeat {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub job: JobId,
-    /// Number of the job's committee, from 0.
-    pub attempt: u32,
-    pub seat: u16,
-    pub level: Level,
-    pub phase: JobState,
+    pub state: SeatState,
+    /// The last height for its attestation.
     #[serde(with = "wire")]
-    #[schema(value_type = wire::Amount)]
-    pub bond: Amount,
-    /// The message that the seat still has to send in this phase.
-    #[serde(deserialize_with = "Option::deserialize")]
-    #[schema(required)]
-    pub due: Option<SeatMessage>,
-    /// Last height for that message.
-    #[serde(with = "wire")]
-    #[schema(required, value_type = Option<u64>)]
-    pub by_height: Option<Height>,
-}
-
-names! {
-    /// A message that a seat owes.
-    pub enum SeatMessage {
-        Commit = "commit",
-        Reveal = "reveal",
-    }
+    #[schema(value_type = u64)]
+    pub deadline: Height,
 }

@@ -245,6 +245,9 @@ macro_rules! names {
         }
 
         impl $name {
+            /// All values.
+            pub const ALL: &'static [Self] = &[$(Self::$variant),*];
+
             /// The name in JSON.
             #[must_use]
             pub const fn name(self) -> &'static str {

@@ -99,17 +99,17 @@ client=$("${compose[@]}" -p "$project" ps -q client)
 timeout 120 docker wait "$client" >/dev/null || fail "the job did not end: $(docker logs "$client" 2>&1 | tail -20)"
 [ "$(docker inspect -f '{{.State.ExitCode}}' "$client")" = 0 ] ||
     fail "the job was not paid: $(docker logs "$client" 2>&1 | tail -20)"
-docker logs "$client" 2>&1 | grep -E 'paid  |output label'
+docker logs "$client" 2>&1 | grep -E '^(cost|attested by|output label)'
 docker logs "$client" 2>&1 | grep 'receipt .*: it verifies' ||
     fail "no receipt: $(docker logs "$client" 2>&1 | tail -3)"
 
 step "a job's output is for who paid, on a listener off loopback"
-job=$(docker logs "$client" 2>&1 | sed -n 's/^id  *\([0-9a-f]\{64\}\)$/\1/p')
+job=$(docker logs "$client" 2>&1 | sed -n 's/^receipt .*receipt-\([0-9a-f]*\)\.json: .*/\1/p')
 code=0
 "${compose[@]}" -p "$project" exec -T alice palisade \
     --api http://127.0.0.1:8645 job watch "$job" --output-dir /tmp/asked >/dev/null 2>"$context/asked" || code=$?
-if [ "$code" != 6 ] || ! grep -q auth.required "$context/asked"; then
-    fail "an unsigned request for job $job ended with $code: $(cat "$context/asked")"
+if [ "$code" != 6 ] || ! grep -q auth.role "$context/asked"; then
+    fail "a stranger's request for job $job ended with $code: $(cat "$context/asked")"
 fi
 
 step "nothing is privileged"

@@ -38,7 +38,7 @@ groups:
         labels: { incident_level: INC-2, severity: page }
         annotations:
           summary: "A node does not answer its scrape"
-          impact: "It may be missing votes; at three misses in twenty seats it is jailed."
+          impact: "It may be missing votes; at three misses in twenty seats it is suspended."
           runbook_url: docs/operations/runbooks.md#node-down
       - alert: PalisadeOwnValidatorSlashed
         expr: 'increase(palisade_slashing_slashes_total{self="true"}[10m]) > 0'
@@ -53,7 +53,7 @@ groups:
         labels: { incident_level: INC-2, severity: page }
         annotations:
           summary: "The sandbox's self-test fails"
-          impact: "The node votes and declines every job."
+          impact: "The node votes and takes no seats."
           runbook_url: docs/operations/runbooks.md#sandbox-closed
       - alert: PalisadeValidatorJailed
         expr: 'palisade_validator_state{state=~"jailed|tombstoned"} == 1'
@@ -78,13 +78,21 @@ groups:
           summary: "More than a tenth of the stake is jailed"
           impact: "The margin against faults shrinks."
           runbook_url: docs/operations/runbooks.md#stake-jailed-high
-      - alert: PalisadeEscalationsHigh
-        expr: 'increase(palisade_jobs_total{stage="whole_set"}[1h]) / ignoring(stage) increase(palisade_jobs_total{stage="queued"}[1h]) > 0.05'
+      - alert: PalisadeSlashHeld
+        expr: palisade_validator_held_slash_upal > 0 or increase(palisade_seats_contradicted_total[10m]) > 0
         labels: { incident_level: INC-2, severity: page }
         annotations:
-          summary: "More than one job in twenty went to the whole set"
-          impact: "A validator is byzantine, or a model gives different results on different hosts."
-          runbook_url: docs/operations/runbooks.md#escalations-high
+          summary: "Our validator attested a wrong result"
+          impact: "Its slash is executed when the hold ends; until then it gets few seats."
+          runbook_url: docs/operations/runbooks.md#slash-held
+      - alert: PalisadeNotConforming
+        expr: 'palisade_check_ok{scope="seats",check="conformance"} == 0'
+        for: 1m
+        labels: { incident_level: INC-2, severity: page }
+        annotations:
+          summary: "The engine fails the conformance vectors"
+          impact: "The node votes and takes no seats."
+          runbook_url: docs/operations/runbooks.md#not-conforming
       - alert: PalisadeNoPeers
         expr: sum without(direction) (palisade_p2p_peers) == 0
         for: 2m
@@ -99,7 +107,7 @@ groups:
         labels: { incident_level: INC-2, severity: page }
         annotations:
           summary: "Less than 5 % of the disk is free"
-          impact: "At 2 GiB jobs are declined; a failed write ends the node (76)."
+          impact: "Below storage.reserve the node takes no jobs; a failed write ends the node (76)."
           runbook_url: docs/operations/runbooks.md#storage-full
       - alert: PalisadeHandlersPanic
         expr: increase(palisade_http_panics_total[10m]) > 0
@@ -130,14 +138,36 @@ groups:
           summary: "Another validator was slashed for {{ $labels.offence }}"
           impact: "None for this node."
           runbook_url: docs/operations/runbooks.md#peer-slashed
-      - alert: PalisadeJobsPastDeadline
-        expr: palisade_jobs_past_deadline > 0
-        for: 5m
+      - alert: PalisadeJobsContested
+        expr: 'increase(palisade_jobs_total{stage="contested"}[1h]) > 0'
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
-          summary: "Jobs are open past their deadline"
-          impact: "Escrow that should have moved has not."
-          runbook_url: docs/operations/runbooks.md#jobs-past-deadline
+          summary: "Validators attested different results of a job"
+          impact: "A validator is byzantine, or a model gives different results on different hosts."
+          runbook_url: docs/operations/runbooks.md#jobs-contested
+      - alert: PalisadeJobsFailing
+        expr: 'sum without(outcome) (increase(palisade_jobs_settled_total{outcome=~"failed|ambiguous|expired"}[1h])) / sum without(outcome) (increase(palisade_jobs_settled_total[1h])) > 0.05'
+        for: 10m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "More than one job in twenty ends without a result"
+          impact: "Files are missing, or too few validators are available."
+          runbook_url: docs/operations/runbooks.md#jobs-failing
+      - alert: PalisadeValidatorSuspended
+        expr: 'max_over_time(palisade_validator_availability{state="suspended"}[10m]) == 1'
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "Our validator was suspended for missed seats"
+          impact: "It keeps its vote, and gets few seats for a term that doubles with each repetition."
+          runbook_url: docs/operations/runbooks.md#validator-suspended
+      - alert: PalisadeValidatorUnavailable
+        expr: 'palisade_validator_availability{state!="available"} == 1'
+        for: 30m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "Our validator has been unavailable for half an hour: {{ $labels.state }}"
+          impact: "It votes, but earns nothing from jobs, and the others do its work."
+          runbook_url: docs/operations/runbooks.md#validator-unavailable
       - alert: PalisadeRateLimitSurge
         expr: sum without(scope) (rate(palisade_p2p_rate_limited_total[5m])) > 50
         for: 10m

@@ -66,7 +66,7 @@ tests:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "A node does not answer its scrape"
-              impact: "It may be missing votes; at three misses in twenty seats it is jailed."
+              impact: "It may be missing votes; at three misses in twenty seats it is suspended."
               runbook_url: "docs/operations/runbooks.md#node-down"
   - name: OwnValidatorSlashed
     interval: 1m
@@ -92,7 +92,7 @@ tests:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice", "scope": "seats", "check": "sandbox"}
             exp_annotations:
               summary: "The sandbox's self-test fails"
-              impact: "The node votes and declines every job."
+              impact: "The node votes and takes no seats."
               runbook_url: "docs/operations/runbooks.md#sandbox-closed"
   - name: ValidatorJailed
     interval: 1m
@@ -134,20 +134,32 @@ tests:
               summary: "More than a tenth of the stake is jailed"
               impact: "The margin against faults shrinks."
               runbook_url: "docs/operations/runbooks.md#stake-jailed-high"
-  - name: EscalationsHigh
+  - name: SlashHeld
     interval: 1m
     input_series:
-      - { series: 'palisade_jobs_total{job="palisade",instance="alice",stage="whole_set"}', values: '0+1x60' }
-      - { series: 'palisade_jobs_total{job="palisade",instance="alice",stage="queued"}', values: '0+10x60' }
+      - { series: 'palisade_validator_held_slash_upal{job="palisade",instance="alice"}', values: '0 0 500 500' }
     alert_rule_test:
-      - eval_time: 60m
-        alertname: PalisadeEscalationsHigh
+      - eval_time: 3m
+        alertname: PalisadeSlashHeld
         exp_alerts:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
             exp_annotations:
-              summary: "More than one job in twenty went to the whole set"
-              impact: "A validator is byzantine, or a model gives different results on different hosts."
-              runbook_url: "docs/operations/runbooks.md#escalations-high"
+              summary: "Our validator attested a wrong result"
+              impact: "Its slash is executed when the hold ends; until then it gets few seats."
+              runbook_url: "docs/operations/runbooks.md#slash-held"
+  - name: NotConforming
+    interval: 1m
+    input_series:
+      - { series: 'palisade_check_ok{job="palisade",instance="alice",scope="seats",check="conformance"}', values: '0x10' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: PalisadeNotConforming
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice", "scope": "seats", "check": "conformance"}
+            exp_annotations:
+              summary: "The engine fails the conformance vectors"
+              impact: "The node votes and takes no seats."
+              runbook_url: "docs/operations/runbooks.md#not-conforming"
   - name: NoPeers
     interval: 1m
     input_series:
@@ -174,7 +186,7 @@ tests:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "Less than 5 % of the disk is free"
-              impact: "At 2 GiB jobs are declined; a failed write ends the node (76)."
+              impact: "Below storage.reserve the node takes no jobs; a failed write ends the node (76)."
               runbook_url: "docs/operations/runbooks.md#storage-full"
   - name: HandlersPanic
     interval: 1m
@@ -229,19 +241,59 @@ tests:
               summary: "Another validator was slashed for double_vote"
               impact: "None for this node."
               runbook_url: "docs/operations/runbooks.md#peer-slashed"
-  - name: JobsPastDeadline
+  - name: JobsContested
     interval: 1m
     input_series:
-      - { series: 'palisade_jobs_past_deadline{job="palisade",instance="alice"}', values: '1x10' }
+      - { series: 'palisade_jobs_total{job="palisade",instance="alice",stage="contested"}', values: '0 0 1 1' }
     alert_rule_test:
-      - eval_time: 8m
-        alertname: PalisadeJobsPastDeadline
+      - eval_time: 3m
+        alertname: PalisadeJobsContested
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "stage": "contested"}
+            exp_annotations:
+              summary: "Validators attested different results of a job"
+              impact: "A validator is byzantine, or a model gives different results on different hosts."
+              runbook_url: "docs/operations/runbooks.md#jobs-contested"
+  - name: JobsFailing
+    interval: 1m
+    input_series:
+      - { series: 'palisade_jobs_settled_total{job="palisade",instance="alice",outcome="failed"}', values: '0+1x60' }
+      - { series: 'palisade_jobs_settled_total{job="palisade",instance="alice",outcome="settled"}', values: '0+9x60' }
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: PalisadeJobsFailing
         exp_alerts:
           - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
             exp_annotations:
-              summary: "Jobs are open past their deadline"
-              impact: "Escrow that should have moved has not."
-              runbook_url: "docs/operations/runbooks.md#jobs-past-deadline"
+              summary: "More than one job in twenty ends without a result"
+              impact: "Files are missing, or too few validators are available."
+              runbook_url: "docs/operations/runbooks.md#jobs-failing"
+  - name: ValidatorSuspended
+    interval: 1m
+    input_series:
+      - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="suspended"}', values: '0 1 0 0' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: PalisadeValidatorSuspended
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "state": "suspended"}
+            exp_annotations:
+              summary: "Our validator was suspended for missed seats"
+              impact: "It keeps its vote, and gets few seats for a term that doubles with each repetition."
+              runbook_url: "docs/operations/runbooks.md#validator-suspended"
+  - name: ValidatorUnavailable
+    interval: 1m
+    input_series:
+      - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="drained"}', values: '1x40' }
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: PalisadeValidatorUnavailable
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "state": "drained"}
+            exp_annotations:
+              summary: "Our validator has been unavailable for half an hour: drained"
+              impact: "It votes, but earns nothing from jobs, and the others do its work."
+              runbook_url: "docs/operations/runbooks.md#validator-unavailable"
   - name: RateLimitSurge
     interval: 1m
     input_series:
@@ -395,7 +447,14 @@ tests:
       - { series: 'palisade_consensus_online_stake_ratio{job="palisade",instance="alice"}', values: '1x60' }
       - { series: 'palisade_staking_stake_upal{job="palisade",instance="alice",state="jailed"}', values: '5x60' }
       - { series: 'palisade_staking_stake_upal{job="palisade",instance="alice",state="active"}', values: '95x60' }
-      - { series: 'palisade_jobs_total{job="palisade",instance="alice",stage="whole_set"}', values: '0x60' }
+      - { series: 'palisade_check_ok{job="palisade",instance="alice",scope="seats",check="conformance"}', values: '1x60' }
+      - { series: 'palisade_validator_held_slash_upal{job="palisade",instance="alice"}', values: '0x60' }
+      - { series: 'palisade_seats_contradicted_total{job="palisade",instance="alice"}', values: '1x60' }
+      - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="available"}', values: '1x60' }
+      - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="suspended"}', values: '0x60' }
+      - { series: 'palisade_jobs_settled_total{job="palisade",instance="alice",outcome="failed"}', values: '0+1x60' }
+      - { series: 'palisade_jobs_settled_total{job="palisade",instance="alice",outcome="settled"}', values: '0+99x60' }
+      - { series: 'palisade_jobs_total{job="palisade",instance="alice",stage="contested"}', values: '2x60' }
       - { series: 'palisade_jobs_total{job="palisade",instance="alice",stage="queued"}', values: '0+10x60' }
       - { series: 'palisade_p2p_peers{job="palisade",instance="alice",direction="inbound"}', values: '2x60' }
       - { series: 'palisade_p2p_peers{job="palisade",instance="alice",direction="outbound"}', values: '1x60' }
@@ -403,7 +462,6 @@ tests:
       - { series: 'palisade_storage_disk_size_bytes{job="palisade",instance="alice"}', values: '100x60' }
       - { series: 'palisade_http_panics_total{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_consensus_missed_signatures_total{job="palisade",instance="alice"}', values: '7x60' }
-      - { series: 'palisade_jobs_past_deadline{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_p2p_rate_limited_total{job="palisade",instance="alice",scope="relayer"}', values: '0+60x60' }
       - { series: 'palisade_p2p_messages_total{job="palisade",instance="alice",topic="cons",direction="inbound",outcome="malformed"}', values: '0x60' }
       - { series: 'palisade_p2p_messages_total{job="palisade",instance="alice",topic="cons",direction="inbound",outcome="accepted"}', values: '0+6000x60' }
@@ -424,14 +482,18 @@ tests:
       - { eval_time: 60m, alertname: PalisadeValidatorJailed, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeOnlineStakeLow, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeStakeJailedHigh, exp_alerts: [] }
-      - { eval_time: 60m, alertname: PalisadeEscalationsHigh, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeSlashHeld, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeNotConforming, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeNoPeers, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeStorageFull, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeHandlersPanic, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeNotEarning, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeMissedSignatures, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadePeerSlashed, exp_alerts: [] }
-      - { eval_time: 60m, alertname: PalisadeJobsPastDeadline, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeJobsContested, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeJobsFailing, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeValidatorSuspended, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeValidatorUnavailable, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeRateLimitSurge, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeInvalidMessageSurge, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeSandboxKillSurge, exp_alerts: [] }

@@ -139,10 +139,10 @@ fn signature_times_are_bounded() {
 }
 
 #[test]
-fn nonces_are_bounded_per_key_and_expire() {
+fn a_busy_key_leaves_room_for_others_and_its_nonces_expire() {
     let mut nonces = UsedNonces::new(NOW);
     let signer = key().public();
-    for number in 0..NONCES_PER_KEY_MAX {
+    for number in 0..NONCES_MAX - NONCES_RESERVED {
         nonces.remember((signer, number.to_string()), NOW + 10, NOW).unwrap();
     }
     let error = nonces.remember((signer, "x".into()), NOW + 10, NOW);

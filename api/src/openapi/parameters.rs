@@ -6,6 +6,7 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Required, Schema};
 
+use crate::delivery::OUTPUT_GRANT_HEADER;
 use crate::wire;
 
 /// Pattern of the id of an event in the stream.
@@ -98,6 +99,17 @@ pub(crate) fn topics() -> ParameterBuilder {
     let description = "Domains, joined by commas; all by default.";
     query("topics", matching("^([a-z]+(,[a-z]+)*)?$"), description)
         .example(Some("jobs,chain".into()))
+}
+
+pub(crate) fn client() -> ParameterBuilder {
+    let description = "Only the submission, the result and the end of this client's jobs.";
+    query("client", Ref::from_schema_name(wire::Address::name()), description)
+}
+
+pub(crate) fn output_grant() -> ParameterBuilder {
+    let description = "The client's grant for this job, in hexadecimal.";
+    required(query(OUTPUT_GRANT_HEADER, matching("^[0-9A-Fa-f]{274}$"), description))
+        .parameter_in(ParameterIn::Header)
 }
 
 pub(crate) fn last_event_id() -> ParameterBuilder {

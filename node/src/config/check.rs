@@ -6,6 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use actix_web::http::uri::Authority;
+use actors::engine::sandboxed::SLOTS_MIN;
 use api::{ErrorCode, Problem};
 use net::{Multiaddr, NODE_ADDRESSES_MAX};
 use protocol::genesis::{is_local_name, moniker_is_valid};
@@ -89,8 +90,8 @@ impl Config {
 
     fn check_sandbox(&self) -> CheckResult {
         let slots = self.sandbox.slots;
-        if !(1..=SLOTS_MAX).contains(&slots) {
-            let text = format!("{slots}, 1 to {SLOTS_MAX} allowed");
+        if !(SLOTS_MIN..=SLOTS_MAX).contains(&slots) {
+            let text = format!("{slots}, {SLOTS_MIN} to {SLOTS_MAX} allowed");
             return Err(InvalidValue::new("sandbox.slots", text));
         }
         check_each("sandbox.allow_degraded", &self.sandbox.allow_degraded, |name| {
@@ -432,6 +433,7 @@ mod tests {
             ("[metrics]\nlisten = \"127.0.0.1:8645\"", "metrics.listen"),
             ("[limits]\ntx_factor = 0", "limits.tx_factor"),
             ("[limits]\nconsensus_factor = 1001", "limits.consensus_factor"),
+            ("[sandbox]\nslots = 1", "sandbox.slots"),
             ("[sandbox]\nslots = 17", "sandbox.slots"),
             ("[sandbox]\nallow_degraded = [\"nope\"]", "sandbox.allow_degraded[0]"),
             ("[sandbox]\nuid_base = 0", "sandbox.uid_base"),

@@ -18,7 +18,8 @@ use std::path::PathBuf;
 use protocol::light_client::{BadCheckpoint, Checkpoint};
 use protocol::params::Params;
 use serde::{Deserialize, Serialize};
-use values::{GIB, Size};
+pub use values::Size;
+use values::{GIB, Period};
 
 /// All local settings of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +102,7 @@ pub struct ApiSection {
     pub authorities: Vec<String>,
     /// Reverse proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<IpAddr>,
-    /// Public keys of wallets that may read private data, such as the job outputs of all clients.
+    /// Public keys of wallets that may read private data, such as the addresses of peers and uploaded inputs.
     pub auditors: Vec<String>,
     /// Public keys (wallet or operator keys) that may sign write requests to `admin_listen`.
     pub operators: Vec<String>,
@@ -163,7 +164,7 @@ pub struct KeysSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SandboxSection {
-    /// Maximum number of concurrent jobs, 1 to 16.
+    /// Maximum number of concurrent jobs, 2 to 16. One slot is kept for short jobs.
     pub slots: u16,
     /// Sandbox layers that may be missing: `cgroup`, `landlock-abi`, `namespaces`.
     pub allow_degraded: Vec<String>,
@@ -174,8 +175,13 @@ pub struct SandboxSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageSection {
-    /// Maximum size of all models, inputs and results together.
+    /// Maximum size of all models and uploaded inputs together.
     pub blobs: Size,
+    /// Disk space to keep free, because a failed write stops the node. With less, the node sets its
+    /// validator unavailable for jobs and writes no snapshots.
+    pub reserve: Size,
+    /// How long a validator serves the output of a job that it has attested. It deletes it then.
+    pub output_retention: Period,
     /// Keeps all blocks, not only those of the last 36 days.
     pub archive: bool,
 }
@@ -319,7 +325,12 @@ impl Default for SandboxSection {
 
 impl Default for StorageSection {
     fn default() -> Self {
-        Self { blobs: Size(20 * GIB), archive: false }
+        Self {
+            blobs: Size(20 * GIB),
+            reserve: Size(2 * GIB),
+            output_retention: Period(std::time::Duration::from_secs(24 * 3_600)),
+            archive: false,
+        }
     }
 }
 

@@ -1,9 +1,10 @@
-//! Parses values that `node.toml` holds as strings: sizes such as `"64MiB"`, and libp2p
-//! multiaddresses.
+//! Parses values that `node.toml` holds as strings: sizes such as `"64MiB"`, periods such as
+//! `"24h"`, and libp2p multiaddresses.
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
+use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -61,6 +62,39 @@ impl Serialize for Size {
     }
 }
 
+/// A length of time, written with its unit. It is not zero.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Period(pub Duration);
+
+/// Suffixes with their lengths in seconds, the largest first.
+const PERIOD_UNITS: [(char, u64); 3] = [('h', 3_600), ('m', 60), ('s', 1)];
+
+impl TryFrom<String> for Period {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let seconds = PERIOD_UNITS.iter().find_map(|(unit, seconds)| {
+            text.strip_suffix(*unit)?.trim().parse::<u64>().ok()?.checked_mul(*seconds)
+        });
+        let period = seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs);
+        period.map(Self).ok_or_else(|| {
+            format!(
+                "{text:?} is not a period: write a number above 0 with s, m or h, as in \"24h\""
+            )
+        })
+    }
+}
+
+impl From<Period> for String {
+    fn from(period: Period) -> Self {
+        let total = period.0.as_secs();
+        let unit = PERIOD_UNITS.into_iter().find(|(_, seconds)| total.is_multiple_of(*seconds));
+        let (unit, seconds) = unit.unwrap_or(('s', 1));
+        format!("{}{unit}", total / seconds)
+    }
+}
+
 /// Converts a multiaddress to a socket address and its transport. Anything after the port is
 /// ignored. Returns `None` if the address is malformed or has a DNS name.
 pub fn parse_multiaddr(text: &str) -> Option<(SocketAddr, Transport)> {
@@ -91,6 +125,17 @@ mod tests {
         assert_eq!(tcp, ("[::1]:1".parse().unwrap(), Transport::Tcp));
         for bad in ["", "/dns4/x/tcp/1", "/ip4/127.0.0.1", "/ip4/x/tcp/1", "/ip4/1.2.3.4/sctp/1"] {
             assert!(parse_multiaddr(bad).is_none(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn periods_round_trip_and_invalid_ones_are_rejected() {
+        for (text, seconds) in [("24h", 86_400), ("90m", 5_400), ("61s", 61)] {
+            let period = Period::try_from(text.to_owned()).unwrap();
+            assert_eq!((period.0.as_secs(), String::from(period).as_str()), (seconds, text));
+        }
+        for bad in ["", "24", "0s", "1d", "-1h", "9999999999999999999h"] {
+            assert!(Period::try_from(bad.to_owned()).is_err(), "{bad}");
         }
     }
 

@@ -1,18 +1,22 @@
-//! Host checks of `palisade doctor`: processor, ports, file descriptors, clock and disk. They also
-//! work before the node's home directory exists.
+//! Host checks of `palisade doctor`: processor, engine, ports, file descriptors, clock and disk.
+//! They also work before the node's home directory exists.
 
 use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use actors::engine::EngineStatus;
 use nix::sys::resource::{Resource, getrlimit};
-use storage::disk::{self, FREE_SPACE_MIN};
+use protocol::engine::CONFORMANCE_DIGEST;
+use sandbox::{CancelToken, Degradation, Sandbox, SandboxConfig};
+use storage::disk;
 
 use super::{CheckRow, Verdict};
 use crate::config::Config;
-use crate::config::values::parse_multiaddr;
+use crate::config::values::{Size, parse_multiaddr};
 use crate::home::Home;
 use crate::port_holder::Transport;
+use crate::run::codec::own_runner;
 use crate::run::describe_port_owner;
 
 /// Minimum limit of open files. With fewer, a node may have to reject peers.
@@ -31,7 +35,7 @@ const TIME_DAEMON_FILES: [(&str, &str); 4] = [
 pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
     let mut rows = vec![processor()];
     rows.extend(ports(home, config));
-    rows.extend([descriptors(), clock(), disk(&home.data_dir())]);
+    rows.extend([descriptors(), clock(), disk(&home.data_dir(), config.storage.reserve)]);
     rows
 }
 
@@ -44,6 +48,26 @@ fn processor() -> CheckRow {
         "use another processor; on this one, the node can vote but not run jobs",
     );
     CheckRow::new("processor", verdict, found, (needed, remedy))
+}
+
+/// Runs the conformance vectors in the sandbox, as a validator does. Their digest must be that of
+/// the home's genesis, or that of this release if the home has none.
+pub fn conformance(home: &Home, sandbox: SandboxConfig) -> CheckRow {
+    let expected = home.chain().map_or(CONFORMANCE_DIGEST, |chain| chain.genesis.conformance);
+    let check = |mut settings: SandboxConfig| -> anyhow::Result<EngineStatus> {
+        // Missing layers have rows of their own, and do not change a result.
+        settings.allow_degraded = Degradation::ALL.to_vec();
+        let runner = own_runner(Sandbox::open(settings)?.0)?;
+        Ok(EngineStatus::of(runner.run_vectors(0, &CancelToken::new()?), &expected))
+    };
+    let status =
+        check(sandbox).unwrap_or_else(|error| EngineStatus::SandboxFailed(error.to_string()));
+    let (needed, remedy) = (
+        "the same results as all other validators, or the node takes no seats",
+        "run the release that the chain was started with; if it is this one, use another host",
+    );
+    let verdict = Verdict::of(status == EngineStatus::Conforming);
+    CheckRow::new("conformance", verdict, status.to_string(), (needed, remedy))
 }
 
 /// Checks the ports of API, metrics and peers. Two conflicts go unnoticed until the node fails to
@@ -123,12 +147,12 @@ fn nearest_existing(path: &Path) -> PathBuf {
     found.unwrap_or(Path::new("/")).to_owned()
 }
 
-fn disk(data: &Path) -> CheckRow {
+fn disk(data: &Path, reserve: Size) -> CheckRow {
     let free = disk::space(&nearest_existing(data)).map_or(0, |space| space.free.0);
-    let (needed, remedy) =
-        ("2 GiB free, or jobs are declined", "free space on the volume of the home");
+    let needed = format!("{reserve} free, or the node takes no jobs");
+    let remedy = "free space on the volume of the home, or lower storage.reserve in node.toml";
     let found = format!("{} MiB free at {}", free >> 20, data.display());
-    CheckRow::new("disk", Verdict::of(free >= FREE_SPACE_MIN.0), found, (needed, remedy))
+    CheckRow::new("disk", Verdict::of(free >= reserve.0), found, (&needed, remedy))
 }
 
 /// Row D8 of the deployment checklist (`docs/security/checklists.md`): the data directory is not on

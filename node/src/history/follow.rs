@@ -1,6 +1,6 @@
 //! The background thread that keeps [`History`] up to date. For each new [`ChainSnapshot`] (the
 //! state after a commit), it records the signers and times of the new blocks, waits until the chain
-//! index has reached that height, and then publishes the state to API requests. It also trims the
+//! index has reached that height, and then publishes that height to API requests. It also trims the
 //! heap of the whole process every few blocks.
 
 use std::sync::Arc;
@@ -55,8 +55,8 @@ pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -
     Ok(())
 }
 
-/// Adds the blocks up to the newest snapshot, then waits for the index and stores the snapshot's
-/// state. `committed_ms` returns the commit time of a block. Returns `false` if the node stopped
+/// Adds the blocks up to the newest snapshot, then waits for the index and publishes the snapshot's
+/// height. `committed_ms` returns the commit time of a block. Returns `false` if the node stopped
 /// during the wait.
 fn add_new_blocks(
     history: &History,
@@ -83,7 +83,6 @@ fn add_new_blocks(
             return false;
         }
     }
-    history.recent_mut().indexed_state = Some(newest.state.clone());
     history.indexed_height.send_replace(newest.height);
     true
 }

@@ -2,8 +2,8 @@
 //! block log on disk, the chain index (a database of transactions, events, jobs and evidence) and
 //! in-memory data about the last blocks.
 //!
-//! The index lags slightly behind the newest committed state. A response that needs both at one
-//! height uses [`History::job_with_state`], which returns the state that the index has reached.
+//! The index lags slightly behind the newest committed state. A request that needs the last
+//! block in it calls [`History::wait_until_indexed`].
 
 mod follow;
 mod rebuild;
@@ -13,19 +13,23 @@ mod recent;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use actors::snapshot::ChainSnapshot;
 use api::{ErrorCode, Problem};
-use ledger::State;
+use ledger::jobs::JobHead;
 use protocol::block::Block;
 use protocol::codec::decode_canonical;
 use protocol::digest::{JobId, TxId};
+use protocol::events::Event;
 use protocol::evidence::{Equivocation, evidence_id};
 use protocol::genesis::Genesis;
+use protocol::job::JobSpec;
 use protocol::keys::PublicKey;
 use protocol::light_client::TrustedSet;
 use protocol::signed::Signed;
 use protocol::tx::{SubmitEvidence, Tx, TxBody};
 use protocol::units::Height;
 use protocol::vote::CommitCertificate;
+use receipts::ReceiptBuilder;
 use recent::{RecentBlocks, SIGNERS_KEPT};
 use storage::StorageHandle;
 use storage::chain_index::{ChainIndex, IndexedEvidence, IndexedJob, IndexedTx};
@@ -41,8 +45,10 @@ const INDEX_WAIT_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     recent: Arc<RwLock<RecentBlocks>>,
-    /// The height of [`RecentBlocks::indexed_state`].
+    /// The height that the chain index has reached.
     indexed_height: watch::Sender<Height>,
+    snapshots: watch::Receiver<Arc<ChainSnapshot>>,
+    receipts: Arc<ReceiptBuilder>,
     storage: StorageHandle,
     /// The validator set of the genesis file, which is the trust anchor of header proofs.
     genesis_set: Arc<TrustedSet>,
@@ -61,10 +67,16 @@ pub(crate) fn index_problem(error: StoreError) -> Problem {
 }
 
 impl History {
-    pub(crate) fn new(storage: StorageHandle, genesis: &Genesis) -> Self {
+    pub(crate) fn new(
+        storage: StorageHandle,
+        genesis: &Genesis,
+        snapshots: watch::Receiver<Arc<ChainSnapshot>>,
+    ) -> Self {
         Self {
             recent: Arc::default(),
             indexed_height: watch::Sender::new(Height(0)),
+            snapshots,
+            receipts: Arc::default(),
             storage,
             genesis_set: Arc::new(TrustedSet::of_genesis(genesis)),
         }
@@ -205,17 +217,30 @@ impl History {
         Ok(job)
     }
 
-    /// The indexed data of a job and the state that the index has reached, both of one height.
-    /// `None` if the job is unknown at that height, which includes a job that was just submitted.
-    pub(crate) fn job_with_state(
+    /// The last record and the spec of a job, also after they have left the state; `None` if the job
+    /// has not ended. Reads the block that submitted the job.
+    pub(crate) fn ended_job(
         &self,
-        id: &JobId,
-    ) -> Result<Option<(State, IndexedJob)>, Problem> {
-        let Some(state) = self.recent().indexed_state.clone() else {
+        job: &IndexedJob,
+    ) -> Result<Option<(JobHead, JobSpec)>, Problem> {
+        let Some((_, record)) = &job.record else {
             return Ok(None);
         };
-        let mut job = self.index().job(id).map_err(index_problem)?;
-        job.events.retain(|event| event.id.height <= state.height());
-        Ok((!job.events.is_empty()).then_some((state, job)))
+        let head = decode_canonical::<JobHead>(record);
+        let head = head.map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+        let spec = self.submitted_spec(job).ok_or_else(|| self.no_block(head.submitted))?;
+        Ok(Some((head, spec)))
+    }
+
+    /// The spec of a job, from the transaction that submitted it.
+    fn submitted_spec(&self, job: &IndexedJob) -> Option<JobSpec> {
+        let tx = job.events.iter().find_map(|entry| match &entry.event {
+            Event::Queued { tx, .. } => Some(tx),
+            _ => None,
+        })?;
+        match Signed::<Tx>::from_bytes(&self.tx_bytes(tx)?).ok()?.message.body {
+            TxBody::SubmitJob(submit) => Some(submit.spec),
+            _ => None,
+        }
     }
 }

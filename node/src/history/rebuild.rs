@@ -1,11 +1,12 @@
 //! Backfills the chain index with blocks that were committed but never indexed. This happens after
-//! an upgrade from a release without an index, after the loss of the state database, and after a
+//! the loss of the state database and after a
 //! start from a snapshot.
 //!
 //! A background thread executes all blocks again, starting at genesis. If the node restarts
 //! meanwhile, the rebuild starts over and overwrites existing rows with the same content. A node
 //! that lacks the first blocks, because it pruned or never fetched them, cannot execute them. It
 //! marks the rebuild as finished without running it, so the missing heights stay out of its index.
+//! The same holds if pruning overtakes the rebuild.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -35,13 +36,8 @@ pub(super) fn run(
     mut snapshots: watch::Receiver<Arc<ChainSnapshot>>,
 ) -> Result<()> {
     let last = history.index().missing_through();
-    let first = history.first_height();
-    if first > Height::ZERO.next() {
-        // The first blocks are missing, so only the current state's validator sets can be indexed.
-        let rows = validator_set_rows(&snapshots.borrow().state);
-        write_rows(history, rows, Height::ZERO)?;
-        tracing::info!(%first, "chain_index_begins_late");
-        return Ok(());
+    if history.first_height() > Height::ZERO.next() {
+        return give_up(history, IndexRows::default(), &snapshots);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     tracing::info!(through = %last, "chain_index_building");
@@ -50,6 +46,9 @@ pub(super) fn run(
     let mut last_logged = clock::instant();
     while state.height() < last {
         let Some(stored) = history.block(state.height().next()) else {
+            if history.first_height() > state.height().next() {
+                return give_up(history, rows, &snapshots);
+            }
             if runtime.block_on(snapshots.changed()).is_err() {
                 return Ok(());
             }
@@ -66,6 +65,19 @@ pub(super) fn run(
     }
     write_rows(history, rows, Height::ZERO)?;
     tracing::info!(through = %last, "chain_index_built");
+    Ok(())
+}
+
+/// Ends a rebuild whose next block is not kept. Besides `rows`, only the current state's validator
+/// sets can be indexed.
+fn give_up(
+    history: &History,
+    mut rows: IndexRows,
+    snapshots: &watch::Receiver<Arc<ChainSnapshot>>,
+) -> Result<()> {
+    rows.append(validator_set_rows(&snapshots.borrow().state));
+    write_rows(history, rows, Height::ZERO)?;
+    tracing::info!(first = %history.first_height(), "chain_index_begins_late");
     Ok(())
 }
 

@@ -3,66 +3,127 @@
 //! Clients verify both offline against the genesis file. Both therefore contain a trust path: the
 //! headers that prove the changes of the validator set since genesis. See [`api::receipt`].
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
 use api::receipt::{CertifiedHeader, ReceiptParts};
 use api::{ErrorCode, Problem};
 use ledger::receipt::ProvenRecord;
+use protocol::block::Header;
 use protocol::codec::{decode_canonical, encode};
-use protocol::digest::{JobId, TxId};
-use protocol::events::Event;
+use protocol::digest::JobId;
 use protocol::light_client::TrustPath;
 use protocol::units::Height;
 use protocol::vote::CommitCertificate;
-use storage::chain_index::IndexedJob;
 use storage::set_changes::{SetChangeError, certified_set, trust_path};
+use tokio::sync::Semaphore;
 
-use super::History;
+use super::{History, index_problem};
+use crate::panic::run_blocking;
+
+/// How long a request waits for the header that certifies a decided job.
+const HEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Number of heights whose headers and trust paths are cached.
+const HEADERS_CACHED: usize = 16;
+/// Number of threads that build receipts at once. One block can wake hundreds of requests.
+const BUILDERS_MAX: usize = 2;
+
+/// What all requests for receipts share.
+#[derive(Debug)]
+pub(super) struct ReceiptBuilder {
+    /// The newest headers that receipts have needed.
+    headers: Mutex<BTreeMap<Height, Arc<(Header, TrustPath)>>>,
+    builders: Semaphore,
+}
+
+impl Default for ReceiptBuilder {
+    fn default() -> Self {
+        Self { headers: Mutex::default(), builders: Semaphore::new(BUILDERS_MAX) }
+    }
+}
 
 impl History {
-    /// Collects the parts of a job's receipt.
-    pub(crate) fn receipt(&self, job: &JobId) -> Result<ReceiptParts, Problem> {
-        let indexed = self.job(job)?;
+    /// Collects the parts of a job's receipt. If the last block has decided the job, waits for the
+    /// next one, whose header has the state root that covers the record.
+    pub(crate) async fn receipt(&self, job: JobId) -> Result<ReceiptParts, Problem> {
         let not_ended = || Problem::new(ErrorCode::ReceiptNotEnded, job);
-        let (end_height, record) = indexed.record.as_ref().ok_or_else(not_ended)?;
-        let record = decode_canonical::<ProvenRecord>(record);
-        let record = record.map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-        // The receipt holds the job's transactions, so all blocks since its submission are needed.
-        let mut events = indexed.events.iter();
-        let queued = events.find(|entry| matches!(entry.event, Event::Queued { .. }));
-        let first = self.first_height();
-        if queued.is_none_or(|queued| queued.id.height < first) {
-            let text = format!("job {job} is older than the oldest stored block, {first}");
-            return Err(Problem::new(ErrorCode::BlockPruned, text));
+        let (decided, spec) = self.decision(job).await?.ok_or_else(not_ended)?;
+        let mut snapshots = self.snapshots.clone();
+        let next_block = snapshots.wait_for(|snapshot| snapshot.height > decided);
+        if !matches!(tokio::time::timeout(HEADER_WAIT_MAX, next_block).await, Ok(Ok(_))) {
+            return Err(not_ended());
         }
-        // The state root after the job's last block is in the next header. Until that block is
-        // committed, the job is reported as not ended.
-        let stored = self.block(end_height.next()).ok_or_else(not_ended)?;
-        let missing =
-            |part: &str| Problem::new(ErrorCode::BlobMissing, format!("{part} of job {job}"));
-        let mut commits = Vec::new();
-        let mut reveals = Vec::new();
-        for (commit, reveal) in commits_and_reveals(&indexed) {
-            let bytes = |id: &TxId| self.tx_bytes(id).ok_or_else(|| missing("a transaction"));
-            commits.push(bytes(&commit)?);
-            if let Some(reveal) = reveal {
-                reveals.push(bytes(&reveal)?);
-            }
+        self.wait_until_indexed(decided).await;
+        self.build(move |history| history.receipt_parts(job, decided, spec)).await
+    }
+
+    /// The height at which a job was decided, and its encoded spec; `None` while it is undecided.
+    async fn decision(&self, job: JobId) -> Result<Option<(Height, Vec<u8>)>, Problem> {
+        let snapshot = self.snapshots.borrow().clone();
+        let state = &snapshot.state;
+        if let Some((head, request)) = state.jobs.get(&job).zip(state.requests.get(&job)) {
+            return Ok(head.decided.map(|decided| (decided, request.spec.bytes())));
         }
+        let ended = self.build(move |history| history.ended_job(&history.job(&job)?)).await?;
+        Ok(ended.and_then(|(head, spec)| Some((head.decided?, spec.bytes()))))
+    }
+
+    /// Runs `work`, which reads files, on one of [`BUILDERS_MAX`] threads.
+    async fn build<T: Send + 'static>(&self, work: impl FnOnce(&Self) -> T + Send + 'static) -> T {
+        let _permit = self.receipts.builders.acquire().await;
+        let history = self.clone();
+        run_blocking(move || work(&history)).await
+    }
+
+    fn receipt_parts(
+        &self,
+        job: JobId,
+        decided: Height,
+        spec: Vec<u8>,
+    ) -> Result<ReceiptParts, Problem> {
         self.check_indexed()?;
-        // A receipt needs only a correct state root, so unlike in `certified_header` the path need
-        // not end with the parent. See `protocol::light_client`.
-        let TrustPath { links, certificate } = self.trust_path(&stored.certificate)?;
+        let Some(proven) = self.index().proven_record(&job, decided).map_err(index_problem)? else {
+            if *self.indexed_height.borrow() < decided {
+                let text = format!("the chain index has not reached height {decided}");
+                return Err(Problem::new(ErrorCode::CheckSync, text));
+            }
+            let first = self.first_height();
+            let text =
+                format!("job {job} is older than this node's history, which starts at {first}");
+            return Err(Problem::new(ErrorCode::BlockPruned, text));
+        };
+        let proven = decode_canonical::<ProvenRecord>(&proven);
+        let proven = proven.map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+        let (header, path) = &*self.receipt_header(decided.next())?;
         Ok(ReceiptParts {
             chain: self.genesis_set.chain(),
-            job: *job,
-            spec: self.spec(&indexed).ok_or_else(|| missing("the request"))?,
-            commits,
-            reveals,
-            proof: encode(&record.proof),
-            record: record.record,
-            header: stored.block.header,
-            certificate,
-            trust_path: links,
+            job,
+            spec,
+            proof: encode(&proven.proof),
+            record: proven.record,
+            header: *header,
+            certificate: path.certificate.clone(),
+            trust_path: path.links.clone(),
         })
+    }
+
+    /// The header of a height with its trust path, which all receipts of one block share.
+    fn receipt_header(&self, height: Height) -> Result<Arc<(Header, TrustPath)>, Problem> {
+        let headers = || self.receipts.headers.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = headers().get(&height) {
+            return Ok(cached.clone());
+        }
+        let stored = self.block(height).ok_or_else(|| self.no_block(height))?;
+        // A receipt needs only a correct state root, so unlike in `certified_header` the path need
+        // not end with the parent. See `protocol::light_client`.
+        let found = Arc::new((stored.block.header, self.trust_path(&stored.certificate)?));
+        let mut headers = headers();
+        if headers.len() >= HEADERS_CACHED {
+            headers.pop_first();
+        }
+        headers.insert(height, found.clone());
+        Ok(found)
     }
 
     /// The header of a block, with the proof that the chain's validators have committed it.
@@ -87,20 +148,6 @@ impl History {
         ))
     }
 
-    /// The encoded `JobSpec` of a job, from the transaction that submitted it.
-    fn spec(&self, indexed: &IndexedJob) -> Option<Vec<u8>> {
-        let tx = indexed.events.iter().find_map(|entry| match &entry.event {
-            Event::Queued { tx, .. } => Some(*tx),
-            _ => None,
-        })?;
-        let bytes = self.tx_bytes(&tx)?;
-        let signed = protocol::signed::Signed::<protocol::tx::Tx>::from_bytes(&bytes).ok()?;
-        match signed.message.body {
-            protocol::tx::TxBody::SubmitJob(submit) => Some(submit.spec.bytes()),
-            _ => None,
-        }
-    }
-
     /// The headers that lead from genesis to a certificate.
     fn trust_path(&self, certificate: &CommitCertificate) -> Result<TrustPath, Problem> {
         let found = trust_path(&self.storage, self.genesis_set.set(), certificate);
@@ -119,24 +166,4 @@ impl History {
             other => Problem::new(ErrorCode::Internal, other),
         }
     }
-}
-
-/// Returns the ids of the commit transaction and, if any, the reveal transaction of each committee
-/// seat that has committed, ordered by seat number.
-fn commits_and_reveals(indexed: &IndexedJob) -> Vec<(TxId, Option<TxId>)> {
-    let mut by_seat = std::collections::BTreeMap::new();
-    for entry in &indexed.events {
-        match &entry.event {
-            Event::Committed { seat, tx, .. } => {
-                by_seat.entry(*seat).or_insert((*tx, None));
-            }
-            Event::Revealed { seat, tx, .. } => {
-                if let Some((_, reveal)) = by_seat.get_mut(seat) {
-                    *reveal = Some(*tx);
-                }
-            }
-            _ => {}
-        }
-    }
-    by_seat.into_values().collect()
 }

@@ -1,9 +1,8 @@
-//! In-memory data about the last blocks: signers, header times and the newest indexed state.
+//! In-memory data about the last blocks: signers and header times.
 //! [`super::follow`] updates it. The node uses it to report missed signatures and clock drift.
 
 use std::collections::VecDeque;
 
-use ledger::State;
 use protocol::keys::PublicKey;
 use protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 
@@ -25,8 +24,6 @@ pub(super) struct RecentBlocks {
     pub(super) header_ms: u64,
     /// For each of the newest blocks, the header's timestamp minus our clock at the commit.
     offsets_ms: VecDeque<i64>,
-    /// The newest state whose block is in the chain index.
-    pub(super) indexed_state: Option<State>,
 }
 
 impl RecentBlocks {

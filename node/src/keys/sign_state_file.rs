@@ -2,7 +2,7 @@
 //! `import`. It is a [`Keystore`] file with the additional JSON member `sign_state`.
 //!
 //! The sign-state is the key's slashing protection data: the last height, round and step that it
-//! signed, and the commits to job results that the validator has made. The new host needs it to
+//! signed, and the validator's newest attestations. The new host needs it to
 //! avoid double signing.
 
 use std::collections::BTreeMap;
@@ -11,43 +11,33 @@ use std::path::Path;
 use api::{ErrorCode, Problem};
 use keystore::file::{self, KeyFile};
 use keystore::format::{KeyLabel, Keystore};
-use protocol::digest::{ChainId, Digest, JobId};
+use protocol::codec::{decode_canonical, encode};
+use protocol::digest::ChainId;
 use protocol::keys::PublicKey;
 use protocol::signing::{SignPoint, Step};
 use protocol::units::{Height, Round};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use storage::sign::commits::SeatKey;
+use storage::attestations::Attestation;
 use storage::sign::export::SignStateExport;
 use storage::sign::slot::SignerIdentity;
 
 const SCHEMA: &str = "palisade.sign-state/1";
-/// Maximum size of a file: enough for a hundred thousand commits to job results.
+/// Maximum size of a file: room for the attestations of an export.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-/// The JSON form of a sign-state.
+/// The JSON form of a sign-state. Output shows only the number of attestations, because their traces
+/// are secret. An exported file has their canonical encodings in hex.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
-pub struct SignStateFile {
+pub struct SignStateFile<A = usize> {
     schema: String,
     genesis_hash: String,
     public_key: String,
     height: u64,
     round: u32,
     step: String,
-    commits: Vec<CommitEntry>,
-}
-
-/// The commit (a salted hash of a result) that the validator made for one seat, which is its place
-/// in a job's committee.
-#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-#[serde(deny_unknown_fields)]
-struct CommitEntry {
-    job: String,
-    /// Number of the job's committee draw; always 0.
-    attempt: u32,
-    seat: u16,
-    commit: String,
+    attestations: A,
 }
 
 /// The name of a consensus step in the file.
@@ -59,29 +49,15 @@ pub(crate) const fn step_name(step: Step) -> &'static str {
     }
 }
 
-/// The JSON form of a seat.
-#[derive(Serialize, Debug)]
-pub struct SeatEntry {
-    attempt: u32,
-    job: String,
-    seat: u16,
-}
-
-impl From<&SeatKey> for SeatEntry {
-    fn from(key: &SeatKey) -> Self {
-        Self { attempt: key.attempt, job: key.job.to_string(), seat: key.seat }
+impl SignStateFile {
+    /// Converts a sign-state to the JSON form for output.
+    pub fn of(export: &SignStateExport) -> Self {
+        Self::with(export, export.attestations.len())
     }
 }
 
-impl SignStateFile {
-    /// Converts a sign-state to its JSON form.
-    pub fn of(export: &SignStateExport) -> Self {
-        let commits = export.commits.iter().map(|(key, commit)| CommitEntry {
-            job: key.job.to_string(),
-            attempt: key.attempt,
-            seat: key.seat,
-            commit: commit.to_string(),
-        });
+impl<A> SignStateFile<A> {
+    fn with(export: &SignStateExport, attestations: A) -> Self {
         Self {
             schema: SCHEMA.to_owned(),
             genesis_hash: export.identity.chain.to_string(),
@@ -89,8 +65,15 @@ impl SignStateFile {
             height: export.point.height.0,
             round: export.point.round.0,
             step: step_name(export.point.step).to_owned(),
-            commits: commits.collect(),
+            attestations,
         }
+    }
+}
+
+impl SignStateFile<Vec<String>> {
+    fn whole(export: &SignStateExport) -> Self {
+        let encoded = export.attestations.values().map(|it| hex::encode(encode(it)));
+        Self::with(export, encoded.collect())
     }
 
     fn parse(value: Value) -> Result<SignStateExport, String> {
@@ -106,23 +89,19 @@ impl SignStateFile {
         let Some(step) = steps.find(|step| step_name(*step) == parsed.step) else {
             return Err(format!("unknown step {:?}", parsed.step));
         };
-        let mut commits = BTreeMap::new();
-        for row in parsed.commits {
-            let key = SeatKey {
-                job: field("job", row.job.parse::<JobId>())?,
-                attempt: row.attempt,
-                seat: row.seat,
-            };
-            let commit = field("commit", row.commit.parse::<Digest>())?;
-            // With two commits for one seat, it would be unknown which of them was sent.
-            if commits.insert(key, commit).is_some() {
-                return Err(format!("two commits for seat {} of job {}", key.seat, key.job));
+        let mut attestations = BTreeMap::new();
+        for text in parsed.attestations {
+            let bytes = field("attestations", hex::decode(text))?;
+            let attestation: Attestation = field("attestations", decode_canonical(&bytes))?;
+            // With two for one job, it would be unknown which of them was sent.
+            if let Some(other) = attestations.insert(attestation.job, attestation) {
+                return Err(format!("two attestations for job {}", other.job));
             }
         }
         Ok(SignStateExport {
             identity,
             point: SignPoint { height: Height(parsed.height), round: Round(parsed.round), step },
-            commits,
+            attestations,
         })
     }
 }
@@ -152,10 +131,11 @@ pub(crate) fn exported_text(key: &KeyFile, export: &SignStateExport) -> serde_js
     struct ExportFile {
         #[serde(flatten)]
         store: Keystore,
-        sign_state: SignStateFile,
+        sign_state: SignStateFile<Vec<String>>,
     }
     let store = key.store.labelled(KeyLabel { moved: false, ..key.label.clone() });
-    let value = serde_json::to_value(ExportFile { store, sign_state: SignStateFile::of(export) })?;
+    let value =
+        serde_json::to_value(ExportFile { store, sign_state: SignStateFile::whole(export) })?;
     Ok(format!("{value}\n"))
 }
 
@@ -186,8 +166,11 @@ fn parse_exported(bytes: &[u8]) -> Result<Option<ExportedKey>, String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::digest::sha256;
+    use protocol::attestation::{Answer, Trace};
+    use protocol::digest::{Address, JobId, sha256};
+    use protocol::job::Outcome;
     use protocol::keys::SecretKey;
+    use protocol::units::Fuel;
     use serde_json::json;
 
     use super::*;
@@ -197,11 +180,20 @@ mod tests {
             chain: ChainId::of_genesis(b"palisade-local"),
             public_key: SecretKey::from_bytes(&[1; 32]).unwrap().public(),
         };
-        let key = SeatKey { job: JobId(sha256(b"job")), attempt: 1, seat: 2 };
+        let (job, trace) = (JobId(sha256(b"job")), Trace(sha256(b"trace")));
+        let answer = Answer {
+            outcome: Outcome::Ok,
+            result_root: sha256(b"output"),
+            output_bytes: 40,
+            fuel: Fuel(7),
+            trace_hash: trace.hash(),
+        };
+        let client = Address([2; 20]);
+        let attestation = Attestation { job, started: Height(8), client, answer, trace };
         SignStateExport {
             identity,
             point: SignPoint { height: Height(9), round: Round(1), step: Step::Prevote },
-            commits: [(key, sha256(b"commit"))].into(),
+            attestations: [(job, attestation)].into(),
         }
     }
 
@@ -213,13 +205,18 @@ mod tests {
     #[test]
     fn sign_state_round_trip() {
         let export = export();
-        assert_eq!(SignStateFile::parse(json!(SignStateFile::of(&export))), Ok(export));
+        assert_eq!(SignStateFile::parse(json!(SignStateFile::whole(&export))), Ok(export));
+    }
+
+    #[test]
+    fn output_shows_no_trace() {
+        assert_eq!(json!(SignStateFile::of(&export()))["attestations"], 1);
     }
 
     /// Goal: an invalid file is rejected, and the error names the JSON member at fault.
     #[test]
     fn malformed_exports_name_the_member() {
-        let valid = json!(SignStateFile::of(&export())).to_string();
+        let valid = json!(SignStateFile::whole(&export())).to_string();
         assert!(parse(&valid).is_ok());
         let key = export().identity.public_key.to_string();
         let cases = [
@@ -227,7 +224,7 @@ mod tests {
             ("\"height\"", "\"hight\"", "hight"),
             ("prevote", "pre-vote", "step"),
             (&key[..8], "zzzzzzzz", "public_key"),
-            (",\"seat\":2", ",\"seat\":70000", "u16"),
+            ("\"attestations\":[\"", "\"attestations\":[\"00", "attestations"),
             (",\"round\":1", "", "round"),
         ];
         for (from, to, named) in cases {
@@ -235,10 +232,10 @@ mod tests {
             let error = parse(&valid.replacen(from, to, 1)).unwrap_err();
             assert!(error.contains(named), "{to}: {error}");
         }
-        let mut twice = SignStateFile::of(&export());
-        twice.commits.push(twice.commits[0].clone());
+        let mut twice = SignStateFile::whole(&export());
+        twice.attestations.push(twice.attestations[0].clone());
         let error = SignStateFile::parse(json!(twice)).unwrap_err();
-        assert!(error.contains("two commits"), "{error}");
+        assert!(error.contains("two attestations"), "{error}");
         assert!(parse("").is_err());
     }
 }

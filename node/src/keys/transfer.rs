@@ -2,7 +2,7 @@
 //!
 //! The key is written to one file with its sign-state, which prevents double signing. The
 //! sign-state holds a watermark (the position of the last signed consensus message) and the
-//! validator's commits to job results. The export marks the old key file as moved, so that only one
+//! validator's newest attestations. The export marks the old key file as moved, so that only one
 //! host signs. The nodes on both hosts must be stopped.
 
 use std::path::Path;
@@ -31,7 +31,7 @@ pub const HEIGHT_MAX: u64 = 1 << 40;
 /// The result of [`import`].
 #[derive(Debug)]
 pub struct ImportedKey {
-    /// The commits that were added, and those that conflict with this home's.
+    /// The attestations that were added, and those that conflict with this home's.
     pub merged: Imported,
     /// Whether the watermark is higher than before, or new.
     pub raised: bool,

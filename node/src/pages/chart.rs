@@ -36,11 +36,11 @@ pub(super) fn signatures(is_signed: &[bool]) -> Markup {
     svg(is_signed.len().max(1), 1, &marks)
 }
 
-/// The timeline of one seat of a job, in blocks since the job's inclusion. The first segment ends
-/// when the seat commits to its result, and the second when it reveals the result.
+/// The timeline of one seat of a job, in blocks since the job's inclusion.
 pub(super) struct Lane {
-    pub(super) commit: u64,
-    pub(super) reveal: u64,
+    pub(super) called: u64,
+    /// When the seat attested; `None` if it has not, and its bar runs to the end.
+    pub(super) attested: Option<u64>,
     /// Length of the whole timeline.
     pub(super) blocks: u64,
 }
@@ -49,11 +49,10 @@ impl Format for Lane {
     const CLASS: Option<&'static str> = Some("lane");
 
     fn format(&self) -> Markup {
-        let segments = html! {
-            rect.runs width=(self.commit) height="1" {}
-            rect.waits x=(self.commit) width=(self.reveal.saturating_sub(self.commit)) height="1" {}
-        };
-        svg(self.blocks, 1, &segments)
+        let class = if self.attested.is_some() { "runs" } else { "waits" };
+        let width = self.attested.unwrap_or(self.blocks).saturating_sub(self.called);
+        let bar = html! { rect class=(class) x=(self.called) width=(width) height="1" {} };
+        svg(self.blocks, 1, &bar)
     }
 }
 

@@ -77,7 +77,7 @@ impl Overview<'_> {
         let rows = self.status.checks.iter().filter(|check| !check.ok).map(|check| {
             [cell("check", &check.check), cell("detail", &check.detail), cell("fix", &check.fix)]
         });
-        table("checks", rows, "All checks pass: this node votes and joins job committees.")
+        table("checks", rows, "All checks pass: this node votes and takes seats in jobs.")
     }
 }
 

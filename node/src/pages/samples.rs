@@ -2,10 +2,12 @@
 
 use api::blocks::{Block, BlockSchema};
 use api::evidence::{Evidence, EvidenceKind};
-use api::jobs::{Job, JobSchema, JobState};
+use api::jobs::{Answer, Job, JobSchema, JobState, Seat, SeatState};
 use api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
 use api::validators::{Validator, ValidatorState, ValidatorStateDetail};
 use protocol::digest::{Address, BlockId, ChainId, Digest, EvidenceId, JobId, ValidatorId};
+use protocol::events::Availability;
+use protocol::job::Outcome;
 use protocol::keys::SecretKey;
 use protocol::units::{Amount, Fuel, Height, Round, TimeMs};
 use protocol::vrf::VrfSecretKey;
@@ -25,10 +27,12 @@ pub(super) fn validator(number: u8) -> Validator {
         stake: Amount::ZERO,
         active_stake: Amount::ZERO,
         jailed_until: None,
-        jail_cause: None,
+        availability: Availability::Available.into(),
+        held_slashes: Vec::new(),
         misses: 0,
         active_from: Height::ZERO,
-        seat_locked: Amount::ZERO,
+        open_seats: 0,
+        open_work: Fuel::ZERO,
         peer_id: String::new(),
         consensus_pk: key,
         session_pk: key,
@@ -74,25 +78,52 @@ pub(super) fn job() -> Job {
         payer: Address::default(),
         state: JobState::Settled,
         reason: None,
-        outcome: None,
-        result_root: None,
-        fuel: None,
+        answer: None,
+        contested: false,
+        attested_stake: Amount::ZERO,
+        total_stake: Amount::ZERO,
         engine: 2,
         model_root: Digest::ZERO,
         input: Digest::ZERO,
         fuel_limit: Fuel::ZERO,
-        k: 3,
+        cost: None,
         locked: Amount::ZERO,
         paid: Amount::ZERO,
-        paid_from_slashes: Amount::ZERO,
         refunded: Amount::ZERO,
         fee: Amount::ZERO,
         burned: Amount::ZERO,
-        compensated: Amount::ZERO,
         inclusion_height: Height::ZERO,
-        deadline: Height::ZERO,
+        expiry: Height::ZERO,
         end_height: None,
         seats: Vec::new(),
+    }
+}
+
+pub(super) fn answer(number: u8) -> Answer {
+    Answer {
+        outcome: Outcome::Ok,
+        result_root: Digest([number; 32]),
+        output_bytes: 0,
+        fuel: Fuel::ZERO,
+        trace_hash: Digest::ZERO,
+    }
+}
+
+/// An open seat with 1 PAL of stake, called at height 10.
+pub(super) fn seat(validator: u8) -> Seat {
+    Seat {
+        validator: validator_id(validator),
+        moniker: None,
+        stake: Amount::pal(1),
+        first_call: true,
+        called_height: Height(10),
+        deadline: Height(60),
+        state: SeatState::Open,
+        attested_height: None,
+        answer: None,
+        wrong: false,
+        declined: None,
+        paid: Amount::ZERO,
     }
 }
 
@@ -127,6 +158,8 @@ pub(super) fn status(moniker: &str, checks: &[(&str, bool)]) -> Status {
         sandbox: SandboxStatus { tier: String::new(), open: true },
         byzantine: None,
         quiet: false,
+        drained: false,
+        output_retention_seconds: 0,
         plain_off_loopback: false,
         version: String::new(),
     }

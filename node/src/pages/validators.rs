@@ -6,10 +6,11 @@ use std::cmp::Reverse;
 use api::evidence::{Evidence, Slash};
 use api::validators::{Validator, ValidatorDetails};
 use maud::{Markup, html};
+use protocol::units::Amount;
 
 use super::chart::signatures;
 use super::evidence::{evidence_table, slash_table};
-use super::format::{Format as _, Id, State, Text};
+use super::format::{Format as _, Id, State};
 use super::table::{cell, fields, table};
 
 /// Renders all validators, largest stake first. `misses` counts missed deadlines in recent jobs,
@@ -18,13 +19,17 @@ pub(crate) fn list(validators: &[Validator]) -> Markup {
     let mut sorted: Vec<&Validator> = validators.iter().collect();
     sorted.sort_by_key(|validator| Reverse(validator.stake));
     let rows = sorted.into_iter().map(|validator| {
+        let held = validator.held_slashes.iter().map(|slash| slash.amount);
         [
             cell("moniker", &validator.moniker),
             cell("validator", validator.id),
             cell("state", State(validator.state.name())),
             cell("stake", validator.stake),
             cell("active stake", validator.active_stake),
+            cell("availability", State(validator.availability.state.name())),
+            cell("open seats", validator.open_seats),
             cell("misses", validator.misses),
+            cell("held slash", held.reduce(Amount::saturating_add)),
             cell("jailed until", validator.jailed_until.map(|height| height.0)),
         ]
     });
@@ -44,6 +49,9 @@ pub(crate) fn show(
     let unbonding = details.unbonding.iter();
     let unbonding =
         unbonding.map(|row| [cell("amount", row.amount), cell("matures", row.matures.0)]);
+    let held = validator.held_slashes.iter().map(|slash| {
+        [cell("job", slash.job), cell("amount", slash.amount), cell("held until", slash.until.0)]
+    });
     html! {
         p #state { (State(validator.state.name()).format()) }
         div #uptime {
@@ -56,9 +64,11 @@ pub(crate) fn show(
             cell("operator", validator.operator),
             cell("stake", validator.stake),
             cell("active stake", validator.active_stake),
-            cell("seat locked", validator.seat_locked),
+            cell("availability", State(validator.availability.state.name())),
+            cell("suspended until", validator.availability.until.map(|height| height.0)),
+            cell("open seats", validator.open_seats),
+            cell("open work", validator.open_work.0),
             cell("misses", validator.misses),
-            cell("jail cause", validator.jail_cause.map(Text)),
             cell("jailed until", validator.jailed_until.map(|height| height.0)),
             cell("peer id", Id(&validator.peer_id)),
             cell("consensus pk", Id(validator.consensus_pk)),
@@ -66,6 +76,8 @@ pub(crate) fn show(
         ]))
         h2 { "Unbonding" }
         (table("unbonding", unbonding, "Nothing."))
+        h2 { "Held slashes" }
+        (table("held-slashes", held, "None."))
         h2 { "Slashes" }
         (slash_table(slashes.iter().filter(|slash| slash.validator == validator.id)))
         h2 { "Evidence" }
@@ -75,11 +87,31 @@ pub(crate) fn show(
 
 #[cfg(test)]
 mod tests {
-    use api::validators::ValidatorDetailsSchema;
-    use protocol::units::Amount;
+    use api::validators::{HeldSlash, ValidatorDetailsSchema};
+    use protocol::digest::JobId;
+    use protocol::events::Availability;
+    use protocol::units::Height;
 
     use super::*;
     use crate::pages::samples;
+
+    #[test]
+    fn availability_and_held_slashes_are_shown() {
+        let slash = HeldSlash { job: JobId::ZERO, amount: Amount::pal(5), until: Height(700) };
+        let validator = Validator {
+            availability: Availability::Suspended { until: Height(90) }.into(),
+            held_slashes: vec![slash],
+            ..samples::validator(1)
+        };
+        let page = list(std::slice::from_ref(&validator)).into_string();
+        assert!(page.contains(">suspended<") && page.contains(">5 PAL<"), "{page}");
+        let details =
+            ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
+        let page = show(&details, &[], &[], &[]).into_string();
+        for part in [">suspended<", ">90<", "/jobs/0000", ">5 PAL<", ">700<"] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+    }
 
     /// Goal: a moniker cannot change anything else on the page.
     #[test]

@@ -1,21 +1,29 @@
 //! Encodes requests to the runner, the sandboxed process that executes a model, and decodes its
 //! reports. It converts between the job types of `actors` and the message types of `runner`.
 
-use actors::engine::SeatWork;
-use actors::engine::sandboxed::RunnerCodec;
+use actors::engine::sandboxed::{Runner, RunnerCodec};
+use actors::engine::{SeatWork, VectorResults, VectorsFailed};
 use actors::seat::SeatResult;
 use protocol::codec::{decode_canonical, encode};
-use protocol::job::{DeclineReason, Outcome};
+use protocol::job::DeclineReason;
 use runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask};
+use sandbox::{Program, Sandbox};
+
+/// Starts this binary as the runner in `sandbox`.
+pub(crate) fn own_runner(sandbox: Sandbox) -> std::io::Result<Runner> {
+    let (program, mode) = (Program::current()?, crate::modes::RUNNER_MODE);
+    Ok(Runner { sandbox, program, mode, codec: Box::new(CanonicalCodec) })
+}
 
 /// The [`RunnerCodec`] of a real node, which uses the canonical encoding of `protocol`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CanonicalCodec;
+struct CanonicalCodec;
 
 impl RunnerCodec for CanonicalCodec {
     fn request(&self, work: &SeatWork) -> Vec<u8> {
         let spec = &work.order.spec;
         encode(&RunnerTask::Run(Box::new(RunRequest {
+            job: work.order.job,
             model: work.model.clone(),
             input: work.input.clone(),
             outputs: spec.params.outputs.clone(),
@@ -39,23 +47,39 @@ impl RunnerCodec for CanonicalCodec {
             tracing::info!(reason = reason.name(), remark = %report.remark, "run_declined");
             return Err(reason);
         }
-        let signable = report.signable().ok_or(DeclineReason::SandboxKilled)?;
-        let (outcome, result_root, fuel) = signable;
-        let (output, code) = match report.result {
-            RunnerResult::Completed { blob, .. } => (blob, 0),
-            RunnerResult::Failed { code, .. } => (Vec::new(), code),
-            RunnerResult::Declined { .. } | RunnerResult::Conformed { .. } => {
-                return Err(DeclineReason::SandboxKilled);
-            }
+        let (answer, trace) =
+            report.answer().zip(report.trace).ok_or(DeclineReason::SandboxKilled)?;
+        let output = match report.result {
+            RunnerResult::Completed { blob, .. } => blob,
+            _ => Vec::new(),
         };
-        debug_assert!(outcome == Outcome::Ok || output.is_empty());
-        Ok(SeatResult { outcome, result_root, fuel, output, code })
+        Ok(SeatResult { answer, trace, output })
+    }
+
+    fn vectors_request(&self) -> Vec<u8> {
+        encode(&RunnerTask::CheckConformance)
+    }
+
+    fn vectors_report(&self, stdout: &[u8]) -> Result<VectorResults, VectorsFailed> {
+        let RunnerReport { result, remark, .. } = decode_canonical(stdout)
+            .map_err(|error| VectorsFailed::Engine(format!("malformed report: {error}")))?;
+        match result {
+            RunnerResult::Conformance { digest } => Ok(VectorResults { digest, remark }),
+            // The runner could not install its seccomp filter or read its task.
+            RunnerResult::Declined { reason: DeclineReason::Unavailable } => {
+                Err(VectorsFailed::Sandbox(remark))
+            }
+            _ => Err(VectorsFailed::Engine(format!("the conformance vectors failed: {remark}"))),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use protocol::attestation::Trace;
+    use protocol::digest::Digest;
+    use protocol::job::Outcome;
     use protocol::units::Fuel;
 
     #[test]
@@ -70,14 +94,24 @@ mod tests {
     }
 
     #[test]
-    fn failures_carry_their_code() {
+    fn failures_carry_their_code_and_trace() {
         let failed =
             RunnerResult::Failed { outcome: Outcome::EngineRefused, code: 2, fuel: Fuel(9) };
-        let result = CanonicalCodec.report(1, &encode(&RunnerReport::new(1, failed, ""))).unwrap();
-        assert_eq!(
-            (result.outcome, result.code, result.fuel),
-            (Outcome::EngineRefused, 2, Fuel(9))
-        );
-        assert_eq!(Some(result.result_root), Outcome::EngineRefused.root(2));
+        let (report, trace) = (RunnerReport::new(1, failed, ""), Trace(Digest([4; 32])));
+        assert_eq!(CanonicalCodec.report(1, &encode(&report)), Err(DeclineReason::SandboxKilled));
+        let report = RunnerReport { trace: Some(trace), ..report };
+        let result = CanonicalCodec.report(1, &encode(&report)).unwrap();
+        assert_eq!((result.answer.failure_code(), result.answer.fuel), (Some(2), Fuel(9)));
+        assert_eq!((result.trace, result.answer.trace_hash), (trace, trace.hash()));
+    }
+
+    #[test]
+    fn an_unsupported_processor_is_not_blamed_on_the_sandbox() {
+        let failure = |reason| {
+            let report = RunnerReport::new(1, RunnerResult::Declined { reason }, "why");
+            CanonicalCodec.vectors_report(&encode(&report)).unwrap_err()
+        };
+        assert!(matches!(failure(DeclineReason::UnsupportedCpu), VectorsFailed::Engine(_)));
+        assert_eq!(failure(DeclineReason::Unavailable), VectorsFailed::Sandbox("why".to_owned()));
     }
 }

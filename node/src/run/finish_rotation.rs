@@ -45,8 +45,7 @@ pub(super) fn start(keys_dir: PathBuf, node: NodeHandle) -> Result<()> {
 enum Progress {
     /// The new key is not registered: its transaction is pending or was refused.
     Unregistered,
-    /// The new key is registered, but the old key is still needed: the new one is not in force yet,
-    /// or an open job has a committee seat that was assigned to the old session key.
+    /// The new key is registered, but not in force yet.
     OldKeyInUse,
     /// The new key is registered, and the old key is no longer needed.
     OldKeyRetired,

@@ -35,7 +35,7 @@ use crate::home::{Chain, Home};
 use crate::keys::rotation::KeyFolder;
 use crate::peer_id;
 use crate::server::{
-    self, ApiMetrics, ApiState, Budgets, HostInfo, Listeners, ModelList, RateLimits,
+    self, ApiMetrics, ApiState, Budgets, FrameCache, HostInfo, Listeners, ModelList, RateLimits,
 };
 use crate::tls::Certificate;
 
@@ -87,7 +87,7 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
     halt::remove_file(home);
     let (keys, key_folder) = decrypt_keys(home, options.password_file.as_deref(), &config, &chain)?;
     let sockets = Sockets::open(options.inherited_sockets, &config)?;
-    let (engine, host) = open_sandbox(home, &config)?;
+    let (engine, host) = open_sandbox(home, &config, &chain)?;
     let registry = Registry::new();
     let supervisor = Supervisor::new();
     let (storage, recovered) =
@@ -227,7 +227,7 @@ struct ApiParts {
 fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiState>> {
     let (node, config, chain) = (parts.node, parts.config, parts.chain);
     finish_rotation::start(parts.key_folder.path.clone(), node.clone())?;
-    let history = History::new(node.storage().clone(), &chain.genesis);
+    let history = History::new(node.storage().clone(), &chain.genesis, node.watch_snapshot());
     history::start(&history, chain.genesis.clone(), node.watch_snapshot())?;
     Ok(Arc::new(ApiState {
         certificate: Certificate::open(home, &config.api)?,
@@ -247,7 +247,7 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
         registry: parts.registry,
         key_folder: parts.key_folder,
         nonces: Mutex::new(UsedNonces::new(clock::unix_seconds())),
-        draining: AtomicBool::new(false),
+        frames: FrameCache::default(),
         halted: AtomicBool::new(false),
     }))
 }

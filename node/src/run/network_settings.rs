@@ -65,8 +65,8 @@ pub(super) fn net_config(
     Ok(settings)
 }
 
-/// Returns the rate limits for peers, multiplied by the configured factors. The default limit for
-/// consensus messages assumes one block every 500 ms and is raised for chains with a shorter block
+/// Returns the rate limits for peers, multiplied by the configured factors. The default limits for
+/// consensus messages and reports assume one block every 500 ms and are raised for a shorter block
 /// interval. All topics share the limit on signature checks, which is multiplied by the larger
 /// factor. It does not depend on the interval, because it protects the CPU of this host.
 fn net_limits(factors: &LimitsSection, is_local: bool, interval: TimeMs) -> net::RateLimits {
@@ -74,7 +74,9 @@ fn net_limits(factors: &LimitsSection, is_local: bool, interval: TimeMs) -> net:
     let mut limits = if is_local { net::RateLimits::local() } else { net::RateLimits::default() };
     let (tx, consensus) = (factors.tx_factor, factors.consensus_factor);
     let scale = DEFAULT_INTERVAL_MS.div_ceil(interval.0.max(1));
-    let scaled = consensus.saturating_mul(u32::try_from(scale).unwrap_or(u32::MAX));
+    let scale = u32::try_from(scale).unwrap_or(u32::MAX);
+    let scaled = consensus.saturating_mul(scale);
+    limits.validator_tx.signer_messages = limits.validator_tx.signer_messages.times(scale);
     for (topic, factor) in [(&mut limits.tx, tx), (&mut limits.consensus, scaled)] {
         for rate in [&mut topic.peer_messages, &mut topic.peer_bytes, &mut topic.signer_messages] {
             *rate = rate.times(factor);

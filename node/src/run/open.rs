@@ -14,8 +14,9 @@ use keystore::file::KeyFile;
 use keystore::{KeyRole, file, password};
 use palisade_metrics::Registry;
 use protocol::keys::SecretKey;
+use protocol::units::ByteLen;
 use protocol::vrf::VrfSecretKey;
-use sandbox::{Degradation, Program, Sandbox, SandboxConfig};
+use sandbox::{Degradation, Sandbox, SandboxConfig};
 use storage::file_system::OsFileSystem;
 use storage::home::HomeLock;
 use storage::open::{Recovered, StorageConfig};
@@ -25,7 +26,7 @@ use storage::state::Backend;
 use storage::{OpenError, Storage};
 use zeroize::Zeroizing;
 
-use super::codec::CanonicalCodec;
+use super::codec::own_runner;
 use crate::config::{Config, NodeRole};
 use crate::home::{Chain, Home};
 use crate::keys::rotation;
@@ -123,9 +124,13 @@ pub fn parse_degradations(names: &[String]) -> Result<Vec<Degradation>, Problem>
 
 /// Opens the sandbox. Returns the engine that runs jobs, and the facts about this host that the
 /// API's health checks report. If the sandbox cannot be opened, the engine declines all jobs, and
-/// the node still votes. An unsupported processor is only reported here; the runner inside the
-/// sandbox checks it again and declines each model.
-pub(super) fn open_sandbox(home: &Home, config: &Config) -> Result<(Arc<dyn Engine>, HostInfo)> {
+/// the node still votes. The engine of a validator starts its conformance check, which also fails on
+/// an unsupported processor.
+pub(super) fn open_sandbox(
+    home: &Home,
+    config: &Config,
+    chain: &Chain,
+) -> Result<(Arc<dyn Engine>, HostInfo)> {
     let work_dir = home.run_dir().join("sandbox");
     std::fs::create_dir_all(&work_dir)?;
     let mut settings = SandboxConfig::new(work_dir);
@@ -136,11 +141,10 @@ pub(super) fn open_sandbox(home: &Home, config: &Config) -> Result<(Arc<dyn Engi
     let cpu_error = runner::check_cpu_features().err().map(|error| error.to_string());
     match Sandbox::open(settings) {
         Ok((sandbox, _)) => {
-            let slots = usize::from(config.sandbox.slots);
-            let mode = crate::modes::RUNNER_MODE;
-            let program = Program::current()?;
-            let codec = Arc::new(CanonicalCodec);
-            let engine = SandboxEngine::new(Arc::new(sandbox), program, mode, codec, slots);
+            let is_validator = config.node.role == NodeRole::Validator;
+            let conformance = is_validator.then_some(chain.genesis.conformance);
+            let engine =
+                SandboxEngine::start(own_runner(sandbox)?, config.sandbox.slots, conformance)?;
             Ok((Arc::new(engine), HostInfo { tier, sandbox_error: None, cpu_error, data }))
         }
         Err(error) => {
@@ -174,7 +178,9 @@ pub(super) fn open_store(
         checkpoint_signer: Some(Box::new(checkpoint_key)),
         segments: if is_local { SegmentSizes::local() } else { SegmentSizes::default() },
         blob_quota_bytes: config.storage.blobs.0,
+        disk_reserve: ByteLen(config.storage.reserve.0),
         blocks_kept: config.storage.blocks_kept(&chain.genesis.params),
+        output_retention: config.storage.output_retention.0,
         backend: Backend::Sled,
         fs: Arc::new(OsFileSystem),
         observer: Arc::new(StorageObserver::new(supervisor.clone(), registry)?),

@@ -10,6 +10,7 @@ use palisade_metrics::Registry;
 use protocol::digest::ValidatorId;
 use protocol::params::Params;
 
+use super::handlers::events::FrameCache;
 use super::handlers::models::ModelList;
 use super::health::checks::HostInfo;
 use super::limits::body::BodyBudget;
@@ -40,6 +41,7 @@ pub(crate) struct ApiState {
     /// Stored blocks, and the index of their transactions, jobs and events.
     pub(crate) history: History,
     pub(crate) model_list: ModelList,
+    pub(crate) frames: FrameCache,
     pub(crate) host: HostInfo,
     /// The metrics of the whole node, which `GET /metrics` exports.
     pub(crate) registry: Registry,
@@ -50,8 +52,6 @@ pub(crate) struct ApiState {
     pub(crate) budgets: Budgets,
     /// The directory in which `POST /v1/admin/rotation` creates new validator keys.
     pub(crate) key_folder: KeyFolder,
-    /// Whether the node declines new committee seats, at the request of its operator.
-    pub(crate) draining: AtomicBool,
     /// Whether other hosts can connect to a listener without TLS.
     pub(crate) plaintext_exposed: bool,
     /// Set when the node has halted. The HTTP servers run a little longer, so that Prometheus can

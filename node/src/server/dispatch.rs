@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use actix_web::http::Uri;
 use actix_web::http::header::{ACCEPT, ALLOW, CONTENT_LENGTH, HOST, HeaderMap, HeaderName};
+use actix_web::http::{StatusCode, Uri};
 use actix_web::{HttpRequest, HttpResponse, web};
 use api::endpoints::Method;
 use api::{ErrorCode, Problem};
@@ -29,6 +29,7 @@ use super::access::roles::Caller;
 use super::access::signature::{self, RequestSignature, header};
 use super::api_state::ApiState;
 use super::limits::body;
+use super::limits::rate_limits::CostClass;
 use super::request::{ApiRequest, parse_query};
 use super::response;
 use super::response::ErrorFormat;
@@ -202,6 +203,7 @@ async fn handle(
         query: parse_query(request.query_string())?,
         body,
         last_event_id: header_text("last-event-id"),
+        output_grant: header_text(api::delivery::OUTPUT_GRANT_HEADER),
         wants_bytes: header_text("accept").is_some_and(|mime| mime == "application/octet-stream"),
         caller,
         client,
@@ -213,8 +215,13 @@ async fn handle(
     let handler = (route.handler)(shared.clone(), api_request);
     match tokio::time::timeout(HANDLER_TIMEOUT, handler).await {
         Ok(Ok(response)) => {
-            let responses = &shared.budgets.responses;
-            Ok(responses.send(response.into_http(), connection).await?)
+            let response = response.into_http();
+            let is_admitted =
+                route.class == CostClass::Tx && response.status() == StatusCode::ACCEPTED;
+            if let Some(client) = client.filter(|_| is_admitted) {
+                shared.rate_limits.credit(client);
+            }
+            Ok(shared.budgets.responses.send(response, connection).await?)
         }
         Ok(Err(problem)) => Err(problem.into()),
         Err(_) => Err(Problem::new(ErrorCode::ApiTimeout, "the handler took too long").into()),

@@ -8,10 +8,13 @@ use std::time::Duration;
 use actors::snapshot::ChainSnapshot;
 use actors::supervisor::HaltReason;
 use api::ErrorCode;
+use api::validators::{Availability, AvailabilityState};
+use ledger::State;
 use palisade_metrics::{
     DEFAULT_BUCKETS, Family, Gauge, GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGauge,
     IntGaugeVec, Registry,
 };
+use protocol::digest::ValidatorId;
 use protocol::keys::PublicKey;
 use storage::disk;
 
@@ -42,6 +45,10 @@ pub(crate) struct ApiMetrics {
     disk_free: Gauge,
     disk_size: Gauge,
     missed_blocks: IntGauge,
+    availability: IntGaugeVec,
+    held_slash: Gauge,
+    available_stake: Gauge,
+    job_records: IntGauge,
 }
 
 /// Reasons for rejecting a signature: error codes without `auth.`.
@@ -143,6 +150,23 @@ impl ApiMetrics {
                 "palisade_validator_missed_recent",
                 "Recent blocks without this node's signature",
             )?,
+            availability: registry.gauges(
+                "palisade_validator_availability",
+                "1 for the availability of this node's validator on the chain",
+                &[("state", &[])],
+            )?,
+            held_slash: registry.float_gauge(
+                "palisade_validator_held_slash_upal",
+                "Held slashes of this node's validator for wrong results",
+            )?,
+            available_stake: registry.float_gauge(
+                "palisade_jobs_available_stake_ratio",
+                "Share of the voting power that is available for jobs and has no held slash",
+            )?,
+            job_records: registry.gauge(
+                "palisade_jobs_records",
+                "Jobs in the state: those that are open, and those that have ended recently",
+            )?,
         };
         for route in ROUTES {
             metrics.throttled.with_label_values(&[route.path]);
@@ -211,6 +235,9 @@ impl ApiMetrics {
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
         self.streams.set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
         self.update_ledger_gauges(snapshot);
+        if let Some(own) = shared.validator(snapshot) {
+            self.update_own_gauges(&snapshot.state, &own);
+        }
         if let Ok(space) = disk::space(&shared.host.data) {
             self.disk_free.set(to_float(space.free.0));
             self.disk_size.set(to_float(space.size.0));
@@ -221,6 +248,17 @@ impl ApiMetrics {
             let missed = shared.history.missed_recently(is_own);
             self.missed_blocks.set(i64::try_from(missed).unwrap_or(i64::MAX));
         }
+    }
+
+    fn update_own_gauges(&self, state: &State, own: &ValidatorId) {
+        let row = state.validators.get(own);
+        let current = row.map(|row| Availability::from(row.availability).state);
+        for value in AvailabilityState::ALL {
+            let gauge = self.availability.with_label_values(&[value.name()]);
+            gauge.set(i64::from(current == Some(*value)));
+        }
+        let held = state.held_slashes_of(own).map(|(_, slash)| slash.amount.0);
+        self.held_slash.set(to_float(held.fold(0, u64::saturating_add)));
     }
 
     fn update_ledger_gauges(&self, snapshot: &ChainSnapshot) {
@@ -235,9 +273,13 @@ impl ApiMetrics {
             self.validators.with_label_values(&[name]).set(count);
             self.stake.with_label_values(&[name]).set(to_float(stake));
         }
-        let held =
-            state.jobs.iter().fold(0_u64, |sum, (_, job)| sum.saturating_add(job.amounts.held.0));
-        self.escrow.set(to_float(held));
+        let set = snapshot.next_validator_set();
+        let callable = set.members().iter().filter(|member| state.is_callable(&member.id));
+        let power = callable.map(|member| member.power).fold(0, u64::saturating_add);
+        self.available_stake.set(to_float(power) / to_float(set.total_power().max(1)));
+        self.job_records.set(i64::try_from(state.jobs.len()).unwrap_or(i64::MAX));
+        let held = state.live_jobs().filter_map(|id| Some(state.jobs.get(&id)?.amounts.held.0));
+        self.escrow.set(to_float(held.fold(0, u64::saturating_add)));
         let is_conserved = state.total_money().is_ok_and(|total| total == state.pools().supply);
         self.supply_ok.set(i64::from(is_conserved));
     }

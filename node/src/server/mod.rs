@@ -24,6 +24,7 @@ mod routes;
 mod transport;
 
 pub(crate) use api_state::{ApiState, Budgets};
+pub(crate) use handlers::events::FrameCache;
 pub(crate) use handlers::models::ModelList;
 pub(crate) use health::checks::HostInfo;
 pub(crate) use limits::rate_limits::RateLimits;

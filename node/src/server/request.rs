@@ -26,6 +26,8 @@ pub(crate) struct ApiRequest {
     pub(crate) body: Vec<u8>,
     /// The `Last-Event-ID` header: the last event that a resuming reader of `/v1/events` has seen.
     pub(crate) last_event_id: Option<String>,
+    /// The header with which a client authorises the download of an output.
+    pub(crate) output_grant: Option<String>,
     /// Whether the `Accept` header asks for the canonical binary encoding instead of JSON.
     pub(crate) wants_bytes: bool,
     pub(crate) caller: Caller,

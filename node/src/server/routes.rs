@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use api::endpoints::{self, Endpoint, Method};
-use protocol::limits::SIGNED_TX_BYTES_MAX;
+use protocol::limits::{SIGNED_TX_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
 use protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 
 use super::access::roles::{Role, Scope};
@@ -63,6 +63,8 @@ const KIB: usize = 1 << 10;
 /// Body limit of transactions. The margin lets the handler read a slightly too long transaction and
 /// report that specific error.
 const TX_BODY_MAX: usize = SIGNED_TX_BYTES_MAX + KIB;
+/// Body limit of a job with its input, both in hex.
+const JOB_BODY_MAX: usize = 2 * (TX_BODY_MAX + SMALL_INPUT_BYTES_MAX);
 
 // Builds `ROUTES`. A row has the fields of `Route`: method, path, listener, [roles], scope, cost
 // class and maximum body size, then the kind of the handler and the handler. The kind is `sync`
@@ -132,12 +134,13 @@ routes! {
     POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit as SubmitTransaction;
     POST "/v1/tx/simulate" Public [Anyone] All Heavy TX_BODY_MAX => async txs::simulate as SimulateTransaction;
     GET "/v1/tx/{}" Public [Anyone] All Read 0 => async txs::show as GetTransaction;
-    GET "/v1/jobs" Public [Anyone] All Heavy 0 => sync jobs::list as ListJobs;
+    GET "/v1/jobs" Public [Anyone] All Heavy 0 => async jobs::list as ListJobs;
+    POST "/v1/jobs" Public [Anyone] All Tx JOB_BODY_MAX => async txs::submit_job as SubmitJob;
     POST "/v1/jobs/estimate" Public [Anyone] All Heavy 64 * KIB => sync job_price::estimate as EstimateJobPrice;
-    GET "/v1/jobs/{}" Public [Anyone] All Read 0 => sync jobs::show as GetJob;
-    GET "/v1/jobs/{}/events" Public [Anyone] All Read 0 => sync jobs::events as ListJobEvents;
-    GET "/v1/jobs/{}/receipt" Public [Anyone] All Heavy 0 => async jobs::receipt as GetReceipt;
-    GET "/v1/jobs/{}/output" Public [Anyone] Own Blob 0 => async job_output::output as GetOutput;
+    GET "/v1/jobs/{}" Public [Anyone] All Read 0 => async jobs::show as GetJob;
+    GET "/v1/jobs/{}/events" Public [Anyone] All Read 0 => async jobs::events as ListJobEvents;
+    GET "/v1/jobs/{}/receipt" Public [Anyone] All Job 0 => async jobs::receipt as GetReceipt;
+    GET "/v1/jobs/{}/output" Public [Anyone] All Job 0 => async job_output::output as GetOutput;
     PUT "/v1/blobs/{}" Public [Client Validator] All Blob CHUNK_BYTES => async blobs::put as PutChunk;
     GET "/v1/blobs/{}" Public [Anyone] Own Blob 0 => async blobs::get as GetChunk;
     POST "/v1/blobs/manifests" Public [Client Validator] All Blob MANIFEST_BYTES_MAX => async blobs::manifest as PutManifest;
@@ -185,7 +188,6 @@ routes! {
     GET "/healthz" Metrics [Anyone] All Health 0 => async health::live;
     GET "/readyz" Metrics [Anyone] All Health 0 => sync health::ready;
     GET "/v1/peers" Admin [Auditor Operator] All Read 0 => sync network::peers;
-    GET "/v1/jobs/{}/output" Admin [Auditor Operator] All Blob 0 => async job_output::output;
     GET "/v1/blobs/{}" Admin [Auditor Operator] All Blob 0 => async blobs::get;
     GET "/v1/admin/bans" Admin [Auditor Operator] All Read 0 => sync admin::bans;
     GET "/v1/admin/config" Admin [Auditor Operator] All Read 0 => sync admin::config;
@@ -252,7 +254,8 @@ mod tests {
 
     /// `POST` routes that need no request signature: a transaction has its own signature, and the
     /// other two routes change nothing.
-    const UNSIGNED_POSTS: [&str; 3] = ["/v1/tx", "/v1/tx/simulate", "/v1/jobs/estimate"];
+    const UNSIGNED_POSTS: [&str; 4] =
+        ["/v1/tx", "/v1/jobs", "/v1/tx/simulate", "/v1/jobs/estimate"];
 
     /// Goal: each row follows the access rules of its listener, so a row with wrong roles fails.
     #[test]

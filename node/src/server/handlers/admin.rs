@@ -186,12 +186,12 @@ const fn api_role(role: KeyRole) -> admin::KeyRole {
 }
 
 /// `POST /v1/admin/quiesce`: starts or ends draining; a restart ends it, too. A draining node
-/// declines new committee seats, but still votes in consensus. The field `quiet` of the response
-/// says whether the node is draining. The path keeps the former name of `palisade drain`.
+/// sets its validator unavailable, finishes its seats and still votes in consensus. The field `quiet`
+/// of the response says whether the node is draining. The path keeps the former name of `palisade drain`.
 pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Drain, Problem> {
     let body: DrainRequest = request.json()?;
     shared.set_draining(body.on);
-    Ok(Drain { schema: DrainSchema, quiet: body.on })
+    Ok(Drain { schema: DrainSchema, quiet: body.on, drained: shared.is_drained() })
 }
 
 /// `GET /v1/admin/bans`: the banned peers, with the reason and the end of each ban.

@@ -1,4 +1,4 @@
-//! Routes to upload and download blobs: the models, inputs and outputs of jobs.
+//! Routes to upload and download blobs: the models and large inputs of jobs.
 //!
 //! A client uploads a file in chunks of 256 KiB, each addressed by its SHA-256 hash, and then posts
 //! the manifest that lists the chunks (`protocol::manifest`). The node assembles the file from
@@ -45,9 +45,9 @@ fn blob_problem(error: &BlobError) -> Problem {
         BlobError::Missing { .. } | BlobError::Corrupt { .. } => ErrorCode::BlobMissing,
         BlobError::WrongHash { .. } => ErrorCode::BlobDigest,
         BlobError::TooLong { .. } => ErrorCode::ApiBodyTooLarge,
-        BlobError::WrongChunkCount { .. }
-        | BlobError::ManifestMismatch { .. }
-        | BlobError::Output { .. } => ErrorCode::ModelRefused,
+        BlobError::WrongChunkCount { .. } | BlobError::ManifestMismatch { .. } => {
+            ErrorCode::ModelRefused
+        }
         BlobError::QuotaFull { .. } => ErrorCode::BlobNoRoom,
         BlobError::Io { .. } => ErrorCode::StorageFailed,
         _ => ErrorCode::Internal,
@@ -124,8 +124,8 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
 }
 
 /// `GET /v1/blobs/{sha256}?offset=N`: the chunk of a blob at this offset, a multiple of 256 KiB.
-/// Anybody can read the blobs in `actors::network::PublicBlobs`: models, and inputs of escalated
-/// jobs. Any other blob can be read only by auditors, the operator, and an account that has
+/// Anybody can read the blobs in `actors::network::PublicBlobs`: the models.
+/// Any other blob can be read only by auditors, the operator, and an account that has
 /// recently uploaded it as a chunk (see [`UploadQuotas`]). All other callers get 404.
 pub(crate) async fn get(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, ErrorCode::BlobMissing)?;

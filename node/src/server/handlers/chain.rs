@@ -23,7 +23,8 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
     let validator = shared.validator(&snapshot);
     let standing = validator.and_then(|id| {
         let row = snapshot.state.validators.get(&id)?;
-        Some(Standing { id, state: state_detail(row, &snapshot.state).into(), stake: row.bonded })
+        let state = state_detail(row, &snapshot.state).into();
+        Some(Standing { id, state, stake: row.bonded, availability: row.availability.into() })
     });
     Ok(Status {
         schema: StatusSchema,
@@ -48,7 +49,9 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
             open: shared.host.sandbox_error.is_none(),
         },
         byzantine: shared.node.byzantine_profile().map(str::to_owned),
-        quiet: shared.draining.load(std::sync::atomic::Ordering::SeqCst),
+        quiet: shared.is_draining(),
+        drained: shared.is_drained(),
+        output_retention_seconds: shared.config.storage.output_retention.0.as_secs(),
         plain_off_loopback: shared.plaintext_exposed,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     })
@@ -67,7 +70,9 @@ pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Chain, Pro
         balance: sum(&mut state.accounts.iter().map(|(_, row)| row.balance)),
         bonded: sum(&mut state.validators.iter().map(|(_, row)| row.bonded)),
         unbonding: sum(&mut state.unbonding.iter().map(|(_, row)| row.amount)),
-        escrow: sum(&mut state.jobs.iter().map(|(_, row)| row.amounts.held)),
+        escrow: sum(&mut state
+            .live_jobs()
+            .filter_map(|id| Some(state.jobs.get(&id)?.amounts.held))),
         fee_pool: pools.fee_pool,
         burned: pools.burned,
     };

@@ -4,17 +4,22 @@
 //! `Last-Event-ID` header. Events come from the node's in-memory feed of recent blocks. The stream
 //! adds two notices of its own: `gap` if requested events have left the feed, and `behind` if the
 //! client has seen a higher block than this node.
+//!
+//! A stream sleeps until a block is committed. Each event of the newest blocks is encoded at most
+//! once, however many streams want it ([`FrameCache`]).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::web::Bytes;
+use actors::feed::HeightEvents;
 use api::events::{Behind, EventSchema, Gap};
 use api::{ErrorCode, Problem};
 use futures::stream;
+use protocol::digest::Address;
 use protocol::events::{Domain, Event};
 use protocol::units::Height;
 use serde::Serialize;
@@ -28,8 +33,10 @@ use crate::server::transport::connections::{ConnectionHandle, StreamOwner};
 
 /// An idle stream gets a comment line this often, so that proxies keep the connection open.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// No further block is encoded for a client while this many events wait in its queue.
-const QUEUED_MAX: usize = 256;
+/// Size at which a part of the response is complete. The next is made when the client has read it.
+const PART_BYTES: usize = 64 << 10;
+/// Number of blocks whose frames are cached. Streams that keep up read only the newest.
+const CACHED_BLOCKS: usize = 4;
 
 /// An event with its height and index, as the stream and the job routes show it.
 pub(super) fn api_event(id: EventId, event: &Event) -> api::events::Event {
@@ -44,63 +51,138 @@ fn frame(event: &str, data: &impl Serialize) -> String {
     format!("event: {event}\ndata: {data}\n\n")
 }
 
+/// The frame of each event of a block, from the time when a stream first needs it.
+type BlockFrames = Arc<[OnceLock<String>]>;
+
+/// The frames of the newest blocks, shared by all streams.
+#[derive(Debug, Default)]
+pub(crate) struct FrameCache(Mutex<VecDeque<(Height, BlockFrames)>>);
+
+impl FrameCache {
+    /// The frames of a block. Those of an older block than the cached ones are not kept, so a slow
+    /// reader displaces nothing.
+    fn of(&self, block: &HeightEvents) -> BlockFrames {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, frames)) = cached.iter().find(|(height, _)| *height == block.height) {
+            return frames.clone();
+        }
+        let frames: BlockFrames = block.events.iter().map(|_| OnceLock::new()).collect();
+        if cached.back().is_none_or(|(newest, _)| *newest < block.height) {
+            if cached.len() == CACHED_BLOCKS {
+                cached.pop_front();
+            }
+            cached.push_back((block.height, frames.clone()));
+        }
+        frames
+    }
+}
+
+/// The events that a client has requested.
+#[derive(Debug, Default)]
+struct Filter {
+    /// `None` for all domains.
+    domains: Option<BTreeSet<Domain>>,
+    client: Option<Address>,
+}
+
+impl Filter {
+    fn of(request: &ApiRequest) -> Result<Self, Problem> {
+        let bad = |text: String| Problem::new(ErrorCode::ApiBadRequest, text);
+        let domain = |name: &str| {
+            let known = Domain::ALL.into_iter().find(|domain| domain.name() == name);
+            known.ok_or_else(|| bad(format!("unknown topic {name}")))
+        };
+        let topics = request.query.get("topics").filter(|text| !text.is_empty());
+        let client = request.query.get("client").map(|text| text.parse::<Address>());
+        Ok(Self {
+            domains: topics.map(|topics| topics.split(',').map(domain).collect()).transpose()?,
+            client: client.transpose().map_err(|error| bad(format!("?client: {error}")))?,
+        })
+    }
+
+    fn admits(&self, event: &Event) -> bool {
+        self.client.is_none_or(|client| event.client() == Some(client))
+            && self.domains.as_ref().is_none_or(|domains| domains.contains(&event.domain()))
+    }
+}
+
+/// Encodes the events of `blocks` from `next` on that pass the filter, until the text has
+/// [`PART_BYTES`]. Advances `next` to the first event that was not looked at.
+fn encode_part(
+    blocks: &[HeightEvents],
+    next: &mut EventId,
+    filter: &Filter,
+    cache: &FrameCache,
+) -> String {
+    let mut part = String::new();
+    for block in blocks {
+        let first = if block.height == next.height { next.index } else { 0 };
+        let mut frames = None;
+        for (at, (index, event)) in (0_u32..).zip(block.events.iter()).enumerate() {
+            if index < first || !filter.admits(event) {
+                continue;
+            }
+            let id = EventId { height: block.height, index };
+            if part.len() >= PART_BYTES {
+                *next = id;
+                return part;
+            }
+            part += frames.get_or_insert_with(|| cache.of(block))[at].get_or_init(|| {
+                let frame = frame(event.domain().name(), &api_event(id, event));
+                format!("id: {}-{index}\n{frame}", id.height)
+            });
+        }
+        *next = EventId { height: block.height.next(), index: 0 };
+    }
+    part
+}
+
 /// The state of one client's stream.
 struct EventStream {
     shared: Arc<ApiState>,
     heights: watch::Receiver<Height>,
     connection: ConnectionHandle,
-    /// The event categories that the client has requested; `None` for all of them.
-    domains: Option<BTreeSet<&'static str>>,
-    /// All events up to this height have been queued or sent.
-    queued_height: Height,
-    /// Number of events at the next height that the client received before it reconnected.
-    skip: u32,
-    queue: VecDeque<Bytes>,
+    filter: Filter,
+    /// The first event that was neither sent nor filtered out.
+    next: EventId,
 }
 
 /// `GET /v1/events`: streams the events after `Last-Event-ID`, or only new events without that
-/// header. `?topics` is a comma-separated list of the [`Domain`]s to include.
+/// header. `?topics` is a comma-separated list of the [`Domain`]s to include, and `?client` keeps
+/// only the events whose [`Event::client`] it is.
 pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
-    let domains = requested_domains(request)?;
+    let filter = Filter::of(request)?;
     let heights = shared.node.feed().watch();
     let newest = shared.snapshot().height.max(*heights.borrow());
-    let last_seen = request.last_event_id.as_deref().map(parse_event_id);
-    let (queued_height, skip) = match last_seen {
+    let malformed =
+        || Problem::new(ErrorCode::ApiBadRequest, "Last-Event-ID must be <height>-<index>");
+    let last_seen = request.last_event_id.as_deref();
+    let last_seen = last_seen.map(|text| parse_event_id(text).ok_or_else(malformed)).transpose()?;
+    let next = match last_seen {
         // Height 0 has no events, so this id asks for everything that is stored.
-        Some(Some(id)) if id.height == Height::ZERO => (Height::ZERO, 0),
-        Some(Some(id)) => (id.height.previous(), id.index.saturating_add(1)),
-        Some(None) => {
-            return Err(Problem::new(
-                ErrorCode::ApiBadRequest,
-                "Last-Event-ID must be <height>-<index>",
-            ));
-        }
-        None => (newest, 0),
+        Some(id) if id.height == Height::ZERO => EventId { height: id.height.next(), index: 0 },
+        Some(id) => EventId { index: id.index.saturating_add(1), ..id },
+        None => EventId { height: newest.next(), index: 0 },
     };
     let unregistered = || Problem::new(ErrorCode::Internal, "the connection is not registered");
     let connection = request.connection.clone().zip(request.client);
     let (connection, client) = connection.ok_or_else(unregistered)?;
     let account = request.caller.account().map(StreamOwner::Account);
     connection.open_stream(account.unwrap_or_else(|| StreamOwner::network(client)))?;
-    let mut state = EventStream {
-        heights,
-        shared: shared.clone(),
-        connection,
-        domains,
-        queued_height,
-        skip,
-        queue: VecDeque::from([Bytes::from_static(b": palisade events\n\n")]),
-    };
-    state.skip_gap();
-    if let Some(Some(id)) = last_seen
-        && id.height > newest
-    {
-        state.report_behind(newest);
+    let mut opening = ": palisade events\n\n".to_owned();
+    // Such a client gets no events until this node catches up, which may never happen if the client
+    // has followed another chain.
+    if last_seen.is_some_and(|id| id.height > newest) {
+        opening += &frame("behind", &Behind { newest });
     }
-    let body = stream::unfold(state, |mut state| async move {
-        let next = state.next().await?;
+    let state = EventStream { shared: shared.clone(), heights, connection, filter, next };
+    let body = stream::unfold((Some(opening), state), |(opening, mut state)| async move {
+        let part = match opening {
+            Some(opening) => opening,
+            None => state.next_part().await?,
+        };
         state.connection.sending();
-        Some((Ok::<_, actix_web::Error>(next), state))
+        Some((Ok::<_, actix_web::Error>(Bytes::from(part)), (None, state)))
     });
     let response = HttpResponse::Ok()
         .content_type("text/event-stream")
@@ -109,91 +191,92 @@ pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult 
     Ok(ApiResponse::Stream(response))
 }
 
-fn requested_domains(request: &ApiRequest) -> Result<Option<BTreeSet<&'static str>>, Problem> {
-    let Some(topics) = request.query.get("topics").filter(|text| !text.is_empty()) else {
-        return Ok(None);
-    };
-    let domain = |name: &str| {
-        let known = Domain::ALL.iter().map(|domain| domain.name()).find(|known| *known == name);
-        known.ok_or_else(|| Problem::new(ErrorCode::ApiBadRequest, format!("unknown topic {name}")))
-    };
-    topics.split(',').map(domain).collect::<Result<_, _>>().map(Some)
-}
-
 fn parse_event_id(text: &str) -> Option<EventId> {
     let (height, index) = text.split_once('-')?;
     Some(EventId { height: Height(height.parse().ok()?), index: index.parse().ok()? })
 }
 
 impl EventStream {
-    /// Skips the heights that have left the feed, and queues a `gap` event with their range.
-    fn skip_gap(&mut self) {
-        let Some(oldest) = self.shared.node.feed().oldest() else {
-            return;
-        };
-        if self.queued_height.next() < oldest {
-            let gap = Gap { from: self.queued_height.next(), to: oldest.previous() };
-            self.queue.push_back(Bytes::from(frame("gap", &gap)));
-            self.queued_height = oldest.previous();
-            self.skip = 0;
-        }
-    }
-
-    /// Queues a `behind` event for a client that has seen a later block than `newest`. Such a
-    /// client gets no events until this node catches up, which may never happen if the client has
-    /// followed another chain.
-    fn report_behind(&mut self, newest: Height) {
-        self.queue.push_back(Bytes::from(frame("behind", &Behind { newest })));
-    }
-
     /// The next part of the response; `None` if the node stops.
-    async fn next(&mut self) -> Option<Bytes> {
+    async fn next_part(&mut self) -> Option<String> {
         let mut keep_alive = pin!(tokio::time::sleep(KEEP_ALIVE_INTERVAL));
         loop {
-            if let Some(bytes) = self.queue.pop_front() {
-                return Some(bytes);
-            }
             self.heights.borrow_and_update();
-            self.queue_events();
-            if !self.queue.is_empty() {
-                continue;
+            let blocks = self.shared.node.feed().after(self.next.height.previous());
+            if let Some(oldest) = blocks.first().filter(|block| block.height > self.next.height) {
+                let gap = Gap { from: self.next.height, to: oldest.height.previous() };
+                self.next = EventId { height: oldest.height, index: 0 };
+                return Some(frame("gap", &gap));
+            }
+            let part = encode_part(&blocks, &mut self.next, &self.filter, &self.shared.frames);
+            if !part.is_empty() {
+                return Some(part);
             }
             tokio::select! {
                 // The timer is polled first, so that a run of blocks without matching events cannot
                 // delay the keep-alive comment.
                 biased;
-                () = &mut keep_alive => return Some(Bytes::from_static(b": still here\n\n")),
+                () = &mut keep_alive => return Some(": still here\n\n".to_owned()),
                 changed = self.heights.changed() => changed.ok()?,
             }
-        }
-    }
-
-    /// Encodes the stored events that follow [`Self::queued_height`].
-    fn queue_events(&mut self) {
-        self.skip_gap();
-        for entry in self.shared.node.feed().after(self.queued_height) {
-            if self.queue.len() >= QUEUED_MAX {
-                return;
-            }
-            for (index, event) in (0_u32..).zip(entry.events.iter()) {
-                let domain = event.domain().name();
-                let wanted = self.domains.as_ref().is_none_or(|wanted| wanted.contains(domain));
-                if wanted && index >= self.skip {
-                    let id = EventId { height: entry.height, index };
-                    let frame = frame(domain, &api_event(id, event));
-                    self.queue
-                        .push_back(Bytes::from(format!("id: {}-{index}\n{frame}", id.height)));
-                }
-            }
-            self.queued_height = entry.height;
-            self.skip = 0;
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::digest::JobId;
+
     use super::*;
+
+    const START: EventId = EventId { height: Height(1), index: 0 };
+
+    /// A block that repeats three events: two for the clients 1 and 2, and one without a client.
+    fn block(height: u64, repeats: usize) -> HeightEvents {
+        let job = JobId::ZERO;
+        let settled = |client| Event::Settled { job, client: Address([client; 20]) };
+        let three = || [settled(1), settled(2), Event::Contested { job }];
+        let events = std::iter::repeat_with(three).take(repeats).flatten().collect();
+        HeightEvents { height: Height(height), events: Arc::new(events) }
+    }
+
+    fn ids(part: &str) -> Vec<&str> {
+        part.lines().filter_map(|line| line.strip_prefix("id: ")).collect()
+    }
+
+    #[test]
+    fn a_client_gets_only_the_events_of_its_jobs() {
+        let (blocks, cache) = ([block(1, 2), block(2, 1)], FrameCache::default());
+        let mut filter = Filter { client: Some(Address([2; 20])), domains: None };
+        let mut next = EventId { index: 2, ..START };
+        assert_eq!(ids(&encode_part(&blocks, &mut next, &filter, &cache)), ["1-4", "2-1"]);
+        assert_eq!(next, EventId { height: Height(3), index: 0 });
+        filter.domains = Some([Domain::Chain].into());
+        assert_eq!(encode_part(&blocks, &mut { START }, &filter, &cache), "");
+    }
+
+    #[test]
+    fn a_large_block_is_sent_in_parts_without_loss() {
+        let (blocks, cache) = ([block(1, 400)], FrameCache::default());
+        let (mut next, mut parts) = (START, Vec::new());
+        while next.height == START.height {
+            parts.push(encode_part(&blocks, &mut next, &Filter::default(), &cache));
+        }
+        assert!(parts.len() > 1 && parts.iter().all(|part| part.len() < PART_BYTES + 1_000));
+        let expected: Vec<String> = (0..1_200).map(|index| format!("1-{index}")).collect();
+        assert_eq!(ids(&parts.concat()), expected);
+    }
+
+    #[test]
+    fn streams_share_the_frames_of_the_newest_blocks() {
+        let cache = FrameCache::default();
+        let is_shared = |height| {
+            let block = block(height, 1);
+            Arc::ptr_eq(&cache.of(&block), &cache.of(&block))
+        };
+        assert!((1..=5).all(is_shared));
+        assert_eq!([1, 2, 5].map(is_shared), [false, true, true]);
+    }
 
     #[test]
     fn event_ids_are_parsed() {

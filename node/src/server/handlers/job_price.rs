@@ -1,54 +1,93 @@
 //! The route that estimates the price and the duration of a job before it is submitted.
-//!
-//! A job runs on a committee of `k` validators, each of which holds one seat. The reward of a seat
-//! depends on the fuel that the run uses; fuel measures computation, like gas in Ethereum.
 
 use std::sync::Arc;
 
 use api::jobs::{JobPrice, JobPriceSchema, PriceRequest};
 use api::{ErrorCode, Problem};
-use protocol::units::Fuel;
+use ledger::State;
+use protocol::digest::Digest;
+use protocol::engine::ENGINE_ONNX;
+use protocol::job::{JobParams, JobSpec};
+use protocol::manifest::ManifestRef;
+use protocol::params::{Lane, Params};
+use protocol::units::{Amount, Fuel, Height};
 
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 
-/// `POST /v1/jobs/estimate`: the price of a job with a given fuel limit. Nothing is run.
+/// `POST /v1/jobs/estimate`: the price of a job with given limits. Nothing is run.
 pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<JobPrice, Problem> {
-    let body: PriceRequest = request.json()?;
-    let params = &shared.chain.genesis.params;
-    let fuel = body.fuel_limit;
-    let k = body.k.unwrap_or(params.k);
-    let k_max = params.committee_size_max();
-    if k < params.k || u64::from(k) > k_max {
-        let text = format!("k {k}, {} to {k_max} allowed", params.k);
-        return Err(Problem::new(ErrorCode::ApiBadRequest, text));
-    }
-    if fuel > params.job_fuel_max || fuel == Fuel::ZERO {
-        let text = format!("fuel_limit {fuel}, 1 to {} allowed", params.job_fuel_max);
-        return Err(Problem::new(ErrorCode::ApiBadRequest, text));
-    }
-    let bytes_max = params.model_bytes_max.saturating_add(params.input_bytes_max);
-    if body.file_bytes > bytes_max {
-        let text = format!("file_bytes {}, 0 to {bytes_max} allowed", body.file_bytes);
-        return Err(Problem::new(ErrorCode::ApiBadRequest, text));
-    }
-    let snapshot = shared.snapshot();
-    let active = snapshot.state.active_validators().len();
-    let needed = params.candidates_min(k);
-    if u64::try_from(active).unwrap_or(u64::MAX) < needed {
-        let text = format!("{k} seats need {needed} active validators, there are {active}");
-        return Err(Problem::new(ErrorCode::JobTooFewValidators, text));
-    }
-    let commit_blocks = params.commit_window_blocks(params.work(fuel, body.file_bytes));
-    let job_blocks =
-        commit_blocks.saturating_add(params.draw_delay_blocks).saturating_add(params.reveal_blocks);
+    let state = &shared.snapshot().state;
+    let params = state.params();
+    let spec = spec_of(&request.json()?, params)?;
+    let work = params.work_of(&spec);
     Ok(JobPrice {
         schema: JobPriceSchema,
-        fuel_limit: fuel,
-        k,
-        seat_reward: params.seat_reward(fuel),
-        max_price: params.price_min(k, fuel),
-        commit_blocks,
-        queue_blocks: snapshot.state.queue_blocks(job_blocks),
+        fuel_limit: spec.fuel_limit,
+        seat_price: params.seat_price_max(&spec),
+        max_price: state.price_min(&spec),
+        deadline_blocks: params.deadline_blocks(work, Fuel::ZERO),
+        queue_blocks: queue_blocks(state, params.lane(work)),
     })
+}
+
+/// A job with the requested limits. Its other fields do not affect its price.
+fn spec_of(body: &PriceRequest, params: &Params) -> Result<JobSpec, Problem> {
+    let out_bytes = body.output_bytes.unwrap_or(params.output_bytes_max);
+    for (name, value, min, max) in [
+        ("fuel_limit", body.fuel_limit.0, 1, params.job_fuel_max.0),
+        ("model_bytes", body.model_bytes, 0, params.model_bytes_max),
+        ("input_bytes", body.input_bytes, 0, params.input_bytes_max),
+        ("output_bytes", out_bytes, 0, params.output_bytes_max),
+    ] {
+        if !(min..=max).contains(&value) {
+            let text = format!("{name} {value}, {min} to {max} allowed");
+            return Err(Problem::new(ErrorCode::ApiBadRequest, text));
+        }
+    }
+    Ok(JobSpec {
+        model: ManifestRef::new(body.model_bytes, Digest::ZERO),
+        engine: ENGINE_ONNX,
+        input: ManifestRef::new(body.input_bytes, Digest::ZERO),
+        input_proof: Digest::ZERO,
+        params: JobParams { out_bytes, ..JobParams::of(params) },
+        fuel_limit: body.fuel_limit,
+        max_price: Amount::ZERO,
+        expiry: Height::ZERO,
+    })
+}
+
+/// The blocks that the busiest validator needs for its open seats in a lane, if it also gets a seat in
+/// every queued job.
+fn queue_blocks(state: &State, lane: Lane) -> u64 {
+    let open = state.validators.iter().map(|(id, _)| state.open_work(id, lane)).max();
+    let queued = state.queued_jobs(lane).filter_map(|job| Some(state.jobs.get(&job)?.work));
+    let work = queued.fold(open.unwrap_or_default(), Fuel::saturating_add);
+    work.0.div_ceil(state.params().fuel_per_block.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_above_those_of_the_chain_are_refused() {
+        let params = Params::local();
+        let largest = PriceRequest {
+            fuel_limit: params.job_fuel_max,
+            model_bytes: params.model_bytes_max,
+            input_bytes: params.input_bytes_max,
+            output_bytes: None,
+        };
+        let spec = spec_of(&largest, &params).unwrap();
+        assert_eq!(params.price_min(&spec, 2), params.largest_price(2));
+        for (name, request) in [
+            ("fuel_limit", PriceRequest { fuel_limit: Fuel::ZERO, ..largest }),
+            ("model_bytes", PriceRequest { model_bytes: largest.model_bytes + 1, ..largest }),
+            ("input_bytes", PriceRequest { input_bytes: largest.input_bytes + 1, ..largest }),
+            ("output_bytes", PriceRequest { output_bytes: Some(u64::MAX), ..largest }),
+        ] {
+            assert!(spec_of(&request, &params).unwrap_err().detail.starts_with(name));
+        }
+    }
 }

@@ -18,6 +18,5 @@ pub(super) mod network;
 pub(super) mod pages;
 pub(super) mod sandbox;
 pub(super) mod search;
-mod seat_pay;
 pub(super) mod txs;
 pub(super) mod validators;

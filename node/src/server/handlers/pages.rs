@@ -45,7 +45,7 @@ pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
         status: &status,
         blocks: &blocks::list(shared.clone(), request.clone()).await?.blocks,
         validators: &validators::list(&shared, &request)?.validators,
-        jobs: &jobs::list(&shared, &request)?.jobs,
+        jobs: &jobs::list(shared.clone(), request.clone()).await?.jobs,
         slashes: &evidence::slashes(&shared, &request)?.slashes,
     }
     .show();
@@ -86,14 +86,15 @@ pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
 }
 
 pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let list = jobs::list(&shared, &request)?;
+    let list = jobs::list(shared.clone(), request.clone()).await?;
     page(&shared, &request, "Jobs", &pages::jobs::list(&list))
 }
 
 pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let job = jobs::show(&shared, &request)?;
-    // A new job may have no events yet, because the chain index lags slightly behind the state.
-    let events = jobs::events(&shared, &request).map(|list| list.events).unwrap_or_default();
+    let job = jobs::show(shared.clone(), request.clone()).await?;
+    // A node that has joined from a snapshot may have the job's record, but none of its events.
+    let events = jobs::events(shared.clone(), request.clone()).await;
+    let events = events.map(|list| list.events).unwrap_or_default();
     page(&shared, &request, "Job", &pages::jobs::show(&job, &events))
 }
 

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use actors::blob_fetch::InputError;
 use actors::mempool::AdmissionResult;
+use actors::node::{SubmitError, SubmitJobError};
+use api::delivery::JobSubmission;
 use api::events::EventFields;
 use api::id_prefix::{IdRange, LISTED_MAX, unique_match};
 use api::txs::{
@@ -10,7 +13,7 @@ use api::txs::{
     TransactionResult, TransactionSchema, TransactionStatus,
 };
 use api::{ErrorCode, Problem};
-use protocol::digest::{ChainId, Digest, JobId, TxId};
+use protocol::digest::{Address, ChainId, Digest, JobId, TxId};
 use protocol::signed::{Signed, Verified};
 use protocol::tx::{Tx, TxBody};
 use storage::chain_index::IndexedTx;
@@ -41,22 +44,72 @@ pub(crate) async fn submit(
     request: ApiRequest,
 ) -> Result<Reply<TransactionId>, Problem> {
     let signed = decode_tx(&request.body)?;
-    // The files are not checked if the transaction is already in the mempool. A client that got no
-    // response may resend it to this node, which has it from gossip but lacks the files.
     if let TxBody::SubmitJob(submit) = &signed.message.body
-        && !is_pending(&shared, &signed).await
+        && is_new_and_valid(&shared, &signed).await?
     {
-        let roots = [submit.spec.model_root(), submit.spec.input_root()];
-        let tx = verify_tx(&shared, signed.clone()).await?;
-        let state = shared.snapshot().state.clone();
-        let is_valid = run_blocking(move || state.admit(&tx).is_ok()).await;
-        // Look for the files only if the ledger would accept the job. Otherwise the mempool reports
-        // the reason, or that it has the transaction already.
-        if is_valid {
-            check_files_stored(&shared, roots).await?;
-        }
+        check_files_stored(&shared, [submit.spec.model_root(), submit.spec.input_root()]).await?;
     }
     submit_to_mempool(&shared, signed).await
+}
+
+/// `POST /v1/jobs`: as [`submit`], for a job whose small input comes with it.
+pub(crate) async fn submit_job(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Reply<TransactionId>, Problem> {
+    let JobSubmission { tx, manifest, input } = request.json()?;
+    let signed = decode_tx(&tx)?;
+    if let TxBody::SubmitJob(submit) = &signed.message.body {
+        let model = submit.spec.model_root();
+        let is_stored = match shared.node.has_manifest(model).await {
+            Ok(is_stored) => is_stored,
+            Err(_) if shared.node.public_blobs().contains(&model) => true,
+            Err(busy) => return Err(Problem::new(ErrorCode::ApiOverloaded, busy)),
+        };
+        if !is_stored && is_new_and_valid(&shared, &signed).await? {
+            let text = format!("{model} is missing or incomplete");
+            return Err(Problem::new(ErrorCode::JobBlobMissing, text));
+        }
+    }
+    let (id, account) = (signed.tx_id(&shared.chain.id), signed.message.signer.address());
+    let result = shared.node.submit_job(signed, manifest, input).await.map_err(job_problem)?;
+    admission_reply(&shared, id, account, result).await
+}
+
+fn job_problem(error: SubmitJobError) -> Problem {
+    let (code, hint) = match &error {
+        SubmitJobError::Submit(error) => return submit_problem(error),
+        SubmitJobError::NoRoom => return Problem::new(ErrorCode::ApiOverloaded, error),
+        SubmitJobError::NotAJob => (ErrorCode::ApiBadRequest, "Send it with POST /v1/tx."),
+        SubmitJobError::Input(InputError::TooLong(_)) => (
+            ErrorCode::ApiBodyTooLarge,
+            "Upload the input with POST /v1/blobs/manifests, then send the job with POST /v1/tx.",
+        ),
+        SubmitJobError::Input(InputError::Manifest(_)) => {
+            (ErrorCode::ModelRefused, "Send the canonical encoding of a valid input manifest.")
+        }
+        SubmitJobError::Input(InputError::NotOfJob | InputError::Proof) => (
+            ErrorCode::BlobDigest,
+            "Compute `input` and `input_proof` from the bytes that you send.",
+        ),
+    };
+    Problem::new(code, error).hint(hint)
+}
+
+fn submit_problem(error: &SubmitError) -> Problem {
+    Problem::new(ErrorCode::parse(error.code()), error)
+}
+
+/// Whether the files of a job must be on this node. They need not if the ledger refuses it, for
+/// which the mempool reports the reason, or if it is pending: a client that got no response may
+/// resend it to a node that has it only from gossip.
+async fn is_new_and_valid(shared: &Arc<ApiState>, signed: &Signed<Tx>) -> Result<bool, Problem> {
+    if is_pending(shared, signed).await {
+        return Ok(false);
+    }
+    let tx = verify_tx(shared, signed.clone()).await?;
+    let state = shared.snapshot().state.clone();
+    Ok(run_blocking(move || state.admit(&tx).is_ok()).await)
 }
 
 async fn is_pending(shared: &ApiState, signed: &Signed<Tx>) -> bool {
@@ -80,21 +133,33 @@ pub(crate) async fn submit_to_mempool(
     shared: &ApiState,
     signed: Signed<Tx>,
 ) -> Result<Reply<TransactionId>, Problem> {
+    let (id, account) = (signed.tx_id(&shared.chain.id), signed.message.signer.address());
+    let result = shared.node.submit(signed).await.map_err(|error| submit_problem(&error))?;
+    admission_reply(shared, id, account, result).await
+}
+
+async fn admission_reply(
+    shared: &ApiState,
+    id: TxId,
+    account: Address,
+    result: AdmissionResult,
+) -> Result<Reply<TransactionId>, Problem> {
     let document = |id| TransactionId { schema: TransactionIdSchema, id };
-    let id = signed.tx_id(&shared.chain.id);
-    match shared.node.submit(signed).await {
-        Ok(AdmissionResult::Admitted(id)) => Ok(Reply::Accepted(document(id))),
-        Ok(AdmissionResult::Known(id)) => Ok(Reply::Ok(document(id))),
-        Ok(AdmissionResult::Refused { code, .. })
+    match result {
+        AdmissionResult::Admitted(id) => {
+            shared.rate_limits.credit_account(account);
+            Ok(Reply::Accepted(document(id)))
+        }
+        AdmissionResult::Known(id) => Ok(Reply::Ok(document(id))),
+        AdmissionResult::Refused { code, .. }
             if ErrorCode::parse(code) == ErrorCode::TxStaleNonce
                 && find_included(shared, &id).await?.is_some() =>
         {
             Ok(Reply::Ok(document(id)))
         }
-        Ok(AdmissionResult::Refused { code, detail }) => {
+        AdmissionResult::Refused { code, detail } => {
             Err(Problem::new(ErrorCode::parse(code), detail))
         }
-        Err(error) => Err(Problem::new(ErrorCode::parse(error.code()), &error)),
     }
 }
 

@@ -4,19 +4,18 @@
 use std::sync::Arc;
 
 use api::validators::{
-    Duties, DutiesSchema, OpenSeat, SeatMessage, Unbonding, Validator, ValidatorDetails,
+    Duties, DutiesSchema, HeldSlash, PendingSeat, Unbonding, Validator, ValidatorDetails,
     ValidatorDetailsSchema, ValidatorList, ValidatorListSchema, ValidatorStateDetail,
 };
 use api::{ErrorCode, Problem};
-use ledger::execution::{Seat, SeatState};
-use ledger::jobs::Phase;
+use ledger::jobs::Seat;
 use ledger::{State, staking};
 use protocol::digest::ValidatorId;
-use protocol::job::SeatRef;
 use protocol::limits::SET_DELAY_BLOCKS;
+use protocol::params::Lane;
 use protocol::units::{Amount, Height, Round};
 
-use super::jobs::job_state;
+use super::jobs::seat_state;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 
@@ -66,6 +65,9 @@ fn describe(id: &ValidatorId, validator: &staking::Validator, state: &State) -> 
     // least two heights from now are pending.
     let mut rotations = state.keys_since(*id, state.height().plus(2));
     let detail = state_detail(validator, state);
+    let held = state.held_slashes_of(id).map(|(_, row)| row);
+    let [(short_seats, short_work), (long_seats, long_work)] =
+        [Lane::Short, Lane::Long].map(|lane| state.open_seats(id, lane));
     Validator {
         id: *id,
         moniker: validator.moniker.clone(),
@@ -75,11 +77,15 @@ fn describe(id: &ValidatorId, validator: &staking::Validator, state: &State) -> 
         stake: validator.bonded,
         active_stake: validator.active_stake,
         jailed_until: validator.jail.map(|jail| jail.until),
-        jail_cause: validator.jail.map(|jail| jail.cause.into()),
+        availability: validator.availability.into(),
+        held_slashes: held
+            .map(|row| HeldSlash { job: row.job, amount: row.amount, until: row.until })
+            .collect(),
         // `misses` has one bit for each recent seat in a job, set if the seat missed its deadline.
         misses: validator.misses.count_ones(),
         active_from: validator.active_from,
-        seat_locked: validator.seat_locked,
+        open_seats: short_seats.saturating_add(long_seats),
+        open_work: short_work.saturating_add(long_work),
         peer_id: validator.peer_id.clone(),
         consensus_pk: validator.consensus_pk,
         session_pk: validator.session_pk,
@@ -88,7 +94,7 @@ fn describe(id: &ValidatorId, validator: &staking::Validator, state: &State) -> 
     }
 }
 
-/// `GET /v1/validators/{id}/duties`: voting power, next heights to propose, and open seats.
+/// `GET /v1/validators/{id}/duties`: voting power, next heights to propose, and pending seats.
 pub(crate) fn duties(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Duties, Problem> {
     let id = validator_id(request)?;
     let snapshot = shared.snapshot();
@@ -122,77 +128,11 @@ fn proposals(id: &ValidatorId, state: &State) -> Vec<Height> {
     heights.filter(is_proposer).collect()
 }
 
-/// The seats that a validator holds in jobs that have not ended, ordered by job.
-fn seats(id: &ValidatorId, state: &State) -> Vec<OpenSeat> {
-    let held = state.seats.iter().filter(|(_, seat)| seat.validator == *id);
-    held.filter_map(|(seat_ref, seat)| {
-        let job = state.jobs.get(&seat_ref.job)?;
-        (!job.phase.is_end()).then(|| open_seat(seat_ref, seat, job.phase, job.deadline))
-    })
-    .collect()
-}
-
-fn open_seat(seat_ref: &SeatRef, seat: &Seat, phase: Phase, deadline: Height) -> OpenSeat {
-    let due = due_message(phase, seat);
-    OpenSeat {
-        job: seat_ref.job,
-        attempt: seat_ref.attempt,
-        seat: seat_ref.seat,
-        level: seat.level.into(),
-        phase: job_state(phase),
-        bond: seat.bond,
-        due,
-        by_height: due.map(|_| deadline),
-    }
-}
-
-/// The message that a seat still has to send in this phase. A seat that declined sends nothing
-/// more, and a seat without a commit cannot reveal. A phase concerns only the seats of its level:
-/// the job's committee, or the whole validator set if the committee has disagreed.
-fn due_message(phase: Phase, seat: &Seat) -> Option<SeatMessage> {
-    match (phase, &seat.state) {
-        (Phase::Commit(level), SeatState::Open) if level == seat.level => Some(SeatMessage::Commit),
-        (Phase::Reveal(level), SeatState::Committed(_)) if level == seat.level => {
-            Some(SeatMessage::Reveal)
-        }
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ledger::execution::Commit;
-    use protocol::digest::{Digest, TxId};
-    use protocol::events::Level;
-
-    use super::*;
-
-    #[test]
-    fn seats_owe_one_message_per_phase() {
-        let committed = SeatState::Committed(Commit {
-            hash: Digest([1; 32]),
-            tx: TxId(Digest([2; 32])),
-            at: Height(3),
-        });
-        let seat = |state: &SeatState| Seat {
-            version: 1,
-            validator: ValidatorId(Digest([3; 32])),
-            level: Level::Committee,
-            stake: Amount(5),
-            bond: Amount(1),
-            state: *state,
-        };
-        for (phase, state, expected) in [
-            (Phase::Commit(Level::Committee), SeatState::Open, Some(SeatMessage::Commit)),
-            (Phase::Commit(Level::Committee), committed, None),
-            (Phase::Reveal(Level::Committee), committed, Some(SeatMessage::Reveal)),
-            (Phase::Reveal(Level::Committee), SeatState::Open, None),
-            (Phase::Reveal(Level::Committee), SeatState::Unavailable, None),
-            (Phase::Commit(Level::WholeSet), SeatState::Open, None),
-            (Phase::Reveal(Level::WholeSet), committed, None),
-            (Phase::Settled, committed, None),
-        ] {
-            assert_eq!(due_message(phase, &seat(&state)), expected, "{phase:?} {state:?}");
-        }
-    }
+fn seats(id: &ValidatorId, state: &State) -> Vec<PendingSeat> {
+    let row = |(job, _, seat): (_, _, &Seat)| PendingSeat {
+        job,
+        state: seat_state(&seat.state),
+        deadline: seat.deadline,
+    };
+    state.pending_seats(id).map(row).collect()
 }

@@ -1,18 +1,17 @@
 //! Health checks of this node, which `/v1/status`, `/readyz` and the metrics report.
 //!
-//! A validator earns money by voting in consensus and by taking seats, that is, places in the
-//! committees that run jobs. Each check belongs to one of the two. The checks only report: where a
-//! condition stops the node from voting or taking a seat, as draining does, other code enforces it.
+//! A validator earns money by voting in consensus and by taking seats in jobs. Each check belongs to
+//! one of the two. The checks only report: where a condition stops the node from voting or taking a
+//! seat, as draining does, other code enforces it.
 //!
 //! - voting: `keys`, `sync`, `peers`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
 //!   `doppelganger`, `signing`;
-//! - seats: `sandbox`, `models` (the processor can run them), `seat_bond`, `disk`, `quiesce` (the
-//!   node is not draining).
+//! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
+//!   node is not draining), `held_slash`, `available`.
 //!
 //! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 
 use actors::snapshot::ChainSnapshot;
 use api::ErrorCode;
@@ -20,9 +19,9 @@ use api::amount::format_pal;
 use api::status::{self, CheckScope};
 use ledger::staking::Validator;
 use net::PeerInfo;
+use protocol::events::Availability;
 use protocol::keys::PublicKey;
 use protocol::units::Height;
-use storage::disk;
 
 use super::sync_state::SyncReport;
 use crate::server::api_state::ApiState;
@@ -171,36 +170,42 @@ impl HealthReport {
         let error = shared.host.cpu_error.clone();
         let detail = error.clone().unwrap_or_else(|| "this processor can run models".to_owned());
         self.add(Seats, "models", ErrorCode::CheckModels, error.is_none(), detail);
-        // Each seat locks a part of the validator's stake until its job ends.
-        let own = shared.validator(snapshot).and_then(|id| snapshot.state.validators.get(&id));
-        let free = own.map(|row| row.free_seat_bond()).unwrap_or_default();
-        let seat_bond_min = snapshot.state.params().seat_bond_min;
-        self.add(
-            Seats,
-            "seat_bond",
-            ErrorCode::CheckSeatBond,
-            free >= seat_bond_min,
-            format!("{free} free, {seat_bond_min} needed for a seat"),
-        );
-        let space = disk::space(&shared.host.data).ok();
+        // Runs wait for the first check, so only a failed one keeps the node from taking seats.
+        let engine = shared.node.engine_status();
+        let (ok, detail) = (engine.decline_reason().is_none(), engine.to_string());
+        self.add(Seats, "conformance", ErrorCode::CheckConformance, ok, detail);
+        let (free, reserve) = (shared.free_disk(), shared.config.storage.reserve);
         // If the free space cannot be determined, the check passes and shows 0 MiB.
-        let has_space = space.is_none_or(|space| space.free >= disk::FREE_SPACE_MIN);
-        let free_bytes = space.map_or(0, |space| space.free.0);
-        self.add(
-            Seats,
-            "disk",
-            ErrorCode::CheckDisk,
-            has_space,
-            format!("{} MiB free", free_bytes >> 20),
-        );
-        let draining = shared.draining.load(Ordering::SeqCst);
-        self.add(
-            Seats,
-            "quiesce",
-            ErrorCode::CheckQuiesce,
-            !draining,
-            if draining { "draining" } else { "not draining" },
-        );
+        let has_space = free.is_none_or(|free| free.0 >= reserve.0);
+        let free_mib = free.map_or(0, |free| free.0 >> 20);
+        let detail = format!("{free_mib} MiB free, storage.reserve is {reserve}");
+        self.add(Seats, "disk", ErrorCode::CheckDisk, has_space, detail);
+        let draining = shared.is_draining();
+        let detail = match (draining, shared.is_drained()) {
+            (false, _) => "not draining",
+            (true, false) => "draining; do not stop the node yet",
+            (true, true) => "drained; the node can be stopped",
+        };
+        self.add(Seats, "quiesce", ErrorCode::CheckQuiesce, !draining, detail);
+        let (own, state) = (shared.validator(snapshot), &snapshot.state);
+        let held = own.and_then(|id| state.held_slashes_of(&id).next());
+        let detail = held.map_or("none".to_owned(), |(_, slash)| {
+            let (amount, job, until) = (format_pal(slash.amount.0), slash.job, slash.until);
+            format!("{amount} for job {job}, held until height {until} at least")
+        });
+        self.add(Seats, "held_slash", ErrorCode::CheckHeldSlash, held.is_none(), detail);
+        // This comes last, so that a cause on this host is reported before its effect on the chain.
+        let availability = own.and_then(|id| state.validators.get(&id)).map(|row| row.availability);
+        let detail = match availability {
+            None => "not registered".to_owned(),
+            Some(Availability::Available) => "available on the chain".to_owned(),
+            Some(Availability::Unavailable(reason)) => format!("{} on the chain", reason.name()),
+            Some(Availability::Suspended { until }) => {
+                format!("suspended for missed seats until height {until}")
+            }
+        };
+        let is_available = availability == Some(Availability::Available);
+        self.add(Seats, "available", ErrorCode::CheckAvailable, is_available, detail);
     }
 
     /// Whether all checks for voting pass.

@@ -1,11 +1,11 @@
-//! Tells the jobs actor whether to accept new jobs. The node declines them while the operator
-//! drains it, and while its disk is nearly full.
+//! Tells the actors when the operator drains the node, and when its disk is short. They then set the
+//! validator unavailable on the chain. It keeps voting, because the chain needs a quorum.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use actors::jobs::workflow::Capacity;
+use protocol::tx::UnavailableReason;
+use protocol::units::ByteLen;
 use storage::disk;
 
 use crate::server::api_state::ApiState;
@@ -14,30 +14,37 @@ use crate::server::api_state::ApiState;
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl ApiState {
-    /// Starts or ends draining. A draining node accepts no new jobs, but keeps voting on blocks,
-    /// because the chain needs a quorum.
+    /// Starts or ends draining.
     pub(crate) fn set_draining(&self, draining: bool) {
-        self.draining.store(draining, Ordering::SeqCst);
-        self.update_capacity();
+        self.node.set_host_problem(UnavailableReason::Drained, draining);
     }
 
-    /// Polls the free disk space and declines new jobs while the disk is nearly full, because a
-    /// failed write stops the node. Never returns.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.node.host_problems().contains(&UnavailableReason::Drained)
+    }
+
+    /// Whether draining is complete, so that the node can be stopped without missing a seat.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.is_draining() && self.node.is_drained()
+    }
+
+    /// The free space of the data volume, if it can be determined.
+    pub(super) fn free_disk(&self) -> Option<ByteLen> {
+        disk::space(&self.host.data).ok().map(|space| space.free)
+    }
+
+    /// Polls the free disk space, because a failed write stops the node. Never returns.
     pub(crate) async fn watch_disk(self: Arc<Self>) {
+        let reserve = self.config.storage.reserve;
+        let mut was_short = false;
         loop {
-            // Sent even without a change, because an update is dropped if the mailbox is full.
-            self.update_capacity();
+            let too_little = self.free_disk().filter(|free| free.0 < reserve.0);
+            if let Some(free) = too_little.filter(|_| !was_short) {
+                tracing::warn!(free_bytes = free.0, %reserve, "disk_short");
+            }
+            was_short = too_little.is_some();
+            self.node.set_host_problem(UnavailableReason::DiskShort, was_short);
             tokio::time::sleep(DISK_CHECK_INTERVAL).await;
         }
-    }
-
-    fn update_capacity(&self) {
-        let is_closed = self.draining.load(Ordering::SeqCst) || self.is_disk_nearly_full();
-        let capacity = if is_closed { Capacity::Closed } else { Capacity::Open };
-        self.node.set_capacity(capacity);
-    }
-
-    fn is_disk_nearly_full(&self) -> bool {
-        disk::space(&self.host.data).is_ok_and(|space| space.free < disk::FREE_SPACE_MIN)
     }
 }

@@ -14,6 +14,8 @@ use super::rate_limits::CostClass;
 /// Maximum number of concurrent requests in each cheap and in each expensive class.
 const LIGHT_REQUESTS_MAX: usize = 64;
 const HEAVY_REQUESTS_MAX: usize = 16;
+/// Maximum number of concurrent requests for the results of jobs, which mostly wait.
+const WAITING_REQUESTS_MAX: usize = 512;
 /// A request that has waited this long for a permit is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -24,6 +26,7 @@ pub(crate) struct ConcurrencyLimits {
     heavy: Semaphore,
     tx: Semaphore,
     blob: Semaphore,
+    job: Semaphore,
     sse: Semaphore,
 }
 
@@ -34,6 +37,7 @@ impl Default for ConcurrencyLimits {
             heavy: Semaphore::new(HEAVY_REQUESTS_MAX),
             tx: Semaphore::new(LIGHT_REQUESTS_MAX),
             blob: Semaphore::new(HEAVY_REQUESTS_MAX),
+            job: Semaphore::new(WAITING_REQUESTS_MAX),
             sse: Semaphore::new(HEAVY_REQUESTS_MAX),
         }
     }
@@ -50,6 +54,7 @@ impl ConcurrencyLimits {
             CostClass::Heavy => &self.heavy,
             CostClass::Tx => &self.tx,
             CostClass::Blob => &self.blob,
+            CostClass::Job => &self.job,
             CostClass::Sse => &self.sse,
             CostClass::Health => return Ok(None),
         };

@@ -4,10 +4,16 @@
 //! `dispatch` takes a token of the IP address for every request over TCP, and also a token of the
 //! account if it has verified an HTTP signature. The signature inside a transaction does not count
 //! as one.
+//!
+//! The buckets are small, because requests are free. A transaction pays a fee, so each one that the
+//! mempool admits earns *credits*: further requests, for the next transaction and for the result of
+//! its job. A paying client is thus limited only by the mempool.
 
+use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU32;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use governor::clock::{Clock, DefaultClock};
@@ -20,6 +26,12 @@ use protocol::digest::Address;
 pub(crate) const LOCAL_FACTOR: u32 = 8;
 /// Number of keys (IP addresses or accounts) in a limiter above which idle keys are removed.
 const KEYS_MAX: usize = 100_000;
+/// Credits for one admitted transaction. A job takes three requests, and five with an uploaded input.
+const CREDITS_PER_TX: u32 = 8;
+/// Maximum credits of one key: those of all nonces that an account can use ahead.
+const CREDITS_MAX: u32 = CREDITS_PER_TX * 1_024;
+/// Number of keys with credits above which all credits are halved.
+const CREDITED_KEYS_MAX: usize = 10_000;
 
 /// How costly a route is. Each class has a rate limit, and all but `Health` a concurrency limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +41,8 @@ pub(crate) enum CostClass {
     Heavy,
     Tx,
     Blob,
+    /// Results of jobs. Their handlers mostly wait, for a block or for peers.
+    Job,
     /// Streams of server-sent events.
     Sse,
     /// Health and metrics. They have their own limit, so that other requests cannot exhaust it.
@@ -45,8 +59,10 @@ struct ClassLimiters<K: Clone + Eq + Hash, C: Clock> {
     heavy: Limiter<K, C>,
     tx: Limiter<K, C>,
     blob: Limiter<K, C>,
+    job: Limiter<K, C>,
     sse: Limiter<K, C>,
     health: Limiter<K, C>,
+    credits: Mutex<HashMap<K, u32>>,
 }
 
 /// The rate limits of a node's API. Tests replace the clock.
@@ -86,9 +102,39 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
             CostClass::Heavy => &self.heavy,
             CostClass::Tx => &self.tx,
             CostClass::Blob => &self.blob,
+            CostClass::Job => &self.job,
             CostClass::Sse => &self.sse,
             CostClass::Health => &self.health,
         }
+    }
+
+    fn credits(&self) -> MutexGuard<'_, HashMap<K, u32>> {
+        self.credits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn credit(&self, key: K) {
+        let mut credits = self.credits();
+        while credits.len() > CREDITED_KEYS_MAX {
+            credits.retain(|_, left| {
+                *left /= 2;
+                *left > 0
+            });
+        }
+        let left = credits.entry(key).or_default();
+        *left = (*left + CREDITS_PER_TX).min(CREDITS_MAX);
+    }
+
+    /// Takes a token, or else a credit if jobs need this class.
+    fn take(&self, class: CostClass, key: &K) -> Result<(), u64> {
+        take(self.limiter(class), key).or_else(|seconds| {
+            if matches!(class, CostClass::Heavy | CostClass::Sse | CostClass::Health) {
+                return Err(seconds);
+            }
+            let mut credits = self.credits();
+            let left = credits.get_mut(key).filter(|left| **left > 0).ok_or(seconds)?;
+            *left -= 1;
+            Ok(())
+        })
     }
 }
 
@@ -114,28 +160,42 @@ impl<C: Clock + Clone> RateLimits<C> {
                 heavy: by_ip(5, 10),
                 tx: new_limiter(quota(10, 20, tx_factor), clock),
                 blob: by_ip(8, 32),
+                job: by_ip(8, 32),
                 sse: by_ip(1, 4),
                 health: by_ip(10, 30),
+                credits: Mutex::default(),
             },
             accounts: ClassLimiters {
                 read: by_account(40, 120),
                 heavy: by_account(10, 20),
                 tx: new_limiter(quota(5, 20, tx_factor), clock),
                 blob: by_account(16, 64),
+                job: by_account(16, 64),
                 sse: by_account(2, 8),
                 health: by_account(10, 30),
+                credits: Mutex::default(),
             },
         }
     }
 
     /// Takes a token of an IP address. The error is the number of seconds until the next token.
     pub(crate) fn take(&self, class: CostClass, client: IpAddr) -> Result<(), u64> {
-        take(self.ips.limiter(class), &network_of(client))
+        self.ips.take(class, &network_of(client))
     }
 
     /// Takes a token of the account that signed a request. The error is as for [`Self::take`].
     pub(crate) fn take_account(&self, class: CostClass, account: &Address) -> Result<(), u64> {
-        take(self.accounts.limiter(class), account)
+        self.accounts.take(class, account)
+    }
+
+    /// Credits the IP address from which the mempool has admitted a transaction.
+    pub(crate) fn credit(&self, client: IpAddr) {
+        self.ips.credit(network_of(client));
+    }
+
+    /// Credits the account whose transaction the mempool has admitted.
+    pub(crate) fn credit_account(&self, account: Address) {
+        self.accounts.credit(account);
     }
 }
 
@@ -176,6 +236,25 @@ mod tests {
         assert!(limits.take(CostClass::Heavy, other).is_ok());
         // Health probes have their own limit.
         assert!(limits.take(CostClass::Health, one).is_ok());
+    }
+
+    /// Goal: a paying client is never limited, and gains little for requests that pay nothing.
+    /// Method: the clock stands still, so no bucket is refilled.
+    #[test]
+    fn admitted_transactions_earn_further_requests() {
+        let limits = RateLimits::with_clock(&FakeRelativeClock::default(), false, 1);
+        let (payer, stranger) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
+        let allowed =
+            |class, client| (0..20_000).filter(|_| limits.take(class, client).is_ok()).count();
+        for _ in 0..5_000 {
+            limits.take(CostClass::Tx, payer).unwrap();
+            limits.credit(payer);
+            limits.take(CostClass::Job, payer).unwrap();
+            limits.take(CostClass::Job, payer).unwrap();
+        }
+        assert_eq!(allowed(CostClass::Tx, stranger), 20);
+        assert_eq!(allowed(CostClass::Heavy, payer), 10);
+        assert_eq!(allowed(CostClass::Tx, payer), CREDITS_MAX as usize - 2);
     }
 
     #[test]

@@ -5,8 +5,8 @@
 //! when a job refers to it, or after an hour. From then on only the blob store's own quota applies,
 //! which evicts unreferenced blobs.
 //!
-//! Uploads that no longer count are removed from [`UploadQuotas`] lazily, when any account needs
-//! more than [`GUARANTEED_BYTES`].
+//! Uploads that no longer count are removed from [`UploadQuotas`] every few seconds, and before
+//! an upload is refused.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -26,6 +26,8 @@ const GUARANTEED_BYTES: u64 = 8 << 20;
 const UPLOAD_BYTES_MIN: u64 = 16 << 10;
 /// Time for which an upload is counted.
 const COUNTED_TIME: Duration = Duration::from_secs(3_600);
+/// Minimum time between two searches for uploads that no longer count, unless a quota is used up.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 struct Upload {
@@ -33,24 +35,56 @@ struct Upload {
     since: Instant,
 }
 
-/// Counted uploads by account and key: the hash of a chunk, or the manifest root of a file.
+#[derive(Debug, Default)]
+struct AccountUploads {
+    /// By the hash of a chunk, or the manifest root of a file.
+    uploads: BTreeMap<Digest, Upload>,
+    /// Sum of their bytes.
+    bytes: u64,
+}
+
+/// The counted uploads of all accounts.
 #[derive(Debug)]
 pub(crate) struct UploadQuotas {
     /// Quota of each account while the total is not used up.
     account_quota: u64,
-    accounts: BTreeMap<Address, BTreeMap<Digest, Upload>>,
+    accounts: BTreeMap<Address, AccountUploads>,
+    /// Sum of the bytes of all accounts.
+    bytes: u64,
+    cleaned_at: Option<Instant>,
 }
 
 impl UploadQuotas {
     /// Quotas with which an account can upload the largest model and input that the chain allows.
     pub(crate) fn new(params: &Params) -> Self {
         let files = params.model_bytes_max.saturating_add(params.input_bytes_max);
-        Self { account_quota: files.saturating_add(EXTRA_BYTES), accounts: BTreeMap::new() }
+        Self {
+            account_quota: files.saturating_add(EXTRA_BYTES),
+            accounts: BTreeMap::new(),
+            bytes: 0,
+            cleaned_at: None,
+        }
     }
 
-    fn total(uploads: &BTreeMap<Digest, Upload>) -> u64 {
-        let bytes = uploads.values().map(|upload| upload.bytes);
-        bytes.fold(0, u64::saturating_add)
+    fn counted(&self, account: &Address) -> u64 {
+        self.accounts.get(account).map_or(0, |own| own.bytes)
+    }
+
+    /// The quota of an account that wants to add these bytes.
+    fn quota(&self, added_bytes: u64) -> u64 {
+        if self.bytes.saturating_add(added_bytes) > TOTAL_BYTES {
+            GUARANTEED_BYTES
+        } else {
+            self.account_quota.max(GUARANTEED_BYTES)
+        }
+    }
+
+    fn add(&mut self, account: Address, key: Digest, bytes: u64, now: Instant) {
+        let own = self.accounts.entry(account).or_default();
+        let upload = own.uploads.entry(key).or_insert(Upload { bytes: 0, since: now });
+        for sum in [&mut upload.bytes, &mut own.bytes, &mut self.bytes] {
+            *sum = sum.saturating_add(bytes);
+        }
     }
 
     /// Charges an upload to the account before it is stored, or fails if the quota is exceeded.
@@ -64,7 +98,7 @@ impl UploadQuotas {
         now: Instant,
         is_used: impl Fn(&Digest) -> bool,
     ) -> Result<(), Problem> {
-        let before = self.accounts.get(&account).and_then(|uploads| uploads.get(&key));
+        let before = self.accounts.get(&account).and_then(|own| own.uploads.get(&key));
         let before = before.map_or(0, |upload| upload.bytes);
         let added_bytes = bytes.max(UPLOAD_BYTES_MIN).saturating_sub(before);
         self.increase(account, key, added_bytes, now, is_used)
@@ -93,33 +127,27 @@ impl UploadQuotas {
         now: Instant,
         is_used: impl Fn(&Digest) -> bool,
     ) -> Result<(), Problem> {
-        let counted = self.accounts.get(&account).map_or(0, Self::total);
-        // Within the guaranteed quota, the scan of all accounts' uploads is skipped.
-        if counted.saturating_add(added_bytes) > GUARANTEED_BYTES {
+        let fits = |quotas: &Self| {
+            quotas.counted(&account).saturating_add(added_bytes) <= quotas.quota(added_bytes)
+        };
+        // A job's record stays in the state only for a while, so its files must be looked up in time.
+        let is_due = |cleaned_at| now.saturating_duration_since(cleaned_at) >= CLEANUP_INTERVAL;
+        if self.cleaned_at.is_none_or(is_due) || !fits(self) {
             self.remove_expired_and_used(now, &is_used);
-            let counted = self.accounts.get(&account).map_or(0, Self::total);
-            let total = self.accounts.values().map(Self::total);
-            let total = total.fold(0, u64::saturating_add);
-            let quota = if total.saturating_add(added_bytes) > TOTAL_BYTES {
-                GUARANTEED_BYTES
-            } else {
-                self.account_quota.max(GUARANTEED_BYTES)
-            };
-            if counted.saturating_add(added_bytes) > quota {
-                let text = format!("{counted} bytes not used by a job; the quota is now {quota}");
-                return Err(Problem::new(ErrorCode::BlobQuota, text));
-            }
         }
-        let uploads = self.accounts.entry(account).or_default();
-        let upload = uploads.entry(key).or_insert(Upload { bytes: 0, since: now });
-        upload.bytes = upload.bytes.saturating_add(added_bytes);
+        if !fits(self) {
+            let (counted, quota) = (self.counted(&account), self.quota(added_bytes));
+            let text = format!("{counted} bytes not used by a job; the quota is now {quota}");
+            return Err(Problem::new(ErrorCode::BlobQuota, text));
+        }
+        self.add(account, key, added_bytes, now);
         Ok(())
     }
 
     /// Moves the counted bytes of `chunks` to the entry of their file, `root`. The entries of the
     /// chunks remain with zero bytes, so [`Self::has_uploaded`] still finds them.
     pub(crate) fn merge_chunks(&mut self, account: Address, root: Digest, chunks: &[Digest]) {
-        let Some(uploads) = self.accounts.get_mut(&account) else {
+        let Some(AccountUploads { uploads, .. }) = self.accounts.get_mut(&account) else {
             return;
         };
         let (mut bytes, mut first_since) = (0_u64, None);
@@ -136,17 +164,18 @@ impl UploadQuotas {
 
     /// Removes all that is counted under `key`. Called for a chunk that could not be stored.
     pub(crate) fn remove(&mut self, account: &Address, key: &Digest) {
-        if let Some(uploads) = self.accounts.get_mut(account) {
-            uploads.remove(key);
+        if let Some(own) = self.accounts.get_mut(account)
+            && let Some(removed) = own.uploads.remove(key)
+        {
+            own.bytes = own.bytes.saturating_sub(removed.bytes);
+            self.bytes = self.bytes.saturating_sub(removed.bytes);
         }
     }
 
     /// Charges the account for an attempt to assemble a file whose content did not match its
     /// manifest. Unlike with [`Self::count`], repeated attempts add up.
     pub(crate) fn add_failed(&mut self, account: Address, root: Digest, bytes: u64, now: Instant) {
-        let uploads = self.accounts.entry(account).or_default();
-        let upload = uploads.entry(root).or_insert(Upload { bytes: 0, since: now });
-        upload.bytes = upload.bytes.saturating_add(bytes.max(UPLOAD_BYTES_MIN));
+        self.add(account, root, bytes.max(UPLOAD_BYTES_MIN), now);
     }
 
     /// Whether the table still has an upload of this blob by this account, even an expired one.
@@ -154,17 +183,21 @@ impl UploadQuotas {
     /// Once the entry is removed, the account has to upload a private chunk again to do either.
     pub(crate) fn has_uploaded(&self, account: &Address, key: &Digest) -> bool {
         let uploads = self.accounts.get(account);
-        uploads.is_some_and(|uploads| uploads.contains_key(key))
+        uploads.is_some_and(|own| own.uploads.contains_key(key))
     }
 
     /// Removes the uploads that are older than [`COUNTED_TIME`] or that a job refers to.
     fn remove_expired_and_used(&mut self, now: Instant, is_used: &impl Fn(&Digest) -> bool) {
-        for uploads in self.accounts.values_mut() {
-            uploads.retain(|key, upload| {
+        for own in self.accounts.values_mut() {
+            own.uploads.retain(|key, upload| {
                 now.saturating_duration_since(upload.since) < COUNTED_TIME && !is_used(key)
             });
+            own.bytes =
+                own.uploads.values().map(|upload| upload.bytes).fold(0, u64::saturating_add);
         }
-        self.accounts.retain(|_, uploads| !uploads.is_empty());
+        self.accounts.retain(|_, own| !own.uploads.is_empty());
+        self.bytes = self.accounts.values().map(|own| own.bytes).fold(0, u64::saturating_add);
+        self.cleaned_at = Some(now);
     }
 }
 
@@ -190,7 +223,7 @@ mod tests {
     }
 
     fn total_of_account_1(uploads: &UploadQuotas) -> u64 {
-        UploadQuotas::total(&uploads.accounts[&account(1)])
+        uploads.counted(&account(1))
     }
 
     /// Goal: uploads count until a job uses them or an hour has passed.
@@ -265,7 +298,9 @@ mod tests {
                 let _full = uploads.count(account(number), chunk, 4 * MIB, now, |_| false);
             }
         }
-        let total: u64 = uploads.accounts.values().map(UploadQuotas::total).sum();
+        let all = uploads.accounts.values().flat_map(|own| own.uploads.values());
+        let total: u64 = all.map(|upload| upload.bytes).sum();
+        assert_eq!(total, uploads.bytes);
         assert!((TOTAL_BYTES..TOTAL_BYTES + 40 * GUARANTEED_BYTES).contains(&total));
         let stored = (0..1_000).filter(|number| {
             let chunk = key(1_000_000 + number);

@@ -198,6 +198,8 @@ impl ConnectionGuard {
     /// Registers a connection. If a limit is reached, shuts it down and returns `None`.
     pub(crate) fn register(&self, stream: &TcpStream) -> Option<Connection> {
         let peer = stream.peer_addr().ok()?.ip();
+        // Otherwise an event would wait for the client's delayed acknowledgement of the last one.
+        stream.set_nodelay(true).ok()?;
         // A proxy forwards requests of many clients, which are limited by their own addresses.
         let mut proxies = self.trusted_proxies.iter();
         let is_proxy = proxies.any(|proxy| proxy.to_canonical() == peer.to_canonical());
