@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import queue
 import ssl
 import threading
 from collections.abc import Callable
@@ -13,7 +14,7 @@ import numpy as np
 
 import forge
 from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.keys import SecretKey, address_of
+from palisade.protocol.keys import SecretKey, address_of, verify
 from palisade.protocol.transactions import job_id
 from palisade.retry import Clock
 
@@ -33,6 +34,10 @@ class Request(BaseHTTPRequestHandler):
 
     def _dispatch(self) -> None:
         self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.path == "/v1/jobs":
+            # Tests treat both ways to send a transaction alike.
+            self.server.node.inputs.append(bytes.fromhex(json.loads(self.body)["input"]))
+            self.path, self.body = "/v1/tx", bytes.fromhex(json.loads(self.body)["tx"])
         self.server.node.answer(self)
 
     do_GET = do_POST = do_PUT = _dispatch  # noqa: N815
@@ -100,10 +105,14 @@ class FakeNode:
         """How many of the last transactions are in no block."""
         self.balance = 1_000_000_000
         self.blobs: set[str] = set()
+        self.inputs: list[bytes] = []
+        """The inputs that came along with their jobs."""
         self.jobs: dict[str, tuple[int, bytes]] = {}
         """Nonce and spec of each job that was paid for, by id."""
         self.seen: list[str] = []
         """Method and path of each request."""
+        self.stream: queue.SimpleQueue[str | None] | None = None
+        """The jobs that the stream of the client announces, if there is one; `None` ends it."""
         self.replaced: dict[str, Answer] = {}
         """Answers of a test, by the beginning of method and path."""
 
@@ -112,6 +121,8 @@ class FakeNode:
         return self
 
     def __exit__(self, *_: object) -> None:
+        if self.stream is not None:
+            self.stream.put(None)
         self._server.shutdown()
         self._server.server_close()
 
@@ -149,14 +160,23 @@ class FakeNode:
             case ["GET", "tx", _]:
                 request.document(status="included", height=self.height, result={"applied": True})
             case ["POST", "jobs", "estimate"]:
-                request.document(queue_blocks=0)
+                request.document(max_price="200000")
             case ["GET", "jobs", job] if job in self.jobs:
                 request.document(state="settled")
             case ["GET", "jobs", job, "receipt"] if job in self.jobs:
                 request.send(forge.to_bytes(self.draft(job).receipt()))
-            case ["GET", "jobs", _, "output"]:
-                assert "Signature" in request.headers
+            case ["GET", "jobs", job, "output"]:
+                grant = bytes.fromhex(request.headers["Palisade-Output-Grant"])
+                digest = tagged("output-grant", forge.CHAIN.id, bytes.fromhex(job), grant[32:40])
+                assert verify(KEY.public, digest, grant[-64:])
                 request.send(self.result)
+            case ["GET", events] if events.startswith("events?client=") and self.stream:
+                stream = self.stream
+                request.send_response(200)
+                request.end_headers()
+                while announced := stream.get():
+                    event = json.dumps({"name": "Final", "job": announced})
+                    request.wfile.write(f"event: jobs\ndata: {event}\n\n".encode())
             case ["GET", events] if events.startswith("events?topics="):
                 request.send(self._events(request).encode())
             case _:
@@ -185,6 +205,8 @@ class FakeNode:
         with self._lock:
             job = job_id(forge.CHAIN.id, CLIENT, nonce, spec).hex()
             self.jobs[job] = nonce, spec
+        if self.stream is not None:
+            self.stream.put(job)
         return tagged("tx", forge.CHAIN.id, data[:-64]).hex()
 
     def draft(self, job: str) -> forge.Draft:

@@ -40,22 +40,30 @@ SESSION = {(key := dev_key(name, "session")).public: key for name in NAMES}
 IDS = {name: identifier for identifier, name in CHAIN.names.items()}
 
 
+Answer = tuple[int, bytes, int]
+"""Outcome, result root and fuel."""
+STAKE = CHAIN.voters.members[0].power
+
+
+def encode_answer(answer: Answer) -> bytes:
+    outcome, root, fuel = answer
+    return u8(outcome) + root + u32(100) + u64(fuel) + sha256(b"trace hash")
+
+
 @dataclass
 class Seat:
-    """A committee seat: who holds it and what it says. `None` leaves the message out."""
+    """A seat that has attested `answer`, or else is in the encoded `state`."""
 
     validator: bytes
-    key: bytes
-    outcome: int = 0
-    root: bytes = b""
-    fuel: int = 111_914
-    output: bytes = b""
-    """The variant of the revealed output with its fields."""
-    salt: bytes = sha256(b"salt")
-    signer: bytes | None = None
-    key_kind: int = 1
-    commits: bool = True
-    reveals: bool = True
+    answer: Answer | None
+    stake: int = STAKE
+    state: bytes = u32(6)
+
+    def encode(self) -> bytes:
+        state = self.state
+        if self.answer is not None:
+            state = u32(1) + encode_answer(self.answer) + sha256(b"seal") + u64(2)
+        return self.validator + u64(self.stake) + u64(1) + u64(60) + state + u64(0)
 
 
 @dataclass
@@ -77,11 +85,11 @@ class Draft:
     job: bytes
     seats: list[Seat]
     client: bytes = bytes(20)
-    phase: bytes = u32(4)
-    answer: tuple[int, bytes, int] | None = None
-    attempt: int = 0
-    committee: int = 3
-    amounts: list[int] = field(default_factory=lambda: [30607, 0, 30006, 600, 1, 0, 0])
+    phase: bytes = u32(2)
+    answer: Answer | None = None
+    threshold: int = 0
+    total_stake: int = 4 * STAKE
+    amounts: list[int] = field(default_factory=lambda: [54_000, 20_404, 0, 0, 33_596, 0])
     siblings: list[bytes] = field(default_factory=lambda: [sha256(b"a"), sha256(b"b")])
     height: int = 300
     round: int = 0
@@ -99,8 +107,6 @@ class Draft:
             "chain_id": self.chain.hex(),
             "job_id": self.job.hex(),
             "spec": self.spec.hex(),
-            "commits": [self._commit(n, s).hex() for n, s in enumerate(self.seats) if s.commits],
-            "reveals": [self._reveal(n, s).hex() for n, s in enumerate(self.seats) if s.reveals],
             "record": record.hex(),
             "proof": (items(self.siblings) + optional(leaf)).hex(),
             "header": header.hex(),
@@ -134,14 +140,13 @@ class Draft:
         return u64(height) + u32(self.round) + vote.block + items(parts)
 
     def _record(self) -> bytes:
-        answer = None
-        if self.answer is not None:
-            outcome, root, fuel = self.answer
-            answer = u8(outcome) + root + u64(fuel)
+        answer = None if self.answer is None else encode_answer(self.answer)
         head = u8(1) + tagged("job-spec", self.spec) + self.client * 2 + self.phase
-        middle = optional(answer) + u32(self.attempt) + u16(self.committee) + u64(1) + u64(2)
-        seats = items(seat.validator + seat.key for seat in self.seats)
-        return head + middle + b"".join(map(u64, self.amounts)) + seats
+        heights = u64(5_000_000) + u64(1) * 2 + optional(u64(2)) + u64(32)
+        middle = optional(answer) + u32(self.threshold) + heights + u64(self.total_stake) + u16(2)
+        return (
+            head + middle + b"".join(map(u64, self.amounts)) + items(map(Seat.encode, self.seats))
+        )
 
     def _root(self, record: bytes) -> bytes:
         position = sha256(job_key(self.job))
@@ -152,35 +157,11 @@ class Draft:
             found = sha256(b"JMT::IntrnalNode" + b"".join(pair))
         return found
 
-    def _message(self, seat: Seat, kind: int, body: bytes) -> bytes:
-        key = SESSION[seat.signer or seat.key]
-        head = u8(1) + u8(seat.key_kind) + key.public + u64(0) * 3 + b"\0" + u32(kind)
-        return head + body + signature(key, tagged("tx", self.chain, head + body))
 
-    def _opening(self, seat: Seat) -> bytes:
-        return seat.salt + u8(seat.outcome) + seat.root + bytes(32) + u64(seat.fuel)
-
-    def _commit(self, number: int, seat: Seat) -> bytes:
-        place = self.job + u32(self.attempt) + u16(number)
-        opening = self._opening(seat)
-        digest = tagged("commit", self.chain, place, seat.validator, opening)
-        return self._message(seat, 7, place + digest)
-
-    def _reveal(self, number: int, seat: Seat) -> bytes:
-        place = self.job + u32(self.attempt) + u16(number)
-        return self._message(seat, 8, place + self._opening(seat) + seat.output)
-
-
-def draft(job: bytes, spec: bytes, blob: bytes, seats: tuple[str, ...] = NAMES[:3]) -> Draft:
-    """A settled job of three seats that answered with this output blob."""
-    root = tagged("result", sha256(blob), u64(len(blob)))
-    output = u32(0) + u64(len(blob)) + blob
-    if len(blob) > 4096:
-        output = u32(1) + sha256(blob) + u64(len(blob))
-    sitting = [
-        Seat(IDS[name], dev_key(name, "session").public, root=root, output=output) for name in seats
-    ]
-    return Draft(spec, job, sitting, answer=(0, root, sitting[0].fuel), committee=len(sitting))
+def draft(job: bytes, spec: bytes, blob: bytes) -> Draft:
+    """A final job whose two seats have attested this output blob."""
+    answer = 0, tagged("result", blob), 125_605
+    return Draft(spec, job, [Seat(IDS[name], answer) for name in NAMES[:2]], answer=answer)
 
 
 def to_bytes(receipt: dict[str, object]) -> bytes:

@@ -16,9 +16,8 @@ RESULT = (forge.DATA / "result.bin").read_bytes()
 
 
 def phase(random: Random, draft: Draft) -> None:
-    plain = [u32(code) for code in (0, 1, 4, 5, 6, 7, 8, 10, 11)]
-    nested = [u32(code) + u32(detail) for code in (2, 3, 9) for detail in range(5)]
-    draft.phase = random.choice(plain + nested)
+    plain = [u32(code) for code in (0, 1, 2, 3, 3, 5, 6, 7, 8)]
+    draft.phase = random.choice(plain + [u32(4) + u32(detail) for detail in range(4)])
 
 
 def answer(random: Random, draft: Draft) -> None:
@@ -33,52 +32,39 @@ def answer(random: Random, draft: Draft) -> None:
     )
 
 
-def committee(random: Random, draft: Draft) -> None:
-    draft.committee = random.choice([0, 1, 2, 3, 4, 5, 6, 65_535])
-    draft.attempt = random.choice([0, 1])
+def threshold(random: Random, draft: Draft) -> None:
+    draft.threshold = random.choice([0, 1, 1, 2])
 
 
-def voice(random: Random, draft: Draft) -> None:
+def stakes(random: Random, draft: Draft) -> None:
+    """Stakes at the thresholds, and beyond the range of their sum."""
+    draft.total_stake = random.choice([0, 6, 6, 6, (1 << 64) - 1])
+    for seat in draft.seats:
+        seat.stake = random.choice([0, 1, 1, 2, 4, 5, (1 << 64) - 1])
+
+
+def silence(random: Random, draft: Draft) -> None:
+    """One seat has not attested."""
     seat = random.choice(draft.seats)
-    seat.commits, seat.reveals = random.choice([(True, False), (False, True), (False, False)])
-
-
-def signer(random: Random, draft: Draft) -> None:
-    seat = random.choice(draft.seats)
-    seat.signer = dev_key(random.choice(NAMES), "session").public
-    seat.key_kind = random.choice([0, 1, 1, 1, 2])
+    plain = [u32(code) for code in (0, 3, 5, 6, 7)]
+    declined = u32(2) + u8(random.randrange(11))
+    seat.answer, seat.state = None, random.choice([*plain, declined, declined, u32(4) + u64(9)])
 
 
 def disagreement(random: Random, draft: Draft) -> None:
-    """One seat says something else, in a form that fits."""
-    seat = random.choice(draft.seats)
-    code, outcome = random.randrange(3), random.randrange(7)
-    size = random.choice([0, len(RESULT), 5_000])
-    seat.outcome, seat.root, seat.output = random.choice(
-        [
-            (outcome, tagged("outcome", u8(outcome), u32(code)), u32(2) + u32(code)),
-            (outcome, tagged("result", sha256(b""), u64(size)), u32(1) + sha256(b"") + u64(size)),
-            (0, seat.root, u32(1) + sha256(RESULT) + u64(len(RESULT))),
-            (0, seat.root, u32(3) + u32(code)),
-        ]
-    )
+    outcome = random.randrange(7)
+    random.choice(draft.seats).answer = outcome, tagged("outcome", u8(outcome), u32(1)), 5
 
 
 def blob(random: Random, draft: Draft) -> None:
-    """All seats agree on a blob that may not be in canonical form."""
-    changed = bytearray(RESULT)
-    for _ in range(random.randrange(3)):
-        changed[random.randrange(len(changed))] = random.choice([0, 1, 2, 127, 128, 192, 255])
-    root = tagged("result", sha256(bytes(changed)), u64(len(changed)))
+    """All seats agree on another blob."""
+    draft.answer = 0, tagged("result", RESULT + random.randbytes(1)), 125_605
     for seat in draft.seats:
-        seat.root, seat.output = root, u32(0) + u64(len(changed)) + bytes(changed)
-    draft.answer = 0, root, draft.seats[0].fuel
+        seat.answer = draft.answer
 
 
 def seats(random: Random, draft: Draft) -> None:
-    name = random.choice(NAMES)
-    added = forge.Seat(IDS[name], dev_key(name, "session").public, root=draft.seats[0].root)
-    added.output = draft.seats[0].output
+    added = forge.Seat(IDS[random.choice(NAMES)], draft.answer)
     draft.seats.insert(random.randrange(len(draft.seats) + 1), added)
 
 
@@ -128,9 +114,9 @@ def chain(random: Random, draft: Draft) -> None:
 DRAFT: list[Mutation] = [
     phase,
     answer,
-    committee,
-    voice,
-    signer,
+    threshold,
+    stakes,
+    silence,
     disagreement,
     blob,
     seats,

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import pickle
+import queue
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import numpy as np
 import pytest
 
 import forge
@@ -17,6 +19,7 @@ from palisade import (
     UnavailableError,
     Wallet,
 )
+from palisade.protocol.encoding import u64
 
 
 def test_jobs_at_once_get_a_nonce_each(node: FakeNode, client: Client) -> None:
@@ -50,6 +53,7 @@ def test_a_nonce_is_used_once(
 def test_no_more_transactions_wait_than_a_node_takes(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("palisade.payments._WAITING_MAX", 16)
     node.waiting = 99
     waited = []
 
@@ -73,7 +77,7 @@ def test_a_map_sends_nothing_after_a_failure_and_loses_nothing(
         return request.problem(422, "tx.expired")
 
     node.replaced["POST /v1/tx"] = third
-    with pytest.raises(MapError, match="1 of 6 jobs failed, 3 were not sent") as caught:
+    with pytest.raises(MapError, match="1 of 6 inputs failed, 3 were not sent") as caught:
         client.map(MODEL, [IMAGE] * 6, parallel=6)
     kinds = [type(found).__name__ for found in caught.value.results]
     assert kinds == ["Result", "Result", "PalisadeError", "NoneType", "NoneType", "NoneType"]
@@ -90,7 +94,7 @@ def test_a_map_sends_nothing_if_one_input_does_not_fit(node: FakeNode, client: C
 def test_an_interrupt_names_the_jobs(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    node.replaced["GET /v1/jobs/"] = lambda request: request.document(state="commit")
+    node.replaced["GET /v1/jobs/"] = lambda request: request.document(state="running")
 
     def interrupt(_: float) -> None:
         raise KeyboardInterrupt
@@ -104,3 +108,52 @@ def test_an_interrupt_names_the_jobs(
         client.map(MODEL, [IMAGE] * 2)
     assert all(job in str(caught.value) for job in list(node.jobs)[1:])
     assert len(vars(caught.value)["results"]) == 2
+
+
+def test_a_further_job_takes_three_requests(
+    node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("payments._COUNT_SECONDS", "submission._TERMS_SECONDS", "jobs._CHECK_SECONDS"):
+        monkeypatch.setattr(f"palisade.{name}", 600)
+    node.stream = queue.SimpleQueue()
+    client.run(MODEL, IMAGE)
+    node.seen.clear()
+    job = client.run(MODEL, IMAGE).receipt.job
+    assert node.seen == ["POST /v1/tx", f"GET /v1/jobs/{job}/receipt", f"GET /v1/jobs/{job}/output"]
+    assert node.inputs[0][32:] == node.inputs[1][32:] == IMAGE.tobytes()
+    assert node.inputs[0][:32] != node.inputs[1][:32], "each job has a secret of its own"
+
+
+@pytest.mark.parametrize("stream", ["silent", "closed", "early"])
+def test_no_result_depends_on_the_stream(
+    node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch, stream: str
+) -> None:
+    monkeypatch.setattr("palisade.jobs._CHECK_SECONDS", 0 if stream == "silent" else 600)
+    announced: queue.SimpleQueue[str | None] = queue.SimpleQueue()
+    node.stream = announced
+    client._node.notices()
+    if stream != "early":
+        node.stream = queue.SimpleQueue()
+    job = client.submit(MODEL, IMAGE)
+    if stream == "closed":
+        announced.put(None)
+    refusals = iter(range(stream == "early"))
+    node.replaced[f"GET /v1/jobs/{job.id}/receipt"] = lambda request: (
+        node.honest(request)
+        if next(refusals, None) is None
+        else request.problem(404, "receipt.not_ended")
+    )
+    assert job.result(timeout=60).receipt.job == job.id
+    announced.put(None)
+
+
+def test_several_inputs_in_one_job(node: FakeNode, client: Client) -> None:
+    node.result = bytes(32) + b"\0\1\1y\2\1" + u64(3) + bytes([7, 8, 9])
+    twice = np.concatenate([IMAGE, IMAGE + 1])
+    results = client.map(MODEL, [IMAGE, twice, twice, IMAGE], per_job=2)
+    assert [result.outputs["y"].tolist() for result in results] == [[7], [8, 9], [7, 8], [9]]
+    assert node.inputs[0][32:] == IMAGE.tobytes() + twice.tobytes()
+    assert results[0].receipt is results[1].receipt
+    assert results[0].cost + results[1].cost == results[0].receipt.cost
+    with pytest.raises(MapError, match=r"2 of 2 inputs failed.*shape \[3\], not 2 rows"):
+        client.map(MODEL, [IMAGE] * 2, per_job=2)

@@ -18,18 +18,17 @@ from palisade import (
     UnavailableError,
 )
 from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.encoding import u8, u32, u64
+from palisade.protocol.encoding import u8, u32
 
 
 def test_a_job_gives_arrays_and_a_receipt(node: FakeNode, client: Client) -> None:
     result = client.run(MODEL, {"image": IMAGE})
-    assert result.outputs["label"].tolist() == [4]
+    assert result.outputs["label"].tolist() == [1]
     assert result.outputs["label"].dtype == np.int64
-    assert result.outputs["probs"].shape == (1, 10)
-    result.outputs["probs"] *= 100
+    result.outputs["label"] *= 100
     assert result.receipt.is_for(MODEL, IMAGE)
     assert not result.receipt.is_for(MODEL, IMAGE + 1)
-    assert [validator.name for validator in result.receipt.validators] == ["alice", "bob", "carol"]
+    assert [validator.name for validator in result.receipt.validators] == ["alice", "bob"]
     assert str(result.cost).endswith(" PAL")
     assert len(node.jobs) == 1
 
@@ -38,7 +37,22 @@ def test_a_model_is_sent_once(node: FakeNode, client: Client) -> None:
     for _ in range(2):
         client.run(MODEL, IMAGE)
     sent = [asked for asked in node.seen if asked.startswith("PUT")]
-    assert len(sent) == len(set(sent)) == 2, "the model and its input, a chunk each"
+    assert len(sent) == 1, "the model is one chunk, and the input goes with its job"
+
+
+def test_a_node_that_has_lost_the_model_gets_it_again(node: FakeNode, client: Client) -> None:
+    client.run(MODEL, IMAGE)
+    node.blobs.clear()
+    node.replaced["POST /v1/tx"] = lambda request: (
+        node.honest(request) if node.blobs else request.problem(422, "job.blob_missing")
+    )
+    client.run(MODEL, IMAGE)
+    assert len(node.jobs) == 2
+
+
+def test_a_large_input_is_uploaded(node: FakeNode, client: Client) -> None:
+    client.run(MODEL, np.repeat(IMAGE, 300, axis=0))
+    assert (len(node.blobs), node.inputs) == (2, [])
 
 
 def test_a_job_without_a_result_says_why_and_what_it_cost(node: FakeNode, client: Client) -> None:
@@ -46,10 +60,9 @@ def test_a_job_without_a_result_says_why_and_what_it_cost(node: FakeNode, client
         if not request.path.endswith("/receipt"):
             return node.honest(request)
         draft = node.draft(request.path.split("/")[3])
-        root = tagged("outcome", u8(4), u32(2))
+        draft.answer = 4, tagged("outcome", u8(4), u32(2)), 0
         for seat in draft.seats:
-            seat.outcome, seat.root, seat.output = 4, root, u32(2) + u32(2)
-        draft.answer = 4, root, draft.seats[0].fuel
+            seat.answer = draft.answer
         return request.send(forge.to_bytes(draft.receipt()))
 
     node.replaced["GET /v1/jobs/"] = failed
@@ -70,7 +83,7 @@ def test_a_lost_answer_costs_nothing(node: FakeNode, client: Client) -> None:
         return None
 
     node.replaced["POST /v1/tx"] = lost
-    assert client.run(MODEL, IMAGE).outputs["label"].tolist() == [4]
+    assert client.run(MODEL, IMAGE).outputs["label"].tolist() == [1]
     assert len(node.jobs) == 1
 
 
@@ -90,7 +103,7 @@ def test_while_answers_are_lost_the_job_is_named_and_not_paid_twice(
     assert error.transaction in str(error)
     assert "may be in a block" in str(error)
     assert error.job is not None
-    assert client.job(error.job).result().outputs["label"].tolist() == [4]
+    assert client.job(error.job).result().outputs["label"].tolist() == [1]
     assert len(node.jobs) == 1
 
 
@@ -118,11 +131,13 @@ def test_what_fails_before_the_transaction_says_so(node: FakeNode, client: Clien
     with pytest.raises(PalisadeError, match=r"has 0\.000005 PAL") as caught:
         client.run(MODEL, IMAGE)
     assert (caught.value.code, caught.value.transaction) == ("tx.insufficient_balance", None)
-    for terms in ({"fuel_limit": 0}, {"fuel_limit": 1 << 60}, {"seats": 1}, {"seats": 99}):
+    for terms in ({"fuel_limit": 0}, {"fuel_limit": 1 << 60}):
         with pytest.raises(PalisadeError, match="this chain takes") as caught:
             client.run(MODEL, IMAGE, **terms)
         assert caught.value.transaction is None
-    assert not any(asked.startswith(("POST", "PUT")) for asked in node.seen)
+    assert not any(
+        asked.startswith(("POST /v1/tx", "POST /v1/blobs", "PUT")) for asked in node.seen
+    )
 
 
 def test_arguments_that_no_chain_takes_are_told(node: FakeNode, client: Client) -> None:
@@ -182,21 +197,21 @@ def test_a_job_that_is_in_no_block_yet_is_waited_for(node: FakeNode, client: Cli
 
 
 def test_a_forgotten_job_has_its_receipt(node: FakeNode, client: Client) -> None:
-    """Nodes delete the record of a job some time after its end. Long outputs need the record."""
+    """Nodes delete the record of a job some time after its end, and its output later."""
 
     def forgetful(request: Request) -> None:
-        if request.path.endswith("/receipt"):
+        if request.path.endswith(("/receipt", "/output")):
             return node.honest(request)
         return request.problem(404, "job.unknown")
 
     job = client.submit(MODEL, IMAGE)
     node.replaced["GET /v1/jobs/"] = forgetful
     for same in (job, client.job(job.id)):
-        assert same.result().outputs["label"].tolist() == [4]
-    node.result = b"\0\1\1y\2\1" + u64(5_000) + bytes(5_000)
-    with pytest.raises(PalisadeError, match=r"forget jobs .* outputs above 4 KiB") as caught:
+        assert same.result().outputs["label"].tolist() == [1]
+    node.replaced = {f"GET /v1/jobs/{job.id}/output": lambda r: r.problem(404, "blob.missing")}
+    with pytest.raises(PalisadeError, match="keep an output for a day") as caught:
         client.job(job.id).result()
-    assert caught.value.code == "job.unknown"
+    assert caught.value.code == "blob.missing"
 
 
 def test_a_job_is_taken_back_once_it_is_there(node: FakeNode, client: Client) -> None:

@@ -17,6 +17,7 @@ from palisade.protocol.transactions import (
     fee_min,
     input_proof,
     job_id,
+    output_grant,
     sign,
     submit_job,
     transfer,
@@ -31,7 +32,7 @@ def vectors() -> dict[str, str]:
     key, chain = SecretKey(b"\1" * 32), chain_id(b"palisade-local")
     client = address_of(key.public)
     model = Model.of(ECHO)
-    source = model.input(np.array([1, 2], "f4"))
+    source = model.input(np.array([1, 2], "f4"), b"\7" * 32)
     spec = JobSpec(
         model=model.file.reference,
         input=source.reference,
@@ -40,8 +41,7 @@ def vectors() -> dict[str, str]:
         output_bytes=16 << 20,
         memory_bytes=2 << 30,
         fuel_limit=1_000_000,
-        seats=3,
-        max_price=30_631,
+        max_price=53_144,
         expiry=600,
     ).encode()
     job = job_id(chain, client, 7, spec)
@@ -59,6 +59,7 @@ def vectors() -> dict[str, str]:
         "fee": str(fee_min(submit_job(spec))),
         "submit_job id": submitted.id.hex(),
         "submit_job": submitted.data.hex(),
+        "output grant": output_grant(key, chain, job, 1_790_000_300_000).hex(),
         "transfer id": sign(key, chain, 7, 11, transfer(b"\5" * 20, 3), fee=9).id.hex(),
         "cancel_job id": sign(key, chain, 8, 300, cancel_job(job)).id.hex(),
     }

@@ -9,13 +9,14 @@ from pathlib import Path
 import pytest
 
 import forge
-from fake_node import IMAGE, MODEL, FakeNode, Request
+from fake_node import IMAGE, KEY, MODEL, FakeNode, Request
 from palisade import (
     Client,
     MapError,
     PalisadeError,
     UnavailableError,
     UnprovenError,
+    Wallet,
 )
 from palisade.pinning import pinned_genesis
 from palisade.protocol.digests import sha256
@@ -25,7 +26,7 @@ from palisade.transport import Transport
 
 def test_outputs_other_than_the_agreed_ones_are_refused(node: FakeNode, client: Client) -> None:
     elements = bytes(5_000)
-    node.result = b"\0\1\1y\2\1" + u64(len(elements)) + elements
+    node.result = bytes(32) + b"\0\1\1y\2\1" + u64(len(elements)) + elements
     assert client.run(MODEL, IMAGE).outputs["y"].shape == (5_000,)
     forged = node.result[:-1] + b"\1"
     node.replaced["GET /v1/jobs/"] = lambda request: (
@@ -34,6 +35,17 @@ def test_outputs_other_than_the_agreed_ones_are_refused(node: FakeNode, client: 
     with pytest.raises(UnprovenError, match="not the one agreed on: the result has root") as caught:
         client.run(MODEL, IMAGE)
     assert caught.value.code == "blob.digest"
+    with FakeNode() as other:
+        other.result = node.result
+        both = Client([node.url, other.url], Wallet(KEY), chain=forge.CHAIN.id.hex())
+        assert both.run(MODEL, IMAGE).outputs["y"].shape == (5_000,)
+
+
+def test_a_price_beyond_any_first_call_is_refused(node: FakeNode, client: Client) -> None:
+    node.replaced["POST /v1/jobs/estimate"] = lambda request: request.document(max_price="9000000")
+    with pytest.raises(UnprovenError, match="more than a job can lock") as caught:
+        client.run(MODEL, IMAGE)
+    assert caught.value.transaction is None
 
 
 def test_a_receipt_of_another_job_is_refused(node: FakeNode, client: Client) -> None:
@@ -53,11 +65,11 @@ def test_a_receipt_from_before_the_end_is_refused(node: FakeNode, client: Client
         if not request.path.endswith("/receipt"):
             return node.honest(request)
         draft = node.draft(request.path.split("/")[3])
-        draft.phase, draft.answer = u32(3) + u32(0), None
+        draft.phase, draft.answer = u32(1), None
         return request.send(forge.to_bytes(draft.receipt()))
 
     node.replaced["GET /v1/jobs/"] = early
-    with pytest.raises(UnprovenError, match="has not ended"):
+    with pytest.raises(UnprovenError, match="is still running"):
         client.run(MODEL, IMAGE)
 
 
@@ -105,9 +117,13 @@ def test_a_height_that_the_chain_cannot_have_is_refused(node: FakeNode, client: 
 @pytest.mark.parametrize(
     ("path", "members", "why"),
     [
-        ("GET /v1/accounts/", {"balance": "1000000000", "nonce": 0, "next_nonce": 16}, "16 trans"),
+        (
+            "GET /v1/accounts/",
+            {"balance": "1000000000", "nonce": 0, "next_nonce": 1_024},
+            "1024 trans",
+        ),
         ("GET /v1/tx/", {"status": "pending"}, "is sent"),
-        ("GET /v1/jobs/", {"state": "commit"}, "is commit"),
+        ("GET /v1/jobs/", {"state": "running"}, "is running"),
     ],
 )
 def test_every_wait_ends(
@@ -131,7 +147,7 @@ def test_a_chain_that_stands_still_is_told(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("palisade.jobs._STILL_SECONDS", 0)
-    node.replaced["GET /v1/jobs/"] = lambda request: request.document(state="commit")
+    node.replaced["GET /v1/jobs/"] = lambda request: request.document(state="running")
     with pytest.raises(UnavailableError, match="made no block"):
         client.run(MODEL, IMAGE)
 

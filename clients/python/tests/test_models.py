@@ -38,7 +38,15 @@ def model_of(*dims: int, dtype: int = 1, constants: bytes = b"") -> bytes:
 
 
 def blob(dtype: int, dims: tuple[int, ...], elements: bytes) -> bytes:
-    return u16(1) + b"\1y" + u8(dtype) + u8(len(dims)) + b"".join(map(u64, dims)) + elements
+    return (
+        bytes(32)
+        + u16(1)
+        + b"\1y"
+        + u8(dtype)
+        + u8(len(dims))
+        + b"".join(map(u64, dims))
+        + elements
+    )
 
 
 def test_every_type_comes_back_as_it_went() -> None:
@@ -73,8 +81,8 @@ def test_a_model_may_be_an_object_of_onnx() -> None:
 
 def test_lists_are_converted_and_arrays_are_not() -> None:
     model = Model(model_of(2))
-    expected = model.input(np.array([1, 2], "f4"))
-    assert model.input([1, 2]) == model.input({"x": [1.0, 2.0]}) == expected
+    expected = model.input(np.array([1, 2], "f4"), bytes(32))
+    assert model.input([1, 2], bytes(32)) == model.input({"x": [1.0, 2.0]}, bytes(32)) == expected
     integers = Model(model_of(2, dtype=7))
     with pytest.raises(PalisadeError, match=r"f64 in place of i64; x\.astype\('int64'\)"):
         integers.input([1.5, 2])
@@ -121,7 +129,7 @@ def test_files_that_are_no_models_are_refused(file: bytes, why: str) -> None:
 
 def test_a_scalar_has_no_axes() -> None:
     scalar = Model(model_of())
-    assert scalar.input(np.float32(1)).data == scalar.input(1).data
+    assert scalar.input(np.float32(1)).data[32:] == scalar.input(1).data[32:]
     with pytest.raises(PalisadeError, match=r"shape \[1\]"):
         scalar.input([1.0])
 

@@ -333,6 +333,19 @@ def test_what_cannot_be_written_is_never_sent(
     assert len(node.jobs) == 1, "only the second payment is made"
 
 
+def test_a_line_that_cannot_be_appended_is_never_sent(
+    node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.transfer(client.address, 4)
+    disk = Disk(monkeypatch)
+    disk.broken = "file"
+    with pytest.raises(PalisadeError, match="Nothing was sent"):
+        client.transfer(client.address, 5)
+    disk.broken = ""
+    client.transfer(client.address, 6)
+    assert len(node.jobs) == 2
+
+
 def test_a_refusal_that_stays_on_the_disk_is_in_doubt(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -378,8 +391,8 @@ def test_a_nonce_is_chosen_as_on_the_command_line() -> None:
         (5, 5): earlier[0],
         (5, 6): earlier[1],
         (5, 7): 7,
-        (5, 21): None,
+        (5, 1_029): None,
     }
     for (nonce, following), chosen in rows.items():
         assert choose_nonce(nonce, following, earlier) == chosen
-    assert [choose_nonce(0, following, []) for following in (0, 15, 16)] == [0, 15, None]
+    assert [choose_nonce(0, following, []) for following in (0, 1_023, 1_024)] == [0, 1_023, None]

@@ -11,10 +11,12 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
+import numpy as np
 import pytest
 from mutations import RESULT, mutated
 
 import forge
+from fake_node import DIGITS, IMAGE, MODEL
 from palisade import PalisadeError, UnprovenError, verify_receipt
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.receipt import FalseReceiptError, verify, verify_header
@@ -22,8 +24,8 @@ from palisade.protocol.tensors import root_of_result
 
 RECEIPTS = 1_000
 SEED = 20_261_220
-SETTLED = (forge.DATA / "receipt.json").read_bytes()
-RESOLVED = (forge.DATA / "resolved.json").read_bytes()
+FINAL = (forge.DATA / "receipt.json").read_bytes()
+CONTESTED = (forge.DATA / "contested.json").read_bytes()
 
 
 def cause(data: bytes, result: bytes | None = None) -> str | None:
@@ -36,21 +38,25 @@ def cause(data: bytes, result: bytes | None = None) -> str | None:
 
 
 def test_golden_receipts_hold() -> None:
-    for path, state in (("receipt.json", "settled"), ("resolved.json", "resolved")):
-        receipt = verify_receipt(
-            forge.DATA / path, forge.DATA / "genesis.toml", forge.DATA / "result.bin"
-        )
-        assert (receipt.state, receipt.outcome, receipt.fuel) == (state, "ok", 111_914)
-        assert receipt.outputs is not None
-        assert receipt.outputs["label"].tolist() == [4]
+    genesis, result = forge.DATA / "genesis.toml", forge.DATA / "result.bin"
+    receipt = verify_receipt(FINAL, genesis, result)
+    assert (receipt.state, receipt.outcome, len(receipt.validators)) == ("final", "ok", 2)
+    assert receipt.outputs is not None
+    assert receipt.outputs["label"].tolist() == [1]
+    secret = (forge.DATA / "input.bin").read_bytes()[:32]
+    assert receipt.is_for(MODEL, np.load(DIGITS / "samples" / "digit-07.npy"), secret)
+    with pytest.raises(PalisadeError, match="without its secret"):
+        receipt.is_for(MODEL, IMAGE)
+    contested = verify_receipt(CONTESTED, genesis)
+    assert (contested.is_contested, len(contested.validators), contested.outputs) == (True, 3, None)
 
 
 def test_another_genesis_is_false() -> None:
     other = forge.GENESIS.replace(b"local-demo", b"local-other")
     with pytest.raises(UnprovenError, match="trust: the receipt is for chain"):
-        verify_receipt(SETTLED, other)
+        verify_receipt(FINAL, other)
     with pytest.raises(PalisadeError, match="is no new key"):
-        verify_receipt(SETTLED, forge.GENESIS + b"\nx = " + b"9" * 5_000)
+        verify_receipt(FINAL, forge.GENESIS + b"\nx = " + b"9" * 5_000)
 
 
 def test_what_would_take_much_memory_is_refused_unparsed() -> None:
@@ -58,7 +64,7 @@ def test_what_would_take_much_memory_is_refused_unparsed() -> None:
     with pytest.raises(FalseReceiptError, match="more than 65536 values"):
         verify(many, forge.CHAIN)
     with pytest.raises(FalseReceiptError, match="result: the result has root "):
-        verify(SETTLED, forge.CHAIN, b"no result")
+        verify(FINAL, forge.CHAIN, b"no result")
 
 
 def test_every_changed_byte_of_a_result_is_false() -> None:
@@ -68,13 +74,13 @@ def test_every_changed_byte_of_a_result_is_false() -> None:
         changed[at] ^= 0x10
         with suppress(MalformedError):
             assert root_of_result(bytes(changed)) != root, f"byte {at}"
-    assert cause(SETTLED, bytes(changed)) == "result"
+    assert cause(FINAL, bytes(changed)) == "result"
 
 
 def test_changed_bytes_are_false() -> None:
     """One bit turned at some hundred places, a few in each member of the file."""
     random = Random(SEED)
-    for data in (SETTLED, RESOLVED):
+    for data in (FINAL, CONTESTED):
         for at in random.sample(range(len(data)), 100):
             changed = bytearray(data)
             changed[at] ^= 1
@@ -82,9 +88,8 @@ def test_changed_bytes_are_false() -> None:
 
 
 def test_the_broken_part_is_named() -> None:
-    whole, other = json.loads(SETTLED), json.loads(RESOLVED)
+    whole, other = json.loads(FINAL), json.loads(CONTESTED)
     parts = {
-        "signatures": {"reveals": whole["reveals"][:1]},
         "trust": {"trust_path": whole["trust_path"] * 2},
         "certificate": {"certificate": whole["trust_path"][0]["certificate"]},
         "inclusion": {"record": other["record"]},
@@ -96,17 +101,14 @@ def test_the_broken_part_is_named() -> None:
 
 def test_errors_read_as_those_of_the_binary() -> None:
     """Compares with the texts in clients/rust/src/receipt/verify.rs."""
-    whole, other = json.loads(SETTLED), json.loads(RESOLVED)
+    whole, other = json.loads(FINAL), json.loads(CONTESTED)
     link = whole["trust_path"][0]
     changes: dict[str, dict[str, object]] = {
         'malformed: schema "palisade.receipt/2", expected': {"schema": "palisade.receipt/2"},
-        "trust: the header of height 279 does not follow height 279": {"trust_path": [link, link]},
+        "trust: the header of height ": {"trust_path": [link, link]},
         "trust: header of the path: ": {"trust_path": [link | {"header": "00"}]},
         "certificate: the certificate is for another block": {"certificate": link["certificate"]},
         "inclusion: proof does not match the key and value": {"record": other["record"]},
-        "signatures: 1 reveals match the result in the record, 2 needed": {
-            "reveals": whole["reveals"][:1]
-        },
     }
     for text, change in changes.items():
         with pytest.raises(FalseReceiptError) as caught:
@@ -131,13 +133,17 @@ def members(power: int) -> list[tuple[bytes, bytes, int]]:
         ("trust", {"links": [forge.Link(6, members(1)), forge.Link(5, members(2))]}),
         (None, {"links": [forge.Link(5, members(1)), forge.Link(6, members(1))]}),
         ("trust", {"links": [forge.Link(300, members(1))]}),
-        ("signatures", {"committee": 5}),
-        ("signatures", {"answer": (0, bytes(32), 1)}),
+        (None, {"total_stake": 6 * forge.STAKE - 1}),
+        ("attestations", {"total_stake": 6 * forge.STAKE}),
+        (None, {"threshold": 1, "total_stake": 4 * forge.STAKE - 1}),
+        ("attestations", {"threshold": 1}),
+        ("attestations", {"answer": (0, bytes(32), 1)}),
+        ("attestations", {"answer": None}),
     ],
 )
 def test_each_rule_refuses_by_itself(part: str | None, change: dict[str, object]) -> None:
     """All signatures are valid; only one rule is broken."""
-    known = json.loads(SETTLED)
+    known = json.loads(FINAL)
     made = forge.draft(bytes.fromhex(known["job_id"]), bytes.fromhex(known["spec"]), RESULT)
     assert cause(forge.to_bytes(replace(made, **change).receipt())) == part  # type: ignore[arg-type]
 
@@ -167,7 +173,7 @@ def verdict(data: bytes, result: bytes | None) -> dict[str, object]:
         "state": record.phase,
         "outcome": answer and answer.outcome,
         "result_root": answer and answer.result_root.hex(),
-        "paid": str(record.amounts.paid),
+        "cost": str(record.cost),
     }
 
 
@@ -197,5 +203,5 @@ def test_two_implementations_agree(palisade: Path, tmp_path: Path) -> None:
 
     with ThreadPoolExecutor(2) as threads:
         causes = Counter(threads.map(compare, range(RECEIPTS)))
-    parts = (None, "malformed", "trust", "certificate", "inclusion", "signatures", "result")
+    parts = (None, "malformed", "trust", "certificate", "inclusion", "attestations", "result")
     assert all(causes[part] >= RECEIPTS // 200 for part in parts), causes

@@ -23,6 +23,7 @@ from palisade import Amount, Client, JobError, Wallet, verify_receipt
 from palisade.payments import send_next
 from palisade.protocol.identifiers import address_text
 from palisade.protocol.transactions import transfer
+from palisade.transport import Transport
 
 pytestmark = pytest.mark.binary
 EXAMPLES = forge.REPOSITORY / "examples"
@@ -79,7 +80,7 @@ def test_the_readme_runs(client: Client) -> None:
     with contextlib.redirect_stdout(printed):
         for block in local:
             exec(block, names)
-    seats = re.compile(r"\((\w+, \w+, \w+)\)")
+    seats = re.compile(r"\((\w+(?:, \w+)+)\)")
     assert seats.sub("", printed.getvalue()) == seats.sub("", shown[1] + "\n")
     assert list(names["labels"]) == TRUTH[:6]  # type: ignore[call-overload]
 
@@ -90,11 +91,11 @@ def test_the_cost_is_what_is_gone(net: Testnet, client: Client) -> None:
     assert before - client.balance() == result.cost
     result.receipt.save(net.directory / "receipt.json")
     told = net.run("verify", "receipt", "receipt.json")
-    assert (told["ok"], told["state"]) == (True, "settled")
+    assert (told["ok"], told["state"]) == (True, "final")
 
 
 def test_manifests_are_those_of_the_command_line(net: Testnet, client: Client) -> None:
-    """Both name a model and its input by the same roots, so neither is sent twice."""
+    """Both name a model by the same root, so it is not sent twice."""
     rows = {
         DIGITS / "digits.onnx": DIGITS / "samples" / "digit-00.npy",
         EXAMPLES / "wine" / "wine.onnx": EXAMPLES / "wine" / "samples.npy",
@@ -104,7 +105,7 @@ def test_manifests_are_those_of_the_command_line(net: Testnet, client: Client) -
         job.result()
         mine = net.run("job", "show", job.id)
         theirs = net.run("job", "estimate", "--model", str(model), "--input", str(arrays))
-        assert (mine["model_root"], mine["input"]) == (theirs["model"], theirs["input"])
+        assert mine["model_root"] == theirs["model"]
 
 
 def test_text_and_long_results(client: Client) -> None:
@@ -121,7 +122,7 @@ def test_text_and_long_results(client: Client) -> None:
 
 
 def test_many_jobs_at_once(client: Client) -> None:
-    """More than wait for a block at a time; each is paid once."""
+    """Each is paid once, and joining them gives the same results for less."""
     images = [np.load(DIGITS / "samples" / f"digit-{number:02}.npy") for number in range(20)]
     before = client.balance()
     results = client.map(DIGITS / "digits.onnx", images, parallel=20)
@@ -129,6 +130,17 @@ def test_many_jobs_at_once(client: Client) -> None:
     # The model mistakes one of these digits; a wrong order would show in two places at least.
     assert sum(label != truth for label, truth in zip(labels, TRUTH, strict=True)) <= 1
     assert before - client.balance() == sum(result.cost for result in results)
+    joined = client.map(DIGITS / "digits.onnx", images, per_job=8)
+    for together, alone in zip(joined, results, strict=True):
+        assert np.array_equal(together.outputs["probs"], alone.outputs["probs"])
+    assert len({result.receipt.job for result in joined}) == 3
+
+
+def test_connections_stay_open(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    image = np.load(DIGITS / "samples" / "digit-00.npy")
+    client.run(DIGITS / "digits.onnx", image)
+    monkeypatch.setattr(Transport, "connect", lambda *_: pytest.fail("a new connection"))
+    client.run(DIGITS / "digits.onnx", image)
 
 
 def test_a_refused_model_is_told_and_paid(client: Client) -> None:
@@ -139,7 +151,7 @@ def test_a_refused_model_is_told_and_paid(client: Client) -> None:
     model = message((1, 8), (7, message((1, node), *ports)), (8, message((2, 17))))
     with pytest.raises(JobError, match="engine_refused, it uses an operator") as caught:
         client.run(model, [1.0])
-    assert caught.value.receipt.cost > 30_000
+    assert caught.value.receipt.cost > 20_000
     assert caught.value.transaction is not None
 
 
@@ -190,7 +202,7 @@ def test_events_follow_a_job(client: Client) -> None:
         names.append(event.name)
         if event.name == "Settled":
             break
-    assert names == ["Queued", "Assigned", "Settled"]
+    assert list(dict.fromkeys(names)) == ["Queued", "Called", "Final", "Settled"]
     events.close()  # type: ignore[attr-defined]
 
 
@@ -236,19 +248,19 @@ def test_the_api_needs_no_library(net: Testnet, client: Client) -> None:
     chain, block, newest = (line.split() for line in run.stdout.splitlines())
     assert chain == ["chain", endpoints["chain_id"]]
     assert net.run("chain", "block", block[1])["id"] == block[2]
-    assert newest[:3] == ["job", job, "settled"]
+    assert newest[:2] == ["job", job]
 
 
 def test_a_lying_validator_changes_no_result(net: Testnet, client: Client) -> None:
-    """The whole set decides the job it lied in. The others still prove later jobs by themselves."""
+    """More than half of the stake decides the job it lied in."""
     net.run("testnet", "byzantine", "mallory", "wrong-result")
     image = np.load(DIGITS / "samples" / "digit-00.npy")
-    for _ in range(20):
+    for _ in range(40):
         result = client.run(DIGITS / "digits.onnx", image)
         assert result.outputs["label"].tolist() == TRUTH[:1]
-        if result.receipt.state == "resolved":
+        if result.receipt.is_contested:
             break
-    assert result.receipt.state == "resolved"
+    assert result.receipt.is_contested
     assert "mallory" not in {validator.name for validator in result.receipt.validators}
     later = client.run(DIGITS / "digits.onnx", image)
     assert json.loads(later.receipt.data)["trust_path"] == []

@@ -6,7 +6,7 @@ import re
 
 import forge
 from palisade.protocol.digests import chain_id, sha256
-from palisade.protocol.encoding import optional, u8, u16, u32, u64
+from palisade.protocol.encoding import items, optional, u8, u16, u32, u64
 from palisade.protocol.identifiers import (
     address_text,
     parse_address,
@@ -23,14 +23,14 @@ from palisade.protocol.manifests import (
     model_manifest,
     reference,
 )
-from palisade.protocol.messages import Reveal
-from palisade.protocol.state import Answer, Proof
+from palisade.protocol.state import Proof
 from palisade.protocol.tensors import root_of_result
 from palisade.protocol.transactions import (
     JobSpec,
     cancel_job,
     fee_min,
     job_id,
+    output_grant,
     sign,
     transfer,
 )
@@ -83,23 +83,23 @@ def test_transactions() -> None:
         output_bytes=16 << 20,
         memory_bytes=2 << 30,
         fuel_limit=1,
-        seats=3,
         max_price=9,
         expiry=50,
         engine=1,
     )
     sponsor = KEY.public + b"\3" * 64
-    place = JOB + u32(0) + u16(2)
-    opening = sha256(b"salt") + u8(0) + sha256(b"result") + bytes(32) + u64(1)
+    answer = u8(0) + sha256(b"result") + u32(9) + u64(1) + sha256(b"trace hash")
+    statements = u32(0) + answer + sha256(b"seal"), u32(1) + u8(2), u32(2) + sha256(b"trace")
+    entries = items(JOB + statement for statement in statements)
+    report = u32(7) + u64(4) + u8(1) + optional(u32(1) + u8(3)) + entries
     found = {
         0: transfer(b"\5" * 20, 3),
         5: spec.encode() + optional(sponsor),
         6: cancel_job(JOB),
-        7: u32(7) + place + sha256(b"commit"),
-        8: u32(8) + place + opening + u32(1) + sha256(b"blob") + u64(9),
+        7: report,
     }
     bodies = golden(path, "GOLDEN_BODIES")
-    assert len(bodies) == 14
+    assert len(bodies) == 11
     for kind, body in found.items():
         assert sha256(body).hex() == bodies[kind], f"kind {kind}"
 
@@ -110,10 +110,12 @@ def test_jobs() -> None:
     job = job_id(CHAIN, client, 7, b"spec")
     assert job.hex().startswith(begins)
     assert job.hex().endswith(ends)
-    answer = Answer("ok", sha256(b"result"), 123_456)
-    reveal = Reveal(KEY.public, 1, job, 0, 2, sha256(b"salt"), answer, bytes(32), None, b"", 0)
-    commit = reveal.commit_digest(CHAIN, validator_id(CHAIN, client, 0))
-    assert commit.hex() == golden("protocol/src/job.rs", "commit_vector")[-1]
+    grant = output_grant(KEY, b"\2" * 32, b"\1" * 32, 1_300_000)
+    (digest,) = golden(
+        "protocol/src/output_grant.rs", "a_grant_holds_for_one_job_on_one_chain_for_a_time"
+    )
+    assert grant[:-64] == b"\1" * 32 + u64(1_300_000) + KEY.public
+    assert verify(KEY.public, bytes.fromhex(digest), grant[-64:])
 
 
 def test_manifests() -> None:
@@ -125,14 +127,25 @@ def test_manifests() -> None:
     manifest = manifest.replace(u32(0) + u64(64), u32(1) + u64(64))
     root = reference(manifest, file).model_root()
     assert [root.hex()] == golden(path, "MODEL_ROOT")
-    source = input_manifest([InputTensor("image", 1, (2, 8), 0)], bytes(64))
-    assert [reference(source, bytes(64)).input_root().hex()] == golden(path, "INPUT_ROOT")
+    source = input_manifest([InputTensor("image", 1, (2, 8), 32)], bytes(96))
+    assert [reference(source, bytes(96)).input_root().hex()] == golden(path, "INPUT_ROOT")
 
 
 def test_results() -> None:
     probs = bytes.fromhex("0000803f0000c07f00000080")
     label = u8(5) + b"label" + u8(7) + u8(1) + u64(1) + (2).to_bytes(8, "little")
-    blob = u16(2) + u8(5) + b"probs" + u8(1) + u8(2) + u64(1) + u64(3) + probs + label
+    blob = (
+        bytes([5]) * 32
+        + u16(2)
+        + u8(5)
+        + b"probs"
+        + u8(1)
+        + u8(2)
+        + u64(1)
+        + u64(3)
+        + probs
+        + label
+    )
     expected = golden("protocol/src/result.rs", "result_root_vector")
     assert [root_of_result(blob).hex()] == expected
 

@@ -16,7 +16,16 @@ impl Deadline {
     }
 
     pub(crate) fn passed(&self) -> bool {
-        self.start.elapsed() >= self.timeout
+        self.remaining().is_zero()
+    }
+
+    /// The time since its end; `None` before.
+    pub(crate) fn overdue(&self) -> Option<Duration> {
+        self.start.elapsed().checked_sub(self.timeout)
+    }
+
+    pub(crate) fn remaining(&self) -> Duration {
+        self.timeout.saturating_sub(self.start.elapsed())
     }
 }
 

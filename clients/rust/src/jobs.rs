@@ -3,52 +3,55 @@
 //! The id of a job is computed here, from the chain, the client, its nonce and the specification.
 //! A receipt for that id therefore proves a result for exactly the submitted model and input.
 
-use std::time::Duration;
+mod many;
+mod notices;
+mod pending;
+mod prepare;
 
-use api::events::Event;
-use api::jobs::{Job, PriceRequest};
-use api::{ErrorCode, Exit, Problem};
+use std::sync::mpsc::channel;
+
+use api::jobs::Job;
+use api::{ErrorCode, Exit, Problem, refuse};
 use protocol::digest::JobId;
-use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
-use protocol::job::{JobParams, JobSpec, input_proof};
-use protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
-use protocol::manifest::ModelKind;
-use protocol::tx::{SubmitJob, TxBody};
-use protocol::units::{Amount, Fuel};
+use protocol::output_grant::OutputGrant;
+use protocol::units::{Amount, Fuel, TimeMs};
 
-use crate::clock::Deadline;
+pub use self::many::IN_FLIGHT_MAX;
+pub(crate) use self::notices::Notices;
+use self::pending::{JobEnd, PendingJob};
+pub(crate) use self::prepare::{JobFiles, Preparations};
+use crate::clock::{self, Deadline};
+use crate::payments::is_retryable;
+use crate::transport::POLL_INTERVAL;
 use crate::{
-    Client, Demand, Inclusion, Input, JobResult, Model, Result, SignedTx, VerifiedReceipt, Wallet,
-    optional,
+    Client, Inclusion, Input, JobResult, Model, Result, SignedTx, Transport, VerifiedReceipt,
+    Wallet, optional,
 };
 
-/// Default expiry in blocks if no other job waits. Committees are usually drawn within a few blocks,
-/// but validators may be busy with jobs that the node does not know yet.
+/// Default expiry in blocks if no other job waits. A job usually starts in the block that includes
+/// it, but validators may be busy with jobs that the node does not know yet.
 pub const EXPIRY_BLOCKS: u64 = 500;
-/// Interval between requests for the state of a job, and for its receipt.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A job to submit. Its price comes from the genesis, never from a node.
+/// A job to submit.
 #[derive(Clone, Copy, Debug)]
 pub struct JobOrder<'a> {
     pub model: &'a Model,
+    /// Its secret is not used: every job gets a fresh one.
     pub input: &'a Input,
     /// Maximum computation of the run. `palisade model run` shows how much a model needs.
     pub fuel_limit: Fuel,
-    /// Number of validators that run the job; the chain's minimum by default.
-    pub seats: Option<u16>,
-    /// The amount to lock, of which the unspent part is refunded; the minimum by default.
+    /// The amount to lock, of which the unspent part is refunded; [`Client::price`] by default.
     pub max_price: Option<Amount>,
-    /// Number of blocks that the job may wait for a committee; by default [`EXPIRY_BLOCKS`] plus the
+    /// Number of blocks that the job may wait for its start; by default [`EXPIRY_BLOCKS`] plus the
     /// wait that the node estimates for queued jobs.
     pub expiry_blocks: Option<u64>,
 }
 
 impl<'a> JobOrder<'a> {
-    /// An order with default seats, price and expiry.
+    /// An order with default price and expiry.
     #[must_use]
     pub const fn new(model: &'a Model, input: &'a Input, fuel_limit: Fuel) -> Self {
-        Self { model, input, fuel_limit, seats: None, max_price: None, expiry_blocks: None }
+        Self { model, input, fuel_limit, max_price: None, expiry_blocks: None }
     }
 }
 
@@ -59,6 +62,8 @@ pub struct SubmittedJob {
     pub id: JobId,
     pub tx: SignedTx,
     pub inclusion: Inclusion,
+    /// The input with this job's secret. With it and the model, anybody can run the job again.
+    pub input: Input,
 }
 
 impl SubmittedJob {
@@ -71,7 +76,7 @@ impl SubmittedJob {
     }
 }
 
-/// A job whose end is proven, with a node's description that agrees with the proof.
+/// A job that is proven to be final or to have no result, with a node's description that agrees with the proof.
 #[derive(Clone, Debug)]
 pub struct EndedJob {
     receipt: VerifiedReceipt,
@@ -90,8 +95,8 @@ impl EndedJob {
         &self.receipt
     }
 
-    /// The node's description. Only `height`, `reason`, `paid_from_slashes`, and the names, progress
-    /// and shares of the seats are not proven.
+    /// The node's description. Its state, answer, stakes, cost and attesters are proven. The rest is
+    /// not, such as the seats' names and pay.
     #[must_use]
     pub fn report(&self) -> &Job {
         &self.report
@@ -99,98 +104,90 @@ impl EndedJob {
 }
 
 impl Client {
-    /// Submits a job, waits for its end, and returns its verified outputs.
+    /// Submits a job, waits until it is final, and returns its verified outputs.
     ///
     /// # Errors
     /// Those of [`Self::submit`], [`Self::wait`] and [`Self::result`]. After `tx.in_doubt`,
     /// `job.in_doubt` or an error of the receipt, the job may be paid for: do not submit it again.
     pub fn run(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<JobResult> {
-        let job = self.submit(wallet, order)?;
-        let ended = self.wait(&job.id, |_| {});
-        let result = ended.and_then(|ended| self.result(ended.receipt(), Some(wallet)));
-        result.map_err(|problem| job.in_doubt(problem))
+        let prepared = self.prepare(wallet, order)?;
+        let (wake, woken) = channel();
+        loop {
+            let mut pending = None;
+            let sent = self.send_one(wallet, |nonce, height| {
+                let (id, payment) = prepared.sign(self, nonce, height);
+                pending = Some(PendingJob::new(self, id, Some(payment.clone()), &wake));
+                Ok(payment)
+            });
+            let sent = sent.inspect_err(|_| self.forget_prices())?;
+            let Some(mut job) = pending else {
+                refuse!(ErrorCode::Internal, "a job was sent without being signed");
+            };
+            if !sent.is_accepted {
+                job.check_at_once();
+            }
+            let end = job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))?;
+            if let JobEnd::Proven(receipt) = end {
+                return self.result(&receipt, wallet).map_err(|problem| in_doubt(&job.id, problem));
+            }
+        }
     }
 
-    /// Uploads model and input, pays for the job, and waits until a block includes it. Every
-    /// registered validator can read the input.
+    /// Pays for a job, and waits until a block includes it. This publishes the model. The nodes that
+    /// are asked and the validators that are called can read the input.
     ///
     /// # Errors
     /// If an upload fails, or as [`Self::transact`].
     pub fn submit(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<SubmittedJob> {
-        let (chain, params) = (&self.genesis.chain_id, &self.genesis.params);
-        let JobOrder { model, input, fuel_limit, .. } = *order;
-        model.check_size(params)?;
-        input.check_size(params)?;
-        // Select a ready node now, so that the uploads and the transaction go to the same node.
-        self.transport.wait_until_ready()?;
-        let signing = self.transport.signed_by(wallet, *chain);
-        model.upload(&signing)?;
-        input.upload(&signing)?;
-        let (client, k) = (wallet.address(), order.seats.unwrap_or(params.k));
-        let expiry_blocks =
-            order.expiry_blocks.map_or_else(|| self.default_expiry(order, k), Ok)?;
-        let spec = JobSpec {
-            model: model.manifest.reference(),
-            engine: match model.manifest.kind {
-                ModelKind::Onnx => ENGINE_ONNX,
-                ModelKind::Probe => ENGINE_PROBE,
-            },
-            input: input.manifest.reference(),
-            input_proof: input_proof(&client, &input.bundle),
-            params: JobParams::of(params),
-            fuel_limit,
-            k,
-            max_price: order.max_price.unwrap_or_else(|| params.price_min(k, fuel_limit)),
-            expiry: self.height()?.plus(expiry_blocks),
-        };
-        let (tx, inclusion) = self.transact(wallet, |nonce| {
-            self.transport.progress(&format!("job {}", spec.job_id(chain, &client, nonce)));
-            Ok(TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }))
-        })?;
-        Ok(SubmittedJob { id: spec.job_id(chain, &client, tx.nonce), tx, inclusion })
+        let prepared = self.prepare(wallet, order)?;
+        let mut id = JobId::ZERO;
+        let paid = self.pay(wallet, |nonce, height| {
+            let payment;
+            (id, payment) = prepared.sign(self, nonce, height);
+            Ok(payment)
+        });
+        let (payment, inclusion) = paid.inspect_err(|_| self.forget_prices())?;
+        Ok(SubmittedJob {
+            id,
+            tx: payment.tx,
+            inclusion,
+            input: Input::clone(&prepared.files.input),
+        })
     }
 
-    fn default_expiry(&self, order: &JobOrder<'_>, k: u16) -> Result<u64> {
-        let file_bytes =
-            order.model.manifest.file.size.saturating_add(order.input.manifest.bundle.size);
-        let request = PriceRequest { fuel_limit: order.fuel_limit, k: Some(k), file_bytes };
-        Ok(expiry_with_queue(self.transport.job_price(&request)?.queue_blocks))
-    }
-
-    /// Waits, without a time limit, until a job has ended, and verifies its receipt. A job that
-    /// failed has a receipt too. `on_event` gets the job's events as progress; they are not verified.
+    /// Waits, without a time limit, until a job is final or has ended without a result, and verifies
+    /// its receipt. Meanwhile `on_report` gets a node's descriptions of the job, which are not
+    /// verified.
     ///
     /// # Errors
     /// `receipt.false` if the receipt is not valid, is for another job, or contradicts the node's
-    /// description of the job. A node's claim that the job has ended is an error without a receipt.
-    pub fn wait(&self, id: &JobId, mut on_event: impl FnMut(&Event)) -> Result<EndedJob> {
-        let transport = &self.transport;
-        let mut reported = 0;
-        loop {
-            // The state is read before the events, so that the last events precede the end.
-            let job = transport.repeat(|| transport.job(&id.to_string()))?;
-            let events = transport.repeat(|| transport.job_events(id))?.events;
-            events.iter().skip(reported).for_each(&mut on_event);
-            // After a switch to a node that lags behind, the list can be shorter than before.
-            reported = reported.max(events.len());
-            if job.state.is_end() {
-                return EndedJob::new(self.wait_for_receipt(id)?, job);
+    /// description of the job. A node's claim that the job is decided is an error without a receipt.
+    pub fn wait(&self, id: &JobId, on_report: impl FnMut(&Job)) -> Result<EndedJob> {
+        let (wake, woken) = channel();
+        let end = PendingJob::new(self, *id, None, &wake).wait(self, &woken, on_report)?;
+        let JobEnd::Proven(receipt) = end else {
+            refuse!(ErrorCode::Internal, "job {id} was replaced without being sent");
+        };
+        self.ask_in_turn(|node| {
+            let report = node.job(&id.to_string())?;
+            if !report.state.is_decided() {
+                refuse!(ErrorCode::ApiNotReady, "{} has not seen the end of job {id}", node.url());
             }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+            EndedJob::new(VerifiedReceipt::clone(&receipt), report)
+        })
     }
 
-    /// Verifies a node's description of an ended job, without waiting. Returns `None` if the job
-    /// has not ended or the node sends no receipt; the description is then only the node's word.
+    /// Verifies a node's description of a decided job. Returns `None` if the job is not decided or
+    /// the node sends no receipt; the description is then only the node's word.
     ///
     /// # Errors
     /// `receipt.false` or `receipt.malformed`, as [`Self::wait`].
     pub fn confirm(&self, job: &Job) -> Result<Option<EndedJob>> {
-        let file = job.state.is_end().then(|| self.transport.job_receipt(&job.id));
+        let file = job.state.is_decided().then(|| self.transport.job_receipt(&job.id));
         let Some(Ok(file)) = file else {
             return Ok(None);
         };
-        EndedJob::new(self.verify(&job.id, &file)?, job.clone()).map(Some)
+        EndedJob::new(self.headers.verify(file, &self.genesis, job.id)?, job.clone()).map(Some)
     }
 
     /// Downloads and verifies the receipt of a job. A node may have it even after the chain has
@@ -200,57 +197,96 @@ impl Client {
     /// `receipt.not_ended` if the job is still running, and `receipt.false` if the receipt is not
     /// valid or is for another job.
     pub fn receipt(&self, id: &JobId) -> Result<VerifiedReceipt> {
-        match self.transport.job_receipt(id) {
+        let ask = || self.ask_each(|node| self.receipt_at(node, id)).map_err(most_telling);
+        match ask() {
             Err(problem) if problem.code == ErrorCode::ReceiptNotEnded => {
                 let job = optional(self.transport.job(&id.to_string()))?;
-                if job.is_some_and(|job| job.state.is_end()) {
+                if job.is_some_and(|job| job.state.is_decided()) {
                     self.wait_for_receipt(id)
                 } else {
                     Err(problem)
                 }
             }
-            file => self.verify(id, &file?),
+            receipt => receipt,
         }
     }
 
-    /// Waits for the receipt of an ended job. The node responds `receipt.not_ended` until it has the
-    /// next block, whose header contains the state root that proves the result.
+    /// Waits for the receipt of a decided job. A node has it with the next block, whose header
+    /// contains the state root that proves the result.
     fn wait_for_receipt(&self, id: &JobId) -> Result<VerifiedReceipt> {
+        self.ask_in_turn(|node| self.receipt_at(node, id))
+    }
+
+    fn receipt_at(&self, node: &Transport, id: &JobId) -> Result<VerifiedReceipt> {
+        self.headers.verify(node.job_receipt(id)?, &self.genesis, *id)
+    }
+
+    /// Downloads the outputs that a receipt proves, from the first known node that has the right
+    /// ones. Only the job's client gets them: `wallet` signs a grant, which the node passes on to
+    /// the validators that have attested the job.
+    ///
+    /// # Errors
+    /// `job.not_paid` if the job has no outputs, `auth.role` if `wallet` is not its client, and
+    /// `receipt.false` if a node sends other outputs and none sends the right ones.
+    pub fn result(&self, receipt: &VerifiedReceipt, wallet: &Wallet) -> Result<JobResult> {
+        receipt.require_outputs()?;
+        let (job, client) = (receipt.job(), receipt.record().client);
+        if wallet.address() != client {
+            refuse!(ErrorCode::AuthRole, "only its client {client} gets the outputs of job {job}");
+        }
+        let now = TimeMs(clock::unix_seconds().saturating_mul(1_000));
+        let grant = OutputGrant::sign(&self.genesis.chain_id, job, now, &wallet.key);
+        self.ask_in_turn(|node| receipt.with_output(node.job_output(&job, &grant)?))
+    }
+
+    /// Asks the known nodes, beginning with the current one, until one gives an answer. Otherwise
+    /// returns each node with its error.
+    fn ask_each<T>(
+        &self,
+        ask: impl Fn(&Transport) -> Result<T>,
+    ) -> Result<T, Vec<(Transport, Problem)>> {
+        let mut errors = Vec::new();
+        for node in self.transport.each_node() {
+            match ask(&node) {
+                Ok(answer) => return Ok(answer),
+                Err(problem) => {
+                    if problem.code == ErrorCode::ApiUnreachable {
+                        node.leave();
+                    }
+                    errors.push((node, problem));
+                }
+            }
+        }
+        Err(errors)
+    }
+
+    /// Repeats [`Self::ask_each`] until the timeout, while some node may still get the answer.
+    fn ask_in_turn<T>(&self, ask: impl Fn(&Transport) -> Result<T>) -> Result<T> {
         let deadline = Deadline::after(self.transport.timeouts().retry);
-        let request = || match self.transport.job_receipt(id) {
-            Err(problem) if problem.code == ErrorCode::ReceiptNotEnded => Ok(Err(problem)),
-            other => other.map(Ok),
+        let may_recover = |(node, problem): &(Transport, Problem)| {
+            problem.code == ErrorCode::ReceiptNotEnded
+                || is_retryable(problem, true)
+                || (is_retryable(problem, false) && node.check_ready().is_err())
         };
         loop {
-            match self.transport.repeat(request)? {
-                Ok(file) => return self.verify(id, &file),
-                Err(not_ended) if deadline.passed() => return Err(not_ended),
+            match self.ask_each(&ask) {
+                Ok(answer) => return Ok(answer),
+                Err(errors) if deadline.passed() || !errors.iter().any(may_recover) => {
+                    return Err(most_telling(errors));
+                }
                 Err(_) => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
-
-    fn verify(&self, id: &JobId, file: &[u8]) -> Result<VerifiedReceipt> {
-        VerifiedReceipt::verify(file, &self.genesis, &Demand::job(*id))
-    }
-
-    /// Downloads the outputs that a receipt proves. `reader` signs the request: a node gives outputs
-    /// only to the job's client and payer, unless the job was disputed.
-    ///
-    /// # Errors
-    /// `job.not_paid` if the job has no outputs, and `receipt.false` if the node sends others.
-    pub fn result(&self, receipt: &VerifiedReceipt, reader: Option<&Wallet>) -> Result<JobResult> {
-        receipt.require_outputs()?;
-        let transport = match reader {
-            Some(wallet) => &self.transport.signed_by(wallet, self.genesis.chain_id),
-            None => &self.transport,
-        };
-        receipt.with_output(transport.repeat(|| transport.job_output(&receipt.job()))?)
-    }
 }
 
-fn expiry_with_queue(queue_blocks: u64) -> u64 {
-    EXPIRY_BLOCKS.saturating_add(queue_blocks).min(JOB_EXPIRY_BLOCKS_MAX)
+/// Chooses among the errors of several nodes: a false answer, else any answer, else the first error.
+fn most_telling(errors: Vec<(Transport, Problem)>) -> Problem {
+    let rank = |problem: &Problem| {
+        (problem.exit_code != Exit::CheckFailed.code(), problem.code == ErrorCode::ApiUnreachable)
+    };
+    let first = errors.into_iter().map(|(_, problem)| problem).min_by_key(rank);
+    first.unwrap_or_else(|| Problem::new(ErrorCode::Internal, "no node is known"))
 }
 
 fn in_doubt(job: &JobId, problem: Problem) -> Problem {
@@ -269,13 +305,6 @@ fn in_doubt(job: &JobId, problem: Problem) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_queue_extends_the_expiry_up_to_the_ledgers_limit() {
-        for (queue, expiry) in [(0, 500), (60, 560), (500, 1_000), (u64::MAX, 1_000)] {
-            assert_eq!(expiry_with_queue(queue), expiry, "{queue}");
-        }
-    }
 
     /// Goal: once a job is paid for, the exit code never suggests that it is safe to submit again.
     #[test]

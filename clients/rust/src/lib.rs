@@ -13,13 +13,15 @@ pub mod testnet;
 mod transport;
 mod wallet;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use api::{self, ErrorCode, Problem};
-pub use ledger::jobs::{JobAnswer, JobHead, Phase};
+pub use ledger::jobs::{JobHead, Phase};
 pub use protocol;
 pub use runner::npy;
 
 pub use self::client::Client;
-pub use self::jobs::{EXPIRY_BLOCKS, EndedJob, JobOrder, SubmittedJob};
+pub use self::jobs::{EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, SubmittedJob};
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx};
 pub use self::receipt::{CheckResult, Demand, JobResult, ReceiptChecks, VerifiedReceipt};
@@ -31,3 +33,8 @@ pub use self::wallet::Wallet;
 
 /// The result of an operation of this crate. Every error has a stable code and a hint.
 pub type Result<T, E = Problem> = std::result::Result<T, E>;
+
+/// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

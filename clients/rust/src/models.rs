@@ -4,14 +4,17 @@
 //! name, licence, inputs and outputs. Its root, a hash derived from the manifest, identifies the
 //! model, so the same file under another name is another model. Inputs have manifests and roots too.
 
+use std::fmt;
 use std::path::Path;
 
 use api::{ErrorCode, Problem, printable, refuse};
 use keystore::file::read_user_file;
+use keystore::format::random;
 use protocol::codec::{decode_canonical, encode};
 use protocol::digest::{Digest, sha256};
-use protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
-use protocol::manifest::{CHUNK_BYTES, InputManifest, InputSpec, ModelManifest};
+use protocol::job::JobSecret;
+use protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
+use protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest, InputSpec, ModelManifest};
 use protocol::params::Params;
 use runner::{describe, external, npy};
 
@@ -34,12 +37,18 @@ pub struct Model {
     pub file: Vec<u8>,
 }
 
-/// The input tensors of a job.
-#[derive(Clone, Debug)]
+/// The input tensors of a job, and a job secret that keeps others from guessing them.
+#[derive(Clone, PartialEq, Eq)]
 pub struct Input {
     pub manifest: InputManifest,
-    /// The elements of all tensors, in the order of the model's inputs.
+    /// The job secret, then the elements of all tensors in the order of the model's inputs.
     pub bundle: Vec<u8>,
+}
+
+impl fmt::Debug for Input {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Input").field("manifest", &self.manifest).finish_non_exhaustive()
+    }
 }
 
 impl Model {
@@ -147,15 +156,17 @@ impl Model {
 }
 
 impl Input {
-    /// Encodes arrays as the input of a model. The name can be omitted if it has only one input.
+    /// Encodes arrays as the input of a model, with a random secret. The name can be omitted if the
+    /// model has only one input.
     ///
     /// # Errors
     /// `input.refused` if names, types or shapes do not fit the model.
     pub fn new(model: &ModelManifest, arrays: Vec<(Option<String>, npy::Array)>) -> Result<Self> {
-        let (manifest, bundle) = npy::bundle(model, arrays).map_err(|error| {
-            let text = format!("{error}; the model takes {}", describe_inputs(model));
-            Problem::new(ErrorCode::InputRefused, printable(&text))
-        })?;
+        let (manifest, bundle) =
+            npy::bundle(model, &JobSecret(random()?), arrays).map_err(|error| {
+                let text = format!("{error}; the model takes {}", describe_inputs(model));
+                Problem::new(ErrorCode::InputRefused, printable(&text))
+            })?;
         Ok(Self { manifest, bundle })
     }
 
@@ -164,7 +175,31 @@ impl Input {
         Self::new(&model.manifest, vec![(None, read_array(path.as_ref())?)])
     }
 
-    /// The hash that identifies the input.
+    /// The job secret; `None` if the bundle is too short to be valid.
+    #[must_use]
+    pub fn secret(&self) -> Option<JobSecret> {
+        JobSecret::of_bundle(&self.bundle)
+    }
+
+    /// The same tensors with another secret.
+    #[must_use]
+    pub fn with_secret(&self, secret: &JobSecret) -> Self {
+        let bundle = [&secret.0, self.bundle.get(JobSecret::LEN..).unwrap_or_default()].concat();
+        let manifest = InputManifest { bundle: FileDigest::of(&bundle), ..self.manifest.clone() };
+        Self { manifest, bundle }
+    }
+
+    /// The same tensors with a new random secret.
+    pub fn with_fresh_secret(&self) -> Result<Self> {
+        Ok(self.with_secret(&JobSecret(random()?)))
+    }
+
+    /// Whether it is sent together with its job, instead of being uploaded before.
+    pub(crate) fn is_small(&self) -> bool {
+        encode(&self.manifest).len() + self.bundle.len() <= SMALL_INPUT_BYTES_MAX
+    }
+
+    /// The hash that identifies the input. It depends on the secret.
     #[must_use]
     pub fn root(&self) -> Digest {
         self.manifest.root()

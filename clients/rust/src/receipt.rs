@@ -8,21 +8,29 @@
 
 mod verify;
 
+use std::collections::VecDeque;
 use std::fmt::Display;
+use std::sync::Mutex;
 
-use api::jobs::Job;
-use api::receipt::{Receipt, decode_hex, follow_trust_path, verify_certificate};
+use api::jobs::{Job, JobState};
+use api::receipt::Receipt;
 use api::{ErrorCode, Problem, refuse};
 use ledger::jobs::{JobHead, Phase};
-use protocol::block::Header;
-use protocol::digest::{Digest, JobId};
+use protocol::attestation::{Answer, Support};
+use protocol::digest::{Digest, JobId, ValidatorId};
 use protocol::genesis::Genesis;
 use protocol::job::{JobSpec, Outcome};
 use protocol::result::{OutputTensor, decode_blob};
 use protocol::units::Amount;
 
-use self::verify::{verify_record, verify_result, verify_signatures};
-use crate::Result;
+use self::verify::{
+    ProvenJob, verify_attestations, verify_bundle, verify_header, verify_record, verify_result,
+};
+use crate::{Result, lock};
+
+/// Number of verified headers that a client remembers. Its receipts come in the order of their
+/// blocks, roughly.
+const HEADERS_KEPT: usize = 8;
 
 /// What a receipt must be about. A valid receipt proves only that *some* job had a result, so a
 /// caller who wants to rely on the result has to demand the job, or its model and input.
@@ -32,15 +40,18 @@ pub struct Demand<'a> {
     pub job: Option<JobId>,
     /// Root of the model.
     pub model: Option<Digest>,
-    /// Root of the input.
+    /// Root of the input, which depends on the job's secret.
     pub input: Option<Digest>,
-    /// The output blob.
+    /// The input bundle: the job's secret and the elements of its tensors.
+    pub bundle: Option<&'a [u8]>,
+    /// The output blob: a salt and the output tensors.
     pub result: Option<&'a [u8]>,
 }
 
 impl Demand<'_> {
     /// Accepts the receipt of any job of the chain.
-    pub const ANY_JOB: Self = Self { job: None, model: None, input: None, result: None };
+    pub const ANY_JOB: Self =
+        Self { job: None, model: None, input: None, bundle: None, result: None };
 
     /// Accepts only the receipt of this job.
     #[must_use]
@@ -60,13 +71,14 @@ pub struct ReceiptChecks {
     pub trust: CheckResult,
     /// Validators with more than two thirds of the voting power signed the header.
     pub certificate: CheckResult,
-    /// The Merkle proof links the record to the header's state root, and the job has ended.
+    /// The Merkle proof links record and specification to the header, and the job is decided.
     pub inclusion: CheckResult,
-    /// Commits and reveals are signed by the seats' keys and match each other and the record.
-    pub signatures: CheckResult,
+    /// The attesters of the answer, if there is one, hold enough of the stake.
+    pub attestations: CheckResult,
     pub job: Option<CheckResult>,
     pub model: Option<CheckResult>,
     pub input: Option<CheckResult>,
+    pub bundle: Option<CheckResult>,
     pub result: Option<CheckResult>,
     /// Set only if all checks passed.
     verified: Option<VerifiedReceipt>,
@@ -76,35 +88,32 @@ impl ReceiptChecks {
     /// Checks a receipt offline, trusting only the genesis.
     #[must_use]
     pub fn of(receipt: &Receipt, genesis: &Genesis, demand: &Demand<'_>) -> Self {
-        let trusted =
-            follow_trust_path(&receipt.chain_id, &receipt.trust_path, &receipt.header, genesis);
-        let header = decode_hex::<Header>(&receipt.header, "header");
-        let certificate = match (&header, &trusted) {
-            (Ok(header), Ok(trusted)) => verify_certificate(header, &receipt.certificate, trusted),
-            (Err(error), _) => Err(error.clone()),
-            (_, Err(_)) => Err("no trusted set to check it with".to_owned()),
-        };
-        let included = verify_record(receipt, header.as_ref());
-        let proven = included.as_ref().map_err(|_| "no record to check it with".to_owned());
-        let spec = match &included {
-            Ok((_, record)) => verify_signatures(receipt, record, &genesis.chain_id),
-            Err(_) => Err("no record to check them with".to_owned()),
-        };
-        let proven_spec = spec.as_ref().map_err(|_| "no specification to check it with".to_owned());
+        Self::with_header(verify_header(receipt, genesis), receipt, receipt.to_bytes(), demand)
+    }
+
+    /// The checks that follow those of the header. `bytes` is the file of `receipt`.
+    fn with_header(
+        [trust, certificate]: [CheckResult; 2],
+        receipt: &Receipt,
+        bytes: Vec<u8>,
+        demand: &Demand<'_>,
+    ) -> Self {
+        let included = verify_record(receipt);
+        let proven = || included.as_ref().map_err(|_| "no record to check it with".to_owned());
         let mut checks = Self {
-            trust: trusted.map(drop),
+            trust,
             certificate,
             inclusion: included.as_ref().map(drop).map_err(Clone::clone),
-            signatures: spec.as_ref().map(drop).map_err(Clone::clone),
-            job: demand.job.map(|id| is_for(proven.clone()?.0, id)),
-            model: demand.model.map(|root| is_for(proven_spec.clone()?.model_root(), root)),
-            input: demand.input.map(|root| is_for(proven_spec.clone()?.input_root(), root)),
-            result: demand.result.map(|blob| verify_result(&proven.clone()?.1, blob)),
+            attestations: proven().and_then(|job| verify_attestations(&job.record)),
+            job: demand.job.map(|id| is_for(proven()?.id, id)),
+            model: demand.model.map(|root| is_for(proven()?.spec.model_root(), root)),
+            input: demand.input.map(|root| is_for(proven()?.spec.input_root(), root)),
+            bundle: demand.bundle.map(|bundle| verify_bundle(proven()?, bundle)),
+            result: demand.result.map(|blob| verify_result(&proven()?.record, blob)),
             verified: None,
         };
-        if let (None, Ok((job, record)), Ok(spec)) = (checks.first_failed(), included, spec) {
-            checks.verified =
-                Some(VerifiedReceipt { bytes: receipt.to_bytes(), job, spec, record });
+        if let (None, Ok(ProvenJob { id, spec, record })) = (checks.first_failed(), included) {
+            checks.verified = Some(VerifiedReceipt { bytes, job: id, spec, record });
         }
         checks
     }
@@ -116,10 +125,11 @@ impl ReceiptChecks {
             ("trust", Some(&self.trust)),
             ("certificate", Some(&self.certificate)),
             ("inclusion", Some(&self.inclusion)),
-            ("signatures", Some(&self.signatures)),
+            ("attestations", Some(&self.attestations)),
             ("job", self.job.as_ref()),
             ("model", self.model.as_ref()),
             ("input", self.input.as_ref()),
+            ("bundle", self.bundle.as_ref()),
             ("result", self.result.as_ref()),
         ];
         checks.into_iter().find_map(|(name, check)| Some((name, check?.as_ref().err()?.as_str())))
@@ -137,6 +147,44 @@ impl ReceiptChecks {
     }
 }
 
+/// Verifies the receipts of one chain. Those of one block share their header, whose signatures take
+/// most of the time, so these are checked only once.
+#[derive(Debug, Default)]
+pub(crate) struct VerifiedHeaders(Mutex<VecDeque<Receipt>>);
+
+impl VerifiedHeaders {
+    /// As [`VerifiedReceipt::verify`], for this job. `genesis` must always be the same.
+    pub(crate) fn verify(
+        &self,
+        file: Vec<u8>,
+        genesis: &Genesis,
+        job: JobId,
+    ) -> Result<VerifiedReceipt> {
+        let receipt = Receipt::parse(&file)?;
+        let header = self.verify_header(&receipt, genesis);
+        ReceiptChecks::with_header(header, &receipt, file, &Demand::job(job)).verified().cloned()
+    }
+
+    fn verify_header(&self, receipt: &Receipt, genesis: &Genesis) -> [CheckResult; 2] {
+        // The whole proof must be the same, or the file could fail with somebody else.
+        let has_same_proof = |known: &Receipt| {
+            (&known.header, &known.certificate, &known.trust_path, &known.chain_id)
+                == (&receipt.header, &receipt.certificate, &receipt.trust_path, &receipt.chain_id)
+        };
+        // The lock is held, so that threads with the same new header wait for the first.
+        let mut verified = lock(&self.0);
+        if verified.iter().any(has_same_proof) {
+            return [Ok(()), Ok(())];
+        }
+        let checks = verify_header(receipt, genesis);
+        if checks.iter().all(Result::is_ok) {
+            verified.truncate(HEADERS_KEPT - 1);
+            verified.push_front(receipt.clone());
+        }
+        checks
+    }
+}
+
 fn is_for<T: PartialEq + Display>(proven: T, demanded: T) -> CheckResult {
     if proven == demanded {
         Ok(())
@@ -145,7 +193,7 @@ fn is_for<T: PartialEq + Display>(proven: T, demanded: T) -> CheckResult {
     }
 }
 
-/// Proof of how a job ended and what it cost. It exists only for a receipt that has passed all
+/// Proof of a job's answer, or that it has none, and of its cost. It exists only for a receipt that has passed all
 /// checks, and cannot be changed:
 ///
 /// ```compile_fail,E0616
@@ -188,7 +236,7 @@ impl VerifiedReceipt {
         &self.spec
     }
 
-    /// The chain's record of the ended job: its state, answer, amounts and seats.
+    /// The chain's record of the decided job: its state, answer, amounts and seats.
     #[must_use]
     pub fn record(&self) -> &JobHead {
         &self.record
@@ -197,15 +245,32 @@ impl VerifiedReceipt {
     /// What the job cost its payer, without the fee of the transaction that submitted it.
     #[must_use]
     pub fn cost(&self) -> Amount {
-        let amounts = &self.record.amounts;
-        amounts.locked.saturating_sub(amounts.refunded).saturating_sub(amounts.compensated)
+        self.record.cost()
     }
 
-    /// Whether the validators agreed that the model ran to its end, so that there are outputs.
+    /// The final answer; `None` if the job ended without one.
+    #[must_use]
+    pub fn answer(&self) -> Option<Answer> {
+        self.record.answer
+    }
+
+    /// The validators that have attested the final answer, in the order of their calls.
+    #[must_use]
+    pub fn attesters(&self) -> Vec<ValidatorId> {
+        self.record.attesters().map(|seat| seat.validator).collect()
+    }
+
+    /// The stake of the attesters, and that of all validators at the start of the job.
+    #[must_use]
+    pub fn stake(&self) -> (Amount, Amount) {
+        let attested = Support::of(self.record.attesters().map(|seat| seat.stake));
+        (attested.stake, self.record.total_stake)
+    }
+
+    /// Whether the model ran to its end, so that there are outputs.
     #[must_use]
     pub fn has_outputs(&self) -> bool {
-        matches!(self.record.phase, Phase::Settled | Phase::Resolved)
-            && self.record.answer.is_some_and(|answer| answer.outcome == Outcome::Ok)
+        self.record.answer.is_some_and(|answer| answer.outcome == Outcome::Ok)
     }
 
     /// Fails with `job.not_paid` unless [`Self::has_outputs`].
@@ -230,41 +295,52 @@ impl VerifiedReceipt {
         Ok(JobResult { receipt: self.clone(), blob, outputs })
     }
 
-    /// Compares a node's description of the job with this receipt. The receipt does not cover the
-    /// node's height, `reason`, `paid_from_slashes`, or any detail of a seat but its validator.
+    /// Compares a node's description of the job with this receipt. One of them may be from before
+    /// the job was settled, so the payments to the seats are not compared.
     ///
     /// # Errors
     /// `receipt.false`, with the first member that differs.
     pub(crate) fn check_report(&self, job: &Job) -> Result<()> {
         let Self { spec, record, .. } = self;
-        let (answer, amounts) = (record.answer, &record.amounts);
-        let is_holder = |seat: &api::jobs::Seat| {
-            let holder = record.seats.get(usize::from(seat.seat));
-            holder.is_some_and(|holder| holder.validator == seat.validator)
+        let answer = record.answer.map(api::jobs::Answer::from);
+        let is_state = match record.phase {
+            Phase::Final | Phase::Settled => job.state.has_result(),
+            phase => job.state.name() == phase.name(),
         };
+        // The settlement refunds what seats turn out not to have earned.
+        let is_cost = job.cost.is_some_and(|cost| match (record.phase, job.state) {
+            (Phase::Final, JobState::Settled) => cost <= self.cost(),
+            (Phase::Settled, JobState::Final) => cost >= self.cost(),
+            _ => cost == self.cost(),
+        });
+        let is_reason = match record.phase {
+            Phase::Failed(code) => job.reason.as_deref() == Some(code.name()),
+            _ => true,
+        };
+        let claimed = job.seats.iter().map(|seat| (seat.validator, seat.answer, seat.wrong));
+        let proven = record.seats.iter().map(|seat| {
+            let own = seat.answer().map(api::jobs::Answer::from);
+            (seat.validator, own, own.is_some() && answer.is_some() && own != answer)
+        });
         let members = [
             ("id", job.id == self.job),
             ("client", job.client == record.client),
             ("payer", job.payer == record.payer),
-            ("state", job.state.name() == record.phase.name()),
-            ("outcome", job.outcome == answer.map(|answer| answer.outcome)),
-            ("result_root", job.result_root == answer.map(|answer| answer.result_root)),
-            ("fuel", job.fuel == answer.map(|answer| answer.fuel)),
+            ("state", is_state),
+            ("reason", is_reason),
+            ("answer", job.answer == answer),
+            ("contested", job.contested == record.is_contested()),
+            ("attested_stake", answer.is_none() || job.attested_stake == self.stake().0),
+            ("total_stake", job.total_stake == record.total_stake),
             ("engine", job.engine == spec.engine),
             ("model_root", job.model_root == spec.model_root()),
             ("input", job.input == spec.input_root()),
             ("fuel_limit", job.fuel_limit == spec.fuel_limit),
-            ("k", job.k == record.k),
-            ("locked", job.locked == amounts.locked),
-            ("paid", job.paid == amounts.paid),
-            ("refunded", job.refunded == amounts.refunded),
-            ("fee", job.fee == amounts.fee),
-            ("burned", job.burned == amounts.burned),
-            ("compensated", job.compensated == amounts.compensated),
+            ("cost", is_cost),
+            ("locked", job.locked == record.amounts.locked),
             ("inclusion_height", job.inclusion_height == record.submitted),
-            ("deadline", job.deadline == record.deadline),
-            ("end_height", job.end_height == Some(record.deadline)),
-            ("seats", job.seats.iter().all(is_holder)),
+            ("end_height", job.end_height == record.decided),
+            ("seats", claimed.eq(proven)),
         ];
         match members.into_iter().find(|(_, agrees)| !agrees) {
             None => Ok(()),
@@ -293,7 +369,8 @@ impl JobResult {
         &self.outputs
     }
 
-    /// All outputs in the encoding whose hash the receipt proves.
+    /// The salt and all outputs, in the encoding whose hash the receipt proves. With the receipt, it
+    /// shows the answer to others without revealing the input.
     #[must_use]
     pub fn blob(&self) -> &[u8] {
         &self.blob

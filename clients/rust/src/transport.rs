@@ -2,8 +2,10 @@
 //!
 //! `routes` has a typed method for each route, and `readiness` fails over to a node that is in sync.
 
+mod event_stream;
 mod known_nodes;
 mod readiness;
+mod resolver;
 mod response;
 mod routes;
 mod trust;
@@ -19,10 +21,12 @@ use keystore::format::random;
 use protocol::digest::ChainId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use ureq::unversioned::transport::DefaultConnector;
 use ureq::{Agent, RequestBuilder};
 
 use self::known_nodes::KnownNodes;
 pub(crate) use self::readiness::POLL_INTERVAL;
+use self::resolver::AddressOrName;
 pub(crate) use self::response::FAULTY_NODE_HINT;
 use self::response::{Response, parse_json, parse_problem, read_body};
 pub use self::response::{faulty_node, parse_response};
@@ -32,6 +36,11 @@ use crate::{Result, Wallet};
 
 const JSON: &str = "application/json";
 const BINARY: &str = "application/octet-stream";
+/// Connections to one node that stay open between requests. A node allows an address 16.
+const IDLE_CONNECTIONS: usize = 10;
+/// A connection is not used again after this time without a request. Nodes close it after 15 s, and
+/// a request must not be on its way then.
+const IDLE_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Time limits of a [`Transport`].
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +115,8 @@ impl fmt::Debug for Options {
     }
 }
 
-/// HTTP client for the API of nodes. Clones share the choice of the current node.
+/// HTTP client for the API of nodes. Clones share the open connections and the choice of the
+/// current node.
 ///
 /// **What it returns is the word of one node.** A response is checked only for its form, and for
 /// being about what was requested. [`Client`](crate::Client) verifies results.
@@ -116,6 +126,8 @@ impl fmt::Debug for Options {
 #[derive(Clone, Debug)]
 pub struct Transport {
     nodes: Arc<KnownNodes>,
+    /// Position of the only node that this clone talks to; `None` for the current node.
+    pinned: Option<usize>,
     /// The greatest height at which a node has reported a transaction of this client as included.
     max_known_height: Arc<AtomicU64>,
     agent: Agent,
@@ -140,19 +152,23 @@ impl Transport {
         let config = config
             .http_status_as_error(false)
             .timeout_connect(Some(options.timeouts.connect))
+            .max_idle_connections(IDLE_CONNECTIONS.saturating_mul(nodes.count()))
+            .max_idle_connections_per_host(IDLE_CONNECTIONS)
+            .max_idle_age(IDLE_AGE_MAX)
             .max_redirects(0)
             .proxy(None)
             .build();
         Ok(Self {
             nodes: Arc::new(nodes),
+            pinned: None,
             max_known_height: Arc::default(),
-            agent: config.new_agent(),
+            agent: Agent::with_parts(config, DefaultConnector::default(), AddressOrName::default()),
             options,
             signer: None,
         })
     }
 
-    /// Returns a clone that signs its requests with `wallet`, as uploads and private outputs require.
+    /// Returns a clone that signs its requests with `wallet`, as uploads require.
     #[must_use]
     pub fn signed_by(&self, wallet: &Wallet, chain: ChainId) -> Self {
         Self { signer: Some((wallet.clone(), chain)), ..self.clone() }
@@ -161,16 +177,48 @@ impl Transport {
     /// URL of the current node.
     #[must_use]
     pub fn url(&self) -> &str {
-        self.nodes.current()
+        self.nodes.url(self.position())
+    }
+
+    fn position(&self) -> usize {
+        self.pinned.unwrap_or_else(|| self.nodes.current())
     }
 
     pub(crate) fn node_count(&self) -> usize {
         self.nodes.count()
     }
 
-    /// Makes the next known node the current one.
-    pub(crate) fn advance(&self) {
-        self.nodes.advance();
+    /// A clone that stays with the current node, even if another thread fails over.
+    pub(crate) fn pinned(&self) -> Self {
+        self.following(0)
+    }
+
+    /// A clone that stays with the node that is `steps` after this one in the list.
+    pub(crate) fn following(&self, steps: usize) -> Self {
+        Self { pinned: Some((self.position() + steps) % self.node_count()), ..self.clone() }
+    }
+
+    /// A pinned clone for each known node, beginning with this one.
+    pub(crate) fn each_node(&self) -> impl Iterator<Item = Self> + use<> {
+        let first = self.pinned();
+        (0..self.node_count()).map(move |steps| first.following(steps))
+    }
+
+    /// Makes this node the current one of all clones.
+    pub(crate) fn select(&self) {
+        self.nodes.select(self.position());
+    }
+
+    /// Fails over to the next known node, unless this one has been left already.
+    pub(crate) fn leave(&self) {
+        self.nodes.leave(self.position());
+    }
+
+    /// A clone that waits for an answer only as long as for a health check.
+    pub(crate) fn impatient(mut self) -> Self {
+        let timeouts = &mut self.options.timeouts;
+        (timeouts.answer, timeouts.rate_limit) = (timeouts.health, Duration::ZERO);
+        self
     }
 
     pub(crate) fn timeouts(&self) -> &Timeouts {
@@ -216,8 +264,12 @@ impl Transport {
     }
 
     fn fetch(&self, path: &str, accept: &str, timeout: Duration) -> Result<Vec<u8>> {
+        self.fetch_with(path, ("accept", accept), timeout)
+    }
+
+    fn fetch_with(&self, path: &str, header: (&str, &str), timeout: Duration) -> Result<Vec<u8>> {
         self.exchange(|url| {
-            let request = self.agent.get(format!("{url}{path}")).header("accept", accept);
+            let request = self.agent.get(format!("{url}{path}")).header(header.0, header.1);
             Ok(self.prepare(request, "GET", path, &[], timeout)?.call())
         })
     }

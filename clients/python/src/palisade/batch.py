@@ -2,63 +2,81 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from palisade.errors import MapError, PalisadeError, resume_hint
-from palisade.jobs import Job, Result
+from palisade.jobs import Job, Result, pause
 from palisade.models import File
+from palisade.node import Node
 from palisade.progress import Progress
+from palisade.rows import Group
 
 
 class Batch:
     """The state of a `map`: for each input nothing yet, its job, its result or its error."""
 
-    def __init__(self, submit: Callable[[File], Job], files: list[File], parallel: int) -> None:
-        self._submit = submit
+    def __init__(
+        self, node: Node, submit: Callable[[File], Job], groups: Sequence[Group], parallel: int
+    ) -> None:
+        self._node, self._submit, self._groups = node, submit, groups
         self._parallel = max(1, parallel)
-        self._waiting = list(enumerate(files))[::-1]
-        self._found: list[Result | Job | PalisadeError | None] = [None for _ in files]
+        self._waiting = list(range(len(groups)))[::-1]
+        self._running: dict[int, Job] = {}
+        self._ended: dict[int, Sequence[Result | PalisadeError]] = {}
 
-    def run(self, pause: float) -> list[Result]:
-        """Submits and polls jobs, with `pause` seconds in between, until all have ended."""
+    def run(self) -> list[Result]:
+        """Submits jobs and fetches their results, until all have ended."""
         try:
             with Progress() as progress:
                 self._send()
-                while running := self._running():
-                    done = sum(isinstance(found, Result) for found in self._found)
-                    progress.show(f"{done} of {len(self._found)} jobs done, {len(running)} running")
-                    time.sleep(pause)
-                    for at, job in running:
-                        self._keep(at, job.poll)
+                while self._running:
+                    done, running = len(self._ended), len(self._running)
+                    progress.show(f"{done} of {len(self._groups)} jobs done, {running} running")
+                    pause(self._node, self._running.values())
+                    for at, job in list(self._running.items()):
+                        if job.is_due():
+                            self._poll(at, job)
                     self._send()
         except KeyboardInterrupt as error:
             self._describe(error)
             raise
-        results = [found for found in self._found if isinstance(found, Result)]
-        if len(results) < len(self._found):
-            raise MapError([None if isinstance(found, Job) else found for found in self._found])
+        found = self._by_input()
+        results = [result for result in found if isinstance(result, Result)]
+        if len(results) < len(found):
+            raise MapError([None if isinstance(each, Job) else each for each in found])
         return results
+
+    def _by_input(self) -> list[Result | Job | PalisadeError | None]:
+        found: list[Result | Job | PalisadeError | None] = []
+        for at, group in enumerate(self._groups):
+            found += self._ended.get(at) or [self._running.get(at)] * group.inputs
+        return found
 
     def _describe(self, error: KeyboardInterrupt) -> None:
         """Adds to an interrupt how to resume the jobs that run, and what there is so far."""
-        hints = [resume_hint(job.sent, job.id) for _, job in self._running()]
+        hints = [resume_hint(job.sent, job.id) for job in self._running.values()]
         lines = dict.fromkeys(line for line in (str(error), *hints) if line)
         error.args = ("\n".join(lines),)
-        vars(error)["results"] = self._found
-
-    def _running(self) -> list[tuple[int, Job]]:
-        return [(at, found) for at, found in enumerate(self._found) if isinstance(found, Job)]
+        vars(error)["results"] = self._by_input()
 
     def _send(self) -> None:
-        while self._waiting and len(self._running()) < self._parallel:
-            at, file = self._waiting.pop()
-            self._keep(at, lambda: self._submit(file))  # noqa: B023
+        while self._waiting and len(self._running) < self._parallel:
+            at = self._waiting.pop()
+            try:
+                self._running[at] = self._submit(self._groups[at].file)
+            except PalisadeError as error:
+                self._fail(at, error)
 
-    def _keep(self, at: int, work: Callable[[], Result | Job | None]) -> None:
-        """Stores what `work` returns or raises. After an error, no more jobs are submitted."""
+    def _poll(self, at: int, job: Job) -> None:
         try:
-            self._found[at] = work() or self._found[at]
+            if result := job.poll():
+                self._ended[at] = self._groups[at].split(result)
+                del self._running[at]
         except PalisadeError as error:
-            self._found[at] = error
-            self._waiting.clear()
+            self._fail(at, error)
+
+    def _fail(self, at: int, error: PalisadeError) -> None:
+        """After an error, no more jobs are submitted."""
+        self._ended[at] = [error] * self._groups[at].inputs
+        self._running.pop(at, None)
+        self._waiting.clear()

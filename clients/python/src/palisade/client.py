@@ -19,6 +19,7 @@ from palisade.pinning import pinned_genesis
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.identifiers import parse_address
 from palisade.protocol.transactions import SignedTransaction, transfer
+from palisade.rows import groups
 from palisade.submission import submit
 from palisade.testnet import Testnet
 from palisade.transport import Transport
@@ -79,11 +80,10 @@ class Client:
         inputs: Inputs,
         *,
         fuel_limit: int | None = None,
-        seats: int | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> Result:
         """Submits a job, waits for it and verifies its receipt. See `submit` and `Job.result`."""
-        return self.submit(model, inputs, fuel_limit=fuel_limit, seats=seats).result(timeout)
+        return self.submit(model, inputs, fuel_limit=fuel_limit).result(timeout)
 
     def submit(
         self,
@@ -91,45 +91,44 @@ class Client:
         inputs: Inputs,
         *,
         fuel_limit: int | None = None,
-        seats: int | None = None,
     ) -> Job:
         """Submits a job without waiting for it.
 
         `model` is the path or bytes of an ONNX file, or an `onnx.ModelProto`. `inputs` are arrays
         by name, or the array of a model with one input. `fuel_limit` bounds work and price; the
-        default is the chain's largest, which locks more money and costs no more. `seats` is how
-        many validators run the job. If an error has no `transaction`, nothing was sent.
+        default is the chain's largest, which locks more money and costs no more. If an error has
+        no `transaction`, nothing was sent.
         """
         model = Model.of(model)
-        return submit(self._node, model, model.input(inputs), fuel_limit, seats)
+        return submit(self._node, model, model.input(inputs), fuel_limit)
 
     def map(
         self,
         model: ModelSource,
         inputs: Iterable[Inputs],
         *,
-        parallel: int = 8,
+        parallel: int = 16,
+        per_job: int = 1,
         fuel_limit: int | None = None,
-        seats: int | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> list[Result]:
         """Runs a model on many inputs, up to `parallel` jobs at a time; results keep their order.
+
+        With `per_job`, that many inputs are joined along their first axis into one job, and its
+        outputs are split along theirs. That is much cheaper, and right for a model that treats rows
+        independently.
 
         Nothing is sent unless all inputs fit the model. After a failure nothing more is sent, what
         was sent is waited for, each job for `timeout` seconds, and `MapError` has all results and
         errors. After Ctrl-C, the `results` of the `KeyboardInterrupt` have what there is.
         """
-        model, files = Model.of(model), []
-        for at, arrays in enumerate(inputs):
-            try:
-                files.append(model.input(arrays))
-            except PalisadeError as error:
-                raise PalisadeError(error.code, f"inputs[{at}]: {error.detail}") from None
+        model = Model.of(model)
+        jobs = groups(model, inputs, whole("per_job", per_job, 1, U64_MAX))
 
         def start(file: File) -> Job:
-            return submit(self._node, model, file, fuel_limit, seats).within(timeout)
+            return submit(self._node, model, file, fuel_limit).within(timeout)
 
-        return Batch(start, files, parallel).run(self._node.poll_seconds)
+        return Batch(self._node, start, jobs, parallel).run()
 
     def job(self, identifier: str) -> Job:
         """Returns a job that was submitted before, by its id of 64 digits."""

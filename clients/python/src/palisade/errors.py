@@ -98,7 +98,7 @@ class MapError(PalisadeError):
         errors = [result for result in results if isinstance(result, PalisadeError)]
         self._first = errors[0]
         unsent = sum(result is None for result in results)
-        detail = f"{len(errors)} of {len(results)} jobs failed, {unsent} were not sent"
+        detail = f"{len(errors)} of {len(results)} inputs failed, {unsent} were not sent"
         super().__init__(
             self._first.code, f"{detail}; the first: {self._first.detail}", self._first.hint
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from html import escape
 
@@ -17,18 +17,25 @@ from palisade.errors import (
     after_sending,
     printable,
 )
-from palisade.node import Node
+from palisade.node import JobTransaction, Node
+from palisade.notices import Notices
 from palisade.payments import ReplacedError, is_included, send_next, wait_until
 from palisade.progress import Progress
+from palisade.protocol.manifests import SECRET_BYTES
 from palisade.protocol.receipt import RECEIPT_BYTES_MAX
-from palisade.protocol.state import ENDS
+from palisade.protocol.state import DECIDED
 from palisade.protocol.tensors import RESULT_BYTES_MAX, Array
-from palisade.protocol.transactions import SignedTransaction, cancel_job
+from palisade.protocol.transactions import cancel_job, output_grant
 from palisade.receipts import Receipt
 
 TIMEOUT_SECONDS = 600
 # How long there may be no new block before a job is given up.
 _STILL_SECONDS = 60
+# How often a job is asked about while the event stream is silent about it.
+_CHECK_SECONDS = 5
+# The longest wait for the stream, so that progress is shown.
+_PAUSE_SECONDS = 0.5
+_GRANT_MS = 300_000
 _ESTIMATE = "palisade job estimate --model FILE --input FILE.npy says why, for nothing. Of several"
 _WHY = f"{_ESTIMATE} inputs, each needs its name: --input NAME=FILE.npy."
 _REFUSALS = {
@@ -38,14 +45,17 @@ _REFUSALS = {
     4: "the inputs do not fit",
     5: "it has too many nodes or axes",
 }
-_FORGOTTEN = "Nodes forget jobs some time after their end, and outputs above 4 KiB with them."
+_FORGOTTEN = "Nodes forget a job when they delete its blocks."
+_NO_OUTPUT = "Validators keep an output for a day by default. The job is paid: keep its outputs."
 _HINTS = {
     "engine_refused": _WHY,
     "model_trap": _WHY,
     "fuel_exhausted": "Submit it with a larger fuel_limit.",
     "expired": "Too few validators took it: palisade chain validators lists them.",
-    "declined": "The validators lacked time or memory: palisade job show JOB lists their reasons.",
-    "input_unavailable": "The validators could not fetch model or input in time. Submit it again.",
+    "not_attested": "Too few validators ran it; palisade job explain JOB says why.",
+    "time_exceeded": "The run was too slow for its fuel: palisade job explain JOB lists the seats.",
+    "file_missing": "The validators could not fetch model or input in time. Submit it again.",
+    "ambiguous": "The validators disagree: palisade job explain JOB lists their answers.",
 }
 
 
@@ -56,14 +66,13 @@ class Result:
     outputs: dict[str, Array]
     """Arrays by the names of the model's outputs."""
     receipt: Receipt
-
-    @property
-    def cost(self) -> Amount:
-        return self.receipt.cost
+    cost: Amount
+    """What the job cost; of a job with several inputs, the share of this one."""
 
     def __repr__(self) -> str:
         shown = ", ".join(f"{name}={_describe(array)}" for name, array in self._rows())
-        return f"Result({shown}; {self.cost}, signed by {len(self.receipt.validators)} validators)"
+        count = len(self.receipt.validators)
+        return f"Result({shown}; {self.cost}, attested by {count} validators)"
 
     def _rows(self) -> list[tuple[str, Array]]:
         return [(printable(name), array) for name, array in self.outputs.items()]
@@ -90,10 +99,12 @@ class Job:
         self,
         node: Node,
         identifier: str,
-        sent: SignedTransaction | None = None,
-        send: Callable[[], tuple[str, SignedTransaction]] | None = None,
+        sent: JobTransaction | None = None,
+        send: Callable[[], JobTransaction] | None = None,
+        notices: Notices | None = None,
     ) -> None:
-        self._node, self._send = node, send
+        self._node, self._send, self._notices = node, send, notices
+        self._next_check = time.monotonic() + _CHECK_SECONDS
         self._height, self._last_block = 0, time.monotonic()
         self._until = math.inf
         self.id = identifier
@@ -109,7 +120,7 @@ class Job:
         return None if self.sent is None else self.sent.id.hex()
 
     def result(self, timeout: float = TIMEOUT_SECONDS) -> Result:
-        """Waits until the job has ended, and verifies its receipt. `timeout` is in seconds.
+        """Waits until the job is decided, and verifies its receipt. `timeout` is in seconds.
 
         Raises `JobError` if there is no result, `UnprovenError` if the node's answers prove
         nothing, and `UnavailableError` if the time is over, or if for a minute the node is silent
@@ -117,9 +128,9 @@ class Job:
         """
         with Progress() as progress, after_sending(self.sent, self.id):
             self.within(timeout)
-            while (result := self.poll()) is None:
+            while (result := self.poll() if self.is_due() else None) is None:
                 progress.show(f"job {self.id[:12]} {self.state}")
-                time.sleep(self._node.poll_seconds)
+                pause(self._node, [self])
             return result
 
     def within(self, timeout: float) -> Job:
@@ -128,9 +139,20 @@ class Job:
         self._until = self._last_block + timeout
         return self
 
+    def is_due(self) -> bool:
+        """Returns whether `poll` may find something new, as far as the event stream tells."""
+        if self._notices is None or self._notices.has(self.id):
+            return True
+        return not self._notices.keep_open() or time.monotonic() >= min(
+            self._next_check, self._until
+        )
+
     def poll(self) -> Result | None:
-        """Returns the result, or `None` if the job has not ended. Raises what `result` raises."""
+        """Returns the result, or `None` if the job is not decided. Raises what `result` raises."""
         with after_sending(self.sent, self.id):
+            if result := self._announced():
+                return result
+            self._next_check = time.monotonic() + _CHECK_SECONDS
             height, cause = (
                 0,
                 UnavailableError("api.timeout", "the chain has made no block for a minute"),
@@ -152,10 +174,22 @@ class Job:
             return None
 
     def cancel(self) -> None:
-        """Cancels the job if it has no committee yet. Its `result` raises `JobError` then."""
+        """Cancels the job if it has not started. Its `result` raises `JobError` then."""
         with after_sending(self.sent, self.id):
             wait_until(self._node, self._is_sent)
-        send_next(self._node, cancel_job(bytes.fromhex(self.id)), lambda _: self.id)
+        send_next(self._node, cancel_job(bytes.fromhex(self.id)))
+
+    def _announced(self) -> Result | None:
+        """Asks for the receipt that the stream has announced; without one, the job is polled."""
+        if self._notices is None or not self._notices.has(self.id):
+            return None
+        self._notices = None
+        try:
+            return self._ended()
+        except PalisadeError as error:
+            if isinstance(error, UnavailableError) or error.code == "job.unknown":
+                return None
+            raise
 
     def _found(self) -> Result | None:
         """Returns the result if there is one. The receipt of a job outlives its record."""
@@ -185,7 +219,8 @@ class Job:
         except ReplacedError:
             if self._send is None:
                 raise
-            self.id, self.sent = self._send()
+            self.sent = self._send()
+            self.id = self.sent.job
             return False
 
     def _is_known(self) -> bool:
@@ -202,10 +237,10 @@ class Job:
 
     def _has_ended(self) -> bool:
         self.state = printable(self._node.look_up(f"/v1/jobs/{self.id}").get("state"))
-        return self.state in ENDS
+        return self.state in DECIDED
 
     def _ended(self) -> Result | None:
-        """Verifies the receipt, which exists from the block after the end of the job on."""
+        """Verifies the receipt, which exists from the block after the decision on."""
         path = f"/v1/jobs/{self.id}/receipt"
         try:
             data = self._node.transport.exchange("GET", path, limit=RECEIPT_BYTES_MAX)
@@ -218,23 +253,51 @@ class Job:
             raise UnprovenError("receipt.false", "the node sent a receipt of another job")
         if receipt.outcome != "ok":
             raise _failure(receipt)
-        outputs = receipt.outputs
-        return Result(receipt.read(self._output()) if outputs is None else outputs, receipt)
+        self.state = receipt.state
+        if self.sent is not None:
+            receipt.secret = self.sent.input.data[:SECRET_BYTES]
+        return Result(self._outputs(receipt), receipt, receipt.cost)
 
-    def _output(self) -> bytes:
-        """Requests an output blob that is too long for the receipt."""
-        path, signer = f"/v1/jobs/{self.id}/output", self._node.signer
-        return self._node.transport.exchange("GET", path, signer=signer, limit=RESULT_BYTES_MAX)
+    def _outputs(self, receipt: Receipt) -> dict[str, Array]:
+        """Asks each known node in turn for the output that the receipt proves."""
+        node, expires_ms = self._node, int(time.time() * 1_000) + _GRANT_MS
+        grant = output_grant(node.wallet.key, node.genesis.id, receipt.proven.job, expires_ms)
+        path, headers = f"/v1/jobs/{self.id}/output", {"Palisade-Output-Grant": grant.hex()}
+        errors = []
+        for transport in node.transports():
+            try:
+                blob = transport.exchange("GET", path, extra=headers, limit=RESULT_BYTES_MAX)
+                outputs = receipt.read(blob)
+            except PalisadeError as error:
+                error.hint = _NO_OUTPUT if error.code == "blob.missing" else error.hint
+                errors.append(error)
+            else:
+                receipt.result = blob
+                return outputs
+        # A node that was not available may have it later.
+        raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
 
     def __repr__(self) -> str:
         return f"Job({self.id[:12]} {self.state})"
 
 
+def pause(node: Node, jobs: Collection[Job]) -> None:
+    """Waits until one of these jobs may be due: for the event stream, or else for a block."""
+    streams = {job._notices for job in jobs}
+    notices = streams.pop() if len(streams) == 1 else None
+    if notices is not None and notices.keep_open():
+        notices.wait([job.id for job in jobs], _PAUSE_SECONDS)
+    else:
+        time.sleep(node.poll_seconds)
+
+
 def _failure(receipt: Receipt) -> JobError:
     """Explains why a job has no result, from its receipt."""
     cause = receipt.outcome or receipt.proven.record.failure or receipt.state
-    code = next((reveal.code for reveal in receipt.proven.reveals if reveal.code), 0)
-    why = _REFUSALS.get(code) if cause == "engine_refused" else None
+    answer = receipt.proven.record.answer
+    why = (
+        _REFUSALS.get(answer.failure_code() or 0) if answer and cause == "engine_refused" else None
+    )
     detail = (
         f"the job ended without a result: {cause}{f', {why}' if why else ''}; {receipt.cost} paid"
     )

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import secrets
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
@@ -17,6 +18,7 @@ from palisade.protocol.encoding import MalformedError
 from palisade.protocol.manifests import (
     LABEL_BYTES_MAX,
     MODEL_BYTES_MAX,
+    SECRET_BYTES,
     Axis,
     InputTensor,
     Port,
@@ -39,8 +41,8 @@ class Serializable(Protocol):
 class File:
     """A file to upload, with its manifest."""
 
-    data: bytes
-    manifest: bytes
+    data: bytes = field(repr=False)
+    manifest: bytes = field(repr=False)
 
     @property
     def reference(self) -> Reference:
@@ -84,8 +86,8 @@ class Model:
         except MalformedError as error:
             raise _refused(str(error)) from None
 
-    def input(self, arrays: Inputs) -> File:
-        """Encodes arrays by name, or the array of a model with one input."""
+    def named(self, arrays: Inputs) -> Mapping[str, ArrayLike]:
+        """Returns arrays by name; `arrays` may also be the array of a model with one input."""
         if not isinstance(arrays, Mapping):
             if len(self.inputs) != 1:
                 raise self._unfit("the inputs need their names")
@@ -95,8 +97,13 @@ class Model:
             raise self._unfit(f"missing: {_listed(missing)}; unknown: {_listed(given - names)}")
         if unknown := given - names:
             raise self._unfit(f"unknown: {_listed(unknown)}")
+        return arrays
+
+    def input(self, arrays: Inputs, secret: bytes | None = None) -> File:
+        """Encodes the input of one job. It begins with the job secret, by default a random one."""
+        arrays = self.named(arrays)
         tensors: list[InputTensor] = []
-        bundle = bytearray()
+        bundle = bytearray(secrets.token_bytes(SECRET_BYTES) if secret is None else secret)
         for port in self.inputs:
             try:
                 tensor, elements = _tensor(port, arrays[port.name], len(bundle))
@@ -104,8 +111,6 @@ class Model:
                 raise self._unfit(f"{printable(port.name)}: {error}") from None
             tensors.append(tensor)
             bundle += elements
-        if not bundle:
-            raise self._unfit("a job needs an element of input at least")
         data = bytes(bundle)
         return File(data, input_manifest(tensors, data))
 
@@ -126,14 +131,20 @@ def _listed(names: set[str]) -> str:
     return ", ".join(sorted(map(repr, names))) or "none"
 
 
-def _tensor(port: Port, value: ArrayLike, offset: int) -> tuple[InputTensor, bytes]:
-    """Encodes a value for an input. Lists and numbers are converted, arrays are not."""
-    kind, numpy_type = DTYPES[port.dtype or 0]
+def as_array(port: Port, value: ArrayLike) -> Array:
+    """Converts lists and numbers to the type of an input. Arrays keep theirs."""
+    numpy_type = np.dtype(DTYPES[port.dtype or 0][1])
     array: Array = np.asarray(value)
-    if not isinstance(value, np.ndarray | np.generic) and np.can_cast(
-        array.dtype, np.dtype(numpy_type), "same_kind"
-    ):
-        array = array.astype(numpy_type)
+    is_typed = isinstance(value, np.ndarray | np.generic)
+    if not is_typed and np.can_cast(array.dtype, numpy_type, "same_kind"):
+        return array.astype(numpy_type)
+    return array
+
+
+def _tensor(port: Port, value: ArrayLike, offset: int) -> tuple[InputTensor, bytes]:
+    """Encodes a value for an input."""
+    kind, numpy_type = DTYPES[port.dtype or 0]
+    array = as_array(port, value)
     found, elements = elements_of(array)
     if found != port.dtype:
         name = "str" if port.dtype == STRING else np.dtype(numpy_type).name

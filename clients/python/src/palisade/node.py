@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import json
+import threading
 import time
+import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
 from palisade.errors import PalisadeError, UnavailableError, UnprovenError, printable
 from palisade.models import File
+from palisade.notices import Notices
 from palisade.progress import Progress
 from palisade.protocol.digests import sha256
 from palisade.protocol.genesis import Genesis
 from palisade.protocol.manifests import chunks
+from palisade.protocol.transactions import SignedTransaction
 from palisade.retry import Backoff, Clock
 from palisade.transport import Signer, Transport
 from palisade.wallet import Wallet
@@ -25,6 +31,12 @@ _PATIENCE_SECONDS = 60
 _SKEW_SECONDS = 60
 # A node answers within 5 seconds whether it is ready.
 _READY_SECONDS = 6
+# How long a node is assumed to keep a model that it had.
+_MODEL_SECONDS = 60
+# Between two attempts to open an event stream.
+_STREAM_SECONDS = 2
+# Length of an input with its manifest that is sent along with its job.
+_SMALL_INPUT_BYTES_MAX = 64 << 10
 
 T = TypeVar("T")
 
@@ -37,6 +49,33 @@ def number(document: dict[str, Any], name: str) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= U64_MAX:
         raise UnprovenError("api.bad_request", f"the node's answer has no number {name}")
     return value
+
+
+@dataclass(frozen=True)
+class JobTransaction(SignedTransaction):
+    """A transaction that submits a job, with the files that a node needs in order to take it."""
+
+    job: str
+    """The id of the job."""
+    model: File
+    input: File
+
+
+@dataclass
+class Known:
+    """What a node has said lately, so that the next job needs fewer requests."""
+
+    height: int = 0
+    nonce: int = 0
+    """The wallet's next nonce in a block."""
+    last_sent: SignedTransaction | None = None
+    nonces_until: float = 0
+    """Until when the next nonce is taken to be the one after that of `last_sent`."""
+    seats: int = 0
+    """The size of the largest first call."""
+    balance: int = 0
+    terms_until: float = 0
+    """Until when `seats` and `balance` are used."""
 
 
 class Node:
@@ -54,6 +93,11 @@ class Node:
         self.genesis = genesis
         self.optional_wallet = wallet
         self.clock = Clock()
+        self.known = Known()
+        self._models: dict[tuple[str, bytes], float] = {}
+        """Until when each node is assumed to have each model, by its manifest."""
+        self._notices: Notices | None = None
+        self._notices_lock, self._next_stream = threading.Lock(), 0.0
 
     @property
     def transport(self) -> Transport:
@@ -63,6 +107,12 @@ class Node:
     def ask_next(self) -> None:
         """Asks the next of the known nodes from now on."""
         self._current += 1
+        self.known = Known()
+
+    def transports(self) -> list[Transport]:
+        """Returns the connections to all known nodes, first that to the one which is asked."""
+        first = self._current % len(self._transports)
+        return [*self._transports[first:], *self._transports[:first]]
 
     def ask_another(self) -> bool:
         """Asks the next of the known nodes from now on. Returns whether it is another one."""
@@ -182,7 +232,53 @@ class Node:
         account = self.account(self.wallet.address)
         return number(account, "nonce") < number(account, "next_nonce")
 
-    def put(self, file: File, progress: Progress) -> None:
+    def notices(self) -> Notices | None:
+        """Returns the open stream of the wallet's jobs; `None` if the node gives none just now."""
+        with self._notices_lock:
+            if self._notices is not None and self._notices.keep_open():
+                return self._notices
+            self._notices = None
+            if time.monotonic() >= self._next_stream:
+                self._next_stream = time.monotonic() + _STREAM_SECONDS
+                with suppress(PalisadeError):
+                    self._notices = Notices(self.transport, self.wallet.address)
+                    weakref.finalize(self, self._notices.close)
+            return self._notices
+
+    def post(self, sent: SignedTransaction) -> None:
+        """Sends a transaction to the node, with the files of its job."""
+        if not isinstance(sent, JobTransaction):
+            self.transport.post("/v1/tx", sent.data)
+            return
+        try:
+            self._post_job(sent)
+        except PalisadeError as error:
+            if error.code != "job.blob_missing":
+                raise
+            self._models.clear()
+            self.provide(sent.model, sent.input)
+            self._post_job(sent)
+
+    def _post_job(self, sent: JobTransaction) -> None:
+        if not _is_small(sent.input):
+            self.transport.post("/v1/tx", sent.data)
+            return
+        parts = {"tx": sent.data, "manifest": sent.input.manifest, "input": sent.input.data}
+        body = json.dumps({name: data.hex() for name, data in parts.items()}).encode()
+        self.transport.post("/v1/jobs", body, kind="application/json")
+
+    def provide(self, model: File, source: File) -> None:
+        """Uploads the files of a job that are not sent along with it."""
+        with Progress() as progress:
+            if time.monotonic() >= self._models.get((self.transport.url, model.manifest), 0):
+                self._put(model, progress)
+                now = time.monotonic()
+                self._models = {name: at for name, at in self._models.copy().items() if at > now}
+                self._models[self.transport.url, model.manifest] = now + _MODEL_SECONDS
+            if not _is_small(source):
+                self._put(source, progress)
+
+    def _put(self, file: File, progress: Progress) -> None:
         """Uploads the chunks of a file that the node lacks.
 
         Begins anew if another node had to be asked meanwhile, which lacks others.
@@ -214,3 +310,7 @@ class Node:
                 "api.bad_request", "the node's answer has no list of missing chunks"
             )
         return set(map(str, missing))
+
+
+def _is_small(source: File) -> bool:
+    return len(source.manifest) + len(source.data) <= _SMALL_INPUT_BYTES_MAX

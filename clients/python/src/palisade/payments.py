@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 from palisade.errors import (
     PalisadeError,
@@ -17,16 +18,19 @@ from palisade.errors import (
     after_sending,
     printable,
 )
-from palisade.node import Node, number
+from palisade.models import File
+from palisade.node import JobTransaction, Node, number
 from palisade.nonce_spender import find_spender
 from palisade.protocol.identifiers import address_text
 from palisade.protocol.keys import address_of
-from palisade.protocol.transactions import SignedTransaction, sign
+from palisade.protocol.transactions import SignedTransaction, job_id, sign, submit_job
 from palisade.sent import SentTransactions, find, locked
 
 _VALID_BLOCKS = 200
 # Transactions of one account that wait for a block at a time.
-_WAITING_MAX = 16
+_WAITING_MAX = 1_024
+# How long the nonces of jobs are counted without asking a node.
+_COUNT_SECONDS = 3
 # How long a transaction may wait for a nonce, and then for a block.
 _PATIENCE_SECONDS = 60
 # Refusals that say that another transaction has the nonce, now or soon.
@@ -41,6 +45,16 @@ class UnpaidError(PalisadeError):
     """The node says that a transaction has paid nothing, and never will."""
 
 
+@dataclass(frozen=True)
+class JobOrder:
+    """A job that is to be paid for."""
+
+    spec_at: Callable[[int], bytes]
+    """Returns the encoded spec for a chain at this height."""
+    model: File
+    input: File
+
+
 def pay(node: Node, body: bytes) -> SignedTransaction:
     """Sends a transaction and waits until a block has it."""
     while True:
@@ -53,23 +67,22 @@ def pay(node: Node, body: bytes) -> SignedTransaction:
             return sent
 
 
-def send_next(
-    node: Node, body: bytes, job_of: Callable[[int], str] | None = None
-) -> SignedTransaction:
-    """Signs and sends the wallet's next transaction.
-
-    `job_of` returns the id of the job that it submits with a nonce.
-    """
-    # Not while the lock is held: a node that is down takes some seconds of each process.
-    node.repeat(node.check_ready)
+def send_next(node: Node, order: bytes | JobOrder) -> SignedTransaction:
+    """Signs and sends the wallet's next transaction, with this body or for this job."""
+    is_job = isinstance(order, JobOrder)
+    if not (is_job and time.monotonic() < node.known.nonces_until):
+        # Not while the lock is held: a node that is down takes some seconds of each process.
+        node.repeat(node.check_ready)
     with locked(node.genesis.id, node.wallet.address) as earlier:
-        nonce, height = _wait_for_nonce(node, earlier)
-        sent = sign(node.wallet.key, node.genesis.id, nonce, height + _VALID_BLOCKS, body)
+        counted = _count_nonce(node, earlier) if is_job else None
+        nonce, height = counted or _wait_for_nonce(node, earlier)
+        sent = _sign(node, order, nonce, height)
         earlier.add(sent)
-        job = None if job_of is None else job_of(nonce)
+        job = sent.job if isinstance(sent, JobTransaction) else None
+        node.known.last_sent = None
         with after_sending(sent, job):
             try:
-                node.transport.post("/v1/tx", sent.data)
+                node.post(sent)
             except UnavailableError:
                 pass
             except PalisadeError as error:
@@ -85,16 +98,36 @@ def send_next(
                     raise
                 return sent
             else:
+                node.known.last_sent = sent
                 return sent
     with after_sending(sent, job):
         send(node, sent)
     return sent
 
 
+def _sign(node: Node, order: bytes | JobOrder, nonce: int, height: int) -> SignedTransaction:
+    key, chain, valid_until = node.wallet.key, node.genesis.id, height + _VALID_BLOCKS
+    if not isinstance(order, JobOrder):
+        return sign(key, chain, nonce, valid_until, order)
+    spec = order.spec_at(height)
+    signed = sign(key, chain, nonce, valid_until, submit_job(spec))
+    job = job_id(chain, address_of(key.public), nonce, spec).hex()
+    return JobTransaction(**vars(signed), job=job, model=order.model, input=order.input)
+
+
+def _count_nonce(node: Node, earlier: SentTransactions) -> tuple[int, int] | None:
+    """Returns the next nonce and a recent height, unless somebody else has sent since."""
+    known = node.known
+    last = known.last_sent
+    if last is None or time.monotonic() >= known.nonces_until or not earlier.ends_with(last):
+        return None
+    return (last.nonce + 1, known.height) if last.nonce + 1 - known.nonce < _WAITING_MAX else None
+
+
 def send(node: Node, sent: SignedTransaction) -> None:
     """Sends a transaction again, until a node answers."""
     try:
-        node.repeat(lambda: node.transport.post("/v1/tx", sent.data))
+        node.repeat(lambda: node.post(sent))
     except PalisadeError as error:
         if error.code not in _CONFLICTS:
             raise
@@ -175,7 +208,7 @@ def _after_unknown(node: Node, sent: SignedTransaction, height: int, nonce: int)
         hint = "Ask another node for it before you pay again."
         raise UnpaidError("tx.expired", f"{detail} is reached", hint)
     with suppress(PalisadeError):
-        node.transport.post("/v1/tx", sent.data)
+        node.post(sent)
     return False
 
 
@@ -224,12 +257,14 @@ def _wait_for_nonce(node: Node, earlier: SentTransactions) -> tuple[int, int]:
         earlier.forget(nonce, height)
         chosen = choose_nonce(nonce, following, earlier.all)
         if isinstance(chosen, int):
+            node.known.height, node.known.nonce = height, nonce
+            node.known.nonces_until = time.monotonic() + _COUNT_SECONDS
             return chosen, height
         why = f"{following - nonce} transactions of this wallet wait for a block"
         if chosen is not None:
             why = f"the node offers nonce {following}, which transaction {chosen.id.hex()} has"
             try:
-                node.transport.post("/v1/tx", chosen.data)
+                node.post(chosen)
             except PalisadeError as error:
                 if _is_refusal(error) and not _is_taken_by_another(node, chosen):
                     # The next one gets its nonce, and only one of both can be included.
@@ -256,7 +291,7 @@ def _is_taken_by_another(node: Node, sent: SignedTransaction) -> bool:
     if not node.ask_another_ready():
         return False
     try:
-        node.transport.post("/v1/tx", sent.data)
+        node.post(sent)
     except PalisadeError as error:
         return not _is_refusal(error)
     return True

@@ -22,7 +22,7 @@ PathOrBytes = str | os.PathLike[str] | bytes
 
 @dataclass(frozen=True)
 class Validator:
-    """A validator that signed a result. Names are not unique, ids are."""
+    """A validator that attested a result. Names are not unique, ids are."""
 
     id: str
     name: str
@@ -48,22 +48,19 @@ class Receipt:
         self.state = record.phase
         self.outcome = record.answer.outcome if record.answer else None
         self.fuel = record.answer.fuel if record.answer else 0
-        self.validators = tuple(
-            _validator(record.seats[reveal.seat].validator, genesis)
-            for reveal in self.proven.reveals
-            if reveal.answer == record.answer
-        )
-        """Who signed the result, in the order of their seats."""
-        inline = (r.output for r in self.proven.reveals if r.answer == record.answer and r.output)
-        self._result = next(inline, result)
+        self.validators = tuple(_validator(seat.validator, genesis) for seat in record.attesters)
+        """Who attested the result, in the order of their calls."""
+        self.is_contested = record.is_contested
+        """Whether somebody attested another result."""
+        self.result = result
+        """The output blob, if it is known. It has the salt, without which nobody can check it."""
+        self.secret: bytes | None = None
+        """The job secret, if this process has submitted the job. `is_for` needs it."""
 
     @property
     def outputs(self) -> dict[str, Array] | None:
-        """Arrays by the names of the model's outputs.
-
-        `None` without a result, or if it is longer than 4 KiB and was not given.
-        """
-        return None if self._result is None else self.read(self._result)
+        """Arrays by the names of the model's outputs; `None` without the output blob."""
+        return None if self.result is None else self.read(self.result)
 
     def read(self, result: bytes) -> dict[str, Array]:
         """Decodes an output blob; raises `UnprovenError` unless it is the one agreed on."""
@@ -75,24 +72,39 @@ class Receipt:
             detail = f"the output is not the one agreed on: {error}"
             raise UnprovenError("blob.digest", detail) from None
 
-    def is_for(self, model: ModelSource, inputs: Inputs) -> bool:
-        """Returns whether the job ran this model, in a file of this name, on these inputs."""
+    def is_for(self, model: ModelSource, inputs: Inputs, secret: bytes | None = None) -> bool:
+        """Returns whether the job ran this model, in a file of this name, on these inputs.
+
+        `secret` is the `secret` of the receipt that the submitting process got.
+        """
+        secret = secret or self.secret
+        if secret is None:
+            hint = "Keep result.receipt.secret, and pass it: is_for(model, inputs, secret)."
+            raise PalisadeError(
+                "input.refused", "nobody can check an input without its secret", hint
+            )
         model, spec = Model.of(model), self.proven.spec
-        return (spec.model, spec.input) == (model.file.reference, model.input(inputs).reference)
+        found = model.file.reference, model.input(inputs, secret).reference
+        return (spec.model, spec.input) == found
 
     @property
     def cost(self) -> Amount:
         """What the job cost, with the least fee of the transaction that submitted it."""
-        amounts = self.proven.record.amounts
-        fee = fee_min(submit_job(self.proven.spec.encode()))
-        return Amount(amounts.paid + amounts.fee + amounts.burned - amounts.compensated + fee)
+        return Amount(self.proven.record.cost + fee_min(submit_job(self.proven.spec.encode())))
 
-    def save(self, path: str | os.PathLike[str]) -> None:
+    def save(
+        self, path: str | os.PathLike[str], result: str | os.PathLike[str] | None = None
+    ) -> None:
+        """Writes the receipt, which is public, and if `result` is given the output blob there."""
+        if result is not None and self.result is None:
+            raise PalisadeError("blob.missing", f"job {self.job[:12]} has no output to save")
         Path(path).write_bytes(self.data)
+        if result is not None and self.result is not None:
+            Path(result).write_bytes(self.result)
 
     def __repr__(self) -> str:
-        signed = ", ".join(map(repr, self.validators)) or "nobody"
-        return f"Receipt(job {self.job[:12]} {self.state}, signed by {signed}, {self.cost})"
+        names = ", ".join(map(repr, self.validators)) or "nobody"
+        return f"Receipt(job {self.job[:12]} {self.state}, attested by {names}, {self.cost})"
 
     def _repr_html_(self) -> str:
         return f"<code>{escape(repr(self))}</code>"

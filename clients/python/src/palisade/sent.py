@@ -5,6 +5,7 @@ The command line uses the same files, which docs/reference/transactions.md descr
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 import threading
@@ -19,13 +20,15 @@ from palisade.protocol.transactions import SignedTransaction, read_signed
 if sys.platform != "win32":
     import fcntl
 
-_FILE_BYTES_MAX = 4 << 20
+_FILE_BYTES_MAX = 16 << 20
 # How many used nonces are remembered: those of the blocks that a ready node may lack.
-_KEPT = 32
+_KEPT = 2_048
 _HINT = "Nothing was sent: set XDG_STATE_HOME to a directory that you can write to."
 
 _THREADS: dict[str, threading.Lock] = {}
 """For Windows, where only the threads of a process share the lock."""
+_READ: dict[Path, tuple[tuple[int, ...], list[SignedTransaction]]] = {}
+"""What each file held when this process last had its lock, and how to tell that it is unchanged."""
 
 
 class SentTransactions:
@@ -33,13 +36,28 @@ class SentTransactions:
 
     def __init__(self, path: Path, chain: bytes) -> None:
         self._path = path
-        self.all = _read(path, chain)
+        version, known = _READ.pop(path, ((), []))
+        self.all = known if version and version == _version(path) else _read(path, chain)
+        self._is_written = True
+
+    def ends_with(self, transaction: SignedTransaction) -> bool:
+        return bool(self.all) and self.all[-1].id == transaction.id
+
+    def remember(self) -> None:
+        """Saves this process the parsing of the file, unless it changes before the next use."""
+        if self._is_written:
+            # Without the files of jobs, which can be large.
+            self.all[-1:] = map(_plain, self.all[-1:])
+            _READ[self._path] = _version(self._path), self.all
 
     def add(self, transaction: SignedTransaction) -> None:
         """Writes a transaction to the disk, which must happen before it is sent."""
         self.all.append(transaction)
         try:
-            self._write()
+            if len(self.all) > 1:
+                self._append(transaction)
+            else:
+                self._write()
         except BaseException:
             # The file may have it all the same, and then the next payment would send it.
             with suppress(PalisadeError):
@@ -63,8 +81,24 @@ class SentTransactions:
             self.all = kept
             self._write()
 
+    def _append(self, transaction: SignedTransaction) -> None:
+        """Adds a line durably, or raises an error and leaves the file as it was."""
+        with _file_errors(), self._path.open("a+b", buffering=0) as file:
+            length = file.seek(-1, os.SEEK_END) + 1
+            line = (
+                b"" if file.read(1) == b"\n" else b"\n"
+            ) + f"{transaction.data.hex()}\n".encode()
+            try:
+                if file.write(line) != len(line):
+                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+                os.fsync(file.fileno())
+            except BaseException:
+                file.truncate(length)
+                raise
+
     def _write(self) -> None:
         """Replaces the file durably, or raises an error and leaves it as it was."""
+        self._is_written = False
         temporary = self._path.with_suffix(f".tmp-{os.getpid()}")
         try:
             with _file_errors():
@@ -75,9 +109,23 @@ class SentTransactions:
                     os.fsync(file.fileno())
                 temporary.replace(self._path)
                 _sync_folder(self._path.parent)
+            self._is_written = True
         finally:
             with suppress(OSError):
                 temporary.unlink()
+
+
+def _version(path: Path) -> tuple[int, ...]:
+    """Returns what changes whenever a file is appended to or replaced; nothing if it is missing."""
+    try:
+        status = path.stat()
+    except OSError:
+        return ()
+    return status.st_ino, status.st_size, status.st_mtime_ns
+
+
+def _plain(sent: SignedTransaction) -> SignedTransaction:
+    return SignedTransaction(sent.id, sent.nonce, sent.fee, sent.valid_until, sent.data)
 
 
 @contextmanager
@@ -113,6 +161,7 @@ def locked(chain: bytes, address: str) -> Iterator[SentTransactions]:
                     fcntl.flock(lock, fcntl.LOCK_EX)
                 sent = SentTransactions(folder / f"{address}-{_ending(chain)}", chain)
             yield sent
+            sent.remember()
         finally:
             if sys.platform != "win32":
                 # Closing is not enough if the program has forked meanwhile.

@@ -2,84 +2,100 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import replace
 
 from palisade.amount import Amount
 from palisade.arguments import whole
-from palisade.errors import PalisadeError
+from palisade.errors import PalisadeError, UnprovenError
 from palisade.jobs import Job
 from palisade.models import File, Model
-from palisade.node import Node, number
-from palisade.payments import send_next
-from palisade.progress import Progress
+from palisade.node import JobTransaction, Node, number
+from palisade.payments import JobOrder, send_next
 from palisade.protocol.keys import address_of
-from palisade.protocol.transactions import (
-    JobSpec,
-    SignedTransaction,
-    fee_min,
-    input_proof,
-    job_id,
-    submit_job,
-)
+from palisade.protocol.transactions import JobSpec, fee_min, input_proof, submit_job
 
-# How long a job may wait for a committee, in blocks: without others before it, and at most.
-_EXPIRY_BLOCKS = 500
-_EXPIRY_BLOCKS_MAX = 1_000
-_SEATS_MAX = 64
+# How long a job may wait for its start: ten minutes, within the chain's limit of 10,000 blocks.
+_EXPIRY_MS = 600_000
+_EXPIRY_BLOCKS_MAX = 9_000
+# How long the size of the first call and the balance are used without asking again.
+_TERMS_SECONDS = 10
 
 
-def submit(node: Node, model: Model, file: File, fuel_limit: int | None, seats: int | None) -> Job:
-    """Checks the terms, uploads model and input, then signs and sends the transaction."""
+def submit(node: Node, model: Model, file: File, fuel_limit: int | None) -> Job:
+    """Checks the terms, uploads what the node needs, then signs and sends the transaction."""
     params = node.genesis.params
-    fuel_max, seats_max = params["job_fuel_max"], min(_SEATS_MAX, params["validators_max"])
+    fuel_max = params["job_fuel_max"]
     fuel_limit = whole("fuel_limit", fuel_max if fuel_limit is None else fuel_limit, 1, fuel_max)
-    seats = whole("seats", params["k"] if seats is None else seats, params["k"], seats_max)
     whole("bytes of the model", len(model.file.data), 1, params["model_bytes_max"])
     whole("bytes of inputs", len(file.data), 1, params["input_bytes_max"])
-    price = node.genesis.price(seats, fuel_limit)
-    client = address_of(node.wallet.key.public)
     terms = JobSpec(
         model=model.file.reference,
         input=file.reference,
-        input_proof=input_proof(client, file.data),
+        input_proof=input_proof(address_of(node.wallet.key.public), file.data),
         outputs=(),
         output_bytes=params["output_bytes_max"],
         memory_bytes=params["job_mem_bytes_max"],
         fuel_limit=fuel_limit,
-        seats=seats,
-        max_price=price,
+        max_price=0,
         expiry=0,
     )
-    _check_balance(node, price + fee_min(submit_job(terms.encode())))
-    with Progress() as progress:
-        node.put(model.file, progress)
-        node.put(file, progress)
-    blocks = _expiry_blocks(node, terms)
-    spec = replace(terms, expiry=node.repeat(node.height) + blocks).encode()
+    terms = replace(terms, max_price=_price(node, terms))
+    node.provide(model.file, file)
+    blocks = min(_EXPIRY_MS // params["block_interval_ms"], _EXPIRY_BLOCKS_MAX)
+    order = JobOrder(
+        lambda height: replace(terms, expiry=height + blocks).encode(), model.file, file
+    )
 
-    def job_of(nonce: int) -> str:
-        return job_id(node.genesis.id, client, nonce, spec).hex()
+    def send() -> JobTransaction:
+        try:
+            sent = send_next(node, order)
+        except PalisadeError:
+            node.known.terms_until = 0
+            raise
+        assert isinstance(sent, JobTransaction)  # noqa: S101
+        return sent
 
-    def send() -> tuple[str, SignedTransaction]:
-        sent = send_next(node, submit_job(spec), job_of)
-        return job_of(sent.nonce), sent
-
-    return Job(node, *send(), send)
-
-
-def _expiry_blocks(node: Node, terms: JobSpec) -> int:
-    """Returns how many blocks a job may wait for a committee: more while others wait."""
-    size = terms.model.file_bytes + terms.input.file_bytes
-    job = {"fuel_limit": terms.fuel_limit, "k": terms.seats, "file_bytes": size}
-    price = node.repeat(lambda: node.transport.post_json("/v1/jobs/estimate", job))
-    return min(_EXPIRY_BLOCKS + number(price, "queue_blocks"), _EXPIRY_BLOCKS_MAX)
+    # The stream must be open before the job can be decided.
+    notices = node.notices()
+    sent = send()
+    return Job(node, sent.job, sent, send, notices)
 
 
-def _check_balance(node: Node, needed: int) -> None:
-    """Refuses a job that the wallet cannot pay, before anything is uploaded."""
-    address = node.wallet.address
-    balance = number(node.repeat(lambda: node.account(address)), "balance")
-    if balance < needed:
-        detail = f"{address} has {Amount(balance)}, the job locks {Amount(needed)}"
+def _price(node: Node, terms: JobSpec) -> int:
+    """Returns what the job must lock. Refuses one that the wallet cannot pay, before any upload."""
+    fee, known = fee_min(submit_job(terms.encode())), node.known
+    seats, balance = known.seats, known.balance
+    if time.monotonic() >= known.terms_until or balance < node.genesis.price(terms, seats) + fee:
+        seats = _seats(node, terms)
+        balance = number(node.repeat(lambda: node.account(node.wallet.address)), "balance")
+        known = node.known
+        known.seats, known.terms_until = seats, time.monotonic() + _TERMS_SECONDS
+    price = node.genesis.price(terms, seats)
+    if balance < price + fee:
+        known.balance = balance
+        detail = f"{node.wallet.address} has {Amount(balance)}, the job locks {Amount(price + fee)}"
         hint = "A smaller fuel_limit locks less. On a local chain, client.faucet() gives 10 PAL."
         raise PalisadeError("tx.insufficient_balance", detail, hint)
+    known.balance = balance - price - fee
+    return price
+
+
+def _seats(node: Node, terms: JobSpec) -> int:
+    """Returns the size of the largest first call, which follows from the price that the node names.
+
+    A false one can only lock more money for the time of the job, within the bound of the genesis.
+    """
+    job = {
+        "fuel_limit": terms.fuel_limit,
+        "model_bytes": terms.model.file_bytes,
+        "input_bytes": terms.input.file_bytes,
+    }
+    answer = node.repeat(lambda: node.transport.post_json("/v1/jobs/estimate", job))
+    price = number(answer, "max_price")
+    for seats in range(1, node.genesis.params["validators_max"] + 1):
+        if node.genesis.price(terms, seats) >= price:
+            return seats
+    raise UnprovenError(
+        "api.bad_request", f"the node asks {Amount(price)}, more than a job can lock"
+    )

@@ -1,4 +1,4 @@
-"""HTTP requests with limits of time and of bytes for every answer."""
+"""HTTP requests on connections that stay open, with limits of time and bytes for every answer."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ import http.client
 import json
 import os
 import re
+import selectors
 import socket
 import ssl
 import threading
 import time
+import weakref
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from palisade.errors import TRY_AGAIN, PalisadeError, UnavailableError, UnprovenError, problem
@@ -27,6 +30,9 @@ _CONNECT_SECONDS = 5
 _ANSWER_SECONDS = 20
 _FILE_SECONDS = 60
 _PATIENCE_SECONDS = 60
+# A node closes a connection after 15 seconds without a request.
+_IDLE_SECONDS = 10
+_IDLE_CONNECTIONS_MAX = 4
 _PIECE_BYTES = 64 << 10
 _START = "palisade testnet up --detach starts a local network; palisade node run a node."
 _TRUST = (
@@ -39,6 +45,28 @@ _ADDRESS = re.compile(
 )
 
 T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class _Idle:
+    """A connection between two requests."""
+
+    connection: http.client.HTTPConnection
+    since: float
+    process: int
+
+    def is_usable(self) -> bool:
+        if self.process != os.getpid() or time.monotonic() > self.since + _IDLE_SECONDS:
+            return False
+        # Between requests, there is something to read only if the node has closed it.
+        with selectors.DefaultSelector() as selector:
+            selector.register(self.connection.sock, selectors.EVENT_READ)
+            return not selector.select(0)
+
+
+def _close_all(connections: list[_Idle]) -> None:
+    for idle in connections:
+        idle.connection.close()
 
 
 class Transport:
@@ -59,14 +87,24 @@ class Transport:
         self._host, self._port = host.strip("[]"), port or usual
         self.authority = host if self._port == usual else f"{host}:{port}"
         self.url = f"{scheme}://{self.authority}"
+        self._idle: list[_Idle] = []
+        weakref.finalize(self, _close_all, self._idle)
 
     def get(self, path: str, seconds: float | None = None) -> dict[str, Any]:
         """Requests a JSON object. A node has `seconds` to answer, by default 20."""
         return _document(self.exchange("GET", path, seconds=seconds or _ANSWER_SECONDS))
 
-    def post(self, path: str, body: bytes, signer: Signer | None = None) -> dict[str, Any]:
+    def post(
+        self,
+        path: str,
+        body: bytes,
+        signer: Signer | None = None,
+        kind: str = "application/octet-stream",
+    ) -> dict[str, Any]:
         """Sends bytes and returns the JSON object of the answer."""
-        return _document(self.exchange("POST", path, body, signer=signer, seconds=_ANSWER_SECONDS))
+        return _document(
+            self.exchange("POST", path, body, kind=kind, signer=signer, seconds=_ANSWER_SECONDS)
+        )
 
     def post_json(self, path: str, document: dict[str, Any]) -> dict[str, Any]:
         """Sends a JSON object and returns that of the answer."""
@@ -84,14 +122,15 @@ class Transport:
         limit: int = DOCUMENT_BYTES_MAX,
         seconds: float = _FILE_SECONDS,
         canonical: bool = False,
+        extra: dict[str, str] | None = None,
     ) -> bytes:
         """Returns the body of an answer. Waits and tries again if the rate limit is exceeded.
 
-        `canonical` asks for the canonical encoding of what is JSON by default.
+        `canonical` asks for the canonical encoding of what is JSON by default. `extra` are headers.
         """
         until = time.monotonic() + _PATIENCE_SECONDS
         while True:
-            headers = {"Content-Type": kind} if body else {}
+            headers = ({"Content-Type": kind} if body else {}) | (extra or {})
             if canonical:
                 headers["Accept"] = "application/octet-stream"
             if signer is not None:
@@ -120,17 +159,36 @@ class Transport:
             wait = answer.headers.get("Retry-After", "1")
             return answer.status, float(wait) if wait.isdecimal() else 1.0, _read(answer, limit)
 
-        connection = self.connect(seconds)
+        connection = self._reuse(seconds) or self.connect(seconds)
         opened = connection.sock
         # A socket's own timeout begins anew with every byte that trickles in.
-        watchdog = threading.Timer(seconds, _end, [opened])
+        watchdog = threading.Timer(seconds, shut_down, [opened])
         watchdog.daemon = True
         watchdog.start()
         try:
-            return self.guarded(lambda: ask(connection))
+            answer = self.guarded(lambda: ask(connection))
+        except BaseException:
+            connection.close()
+            raise
         finally:
             watchdog.cancel()
+        if connection.sock is not None and len(self._idle) < _IDLE_CONNECTIONS_MAX:
+            self._idle.append(_Idle(connection, time.monotonic(), os.getpid()))
+        else:
             connection.close()
+        return answer
+
+    def _reuse(self, timeout: float) -> http.client.HTTPConnection | None:
+        """Returns an open connection that no other thread or process uses."""
+        while True:
+            try:
+                idle = self._idle.pop()
+            except IndexError:
+                return None
+            if idle.is_usable():
+                idle.connection.sock.settimeout(timeout)
+                return idle.connection
+            idle.connection.close()
 
     def connect(self, timeout: float) -> http.client.HTTPConnection:
         """Opens a connection. A read times out after `timeout` seconds."""
@@ -184,7 +242,8 @@ def _tls_context(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
         raise PalisadeError("tls.certificate", f"{ca}: {error}", hint) from None
 
 
-def _end(opened: socket.socket) -> None:
+def shut_down(opened: socket.socket) -> None:
+    """Ends the reads of another thread."""
     with contextlib.suppress(OSError):
         # Of the plain socket: that of TLS would change under the thread that reads.
         socket.socket.shutdown(opened, socket.SHUT_RDWR)

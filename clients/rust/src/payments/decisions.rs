@@ -11,6 +11,8 @@
 //! unknown -> expired     no block up to its `valid_until` height contains it
 //! ```
 
+use std::collections::BTreeSet;
+
 use api::{ErrorCode, Exit, Problem};
 use protocol::limits::NONCE_AHEAD_MAX;
 use protocol::units::Height;
@@ -40,26 +42,37 @@ impl AccountView {
     }
 }
 
-/// How to get the nonce of the next transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How to get the nonces of the next transactions.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum NonceStep<'a> {
-    Use(u64),
+    Use(Vec<u64>),
     /// The node lacks this transaction, and a new one would get the same nonce.
     SendAgain(&'a SignedTx),
-    /// The account has at least [`NONCE_AHEAD_MAX`] transactions in the mempool.
+    /// The account would have more than [`NONCE_AHEAD_MAX`] transactions in the mempool.
     Wait,
 }
 
-/// Chooses the nonce of an account's next transaction. `sent` are the account's earlier
+/// Chooses the nonces of an account's next `count` transactions. `sent` are the account's earlier
 /// transactions that were kept ([`AccountView::must_keep`]).
-pub(super) fn next_nonce<'a>(view: &AccountView, sent: &'a [SignedTx]) -> NonceStep<'a> {
+pub(super) fn next_nonces<'a>(
+    view: &AccountView,
+    sent: &'a [SignedTx],
+    count: usize,
+) -> NonceStep<'a> {
     if let Some(lost) = sent.iter().find(|tx| tx.nonce == view.next_nonce) {
         return NonceStep::SendAgain(lost);
     }
-    if view.next_nonce.saturating_sub(view.nonce) >= NONCE_AHEAD_MAX {
-        return NonceStep::Wait;
-    }
-    NonceStep::Use(view.next_nonce)
+    free_nonces(view, sent, count).map_or(NonceStep::Wait, NonceStep::Use)
+}
+
+/// The first `count` nonces that neither the node of `view` nor `sent` has a transaction for; `None`
+/// if nodes would not accept all of them yet.
+pub(super) fn free_nonces(view: &AccountView, sent: &[SignedTx], count: usize) -> Option<Vec<u64>> {
+    let used: BTreeSet<u64> =
+        sent.iter().map(|tx| tx.nonce).filter(|nonce| *nonce >= view.next_nonce).collect();
+    let accepted = view.next_nonce..view.nonce.saturating_add(NONCE_AHEAD_MAX);
+    let free: Vec<u64> = accepted.filter(|nonce| !used.contains(nonce)).take(count).collect();
+    (free.len() == count).then_some(free)
 }
 
 /// What to do about a sent transaction that is neither in the blocks nor in the mempool of a node.
@@ -140,22 +153,22 @@ mod tests {
     #[test]
     fn a_nonce_is_used_once() {
         let sent = [5, 6, 8].map(payment);
-        for (nonce, next, expected) in [
-            (5, 9, NonceStep::Use(9)),
+        let last = 5 + NONCE_AHEAD_MAX - 1;
+        for (next, count, expected) in [
+            (9, 1, NonceStep::Use(vec![9])),
             // Another host with the same key has sent a transaction.
-            (5, 10, NonceStep::Use(10)),
-            (5, 5, NonceStep::SendAgain(&sent[0])),
-            (5, 6, NonceStep::SendAgain(&sent[1])),
+            (10, 2, NonceStep::Use(vec![10, 11])),
+            (5, 1, NonceStep::SendAgain(&sent[0])),
+            (6, 1, NonceStep::SendAgain(&sent[1])),
             // Neither the node nor `sent` has a transaction with nonce 7.
-            (5, 7, NonceStep::Use(7)),
-            (5, 21, NonceStep::Wait),
+            (7, 3, NonceStep::Use(vec![7, 9, 10])),
+            (last, 1, NonceStep::Use(vec![last])),
+            (last, 2, NonceStep::Wait),
+            (last + 1, 1, NonceStep::Wait),
         ] {
-            let step = next_nonce(&view(9, nonce, next), &sent);
-            assert_eq!(step, expected, "{nonce} {next}");
+            assert_eq!(next_nonces(&view(9, 5, next), &sent, count), expected, "{next} {count}");
         }
-        assert_eq!(next_nonce(&view(9, 0, 0), &[]), NonceStep::Use(0));
-        assert_eq!(next_nonce(&view(9, 0, 15), &[]), NonceStep::Use(15));
-        assert_eq!(next_nonce(&view(9, 0, 16), &[]), NonceStep::Wait);
+        assert_eq!(next_nonces(&view(9, 0, 0), &[], 1), NonceStep::Use(vec![0]));
     }
 
     #[test]
@@ -165,8 +178,8 @@ mod tests {
         for (height, nonce, expected) in [
             (9, 0, true),
             (9, 5, true),
-            (9, 37, true),
-            (9, 38, false),
+            (9, 5 + NONCES_KEPT, true),
+            (9, 6 + NONCES_KEPT, false),
             (206, 5, true),
             (207, 5, false),
         ] {

@@ -9,21 +9,30 @@
 //! transaction that a node has lost, even if the process that signed it was killed, and detect a
 //! node that reports a used nonce as free. The Python client uses the same files
 //! (docs/reference/transactions.md).
+//!
+//! A file is either appended to or replaced, never edited. So a process can tell from its inode and
+//! length that nobody else has written it, and then need neither read it nor ask a node for a nonce.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::Write as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api::{ErrorCode, Problem};
 use keystore::file::{private_dir, read_limited, write_private};
 use protocol::digest::{Address, ChainId, TxId};
 
+use super::decisions::AccountView;
 use super::signed_tx::SignedTx;
+use crate::clock::Deadline;
+use crate::lock;
 
-/// Maximum size of a file. A file holds about 50 transactions at most, each of up to 64 KiB as
-/// text: 16 pending ones (`NONCE_AHEAD_MAX`) and 32 included ones (`decisions::NONCES_KEPT`).
-const FILE_BYTES_MAX: u64 = 4 << 20;
+/// Maximum size of a file. It holds the pending transactions (`NONCE_AHEAD_MAX`) and the last
+/// included ones (`decisions::NONCES_KEPT`), most of which have about 1 KiB as text.
+const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Age at which the files of other chains are removed. Their transactions have long expired.
 const FILE_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Number of digits of the chain id in a file name.
@@ -31,16 +40,67 @@ const CHAIN_DIGITS: usize = 16;
 
 /// The directory `palisade/sent` with the lock files and transaction files of all accounts.
 #[derive(Clone, Debug)]
-pub(crate) struct SentDir(PathBuf);
+pub(crate) struct SentDir {
+    path: PathBuf,
+    /// What this process knows about the files that are not locked by it, by path.
+    known: Arc<Mutex<BTreeMap<PathBuf, Contents>>>,
+}
+
+/// A file as this process has last read or written it.
+#[derive(Debug, Default)]
+struct Contents {
+    txs: Vec<SignedTx>,
+    /// The file and its length, if lines can be appended to it. It is kept open so that no other
+    /// file can get its inode.
+    open: Option<(File, u64)>,
+    /// What a node has last said about the account, and until when that is used.
+    view: Option<(AccountView, Deadline)>,
+}
 
 /// The sent transactions of one account on one chain. It holds the account's lock, so no other
-/// process can send a transaction of the account until it is dropped.
+/// thread or process can send a transaction of the account until it is dropped.
 #[derive(Debug)]
-pub(super) struct SentTxs {
+pub(super) struct SentTxs<'a> {
+    dir: &'a SentDir,
     file: PathBuf,
-    txs: Vec<SignedTx>,
+    contents: Contents,
     /// The lock file. Closing it releases the lock.
     _lock: File,
+}
+
+impl Contents {
+    /// Reads a file; it is empty if there is none. Damaged lines are skipped, because they cannot be
+    /// resent.
+    fn read(file: &Path, chain: &ChainId) -> Result<Self, Problem> {
+        let bytes = match read_limited(file, FILE_BYTES_MAX) {
+            Ok(bytes) => bytes,
+            // `read_limited` reports a missing file with this code.
+            Err(problem) if problem.code == ErrorCode::KeyUnknown => return Ok(Self::default()),
+            // An unreadable file must not count as empty, or the next write would lose its content.
+            Err(problem) => {
+                return Err(Problem::new(ErrorCode::StorageFailed, problem.detail).hint(HINT));
+            }
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        let decoded = text.lines().filter_map(|line| hex::decode(line).ok());
+        let txs = decoded.filter_map(|bytes| SignedTx::decode(chain, &bytes)).collect();
+        // A line that is appended to a torn one would be lost with it.
+        let open = text.ends_with('\n').then(|| open_to_append(file)).flatten();
+        Ok(Self { txs, open, view: None })
+    }
+
+    fn is_current(&self, path: &Path) -> bool {
+        let (Some((file, length)), Ok(found)) = (&self.open, fs::metadata(path)) else {
+            return false;
+        };
+        found.len() == *length && file.metadata().is_ok_and(|own| own.ino() == found.ino())
+    }
+}
+
+fn open_to_append(path: &Path) -> Option<(File, u64)> {
+    let file = OpenOptions::new().append(true).open(path).ok()?;
+    let length = file.metadata().ok()?.len();
+    Some((file, length))
 }
 
 impl SentDir {
@@ -50,20 +110,39 @@ impl SentDir {
         let base = variable("XDG_STATE_HOME").map(PathBuf::from);
         let base = base.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
         let base = base.unwrap_or_else(|| PathBuf::from("."));
-        Self(base.join("palisade/sent"))
+        Self::at(&base.join("palisade/sent"))
     }
 
     pub(crate) fn at(path: &Path) -> Self {
-        Self(path.to_owned())
+        Self { path: path.to_owned(), known: Arc::default() }
     }
 
     /// Locks the account. Waits while another process holds the lock.
-    pub(super) fn lock(&self, chain: &ChainId, account: &Address) -> Result<SentTxs, Problem> {
-        let lock = self.lock_file(account)?;
-        lock.lock().map_err(|error| self.problem(&error))?;
-        let file = self.0.join(format!("{account}-{}", file_suffix(chain)));
-        self.remove_old_files(account, &file);
-        Ok(SentTxs { txs: read_txs(&file, chain)?, file, _lock: lock })
+    pub(super) fn lock(&self, chain: &ChainId, account: &Address) -> Result<SentTxs<'_>, Problem> {
+        let lock_file = self.lock_file(account)?;
+        lock_file.lock().map_err(|error| self.problem(&error))?;
+        let file = self.path.join(format!("{account}-{}", file_suffix(chain)));
+        let known = lock(&self.known).remove(&file);
+        let contents = match known {
+            Some(known) if known.is_current(&file) => known,
+            known => {
+                self.remove_old_files(account, &file);
+                let mut contents = Contents::read(&file, chain)?;
+                let txs = known.into_iter().flat_map(|known| known.txs);
+                let mut inputs: BTreeMap<TxId, _> = txs.map(|tx| (tx.id, tx.input)).collect();
+                for tx in &mut contents.txs {
+                    tx.input = inputs.remove(&tx.id).flatten();
+                }
+                contents
+            }
+        };
+        Ok(SentTxs { dir: self, file, contents, _lock: lock_file })
+    }
+
+    /// Makes the next payment of an account ask a node for its nonce.
+    pub(crate) fn forget_view(&self, chain: &ChainId, account: &Address) {
+        // If this fails, so does the next payment.
+        drop(self.lock(chain, account).map(|mut sent| sent.forget_view()));
     }
 
     /// Removes a transaction that, according to a node, has expired or failed. If the node was
@@ -72,24 +151,27 @@ impl SentDir {
     pub(super) fn forget(&self, chain: &ChainId, tx: &SignedTx) {
         let sent = self.lock(chain, &tx.signer.address());
         // If the removal fails, the account's next command may resend the transaction.
-        drop(sent.and_then(|mut sent| sent.retain(|other| other.id != tx.id)));
+        drop(sent.and_then(|mut sent| {
+            sent.forget_view();
+            sent.retain(|other| other.id != tx.id)
+        }));
     }
 
     /// Finds a transaction of any account by its id.
     pub(super) fn find(&self, chain: &ChainId, id: &TxId) -> Option<SignedTx> {
         let suffix = format!("-{}", file_suffix(chain));
-        let files = fs::read_dir(&self.0).ok()?.filter_map(Result::ok);
+        let files = fs::read_dir(&self.path).ok()?.filter_map(Result::ok);
         let is_of_chain = |path: &PathBuf| path.to_string_lossy().ends_with(&suffix);
         let files = files.map(|entry| entry.path()).filter(is_of_chain);
-        let read = |file: PathBuf| read_txs(&file, chain).unwrap_or_default();
+        let read = |file: PathBuf| Contents::read(&file, chain).unwrap_or_default().txs;
         files.flat_map(read).find(|tx| tx.id == *id)
     }
 
     fn lock_file(&self, account: &Address) -> Result<File, Problem> {
-        private_dir(&self.0).map_err(|problem| problem.hint(HINT))?;
+        private_dir(&self.path).map_err(|problem| problem.hint(HINT))?;
         let mut options = OpenOptions::new();
         let options = options.create(true).truncate(false).write(true).mode(0o600);
-        let opened = options.open(self.0.join(format!("{account}.lock")));
+        let opened = options.open(self.path.join(format!("{account}.lock")));
         opened.map_err(|error| self.problem(&error))
     }
 
@@ -97,7 +179,7 @@ impl SentDir {
     /// testnets. Modification times can be wrong, so `current_file` is never removed.
     fn remove_old_files(&self, account: &Address, current_file: &Path) {
         let prefix = format!("{account}-");
-        let files = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
         let is_old = |file: &fs::DirEntry| {
             let age = file.metadata().and_then(|data| data.modified());
             let age = age.ok().and_then(|time| time.elapsed().ok());
@@ -112,7 +194,8 @@ impl SentDir {
     }
 
     fn problem(&self, error: &std::io::Error) -> Problem {
-        Problem::new(ErrorCode::StorageFailed, format!("{}: {error}", self.0.display())).hint(HINT)
+        Problem::new(ErrorCode::StorageFailed, format!("{}: {error}", self.path.display()))
+            .hint(HINT)
     }
 }
 
@@ -125,55 +208,76 @@ fn file_suffix(chain: &ChainId) -> String {
     format!("{digits}.txt")
 }
 
-/// Reads the transactions of a file; none if there is no file. Damaged lines are skipped, because
-/// they cannot be resent.
-fn read_txs(file: &Path, chain: &ChainId) -> Result<Vec<SignedTx>, Problem> {
-    let bytes = match read_limited(file, FILE_BYTES_MAX) {
-        Ok(bytes) => bytes,
-        // `read_limited` reports a missing file with this code.
-        Err(problem) if problem.code == ErrorCode::KeyUnknown => return Ok(Vec::new()),
-        // An unreadable file must not count as empty, or the next write would lose its content.
-        Err(problem) => {
-            return Err(Problem::new(ErrorCode::StorageFailed, problem.detail).hint(HINT));
-        }
-    };
-    let text = String::from_utf8_lossy(&bytes);
-    let decoded = text.lines().filter_map(|line| hex::decode(line).ok());
-    let txs = decoded.filter_map(|bytes| SignedTx::decode(chain, &bytes));
-    Ok(txs.collect())
-}
-
-impl SentTxs {
+impl SentTxs<'_> {
     pub(super) fn txs(&self) -> &[SignedTx] {
-        &self.txs
+        &self.contents.txs
     }
 
-    /// Adds a transaction durably. This must happen before it is sent.
-    pub(super) fn add(&mut self, tx: SignedTx) -> Result<(), Problem> {
-        self.txs.push(tx);
-        self.write().inspect_err(|_| {
-            // The failed write may still have stored the transaction, and the next command would
-            // then send it, so the file is rewritten without it.
-            self.txs.pop();
-            drop(self.write());
+    /// The view of [`Self::keep_view`], unless it is too old or another process has paid since.
+    pub(super) fn view(&self) -> Option<AccountView> {
+        self.contents.view.filter(|(_, until)| !until.passed()).map(|(view, _)| view)
+    }
+
+    pub(super) fn keep_view(&mut self, view: AccountView, until: Deadline) {
+        self.contents.view = Some((view, until));
+        // Inputs take much more memory than their transactions, and included ones are not needed.
+        let included = self.contents.txs.iter_mut().filter(|tx| tx.nonce < view.nonce);
+        included.for_each(|tx| tx.input = None);
+    }
+
+    pub(super) fn forget_view(&mut self) {
+        self.contents.view = None;
+    }
+
+    /// Adds transactions durably, with one sync for all. This must happen before they are sent.
+    pub(super) fn add(&mut self, txs: &[SignedTx]) -> Result<(), Problem> {
+        let before = self.contents.txs.len();
+        self.contents.txs.extend_from_slice(txs);
+        let written = match &mut self.contents.open {
+            Some((file, length)) => {
+                let text = to_lines(txs);
+                *length += text.len() as u64;
+                let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_data());
+                written.map_err(|error| self.dir.problem(&error))
+            }
+            None => self.replace(),
+        };
+        written.inspect_err(|_| {
+            // The failed write may still have stored the transactions, and the next command would
+            // then send them, so the file is rewritten without them.
+            self.contents.txs.truncate(before);
+            drop(self.replace());
         })
     }
 
     /// Removes the transactions that do not satisfy the condition.
     pub(super) fn retain(&mut self, keep: impl Fn(&SignedTx) -> bool) -> Result<(), Problem> {
-        let before = self.txs.len();
-        self.txs.retain(keep);
-        if self.txs.len() == before {
+        let before = self.contents.txs.len();
+        self.contents.txs.retain(keep);
+        if self.contents.txs.len() == before {
             return Ok(());
         }
-        self.write()
+        self.replace()
     }
 
-    fn write(&self) -> Result<(), Problem> {
-        let line = |tx: &SignedTx| format!("{}\n", hex::encode(&tx.bytes));
-        let text: String = self.txs.iter().map(line).collect();
-        write_private(&self.file, text.as_bytes()).map_err(|problem| problem.hint(HINT))
+    fn replace(&mut self) -> Result<(), Problem> {
+        // After a failure the file is read again, because it may have either content.
+        self.contents.open = None;
+        let text = to_lines(&self.contents.txs);
+        write_private(&self.file, text.as_bytes()).map_err(|problem| problem.hint(HINT))?;
+        self.contents.open = open_to_append(&self.file);
+        Ok(())
     }
+}
+
+impl Drop for SentTxs<'_> {
+    fn drop(&mut self) {
+        lock(&self.dir.known).insert(self.file.clone(), std::mem::take(&mut self.contents));
+    }
+}
+
+fn to_lines(txs: &[SignedTx]) -> String {
+    txs.iter().map(|tx| hex::encode(&tx.bytes) + "\n").collect()
 }
 
 #[cfg(test)]
@@ -199,7 +303,7 @@ mod tests {
         let txs = [0, 1].map(|nonce| payment(&one, &key, nonce));
         let mut locked = sent.lock(&one, &account).unwrap();
         for tx in &txs {
-            locked.add(tx.clone()).unwrap();
+            locked.add(std::slice::from_ref(tx)).unwrap();
         }
         drop(locked);
         assert_eq!(sent.find(&one, &txs[1].id), Some(txs[1].clone()));
@@ -219,7 +323,7 @@ mod tests {
         let key = SecretKey::from_bytes(&[1; 32]).unwrap();
         let account = key.public().address();
         let mut locked = sent.lock(&chain, &account).unwrap();
-        locked.add(payment(&chain, &key, 3)).unwrap();
+        locked.add(&[payment(&chain, &key, 3)]).unwrap();
         let current_file = locked.file.clone();
         drop(locked);
         let names = [
@@ -235,7 +339,7 @@ mod tests {
             let file = OpenOptions::new().write(true).open(path).unwrap();
             file.set_modified(std::time::UNIX_EPOCH).unwrap();
         }
-        assert_eq!(sent.lock(&chain, &account).unwrap().txs().len(), 1);
+        assert_eq!(SentDir::at(dir.path()).lock(&chain, &account).unwrap().txs().len(), 1);
         assert!(!old.exists() && new.exists());
         assert!(other.exists(), "its account is not locked");
     }
@@ -249,7 +353,7 @@ mod tests {
         let chain = ChainId::of_genesis(b"one");
         let key = SecretKey::from_bytes(&[1; 32]).unwrap();
         let account = key.public().address();
-        let file = sent.lock(&chain, &account).unwrap().file;
+        let file = sent.lock(&chain, &account).unwrap().file.clone();
         fs::create_dir(file).unwrap();
         let problem = sent.lock(&chain, &account).unwrap_err();
         assert_eq!(problem.code, ErrorCode::StorageFailed);
@@ -264,11 +368,39 @@ mod tests {
         let key = SecretKey::from_bytes(&[1; 32]).unwrap();
         let tx = payment(&chain, &key, 3);
         let mut locked = sent.lock(&chain, &key.public().address()).unwrap();
-        locked.add(tx.clone()).unwrap();
+        locked.add(std::slice::from_ref(&tx)).unwrap();
         let line = hex::encode(&tx.bytes);
         let torn = &line[..line.len() - 2];
-        fs::write(&locked.file, format!("{torn}\nnot hex\n{line}\n")).unwrap();
+        fs::write(&locked.file, format!("{torn}\nnot hex\n{line}\n{torn}")).unwrap();
         drop(locked);
-        assert_eq!(sent.find(&chain, &tx.id), Some(tx));
+        let next = [payment(&chain, &key, 4)];
+        sent.lock(&chain, &key.public().address()).unwrap().add(&next).unwrap();
+        for tx in [&tx, &next[0]] {
+            assert_eq!(sent.find(&chain, &tx.id).as_ref(), Some(tx));
+        }
+    }
+
+    #[test]
+    fn nonces_are_counted_locally_only_while_no_other_process_pays() {
+        let dir = tempfile::tempdir().unwrap();
+        let (own, other) = (SentDir::at(dir.path()), SentDir::at(dir.path()));
+        let chain = ChainId::of_genesis(b"one");
+        let key = SecretKey::from_bytes(&[1; 32]).unwrap();
+        let account = key.public().address();
+        let view = AccountView { height: Height(7), nonce: 0, next_nonce: 0 };
+        let pay = |dir: &SentDir, nonce| {
+            let mut locked = dir.lock(&chain, &account).unwrap();
+            let had_view = locked.view().is_some();
+            locked.keep_view(view, Deadline::after(Duration::MAX));
+            locked.add(&[payment(&chain, &key, nonce)]).unwrap();
+            had_view
+        };
+        let had_view = [pay(&own, 0), pay(&own, 1), pay(&other, 2), pay(&own, 3), pay(&own, 4)];
+        assert_eq!(had_view, [false, true, false, false, true]);
+        // The other process leaves a file of the same length.
+        other.lock(&chain, &account).unwrap().retain(|tx| tx.nonce > 0).unwrap();
+        pay(&other, 5);
+        assert!(!pay(&own, 6));
+        assert_eq!(own.lock(&chain, &account).unwrap().txs().len(), 6);
     }
 }

@@ -1,16 +1,20 @@
 //! [`SignedTx`]: a transaction signed with the key of an account, with the fields that the client
 //! needs to track and resend it.
 
+use std::sync::Arc;
+
 use protocol::digest::{ChainId, TxId};
 use protocol::keys::{PublicKey, SecretKey};
 use protocol::signed::Signed;
 use protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use protocol::units::{Amount, Height};
 
+use crate::Input;
+
 /// Number of blocks in which a transaction can be included; the ledger allows five times as many.
 /// [`SignedTx::valid_from`] relies on the Python client using the same number, because both clients
 /// share the record of sent transactions.
-const VALID_BLOCKS: u64 = 200;
+pub(super) const VALID_BLOCKS: u64 = 200;
 
 /// A signed transaction with its encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +27,8 @@ pub struct SignedTx {
     pub valid_until: Height,
     /// Canonical encoding of the `Signed<Tx>`.
     pub bytes: Vec<u8>,
+    /// The small input that is sent with the transaction of a job. It is never written to disk.
+    pub(crate) input: Option<Arc<Input>>,
 }
 
 impl SignedTx {
@@ -46,9 +52,8 @@ impl SignedTx {
             anchor: None,
             body,
         };
-        // The minimum fee depends on the encoded length, so a draft is signed first. Setting the
-        // fee does not change the length.
-        tx.fee = Signed::sign(tx.clone(), key, chain).fee_min();
+        // The minimum fee depends on the encoded length, which setting the fee does not change.
+        tx.fee = tx.fee_min();
         Self::of(chain, &Signed::sign(tx, key, chain))
     }
 
@@ -67,11 +72,12 @@ impl SignedTx {
             fee: signed.message.fee,
             valid_until: signed.message.valid_until,
             bytes: signed.to_bytes(),
+            input: None,
         }
     }
 
     /// The first height that may include the transaction, assuming that [`Self::sign`] created it.
-    pub(super) fn valid_from(&self) -> Height {
+    pub(crate) fn valid_from(&self) -> Height {
         self.valid_until.minus(VALID_BLOCKS).next()
     }
 }

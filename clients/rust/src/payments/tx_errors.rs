@@ -25,14 +25,14 @@ pub(super) fn in_doubt(id: &TxId, until: Option<Height>, cause: &Problem) -> Pro
 pub(super) fn refused(tx: &SignedTx, problem: Problem) -> Problem {
     let (reason, id, until) = (&problem.detail, tx.id, tx.valid_until);
     let detail = format!(
-        "{reason}; nothing was paid, unless the node's answer is false and transaction {id} is in \
+        "{reason}; transaction {id} paid nothing, unless the node's answer is false and it is in \
          a block up to height {until}"
     );
     Problem { detail, ..problem }
 }
 
 /// The error for a transaction that, according to the node, expired without being included.
-pub(super) fn expired(tx: &SignedTx) -> Problem {
+pub(crate) fn expired(tx: &SignedTx) -> Problem {
     let (id, until) = (tx.id, tx.valid_until);
     let detail = format!(
         "the node says that no block up to height {until} has transaction {id}: nothing was paid"
@@ -45,7 +45,7 @@ pub(super) fn expired(tx: &SignedTx) -> Problem {
 /// Fails if the node reports that the ledger did not apply an included transaction, in which case
 /// the sender paid only the fee. An unknown result counts as applied: a node that synced later may
 /// not know the result.
-pub(super) fn require_applied(included: &Transaction) -> Result<Inclusion> {
+pub(crate) fn require_applied(included: &Transaction) -> Result<Inclusion> {
     let id = included.id;
     let Some(height) = included.height else {
         let text = "the node reports the transaction as included, but not at which height";

@@ -1,171 +1,73 @@
 //! The single checks of a job's [`Receipt`], which trust only the genesis file.
 //!
-//! The trust path (the signed changes of the validator set since genesis)
-//! yields a validator set, whose certificate proves a header. The header's state root proves the
-//! job's record. The record holds the session key of each seat (a validator's place in the job's
-//! committee), and these keys verify the commits and reveals.
+//! The trust path (the signed changes of the validator set since genesis) yields a validator set,
+//! whose certificate proves a header. The header's state root proves the job's record, which lists
+//! the attesters with their stakes, and holds the hash of the job's specification.
 //!
 //! The age of a validator set is not checked. Whoever holds the keys of more than two thirds of any
 //! past set can forge a receipt, even after the stake was withdrawn (a long-range attack).
 
-use std::collections::BTreeMap;
-
-use api::receipt::{Receipt, decode_hex};
-use ledger::jobs::{JobHead, Phase};
+use api::receipt::{Receipt, decode_hex, follow_trust_path, verify_certificate};
+use ledger::jobs::JobHead;
 use ledger::receipt::verify_job_record;
 use ledger::root::Proof;
 use protocol::block::Header;
-use protocol::digest::{ChainId, Digest, JobId};
-use protocol::job::{CommitPreimage, JobSpec, Outcome, SeatRef};
-use protocol::result::{root_of_blob, root_of_reference};
-use protocol::signed::Signed;
-use protocol::tx::{KeyKind, RevealResult, RevealedOutput, Tx, TxBody};
+use protocol::digest::JobId;
+use protocol::genesis::Genesis;
+use protocol::job::{JobSpec, Outcome};
+use protocol::result::root_of_blob;
 
-/// Verifies the Merkle proof of the job's record, and that the job has ended.
-pub(super) fn verify_record(
-    receipt: &Receipt,
-    header: Result<&Header, &String>,
-) -> Result<(JobId, JobHead), String> {
-    let header = header.map_err(String::clone)?;
-    let job: JobId = receipt.job_id.parse().map_err(|_| "the job's id is malformed".to_owned())?;
-    let bytes = hex::decode(&receipt.record).map_err(|error| error.to_string())?;
-    let proof = decode_hex::<Proof>(&receipt.proof, "proof")?;
-    let record = verify_job_record(&header.state_root, &job, &bytes, &proof);
-    let record = record.map_err(|error| error.to_string())?;
-    if !record.phase.is_end() {
-        return Err(format!("the job has not ended: {}", record.phase.name()));
-    }
-    Ok((job, record))
+use super::CheckResult;
+
+/// The job, and what the header's state root proves about it.
+#[derive(Clone, Debug)]
+pub(super) struct ProvenJob {
+    pub(super) id: JobId,
+    pub(super) spec: JobSpec,
+    pub(super) record: JobHead,
 }
 
-/// Verifies the signatures of commits and reveals with the keys in the proven record. Returns the
-/// job's specification, whose hash the record holds.
-pub(super) fn verify_signatures(
-    receipt: &Receipt,
-    record: &JobHead,
-    chain: &ChainId,
-) -> Result<JobSpec, String> {
+/// Verifies the trust path, and then the certificate of the header.
+pub(super) fn verify_header(receipt: &Receipt, genesis: &Genesis) -> [CheckResult; 2] {
+    let trusted =
+        follow_trust_path(&receipt.chain_id, &receipt.trust_path, &receipt.header, genesis);
+    let certificate = decode_hex::<Header>(&receipt.header, "header").and_then(|header| {
+        let trusted = trusted.as_ref().map_err(|_| "no trusted set to check it with")?;
+        verify_certificate(&header, &receipt.certificate, trusted)
+    });
+    [trusted.map(drop), certificate]
+}
+
+/// Verifies the Merkle proof of the job's record, that the job is decided, and its specification.
+pub(super) fn verify_record(receipt: &Receipt) -> Result<ProvenJob, String> {
+    let header = decode_hex::<Header>(&receipt.header, "header")?;
+    let id: JobId = receipt.job_id.parse().map_err(|_| "the job's id is malformed")?;
+    let bytes = hex::decode(&receipt.record).map_err(|error| error.to_string())?;
+    let proof = decode_hex::<Proof>(&receipt.proof, "proof")?;
+    let record = verify_job_record(&header.state_root, &id, &bytes, &proof);
+    let record = record.map_err(|error| error.to_string())?;
+    if !record.phase.is_decided() {
+        return Err(format!("the job is still {}", record.phase.name()));
+    }
     let spec = hex::decode(&receipt.spec).map_err(|error| error.to_string())?;
     let spec = JobSpec::from_bytes(&spec).map_err(|error| format!("spec: {error}"))?;
     if spec.hash() != record.spec_hash {
         return Err("the job specification is not the one in the record".to_owned());
     }
-    let mut commits = BTreeMap::new();
-    for text in &receipt.commits {
-        let (seat, body) = verify_message(receipt, record, chain, text)?;
-        let TxBody::CommitResult(commit) = body else {
-            return Err("not a commit".to_owned());
-        };
-        insert_in_order(&mut commits, seat, commit.commit)?;
-    }
-    let mut reveals = BTreeMap::new();
-    for text in &receipt.reveals {
-        let (seat, body) = verify_message(receipt, record, chain, text)?;
-        let TxBody::RevealResult(reveal) = body else {
-            return Err("not a reveal".to_owned());
-        };
-        verify_reveal(record, chain, &reveal, commits.get(&seat))?;
-        insert_in_order(&mut reveals, seat, reveal)?;
-    }
-    check_agreement(record, &reveals)?;
-    Ok(spec)
+    Ok(ProvenJob { id, spec, record })
 }
 
-/// Adds the message of a seat. Seats must be in ascending order without duplicates.
-fn insert_in_order<T>(map: &mut BTreeMap<u16, T>, seat: u16, value: T) -> Result<(), String> {
-    if map.last_key_value().is_some_and(|(last, _)| *last >= seat) {
-        return Err(format!("seat {seat} is out of order"));
-    }
-    map.insert(seat, value);
-    Ok(())
-}
-
-/// Verifies the signature of a commit or reveal. Returns its seat and content.
-fn verify_message(
-    receipt: &Receipt,
-    record: &JobHead,
-    chain: &ChainId,
-    text: &str,
-) -> Result<(u16, TxBody), String> {
-    let bytes = hex::decode(text).map_err(|error| error.to_string())?;
-    let signed = Signed::<Tx>::from_bytes(&bytes).map_err(|error| error.to_string())?;
-    let tx = signed.verify(chain).map_err(|_| "a seat's signature does not verify".to_owned())?;
-    let tx = tx.message();
-    let Some(SeatRef { job, attempt, seat }) = tx.body.seat() else {
-        return Err("a message is not from a seat".to_owned());
-    };
-    let Some(holder) = record.seats.get(usize::from(seat)) else {
-        return Err(format!("there is no seat {seat}"));
-    };
-    if job.to_string() != receipt.job_id || attempt != record.attempt {
-        return Err(format!("the message of seat {seat} is for another job or attempt"));
-    }
-    if tx.key_kind != KeyKind::Session || tx.signer != holder.session_pk {
-        return Err(format!("the message of seat {seat} is not signed by its session key"));
-    }
-    Ok((seat, tx.body.clone()))
-}
-
-/// Verifies that a reveal matches the commit of its seat, and that the revealed output hashes to
-/// the revealed result root.
-fn verify_reveal(
-    record: &JobHead,
-    chain: &ChainId,
-    reveal: &RevealResult,
-    commit: Option<&Digest>,
-) -> Result<(), String> {
-    let seat = reveal.seat;
-    let Some(holder) = record.seats.get(usize::from(seat.seat)) else {
-        return Err(format!("there is no seat {}", seat.seat));
-    };
-    let preimage = CommitPreimage {
-        chain: *chain,
-        seat,
-        validator: holder.validator,
-        salt: reveal.salt,
-        outcome: reveal.outcome,
-        result_root: reveal.result_root,
-        work_digest: reveal.work_digest,
-        fuel: reveal.fuel,
-    };
-    if commit != Some(&preimage.hash()) {
-        return Err(format!("the reveal of seat {} does not match its commit", seat.seat));
-    }
-    let root = match &reveal.output {
-        RevealedOutput::Inline(blob) => root_of_blob(blob).ok(),
-        RevealedOutput::Code(code) => reveal.outcome.root(*code),
-        RevealedOutput::Blob { sha256, size } => Some(root_of_reference(sha256, *size)),
-    };
-    if root != Some(reveal.result_root) {
-        return Err(format!("the output of seat {} does not match its result root", seat.seat));
-    }
-    Ok(())
-}
-
-/// Checks that the reveals support the result in the record. A job that its committee settled needs
-/// reveals from a quorum of its `k` seats, and all reveals must match. A disputed job, which a vote
-/// of all validators resolved, needs one matching reveal. A job without a result needs none.
-fn check_agreement(record: &JobHead, reveals: &BTreeMap<u16, RevealResult>) -> Result<(), String> {
-    let Some(answer) = record.answer else {
-        return Ok(());
-    };
-    let same = |reveal: &&RevealResult| {
-        (reveal.outcome, reveal.result_root, reveal.fuel)
-            == (answer.outcome, answer.result_root, answer.fuel)
-    };
-    let agreeing = reveals.values().filter(same).count();
-    let needed = match record.phase {
-        Phase::Settled => usize::from(ledger::jobs::quorum(record.k)).max(reveals.len()),
-        _ => 1,
-    };
-    if agreeing < needed {
-        return Err(format!("{agreeing} reveals match the result in the record, {needed} needed"));
+/// Verifies that the attesters in the record reach its threshold. The ledger guarantees it, so this
+/// detects only a ledger that is broken on most validators.
+pub(super) fn verify_attestations(record: &JobHead) -> CheckResult {
+    if !record.is_supported() {
+        return Err("the attestations in the record do not support its answer".to_owned());
     }
     Ok(())
 }
 
 /// Verifies that `blob` hashes to the result root in the record.
-pub(super) fn verify_result(record: &JobHead, blob: &[u8]) -> Result<(), String> {
+pub(super) fn verify_result(record: &JobHead, blob: &[u8]) -> CheckResult {
     let answer = record.answer.filter(|answer| answer.outcome == Outcome::Ok);
     let Some(answer) = answer else {
         return Err("the job has no result".to_owned());
@@ -175,4 +77,16 @@ pub(super) fn verify_result(record: &JobHead, blob: &[u8]) -> Result<(), String>
         Ok(root) => Err(format!("the result has root {root}, the record {}", answer.result_root)),
         Err(error) => Err(error.to_string()),
     }
+}
+
+/// Verifies that `bundle` is the job's input, by its proof of possession. The attesters have checked
+/// that this proof is for the bundle which the input's root names.
+pub(super) fn verify_bundle(job: &ProvenJob, bundle: &[u8]) -> CheckResult {
+    if job.record.answer.is_none_or(|answer| answer.outcome == Outcome::InputNotShown) {
+        return Err("no validator has confirmed the job's input".to_owned());
+    }
+    if !job.spec.proves_input(&job.record.client, bundle) {
+        return Err("this is not the input of the job".to_owned());
+    }
+    Ok(())
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api::{ErrorCode, Problem};
 
-/// URLs of nodes. Requests go to the current node until a caller advances to the next.
+/// URLs of nodes. Requests go to the current node until a caller leaves it.
 #[derive(Debug)]
 pub(super) struct KnownNodes {
     urls: Vec<String>,
@@ -34,15 +34,28 @@ impl KnownNodes {
         self.urls.iter().any(|url| url.starts_with("https://"))
     }
 
-    /// URL of the current node.
-    pub(super) fn current(&self) -> &str {
-        let current = self.current.load(Ordering::Relaxed) % self.urls.len();
-        self.urls.get(current).map_or("", String::as_str)
+    /// Position of the current node in the list.
+    pub(super) fn current(&self) -> usize {
+        self.current.load(Ordering::Relaxed)
     }
 
-    /// Makes the next node the current one; the first follows the last.
-    pub(super) fn advance(&self) {
-        self.current.fetch_add(1, Ordering::Relaxed);
+    /// URL of the node at a position; the first node follows the last.
+    pub(super) fn url(&self, position: usize) -> &str {
+        self.urls.get(position % self.urls.len()).map_or("", String::as_str)
+    }
+
+    pub(super) fn select(&self, position: usize) {
+        self.current.store(position % self.urls.len(), Ordering::Relaxed);
+    }
+
+    /// Makes the next node the current one, if the node at `position` still is. So several threads
+    /// that see the same node fail move on by one node, not by one each.
+    pub(super) fn leave(&self, position: usize) {
+        let next = (position + 1) % self.urls.len();
+        let _was_current = self
+            .current
+            .compare_exchange(position, next, Ordering::Relaxed, Ordering::Relaxed)
+            .is_ok();
     }
 }
 
@@ -59,8 +72,11 @@ mod tests {
         let known = nodes("http://a/,https://b").unwrap();
         assert_eq!((known.count(), known.any_uses_tls()), (2, true));
         for expected in ["http://a", "https://b", "http://a"] {
-            assert_eq!(known.current(), expected);
-            known.advance();
+            let current = known.current();
+            assert_eq!(known.url(current), expected);
+            // Two threads see it fail.
+            known.leave(current);
+            known.leave(current);
         }
         for wrong in ["", "a:8645", "http://a,b"] {
             assert_eq!(nodes(wrong).unwrap_err().code, ErrorCode::ApiAddress, "{wrong}");

@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::status::Readiness;
+use api::status::{Readiness, Status};
 use api::{ErrorCode, Problem, refuse};
 use protocol::units::Height;
 
@@ -20,9 +20,9 @@ use crate::payments::is_retryable;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 impl Transport {
-    /// Fails if the current node does not answer, is not in sync with the chain, or is below the
-    /// height at which a transaction of this client was included.
-    pub(crate) fn check_ready(&self) -> Result<()> {
+    /// Returns the status of the current node. Fails if it does not answer, is not in sync with the
+    /// chain, or is below the height at which a transaction of this client was included.
+    pub(crate) fn check_ready(&self) -> Result<Status> {
         let (status, body) = self.get_any_status("/readyz")?;
         let url = self.url();
         if status != 200 {
@@ -33,26 +33,35 @@ impl Transport {
                 Err(_) => refuse!(ErrorCode::ApiNotReady, "{url} responded with status {status}"),
             }
         }
-        let height = self.status()?.height;
+        let status = self.status()?;
+        let height = status.height;
         let known = Height(self.max_known_height.load(Ordering::Relaxed));
         if height < known {
             refuse!(ErrorCode::ApiNotReady, "{url} is at height {height} of {known}");
         }
-        Ok(())
+        Ok(status)
     }
 
     /// Waits until a known node is ready, and makes it the current node. Fails at once if no node
     /// answers at all, so it is meant for callers that have not sent a transaction yet.
     pub fn wait_until_ready(&self) -> Result<()> {
+        self.ready_node().map(drop)
+    }
+
+    /// As [`Self::wait_until_ready`]; returns a clone that is pinned to that node, and its status.
+    pub(crate) fn ready_node(&self) -> Result<(Self, Status)> {
         let deadline = Deadline::after(self.timeouts().retry);
+        let mut is_reported = false;
         loop {
             let mut errors = Vec::new();
-            for _ in 0..self.node_count() {
-                match self.check_ready() {
-                    Ok(()) => return Ok(()),
+            for node in self.each_node() {
+                match node.check_ready() {
+                    Ok(status) => {
+                        node.select();
+                        return Ok((node, status));
+                    }
                     Err(error) => errors.push(error),
                 }
-                self.advance();
             }
             // Only a node that answers but is not ready is worth waiting for. If the wait fails,
             // its error is reported in preference to the errors of unreachable nodes.
@@ -60,6 +69,10 @@ impl Transport {
             let not_ready_index = errors.iter().position(is_not_ready);
             if not_ready_index.is_none() || deadline.passed() {
                 return Err(errors.swap_remove(not_ready_index.unwrap_or(0)));
+            }
+            if !std::mem::replace(&mut is_reported, true) {
+                let cause = errors.swap_remove(not_ready_index.unwrap_or(0)).detail;
+                self.progress(&format!("waiting for a node that has the newest block, or for the chain's first block: {cause}"));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -71,11 +84,12 @@ impl Transport {
         let deadline = Deadline::after(self.timeouts().retry);
         let mut is_reported = false;
         loop {
+            let node = self.pinned();
             let error = match request() {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            let readiness = self.check_ready();
+            let readiness = node.check_ready();
             if !is_retryable(&error, readiness.is_ok()) || deadline.passed() {
                 return Err(error);
             }
@@ -83,7 +97,7 @@ impl Transport {
                 self.progress(&format!("waiting: {error}"));
             }
             if readiness.is_err() {
-                self.advance();
+                node.leave();
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -9,13 +9,14 @@ use api::accounts::{Account, AccountTransactionList, FaucetRequest, Payment};
 use api::audit::{AuditAnchors, AuditCheckpoint};
 use api::blocks::{Block, BlockList};
 use api::chain::{Chain, ChainParams};
+use api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER};
 use api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAuditCheckpoint, GetBlock, GetCertifiedHeader,
     GetChain, GetChainParams, GetChunk, GetDuties, GetEvidence, GetJob, GetModel, GetNetwork,
     GetOutput, GetReceipt, GetSandbox, GetStatus, GetTransaction, GetValidator,
     ListAccountTransactions, ListAuditAnchors, ListBlocks, ListEvidence, ListJobEvents, ListJobs,
     ListModels, ListPeers, ListSlashes, ListValidators, PutChunk, PutManifest, RequestFaucet,
-    Search, SimulateTransaction, SubmitTransaction,
+    Search, SimulateTransaction, SubmitJob, SubmitTransaction,
 };
 use api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use api::id_prefix::IdRange;
@@ -29,16 +30,18 @@ use api::status::Status;
 use api::txs::{Simulation, Transaction, TransactionId};
 use api::validators::{Duties, ValidatorDetails, ValidatorList};
 use api::{ErrorCode, Problem, refuse};
+use protocol::codec::encode;
 use protocol::digest::{Address, ChainId, Digest, JobId, TxId, ValidatorId};
 use protocol::evidence::{EvidenceKind, evidence_id};
+use protocol::output_grant::OutputGrant;
 use protocol::signed::Signed;
 use protocol::tx::Tx;
 use protocol::units::Height;
 use serde::de::DeserializeOwned;
 
 use super::response::{faulty_node, parse_json};
-use super::{BINARY, Transport};
-use crate::Result;
+use super::{BINARY, JSON, Transport};
+use crate::{Input, Result};
 
 /// Maximum number of pages of a list that are read, so that a node cannot make a list endless.
 const PAGES_MAX: usize = 10_000;
@@ -199,12 +202,19 @@ impl Transport {
 
     /// `POST /v1/tx`. Sending the same bytes again has no further effect.
     pub(crate) fn send_tx(&self, id: &TxId, bytes: &[u8]) -> Result<TransactionId> {
-        let answer = self.post_bytes(
-            &path::<SubmitTransaction>("", ""),
-            BINARY,
-            bytes,
-            self.timeouts().answer,
-        )?;
+        self.post_tx(&path::<SubmitTransaction>("", ""), BINARY, id, bytes)
+    }
+
+    /// `POST /v1/jobs`: as [`Self::send_tx`], for the transaction of a job with its small input.
+    pub(crate) fn send_job(&self, id: &TxId, tx: &[u8], input: &Input) -> Result<TransactionId> {
+        let (tx, manifest) = (tx.to_vec(), encode(&input.manifest));
+        let body = serde_json::to_vec(&JobSubmission { tx, manifest, input: input.bundle.clone() })
+            .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+        self.post_tx(&path::<SubmitJob>("", ""), JSON, id, &body)
+    }
+
+    fn post_tx(&self, path: &str, kind: &str, id: &TxId, body: &[u8]) -> Result<TransactionId> {
+        let answer = self.post_bytes(path, kind, body, self.timeouts().answer)?;
         let answer = parse_json(&answer).and_then(|answer: TransactionId| {
             require_same("transaction", id, &answer.id).map(|()| answer)
         });
@@ -254,8 +264,10 @@ impl Transport {
         self.get_bytes(&path::<GetReceipt>(id, ""))
     }
 
-    pub(crate) fn job_output(&self, id: &JobId) -> Result<Vec<u8>> {
-        self.get_bytes(&path::<GetOutput>(id, ""))
+    pub(crate) fn job_output(&self, id: &JobId, grant: &OutputGrant) -> Result<Vec<u8>> {
+        let grant = hex::encode(encode(grant));
+        let header = (OUTPUT_GRANT_HEADER, grant.as_str());
+        self.fetch_with(&path::<GetOutput>(id, ""), header, self.timeouts().file)
     }
 
     /// `GET /v1/models`: all pages.

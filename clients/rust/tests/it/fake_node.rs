@@ -2,17 +2,23 @@
 //! payments and jobs need, on the chain of [`super::recorded`]. It behaves correctly, except for the
 //! faults that a test sets in its [`FakeState`].
 //!
-//! It stores the example models `digits` and `echo`, and knows the two recorded jobs. It includes
-//! the transactions of new jobs, but cannot run them.
+//! It stores the example models `digits` and `echo`, and knows the two recorded jobs. A new job is
+//! settled as soon as a block includes it.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::time::Duration;
 
 use api::accounts::{Account, AccountSchema};
-use api::jobs::{Job, JobEvents, JobEventsSchema, JobSchema, JobState};
+use api::delivery::JobSubmission;
+use api::events::{Event, EventFields, EventSchema, JobEvent};
+use api::jobs::{
+    Job, JobEvents, JobEventsSchema, JobPrice, JobPriceSchema, JobSchema, JobState, PriceRequest,
+    Seat, SeatState,
+};
 use api::models::{ManifestResult, ManifestResultSchema, ModelDetails, ModelList, ModelListSchema};
 use api::receipt::CertifiedHeader;
 use api::status::{Readiness, ReadinessSchema, SandboxStatus, Status, StatusSchema, SyncStatus};
@@ -20,42 +26,66 @@ use api::txs::{
     Transaction, TransactionId, TransactionIdSchema, TransactionResult, TransactionSchema,
     TransactionStatus,
 };
-use api::validators::{
-    Validator, ValidatorList, ValidatorListSchema, ValidatorState, ValidatorStateDetail,
-};
 use api::{ErrorCode, Problem};
 use palisade_sdk::{Model, VerifiedReceipt};
-use protocol::block::{Block, Body, HEADER_VERSION, Header};
+use protocol::block::{Block, Body, Header};
 use protocol::codec::decode_canonical;
-use protocol::digest::{Digest, ValidatorId};
+use protocol::digest::{Digest, JobId};
 use protocol::genesis::Genesis;
-use protocol::keys::{SecretKey, Signature};
-use protocol::light_client::{CertifiedSet, TrustedSet};
+use protocol::light_client::CertifiedSet;
 use protocol::manifest::{InputManifest, ModelManifest};
+use protocol::params::price_with_fee;
 use protocol::signed::Signed;
 use protocol::tx::{Tx, TxBody};
-use protocol::units::{Amount, Height, Round, TimeMs};
-use protocol::vrf::{VrfProof, VrfSecretKey};
+use protocol::units::{Amount, Height};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::recorded::{RESOLVED, RESULT, SETTLED, VALIDATORS, certify, genesis, verified};
+use super::chain::{Chain, output};
+use super::recorded::{AGREED, CONTESTED, RESULT, VALIDATORS, certify, genesis, verified};
 
-/// The encoded transactions of each block, from height 1 on. All come from the same account.
-pub(crate) type Blocks = Arc<Mutex<Vec<Vec<Vec<u8>>>>>;
+/// The chain of several nodes. All payments in it come from the same account.
+#[derive(Clone)]
+pub(crate) struct SharedChain(Arc<Mutex<Chain>>);
+
+impl Default for SharedChain {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(Chain::new())))
+    }
+}
+
+impl SharedChain {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Chain> {
+        self.0.lock().unwrap()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StreamFault {
+    Refused,
+    Silent,
+    /// The stream says that the jobs in the node's mempool have ended.
+    AnnouncesPending,
+}
 
 pub(crate) struct FakeNode {
     pub(crate) url: String,
-    state: Arc<Mutex<FakeState>>,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    state: Mutex<FakeState>,
+    /// Signalled after each request.
+    changed: Condvar,
 }
 
 /// The chain data of a fake node, and the faults to inject.
 pub(crate) struct FakeState {
     genesis: Genesis,
     receipts: [VerifiedReceipt; 2],
-    blocks: Blocks,
-    /// The mempool, by nonce. The next request for the status of a transaction moves the executable
-    /// transactions into a new block.
+    chain: SharedChain,
+    /// The mempool, by nonce. A new job, or a request for the status of a transaction, moves the
+    /// executable transactions into a new block.
     pending: BTreeMap<u64, Vec<u8>>,
     /// The node closes connections without a response.
     pub(crate) is_down: bool,
@@ -83,6 +113,13 @@ pub(crate) struct FakeState {
     /// The node reports at least this value as its height and as the account's nonce, and serves
     /// empty blocks above its real height.
     pub(crate) claimed_height: u64,
+    /// The node rejects jobs until a manifest is uploaded.
+    pub(crate) lacks_model: bool,
+    pub(crate) stream_fault: Option<StreamFault>,
+    /// Method and path of all requests so far, in lower case.
+    pub(crate) requests: Vec<String>,
+    /// Number of connections so far.
+    pub(crate) connections: usize,
     /// Replacements of responses, each for the requests whose path contains the text.
     lies: Vec<(String, Lie)>,
 }
@@ -93,13 +130,13 @@ pub(crate) type Response = (u16, Vec<u8>);
 type Lie = Box<dyn Fn(&str, Response) -> Response + Send>;
 
 impl FakeNode {
-    pub(crate) fn start(blocks: &Blocks) -> Self {
+    pub(crate) fn start(chain: &SharedChain) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let state = Arc::new(Mutex::new(FakeState {
+        let state = Mutex::new(FakeState {
             genesis: genesis(),
-            receipts: [SETTLED, RESOLVED].map(verified),
-            blocks: blocks.clone(),
+            receipts: [AGREED, CONTESTED].map(verified),
+            chain: chain.clone(),
             pending: BTreeMap::new(),
             is_down: false,
             withholds: false,
@@ -112,20 +149,33 @@ impl FakeNode {
             forges_proofs: false,
             proxy_status: None,
             claimed_height: 0,
+            lacks_model: false,
+            stream_fault: None,
+            requests: Vec::new(),
+            connections: 0,
             lies: Vec::new(),
-        }));
-        let shared = state.clone();
+        });
+        let node = Self { url, shared: Arc::new(Shared { state, changed: Condvar::new() }) };
+        let shared = node.shared.clone();
         std::thread::spawn(move || {
-            for stream in listener.incoming() {
+            for stream in listener.incoming().map(Result::unwrap) {
                 let shared = shared.clone();
-                std::thread::spawn(move || serve(stream.unwrap(), &shared));
+                shared.state.lock().unwrap().connections += 1;
+                std::thread::spawn(move || while serve(&stream, &shared).is_some() {});
             }
         });
-        Self { url, state }
+        node
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, FakeState> {
-        self.state.lock().unwrap()
+        self.shared.state.lock().unwrap()
+    }
+
+    pub(crate) fn wait_until(&self, holds: impl Fn(&FakeState) -> bool) {
+        let limit = Duration::from_secs(60);
+        let waited =
+            self.shared.changed.wait_timeout_while(self.state(), limit, |state| !holds(state));
+        assert!(!waited.unwrap().1.timed_out());
     }
 
     /// Replaces the responses for paths that contain `part`. Earlier lies are applied first.
@@ -155,13 +205,14 @@ impl FakeNode {
     }
 
     /// Answers every question about a job with the true receipt, output and description of the
-    /// recorded job `SETTLED`, in which only the id is changed to the requested one.
+    /// recorded job `AGREED`, in which only the id is changed to the requested one.
     pub(crate) fn pass_off_another_job(&self) {
-        let other = describe(&verified(SETTLED));
+        let other = describe(&verified(AGREED));
         self.lie("/v1/jobs/", move |path, response| {
             match path.split('/').collect::<Vec<_>>()[3..] {
+                ["estimate"] => response,
                 [id] => json_response(200, &Job { id: id.parse().unwrap(), ..other.clone() }),
-                [_, "receipt"] => (200, SETTLED.to_vec()),
+                [_, "receipt"] => (200, AGREED.to_vec()),
                 [_, "output"] => (200, RESULT.to_vec()),
                 _ => response,
             }
@@ -176,9 +227,9 @@ impl FakeNode {
     }
 }
 
-/// Reads a request, and answers it unless the node is down.
-fn serve(mut stream: TcpStream, state: &Mutex<FakeState>) {
-    let mut reader = BufReader::new(stream.try_clone().unwrap());
+/// Reads a request, and answers it unless the node is down. `None` closes the connection.
+fn serve(mut stream: &TcpStream, shared: &Shared) -> Option<()> {
+    let mut reader = BufReader::new(stream);
     let mut head = Vec::new();
     let mut line = String::new();
     // The head ends with an empty line, which has only the two bytes CR and LF.
@@ -188,36 +239,75 @@ fn serve(mut stream: TcpStream, state: &Mutex<FakeState>) {
     let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
     let length = length.map_or(0, |length| length.trim().parse().unwrap());
     let mut body = vec![0; length];
-    reader.read_exact(&mut body).unwrap();
-    let words: Vec<&str> = head.first().map_or("", String::as_str).split(' ').collect();
+    reader.read_exact(&mut body).ok()?;
+    let words: Vec<&str> = head.first()?.split(' ').collect();
     let [method, path, _] = words[..] else {
-        return;
+        return None;
     };
-    let mut state = state.lock().unwrap();
-    let (status, response) = match state.is_down {
-        true => return,
-        false => state.respond(method, path, body),
-    };
+    let mut state = Some(shared.state.lock().unwrap()).filter(|state| !state.is_down)?;
+    state.requests.push(format!("{method} {path}"));
+    shared.changed.notify_all();
+    if path.starts_with("/v1/events") && state.stream_fault != Some(StreamFault::Refused) {
+        drop(state);
+        let last_id = head.iter().find_map(|line| line.strip_prefix("last-event-id: "))?;
+        return stream_events(stream, shared, Height(last_id.split_once('-')?.0.parse().unwrap()));
+    }
+    let (status, response) = state.respond(method, path, body);
     let lies = state.lies.iter().filter(|(part, _)| path.contains(part));
     let (status, response) =
         lies.fold((status, response), |response, (_, lie)| lie(path, response));
     if state.is_down {
-        return;
+        return None;
     }
-    let head = format!(
-        "HTTP/1.1 {status} .\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
-        response.len()
-    );
-    // The client may have given up.
-    drop(stream.write_all(&[head.as_bytes(), &response].concat()));
+    drop(state);
+    let head = format!("HTTP/1.1 {status} .\r\nContent-Length: {}\r\n\r\n", response.len());
+    stream.write_all(&[head.as_bytes(), &response].concat()).ok()
+}
+
+/// Sends the events after a height, until the node is down or the client has gone.
+fn stream_events(mut stream: &TcpStream, shared: &Shared, mut after: Height) -> Option<()> {
+    stream.write_all(b"HTTP/1.1 200 .\r\nConnection: close\r\n\r\n").ok()?;
+    let mut state = shared.state.lock().unwrap();
+    while !state.is_down {
+        for event in state.events_after(&mut after) {
+            let data = serde_json::to_string(&event).unwrap();
+            stream.write_all(format!("event: jobs\ndata: {data}\n\n").as_bytes()).ok()?;
+        }
+        // Blocks of the other node are not signalled.
+        state = shared.changed.wait_timeout(state, Duration::from_millis(100)).unwrap().0;
+    }
+    None
 }
 
 impl FakeState {
+    fn events_after(&self, after: &mut Height) -> Vec<Event> {
+        let chain = self.chain.lock();
+        let from = std::mem::replace(after, chain.state.height());
+        let invent = |tx: &Vec<u8>| {
+            let tx = Signed::<Tx>::from_bytes(tx).unwrap().message;
+            let (job, client) = (self.job_of(&tx)?, tx.signer.address());
+            let fields = EventFields::Jobs(JobEvent::Settled { job, client });
+            Some(Event { schema: EventSchema, height: Height(u64::MAX), index: 0, fields })
+        };
+        match self.stream_fault {
+            None => chain.events.iter().filter(|event| event.height > from).cloned().collect(),
+            Some(StreamFault::AnnouncesPending) => {
+                self.pending.values().filter_map(invent).collect()
+            }
+            Some(_) => Vec::new(),
+        }
+    }
+
+    fn job_of(&self, tx: &Tx) -> Option<JobId> {
+        let TxBody::SubmitJob(job) = &tx.body else {
+            return None;
+        };
+        Some(job.spec.job_id(&self.genesis.chain_id, &tx.signer.address(), tx.nonce))
+    }
+
     fn respond(&mut self, method: &str, path: &str, body: Vec<u8>) -> Response {
         let parts: Vec<&str> = path.split(['/', '?']).skip(1).collect();
-        let blocks = self.blocks.lock().unwrap().clone();
-        let blocks = if self.unready_checks == 0 { blocks } else { Vec::new() };
-        let nonce = count_txs(&blocks).max(self.claimed_height);
+        let has_blocks = self.unready_checks == 0;
         match (method, &parts[..]) {
             ("get", ["readyz"]) if self.unready_checks > 0 => {
                 self.unready_checks -= 1;
@@ -229,10 +319,16 @@ impl FakeState {
                 &Readiness { schema: ReadinessSchema, ok: true, failing: Vec::new() },
             ),
             ("get", ["v1", "status"]) => {
-                let height = self.claimed_height.max(blocks.len().try_into().unwrap());
+                let height = if has_blocks { self.chain.lock().state.height().0 } else { 0 };
+                let height = self.claimed_height.max(height);
                 json_response(200, &self.status(Height(height)))
             }
             ("get", ["v1", "accounts", address]) => {
+                let nonce = self.claimed_height.max(if has_blocks {
+                    nonce_in(&self.chain.lock())
+                } else {
+                    0
+                });
                 let next_nonce = (nonce..).find(|nonce| !self.pending.contains_key(nonce)).unwrap();
                 let (schema, address) = (AccountSchema, address.parse().unwrap());
                 json_response(
@@ -245,17 +341,27 @@ impl FakeState {
                 let status = self.proxy_status.take();
                 status.map_or(response, |status| (status, b"<html>".to_vec()))
             }
+            ("post", ["v1", "jobs"]) if self.lacks_model => problem(ErrorCode::JobBlobMissing),
+            ("post", ["v1", "jobs"]) => {
+                let job: JobSubmission = serde_json::from_slice(&body).unwrap();
+                let response = self.submit_tx(job.tx);
+                self.include_pending();
+                response
+            }
+            ("post", ["v1", "jobs", "estimate"]) => {
+                json_response(200, &self.price(&serde_json::from_slice(&body).unwrap()))
+            }
             ("get", ["v1", "tx", id]) => self.tx_status(id),
             ("get", ["v1", "blocks", height]) => {
-                let block = self.block(height.parse().unwrap(), &blocks);
+                let block = self.block(height.parse().unwrap());
                 (200, block.to_bytes())
             }
             ("get", ["v1", "blocks", height, "proof"]) => {
-                let proof = self.prove(height.parse().unwrap(), &blocks);
+                let proof = self.prove(height.parse().unwrap());
                 json_response(200, &proof)
             }
-            ("get", ["v1", "validators"]) => json_response(200, &active_validators()),
             ("post", ["v1", "blobs", "manifests"]) => {
+                self.lacks_model = false;
                 let model = decode_canonical::<ModelManifest>(&body).map(|model| model.root());
                 let input = |_| decode_canonical::<InputManifest>(&body).unwrap().root();
                 let (schema, root) = (ManifestResultSchema, model.unwrap_or_else(input));
@@ -266,16 +372,29 @@ impl FakeState {
                 json_response(200, &JobEvents { schema: JobEventsSchema, events: Vec::new() })
             }
             ("get", ["v1", "jobs", id, rest @ ..]) => {
-                let mut receipts = self.receipts.iter().filter(|_| !blocks.is_empty());
-                match (receipts.find(|receipt| receipt.job().to_string().starts_with(id)), rest) {
+                let recorded =
+                    self.receipts.iter().find(|one| one.job().to_string().starts_with(id));
+                let new = || self.chain.lock().receipt(&id.parse().ok()?);
+                let file = recorded.map(|receipt| receipt.as_bytes().to_vec()).or_else(new);
+                match (file.filter(|_| has_blocks), rest) {
                     (None, _) => problem(ErrorCode::JobUnknown),
-                    (Some(receipt), ["receipt"]) => (200, receipt.as_bytes().to_vec()),
-                    (Some(_), ["output"]) => (200, RESULT.to_vec()),
-                    (Some(receipt), _) => json_response(200, &describe(receipt)),
+                    (Some(file), ["receipt"]) => (200, file),
+                    (Some(_), ["output"]) => (200, output(&id.parse().unwrap())),
+                    (Some(file), _) => json_response(200, &describe(&verified(&file))),
                 }
             }
             _ => problem(ErrorCode::ApiNotFound),
         }
+    }
+
+    fn price(&self, request: &PriceRequest) -> JobPrice {
+        let (params, fuel_limit) = (&self.genesis.params, request.fuel_limit);
+        let work = params.work(fuel_limit, request.model_bytes + request.input_bytes);
+        let seat_price =
+            params.seat_price(work, request.input_bytes + request.output_bytes.unwrap());
+        let max_price = price_with_fee(seat_price, self.chain.lock().state.first_call_max());
+        let schema = JobPriceSchema;
+        JobPrice { schema, fuel_limit, seat_price, max_price, deadline_blocks: 0, queue_blocks: 0 }
     }
 
     fn status(&self, height: Height) -> Status {
@@ -300,6 +419,8 @@ impl FakeState {
             sandbox: SandboxStatus { tier: String::new(), open: false },
             byzantine: None,
             quiet: false,
+            drained: false,
+            output_retention_seconds: 0,
             plain_off_loopback: false,
             version: String::new(),
         }
@@ -313,11 +434,11 @@ impl FakeState {
             return problem(code);
         }
         if let Some(conflicting_tx) = self.conflicting_tx.take() {
-            self.blocks.lock().unwrap().push(vec![conflicting_tx]);
+            self.chain.lock().append(vec![conflicting_tx]);
             return problem(ErrorCode::TxStaleNonce);
         }
         let signed = Signed::<Tx>::from_bytes(&tx).unwrap();
-        if signed.message.nonce >= count_txs(&self.blocks.lock().unwrap()) {
+        if signed.message.nonce >= nonce_in(&self.chain.lock()) {
             self.pending.insert(signed.message.nonce, tx);
         }
         self.is_down = std::mem::take(&mut self.stops_after_send);
@@ -325,25 +446,27 @@ impl FakeState {
         json_response(202, &TransactionId { schema: TransactionIdSchema, id })
     }
 
-    fn tx_status(&mut self, prefix: &str) -> Response {
-        let mut blocks = self.blocks.lock().unwrap();
-        let nonces = (count_txs(&blocks)..).take_while(|_| !self.withholds);
+    fn include_pending(&mut self) {
+        if self.withholds || self.is_down {
+            return;
+        }
+        // The lock is held, so that the other node cannot include the same nonce meanwhile.
+        let mut chain = self.chain.lock();
+        let nonces = nonce_in(&chain)..;
         let block: Vec<Vec<u8>> = nonces.map_while(|nonce| self.pending.remove(&nonce)).collect();
         if !block.is_empty() {
-            blocks.push(block);
+            chain.append(block);
+            chain.run_jobs(false);
         }
+    }
+
+    fn tx_status(&mut self, prefix: &str) -> Response {
+        self.include_pending();
         let chain = self.genesis.chain_id;
-        let heights = (1..).map(Height).zip(blocks.iter()).filter(|_| self.unready_checks == 0);
-        let found = heights
-            .flat_map(|(height, block)| {
-                block.iter().map(move |tx| (height, Signed::<Tx>::from_bytes(tx).unwrap()))
-            })
-            .find(|(_, tx)| tx.tx_id(&chain).to_string().starts_with(prefix));
-        let (height, tx) = found.unzip();
-        let job = tx.as_ref().and_then(|Signed { message: tx, .. }| match &tx.body {
-            TxBody::SubmitJob(job) => Some(job.spec.job_id(&chain, &tx.signer.address(), tx.nonce)),
-            _ => None,
-        });
+        let is_wanted = |tx: &Signed<Tx>| tx.tx_id(&chain).to_string().starts_with(prefix);
+        let found = self.chain.lock().payments().find(|(_, tx)| is_wanted(tx));
+        let (height, tx) = found.filter(|_| self.unready_checks == 0).unzip();
+        let job = tx.as_ref().and_then(|tx| self.job_of(&tx.message));
         let failed = |code| TransactionResult::Failed { code, detail: String::new() };
         let waiting =
             if self.withholds { TransactionStatus::Pending } else { TransactionStatus::Unknown };
@@ -359,39 +482,30 @@ impl FakeState {
         json_response(200, &tx)
     }
 
-    fn block(&self, height: usize, blocks: &[Vec<Vec<u8>>]) -> Block {
-        let body = Body(blocks.get(height - 1).cloned().unwrap_or_default());
-        let header = Header {
-            version: HEADER_VERSION,
-            height: Height(height.try_into().unwrap()),
-            time_ms: TimeMs(0),
-            parent: Digest::ZERO,
-            state_root: Digest::ZERO,
-            body_hash: body.hash(),
-            next_set: TrustedSet::of_genesis(&self.genesis).set().digest(),
-            builder: ValidatorId::ZERO,
-            build_round: Round::ZERO,
-            proof: VrfProof([0; VrfProof::LEN]),
-            signature: Signature([0; Signature::LEN]),
-        };
-        Block { header, body }
+    /// The block of a height, or an empty one above the chain's end.
+    fn block(&self, height: usize) -> Block {
+        let blocks = &self.chain.lock().blocks;
+        blocks.get(height - 1).cloned().unwrap_or_else(|| {
+            let (height, body) = (Height(height.try_into().unwrap()), Body(Vec::new()));
+            Block { header: Header { height, ..blocks[0].header }, body }
+        })
     }
 
     /// Builds the proof of a block, signed by all validators unless `forges_proofs` is set.
-    fn prove(&self, height: usize, blocks: &[Vec<Vec<u8>>]) -> CertifiedHeader {
+    fn prove(&self, height: usize) -> CertifiedHeader {
         let voters: &[&str] = if self.forges_proofs { &[] } else { &VALIDATORS };
         let genesis = &self.genesis;
-        let certified = |height| certify(genesis, self.block(height, blocks).header, voters);
+        let certified = |height| certify(genesis, self.block(height).header, voters);
         let parent = (1..height).next_back().map(certified);
         let CertifiedSet { header, certificate, .. } = certified(height);
         CertifiedHeader::new(&self.genesis.chain_id, &header, &certificate, parent.as_slice())
     }
 }
 
-/// Counts the transactions in `blocks`, which gives the account's next nonce.
-fn count_txs(blocks: &[Vec<Vec<u8>>]) -> u64 {
-    let count: usize = blocks.iter().map(Vec::len).sum();
-    count.try_into().unwrap()
+/// The first nonce of the paying account that no block has used.
+fn nonce_in(chain: &Chain) -> u64 {
+    let first = chain.payments().next();
+    first.map_or(0, |(_, tx)| chain.state.account(&tx.message.signer.address()).nonce)
 }
 
 /// An example model of the repository, such as `demo/echo`.
@@ -421,61 +535,54 @@ fn serve_model(hash: &str) -> Response {
     json_response(200, &ModelList { schema: ModelListSchema, models, after: None })
 }
 
-/// Four validators that can take a job.
-fn active_validators() -> ValidatorList {
-    let key = SecretKey::from_bytes(&[1; 32]).unwrap();
-    let validator = Validator {
-        id: ValidatorId::ZERO,
-        moniker: String::new(),
-        operator: key.public().address(),
-        state: ValidatorState::Active,
-        detail: ValidatorStateDetail::Active,
-        stake: Amount::ZERO,
-        active_stake: Amount::ZERO,
-        jailed_until: None,
-        jail_cause: None,
-        misses: 0,
-        active_from: Height(0),
-        seat_locked: Amount::ZERO,
-        peer_id: String::new(),
-        consensus_pk: key.public(),
-        session_pk: key.public(),
-        vrf_pk: VrfSecretKey::from_bytes(&[1; 32]).public(),
-        next_keys_from: None,
-    };
-    ValidatorList { schema: ValidatorListSchema, validators: vec![validator; 4] }
-}
-
-/// The description of an ended job, without its seats.
+/// The description of a final job, in which every seat has attested.
 fn describe(receipt: &VerifiedReceipt) -> Job {
     let (record, spec) = (receipt.record(), receipt.spec());
+    let genesis = genesis();
+    let seats = record.seats.iter().map(|seat| {
+        let holder =
+            genesis.validators.iter().find(|row| row.id(&genesis.chain_id) == seat.validator);
+        Seat {
+            validator: seat.validator,
+            moniker: holder.map(|holder| holder.moniker.clone()),
+            stake: seat.stake,
+            first_call: Some(seat.called) == record.started(),
+            called_height: seat.called,
+            deadline: seat.deadline,
+            state: SeatState::Attested,
+            attested_height: record.decided,
+            answer: seat.answer().map(Into::into),
+            wrong: seat.answer() != record.answer,
+            declined: None,
+            paid: seat.paid,
+        }
+    });
     Job {
         schema: JobSchema,
         id: receipt.job(),
-        height: record.deadline,
+        height: record.decided.unwrap(),
         client: record.client,
         payer: record.payer,
-        state: JobState::from_name(record.phase.name()).unwrap(),
+        state: JobState::Final,
         reason: None,
-        outcome: record.answer.map(|answer| answer.outcome),
-        result_root: record.answer.map(|answer| answer.result_root),
-        fuel: record.answer.map(|answer| answer.fuel),
+        answer: record.answer.map(Into::into),
+        contested: record.is_contested(),
+        attested_stake: receipt.stake().0,
+        total_stake: record.total_stake,
         engine: spec.engine,
         model_root: spec.model_root(),
         input: spec.input_root(),
         fuel_limit: spec.fuel_limit,
-        k: record.k,
+        cost: Some(receipt.cost()),
         locked: record.amounts.locked,
         paid: record.amounts.paid,
-        paid_from_slashes: Amount::ZERO,
         refunded: record.amounts.refunded,
         fee: record.amounts.fee,
         burned: record.amounts.burned,
-        compensated: record.amounts.compensated,
         inclusion_height: record.submitted,
-        deadline: record.deadline,
-        end_height: Some(record.deadline),
-        seats: Vec::new(),
+        expiry: spec.expiry,
+        end_height: record.decided,
+        seats: seats.collect(),
     }
 }
 

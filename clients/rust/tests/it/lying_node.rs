@@ -2,20 +2,21 @@
 //! correctly and then with one lie; the client must fail for that reason.
 
 use api::{ErrorCode, Problem};
-use palisade_sdk::{Client, Input, JobOrder, JobResult, Model, Transport};
+use palisade_sdk::{Client, JobResult, Model, Transport};
 use protocol::digest::{JobId, TxId};
 use protocol::genesis::Genesis;
-use protocol::units::{Amount, Fuel};
+use protocol::units::Amount;
 use serde_json::json;
 
-use crate::fake_node::{FakeNode, example_file, example_model, json_response, problem};
+use crate::fake_node::{FakeNode, example_model, json_response, problem};
+use crate::jobs::with_order;
 use crate::payments::{Net, wallet};
-use crate::recorded::{GENESIS, RESOLVED, RESULT, SETTLED, verified};
+use crate::recorded::{AGREED, CONTESTED, GENESIS, RESULT, verified};
 
-/// Waits for the recorded job `SETTLED` and fetches its outputs.
+/// Waits for the recorded job `AGREED` and fetches its outputs.
 fn result(client: &Client) -> Result<JobResult, Problem> {
-    let job = client.wait(&verified(SETTLED).job(), |_| {})?;
-    client.result(job.receipt(), Some(&wallet()))
+    let job = client.wait(&verified(AGREED).job(), |_| {})?;
+    client.result(job.receipt(), &wallet())
 }
 
 /// Asserts that `action` succeeds with an honest node, and fails after `lie` with this code and a
@@ -36,20 +37,12 @@ fn assert_refused<T>(
     assert!(problem.detail.contains(reason), "{problem}");
 }
 
-fn with_order<T>(action: impl FnOnce(&JobOrder<'_>) -> T) -> T {
-    let model = example_model("demo/echo");
-    let input = Input::read(&model, example_file("demo/echo-x.npy")).unwrap();
-    action(&JobOrder { expiry_blocks: Some(50), ..JobOrder::new(&model, &input, Fuel(1_000)) })
-}
-
 #[test]
 fn an_honest_node_yields_the_proven_result() {
     let net = Net::start();
     let result = result(&net.client(&[&net.nodes[0]])).unwrap();
-    assert_eq!((result.blob(), result.receipt().as_bytes()), (RESULT, SETTLED));
+    assert_eq!((result.blob(), result.receipt().as_bytes()), (RESULT, AGREED));
     assert!(!result.outputs().is_empty());
-    let amounts = &result.receipt().record().amounts;
-    assert_eq!(result.receipt().cost(), amounts.paid.saturating_add(amounts.fee));
 }
 
 #[test]
@@ -57,13 +50,13 @@ fn a_true_receipt_of_another_job_is_refused() {
     let net = Net::start();
     net.nodes[0].pass_off_another_job();
     let client = net.client(&[&net.nodes[0]]);
-    let problem = with_order(|order| client.run(&wallet(), order)).unwrap_err();
+    let problem = with_order(|order| client.run(&wallet(), &order)).unwrap_err();
     assert_eq!(problem.code, ErrorCode::ReceiptFalse, "{problem}");
-    let reason = format!("job: the receipt is for {}", verified(SETTLED).job());
+    let reason = format!("job: the receipt is for {}", verified(AGREED).job());
     assert!(problem.detail.starts_with(&reason), "{problem}");
     assert!(problem.hint.starts_with("Do not submit it again"), "{}", problem.hint);
 
-    let fetch = |client: &Client| client.receipt(&verified(RESOLVED).job());
+    let fetch = |client: &Client| client.receipt(&verified(CONTESTED).job());
     assert_refused(fetch, FakeNode::pass_off_another_job, ErrorCode::ReceiptFalse, &reason);
 }
 
@@ -77,10 +70,22 @@ fn outputs_other_than_the_proven_ones_are_refused() {
 
 #[test]
 fn a_receipt_with_a_forged_certificate_is_refused() {
-    let mut forged = api::receipt::Receipt::parse(SETTLED).unwrap();
-    forged.certificate = api::receipt::Receipt::parse(RESOLVED).unwrap().certificate;
+    let mut forged = api::receipt::Receipt::parse(AGREED).unwrap();
+    forged.certificate = api::receipt::Receipt::parse(CONTESTED).unwrap().certificate;
     let lie = |node: &FakeNode| node.replace("/receipt", 200, &forged.to_bytes());
     assert_refused(result, lie, ErrorCode::ReceiptFalse, "certificate: ");
+}
+
+/// Goal: a header that the client has verified before does not excuse a false proof of it.
+#[test]
+fn a_forged_certificate_of_a_known_header_is_refused() {
+    let net = Net::start();
+    let (client, job) = (net.client(&[&net.nodes[0]]), verified(AGREED).job());
+    client.receipt(&job).unwrap();
+    let mut forged = api::receipt::Receipt::parse(AGREED).unwrap();
+    forged.certificate.clone_from(&forged.trust_path[0].certificate);
+    net.nodes[0].replace("/receipt", 200, &forged.to_bytes());
+    assert_eq!(client.receipt(&job).unwrap_err().code, ErrorCode::ReceiptFalse);
 }
 
 #[test]
@@ -105,9 +110,11 @@ fn an_end_without_a_receipt_is_not_believed() {
 #[test]
 fn a_description_that_contradicts_the_receipt_is_refused() {
     for (member, value) in [
-        ("paid", json!("999000000")),
+        ("cost", json!("999000000")),
         ("state", json!("failed")),
-        ("result_root", json!("ab".repeat(32))),
+        ("answer", json!(null)),
+        ("attested_stake", json!("4000000000")),
+        ("seats", json!([])),
         ("input", json!("ab".repeat(32))),
     ] {
         let lie =
@@ -119,7 +126,7 @@ fn a_description_that_contradicts_the_receipt_is_refused() {
 #[test]
 fn an_id_is_the_requested_one() {
     let by_prefix =
-        |client: &Client| client.transport().job(&verified(SETTLED).job().to_string()[..8]);
+        |client: &Client| client.transport().job(&verified(AGREED).job().to_string()[..8]);
     for (id, reason) in
         [("/../wallet".to_owned(), "malformed"), (JobId::ZERO.to_string(), "different job")]
     {
@@ -148,7 +155,7 @@ fn a_response_that_lacks_a_field_is_an_error() {
         "missing field `balance`",
     );
     // A member that may be null must be present too.
-    assert_refused(result, without("palisade.job/1", "outcome"), code, "missing field `outcome`");
+    assert_refused(result, without("palisade.job/1", "answer"), code, "missing field `answer`");
 }
 
 #[test]
@@ -162,12 +169,12 @@ fn an_answer_about_another_transaction_leaves_the_payment_in_doubt() {
 #[test]
 fn a_transaction_cannot_be_said_to_have_submitted_another_job() {
     let submit_and_resume = |client: &Client| {
-        let job = with_order(|order| client.submit(&wallet(), order))?;
+        let job = with_order(|order| client.submit(&wallet(), &order))?;
         let found = client.resume(&job.tx.id.to_string())?;
         assert_eq!(found.job, Some(job.id));
         Ok(())
     };
-    let other = verified(SETTLED).job().to_string();
+    let other = verified(AGREED).job().to_string();
     let lie = |node: &FakeNode| node.edit("palisade.tx/1", move |tx| tx["job"] = json!(other));
     assert_refused(submit_and_resume, lie, ErrorCode::TxInDoubt, "did not submit");
 }

@@ -11,23 +11,26 @@ use palisade_sdk::{Client, Options, SignedTx, Timeouts, Transport, Wallet};
 use protocol::tx::{Transfer, TxBody};
 use protocol::units::{Amount, Height};
 
-use crate::fake_node::{Blocks, FakeNode};
-use crate::recorded::{SETTLED, genesis, verified};
+use crate::fake_node::{FakeNode, SharedChain};
+use crate::recorded::{AGREED, genesis, verified};
 
 /// A chain with two nodes that share their blocks, but not their mempools.
 pub(crate) struct Net {
     dir: tempfile::TempDir,
-    blocks: Blocks,
+    chain: SharedChain,
     pub(crate) nodes: [FakeNode; 2],
 }
 
 impl Net {
     pub(crate) fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let blocks = Blocks::default();
-        blocks.lock().unwrap().push(Vec::new());
-        let nodes = [(); 2].map(|()| FakeNode::start(&blocks));
-        Self { dir, blocks, nodes }
+        let chain = SharedChain::default();
+        let nodes = [(); 2].map(|()| FakeNode::start(&chain));
+        Self { dir, chain, nodes }
+    }
+
+    pub(crate) fn sent_dir(&self) -> std::path::PathBuf {
+        self.dir.path().join("sent")
     }
 
     /// Creates a client for these nodes, as a new command would. All clients share the record of
@@ -41,10 +44,10 @@ impl Net {
         self.client_with(nodes, Timeouts { retry: Duration::from_millis(1), ..Timeouts::default() })
     }
 
-    fn client_with(&self, nodes: &[&FakeNode], timeouts: Timeouts) -> Client {
+    pub(crate) fn client_with(&self, nodes: &[&FakeNode], timeouts: Timeouts) -> Client {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
         let transport = Transport::new(&urls, Options { timeouts, ..Options::default() }).unwrap();
-        Client::new(transport, genesis()).with_sent_dir(&self.dir.path().join("sent"))
+        Client::new(transport, genesis()).with_sent_dir(&self.sent_dir())
     }
 
     /// Transfers 5 upal and waits until a block includes the transaction.
@@ -52,9 +55,9 @@ impl Net {
         client.transact(&wallet(), |_| Ok(transfer(5))).map(|(tx, _)| tx)
     }
 
-    /// All transactions of all blocks.
-    fn included(&self) -> Vec<Vec<u8>> {
-        self.blocks.lock().unwrap().concat()
+    /// The transactions of accounts in all blocks.
+    pub(crate) fn included(&self) -> Vec<Vec<u8>> {
+        self.chain.lock().payments().map(|(_, tx)| tx.to_bytes()).collect()
     }
 }
 
@@ -183,7 +186,7 @@ fn nonces_come_from_ready_nodes_only() {
 }
 
 /// A transaction with nonce 0, as another host with the same key might send it.
-fn conflicting_tx() -> Vec<u8> {
+pub(crate) fn conflicting_tx() -> Vec<u8> {
     SignedTx::sign(&genesis().chain_id, &wallet().key, 0, Height(1), transfer(1)).bytes
 }
 
@@ -285,7 +288,7 @@ fn a_rejection_names_the_transaction_and_frees_its_nonce() {
     net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
     let problem = net.pay(&client).unwrap_err();
     assert_eq!((problem.code, problem.exit_code), (ErrorCode::TxInsufficientBalance, 5));
-    let expected = "nothing was paid, unless the node's answer is false and transaction ";
+    let expected = " paid nothing, unless the node's answer is false and it is in a block";
     assert!(problem.detail.contains(expected), "{}", problem.detail);
     assert_eq!(net.pay(&client).unwrap().nonce, 0);
     assert_eq!(net.included().len(), 1);
@@ -313,7 +316,7 @@ fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
 fn an_answer_counts_only_if_its_node_is_ready() {
     let net = Net::start();
     let [first, second] = &net.nodes;
-    let id = verified(SETTLED).job();
+    let id = verified(AGREED).job();
     let get_job =
         |client: &Client| client.transport().repeat(|| client.transport().job(&id.to_string()));
     first.state().unready_checks = 3;

@@ -5,12 +5,16 @@ use api::receipt::{CertifiedHeader, Receipt, decode_hex};
 use palisade_sdk::{Demand, ReceiptChecks, VerifiedReceipt};
 use proptest::prelude::*;
 use protocol::block::Header;
+use protocol::codec::encode;
 use protocol::digest::Digest;
 use protocol::genesis::Genesis;
 use protocol::light_client::CertifiedSet;
-use protocol::units::Height;
+use protocol::params::price_with_fee;
+use protocol::units::{Amount, Height};
 
-use crate::recorded::{GENESIS, RESOLVED, RESULT, SETTLED, VALIDATORS, certify, genesis, verified};
+use crate::recorded::{
+    AGREED, BUNDLE, CONTESTED, GENESIS, RESULT, VALIDATORS, certify, genesis, verified,
+};
 
 fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>) -> ReceiptChecks {
     ReceiptChecks::of(receipt, genesis, &Demand { result, ..Demand::ANY_JOB })
@@ -22,28 +26,68 @@ fn is_valid(receipt: &[u8], genesis: &Genesis, result: Option<&[u8]>) -> bool {
 
 #[test]
 fn a_receipt_must_be_for_the_demanded_job_model_and_input() {
-    let (receipt, other_job) = (verified(SETTLED), verified(RESOLVED).job());
+    let (receipt, other_job) = (verified(AGREED), verified(CONTESTED).job());
     let (model, input) = (receipt.spec().model_root(), receipt.spec().input_root());
-    let all = Demand { model: Some(model), input: Some(input), ..Demand::job(receipt.job()) };
-    assert!(VerifiedReceipt::verify(SETTLED, &genesis(), &all).is_ok());
+    let all = Demand {
+        model: Some(model),
+        input: Some(input),
+        bundle: Some(BUNDLE),
+        ..Demand::job(receipt.job())
+    };
+    assert!(VerifiedReceipt::verify(AGREED, &genesis(), &all).is_ok());
     for (demand, cause) in [
         (Demand { job: Some(other_job), ..all }, "job"),
         (Demand { model: Some(Digest::ZERO), ..all }, "model"),
         (Demand { input: Some(Digest::ZERO), ..all }, "input"),
     ] {
-        let problem = VerifiedReceipt::verify(SETTLED, &genesis(), &demand).unwrap_err();
+        let problem = VerifiedReceipt::verify(AGREED, &genesis(), &demand).unwrap_err();
         assert_eq!(problem.code, ErrorCode::ReceiptFalse);
         assert!(problem.detail.starts_with(&format!("{cause}: the receipt is for ")), "{problem}");
     }
+    let other_secret = [&[0], &BUNDLE[1..]].concat();
+    let demand = Demand { bundle: Some(&other_secret), ..all };
+    let problem = VerifiedReceipt::verify(AGREED, &genesis(), &demand).unwrap_err();
+    assert!(problem.detail.starts_with("bundle: "), "{problem}");
+}
+
+#[test]
+fn a_receipt_shows_attesters_stake_and_cost() {
+    for (receipt, attesters) in [(verified(AGREED), 2), (verified(CONTESTED), 3)] {
+        assert_eq!(receipt.attesters().len() as u64, attesters);
+        assert_eq!(receipt.stake(), (Amount::pal(1_000 * attesters), Amount::pal(4_000)));
+        // The client pays for the two seats of the first call, even in a dispute.
+        let reward = genesis().params.seat_reward(receipt.spec(), &receipt.answer().unwrap());
+        assert_eq!(receipt.cost(), price_with_fee(reward, 2));
+    }
+}
+
+/// Method: the validators certify a state in which the answer has one attester only.
+#[test]
+fn an_answer_without_enough_attesters_is_refused() {
+    let (genesis, job) = (genesis(), verified(AGREED).job());
+    let mut record = verified(AGREED).record().clone();
+    record.seats.truncate(1);
+    // The key of a job's record: module 4, kind 0, id.
+    let (key, record) = ([&[4, 0], job.as_ref()].concat(), encode(&record));
+    let state = ledger::root::Tree::default().update([(&key[..], Some(&record[..]))]);
+    let mut receipt = Receipt::parse(AGREED).unwrap();
+    let header = Header { state_root: state.root(), ..decode_hex(&receipt.header, "").unwrap() };
+    let CertifiedSet { header, certificate, .. } = certify(&genesis, header, &VALIDATORS);
+    (receipt.record, receipt.proof) =
+        (hex::encode(record), hex::encode(encode(&state.prove(&key))));
+    (receipt.header, receipt.certificate) =
+        (hex::encode(encode(&header)), hex::encode(encode(&certificate)));
+    let checks = verify(&receipt, &genesis, None);
+    assert_eq!(checks.first_failed().map(|(name, _)| name), Some("attestations"));
 }
 
 #[test]
 fn receipt_verifies_offline() {
     let genesis = genesis();
-    for (text, trust_path_len) in [(SETTLED, 1), (RESOLVED, 0)] {
+    for (text, trust_path_len, result) in [(AGREED, 1, Some(RESULT)), (CONTESTED, 0, None)] {
         let receipt = Receipt::parse(text).unwrap();
         assert_eq!(receipt.trust_path.len(), trust_path_len);
-        let verdict = verify(&receipt, &genesis, Some(RESULT));
+        let verdict = verify(&receipt, &genesis, result);
         assert_eq!(verdict.first_failed(), None);
         assert_eq!(receipt.to_bytes(), text);
     }
@@ -53,8 +97,8 @@ fn receipt_verifies_offline() {
 #[test]
 fn every_changed_byte_invalidates_a_receipt() {
     let genesis = genesis();
-    for index in 0..SETTLED.len() {
-        let mut changed = SETTLED.to_vec();
+    for index in 0..AGREED.len() {
+        let mut changed = AGREED.to_vec();
         changed[index] ^= 1;
         assert!(!is_valid(&changed, &genesis, None), "byte {index}");
     }
@@ -66,10 +110,10 @@ fn every_changed_byte_invalidates_a_result() {
     for index in 0..RESULT.len() {
         let mut changed = RESULT.to_vec();
         changed[index] ^= 0x10;
-        assert!(!is_valid(SETTLED, &genesis, Some(&changed)), "byte {index}");
+        assert!(!is_valid(AGREED, &genesis, Some(&changed)), "byte {index}");
     }
-    assert!(!is_valid(SETTLED, &genesis, Some(&RESULT[..RESULT.len() - 1])));
-    assert!(!is_valid(SETTLED, &genesis, Some(b"")));
+    assert!(!is_valid(AGREED, &genesis, Some(&RESULT[..RESULT.len() - 1])));
+    assert!(!is_valid(AGREED, &genesis, Some(b"")));
 }
 
 #[test]
@@ -78,7 +122,7 @@ fn another_genesis_is_rejected() {
     let other =
         Genesis::parse(text.replace("palisade-local-demo", "palisade-local-other").as_bytes());
     let other = other.unwrap();
-    let receipt = Receipt::parse(SETTLED).unwrap();
+    let receipt = Receipt::parse(AGREED).unwrap();
     assert_eq!(verify(&receipt, &other, None).first_failed().map(|(name, _)| name), Some("trust"));
 }
 
@@ -86,18 +130,13 @@ fn another_genesis_is_rejected() {
 #[test]
 fn failed_check_is_named() {
     let genesis = genesis();
-    let valid = Receipt::parse(SETTLED).unwrap();
+    let valid = Receipt::parse(AGREED).unwrap();
     let first_failed =
         |receipt: &Receipt| verify(receipt, &genesis, None).first_failed().map(|(name, _)| name);
 
     let mut receipt = valid.clone();
-    receipt.reveals.pop();
-    receipt.reveals.pop();
-    assert_eq!(first_failed(&receipt), Some("signatures"));
-
-    let mut receipt = valid.clone();
-    receipt.commits.swap(0, 1);
-    assert_eq!(first_failed(&receipt), Some("signatures"));
+    receipt.spec.replace_range(20..28, "00000000");
+    assert_eq!(first_failed(&receipt), Some("inclusion"));
 
     let mut receipt = valid.clone();
     receipt.trust_path[0].certificate.clone_from(&receipt.certificate);
@@ -113,7 +152,7 @@ fn failed_check_is_named() {
     assert_eq!(first_failed(&receipt), Some("certificate"));
 
     let mut receipt = valid.clone();
-    receipt.record.clone_from(&Receipt::parse(RESOLVED).unwrap().record);
+    receipt.record.clone_from(&Receipt::parse(CONTESTED).unwrap().record);
     assert_eq!(first_failed(&receipt), Some("inclusion"));
 }
 
@@ -123,7 +162,7 @@ fn failed_check_is_named() {
 #[test]
 fn a_header_is_proved_by_the_header_before_it() {
     let genesis = genesis();
-    let settled = Receipt::parse(SETTLED).unwrap();
+    let settled = Receipt::parse(AGREED).unwrap();
     let certified = |height, voters: &[&str]| {
         let mut header: Header = decode_hex(&settled.header, "header").unwrap();
         header.height = Height(height);
@@ -150,13 +189,13 @@ fn a_header_is_proved_by_the_header_before_it() {
 
 #[test]
 fn other_encodings_are_malformed() {
-    let value: serde_json::Value = serde_json::from_slice(SETTLED).unwrap();
-    let text = String::from_utf8(SETTLED.to_vec()).unwrap();
+    let value: serde_json::Value = serde_json::from_slice(AGREED).unwrap();
+    let text = String::from_utf8(AGREED.to_vec()).unwrap();
     let forms = [
         serde_json::to_vec(&value).unwrap(),
         serde_json::to_vec_pretty(&value).unwrap(),
-        SETTLED[..SETTLED.len() - 1].to_vec(),
-        [SETTLED, b"\n"].concat(),
+        AGREED[..AGREED.len() - 1].to_vec(),
+        [AGREED, b"\n"].concat(),
         text.replace("\"spec\":", "\"spec\": ").into_bytes(),
         text.replacen('{', "{\"extra\":1,", 1).into_bytes(),
         Vec::new(),
@@ -171,10 +210,10 @@ fn other_encodings_are_malformed() {
 /// Goal: upper-case hex digits, which a hex decoder accepts, make a receipt malformed.
 #[test]
 fn upper_case_hex_is_malformed() {
-    for index in 0..SETTLED.len() {
-        let mut changed = SETTLED.to_vec();
+    for index in 0..AGREED.len() {
+        let mut changed = AGREED.to_vec();
         changed[index] = changed[index].to_ascii_uppercase();
-        if changed != SETTLED {
+        if changed != AGREED {
             assert!(!is_valid(&changed, &genesis(), None), "upper case at {index}");
         }
     }
@@ -185,14 +224,14 @@ proptest! {
 
     /// Method: replace, remove or insert any byte at any position.
     #[test]
-    fn any_edit_invalidates_a_receipt(index in 0..SETTLED.len(), byte: u8, kind in 0..3_u8) {
-        let mut changed = SETTLED.to_vec();
+    fn any_edit_invalidates_a_receipt(index in 0..AGREED.len(), byte: u8, kind in 0..3_u8) {
+        let mut changed = AGREED.to_vec();
         match kind {
             0 => changed[index] = byte,
             1 => drop(changed.remove(index)),
             _ => changed.insert(index, byte),
         }
-        prop_assume!(changed != SETTLED);
+        prop_assume!(changed != AGREED);
         prop_assert!(!is_valid(&changed, &genesis(), None));
     }
 }

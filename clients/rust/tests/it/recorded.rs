@@ -1,5 +1,4 @@
-//! Data recorded from a testnet of four validators, one of them faulty, and the keys to sign more
-//! blocks of its chain.
+//! Data that the test `recording` has produced with the ledger, and the keys of its chain.
 
 use palisade_sdk::{Demand, VerifiedReceipt};
 use protocol::block::Header;
@@ -12,25 +11,31 @@ use protocol::units::Round;
 use protocol::vote::{CertificateSignature, CommitCertificate};
 
 pub(crate) const GENESIS: &[u8] = include_bytes!("../../../../cli/tests/data/genesis.toml");
-/// Receipt of a job that settled after the faulty validator was jailed. The validator set had
-/// changed by then, so the trust path has one entry.
-pub(crate) const SETTLED: &[u8] = include_bytes!("../../../../cli/tests/data/receipt.json");
-/// Receipt of the job in which the faulty validator revealed a wrong result. A vote of all
-/// validators resolved the dispute.
-pub(crate) const RESOLVED: &[u8] = include_bytes!("../../../../cli/tests/data/resolved.json");
-/// The result of both jobs.
+/// Receipt of a job whose two seats agreed. Its trust path has one entry.
+pub(crate) const AGREED: &[u8] = include_bytes!("../../../../cli/tests/data/receipt.json");
+/// Receipt of a job whose first seat attested a wrong result, and the three others the right one.
+pub(crate) const CONTESTED: &[u8] = include_bytes!("../../../../cli/tests/data/contested.json");
+/// The output blob of `AGREED`.
 pub(crate) const RESULT: &[u8] = include_bytes!("../../../../cli/tests/data/result.bin");
+/// The input bundle of both jobs.
+pub(crate) const BUNDLE: &[u8] = include_bytes!("../../../../cli/tests/data/input.bin");
 
 /// Names of the validators in `GENESIS`.
 pub(crate) const VALIDATORS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
-/// The seed from which the testnet derived the keys of its validators.
+/// The seed from which the keys of the validators are derived, as on a testnet.
 const SEED: u64 = 42;
 
 pub(crate) fn genesis() -> Genesis {
     Genesis::parse(GENESIS).unwrap()
 }
 
-/// Verifies `SETTLED` or `RESOLVED`.
+pub(crate) fn validator_key(name: &str, role: &str) -> SecretKey {
+    let role = format!("{name}/{role}");
+    let secret = tagged_hash(Tag::DevKey, &[&SEED.to_be_bytes(), role.as_bytes()]);
+    SecretKey::from_bytes(secret.as_bytes()).unwrap()
+}
+
+/// Verifies `AGREED` or `CONTESTED`.
 pub(crate) fn verified(receipt: &[u8]) -> VerifiedReceipt {
     VerifiedReceipt::verify(receipt, &genesis(), &Demand::ANY_JOB).unwrap()
 }
@@ -47,9 +52,7 @@ pub(crate) fn certify(genesis: &Genesis, mut header: Header, voters: &[&str]) ->
         signatures: Vec::new(),
     };
     for name in voters {
-        let role = format!("{name}/consensus");
-        let secret = tagged_hash(Tag::DevKey, &[&SEED.to_be_bytes(), role.as_bytes()]);
-        let key = SecretKey::from_bytes(secret.as_bytes()).unwrap();
+        let key = validator_key(name, "consensus");
         let vote = certificate.vote(key.public());
         let signature = key.sign(&vote.signing_digest(&genesis.chain_id));
         certificate.signatures.push(CertificateSignature { signer: vote.signer, signature });

@@ -10,8 +10,10 @@ from palisade.protocol.digests import chain_id
 from palisade.protocol.encoding import MalformedError, Reader
 from palisade.protocol.identifiers import parse_address, validator_id
 from palisade.protocol.keys import read_key
+from palisade.protocol.transactions import JobSpec
 
 GENESIS_BYTES_MAX = 1 << 20
+_SEAT_WORK_MIN = 5_000_000
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}
 _PAIR = re.compile(r'(\w+) *= *(?:(\d[\d_]{0,39})|"((?:[^"\\]|\\.)*)"|(\[ *\])) *(?:#.*)?')
 _HEADING = re.compile(r"\[\[?(\w+)\]\]? *(?:#.*)?")
@@ -33,11 +35,19 @@ class Genesis:
     names: dict[bytes, str] = field(repr=False)
     """What the first validators call themselves, by id."""
 
-    def price(self, seats: int, fuel: int) -> int:
-        """Returns the least price, in upal, of a job with this fuel limit."""
-        per_seat = -(-fuel * self.params["fuel_price_per_million"] // 1_000_000)
-        reward = self.params["seat_base"] + per_seat
-        return -(-seats * reward * 102 // 100)
+    def price(self, spec: JobSpec, seats: int) -> int:
+        """Returns the least `max_price`, in upal, for a first call of this many seats."""
+        params = self.params
+        files = spec.model.file_bytes + spec.input.file_bytes
+        fetching = _divide_up(files * params["fuel_per_block"], params["fetched_per_block"])
+        work = max(spec.fuel_limit + fetching, _SEAT_WORK_MIN)
+        moved = spec.input.file_bytes + spec.output_bytes
+        paid = seats * (
+            params["seat_base"]
+            + _divide_up(work * params["fuel_price_per_million"], 1_000_000)
+            + _divide_up(moved * params["byte_price_per_mib"], 1 << 20)
+        )
+        return paid + paid * 2 // 100
 
     @classmethod
     def parse(cls, data: bytes) -> Genesis:
@@ -62,6 +72,10 @@ class Genesis:
             raise MalformedError(f"genesis: {error}") from error
         members.sort(key=lambda member: member.id)
         return cls(chain, name, time_ms, params, ValidatorSet(tuple(members)), names)
+
+
+def _divide_up(number: int, divisor: int) -> int:
+    return -(-number // divisor)
 
 
 def _tables(data: bytes) -> dict[str, list[Table]]:

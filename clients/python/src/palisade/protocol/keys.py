@@ -40,6 +40,8 @@ def read_key(reader: Reader) -> bytes:
     return key
 
 
+# The receipts of one block have the same certificate.
+@lru_cache(maxsize=1024)
 def verify(key: bytes, digest: bytes, signature: bytes) -> bool:
     """Returns whether the signature over this digest is valid and has a low s."""
     r, s = int.from_bytes(signature[:32], "big"), int.from_bytes(signature[32:], "big")

@@ -12,6 +12,7 @@ CHUNK_BYTES = 256 << 10
 MODEL_BYTES_MAX = 512 << 20
 FREE_AXIS_MAX = 64 << 20
 LABEL_BYTES_MAX = 64
+SECRET_BYTES = 32
 _VERSION = 1
 
 
@@ -97,7 +98,7 @@ class InputTensor:
 
 
 def input_manifest(tensors: list[InputTensor], bundle: bytes) -> bytes:
-    """Encodes the manifest of an input, whose file has the elements of all tensors."""
+    """Encodes the manifest of an input, whose file has the job secret and all elements."""
     return u8(_VERSION) + items(tensor.encode() for tensor in tensors) + _file(bundle)
 
 

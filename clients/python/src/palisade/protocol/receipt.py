@@ -3,7 +3,7 @@
 The chain of proof, each link checked here without asking anybody:
 
     genesis -> certified headers that name validators -> certificate -> header -> state root
-            -> Merkle proof -> record of the job -> session keys of its seats -> commits and reveals
+            -> Merkle proof -> record of the job, with its attesters -> result root -> outputs
 """
 
 from __future__ import annotations
@@ -24,9 +24,8 @@ from palisade.protocol.blocks import (
 from palisade.protocol.documents import read_json
 from palisade.protocol.encoding import MalformedError, Reader, decode
 from palisade.protocol.genesis import Genesis
-from palisade.protocol.messages import SESSION_KEY, Commit, Reveal, read_message
 from palisade.protocol.state import (
-    ENDS,
+    DECIDED,
     PROOF_BYTES_MAX,
     RECORD_BYTES_MAX,
     JobRecord,
@@ -38,9 +37,7 @@ from palisade.protocol.transactions import SPEC_BYTES_MAX, JobSpec, spec_hash
 
 RECEIPT_BYTES_MAX = 32 << 20
 _SCHEMA = "palisade.receipt/1"
-_TEXTS = ("schema", "chain_id", "job_id", "spec")
-_LISTS = ("commits", "reveals")
-_PROOFS = ("record", "proof", "header", "certificate")
+_TEXTS = ("schema", "chain_id", "job_id", "spec", "record", "proof", "header", "certificate")
 _LINK = ("header", "certificate", "set")
 
 T = TypeVar("T")
@@ -61,24 +58,25 @@ class Proven:
     job: bytes
     record: JobRecord
     spec: JobSpec
-    reveals: tuple[Reveal, ...]
 
 
 def verify(data: bytes, genesis: Genesis, result: bytes | None = None) -> Proven:
     """Verifies a receipt against a genesis, and an output blob against the receipt.
 
     Raises `FalseReceiptError` naming the first part that does not hold: `malformed`, `trust`,
-    `certificate`, `inclusion`, `signatures` or `result`.
+    `certificate`, `inclusion`, `attestations` or `result`.
     """
     receipt = _parse(data)
     header, voters = _part("trust", lambda: _trusted(receipt, genesis))
     certificate = receipt["certificate"]
     _part("certificate", lambda: _certify(header, certificate, voters, genesis.id))
-    job, record = _part("inclusion", lambda: _included(receipt, header))
-    spec, reveals = _part("signatures", lambda: _signed(receipt, job, record, genesis.id))
+    proven = _part("inclusion", lambda: _included(receipt, header))
+    if not proven.record.is_supported():
+        reason = "the attestations in the record do not support its answer"
+        raise FalseReceiptError("attestations", reason)
     if result is not None:
-        _part("result", lambda: _check_result(record, result))
-    return Proven(job, record, spec, reveals)
+        _part("result", lambda: _check_result(proven.record, result))
+    return proven
 
 
 def verify_header(data: bytes, genesis: Genesis) -> Header:
@@ -126,14 +124,8 @@ def _parse(data: bytes) -> dict[str, Any]:
 
 
 def _has_shape(receipt: dict[str, Any]) -> bool:
-    lists = [receipt.get(name) for name in _LISTS]
-    return (
-        tuple(receipt) == (*_TEXTS, *_LISTS, *_PROOFS, "trust_path")
-        and _has_texts(receipt, _TEXTS + _PROOFS)
-        and all(isinstance(value, list) for value in lists)
-        and all(isinstance(text, str) for value in lists for text in value or ())
-        and _has_path(receipt)
-    )
+    is_ordered = tuple(receipt) == (*_TEXTS, "trust_path")
+    return is_ordered and _has_texts(receipt, _TEXTS) and _has_path(receipt)
 
 
 def _has_texts(value: dict[str, Any], names: tuple[str, ...]) -> bool:
@@ -202,70 +194,17 @@ def _certify(header: Header, certificate: str, voters: ValidatorSet, chain: byte
     parsed.check(header, voters, chain)
 
 
-def _included(receipt: dict[str, Any], header: Header) -> tuple[bytes, JobRecord]:
+def _included(receipt: dict[str, Any], header: Header) -> Proven:
     job = _decode("job_id", receipt["job_id"], lambda reader: reader.take(32), 32)
     record = _decode("record", receipt["record"], JobRecord.read, RECORD_BYTES_MAX)
     proof = _decode("proof", receipt["proof"], Proof.read, PROOF_BYTES_MAX)
     proof.check(header.state_root, job_key(job), _bytes(receipt["record"]))
-    if record.phase not in ENDS:
-        raise MalformedError(f"the job has not ended: {record.phase}")
-    return job, record
-
-
-def _signed(
-    receipt: dict[str, Any], job: bytes, record: JobRecord, chain: bytes
-) -> tuple[JobSpec, tuple[Reveal, ...]]:
-    """Verifies commits and reveals against the keys and the answer in the record."""
+    if record.phase not in DECIDED:
+        raise MalformedError(f"the job is still {record.phase}")
     spec = _decode("spec", receipt["spec"], JobSpec.read, SPEC_BYTES_MAX + 4)
     if spec_hash(_bytes(receipt["spec"])) != record.spec_hash:
         raise MalformedError("the job specification is not the one in the record")
-    commits: dict[int, bytes] = {}
-    reveals: dict[int, Reveal] = {}
-    for text in receipt["commits"]:
-        commit = _from_seat(text, commits, job, record, chain)
-        if not isinstance(commit, Commit):
-            raise MalformedError("not a commit")
-        commits[commit.seat] = commit.digest
-    for text in receipt["reveals"]:
-        reveal = _from_seat(text, reveals, job, record, chain)
-        if not isinstance(reveal, Reveal):
-            raise MalformedError("not a reveal")
-        opened = reveal.commit_digest(chain, record.seats[reveal.seat].validator)
-        if commits.get(reveal.seat) != opened:
-            raise MalformedError(f"the reveal of seat {reveal.seat} does not match its commit")
-        if reveal.root != reveal.answer.result_root:
-            raise MalformedError(f"the output of seat {reveal.seat} does not match its result root")
-        reveals[reveal.seat] = reveal
-    _check_agreement(record, list(reveals.values()))
-    return spec, tuple(reveals.values())
-
-
-def _from_seat(
-    text: str, earlier: dict[int, Any], job: bytes, record: JobRecord, chain: bytes
-) -> Commit | Reveal:
-    """Reads a message and checks that the holder of its seat signed it, in order of seats."""
-    message = read_message(_bytes(text), chain)
-    if message.seat >= len(record.seats):
-        raise MalformedError(f"there is no seat {message.seat}")
-    if message.job != job or message.attempt != record.attempt:
-        raise MalformedError(f"the message of seat {message.seat} is for another job or attempt")
-    session_key = record.seats[message.seat].session_key
-    if message.key_kind != SESSION_KEY or message.signer != session_key:
-        raise MalformedError(f"the message of seat {message.seat} is not signed by its session key")
-    if earlier and max(earlier) >= message.seat:
-        raise MalformedError(f"seat {message.seat} is out of order")
-    return message
-
-
-def _check_agreement(record: JobRecord, reveals: list[Reveal]) -> None:
-    """Checks that a quorum agrees in a settled job, and one seat at least in any other."""
-    if record.answer is None:
-        return
-    agreeing = sum(reveal.answer == record.answer for reveal in reveals)
-    quorum = -(-record.committee * 2 // 3)
-    needed = max(quorum, len(reveals)) if record.phase == "settled" else 1
-    if agreeing < needed:
-        raise MalformedError(f"{agreeing} reveals match the result in the record, {needed} needed")
+    return Proven(job, record, spec)
 
 
 def _check_result(record: JobRecord, blob: bytes) -> None:

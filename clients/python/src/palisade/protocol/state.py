@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from palisade.protocol.digests import sha256
-from palisade.protocol.encoding import MalformedError, Reader
-from palisade.protocol.keys import read_key
+from palisade.protocol.digests import sha256, tagged
+from palisade.protocol.encoding import MalformedError, Reader, u8, u32
 
-RECORD_BYTES_MAX = 512 + 256 * 65
+RECORD_BYTES_MAX = 512 + 256 * 185
 PROOF_BYTES_MAX = 8 + 256 * 32 + 1 + 64
 OUTCOMES = (
     "ok",
@@ -18,29 +17,13 @@ OUTCOMES = (
     "engine_refused",
     "input_not_shown",
 )
-_PHASES = (
-    "queued",
-    "queued",
-    "commit",
-    "reveal",
-    "settled",
-    "resolved",
-    "ambiguous",
-    "cancelled",
-    "expired",
-    "failed",
-    "disputed",
-)
-_LEVELS = ("", "whole_set_")
-_FAILURES = ("no_quorum", "declined", "input_unavailable", "cohort_frozen")
-ENDS = frozenset({"settled", "resolved", "ambiguous", "cancelled", "expired", "failed"})
-
-
-def read_outcome(reader: Reader) -> str:
-    code = reader.u8()
-    if code >= len(OUTCOMES):
-        raise MalformedError(f"outcome {code}")
-    return OUTCOMES[code]
+_PHASES = ("queued", "running", "final", "settled", "failed", "ambiguous", "cancelled", "expired")
+_FAILURES = ("file_missing", "time_exceeded", "not_attested")
+DECIDED = frozenset(_PHASES[2:])
+"""The phases in which a job has a receipt."""
+_SEAT_STATES = ("open", "attested", "declined", "missed", "dropped", "overdue", "released")
+_DECLINE_REASONS = range(1, 10)
+_U64_MAX = (1 << 64) - 1
 
 
 @dataclass(frozen=True)
@@ -49,7 +32,22 @@ class Answer:
 
     outcome: str
     result_root: bytes
+    output_bytes: int
     fuel: int
+    trace_hash: bytes
+
+    @classmethod
+    def read(cls, reader: Reader) -> Answer:
+        code = reader.u8()
+        if code >= len(OUTCOMES):
+            raise MalformedError(f"outcome {code}")
+        return cls(OUTCOMES[code], reader.take(32), reader.u32(), reader.u64(), reader.take(32))
+
+    def failure_code(self) -> int | None:
+        """Returns the detail of a run that failed. There are few codes, so they are tried."""
+        outcome = u8(OUTCOMES.index(self.outcome))
+        roots = ((code, tagged("outcome", outcome, u32(code))) for code in range(256))
+        return next((code for code, root in roots if root == self.result_root), None)
 
 
 @dataclass(frozen=True)
@@ -62,15 +60,30 @@ class Amounts:
     fee: int
     refunded: int
     burned: int
-    compensated: int
 
 
 @dataclass(frozen=True)
 class Seat:
-    """A place in the committee of a job: its validator, and the key that signs for it."""
+    """A validator's task to run a job, and the answer that it has attested."""
 
     validator: bytes
-    session_key: bytes
+    stake: int
+    answer: Answer | None
+
+    @classmethod
+    def read(cls, reader: Reader) -> Seat:
+        validator, stake = reader.take(32), reader.u64()
+        _called, _deadline = reader.u64(), reader.u64()
+        answer = None
+        match _SEAT_STATES[reader.variant(len(_SEAT_STATES))]:
+            case "attested":
+                answer, _seal, _height = Answer.read(reader), reader.take(32), reader.u64()
+            case "declined" if reader.u8() not in _DECLINE_REASONS:
+                raise MalformedError("not a reason to decline")
+            case "dropped":
+                _verdict = reader.u64()
+        _paid = reader.u64()
+        return cls(validator, stake, answer)
 
 
 @dataclass(frozen=True)
@@ -79,54 +92,50 @@ class JobRecord:
 
     spec_hash: bytes
     client: bytes
-    payer: bytes
     phase: str
     failure: str | None
     """Why a failed job failed."""
     answer: Answer | None
-    attempt: int
-    committee: int
-    """Number of committee seats; seats from this number on belong to the whole set."""
+    is_contested: bool
+    total_stake: int
     amounts: Amounts
     seats: tuple[Seat, ...]
 
     @classmethod
     def read(cls, reader: Reader) -> JobRecord:
-        reader.u8()
-        spec_hash, client, payer = reader.take(32), reader.take(20), reader.take(20)
-        phase, failure = _read_phase(reader)
-        answer = reader.optional(
-            lambda: Answer(read_outcome(reader), reader.take(32), reader.u64())
-        )
-        attempt, committee, _submitted, _deadline = (
-            reader.u32(),
-            reader.u16(),
-            reader.u64(),
-            reader.u64(),
-        )
-        amounts = Amounts(*(reader.u64() for _ in range(7)))
-        seats = reader.items(lambda: Seat(reader.take(32), read_key(reader)))
+        _version, spec_hash = reader.u8(), reader.take(32)
+        client, _payer = reader.take(20), reader.take(20)
+        phase = _PHASES[reader.variant(len(_PHASES))]
+        failure = _FAILURES[reader.variant(len(_FAILURES))] if phase == "failed" else None
+        answer = reader.optional(lambda: Answer.read(reader))
+        is_contested = reader.variant(2) == 1
+        _work, _submitted, _queue_rank = reader.u64(), reader.u64(), reader.u64()
+        _decided, _due = reader.optional(reader.u64), reader.u64()
+        total_stake, _first_call = reader.u64(), reader.u16()
+        amounts = Amounts(*(reader.u64() for _ in range(6)))
+        seats = tuple(reader.items(lambda: Seat.read(reader)))
         return cls(
-            spec_hash,
-            client,
-            payer,
-            phase,
-            failure,
-            answer,
-            attempt,
-            committee,
-            amounts,
-            tuple(seats),
+            spec_hash, client, phase, failure, answer, is_contested, total_stake, amounts, seats
         )
 
+    @property
+    def attesters(self) -> list[Seat]:
+        """The seats that have attested the final answer."""
+        return [seat for seat in self.seats if seat.answer and seat.answer == self.answer]
 
-def _read_phase(reader: Reader) -> tuple[str, str | None]:
-    phase = _PHASES[reader.variant(len(_PHASES))]
-    if phase in ("commit", "reveal"):
-        return _LEVELS[reader.variant(len(_LEVELS))] + phase, None
-    if phase == "failed":
-        return phase, _FAILURES[reader.variant(len(_FAILURES))]
-    return phase, None
+    @property
+    def cost(self) -> int:
+        """What the job costs in upal, without the fee of its transaction."""
+        return max(0, self.amounts.locked - self.amounts.refunded)
+
+    def is_supported(self) -> bool:
+        """Returns whether the job has an answer if its phase needs one, with enough stake."""
+        if self.phase not in ("final", "settled"):
+            return self.answer is None
+        stake = min(sum(seat.stake for seat in self.attesters), _U64_MAX)
+        if len(self.attesters) < 2:
+            return 3 * stake > 2 * self.total_stake
+        return (2 if self.is_contested else 3) * stake > self.total_stake
 
 
 @dataclass(frozen=True)

@@ -7,13 +7,14 @@ from typing import Any
 
 import numpy as np
 
-from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.encoding import MalformedError, Reader, u64
+from palisade.protocol.digests import tagged
+from palisade.protocol.encoding import MalformedError, Reader
 
 Array = np.ndarray[Any, np.dtype[Any]]
 STRING = 8
 RESULT_BYTES_MAX = 16 << 20
 OUTPUTS_MAX = 64
+_SALT_BYTES = 32
 RANK_MAX = 8
 # Element types by their ONNX codes. NumPy lacks bf16: its elements are two opaque bytes.
 DTYPES: dict[int, tuple[str, str]] = {
@@ -89,20 +90,15 @@ def _texts(elements: bytes) -> list[bytes]:
     return texts
 
 
-def result_root(sha256_of_blob: bytes, size: int) -> bytes:
-    """Returns the root that validators agree on, of an output blob with this hash and size."""
-    return tagged("result", sha256_of_blob, u64(size))
-
-
 def root_of_result(blob: bytes) -> bytes:
     """Returns the root of an output blob; raises `MalformedError` unless it is canonical."""
     read_result(blob)
-    return result_root(sha256(blob), len(blob))
+    return tagged("result", blob)
 
 
 def read_agreed(blob: bytes, root: bytes) -> list[Tensor]:
     """Decodes the output blob with this root; raises `MalformedError` for any other."""
-    found = result_root(sha256(blob), len(blob))
+    found = tagged("result", blob)
     if found != root:
         raise MalformedError(f"the result has root {found.hex()}, the record {root.hex()}")
     return read_result(blob)
@@ -113,6 +109,7 @@ def read_result(blob: bytes) -> list[Tensor]:
     if len(blob) > RESULT_BYTES_MAX:
         raise MalformedError(f"{len(blob)} bytes, at most {RESULT_BYTES_MAX} allowed")
     reader = Reader(blob)
+    reader.take(_SALT_BYTES)
     count = reader.u16()
     if not 0 < count <= OUTPUTS_MAX:
         raise MalformedError(f"{count} outputs, 1 to {OUTPUTS_MAX} allowed")

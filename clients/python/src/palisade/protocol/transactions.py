@@ -31,11 +31,10 @@ class JobSpec:
     output_bytes: int
     memory_bytes: int
     fuel_limit: int
-    seats: int
     max_price: int
-    """What is locked. The rest comes back when the job has ended."""
+    """What is locked. The rest comes back when the job is decided."""
     expiry: int
-    """The height at which the job ends if it has no committee by then."""
+    """The last height at which the job may start."""
     engine: int = ENGINE_ONNX
 
     def encode(self) -> bytes:
@@ -53,7 +52,6 @@ class JobSpec:
                 u64(self.output_bytes),
                 u64(self.memory_bytes),
                 u64(self.fuel_limit),
-                u16(self.seats),
                 u64(self.max_price),
                 u64(self.expiry),
             )
@@ -70,7 +68,7 @@ class JobSpec:
         reader.variant(1)
         outputs = tuple(reader.items(reader.text))
         output_bytes, memory_bytes, fuel_limit = reader.u64(), reader.u64(), reader.u64()
-        seats, max_price, expiry = reader.u16(), reader.u64(), reader.u64()
+        max_price, expiry = reader.u64(), reader.u64()
         return cls(
             model,
             source,
@@ -79,7 +77,6 @@ class JobSpec:
             output_bytes,
             memory_bytes,
             fuel_limit,
-            seats,
             max_price,
             expiry,
             engine,
@@ -100,6 +97,12 @@ def job_id(chain: bytes, client: bytes, nonce: int, spec: bytes) -> bytes:
     return tagged("job", chain, client, u64(nonce), spec_hash(spec))
 
 
+def output_grant(key: SecretKey, chain: bytes, job: bytes, expires_ms: int) -> bytes:
+    """Encodes the client's permission to hand out the output of a job until this Unix time."""
+    terms = job + u64(expires_ms)
+    return terms + key.public + key.sign(tagged("output-grant", chain, terms))
+
+
 def submit_job(spec: bytes) -> bytes:
     """Encodes the submission of a job, without a sponsor."""
     return spec + b"\0"
@@ -111,7 +114,7 @@ def transfer(to: bytes, amount: int) -> bytes:
 
 
 def cancel_job(job: bytes) -> bytes:
-    """Encodes the cancellation of a job that has no committee yet."""
+    """Encodes the cancellation of a job that has not started."""
     return u32(_CANCEL_JOB) + job
 
 

@@ -1,0 +1,215 @@
+//! Wakes whoever waits for a job when a node's event stream says that it is decided.
+//!
+//! A notice is only a reason to ask for the receipt. Each waiter gets at most one, and asks about its
+//! job from time to time anyway, so a stream that lies or stays silent can only cause a delay.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use api::events::{Event, EventFields, JobEvent};
+use protocol::digest::{Address, JobId};
+use protocol::units::Height;
+
+use crate::clock::Deadline;
+use crate::{Transport, lock};
+
+/// A stream is closed once nobody has waited on it for this time.
+const UNUSED_MAX: Duration = Duration::from_secs(30);
+/// Pause before a stream that has failed is opened at the next node.
+const REOPEN_PAUSE: Duration = Duration::from_millis(500);
+/// A stream is given up after this many jobs in a row were decided without its notice. One is not
+/// enough, because a request can overtake the notice.
+const MISSES_MAX: u32 = 3;
+
+/// The waiters and the event streams of a client: one stream for each account, read by a thread.
+#[derive(Debug, Default)]
+pub(crate) struct Notices(Mutex<Tables>);
+
+#[derive(Debug, Default)]
+struct Tables {
+    /// By job and serial number.
+    waiters: BTreeMap<(JobId, u64), Waiter>,
+    streams: BTreeMap<Address, Stream>,
+    last_serial: u64,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    is_noticed: Arc<AtomicBool>,
+    wake: Sender<Option<JobId>>,
+}
+
+#[derive(Debug)]
+struct Stream {
+    /// Identifies the thread that reads it. A thread that finds another number here ends.
+    serial: u64,
+    /// Pinned to the node that is read.
+    node: Transport,
+    has_failed: bool,
+    misses: u32,
+    /// The latest height that a waiter has reported.
+    height: Height,
+    unused_at: Deadline,
+}
+
+/// The registration of a waiter, which ends when this is dropped.
+#[derive(Debug)]
+pub(super) struct Subscription {
+    notices: Arc<Notices>,
+    key: (JobId, u64),
+    is_noticed: Arc<AtomicBool>,
+}
+
+impl Subscription {
+    pub(super) fn is_noticed(&self) -> bool {
+        self.is_noticed.load(Ordering::Acquire)
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        lock(&self.notices.0).waiters.remove(&self.key);
+    }
+}
+
+impl Notices {
+    /// Registers a waiter. `wake` gets the job's id with its notice.
+    pub(super) fn subscribe(
+        self: &Arc<Self>,
+        job: JobId,
+        wake: &Sender<Option<JobId>>,
+    ) -> Subscription {
+        let mut tables = lock(&self.0);
+        tables.last_serial += 1;
+        let (key, is_noticed) = ((job, tables.last_serial), Arc::new(AtomicBool::new(false)));
+        tables
+            .waiters
+            .insert(key, Waiter { is_noticed: Arc::clone(&is_noticed), wake: wake.clone() });
+        Subscription { notices: Arc::clone(self), key, is_noticed }
+    }
+
+    /// Keeps the stream of an account open. A new one begins after `height`.
+    pub(super) fn listen(
+        self: &Arc<Self>,
+        transport: &Transport,
+        account: Address,
+        height: Height,
+    ) {
+        let mut tables = lock(&self.0);
+        match tables.streams.get_mut(&account) {
+            Some(stream) => {
+                (stream.height, stream.unused_at) = (height, Deadline::after(UNUSED_MAX))
+            }
+            None => self.open(&mut tables, transport.pinned(), account, height),
+        }
+    }
+
+    /// Whether notices for the jobs of this account can be expected.
+    pub(super) fn is_listening(&self, account: &Address) -> bool {
+        lock(&self.0).streams.get(account).is_some_and(|stream| !stream.has_failed)
+    }
+
+    /// Records whether the stream has announced a job that is proven to be decided, and changes to
+    /// the next node if it keeps failing to.
+    pub(super) fn rate(self: &Arc<Self>, account: Address, was_announced: bool) {
+        let mut tables = lock(&self.0);
+        let Some(stream) = tables.streams.get_mut(&account).filter(|stream| !stream.has_failed)
+        else {
+            return;
+        };
+        stream.misses = if was_announced { 0 } else { stream.misses + 1 };
+        if stream.misses >= MISSES_MAX {
+            let (node, height) = (stream.node.following(1), stream.height);
+            self.open(&mut tables, node, account, height);
+        }
+    }
+
+    fn open(
+        self: &Arc<Self>,
+        tables: &mut Tables,
+        node: Transport,
+        account: Address,
+        height: Height,
+    ) {
+        tables.last_serial += 1;
+        let (serial, unused_at) = (tables.last_serial, Deadline::after(UNUSED_MAX));
+        let reader = Reader { notices: Arc::downgrade(self), account, serial };
+        let first = node.clone();
+        let thread = std::thread::Builder::new().name("palisade-events".to_owned());
+        let has_failed = thread.spawn(move || reader.run(first, height)).is_err();
+        let stream = Stream { serial, node, has_failed, misses: 0, height, unused_at };
+        tables.streams.insert(account, stream);
+    }
+}
+
+/// The thread that reads a stream. It does not keep the client alive.
+struct Reader {
+    notices: Weak<Notices>,
+    account: Address,
+    serial: u64,
+}
+
+impl Reader {
+    /// Reads from one node after the other, until the stream is no longer needed.
+    fn run(&self, mut node: Transport, mut after: Height) -> Option<()> {
+        loop {
+            if let Ok(lines) = node.client_events(&self.account, after) {
+                self.update(None, |stream| stream.has_failed = false)?;
+                for event in lines {
+                    // The connection may end in the middle of a block.
+                    after = event.as_ref().map_or(after, |event| event.height.previous());
+                    self.update(event.as_ref().and_then(decided_job), |_| ())?;
+                }
+            }
+            node = node.following(1);
+            self.update(None, |stream| {
+                (stream.has_failed, stream.node) = (true, node.clone());
+                // A false height in the last stream must not silence the next one.
+                after = after.min(stream.height);
+            })?;
+            std::thread::sleep(REOPEN_PAUSE);
+        }
+    }
+
+    /// Wakes the waiters of a job and changes the stream's row; `None` if this thread is to end.
+    fn update(&self, decided: Option<JobId>, change: impl FnOnce(&mut Stream)) -> Option<()> {
+        let notices = self.notices.upgrade()?;
+        let mut tables = lock(&notices.0);
+        let stream = tables.streams.get_mut(&self.account)?;
+        if stream.serial != self.serial {
+            return None;
+        }
+        if stream.unused_at.passed() {
+            tables.streams.remove(&self.account);
+            return None;
+        }
+        change(stream);
+        if let Some(job) = decided {
+            for (_, waiter) in tables.waiters.range((job, 0)..=(job, u64::MAX)) {
+                if !waiter.is_noticed.swap(true, Ordering::AcqRel) {
+                    // The waiter may be ending.
+                    let _is_waiting = waiter.wake.send(Some(job)).is_ok();
+                }
+            }
+        }
+        Some(())
+    }
+}
+
+/// The job that has a receipt after this event.
+fn decided_job(event: &Event) -> Option<JobId> {
+    match event.fields {
+        EventFields::Jobs(
+            JobEvent::Final { job, .. }
+            | JobEvent::Settled { job, .. }
+            | JobEvent::Failed { job, .. }
+            | JobEvent::Ambiguous { job, .. }
+            | JobEvent::Cancelled { job, .. }
+            | JobEvent::Expired { job, .. },
+        ) => Some(job),
+        _ => None,
+    }
+}

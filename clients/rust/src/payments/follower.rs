@@ -1,0 +1,159 @@
+//! Finds the final state of a sent transaction, and sends it again while nodes lack it.
+
+use api::txs::{Transaction, TransactionResult, TransactionStatus};
+use api::{ErrorCode, Problem};
+use protocol::digest::TxId;
+
+use super::decisions::{SentStep, after_unknown};
+use super::tx_errors::in_doubt;
+use super::{Payment, found_in_block};
+use crate::clock::Deadline;
+use crate::transport::POLL_INTERVAL;
+use crate::{Client, Result, Transport};
+
+/// Number of turns that nodes get to have a transaction included before the wait for it ends.
+const TURNS: u32 = 6;
+
+/// Final state of a sent transaction.
+pub(crate) enum TxOutcome {
+    /// A block has the transaction. The value is the node's report about it. If it was found
+    /// only by searching the blocks, the value has no `result`, and it counts as applied even if
+    /// the ledger has refused it.
+    Included(Transaction),
+    /// A block with a verified commit certificate has this other transaction with the same nonce.
+    Replaced(TxId),
+    /// The chain has passed the last height that could include it.
+    Expired,
+}
+
+impl TxOutcome {
+    /// Whether a node claims without proof that the transaction had no effect.
+    fn is_unproven(&self) -> bool {
+        match self {
+            Self::Included(found) => matches!(found.result, Some(TransactionResult::Failed { .. })),
+            Self::Replaced(_) => false,
+            Self::Expired => true,
+        }
+    }
+}
+
+/// The state of a wait for one transaction. After the timeout, the error says that it may still be
+/// included. A claim that the transaction expired or failed is accepted only from two different
+/// nodes, unless just one node is known.
+///
+/// A node can keep a transaction pending for ever: it may be faulty, or have had no peer to pass it
+/// to. So each node gets only a part of the time, and then the next one gets the transaction.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    deadline: Deadline,
+    /// The URL of the node whose turn it is, and the end of the turn.
+    turn: Option<(String, Deadline)>,
+    /// The first node that has claimed that the transaction expired or failed.
+    first_claimant: Option<String>,
+}
+
+impl Follower {
+    pub(crate) fn new(client: &Client) -> Self {
+        let deadline = Deadline::after(client.transport.timeouts().retry);
+        Self { deadline, turn: None, first_claimant: None }
+    }
+
+    /// Asks the current node once; `None` if there is no final state yet.
+    pub(crate) fn step(
+        &mut self,
+        client: &Client,
+        payment: &Payment<'_>,
+    ) -> Result<Option<TxOutcome>> {
+        let (node, tx, chain) = (client.transport.pinned(), &payment.tx, &client.genesis.chain_id);
+        let url = node.url();
+        let outcome = client.find_outcome(&node, payment);
+        let is_unproven = matches!(&outcome, Ok(Some(outcome)) if outcome.is_unproven());
+        let is_unconfirmed = is_unproven
+            && node.node_count() > 1
+            && self.first_claimant.get_or_insert_with(|| url.to_owned()) == url;
+        // Without a final outcome, the match yields the error to report if the time is up.
+        let error = match outcome {
+            _ if is_unconfirmed => {
+                node.leave();
+                let text = format!("no other node confirms {url}'s claim that nothing was paid");
+                Problem::new(ErrorCode::ApiTimeout, text)
+            }
+            Ok(Some(outcome)) => {
+                match &outcome {
+                    TxOutcome::Included(Transaction { height: Some(height), .. }) => {
+                        node.record_height(*height);
+                    }
+                    TxOutcome::Replaced(_) => client.sent.forget_view(chain, &tx.signer.address()),
+                    _ => {}
+                }
+                if is_unproven {
+                    client.sent.forget(chain, tx);
+                }
+                return Ok(Some(outcome));
+            }
+            Ok(None) => {
+                self.turn.take_if(|(whose, _)| whose != url);
+                let turn = || (url.to_owned(), Deadline::after(node.timeouts().retry / TURNS));
+                if self.turn.get_or_insert_with(turn).1.passed() {
+                    node.leave();
+                }
+                node.timeout_error()
+            }
+            Err(error) => {
+                node.leave();
+                error
+            }
+        };
+        if self.deadline.passed() {
+            client.sent.forget_view(chain, &tx.signer.address());
+            return Err(in_doubt(&tx.id, Some(tx.valid_until), &error));
+        }
+        Ok(None)
+    }
+}
+
+impl Client {
+    /// Waits for the final state of a transaction.
+    pub(super) fn follow(&self, payment: &Payment<'_>) -> Result<TxOutcome> {
+        let mut follower = Follower::new(self);
+        loop {
+            if let Some(outcome) = follower.step(self, payment)? {
+                return Ok(outcome);
+            }
+            std::thread::sleep(POLL_INTERVAL.min(self.time_of_blocks(1)));
+        }
+    }
+
+    /// Asks a node for the final state of a transaction; `None` if it has none yet. Resends the
+    /// transaction if the node lacks it.
+    fn find_outcome(&self, node: &Transport, payment: &Payment<'_>) -> Result<Option<TxOutcome>> {
+        let tx = &payment.tx;
+        let look_up = || node.tx(&tx.id.to_string());
+        let outcome_of = |found: Transaction| {
+            (found.status == TransactionStatus::Included).then_some(TxOutcome::Included(found))
+        };
+        let found = look_up()?;
+        if found.status != TransactionStatus::Unknown {
+            return Ok(outcome_of(found));
+        }
+        node.check_ready()?;
+        // `after_unknown` needs a view that is older than the answer "unknown", so the transaction
+        // is looked up again after the view is read.
+        let view = self.view(node, &tx.signer.address())?;
+        let found = look_up()?;
+        if found.status != TransactionStatus::Unknown {
+            return Ok(outcome_of(found));
+        }
+        match after_unknown(tx, &view) {
+            SentStep::SendAgain => self.send_to(node, payment).map(|()| None),
+            SentStep::Expired => Ok(Some(TxOutcome::Expired)),
+            SentStep::FindSpender => Ok(Some(match self.find_spender(tx, view.height)? {
+                Some((height, id)) if id == tx.id => {
+                    TxOutcome::Included(found_in_block(id, height))
+                }
+                Some((_, other)) => TxOutcome::Replaced(other),
+                None => TxOutcome::Expired,
+            })),
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Goal: jobs need few requests, are paid for once, and get their results although a node or its
+//! event stream fails. Method: fake nodes that run jobs on the real ledger, and count requests.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use api::ErrorCode;
+use palisade_sdk::{
+    Client, Input, JobOrder, JobResult, Timeouts, Transport, VerifiedReceipt, Wallet,
+};
+use protocol::genesis::Genesis;
+use protocol::units::Fuel;
+use serde_json::json;
+
+use crate::chain::output;
+use crate::fake_node::{StreamFault, example_file, example_model, problem};
+use crate::payments::{Net, wallet};
+use crate::recorded::{AGREED, RESULT, genesis, verified};
+
+pub(crate) fn with_order<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
+    let model = example_model("demo/echo");
+    let input = Input::read(&model, example_file("demo/echo-x.npy")).unwrap();
+    action(JobOrder::new(&model, &input, Fuel(1_000)))
+}
+
+fn run(client: &Client) -> JobResult {
+    let result = with_order(|order| client.run(&wallet(), &order)).unwrap();
+    assert_eq!(result.blob(), output(&result.receipt().job()));
+    result
+}
+
+/// Runs `count` jobs, and returns their ends by position.
+fn run_many(
+    client: &Client,
+    count: usize,
+    in_flight: usize,
+) -> Vec<Result<VerifiedReceipt, ErrorCode>> {
+    let ends = Mutex::new(Vec::new());
+    let on_end = |index, end: palisade_sdk::Result<_>| {
+        ends.lock().unwrap().push((index, end.map_err(|problem| problem.code)));
+    };
+    with_order(|order| client.run_many(&wallet(), vec![order; count], in_flight, on_end)).unwrap();
+    let mut ends = ends.into_inner().unwrap();
+    ends.sort_by_key(|(index, _)| *index);
+    assert!(ends.iter().map(|(index, _)| *index).eq(0..count));
+    ends.into_iter().map(|(_, end)| end).collect()
+}
+
+/// A client that believes that a block takes a minute. So within a test it never checks a job for
+/// which it expects a notice, and never asks again for a nonce that it knows.
+fn patient_client(net: &Net) -> Client {
+    let mut genesis: Genesis = genesis();
+    genesis.params.block_interval_ms.0 = 60_000;
+    let transport = Transport::new(&[&net.nodes[0].url], Default::default()).unwrap();
+    Client::new(transport, genesis).with_sent_dir(&net.sent_dir())
+}
+
+#[test]
+fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
+    let net = Net::start();
+    let (client, node) = (patient_client(&net), &net.nodes[0]);
+    let first = run(&client);
+    node.state().requests.clear();
+    let second = run(&client);
+    let (job, state) = (second.receipt().job(), node.state());
+    // The price is asked for again after some seconds.
+    let requests: Vec<_> =
+        state.requests.iter().filter(|line| !line.ends_with("/estimate")).collect();
+    let of_job = |part| format!("get /v1/jobs/{job}/{part}");
+    assert_eq!(requests, ["post /v1/jobs", &of_job("receipt"), &of_job("output")]);
+    assert!(state.connections <= 3, "{} connections", state.connections);
+    assert_ne!(first.receipt().spec().input_root(), second.receipt().spec().input_root());
+}
+
+#[test]
+fn many_jobs_share_the_nonce_the_upload_and_the_stream() {
+    const JOBS: usize = 40;
+    let net = Net::start();
+    let ends = run_many(&patient_client(&net), JOBS, 25);
+    let jobs: BTreeSet<_> = ends.into_iter().map(|end| end.unwrap().job()).collect();
+    assert_eq!((jobs.len(), net.included().len()), (JOBS, JOBS));
+    let state = net.nodes[0].state();
+    let count = |part| state.requests.iter().filter(|line| line.contains(part)).count();
+    assert_eq!(["/accounts/", "/manifests", "/v1/events", "/receipt"].map(count), [1, 1, 1, JOBS]);
+}
+
+#[test]
+fn many_jobs_are_paid_once_each_although_their_node_stops() {
+    let net = Net::start();
+    let [first, second] = &net.nodes;
+    first.state().stops_after_send = true;
+    second.state().lacks_model = true;
+    assert!(run_many(&net.client(&[first, second]), 8, 8).iter().all(Result::is_ok));
+    assert_eq!(net.included().len(), 8);
+}
+
+#[test]
+fn a_rejected_job_leaves_its_nonce_to_the_next_order() {
+    let net = Net::start();
+    net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
+    let ends = run_many(&net.client(&[&net.nodes[0]]), 6, 3);
+    let errors: Vec<_> = ends.into_iter().filter_map(Result::err).collect();
+    assert_eq!((errors, net.included().len()), (vec![ErrorCode::TxInsufficientBalance], 5));
+}
+
+#[test]
+fn a_job_is_signed_again_after_proof_that_its_nonce_is_used() {
+    let run_one: [fn(&Client) -> bool; 2] =
+        [|client| run(client).receipt().has_outputs(), |client| run_many(client, 1, 1)[0].is_ok()];
+    for run_one in run_one {
+        let net = Net::start();
+        net.nodes[0].state().conflicting_tx = Some(crate::payments::conflicting_tx());
+        assert!(run_one(&net.client(&[&net.nodes[0]])));
+        assert_eq!(net.included().len(), 2);
+    }
+}
+
+#[test]
+fn orders_are_no_longer_taken_once_no_node_answers() {
+    let net = Net::start();
+    net.nodes[0].state().is_down = true;
+    let client = net.impatient_client(&[&net.nodes[0]]);
+    let on_end = |index, end: palisade_sdk::Result<_>| assert!(index < 2 && end.is_err());
+    let stopped =
+        with_order(|order| client.run_many(&wallet(), std::iter::repeat(order), 2, on_end));
+    assert_eq!(stopped.unwrap_err().code, ErrorCode::ApiUnreachable);
+}
+
+#[test]
+fn a_silent_or_refused_stream_only_delays_a_result() {
+    for fault in [StreamFault::Silent, StreamFault::Refused] {
+        let net = Net::start();
+        net.nodes[0].state().stream_fault = Some(fault);
+        run(&net.client(&[&net.nodes[0]]));
+    }
+}
+
+#[test]
+fn the_stream_of_another_node_replaces_a_silent_one() {
+    let net = Net::start();
+    let [first, second] = &net.nodes;
+    first.state().stream_fault = Some(StreamFault::Silent);
+    let client = net.client(&[first, second]);
+    assert!(run_many(&client, 3, 3).iter().all(Result::is_ok));
+    second.wait_until(|state| state.requests.iter().any(|line| line.contains("/v1/events")));
+}
+
+/// The first node never passes the job on, and announces that it has ended.
+#[test]
+fn a_false_notice_is_no_result() {
+    let net = Net::start();
+    let [first, second] = &net.nodes;
+    first.state().withholds = true;
+    first.state().stream_fault = Some(StreamFault::AnnouncesPending);
+    let timeouts = Timeouts { retry: Duration::from_secs(12), ..Timeouts::default() };
+    run(&net.client_with(&[first, second], timeouts));
+    assert!(first.state().requests.iter().any(|line| line.ends_with("/receipt")));
+    assert_eq!(net.included().len(), 1);
+}
+
+#[test]
+fn a_node_cannot_report_for_ever_that_a_job_runs() {
+    let net = Net::start();
+    let [first, second] = &net.nodes;
+    first.edit("palisade.job/1", |job| job["state"] = json!("running"));
+    let job = verified(AGREED).job();
+    let ended = net.impatient_client(&[first, second]).wait(&job, |_| {}).unwrap();
+    assert_eq!(ended.receipt().as_bytes(), AGREED);
+}
+
+#[test]
+fn outputs_come_from_the_first_node_that_has_the_right_ones() {
+    for lie in [problem(ErrorCode::BlobMissing), (200, output(&protocol::digest::JobId::ZERO))] {
+        let net = Net::start();
+        let [first, second] = &net.nodes;
+        first.replace("/output", lie.0, &lie.1);
+        let client = net.client(&[first, second]);
+        assert_eq!(client.result(&verified(AGREED), &wallet()).unwrap().blob(), RESULT);
+        let stranger = client.result(&verified(AGREED), &Wallet::dev("client-1").unwrap());
+        assert_eq!(stranger.unwrap_err().code, ErrorCode::AuthRole);
+    }
+}
+
+#[test]
+fn the_price_of_a_node_is_kept_within_what_the_genesis_allows() {
+    let params = genesis().params;
+    for (claimed, seats) in [("1", 1), ("999000000", params.validators_max)] {
+        let net = Net::start();
+        net.nodes[0].edit("palisade.job-price/1", move |price| price["max_price"] = json!(claimed));
+        let price = with_order(|order| net.client(&[&net.nodes[0]]).price(&order)).unwrap();
+        let honest = run(&net.client(&[&net.nodes[1]]));
+        assert_eq!(price, params.price_min(honest.receipt().spec(), seats.try_into().unwrap()));
+    }
+}
