@@ -89,7 +89,7 @@ pub(crate) enum Command {
     /// Sandbox: run, attack, profile, container-profile.
     #[command(subcommand)]
     Sandbox(cmd::sandbox::SandboxCommand),
-    /// Take no new jobs, but keep voting and serving requests.
+    /// Take no new jobs, and wait until the node can be stopped. It keeps voting meanwhile.
     #[command(alias = "quiesce")]
     Drain(cmd::net::DrainArgs),
     /// Explain an error code and what to do about it.
@@ -154,7 +154,7 @@ mod tests {
         "key.password",
         "key.password_missing",
         "mempool.full",
-        "mempool.seat_taken",
+        "mempool.superseded",
         "model.refused",
         "testnet.left_out",
         "tx.too_long",

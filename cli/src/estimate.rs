@@ -9,6 +9,7 @@ use anyhow::Result;
 use api::{ErrorCode, Problem, printable, refuse};
 use palisade_sdk::{Input as JobInput, Model};
 use protocol::codec::{decode_canonical, encode};
+use protocol::digest::JobId;
 use protocol::engine::ENGINE_ONNX;
 use protocol::job::{DeclineReason, JobParams};
 use protocol::params::Params;
@@ -30,7 +31,7 @@ pub(crate) struct Estimate {
     pub(crate) outcome: &'static str,
     /// Explanation of a failure.
     pub(crate) remark: String,
-    /// The output blob, encoded as validators reveal it.
+    /// The output blob, with a salt that is not that of any job.
     pub(crate) blob: Option<Vec<u8>>,
     /// CPU time on this machine, including the start of the engine.
     pub(crate) cpu: Duration,
@@ -70,7 +71,7 @@ pub(crate) fn run(
         RunnerResult::Completed { fuel, blob } => ("ok", fuel, Some(blob)),
         RunnerResult::Failed { outcome, fuel, .. } => (outcome.name(), fuel, None),
         RunnerResult::Declined { reason } => return Err(declined(reason, &remark).into()),
-        RunnerResult::Conformed { .. } => {
+        RunnerResult::Conformance { .. } => {
             refuse!(ErrorCode::Internal, "the runner sent an unexpected report")
         }
     };
@@ -107,6 +108,7 @@ fn run_model(
 ) -> Result<(RunnerReport, Usage)> {
     let JobParams { outputs, out_bytes, mem_bytes, .. } = JobParams::of(params);
     let request = RunnerTask::Run(Box::new(RunRequest {
+        job: JobId::ZERO,
         model: model.manifest.clone(),
         input: input.manifest.clone(),
         outputs,

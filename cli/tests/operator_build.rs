@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use serde_json::Value;
 
 const HAS_BYZANTINE_FEATURE: bool = cfg!(feature = "byzantine");
-const PROFILE_NAMES: [&str; 3] = ["forged-evidence", "withhold-reveal", "wrong-juror"];
+const PROFILE_NAMES: [&str; 3] = ["forged-evidence", "copy-attestation", "other-engine-unchecked"];
 
 fn run(args: &[&str]) -> Output {
     let dir = tempfile::tempdir().unwrap();
@@ -52,7 +52,7 @@ fn version_lists_the_byzantine_feature() {
 #[test]
 #[cfg(not(feature = "byzantine"))]
 fn operator_build_rejects_byzantine_commands() {
-    let byzantine_command = ["testnet", "byzantine", "mallory", "no-show"];
+    let byzantine_command = ["testnet", "byzantine", "mallory", "silent-seat"];
     for args in [&["demo"], byzantine_command.as_slice()] {
         let output = run(args);
         let stderr = String::from_utf8_lossy(&output.stderr);

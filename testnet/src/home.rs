@@ -8,7 +8,7 @@ use anyhow::Result;
 use api::{ErrorCode, Problem};
 use keystore::{KeyRole, file, format};
 use nix::errno::Errno;
-use node::config::{Config, NodeRole};
+use node::config::{Config, NodeRole, Size};
 use node::home::Home;
 use node::keys::new_label;
 use node::run::parse_degradations;
@@ -25,6 +25,10 @@ use crate::error;
 
 /// File in a home with the password of its randomly generated keys.
 const PASSWORD_FILE: &str = "password";
+
+/// Free disk space below which a node takes no seats. The default suits a server, but not a laptop or a
+/// temporary folder.
+const DISK_RESERVE: Size = Size(64 << 20);
 
 /// The five keys of one validator.
 #[derive(Debug)]
@@ -194,6 +198,7 @@ fn node_config(spec: &HomeSpec<'_>) -> Config {
     // The supervisor passes listening sockets, which replace these two addresses.
     config.api.listen = ([127, 0, 0, 1], 0).into();
     config.metrics.listen = ([127, 0, 0, 1], 0).into();
+    config.storage.reserve = DISK_RESERVE;
     config.net.listen.clone_from(&spec.listen);
     config.net.persistent.clone_from(&spec.peers);
     if spec.source == KeySource::Random {

@@ -22,6 +22,7 @@ use crate::models::Model;
 use crate::plan::Isolation;
 use crate::quantity::{amount, duration_ms};
 
+pub use self::params::Preset;
 pub use self::perturb::Perturbation;
 
 /// Default names of nodes, in this order. Their number is also the maximum number of nodes.
@@ -29,8 +30,8 @@ pub(crate) const NODE_NAMES: [&str; 16] = [
     "alice", "bob", "carol", "mallory", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy",
     "kim", "leo", "mia", "nina", "oscar",
 ];
-/// Default stake of a node.
-const DEFAULT_STAKE: Amount = Amount::pal(1000);
+/// Default stake of a node, as a multiple of the preset's minimum bond.
+const DEFAULT_STAKE_FACTOR: u64 = 10;
 /// Maximum size of a manifest file.
 const MANIFEST_BYTES_MAX: usize = 256 << 10;
 
@@ -65,7 +66,7 @@ pub struct Manifest {
     /// Allows byzantine, late and perturbed nodes to hold a third of the stake or more.
     #[serde(default)]
     pub allow_unsafe: bool,
-    /// Balances at genesis, and chain parameters that differ from [`Params::local`].
+    /// Balances at genesis, and chain parameters.
     #[serde(default)]
     pub genesis: GenesisSection,
     /// Jobs that are submitted during a `testnet run`.
@@ -94,6 +95,9 @@ const fn default_seed() -> u64 {
 /// The section `[genesis]`: chain parameters and accounts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct GenesisSection {
+    /// The parameters that `params` does not set.
+    #[serde(default)]
+    pub preset: Preset,
     /// Balances at genesis, such as `"1000 PAL"`, by development name or address.
     #[serde(default)]
     pub fund: BTreeMap<String, String>,
@@ -117,7 +121,7 @@ pub struct LoadSection {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSection {
-    /// Stake at genesis, such as `"1000 PAL"`, which is also the default.
+    /// Stake at genesis, such as `"1000 PAL"`; by default ten times the preset's minimum bond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stake: Option<String>,
     /// Zone of the node, one of those in `[zones]`.
@@ -215,7 +219,7 @@ impl Manifest {
     /// [`ManifestError`] if the value is not an amount.
     pub(crate) fn stake(&self, name: &str) -> Result<Amount, ManifestError> {
         match self.node.get(name).and_then(|node| node.stake.as_deref()) {
-            None => Ok(DEFAULT_STAKE),
+            None => Ok(Amount(self.genesis.preset.params().self_bond_min.0 * DEFAULT_STAKE_FACTOR)),
             Some(text) => amount(text).ok_or_else(|| {
                 invalid_value(
                     format!("node.{name}.stake"),
@@ -381,7 +385,7 @@ mod tests {
         [genesis]
         block_time = "250ms"
         features = []
-        k = 3
+        seat_base = 5
         [genesis.fund]
         client-0 = "1000 PAL"
         [node.alice]
@@ -405,6 +409,21 @@ mod tests {
     }
 
     #[test]
+    fn the_network_preset_changes_only_long_terms() {
+        let text =
+            "chain_name = \"palisade-local-1\"\n[genesis]\npreset = \"network\"\n[node.alice]";
+        let manifest = Manifest::parse(text).unwrap();
+        assert_eq!(manifest.stake("alice"), Ok(Amount::pal(100_000)));
+        let entries = manifest.params().unwrap().entries().into_iter();
+        for ((name, value), (_, original)) in entries.zip(Params::network().entries()) {
+            let is_term = name.ends_with("_blocks") || name.ends_with("_ms");
+            let quarter_of_an_hour = if name.ends_with("_ms") { 900_000 } else { 1_800 };
+            assert_eq!(value != original, is_term && original >= quarter_of_an_hour, "{name}");
+        }
+        assert_eq!(Manifest::parse(&toml::to_string(&manifest).unwrap()), Ok(manifest));
+    }
+
+    #[test]
     fn errors_name_the_mistake() {
         // The error message for `EXAMPLE` with `from` replaced by `to`.
         let error_for = |from: &str, to: &str| {
@@ -414,7 +433,7 @@ mod tests {
         assert!(error_for("palisade-local-1", "mainnet").contains("palisade-local-"));
         assert!(error_for("stake = \"1000 PAL\"", "stake = \"0 PAL\"").contains("minimum bond"));
         assert!(error_for("[node.bob]", "[node.bob]\nstart_at = 9").contains("third of the stake"));
-        assert!(error_for("k = 3", "kk = 3").contains("no such parameter"));
+        assert!(error_for("seat_base", "seat_bas").contains("did you mean `seat_base`"));
         assert!(error_for("[genesis]", "[genesys]").contains("genesys"));
         assert!(error_for("slashed(mallory", "slashed(malory").contains("did you mean `mallory`"));
         assert!(error_for("\"60s\"", "\"soon\"").contains("is not a duration"));
@@ -454,6 +473,12 @@ mod tests {
         assert_eq!(rows, [("alice", "bob", 80), ("bob", "alice", 80)]);
         let text = toml::to_string(&manifest).unwrap();
         assert_eq!(Manifest::parse(&text), Ok(manifest));
+    }
+
+    #[test]
+    fn a_zone_can_delay_the_links_between_its_own_nodes() {
+        let text = EXAMPLE_WITH_LINK_FAULTS.replace("us = ", "eu = ").replace("\"us\"", "\"eu\"");
+        assert_eq!(Manifest::parse(&text).unwrap().link_delays().unwrap().len(), 2);
     }
 
     #[test]

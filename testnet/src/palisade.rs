@@ -37,9 +37,9 @@ pub struct Submission {
 
 /// The part of the output of `palisade job submit` that is the same with and without `--watch`.
 #[derive(Debug, Deserialize)]
-pub struct SubmitOutput {
+struct SubmitOutput {
     /// Id of the job.
-    pub job: String,
+    job: String,
 }
 
 /// Command line client that is connected to one node's API.

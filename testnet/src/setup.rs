@@ -264,6 +264,7 @@ impl<'a> Setup<'a> {
             chain_id: ChainId::ZERO,
             chain_name: self.manifest.chain_name.clone(),
             time_ms: self.genesis_time,
+            conformance: protocol::engine::CONFORMANCE_DIGEST,
             params: self.manifest.params()?,
             accounts: funded,
             validators: nodes.iter().map(validator).collect(),

@@ -15,7 +15,7 @@ use api::chain::Chain;
 use api::evidence::{Slash, SlashList};
 use api::jobs::JobState;
 use api::status::{Status, SyncStatus};
-use api::validators::{Validator, ValidatorState};
+use api::validators::{AvailabilityState, Validator, ValidatorState};
 use api::{Exit, Problem};
 use palisade_sdk::Transport;
 use protocol::digest::Address;
@@ -188,11 +188,11 @@ impl<'a> LiveView<'a> {
         u64::try_from(list.evidence.iter().filter(|item| item.kind.name() == offence).count()).ok()
     }
 
-    /// Number of jobs that ended as `paid`, `refunded` or `failed`. Jobs whose record the ledger
-    /// has pruned are not counted.
+    /// Number of jobs that ended as `paid`, `refunded` or `failed`. Jobs whose blocks the node has
+    /// pruned are not counted.
     fn jobs(&self, outcome: &str) -> Option<u64> {
         let states: &[JobState] = match outcome {
-            "paid" => &[JobState::Settled, JobState::Resolved],
+            "paid" => &[JobState::Settled],
             "refunded" => &[JobState::Cancelled, JobState::Expired, JobState::Ambiguous],
             _ => &[JobState::Failed],
         };
@@ -203,10 +203,8 @@ impl<'a> LiveView<'a> {
                 self.ask_any(&format!("jobs after {after:?}"), |api| api.jobs(100, after))?;
             count += page.jobs.iter().filter(|job| states.contains(&job.state)).count();
             match page.after {
-                // Jobs come newest first, and a page of only pruned jobs is empty. Counting stops
-                // there, so older jobs that still have a record are missed.
-                Some(last) if !page.jobs.is_empty() => after = Some(last),
-                _ => return u64::try_from(count).ok(),
+                None => return u64::try_from(count).ok(),
+                last => after = last,
             }
         }
     }
@@ -322,6 +320,13 @@ impl NetView for LiveView<'_> {
                 .into(),
             "signing" => self.status(first).map(|status| status.signing).into(),
             "active" => self.has_state(first, ValidatorState::Active).into(),
+            "available" => self
+                .validator(first)
+                .map(|validator| validator.availability.state == AvailabilityState::Available)
+                .into(),
+            "slash_held" => {
+                self.validator(first).map(|validator| !validator.held_slashes.is_empty()).into()
+            }
             "jailed" => self.has_state(first, ValidatorState::Jailed).into(),
             "tombstoned" => self.has_state(first, ValidatorState::Tombstoned).into(),
             "slashed" => self.slashes(first, second).map(|found| !found.is_empty()).into(),
@@ -466,23 +471,22 @@ mod tests {
             payer: Address([1; 20]),
             state: JobState::Settled,
             reason: None,
-            outcome: None,
-            result_root: None,
-            fuel: None,
+            answer: None,
+            contested: false,
+            attested_stake: Amount(0),
+            total_stake: Amount(0),
             engine: 1,
             model_root: Digest::ZERO,
             input: Digest::ZERO,
             fuel_limit: Fuel(1),
-            k: 3,
+            cost: None,
             locked: Amount(0),
             paid: Amount(0),
-            paid_from_slashes: Amount(0),
             refunded: Amount(0),
             fee: Amount(0),
             burned: Amount(0),
-            compensated: Amount(0),
             inclusion_height: Height(1),
-            deadline: Height(9),
+            expiry: Height(9),
             end_height: Some(Height(5)),
             seats: Vec::new(),
         }

@@ -29,7 +29,6 @@ VARIABLES = {"job": ".+", "instance": ".+", "__rate_interval": "1m", "__range": 
 # Panels that may be empty, because a condition selects only faults. Without it, their queries must return data, too.
 FAULT_CONDITIONS = {
     "API requests over a limit": " > 0",  # no client is throttled
-    "Cause of the last jail": " == 1",  # no validator was jailed
     "Failed handshakes": " > 0",  # all peers are on the same chain
     "Failing checks": " == 0",  # all nodes can vote and take jobs
     "Firing alerts": ",alertname!='PalisadeWatchdog'",  # no other alert fires

@@ -26,11 +26,11 @@ from selenium.webdriver.support.wait import WebDriverWait
 PAGES = {
     "/": "height health search finality validators jobs slash-banner",
     "/validators": "validator-rows",
-    "/validators/": "state uptime",
+    "/validators/": "state uptime held-slashes",
     "/blocks": "block-rows",
     "/blocks/": "signatures transactions",
     "/jobs": "job-rows",
-    "/jobs/": "timeline escrow",
+    "/jobs/": "support timeline dispute escrow",
     "/models": "model-rows",
     "/models/": "inputs outputs",
     "/evidence": "evidence-rows",

@@ -27,7 +27,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCUMENT = ROOT / "docs/reference/openapi.json"
 # As in property tests, what fails is what changed. Search with other seeds.
 SEED = 27592086009721293890420229516373696996
-SIGNED_OPERATIONS = ["getChunk", "getOutput", "putChunk", "putManifest"]
+SIGNED_OPERATIONS = ["getChunk", "putChunk", "putManifest"]
 
 
 def read_with_generated_client(api):
@@ -48,7 +48,8 @@ def read_with_generated_client(api):
         for block in blocks:
             assert get_block.sync(str(block.height), client=client).id == block.id
         (job,) = list_jobs.sync(client=client).jobs
-        assert job.state == "settled" and len(job.seats) == job.k
+        assert job.state == "settled" and job.answer.outcome == "ok"
+        assert int(job.attested_stake) * 3 > int(job.total_stake)
         assert get_job.sync(job.id, client=client).seats == job.seats
     print(f"the generated client has read blocks {blocks[-1].height} to {blocks[0].height} and job {job.id}")
 

@@ -33,13 +33,11 @@ from xgboost import XGBClassifier
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TOLERANCE = 1e-4
-# By default, nodes have 13 seconds to fetch a model of 86 MiB. Four validators on two cores need more.
+# By default, nodes have 10 seconds to fetch a model of 86 MiB. Four validators on two cores need more.
 NET = """chain_name = "palisade-local-1"
 [genesis]
 model_bytes_max = 134_217_728
-fetched_per_block = 150_000
-unbonding_blocks = 16_000
-cohort_freeze_blocks = 10_000
+fetched_per_block = 30_000
 [node.alice]
 [node.bob]
 [node.carol]

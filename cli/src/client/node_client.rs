@@ -97,28 +97,28 @@ impl NodeClient {
         })
     }
 
-    /// The key with which to ask for the outputs of a job: the one that `--key` names, or else a
-    /// local key of the job's client or sponsor (the account that pays for it).
-    pub(crate) fn job_party(
+    /// The key with which to ask for the outputs of a job: that of its client, if it is the one that
+    /// `--key` names, or without that option any local key.
+    pub(crate) fn client_key(
         &self,
         chain: &Chain,
         receipt: &VerifiedReceipt,
     ) -> Result<Option<Wallet>> {
+        let is_client = |key: &PublicKey| key.address() == receipt.record().client;
         if self.global.key.is_some() {
-            return if_present(self.wallet(chain));
+            let wallet = if_present(self.wallet(chain))?;
+            return Ok(wallet.filter(|wallet| is_client(&wallet.key.public())));
         }
-        let parties = [receipt.record().client, receipt.record().payer];
-        let is_party = |key: &PublicKey| parties.contains(&key.address());
         let is_local = chain.genesis.is_local();
         for key_file in file::list(&self.home.keys_dir())? {
             let key = key_file.label.public_key.parse();
-            if key_file.label.role == KeyRole::Wallet && key.is_ok_and(|key| is_party(&key)) {
+            if key_file.label.role == KeyRole::Wallet && key.is_ok_and(|key| is_client(&key)) {
                 return self.open(&key_file, is_local).map(Some);
             }
         }
         let find_dev_wallet = || {
             let mut wallets = (0..=dev::FAUCET_INDEX).filter_map(|index| dev::wallet(index).ok());
-            wallets.find(|key| is_party(&key.public()))
+            wallets.find(|key| is_client(&key.public()))
         };
         Ok(is_local.then(find_dev_wallet).flatten().map(Wallet::new))
     }

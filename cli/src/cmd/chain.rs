@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use api::amount::format_pal;
 use api::blocks::Block;
-use api::validators::Validator;
+use api::validators::{Validator, ValidatorState};
 use api::{ErrorCode, Exit, printable, refuse};
 use clap::Subcommand;
 use node::home::Chain;
@@ -150,5 +150,10 @@ pub(crate) fn list_lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String 
 
 fn validator_line(row: &Validator) -> String {
     let (moniker, stake) = (printable(&row.moniker), format_pal(row.stake.0));
-    format!("{moniker:<12} {:<11} {stake:>14} {}", row.state, row.id.to_text())
+    let calls = match (row.state, row.held_slashes.is_empty()) {
+        (ValidatorState::Active, true) => row.availability.state.name(),
+        (_, true) => "",
+        (_, false) => "held_slash",
+    };
+    format!("{moniker:<12} {:<11} {calls:<14} {stake:>14} {}", row.state, row.id.to_text())
 }

@@ -29,7 +29,7 @@ pub(crate) struct DoctorArgs {
 /// Sets of checks; each includes the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum CheckProfile {
-    /// Check this machine: sandbox, processor, ports, descriptors, clock, disk.
+    /// Check this machine: sandbox, engine, processor, ports, descriptors, clock, disk.
     Local,
     /// Also go through the checklist for a deployment.
     Deploy,
@@ -68,6 +68,7 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     let mut rows = sandbox_rows.clone();
     if !args.sandbox {
         let config = context.home.load_config(context.global.config.as_deref())?.config;
+        rows.push(host::conformance(&context.home, sandbox_config));
         rows.extend(host::rows(&context.home, &config));
         if args.profile >= CheckProfile::Deploy {
             let expected = args.genesis_hash.as_ref();

@@ -1,5 +1,5 @@
 //! `palisade explain CODE`: explains an error code, an exit code, or the code with which a job or
-//! one of its seats (a validator's place in the job's committee) ended.
+//! one of its seats ended.
 
 use anyhow::Result;
 use api::{ErrorCode, ErrorInfo, Exit, refuse};
@@ -9,12 +9,12 @@ use super::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExplainArgs {
-    /// Error code such as `tx.stale_nonce`, exit code such as 75, outcome of a job or committee
-    /// seat such as `host_timeout`, or `all`.
+    /// Error code such as `tx.stale_nonce`, exit code such as 75, outcome of a job or seat
+    /// such as `host_timeout`, or `all`.
     code: String,
 }
 
-/// Outcomes of jobs, reasons why seats declined, and reasons why jobs failed, each as
+/// Outcomes of runs, reasons why seats and jobs ended, and why validators are not called, each as
 /// `(name, title, hint)`.
 const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
@@ -83,29 +83,68 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "For its operator: palisade status --why.",
     ),
     (
-        "input_unavailable",
-        "A seat, or a quorum of them, could not fetch the model or the input",
-        "Submit the job again; palisade job submit uploads both.",
+        "file_missing",
+        "A seat could not fetch the model or the input: it was never uploaded, or the node that had it \
+         went down or has no peers. If that holds for more than a third of the stake, \
+         the job fails and its client pays for the work",
+        "Submit the job again through a node that has peers and stays up until the job is final; \
+         palisade job submit sends both files.",
     ),
     (
-        "no_show",
-        "A seat stayed empty: its validator was jailed, had left, or had no free seat or stake",
-        "For its operator: palisade validator status.",
+        "superseded",
+        "A seat declined: the job became final before it had a result",
+        "Nothing is wrong. If it happens often, the host is slower than the others.",
     ),
     (
-        "declined",
-        "The job failed: a quorum of its seats declined",
-        "palisade job show JOB shows the reason of each seat.",
+        "missed",
+        "A seat stayed silent until its deadline, or its seal does not show a run of its own",
+        "For its operator: palisade status --why.",
     ),
     (
-        "no_quorum",
-        "The job failed: too few seats revealed a result",
-        "Submit it again; palisade job show JOB shows what each seat did.",
+        "dropped",
+        "A seat no longer counts, because its holder attested a wrong result of another job",
+        "palisade validator status ID shows the held slash.",
     ),
     (
-        "cohort_frozen",
-        "The job failed: the validators refuted most of the results that its committee revealed",
-        "The chain refuses this model and engine for a while. palisade job explain JOB.",
+        "time_exceeded",
+        "The job failed: more than a third of the stake could not finish the run in the time that \
+         its fuel limit allows. Its client pays for the work",
+        "palisade model run FILE shows how long the model takes; submit it with a higher --fuel-limit.",
+    ),
+    (
+        "not_attested",
+        "The job failed: too few validators attested a result. Its price is refunded",
+        "Submit it again; palisade job explain JOB shows what each seat did.",
+    ),
+    (
+        "contested",
+        "Two attestations of a job differ, so an answer needs more than half of the stake",
+        "palisade job explain JOB shows who attested what.",
+    ),
+    (
+        "ambiguous",
+        "The job has no result: every validator was called, and none of several answers has more \
+         than half of the stake",
+        "The engine may differ between hosts: report it with the model. palisade job explain JOB.",
+    ),
+    (
+        "expired",
+        "The job could not start in time, or the validator set changed so that its price no longer \
+         covers a first call. Its price is refunded",
+        "Submit it again, with a longer --expiry or a higher --max-price; palisade chain validators \
+         shows who is available.",
+    ),
+    (
+        "suspended",
+        "A validator missed 3 of its last 20 seats, so for a while it is in no first call, and is \
+         called later only if the others do not suffice. It keeps its vote",
+        "Its running node ends this by itself; palisade status --why shows the cause.",
+    ),
+    (
+        "held_slash",
+        "A validator attested a wrong result. Until the hold ends, it keeps its vote, is in no first \
+         call, and is called later only if the others do not suffice; then it is slashed and jailed",
+        "For its operator: palisade job explain JOB, and palisade doctor to test the engine.",
     ),
 ];
 
@@ -180,7 +219,8 @@ mod tests {
     fn every_outcome_and_decline_reason_is_explained() {
         let outcomes = Outcome::ALL.iter().map(|outcome| outcome.name());
         let reasons = DeclineReason::ALL.iter().map(|reason| reason.name());
-        for name in outcomes.chain(reasons) {
+        let failures = api::events::FailCode::ALL.iter().map(|code| code.name());
+        for name in outcomes.chain(reasons).chain(failures) {
             let is_known = JOB_ENDS.iter().any(|(known, ..)| *known == name);
             assert!(is_known, "{name}");
         }

@@ -19,7 +19,7 @@ use keystore::file::read_user_file;
 use node::clock::unix_millis;
 use node::home::Chain;
 use protocol::genesis::GenesisValidator;
-use protocol::genesis::founding::{self, FoundingError};
+use protocol::genesis::founding;
 use protocol::limits::GENESIS_BYTES_MAX;
 use protocol::params::Params;
 use protocol::units::TimeMs;
@@ -89,7 +89,6 @@ struct RulesWritten<'a> {
     schema: &'static str,
     file: &'a str,
     chain_name: &'a str,
-    founders_min: u64,
 }
 
 pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
@@ -121,20 +120,11 @@ fn write_rules(context: &Context, name: &str, preset: Preset, to: &Path) -> Resu
     founding::read_rules(text.as_bytes()).map_err(|error| invalid_rules(to, &error))?;
     write_new(to, text.as_bytes())?;
     let to = to.display().to_string();
-    // `params.k` is the size of the committee of validators that runs a job.
-    let founders_min = params.candidates_min(params.k);
-    let document = RulesWritten {
-        schema: "palisade.genesis-rules/1",
-        file: &to,
-        chain_name: name,
-        founders_min,
-    };
+    let document = RulesWritten { schema: "palisade.genesis-rules/1", file: &to, chain_name: name };
     context.output.document(&document, || {
         format!(
             "{to} holds the rules of {name}: edit them as the founders agree, and send the file to all of them\n\
-             committees of {} need at least {founders_min} founders; with fewer, lower k and eligible_per_seat\n\
-             next: each founder runs palisade genesis entry {to} --self-bond AMOUNT",
-            params.k
+             next: each founder runs palisade genesis entry {to} --self-bond AMOUNT"
         )
     });
     Ok(Exit::Ok)
@@ -159,22 +149,8 @@ fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Res
         }
         founders.push(founder);
     }
-    let genesis = founding::build_genesis(&text, founders).map_err(|error| match &error {
-        FoundingError::Committee { fitting, .. } => {
-            let remedy = match fitting {
-                Some(params) => format!(
-                    "in {} set k = {} and eligible_per_seat = {}, and give all founders the changed file",
-                    rules.display(),
-                    params.k,
-                    params.eligible_per_seat
-                ),
-                None => "at least two founders are needed to verify each other".to_owned(),
-            };
-            Problem::new(ErrorCode::GenesisFounders, format!("{error}; {remedy}"))
-        }
-        FoundingError::Genesis(error) => invalid_rules(rules, error),
-        _ => invalid_rules(rules, &error),
-    })?;
+    let genesis =
+        founding::build_genesis(&text, founders).map_err(|error| invalid_rules(rules, &error))?;
     write_new(to, genesis.to_toml().as_bytes())?;
     print_summary(context, &genesis, to, entries)
 }

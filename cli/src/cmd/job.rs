@@ -1,13 +1,10 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
-//!
-//! A job is one paid run of an ONNX model by a committee of validators. A seat is one validator's
-//! place in that committee.
 
 pub(super) mod inputs;
 mod limits;
 pub(super) mod outputs;
 mod probe;
-mod seats;
+mod story;
 mod submit;
 mod text;
 mod watch;
@@ -18,34 +15,41 @@ use anyhow::Result;
 use api::Exit;
 use api::amount::format_pal;
 use api::events::Event;
-use api::jobs::Job;
+use api::jobs::{Job, JobState};
 use clap::Subcommand;
 use palisade_sdk::Transport;
-use protocol::digest::JobId;
+use protocol::digest::{JobId, ValidatorId};
 use protocol::tx::{CancelJob, TxBody};
 use serde::Serialize;
 
 pub(crate) use self::submit::SubmitArgs;
-use self::text::{format_event, format_job};
+pub(super) use self::text::stake_share;
+use self::text::{false_seals, format_job};
+pub(super) use self::watch::not_the_client;
 use super::Context;
 use super::account::IncludedTx;
+use super::receipt::write_input;
 use crate::client::node_client::NodeClient;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
     /// Run the job once on this machine and print its price.
     Estimate(SubmitArgs),
-    /// Submit a job. Outputs of up to 4 KiB are public, and so is the input if results differ.
+    /// Submit a job. The model becomes public; only nodes that handle the job see input and outputs.
     Submit {
         #[command(flatten)]
         args: SubmitArgs,
-        /// Follow the job to its end (implied by --output-dir). Ctrl-C detaches; the job continues.
+        /// Wait for the result (implied by --output-dir). Ctrl-C detaches; the job continues.
         #[arg(long)]
         watch: bool,
+        /// Write the input with the job's secret to this file as soon as the job is submitted. It is
+        /// needed to show others what the input was. With --watch it is saved with the receipt anyway.
+        #[arg(long, value_name = "FILE")]
+        save_input: Option<PathBuf>,
         #[command(flatten)]
         save: SaveArgs,
     },
-    /// Follow a job to its end, and print its result once its receipt has verified.
+    /// Wait for a job, and print its result once its receipt has verified.
     Watch {
         #[command(flatten)]
         job: JobArg,
@@ -60,9 +64,9 @@ pub(crate) enum JobCommand {
         #[arg(long, default_value_t = 20)]
         limit: u8,
     },
-    /// Show how the outcome of a job came about: seats, reveals, payments, reasons.
+    /// Tell the story of a job: calls, attestations, disputes, payments, and what it waits for.
     Explain(JobArg),
-    /// Cancel a job that still waits for its committee.
+    /// Cancel a job that has not started.
     Cancel(JobArg),
 }
 
@@ -76,10 +80,10 @@ pub(crate) struct JobArg {
 /// Files to write when a watched job has ended.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SaveArgs {
-    /// Directory to write the outputs (.npy), the receipt and the result to when the job has ended.
+    /// Directory to write the outputs (.npy), the receipt, the result and the input to.
     #[arg(long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
-    /// Verify the receipt, but do not save it and the result file. Otherwise they are written to
+    /// Verify the receipt, but do not save it, the result and the input. Otherwise they are written to
     /// --output-dir, or to the current directory.
     #[arg(long)]
     no_receipt: bool,
@@ -101,9 +105,13 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
     let node = context.node_client()?;
     match command {
         JobCommand::Estimate(args) => submit::estimate(context, &node, args),
-        JobCommand::Submit { args, watch, save } => {
+        JobCommand::Submit { args, watch, save_input, save } => {
             let (job, document) = submit::submit(context, &node, args)?;
             let id = job.id;
+            // The job is paid for, so the command must not fail here.
+            if let Some(Err(error)) = save_input.as_ref().map(|to| write_input(to, &job.input)) {
+                context.output.progress(&format!("warning: input not saved: {error:#}"));
+            }
             if !watch && save.output_dir.is_none() {
                 context
                     .output
@@ -111,15 +119,15 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
                 return Ok(Exit::Ok);
             }
             context.output.event(&document, &format!("submitted {id}"));
-            watch::run(context, &node, id, save)
+            watch::run(context, &node, id, Some(&job.input), save)
                 .map_err(|error| job.in_doubt(node::problem::from_error(&error)).into())
         }
         JobCommand::Watch { job, save } => {
-            watch::run(context, &node, job.full_id(&node.transport)?, save)
+            watch::run(context, &node, job.full_id(&node.transport)?, None, save)
         }
         JobCommand::Show(job) => {
             let job = ShownJob::fetch(&node, job)?;
-            context.output.document(&job, || job.to_text());
+            context.output.document(&job, || job.to_text(&job.fetch_false_seals(&node)));
             Ok(Exit::Ok)
         }
         JobCommand::List { limit } => list(context, &node, *limit),
@@ -140,7 +148,7 @@ impl JobArg {
 struct ShownJob {
     #[serde(flatten)]
     job: Job,
-    /// Whether the job has ended and its receipt proves all members but [`text::UNPROVEN`].
+    /// Whether a receipt proves its state, answer, attesters and cost.
     verified: bool,
 }
 
@@ -155,10 +163,21 @@ impl ShownJob {
         Ok(Self { job, verified })
     }
 
-    fn to_text(&self) -> String {
-        let job = format_job(&self.job);
+    /// Without the job's events, which a node may lack, such a seat is only shown as not paid.
+    fn fetch_false_seals(&self, node: &NodeClient) -> Vec<ValidatorId> {
+        let job = &self.job;
+        let is_unpaid = job.state == JobState::Settled
+            && job.seats.iter().any(|seat| seat.answer == job.answer && seat.paid.0 == 0);
+        let events = is_unpaid.then(|| node.transport.job_events(&job.id).ok()).flatten();
+        events.map_or_else(Vec::new, |list| false_seals(job, &list.events))
+    }
+
+    fn to_text(&self, false_seals: &[ValidatorId]) -> String {
+        let job = format_job(&self.job, false_seals);
         if self.verified {
-            format!("{job}\n{}\nverified: a receipt proves the other lines above", text::UNPROVEN)
+            format!(
+                "{job}\nverified by its receipt, except for the names, reasons and pay of the seats"
+            )
         } else {
             format!("{job}\nnot verified: this is only what the node says")
         }
@@ -168,8 +187,9 @@ impl ShownJob {
 fn list(context: &Context, node: &NodeClient, limit: u8) -> Result<Exit> {
     let list = node.transport.jobs(limit, None)?;
     let line = |job: &Job| {
-        let outcome = job.outcome.map_or("", |outcome| outcome.name());
-        format!("{}  {:<10} {outcome:<14} {}", job.id, job.state, format_pal(job.paid.0))
+        let outcome = job.answer.map_or("", |answer| answer.outcome.name());
+        let cost = job.cost.map(|cost| format_pal(cost.0)).unwrap_or_default();
+        format!("{}  {:<10} {outcome:<16} {cost}", job.id, job.state).trim_end().to_owned()
     };
     let lines: Vec<String> = list.jobs.iter().map(line).collect();
     context
@@ -191,8 +211,9 @@ fn explain(context: &Context, node: &NodeClient, job: &JobArg) -> Result<Exit> {
     let events = node.transport.job_events(&job.job.id)?.events;
     let document = ExplainDocument { schema: "palisade.job-explain/1", job, events };
     context.output.document(&document, || {
-        let events: Vec<String> = document.events.iter().map(format_event).collect();
-        format!("{}\n\n{}", document.job.to_text(), events.join("\n"))
+        let story = story::tell(&document.job.job, &document.events);
+        let job = document.job.to_text(&false_seals(&document.job.job, &document.events));
+        format!("{job}\n\n  height  what happened, as the node says\n{story}")
     });
     Ok(Exit::Ok)
 }

@@ -14,7 +14,7 @@ use keystore::file::{self, KeyFile};
 use keystore::format::Keystore;
 use keystore::{KeyRole, dev, mnemonic, password};
 use node::keys::new_label;
-use node::keys::sign_state_file::{self, SeatEntry, SignStateFile};
+use node::keys::sign_state_file::{self, SignStateFile};
 use node::keys::transfer::ImportedKey;
 use node::keys::{rotation, transfer};
 use protocol::keys::SecretKey;
@@ -368,8 +368,9 @@ struct ConsensusKeyImport {
     schema: &'static str,
     public_key: String,
     raised: bool,
-    commits_added: usize,
-    conflicts: Vec<SeatEntry>,
+    attestations_added: usize,
+    /// Ids of jobs.
+    conflicts: Vec<String>,
     sign_state: SignStateFile,
 }
 
@@ -379,14 +380,14 @@ fn print_imported(context: &Context, ImportedKey { merged, raised, sign_state }:
         schema: "palisade.key-import/1",
         public_key: public_key.to_string(),
         raised: *raised,
-        commits_added: merged.commits_added,
-        conflicts: merged.conflicts.iter().map(SeatEntry::from).collect(),
+        attestations_added: merged.attestations_added,
+        conflicts: merged.conflicts.iter().map(ToString::to_string).collect(),
         sign_state: SignStateFile::of(sign_state),
     };
     context.output.document(&document, || {
         let kept = match merged.conflicts.len() {
             0 => String::new(),
-            count => format!("\n{count} seats have a different result commit here, which was kept"),
+            count => format!("\n{count} jobs have a different attestation here, which was kept"),
         };
         format!("{public_key} signs here from now on; {}{kept}", describe(sign_state))
     });

@@ -2,6 +2,7 @@
 //! `palisade drain` stops the node from taking jobs.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use anyhow::Result;
 use api::admin::{Drain, DrainRequest};
@@ -17,6 +18,9 @@ use serde::Serialize;
 use super::Context;
 use super::chain::list_lines;
 use crate::admin;
+
+/// Interval between requests while `drain` waits.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NetCommand {
@@ -60,6 +64,9 @@ pub(crate) struct DrainArgs {
     /// End the drain: take new jobs again.
     #[arg(long)]
     off: bool,
+    /// Return at once, without waiting until the node can be stopped.
+    #[arg(long, conflicts_with = "off")]
+    no_wait: bool,
 }
 
 pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
@@ -171,19 +178,28 @@ fn print_banned_addresses(context: &Context) -> Result<Exit> {
 }
 
 /// Runs `palisade drain`: the node keeps voting but takes no new jobs, until `--off` is given or
-/// the node restarts. The API calls this operation `quiesce`.
+/// the node restarts. Waits until it can be stopped. The API calls this operation `quiesce`.
 pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
     let request = DrainRequest { on: !args.off };
-    let state: Drain = admin::post(context, None, "/v1/admin/quiesce", &request)?;
+    let ask = || admin::post::<Drain>(context, None, "/v1/admin/quiesce", &request);
+    let mut state = ask()?;
+    let must_wait = |state: &Drain| request.on && !args.no_wait && state.quiet && !state.drained;
+    if must_wait(&state) {
+        context.output.progress("waiting until the chain shows it and the open seats have ended");
+    }
+    while must_wait(&state) {
+        std::thread::sleep(DRAIN_POLL_INTERVAL);
+        state = ask()?;
+    }
     if state.quiet != request.on {
         let found = if state.quiet { "is still draining" } else { "is not draining" };
         return Err(admin::false_response(format!("the node answers that it {found}")).into());
     }
     context.output.document(&state, || {
-        if args.off {
-            "the node takes new jobs again"
-        } else {
-            "the node takes no new jobs, but keeps voting"
+        match (args.off, state.drained) {
+            (true, _) => "the node takes new jobs again",
+            (false, true) => "the node takes no new jobs and can be stopped; until then it votes",
+            (false, false) => "the node takes no new jobs; palisade status says when it is drained",
         }
         .to_owned()
     });

@@ -2,30 +2,33 @@
 //! offline.
 //!
 //! A receipt is a self-contained proof of a job's result and price. The SDK verifies it.
-//! The result file holds all output tensors of the job in one blob; the
-//! receipt proves its root hash.
+//! The result file holds a salt and all output tensors of the job, and the receipt proves its hash.
+//! The input bundle holds the job's secret and all input tensors.
 
 mod save;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use api::amount::format_pal;
 use api::receipt::{RECEIPT_BYTES_MAX, Receipt};
-use api::{ErrorCode, Exit, Problem, refuse};
+use api::{ErrorCode, Exit, Problem, printable, refuse};
 use clap::Subcommand;
 use keystore::file::read_user_file;
 use node::home::Chain;
 use palisade_sdk::{
     CheckResult, Demand, LICENCE_UNKNOWN, Model, ReceiptChecks, VerifiedReceipt, is_withheld,
 };
-use protocol::digest::{Digest, JobId};
+use protocol::digest::{Digest, JobId, ValidatorId};
+use protocol::job::JobSecret;
+use protocol::limits::INPUT_BYTES_MAX;
 use serde::Serialize;
 
 use super::Context;
-use super::job::{JobArg, inputs};
+use super::job::{JobArg, inputs, not_the_client, outputs, stake_share};
 use crate::client::discovery::local_chain;
 
-pub(crate) use save::save;
+pub(crate) use save::{save, write_input};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ReceiptCommand {
@@ -55,7 +58,7 @@ pub(crate) struct VerifyArgs {
     /// Genesis file of the chain; the home's or the testnet's by default.
     #[arg(long, value_name = "FILE")]
     genesis: Option<PathBuf>,
-    /// File with the result that the receipt should prove.
+    /// File with the outputs and their salt (*-result.bin), which the receipt must prove.
     #[arg(long, value_name = "FILE")]
     result: Option<PathBuf>,
     /// Id of the job that the receipt must be for.
@@ -71,8 +74,11 @@ pub(crate) struct VerifyArgs {
     /// Licence that the file of --model was uploaded with.
     #[arg(long, default_value = LICENCE_UNKNOWN)]
     licence: String,
-    /// Input that the job must have had: its root, or, if --model is a file, the .npy files as for
-    /// `job submit`.
+    /// File with the input and the secret (*-input.bin) that the job must have had.
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+    /// Input that the job must have had: its root, or the .npy files as for `job submit`. Files need
+    /// --model FILE, and --bundle for the secret on which the root depends.
     #[arg(long, value_name = "ROOT|[NAME=]FILE")]
     input: Vec<String>,
 }
@@ -95,15 +101,18 @@ pub(crate) fn run(context: &Context, command: &ReceiptCommand) -> Result<Exit> {
     let chain = node.chain()?;
     let client = node.client(&chain);
     let receipt = client.receipt(&job)?;
-    let result = match client.result(&receipt, node.job_party(&chain, &receipt)?.as_ref()) {
-        Err(problem)
-            if result_path.is_none() && (is_withheld(&problem) || !receipt.has_outputs()) =>
-        {
+    let is_required = result_path.is_some();
+    let wants_result = is_required || receipt.has_outputs();
+    let wallet = wants_result.then(|| node.client_key(&chain, &receipt)).transpose()?.flatten();
+    let result = match wallet.map(|wallet| client.result(&receipt, &wallet)) {
+        None if is_required => return Err(not_the_client(&receipt).into()),
+        Some(Err(problem)) if !is_required && is_withheld(&problem) => {
+            context.output.progress(&format!("no result: {problem}"));
             None
         }
-        result => Some(result?),
+        result => result.transpose()?,
     };
-    let saved = save(&receipt, result.as_ref(), to, result_path.as_deref())?;
+    let saved = save(&receipt, result.as_ref(), None, to, result_path.as_deref())?;
     let document = FetchDocument {
         schema: "palisade.receipt-fetch/1",
         job: job.to_string(),
@@ -135,7 +144,8 @@ struct Checks {
     trust: bool,
     certificate: bool,
     inclusion: bool,
-    signatures: bool,
+    attestations: bool,
+    bundle: Option<bool>,
     result: Option<bool>,
     job: Option<String>,
     model: Option<String>,
@@ -143,7 +153,10 @@ struct Checks {
     state: Option<&'static str>,
     outcome: Option<&'static str>,
     result_root: Option<String>,
-    paid: Option<String>,
+    attesters: Option<Vec<String>>,
+    attested_stake: Option<String>,
+    total_stake: Option<String>,
+    cost: Option<String>,
 }
 
 const VERDICT_SCHEMA: &str = "palisade.verify-receipt/1";
@@ -166,19 +179,42 @@ pub(crate) fn verify(context: &Context, command: &VerifyCommand) -> Result<Exit>
         Err(problem) => return Err(problem.into()),
     };
     let blob = args.result.as_deref().map(read_file).transpose()?;
-    let (model, input) = demanded_roots(args)?;
-    let demand = Demand { job: args.job, model, input, result: blob.as_deref() };
+    let read_bundle = |path| read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused);
+    let bundle = args.bundle.as_deref().map(read_bundle).transpose()?;
+    let (bundle, result) = (bundle.as_deref(), blob.as_deref());
+    let (model, input) = demanded_roots(args, bundle.and_then(JobSecret::of_bundle))?;
+    let demand = Demand { job: args.job, model, input, bundle, result };
     let checks = ReceiptChecks::of(&receipt, &chain.genesis, &demand);
     context.output.document(&verdict(&checks), || match checks.verified() {
-        Ok(receipt) => format_proven(receipt),
+        Ok(receipt) => format_proven(receipt, &chain, &demand),
         Err(problem) => format!("false: {}", problem.detail),
     });
-    checks.verified()?;
+    checks.verified().map_err(|problem| match mismatch_hint(&checks) {
+        Some(hint) => problem.hint(hint),
+        None => problem,
+    })?;
     Ok(Exit::Ok)
 }
 
+/// The hint for a valid receipt that does not match an option: another node would send the same one.
+fn mismatch_hint(checks: &ReceiptChecks) -> Option<String> {
+    let (option, _) = checks.first_failed()?;
+    let advice = match option {
+        "job" => "Compare the id with the job of this receipt",
+        "model" => "Give the model of this job, with the --name and --licence of its upload",
+        "input" => "Give the input of this job, and as --bundle the *-input.bin saved with it",
+        "bundle" => "Give the *-input.bin that was saved with this receipt",
+        "result" => "Give the *-result.bin that was saved with this receipt",
+        _ => return None,
+    };
+    Some(format!("The receipt itself is valid, but --{option} does not match it. {advice}."))
+}
+
 /// The roots of `--model` and `--input`.
-fn demanded_roots(args: &VerifyArgs) -> Result<(Option<Digest>, Option<Digest>)> {
+fn demanded_roots(
+    args: &VerifyArgs,
+    secret: Option<JobSecret>,
+) -> Result<(Option<Digest>, Option<Digest>)> {
     let model_root = args.model.as_ref().and_then(|text| text.parse().ok());
     let file = args.model.as_ref().filter(|_| model_root.is_none());
     let read = |file| Model::read_as(Path::new(file), args.name.as_deref(), &args.licence);
@@ -186,7 +222,16 @@ fn demanded_roots(args: &VerifyArgs) -> Result<(Option<Digest>, Option<Digest>)>
     let input_root = match (&args.input[..], &model) {
         ([], _) => None,
         ([only], _) if only.parse::<Digest>().is_ok() => only.parse().ok(),
-        (files, Some(model)) => Some(inputs::read(&model.manifest, files)?.root()),
+        (files, Some(model)) => {
+            let Some(secret) = secret else {
+                refuse!(
+                    ErrorCode::Usage,
+                    "--input FILE needs --bundle, the *-input.bin that job submit saved: the root of \
+                     an input depends on the job's secret"
+                );
+            };
+            Some(inputs::read(&model.manifest, files)?.with_secret(&secret).root())
+        }
         (_, None) => {
             refuse!(ErrorCode::Usage, "--input FILE needs --model FILE, which names the inputs")
         }
@@ -207,7 +252,8 @@ fn verdict(checks: &ReceiptChecks) -> Verdict<'_> {
         trust: checks.trust.is_ok(),
         certificate: checks.certificate.is_ok(),
         inclusion: checks.inclusion.is_ok(),
-        signatures: checks.signatures.is_ok(),
+        attestations: checks.attestations.is_ok(),
+        bundle: checks.bundle.as_ref().map(CheckResult::is_ok),
         result: checks.result.as_ref().map(CheckResult::is_ok),
         job: proven.map(|receipt| receipt.job().to_string()),
         model: proven.map(|receipt| receipt.spec().model_root().to_string()),
@@ -215,17 +261,41 @@ fn verdict(checks: &ReceiptChecks) -> Verdict<'_> {
         state: proven.map(|receipt| receipt.record().phase.name()),
         outcome: answer.map(|answer| answer.outcome.name()),
         result_root: answer.map(|answer| answer.result_root.to_string()),
-        paid: proven.map(|receipt| receipt.record().amounts.paid.to_string()),
+        attesters: proven
+            .map(|receipt| receipt.attesters().iter().map(|id| id.to_text()).collect()),
+        attested_stake: proven.map(|receipt| receipt.stake().0.to_string()),
+        total_stake: proven.map(|receipt| receipt.stake().1.to_string()),
+        cost: proven.map(|receipt| receipt.cost().to_string()),
     };
     Verdict { schema: VERDICT_SCHEMA, ok: proven.is_some(), cause, detail, checks: Some(checks) }
 }
 
-fn format_proven(receipt: &VerifiedReceipt) -> String {
-    format!(
-        "true: all checks of the receipt passed; job state: {}\njob    {}\nmodel  {}\ninput  {}",
-        receipt.record().phase.name(),
-        receipt.job(),
-        receipt.spec().model_root(),
-        receipt.spec().input_root()
-    )
+fn format_proven(receipt: &VerifiedReceipt, chain: &Chain, demand: &Demand<'_>) -> String {
+    let state = receipt.record().phase.name();
+    let mut lines = vec![
+        format!("true: all checks of the receipt passed; job state: {state}"),
+        format!("job    {}", receipt.job()),
+        format!("model  {}", receipt.spec().model_root()),
+        format!("input  {}", receipt.spec().input_root()),
+        format!("cost   {}", format_pal(receipt.cost().0)),
+    ];
+    if let Some(answer) = receipt.answer() {
+        // Offline, only the names of the founders are known.
+        let name = |id: &ValidatorId| {
+            let founder = chain.genesis.validators.iter().find(|row| row.id(&chain.id) == *id);
+            founder.map_or_else(|| id.to_text(), |founder| printable(&founder.moniker))
+        };
+        let names: Vec<String> = receipt.attesters().iter().map(name).collect();
+        let (attested, total) = receipt.stake();
+        lines.push(format!("run    {}, {} fuel", answer.outcome.name(), answer.fuel));
+        lines.push(format!(
+            "attested by {}, with {}",
+            names.join(", "),
+            stake_share(attested, total)
+        ));
+    }
+    let result = demand.result.and_then(|blob| receipt.with_output(blob.to_vec()).ok());
+    let tensors = result.iter().flat_map(|result| result.outputs());
+    lines.extend(tensors.map(|output| format!("output {}", outputs::to_text(output))));
+    lines.join("\n")
 }

@@ -2,7 +2,7 @@
 //! key against double signing (see [`storage::sign`]). The node must be stopped.
 //!
 //! The sign-state holds the last-signed watermark, which is the height, round and step of the last
-//! signed message, and the validator's commits to job results.
+//! signed message, and the validator's attestations.
 //!
 //! To move the sign-state to another host together with the key, use `palisade keys export`.
 
@@ -26,7 +26,7 @@ use super::Context;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SignStateCommand {
-    /// Show the last-signed watermark and the number of stored result commits.
+    /// Show the last-signed watermark and the number of recent attestations.
     Show,
     /// Create a sign-state that forbids signing up to a given height.
     Init {
@@ -62,8 +62,8 @@ pub(super) fn describe(export: &SignStateExport) -> String {
         false => format!(" round {}", point.round),
     };
     format!(
-        "nothing up to height {}{round} may be signed; {} result commits",
+        "nothing up to height {}{round} may be signed; {} recent attestations",
         point.height,
-        export.commits.len()
+        export.attestations.len()
     )
 }

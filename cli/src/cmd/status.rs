@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api::status::{Check, Liveness, Readiness, Status, StatusSchema};
+use api::validators::AvailabilityState;
 use api::{ErrorCode, Exit, Problem, printable, refuse};
 use node::run::HaltFile;
 use palisade_sdk::{faulty_node, parse_response};
@@ -104,6 +105,14 @@ fn format_status(status: &Status, with_checks: bool) -> String {
         format!("height {}  {}  chain {}", status.height, status.sync.name(), status.chain_name),
         format!("{}  {validator}  signing {}", status.moniker, status.signing),
     ];
+    match status.standing.as_ref().map(|standing| standing.availability.state) {
+        _ if status.drained => lines.push("drained: it can be stopped".to_owned()),
+        _ if status.quiet => lines.push("draining: do not stop it yet".to_owned()),
+        None | Some(AvailabilityState::Available) => {}
+        Some(state) => lines.push(format!(
+            "{state}: in no first call of a job, and called later only if the others do not suffice"
+        )),
+    }
     for check in status.checks.iter().filter(|check| with_checks && !check.ok) {
         lines.push(format!("- {}: {}", check.check, check.detail));
         lines.extend(check.fix.iter().map(|fix| format!("  fix: {fix}")));

@@ -5,7 +5,9 @@ mod rotate;
 use anyhow::Result;
 use api::amount::{format_pal, parse_amount};
 use api::status::{Status, SyncStatus};
-use api::validators::{Unbonding, Validator, ValidatorState, ValidatorStateDetail};
+use api::validators::{
+    AvailabilityState, Unbonding, Validator, ValidatorState, ValidatorStateDetail,
+};
 use api::{ErrorCode, Exit, Problem, refuse};
 use clap::Subcommand;
 use keystore::{KeyRole, file};
@@ -42,7 +44,7 @@ pub(crate) enum ValidatorCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Show the validator's state, the reason for it and the next step.
+    /// Show the validator's state, availability and held slashes, and the next step.
     Status {
         /// Id of a validator; this node's own by default.
         id: Option<String>,
@@ -192,9 +194,11 @@ fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) ->
     let params = &chain.genesis.params;
     context.output.progress(&format!(
         "bond {}; double signing costs 5 % of the stake and bans the validator for good; a wrong \
-         result in a committee costs 5 % of the stake, or the stake locked for that job if that \
-         is more, and jails the validator; unbonding takes {} blocks",
+         result costs 5 % of the stake, at least {}, and jails the validator after a hold of {} \
+         blocks; unbonding takes {} blocks",
         format_pal(self_bond),
+        format_pal(params.wrong_slash_min.0),
+        params.slash_hold_blocks,
         params.unbonding_blocks
     ));
     if yes {
@@ -291,15 +295,36 @@ fn next_step(validator: &Validator, height: Height) -> String {
              return, join from a home with new keys"
                 .to_owned()
         }
-        _ => "palisade status --check".to_owned(),
+        _ => step_to_get_seats(validator),
+    }
+}
+
+/// The next step of a validator that votes.
+fn step_to_get_seats(validator: &Validator) -> String {
+    let availability = validator.availability;
+    match (validator.held_slashes.first(), availability.state, availability.until) {
+        (Some(held), ..) => format!(
+            "a slash of {} is held until height {}: palisade job explain {}",
+            format_pal(held.amount.0),
+            held.until,
+            held.job
+        ),
+        (None, AvailabilityState::Available, _) => "palisade status --check".to_owned(),
+        (None, AvailabilityState::Drained, _) => "palisade drain --off".to_owned(),
+        (None, _, Some(until)) => {
+            format!("keep the node running: it ends the suspension after height {until}")
+        }
+        (None, _, None) => "palisade status --why".to_owned(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use ValidatorStateDetail::{Activating, Active, BelowMinBond, Gone, Jailed};
-    use protocol::digest::Digest;
+    use api::validators::{Availability, HeldSlash};
+    use protocol::digest::{Digest, JobId};
     use protocol::keys::SecretKey;
+    use protocol::units::Fuel;
     use protocol::vrf::VrfSecretKey;
 
     use super::*;
@@ -315,10 +340,12 @@ mod tests {
             stake: Amount(stake),
             active_stake: Amount(active),
             jailed_until: None,
-            jail_cause: None,
+            availability: Availability { state: AvailabilityState::Available, until: None },
+            held_slashes: Vec::new(),
             misses: 0,
             active_from: Height(9),
-            seat_locked: Amount::ZERO,
+            open_seats: 0,
+            open_work: Fuel::ZERO,
             peer_id: "b".to_owned(),
             consensus_pk: key,
             session_pk: key,
@@ -354,5 +381,17 @@ mod tests {
         let jailed = Validator { jailed_until: Some(Height(23)), ..row(1, Jailed, 5, 5) };
         assert_eq!(step(&jailed, 20), "can unjail at height 23 (in 3 blocks)");
         assert_eq!(step(&jailed, 23), "palisade validator unjail");
+    }
+
+    #[test]
+    fn a_validator_that_is_not_called_is_told_why() {
+        let mut validator = row(1, Active, 5, 5);
+        validator.availability =
+            Availability { state: AvailabilityState::Suspended, until: Some(Height(30)) };
+        assert!(next_step(&validator, Height(20)).ends_with("suspension after height 30"));
+        let held = HeldSlash { job: JobId::ZERO, amount: Amount::pal(5), until: Height(90) };
+        validator.held_slashes.push(held);
+        let step = next_step(&validator, Height(20));
+        assert!(step.starts_with("a slash of 5 PAL is held until height 90"), "{step}");
     }
 }

@@ -1,24 +1,12 @@
-//! Goal: forged evidence and invalid blocks have no effect, and a validator that votes for a wrong
-//! result in an escalated job is slashed exactly by the rules. Method: switch nodes to byzantine
-//! profiles, as in [`crate::byzantine`].
-//!
-//! A job is escalated if the results of its committee differ. The *whole set* of validators then
-//! runs it and votes on the result.
+//! Goal: forged evidence and invalid blocks have no effect. Method: switch a node to a byzantine
+//! profile, as in [`crate::byzantine`].
 
-use protocol::units::{Amount, Fuel};
 use testnet::byzantine::FORGED_EVIDENCE_FEE;
 
 use crate::cli::{list, number, text};
-use crate::client::{Client, Digits};
-use crate::cluster::{Cluster, NAMES, STAKE};
+use crate::cluster::{Cluster, NAMES};
 
 const FAULTY: &str = "mallory";
-const SEVEN_NODES: [&str; 7] = ["alice", "bob", "carol", "mallory", "dave", "erin", "frank"];
-/// The whole-set member that votes for the wrong result.
-const WRONG_VOTER: &str = "frank";
-/// Maximum number of jobs. The faulty validator is in half of the committees, so the probability
-/// that it is never drawn is below 10^-7.
-const JOBS_MAX: usize = 24;
 
 /// Ids of the transactions in the blocks that the faulty validator built at these heights.
 fn txs_in_faulty_blocks(net: &Cluster, heights: std::ops::Range<u64>) -> Vec<String> {
@@ -89,62 +77,4 @@ fn invalid_proposals_are_not_committed() {
     });
     net.assert_no_penalties(&NAMES);
     net.assert_holds(&["agree"]);
-}
-
-/// A whole-set member that votes for the wrong result loses half a percent and stays active. The
-/// faulty committee member loses five percent and is jailed. The five honest validators lose
-/// nothing.
-#[test]
-fn wrong_vote_in_an_escalated_job_is_slashed() {
-    let net = Cluster::with_jobs_busy("wrong-juror", &SEVEN_NODES);
-    net.wait("height >= 6 && agree");
-    net.testnet("byzantine", &[FAULTY, "wrong-result"]);
-    net.testnet("byzantine", &[WRONG_VOTER, "wrong-juror"]);
-    // Validators are not drawn for their own jobs, so this keeps the voter out of the committee.
-    let client = Client::new(&net, &format!("operator-{WRONG_VOTER}"));
-    let digits = Digits::put(&net);
-    let job = (0..JOBS_MAX).find_map(|_| {
-        let job = net.wait_for_job(&client.submit_digits(&digits).to_string());
-        let drawn = list(&job["seats"])
-            .iter()
-            .any(|seat| seat["moniker"] == FAULTY && seat["level"] == "committee");
-        assert!(drawn || job["state"] == "settled", "{job}");
-        drawn.then_some(job)
-    });
-    let job = job.expect("a committee with the faulty validator");
-    for faulty in [FAULTY, WRONG_VOTER] {
-        net.testnet("byzantine", &[faulty, "off"]);
-    }
-    assert_eq!(job["state"], "resolved", "{job}");
-    let params = net.genesis().params;
-    let bond = params.seat_bond(Fuel(number(&job["fuel_limit"])));
-    let faulty_slash = bond.max(Amount(STAKE).share(5, 100)).0;
-    let voter_slash = Amount(STAKE).share(5, 1_000).0;
-    for node in SEVEN_NODES {
-        let mut found: Vec<(String, String, u64)> = net
-            .wait_for_slashes(node)
-            .iter()
-            .map(|slash| {
-                let (id, offence) = (text(&slash["validator"]), text(&slash["offence"]));
-                (id.to_owned(), offence.to_owned(), number(&slash["amount"]))
-            })
-            .collect();
-        let mut expected = vec![
-            (net.validator_id(FAULTY), "wrong_result".to_owned(), faulty_slash),
-            (net.validator_id(WRONG_VOTER), "wrong_juror".to_owned(), voter_slash),
-        ];
-        found.sort();
-        expected.sort();
-        assert_eq!(found, expected, "{node}");
-        for (name, row) in net.validators(node) {
-            let (lost, state) = match name.as_str() {
-                FAULTY => (faulty_slash, "jailed"),
-                WRONG_VOTER => (voter_slash, "active"),
-                _ => (0, "active"),
-            };
-            assert_eq!(number(&row["stake"]), STAKE - lost, "{name} as {node} sees it");
-            assert_eq!(row["state"], state, "{name} as {node} sees it");
-        }
-    }
-    net.assert_holds(&["supply_conserved"]);
 }

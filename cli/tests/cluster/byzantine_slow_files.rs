@@ -1,26 +1,29 @@
 //! Goal: jobs settle even if one validator delays its responses to requests for files. Method:
-//! switch a node to the byzantine profile `slow-files`. Every job has a different input, which at
-//! first only the node that accepted the job has, so the committee must fetch it from peers.
+//! switch a node to the byzantine profile `slow-files`. Every job has a model of its own, which at
+//! first only the node that accepted the job has, so the seats must fetch it from peers.
 
 use crate::cli::list;
+use crate::client::{Client, DIGITS_FUEL, JobFiles};
 use crate::cluster::{Cluster, NAMES};
 
 const FAULTY: &str = "mallory";
-/// Number of jobs. Each uses a different sample image.
-const JOBS: usize = 12;
+const BATCHES: usize = 4;
 
 #[test]
 fn jobs_settle_despite_a_peer_that_delays_files() {
     let net = Cluster::with_jobs("slow-files");
-    net.wait("height >= 6 && agree");
     net.testnet("byzantine", &[FAULTY, "slow-files"]);
-    let samples: Vec<String> = (0..JOBS).map(|n| format!("digit-{n:02}.npy")).collect();
-    for batch in samples.chunks(3) {
-        // Submit three jobs at a time, so that they run concurrently.
-        let submitted: Vec<_> = batch.iter().map(|sample| net.submit_digits(sample, &[])).collect();
-        for job in &submitted {
-            let job = net.wait_for_job(&job.id);
-            assert_eq!(job["state"], "settled", "{job}");
+    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let mut file = digits.file.clone();
+    let mut submit = || {
+        // Another empty `doc_string` (field 6) changes the file, but not the model.
+        file.extend([6 << 3 | 2, 0]);
+        let files = digits.with_model_file(file.clone()).with_new_secret();
+        client.upload_and_submit(&files, DIGITS_FUEL).unwrap()
+    };
+    for _ in 0..BATCHES {
+        for job in net.wait_until_settled(&[submit(), submit(), submit()]) {
+            assert_eq!(job["answer"]["outcome"], "ok", "{job}");
             for seat in list(&job["seats"]) {
                 assert!(seat["declined"].is_null(), "{seat} of {job}");
             }

@@ -1,21 +1,18 @@
 //! A minimal HTTP client for the node's API. It is independent of the `palisade` client, so tests
 //! can send invalid transactions and models, which that client would reject.
 
-use protocol::codec::{decode_canonical, encode};
-use protocol::digest::{ChainId, Digest, JobId, sha256};
+use palisade_sdk::{Input, Model, npy, read_array};
+use protocol::codec::encode;
+use protocol::digest::{ChainId, Digest, sha256};
 use protocol::engine::ENGINE_ONNX;
 use protocol::genesis::Genesis;
-use protocol::job::{JobParams, JobSpec, input_proof};
+use protocol::job::{JobParams, JobSecret, JobSpec, input_proof};
 use protocol::keys::SecretKey;
-use protocol::manifest::{
-    CHUNK_BYTES, FileDigest, InputManifest, InputTensor, MANIFEST_VERSION, ManifestRef,
-    ModelManifest,
-};
-use protocol::result::Dtype;
+use protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest, ManifestRef, ModelManifest};
 use protocol::signed::Signed;
 use protocol::tx::{SubmitJob, Transfer, Tx, TxBody};
 use protocol::units::{Amount, Fuel, Height};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cli::{arg, example, number, text};
 use crate::cluster::Cluster;
@@ -30,38 +27,50 @@ pub(crate) struct Client {
     agent: ureq::Agent,
 }
 
-/// The example model `digits` with a valid input: the manifest and the bytes of each.
-pub(crate) struct Digits {
+/// A fuel limit that suffices for the example models `digits` and `echo`.
+pub(crate) const DIGITS_FUEL: Fuel = Fuel(10_000_000);
+
+/// A model with a valid input: the manifest and the bytes of each.
+#[derive(Clone)]
+pub(crate) struct JobFiles {
     pub model: ModelManifest,
     /// The ONNX file of the model.
     pub file: Vec<u8>,
     pub input: InputManifest,
-    /// The data of the input tensors.
+    /// The job secret and the data of the input tensors.
     pub bundle: Vec<u8>,
 }
 
-impl Digits {
-    /// Uploads the model with `palisade model put` and reads back its manifest. The input is a
-    /// blank 8×8 image, which is not uploaded yet.
-    pub(crate) fn put(net: &Cluster) -> Self {
-        let path = example("digits/digits.onnx");
-        let root = net.ask("alice", &["model", "put", arg(&path)]);
-        let details = net.ask("alice", &["model", "show", text(&root["root"])]);
-        let manifest = hex::decode(text(&details["manifest"])).unwrap();
-        let model: ModelManifest = decode_canonical(&manifest).unwrap();
-        let bundle = vec![0_u8; 256];
-        let input = InputManifest {
-            version: MANIFEST_VERSION,
-            inputs: vec![InputTensor {
-                name: model.inputs[0].name.clone(),
-                dtype: Dtype::F32,
-                dims: vec![1, 1, 8, 8],
-                offset: 0,
-            }],
-            bundle: FileDigest::of(&bundle),
-        };
-        let file = std::fs::read(path).unwrap();
+impl JobFiles {
+    /// Reads a model from the examples.
+    pub(crate) fn read(model: &str, array: npy::Array) -> Self {
+        let Model { manifest: model, file } = Model::read(example(model)).unwrap();
+        let Input { manifest: input, bundle } = Input::new(&model, vec![(None, array)]).unwrap();
         Self { model, file, input, bundle }
+    }
+
+    /// The example model `digits` with one image. The model is uploaded to alice, the image is not.
+    pub(crate) fn digits(net: &Cluster) -> Self {
+        let model = "digits/digits.onnx";
+        net.ask("alice", &["model", "put", arg(&example(model))]);
+        Self::read(model, read_array(&example("digits/samples/digit-00.npy")).unwrap())
+    }
+
+    pub(crate) fn with_model_file(&self, file: Vec<u8>) -> Self {
+        let model = ModelManifest { file: FileDigest::of(&file), ..self.model.clone() };
+        Self { model, file, ..self.clone() }
+    }
+
+    /// The same tensors as another input. A node deletes an input when its job has ended.
+    pub(crate) fn with_new_secret(mut self) -> Self {
+        let secret = keystore::format::random::<{ JobSecret::LEN }>().unwrap();
+        self.bundle[..JobSecret::LEN].copy_from_slice(&secret);
+        self.input.bundle = FileDigest::of(&self.bundle);
+        self
+    }
+
+    pub(crate) fn references(&self) -> (ManifestRef, ManifestRef) {
+        (self.model.reference(), self.input.reference())
     }
 }
 
@@ -75,13 +84,18 @@ pub(crate) struct ApiResponse {
 impl Client {
     /// Creates a client for the development account `account` that uses alice's API.
     pub(crate) fn new(net: &Cluster, account: &str) -> Self {
+        Self::at(net, account, "alice")
+    }
+
+    /// Like [`Self::new`], with the API of `node`.
+    pub(crate) fn at(net: &Cluster, account: &str, node: &str) -> Self {
         let genesis = net.genesis();
         let agent = ureq::Agent::config_builder().http_status_as_error(false).build();
         Self {
             key: key(text(&net.account(account)["private_key"])),
             chain: genesis.chain_id,
             genesis,
-            api: net.api("alice"),
+            api: net.api(node),
             agent: agent.into(),
         }
     }
@@ -165,53 +179,28 @@ impl Client {
         self.post(&path, manifest)
     }
 
-    /// Uploads the files of `digits` and submits a job for them.
-    pub(crate) fn submit_digits(&self, digits: &Digits) -> JobId {
-        let sent = self.upload_and_submit(
-            (&digits.model, &digits.file),
-            (&digits.input, &digits.bundle),
-            Fuel(100_000_000),
-        );
-        sent.unwrap_or_else(|response| panic!("{response:?}"))
-    }
-
-    /// Uploads a model and an input and submits a job for them. Unlike the `palisade` client, it
-    /// does not run the model locally first.
-    pub(crate) fn upload_and_submit(
-        &self,
-        (model, file): (&ModelManifest, &[u8]),
-        (input, bundle): (&InputManifest, &[u8]),
-        fuel_limit: Fuel,
-    ) -> Result<JobId, ApiResponse> {
-        for (kind, manifest, bytes) in
-            [("model", encode(model), file), ("input", encode(input), bundle)]
-        {
+    /// Uploads model and input.
+    pub(crate) fn upload_files(&self, files: &JobFiles) -> Result<(), ApiResponse> {
+        for (kind, manifest, bytes) in [
+            ("model", encode(&files.model), &files.file),
+            ("input", encode(&files.input), &files.bundle),
+        ] {
             let put = self.put(kind, &manifest, bytes);
             if put.status != 200 {
                 return Err(put);
             }
         }
-        let proof = input_proof(&self.key.public().address(), bundle);
-        self.submit_job((model.reference(), input.reference()), proof, fuel_limit)
+        Ok(())
     }
 
-    /// Submits another job for `digits`, whose files must have been uploaded.
-    pub(crate) fn resubmit_digits(&self, digits: &Digits) -> JobId {
-        let proof = input_proof(&self.key.public().address(), &digits.bundle);
-        let files = (digits.model.reference(), digits.input.reference());
-        let sent = self.submit_job(files, proof, Fuel(100_000_000));
-        sent.unwrap_or_else(|response| panic!("{response:?}"))
-    }
-
-    /// Submits a job without uploading its files. `proof` shows that the client has the input; see
-    /// [`input_proof`].
-    pub(crate) fn submit_job(
+    /// A job for these files, with a price for which all validators could be called. `proof` shows that
+    /// the client has the input; see [`input_proof`].
+    pub(crate) fn spec(
         &self,
         (model, input): (ManifestRef, ManifestRef),
         proof: Digest,
         fuel_limit: Fuel,
-    ) -> Result<JobId, ApiResponse> {
-        let k = self.genesis.params.k;
+    ) -> JobSpec {
         let spec = JobSpec {
             model,
             engine: ENGINE_ONNX,
@@ -219,15 +208,77 @@ impl Client {
             input_proof: proof,
             params: JobParams::of(&self.genesis.params),
             fuel_limit,
-            k,
-            max_price: self.genesis.params.price_min(k, fuel_limit),
+            max_price: Amount::ZERO,
             expiry: Height(self.height() + 100),
         };
-        let tx = self.tx(TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }));
-        let job = spec.job_id(&self.chain, &self.key.public().address(), tx.nonce);
-        let sent = self.send(&self.sign(tx));
-        if sent.status == 202 { Ok(job) } else { Err(sent) }
+        let seats = u16::try_from(self.genesis.validators.len()).unwrap();
+        JobSpec { max_price: self.genesis.params.price_min(&spec, seats), ..spec }
     }
+
+    fn spec_of(&self, files: &JobFiles, fuel_limit: Fuel) -> JobSpec {
+        let proof = input_proof(&self.key.public().address(), &files.bundle);
+        self.spec(files.references(), proof, fuel_limit)
+    }
+
+    /// The id of a job, and the unsigned transaction that submits it.
+    pub(crate) fn job_tx(&self, spec: &JobSpec) -> (String, Tx) {
+        let tx = self.tx(TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }));
+        (spec.job_id(&self.chain, &self.key.public().address(), tx.nonce).to_string(), tx)
+    }
+
+    /// Submits a job without its files, and returns its id.
+    pub(crate) fn submit_job(&self, spec: &JobSpec) -> Result<String, ApiResponse> {
+        let (id, tx) = self.job_tx(spec);
+        let sent = self.send(&self.sign(tx));
+        if sent.status == 202 { Ok(id) } else { Err(sent) }
+    }
+
+    /// Submits a job whose files are on the node.
+    pub(crate) fn submit_uploaded(
+        &self,
+        files: &JobFiles,
+        fuel_limit: Fuel,
+    ) -> Result<String, ApiResponse> {
+        self.submit_job(&self.spec_of(files, fuel_limit))
+    }
+
+    /// Uploads the files and submits a job for them. Unlike the `palisade` client, it does not run the
+    /// model locally first.
+    pub(crate) fn upload_and_submit(
+        &self,
+        files: &JobFiles,
+        fuel_limit: Fuel,
+    ) -> Result<String, ApiResponse> {
+        self.upload_files(files)?;
+        self.submit_uploaded(files, fuel_limit)
+    }
+
+    /// Submits a job together with its input, under a new secret. The model must be on the node.
+    pub(crate) fn submit_small(&self, files: &JobFiles, fuel_limit: Fuel) -> String {
+        let files = files.clone().with_new_secret();
+        let (id, tx) = self.job_tx(&self.spec_of(&files, fuel_limit));
+        let body = json!({
+            "tx": hex::encode(self.sign(tx)),
+            "manifest": hex::encode(encode(&files.input)),
+            "input": hex::encode(&files.bundle),
+        });
+        let request = self.agent.post(format!("{}/v1/jobs", self.api));
+        let request = request.header("content-type", "application/json");
+        let sent = read_response(request.send(body.to_string()).unwrap());
+        assert_eq!(sent.status, 202, "{sent:?}");
+        id
+    }
+
+    /// [`Self::submit_small`] with [`DIGITS_FUEL`].
+    pub(crate) fn submit_digits(&self, digits: &JobFiles) -> String {
+        self.submit_small(digits, DIGITS_FUEL)
+    }
+}
+
+/// Sends a request without a signature, on a connection of its own.
+pub(crate) fn get(api: &str, path: &str) -> ApiResponse {
+    let request = ureq::get(format!("{api}{path}")).config().http_status_as_error(false).build();
+    read_response(request.call().unwrap())
 }
 
 fn read_response(mut response: ureq::http::Response<ureq::Body>) -> ApiResponse {

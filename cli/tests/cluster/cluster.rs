@@ -9,23 +9,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::genesis::Genesis;
+use protocol::units::Fuel;
 use serde_json::Value;
 use testnet::clock::{Deadline, Stopwatch};
 
 use crate::cli::{Cli, CommandOutput, arg, example, list, number, text};
+use crate::client::get;
 use crate::machine::{Share, busy, light, starting};
 
-/// The stake of every validator at genesis, in upal (1000 PAL).
+/// The stake of every validator at genesis with the local preset, in upal (1000 PAL).
 pub(crate) const STAKE: u64 = 1_000_000_000;
 pub(crate) const NAMES: [&str; 4] = ["alice", "bob", "carol", "mallory"];
 
 /// Timeout for all conditions, long enough for a very busy machine.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Genesis settings for tests with jobs. The commit and reveal windows are long, so that no honest
-/// committee member is late on a busy machine. A job still ends as soon as all members have
-/// revealed. The small size limit for models keeps upload quotas small.
-pub(crate) const JOB_GENESIS: &str = "block_time = \"500ms\"\ncommit_slack_blocks = 16\nreveal_blocks = 16\nunbonding_blocks = 260\n\
+/// Genesis settings for tests with jobs. The slack is long, so that no honest seat is late on a busy
+/// machine. The small size limit for models keeps upload quotas small.
+pub(crate) const JOB_GENESIS: &str = "block_time = \"500ms\"\nseat_slack_blocks = 30\nfile_wait_blocks = 20\n\
     job_fuel_max = 4_000_000_000\nmodel_bytes_max = 67_108_864\ninput_bytes_max = 4_194_304\njob_mem_bytes_max = 536_870_912\n";
 
 /// Flags for a fixed block interval, even without transactions, because most tests wait for
@@ -102,20 +103,31 @@ impl Cluster {
 
     /// Starts four validators with the genesis settings [`JOB_GENESIS`].
     pub(crate) fn with_jobs(name: &'static str) -> Self {
-        Self::with_job_genesis(name, light(), &NAMES)
+        Self::with_genesis(name, light(), JOB_GENESIS, &[])
     }
 
-    /// Like [`Self::with_jobs`], with these nodes, for a test that needs much CPU time.
-    pub(crate) fn with_jobs_busy(name: &'static str, nodes: &[&str]) -> Self {
-        Self::with_job_genesis(name, busy(), nodes)
+    /// Like [`Self::with_jobs`], for a test that needs much CPU time.
+    pub(crate) fn with_jobs_busy(name: &'static str) -> Self {
+        Self::with_genesis(name, busy(), JOB_GENESIS, &[])
     }
 
-    fn with_job_genesis(name: &'static str, share: Share, nodes: &[&str]) -> Self {
-        let sections = nodes.iter().map(|node| format!("[node.{node}]\n"));
-        let sections: String = sections.collect();
-        let manifest =
-            format!("chain_name = \"palisade-local-1\"\n[genesis]\n{JOB_GENESIS}{sections}");
-        Self::of_manifest(name, share, &manifest)
+    /// Starts four validators with the rules of the network preset, its long terms shortened, and these
+    /// further genesis settings. `stakes` is empty, or has the stakes in the order of [`NAMES`]. The
+    /// chain keeps its pace while it is idle, because tests wait for heights.
+    pub(crate) fn with_network_rules(name: &'static str, genesis: &str, stakes: &[&str]) -> Self {
+        let genesis = format!("preset = \"network\"\nidle_block_time = \"500ms\"\n{genesis}\n");
+        Self::with_genesis(name, light(), &genesis, stakes)
+    }
+
+    fn with_genesis(name: &'static str, share: Share, genesis: &str, stakes: &[&str]) -> Self {
+        let mut manifest = format!("chain_name = \"palisade-local-1\"\n[genesis]\n{genesis}");
+        for (index, node) in NAMES.iter().enumerate() {
+            manifest.push_str(&format!("[node.{node}]\n"));
+            manifest.extend(stakes.get(index).map(|stake| format!("stake = \"{stake}\"\n")));
+        }
+        let cluster = Self::of_manifest(name, share, &manifest);
+        cluster.wait("height >= 2 && agree && all(signing, validators)");
+        cluster
     }
 
     /// Starts a testnet from the text of a manifest (`docs/reference/manifest.md`).
@@ -203,12 +215,15 @@ impl Cluster {
     /// Asserts that these nodes know of no evidence or slash, and that they see every validator as
     /// active with its full stake.
     pub(crate) fn assert_no_penalties(&self, nodes: &[&str]) {
+        let founders = self.genesis().validators;
         for node in nodes {
             assert!(self.slashes(node).is_empty(), "{node}");
             let evidence = self.ask(node, &["evidence", "list"]);
             assert!(list(&evidence["evidence"]).is_empty(), "{node}: {evidence}");
             for (name, row) in self.validators(node) {
-                assert_eq!(number(&row["stake"]), STAKE, "{name} as {node} sees it");
+                let founder = founders.iter().find(|founder| founder.moniker == name).unwrap();
+                assert_eq!(number(&row["stake"]), founder.self_bond.0, "{name} as {node} sees it");
+                assert_eq!(row["active_stake"], row["stake"], "{name} as {node} sees it");
                 assert_eq!(row["state"], "active", "{name} as {node} sees it: {row}");
             }
         }
@@ -253,8 +268,12 @@ impl Cluster {
     }
 
     pub(crate) fn try_ask(&self, node: &str, args: &[&str]) -> CommandOutput {
-        let api = self.api(node);
-        let mut full_args = vec!["--api", api.as_str(), "--net", self.name];
+        self.try_ask_at(&self.api(node), args)
+    }
+
+    /// Runs a client command against the API at this URL.
+    pub(crate) fn try_ask_at(&self, api: &str, args: &[&str]) -> CommandOutput {
+        let mut full_args = vec!["--api", api, "--net", self.name];
         full_args.extend(args);
         self.cli.run(&full_args)
     }
@@ -324,24 +343,83 @@ impl Cluster {
         self.ask(node, &["job", "show", id])
     }
 
-    /// Waits until a job has ended and returns it. It also checks that the payments in each
-    /// response add up, which they might not if the response mixed the states of two heights.
+    /// The SDK's client for all nodes.
+    pub(crate) fn sdk(&self) -> palisade_sdk::Client {
+        let client = palisade_sdk::Client::testnet_at(&self.file("")).unwrap();
+        client.with_sent_dir(&self.cli.path("sent"))
+    }
+
+    /// Polls a path of alice's API until `find` returns a value for its response.
+    fn wait_for<T>(&self, path: &str, find: impl Fn(&Value) -> Option<T>) -> T {
+        let read = || get(&self.api("alice"), path).body;
+        let found = poll(WAIT_TIMEOUT, || find(&read()));
+        found.unwrap_or_else(|| panic!("timed out at {path}: {}\n{}", read(), self.logs()))
+    }
+
+    /// Waits until a job has seats, and returns it.
+    pub(crate) fn wait_for_start(&self, id: &str) -> Value {
+        self.wait_for(&format!("/v1/jobs/{id}"), |job| job["seats"].get(0).map(|_| job.clone()))
+    }
+
+    /// Waits until a job has ended and its seats are paid, and returns it. It also checks that the
+    /// payments in each response add up, which they might not if it mixed the states of two heights.
     pub(crate) fn wait_for_job(&self, id: &str) -> Value {
-        let ended = poll(WAIT_TIMEOUT, || {
+        self.wait_for(&format!("/v1/jobs/{id}"), |job| {
             // The transaction was accepted, but may not be in a block yet.
-            let job = self.try_ask("alice", &["job", "show", id]).document;
-            if let Some(seats) = job["seats"].as_array() {
-                let paid: u64 = seats.iter().map(|seat| number(&seat["paid"])).sum();
-                let sum = number(&job["paid"]) + number(&job["paid_from_slashes"]);
-                assert_eq!(paid, sum, "inconsistent payments: {job}");
-            }
-            job["end_height"].is_u64().then_some(job)
-        });
-        ended.unwrap_or_else(|| {
-            let now = self.try_ask("alice", &["job", "show", id]);
-            panic!("job {id} has not ended: {} {}\n{}", now.document, now.stderr, self.logs())
+            let seats = job["seats"].as_array()?;
+            let paid: u64 = seats.iter().map(|seat| number(&seat["paid"])).sum();
+            assert_eq!(paid, number(&job["paid"]), "inconsistent payments: {job}");
+            (job["end_height"].is_u64() && job["state"] != "final").then(|| job.clone())
         })
     }
+
+    /// Waits for these jobs, asserts that each has settled, and returns them.
+    pub(crate) fn wait_until_settled(&self, ids: &[String]) -> Vec<Value> {
+        let jobs: Vec<Value> = ids.iter().map(|id| self.wait_for_job(id)).collect();
+        for job in &jobs {
+            assert_eq!(job["state"], "settled", "{job}");
+        }
+        jobs
+    }
+
+    /// The events of a job so far.
+    pub(crate) fn job_events(&self, id: &str) -> Vec<Value> {
+        self.wait_for(&format!("/v1/jobs/{id}/events"), |all| all["events"].as_array().cloned())
+    }
+
+    /// Waits for the first event of a job with this name. The API has events shortly after the state.
+    pub(crate) fn wait_for_event(&self, job: &Value, name: &str) -> Value {
+        self.wait_for(&format!("/v1/jobs/{}/events", text(&job["id"])), |all| {
+            all["events"].as_array()?.iter().find(|event| event["name"] == name).cloned()
+        })
+    }
+
+    /// Waits until the chain shows a validator as `available`, or with this reason why it is not.
+    pub(crate) fn wait_for_availability(&self, node: &str, state: &str) {
+        self.wait_for(&format!("/v1/validators/{}", self.validator_id(node)), |details| {
+            (details["availability"]["state"] == state).then_some(())
+        });
+    }
+
+    /// The reward of a seat in a job that has a result, and an input bundle of this length.
+    pub(crate) fn seat_reward(&self, job: &Value, input_bytes: usize) -> u64 {
+        let answer = &job["answer"];
+        let bytes = input_bytes as u64 + number(&answer["output_bytes"]);
+        self.genesis().params.seat_price(Fuel(number(&answer["fuel"])), bytes).0
+    }
+}
+
+/// The seat of a node in a job.
+pub(crate) fn seat_of<'a>(job: &'a Value, node: &str) -> Option<&'a Value> {
+    list(&job["seats"]).iter().find(|seat| seat["moniker"] == node)
+}
+
+/// The nodes in the first call of a job, in alphabetical order.
+pub(crate) fn first_call(job: &Value) -> Vec<&str> {
+    let seats = list(&job["seats"]).iter().filter(|seat| seat["first_call"] == true);
+    let mut nodes: Vec<&str> = seats.map(|seat| text(&seat["moniker"])).collect();
+    nodes.sort_unstable();
+    nodes
 }
 
 impl Drop for Cluster {

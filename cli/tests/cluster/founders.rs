@@ -24,14 +24,12 @@ const ADDRESSES: [&str; 6] =
 const BOOTNODE: Ipv4Addr = Ipv4Addr::new(11, 6, 0, 1);
 
 /// Script that creates the genesis file and a home for each founder named in its arguments. It uses
-/// the parameters of the preset `network`, except for shorter times, less fuel and smaller
-/// committees. It also creates the home `boot` of the bootnode, and `backup`, a copy of ada's home
-/// that dials bob.
+/// the parameters of the preset `network`, except for shorter times. It also creates the home `boot`
+/// of the bootnode, and `backup`, a copy of ada's home that dials bob.
 const SETUP_SCRIPT: &str = r#"
 set -eu
 palisade genesis new --name aurora-1
-for rule in "k = 3" "eligible_per_seat = 1" "fuel_per_block = 500000000" "job_fuel_max = 10000000000" \
-    "block_interval_ms = 500" "idle_block_interval_ms = 500" "propose_timeout_ms = 500" \
+for rule in "idle_block_interval_ms = 500" "propose_timeout_ms = 500" \
     "vote_timeout_ms = 200" "rebroadcast_timeout_ms = 900"; do
     sed -i "s/^${rule% = *} = .*/$rule/" rules.toml
 done

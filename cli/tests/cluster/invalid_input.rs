@@ -6,7 +6,7 @@ use std::net::TcpListener;
 
 use protocol::digest::Address;
 use protocol::keys::{SecretKey, Signature};
-use protocol::limits::{SIGNED_TX_BYTES_MAX, VALID_UNTIL_BLOCKS_MAX};
+use protocol::limits::{NONCE_AHEAD_MAX, SIGNED_TX_BYTES_MAX, VALID_UNTIL_BLOCKS_MAX};
 use protocol::signed::Signed;
 use protocol::tx::{Transfer, Tx, TxBody};
 use protocol::units::{Amount, Height};
@@ -111,7 +111,7 @@ fn invalid_txs(client: &Client) -> Vec<Case> {
             "tx.bad_signature",
         ),
         ("a used nonce", stale_tx(client), 422, "tx.stale_nonce"),
-        ("a nonce far ahead", with(&|tx| tx.nonce += 100), 422, "tx.nonce_gap"),
+        ("a nonce far ahead", with(&|tx| tx.nonce += 2 * NONCE_AHEAD_MAX), 422, "tx.nonce_gap"),
         ("too small a fee", with(&|tx| tx.fee = Amount(1)), 422, "tx.fee_too_low"),
         (
             "amount above the balance",
@@ -170,7 +170,7 @@ fn cli_reports_the_same_errors(net: &Cluster, client: &Client) {
 fn invalid_manifests_are_reported_with_line() {
     let _share = light();
     let cli = Cli::new();
-    let valid = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nk = 3\n\
+    let valid = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nseat_base = 5\n\
                  [node.alice]\nstake = \"1000 PAL\"\n[node.bob]\n[node.carol]\n[node.mallory]\n\
                  byzantine = [{ profile = \"wrong-result\" }]\n\
                  [[expect]]\nthat = \"slashed(mallory, wrong_result)\"\n";
@@ -180,7 +180,7 @@ fn invalid_manifests_are_reported_with_line() {
         ("wrong-result", "wrong-resul", &["wrong-resul", "did you mean `wrong-result`"]),
         ("palisade-local-1", "mainnet", &["palisade-local-"]),
         ("\"1000 PAL\"", "\"0 PAL\"", &["alice", "bond"]),
-        ("k = 3", "kk = 3", &["kk"]),
+        ("seat_base", "seat_bas", &["did you mean `seat_base`"]),
         ("slashed(mallory", "slashed(malory", &["malory", "did you mean `mallory`"]),
         ("wrong_result)", "wrong_reslt)", &["wrong_reslt", "wrong_result"]),
         ("[node.bob]", "[node.bob]\nstart_at = 9", &["third of the stake"]),

@@ -3,16 +3,17 @@
 //!
 //! Method: run the example models on their samples; run the `probe` engine, which acts as a
 //! compromised model runner; and upload invalid models with [`Client`], because the `palisade`
-//! client would reject them. A *seat* is a validator's place in a job's committee.
+//! client would reject them.
 
 use std::path::Path;
 
-use protocol::manifest::{FileDigest, ModelManifest};
+use palisade_sdk::read_array;
+use protocol::job::JobSecret;
 use protocol::units::Fuel;
 use serde_json::Value;
 
 use crate::cli::{arg, example, list, number, text};
-use crate::client::{Client, Digits};
+use crate::client::{Client, DIGITS_FUEL, JobFiles};
 use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT, poll};
 
 /// The true label of a sample, from the list that comes with the samples.
@@ -47,15 +48,18 @@ fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
         arg(folder),
     ];
     let job = net.ask("alice", &args);
-    assert_eq!((job["state"].as_str(), job["outcome"].as_str()), (Some("settled"), Some("ok")));
-    assert_payments(net, &job, before);
+    assert_eq!(job["answer"]["outcome"], "ok", "{job}");
+    // The command returns when the job is final, which can be before its seats are paid.
+    let settled = &net.wait_until_settled(&[text(&job["id"]).to_owned()])[0];
+    assert_eq!(job["cost"], settled["cost"]);
+    let input_bytes = JobSecret::LEN + read_array(&input).unwrap().elements.len();
+    assert_payments(net, settled, input_bytes, before);
     job
 }
 
 #[test]
 fn models_run_and_seats_are_paid() {
     let net = Cluster::with_jobs("digits");
-    net.wait("height >= 6 && agree");
     let folder = net.cli.path("out");
     for sample in ["digit-00.npy", "digit-03.npy"] {
         let image = format!("digits/samples/{sample}");
@@ -105,24 +109,24 @@ fn audit_anchors_reach_the_chain(net: &Cluster) {
 
 /// Checks that the escrow of a job equals the sum of payments, 2 % fee and refund, and that the
 /// client has spent the right amount since its balance was `before`.
-fn assert_payments(net: &Cluster, job: &Value, before: u64) {
+fn assert_payments(net: &Cluster, job: &Value, input_bytes: usize, before: u64) {
     let amount = |key: &str| number(&job[key]);
-    let params = net.genesis().params;
-    let reward = params.seat_reward(Fuel(amount("fuel"))).0;
+    let reward = net.seat_reward(job, input_bytes);
     let seats = list(&job["seats"]);
-    assert_eq!(seats.len(), 3, "{job}");
+    assert_eq!(seats.len(), 2, "{job}");
     for seat in seats {
-        assert_eq!(seat["result_root"], job["result_root"], "{seat}");
+        assert_eq!(seat["answer"], job["answer"], "{seat}");
         assert_eq!(number(&seat["paid"]), reward, "{seat}");
     }
     assert_eq!(amount("locked"), 5_000_000);
-    assert_eq!(amount("paid"), 3 * reward);
-    assert_eq!(amount("fee"), 3 * reward * 2 / 100);
+    assert_eq!(amount("paid"), 2 * reward);
+    assert_eq!(amount("fee"), 2 * reward * 2 / 100);
     assert_eq!(amount("refunded"), amount("locked") - amount("paid") - amount("fee"));
     let spent = before - net.balance("alice", "client-0");
     let tx_fee = spent - amount("paid") - amount("fee");
     // A transaction costs 100 upal, 2 per byte and 500 per signature, and has at least 100 bytes.
     assert!((800..5_000).contains(&tx_fee), "{spent} spent, {tx_fee} of it for the transaction");
+    net.wait(&format!("height >= {}", job["height"]));
     for node in NAMES {
         assert_eq!(net.job(node, text(&job["id"]))["state"], "settled", "{node}");
         assert_eq!(net.compartment(node, "escrow"), 0, "{node}");
@@ -133,12 +137,13 @@ fn assert_payments(net: &Cluster, job: &Value, before: u64) {
 #[test]
 fn receipt_verifies_offline() {
     let net = Cluster::with_jobs("receipt");
-    net.wait("height >= 6 && agree");
-    let job = net.submit_digits("digit-02.npy", &[]);
-    net.wait_for_job(&job.id);
+    let (model, image) = (example("digits/digits.onnx"), example("digits/samples/digit-02.npy"));
+    let submit = ["job", "submit", "--model", arg(&model), "--input", arg(&image), "--watch"];
+    let job = net.ask("alice", &submit);
+    let (id, bundle) = (text(&job["id"]), text(&job["receipt"]["input"]));
     let (receipt, result) = (net.cli.path("receipt.json"), net.cli.path("result.bin"));
-    let fetch = ["receipt", "fetch", &job.id, "--to", arg(&receipt), "--result", arg(&result)];
-    // The receipt needs the block after the job's end.
+    let fetch = ["receipt", "fetch", id, "--to", arg(&receipt), "--result", arg(&result)];
+    // Another node can be a block behind.
     net.wait_until("a receipt", || net.try_ask("bob", &fetch).code == 0);
     let genesis = net.cli.path("genesis-of-the-chain.toml");
     std::fs::copy(net.file("genesis.toml"), &genesis).unwrap();
@@ -157,7 +162,7 @@ fn receipt_verifies_offline() {
     };
     let valid = verify(&receipt, &result);
     assert_eq!(valid.code, 0, "{}", valid.stderr);
-    for part in "ok signatures certificate inclusion trust result".split(' ') {
+    for part in "ok attestations certificate inclusion trust result".split(' ') {
         assert_eq!(valid.document[part], true, "{part}: {}", valid.document);
     }
     assert_eq!(valid.document["outcome"], "ok");
@@ -184,12 +189,13 @@ fn receipt_verifies_offline() {
     }
     another_genesis_is_not_trusted(&net, &receipt, &genesis);
 
-    // Model and input can be demanded as the files that were submitted.
-    let model = example("digits/digits.onnx");
+    // Model and input can be demanded as the files that were submitted. The saved bundle has the
+    // job secret.
     for (sample, code, cause) in [("digit-02.npy", 0, None), ("digit-03.npy", 8, Some("input"))] {
         let input = example(&format!("digits/samples/{sample}"));
         let mut args = vec!["verify", "receipt", arg(&receipt), "--genesis", arg(&genesis)];
-        args.extend(["--job", &job.id, "--model", arg(&model), "--input", arg(&input)]);
+        args.extend(["--job", id, "--model", arg(&model), "--input", arg(&input)]);
+        args.extend(["--bundle", bundle]);
         let output = net.cli.run(&args);
         assert_eq!((output.code, output.document["cause"].as_str()), (code, cause), "{sample}");
     }
@@ -218,8 +224,7 @@ fn another_genesis_is_not_trusted(
     );
 }
 
-/// Fuel limits. The limit determines how long a seat has to commit to its result, so slow attacks
-/// need the higher one.
+/// Fuel limits. The limit determines how long a run may take, so slow attacks need the higher one.
 const LOW_FUEL: &str = "500000000";
 const HIGH_FUEL: &str = "4000000000";
 
@@ -239,28 +244,28 @@ const ATTACKS: [(&str, &str, &[&str]); 7] = [
 /// No attack succeeds or is paid, and no validator is penalized.
 #[test]
 fn hostile_models_are_contained() {
-    let net = Cluster::with_jobs_busy("hostile", &NAMES);
-    net.wait("height >= 6 && agree");
-    let seat_base = net.genesis().params.seat_base.0;
+    let net = Cluster::with_jobs_busy("hostile");
+    let params = net.genesis().params;
     for (attack, fuel, reasons) in ATTACKS {
         let (before, burned) =
             (net.balance("alice", "client-0"), net.compartment("alice", "burned"));
         let submitted =
             net.submit(&["--engine", "probe", "--probe-attack", attack, "--fuel-limit", fuel]);
         let job = net.wait_for_job(&submitted.id);
-        assert_eq!(
-            (job["state"].as_str(), job["reason"].as_str()),
-            (Some("failed"), Some("declined")),
-            "{attack}: {job}"
-        );
+        // Only a run that exceeds its time is certainly the fault of the job.
+        let is_to_blame = reasons == ["host_timeout"];
+        let reason = if is_to_blame { "time_exceeded" } else { "not_attested" };
+        assert_eq!((text(&job["state"]), text(&job["reason"])), ("failed", reason), "{job}");
         let declined: Vec<&str> =
             list(&job["seats"]).iter().filter_map(|seat| seat["declined"].as_str()).collect();
-        assert!(declined.len() >= 2, "{attack}: {job}");
+        assert!(declined.len() == NAMES.len(), "{attack}: {job}");
         for reason in &declined {
             assert!(reasons.contains(reason), "{attack}: {declined:?}");
         }
-        // The client pays a base fee for each seat that declined. That fee is burned.
-        let cost = seat_base * declined.len() as u64;
+        // The price of the work is burned for both seats of the first call. The few bytes of the files
+        // round the price up by one upal.
+        let work_price = params.seat_price(Fuel(number(&job["fuel_limit"]) + 1), 0).0;
+        let cost = if is_to_blame { 2 * work_price } else { 0 };
         assert_eq!(number(&job["paid"]), 0, "{attack}");
         assert_eq!(number(&job["burned"]), cost, "{attack}: {job}");
         assert_eq!(number(&job["refunded"]), number(&job["locked"]) - cost, "{attack}");
@@ -275,13 +280,13 @@ fn hostile_models_are_contained() {
     net.assert_holds(&["agree"]);
 }
 
-/// Deterministic failures are results: every seat commits to the same outcome and is paid.
+/// Deterministic failures are results: every seat attests the same outcome and is paid.
 #[test]
 fn broken_models_end_in_a_signed_outcome() {
     let net = Cluster::with_jobs("broken");
-    net.wait("height >= 6 && agree");
     let client = Client::new(&net, "client-1");
-    let Digits { model: manifest, file: original, input, bundle } = Digits::put(&net);
+    let digits = JobFiles::digits(&net);
+    let original = digits.file.clone();
     let forbidden = replace_all(&original, b"Softmax", b"Loop\x00\x00\x00");
     let unknown = replace_all(&original, b"Softmax", b"Softmix");
     let truncated = original[..original.len() / 2].to_vec();
@@ -293,20 +298,16 @@ fn broken_models_end_in_a_signed_outcome() {
         ("no model", noise, "engine_refused"),
         ("too little fuel", original, "fuel_exhausted"),
     ];
-    let fuel = |outcome| Fuel(if outcome == "fuel_exhausted" { 10 } else { 100_000_000 });
+    let fuel = |outcome| if outcome == "fuel_exhausted" { Fuel(10) } else { DIGITS_FUEL };
     for (name, file, outcome) in cases {
-        let model = ModelManifest { file: FileDigest::of(&file), ..manifest.clone() };
-        let sent = client.upload_and_submit((&model, &file), (&input, &bundle), fuel(outcome));
+        let files = digits.with_model_file(file).with_new_secret();
+        let sent = client.upload_and_submit(&files, fuel(outcome));
         let id = sent.unwrap_or_else(|answer| panic!("{name}: {answer:?}"));
-        let job = net.wait_for_job(&id.to_string());
-        assert_eq!(
-            (job["state"].as_str(), job["outcome"].as_str()),
-            (Some("settled"), Some(outcome)),
-            "{name}: {job}"
-        );
-        let reward = client.genesis.params.seat_reward(Fuel(number(&job["fuel"]))).0;
+        let job = &net.wait_until_settled(&[id])[0];
+        assert_eq!(job["answer"]["outcome"], outcome, "{name}: {job}");
+        let reward = net.seat_reward(job, files.bundle.len());
         for seat in list(&job["seats"]) {
-            assert_eq!(seat["result_root"], job["result_root"], "{name}");
+            assert_eq!(seat["answer"], job["answer"], "{name}");
             assert_eq!(number(&seat["paid"]), reward, "{name}: {seat}");
         }
     }

@@ -3,14 +3,11 @@
 //! against a running testnet. A symlink to the directory of the admin socket stands in for the
 //! tunnel between the two hosts.
 
-use std::fs::File;
-use std::process::{Child, Stdio};
-
 use crate::cli::{CommandOutput, text};
 use crate::cluster::Cluster;
+use crate::extra_node::ExtraNode;
 
-/// Script that creates two homes: `host` for the node and `run_as_operator` for the operator's workstation.
-/// Its arguments are the genesis file, its hash, and the address of a peer.
+/// Script that creates two homes: `host` for the node and `desk` for the operator's workstation.
 const MAKE_HOMES: &str = r#"
 set -eu
 genesis="--chain $1 --genesis-hash $2"
@@ -27,47 +24,14 @@ rmdir desk/run
 ln -s ../host/run desk/run
 "#;
 
-/// The process of the new node. Dropping it kills the process.
-struct Node(Child);
-
-impl Node {
-    fn start(net: &Cluster) -> Self {
-        let log = File::create(net.cli.path("host.log")).unwrap();
-        let home_args = ["--home", "host", "--password-file", "password"];
-        let mut command = net.cli.command(&[&home_args[..], &["node", "run"]].concat());
-        for listener in ["PALISADE__API__LISTEN", "PALISADE__METRICS__LISTEN"] {
-            command.env(listener, "127.0.0.1:0");
-        }
-        Self(command.stdout(Stdio::null()).stderr(log).spawn().unwrap())
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Best effort: a panic here would hide the original one.
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 #[test]
 fn an_operator_joins_and_leaves_from_another_host() {
     let net = Cluster::up("joining");
-    let mut make_homes = net.cli.script(MAKE_HOMES);
-    make_homes.arg("bash").arg(net.file("genesis.toml"));
-    make_homes.arg(text(&net.endpoints["chain_id"]));
-    make_homes.arg(text(&net.endpoint("alice")["p2p"]));
-    let made = CommandOutput::from(make_homes.output().unwrap());
-    assert_eq!(made.code, 0, "{}", made.stderr);
-    let _node = Node::start(&net);
+    let _node = ExtraNode::start(&net, MAKE_HOMES);
     let run_as_operator = |args: &[&str]| -> CommandOutput {
         let home_args = ["--home", "desk", "--password-file", "password"];
         net.cli.run(&[&home_args[..], args].concat())
     };
-    // Wait for the new node. Until it runs, the operator's commands would go to a node of the
-    // testnet.
-    let is_ready = || net.cli.run(&["--home", "host", "health", "--ready"]).code == 0;
-    net.wait_until("the new node is in sync", is_ready);
 
     let operator = run_as_operator(&["keys", "show", "main"]).document;
     let address = text(&operator["address"]);

@@ -9,9 +9,11 @@
 #![forbid(unsafe_code)]
 
 mod allow_degraded;
+mod availability;
 mod byzantine;
 mod byzantine_forgeries;
 mod byzantine_pace;
+mod byzantine_seats;
 mod byzantine_slow_files;
 mod cli;
 mod client;
@@ -19,8 +21,8 @@ mod cluster;
 mod commits;
 mod crash;
 mod damage;
-mod deleted_records;
 mod evidence;
+mod extra_node;
 mod found_a_network;
 mod founders;
 mod hostile;
@@ -28,7 +30,7 @@ mod hosts;
 #[path = "../shared/http.rs"]
 mod http;
 mod invalid_input;
-mod job_burst;
+mod job_files;
 mod jobs;
 mod joining;
 mod leaving;

@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::cli::{Cli, CommandOutput, arg, example, list, number};
-use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT, poll};
+use crate::cluster::{Cluster, WAIT_TIMEOUT, poll};
 
 const PROCESSES: usize = 10;
 /// Total number of payments: 100 transfers and 20 jobs.
@@ -18,7 +18,7 @@ const AMOUNT: u64 = 1_000_000;
 
 #[test]
 fn parallel_payments_are_made_once_each() {
-    let net = Cluster::with_jobs_busy("payments", &NAMES);
+    let net = Cluster::with_jobs_busy("payments");
     net.wait("height >= 6 && agree");
     let before = net.balance("bob", "client-1");
     let started = AtomicUsize::new(0);

@@ -7,7 +7,6 @@ use crate::cluster::Cluster;
 #[test]
 fn jobs_that_cannot_succeed_cost_nothing() {
     let net = Cluster::with_jobs("unpaid");
-    net.wait("height >= 6 && agree");
     let account = || net.ask("alice", &["account", "show", "client-0"]);
     let before = account();
     assert_invalid_limits_are_rejected(&net);
@@ -28,13 +27,8 @@ fn run_job_command(net: &Cluster, verb: &str, input: &str, flags: &[&str]) -> Co
 
 fn assert_invalid_limits_are_rejected(net: &Cluster) {
     let image = example("digits/samples/digit-00.npy");
-    for seats in ["0", "2", "17"] {
-        let ran = run_job_command(net, "submit", arg(&image), &["--seats", seats]);
-        let message = ran.assert_error(2, "usage");
-        assert!(message.contains("3 to 16"), "{message}");
-    }
     for (verb, flags) in [
-        ("submit", ["--expiry", "3"]),
+        ("submit", ["--expiry", "1"]),
         ("submit", ["--max-price", "1upal"]),
         ("estimate", ["--fuel-limit", "4000000001"]),
     ] {

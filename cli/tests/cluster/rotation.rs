@@ -9,7 +9,7 @@ use protocol::keys::SecretKey;
 use testnet::home::{KeySource, NodeKeys};
 
 use crate::cli::{CommandOutput, arg, list, number, text};
-use crate::client::{Client, Digits};
+use crate::client::{Client, JobFiles};
 use crate::cluster::Cluster;
 use crate::evidence::{SEED, submit, vote};
 use crate::machine::light;
@@ -21,18 +21,13 @@ const ACTIVATION_DELAY: u64 = 7;
 /// Number of jobs that are submitted before the rotation, and again after it.
 const JOBS: usize = 10;
 
-/// A testnet with long job windows, which accepts evidence long enough for the jobs to end first.
+/// A testnet that accepts evidence long enough for the jobs to end first.
 const MANIFEST: &str = r#"
 chain_name = "palisade-local-1"
 [genesis]
 block_time = "500ms"
 evidence_age_blocks = 300
-commit_slack_blocks = 16
-reveal_blocks = 16
-job_fuel_max = 4_000_000_000
-model_bytes_max = 67_108_864
-input_bytes_max = 4_194_304
-job_mem_bytes_max = 536_870_912
+unbonding_blocks = 400
 [node.alice]
 [node.bob]
 [node.carol]
@@ -111,17 +106,15 @@ fn rotation_under_load_costs_at_most_two_rounds() {
     let manifest = manifest.replace(&format!("[node.{OFFLINE}]\n"), "");
     let net = Cluster::of_manifest("loaded", light(), &manifest);
     net.wait("height >= 6 && agree");
-    let (client, digits) = (Client::new(&net, "client-0"), Digits::put(&net));
+    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
     let mut jobs = vec![client.submit_digits(&digits)];
-    let mut submit_jobs = || jobs.extend((0..JOBS).map(|_| client.resubmit_digits(&digits)));
+    let mut submit_jobs = || jobs.extend((0..JOBS).map(|_| client.submit_digits(&digits)));
     submit_jobs();
     let from = rotate(&net);
     submit_jobs();
     let failed_rounds = assert_signed_throughout(&net, from);
     assert!(failed_rounds <= 2, "{failed_rounds} rounds failed");
-    for job in jobs {
-        net.wait_for_job(&job.to_string());
-    }
+    net.wait_until_settled(&jobs);
     net.assert_holds(&["none(slashed, validators)", "none(jailed, validators)"]);
 }
 
@@ -131,7 +124,6 @@ fn rotation_misses_no_block_and_old_key_stays_slashable() {
     net.wait("height >= 6 && agree");
     let before = keys(&net);
     net.testnet("fault", &["kill", OFFLINE]);
-    // Only two jobs are submitted: a validator that misses three seats is jailed.
     let mut jobs = vec![net.submit_digits("digit-02.npy", &[])];
     let from = rotate(&net);
     net.wait(&format!("height({ROTATING}) > {}", from - ACTIVATION_DELAY));

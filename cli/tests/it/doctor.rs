@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use protocol::digest::Digest;
+use protocol::engine::CONFORMANCE_DIGEST;
 use protocol::units::TimeMs;
 use serde_json::Value;
 use storage::home::HomeLock;
@@ -144,4 +146,20 @@ fn record_of_a_clean_shutdown_is_kept() {
     std::fs::copy(&file, &copy).unwrap();
     std::fs::rename(&copy, &file).unwrap();
     assert_eq!(stopped_ago_after_doctor(), None);
+}
+
+#[test]
+fn an_engine_with_another_digest_than_the_genesis_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    node::make_home(dir.path());
+    assert_eq!(row(&run_doctor(dir.path(), &[]).0, "conformance")["verdict"], "pass");
+    let path = dir.path().join("net/nodes/alice/genesis.toml");
+    let (own, other) = (CONFORMANCE_DIGEST.to_string(), Digest([1; 32]).to_string());
+    let genesis = std::fs::read_to_string(&path).unwrap().replace(&own, &other);
+    std::fs::write(&path, genesis).unwrap();
+    let (document, code) = run_doctor(dir.path(), &[]);
+    let row = row(&document, "conformance");
+    assert_eq!((code, &row["verdict"]), (Some(8), &Value::from("fail")));
+    assert_contains(&row, "found", &own);
+    assert_contains(&row, "found", &other);
 }

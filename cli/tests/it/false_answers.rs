@@ -255,8 +255,11 @@ fn keys_from_a_node_are_checked_before_the_operator_signs() {
         });
         assert_signed_nothing(&output, "api.bad_request", 2, reason);
     }
-    let output =
-        administer(&node, "drain", |_| json!({"schema": "palisade.quiesce/1", "quiet": false}));
+    let output = administer(
+        &node,
+        "drain",
+        |_| json!({"schema": "palisade.quiesce/1", "quiet": false, "drained": false}),
+    );
     assert_contains(&assert_fails(&output, "api.bad_request", 2), "detail", "is not draining");
 }
 

@@ -66,17 +66,11 @@ fn all_founders_build_the_same_genesis() {
     let new = ["genesis", "new", "--name", CHAIN_NAME];
     assert_eq!(run(dir, &new).status.code(), Some(0));
     assert_fails(&run(dir, &new), "file.exists", 5);
-    let entries: Vec<String> = (1..=5).map(|seed| write_entry(dir, seed)).collect();
+    let entries: Vec<String> = (1..=4).map(|seed| write_entry(dir, seed)).collect();
 
-    let too_few_founders =
-        assert_fails(&build(dir, &entries, "genesis.toml"), "genesis.founders", 78);
-    assert_contains(&too_few_founders, "detail", "set k = 3 and eligible_per_seat = 1");
-    assert!(!dir.join("genesis.toml").exists());
-    replace_in_rules(dir, "\nk = 5\n", "\nk = 3\n");
-    replace_in_rules(dir, "\neligible_per_seat = 2\n", "\neligible_per_seat = 1\n");
     let built = build(dir, &entries, "genesis.toml");
     assert_eq!(built.status.code(), Some(0), "{built:?}");
-    assert!(stdout(&built).contains("founder-5"));
+    assert!(stdout(&built).contains("founder-4"));
 
     // The summary also lists the balances of accounts that the rules fund.
     let treasury = SecretKey::from_bytes(&[1; 32]).unwrap().public().address().to_string();

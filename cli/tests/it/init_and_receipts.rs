@@ -73,7 +73,7 @@ fn command_line_verifies_receipts() {
     };
     let (exit, document) = verify(RECEIPT);
     assert_eq!((exit, &document["ok"]), (Some(0), &serde_json::json!(true)));
-    for part in ["signatures", "certificate", "inclusion", "trust"] {
+    for part in ["attestations", "certificate", "inclusion", "trust"] {
         assert_eq!(document[part], true, "{part}");
     }
     let text = std::fs::read_to_string(RECEIPT).unwrap().replace("\"spec\":\"0", "\"spec\":\"1");

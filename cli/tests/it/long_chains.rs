@@ -3,7 +3,7 @@
 //! blocks that it reads. Further tests cover a home without a chain index, a damaged block, and a
 //! new node that joins a chain of 5,000 blocks from a snapshot.
 //!
-//! A generated chain has a transfer in every 50th block, and in every 500th a job that the next
+//! A generated chain has a transfer in every 50th block, and in every 500th a job that the same
 //! block cancels. The account `faucet` signs all of these transactions.
 //!
 //! The last test also measures how long joining takes. `PALISADE_TEST_BLOCKS` and
@@ -89,9 +89,10 @@ fn assert_accounts_list_their_transactions(node: &Node, blocks: u64) {
         query = format!("?limit=20&after={after}");
     }
     let heights = listed.iter().map(|tx| tx["height"].as_u64().unwrap());
-    // Each job is cancelled in the block after it.
-    let has_tx = |height: &u64| height.is_multiple_of(50) || (*height > 500 && height % 500 == 1);
-    assert!(heights.eq((1..=blocks).rev().filter(has_tx)), "{listed:?}");
+    // A job takes two transactions: its submission and its cancellation.
+    let txs_at = |height: u64| vec![height; if height.is_multiple_of(500) { 2 } else { 1 }];
+    let expected = (1..=blocks).rev().filter(|height| height.is_multiple_of(50)).flat_map(txs_at);
+    assert!(heights.eq(expected), "{listed:?}");
     let newest = &listed[0];
     assert_eq!(newest["kind"], "transfer");
     assert_eq!(newest["amount"], blocks.to_string());
@@ -135,8 +136,7 @@ fn start_reads_a_bounded_number_of_blocks() {
             let jobs = node.json("/v1/jobs");
             let states = jobs["jobs"].as_array().unwrap().iter();
             let states: Vec<_> = states.map(|job| job["state"].as_str().unwrap()).collect();
-            // The record of the earlier job has been deleted from the state.
-            assert_eq!(states, ["cancelled"]);
+            assert_eq!(states, ["cancelled"; 2]);
             let job = jobs["jobs"][0]["id"].as_str().unwrap();
             let receipt = node.json(&format!("/v1/jobs/{job}/receipt"));
             assert!(receipt.is_object(), "{receipt}");

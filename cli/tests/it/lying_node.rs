@@ -2,7 +2,9 @@
 //! recorded jobs with one lie. The command must fail for that reason, print no result and leave the
 //! working directory as it was.
 
-#[expect(dead_code, reason = "the faults for tests of payments are used in the SDK")]
+#[path = "../../../clients/rust/tests/it/chain.rs"]
+mod chain;
+#[expect(dead_code, reason = "the other faults are used in the tests of the SDK")]
 #[path = "../../../clients/rust/tests/it/fake_node.rs"]
 mod fake_node;
 #[path = "../../../clients/rust/tests/it/recorded.rs"]
@@ -18,8 +20,8 @@ use protocol::tx::{CancelJob, TxBody};
 use protocol::units::Height;
 use serde_json::{Value, json};
 
-use self::fake_node::{Blocks, FakeNode, example_file, example_model};
-use self::recorded::{GENESIS, RESOLVED, RESULT, SETTLED, genesis, verified};
+use self::fake_node::{FakeNode, SharedChain, example_file, example_model};
+use self::recorded::{AGREED, BUNDLE, CONTESTED, GENESIS, RESULT, genesis, verified};
 use crate::{assert_contains, assert_fails, palisade, problem, stdout};
 
 const WALLET: &str = "the user's own file";
@@ -28,7 +30,7 @@ const WALLET: &str = "the user's own file";
 struct Setup {
     dir: tempfile::TempDir,
     node: FakeNode,
-    /// The id of the recorded job `SETTLED`.
+    /// The id of the recorded job `AGREED`.
     job: String,
 }
 
@@ -42,8 +44,8 @@ impl Setup {
             std::fs::create_dir(path.parent().unwrap()).unwrap();
             std::fs::write(path, content).unwrap();
         }
-        let node = FakeNode::start(&Blocks::new(vec![Vec::new()].into()));
-        Self { dir, node, job: verified(SETTLED).job().to_string() }
+        let node = FakeNode::start(&SharedChain::default());
+        Self { dir, node, job: verified(AGREED).job().to_string() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -102,7 +104,7 @@ fn an_honest_node_yields_outputs_and_a_receipt() {
     assert_eq!(job["receipt"]["verified"], true);
     let read =
         |file: &Value| std::fs::read(setup.path("work").join(file.as_str().unwrap())).unwrap();
-    assert_eq!(read(&job["receipt"]["file"]), SETTLED);
+    assert_eq!(read(&job["receipt"]["file"]), AGREED);
     assert_eq!(read(&job["receipt"]["result"]), RESULT);
     let output = job["outputs"][0]["name"].as_str().unwrap();
     assert!(setup.path(&format!("out/{output}.npy")).exists());
@@ -110,12 +112,37 @@ fn an_honest_node_yields_outputs_and_a_receipt() {
     assert_eq!(setup.json(&["receipt", "fetch", &setup.job])["job"], setup.job);
 }
 
+/// Goal: a job is reported in a few lines, and what it saves suffices to show input and answer.
+#[test]
+fn a_submitted_job_can_be_shown_with_the_saved_files() {
+    let setup = Setup::new();
+    let [model, input] =
+        ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
+    let files = ["--model", &model, "--input", &input];
+    let submit = ["job", "submit", "--watch", "--no-estimate", "--fuel-limit", "1000"];
+    let printed = stdout(&setup.run(&[&submit[..], &files].concat()));
+    let starts: Vec<_> = printed.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(
+        starts,
+        ["submitted", "output", "attested", "cost", "receipt", "next:"],
+        "{printed}"
+    );
+
+    let mut verify: Vec<&str> = printed.lines().last().unwrap().split(' ').skip(2).collect();
+    let bundle = verify[2].replace(".json", "-input.bin");
+    verify.extend(files);
+    assert_contains(&assert_fails(&setup.run(&verify), "usage", 2), "detail", "--bundle");
+    verify.extend(["--bundle", &bundle]);
+    let verdict = stdout(&setup.run(&verify));
+    assert!(verdict.ends_with("with 50 % of the stake\noutput label i64 [1] = 1\n"), "{verdict}");
+}
+
 #[test]
 fn a_true_receipt_of_another_job_fails_the_command() {
     let setup = Setup::new();
     setup.node.pass_off_another_job();
     let reason = format!("job: the receipt is for {}", setup.job);
-    let other = verified(RESOLVED).job().to_string();
+    let other = verified(CONTESTED).job().to_string();
     setup.assert_no_result(&other, "receipt.false", 8, &reason);
     for command in [["receipt", "fetch"], ["job", "show"], ["job", "explain"]] {
         setup.assert_refused(&[command[0], command[1], &other], "receipt.false", 8, &reason);
@@ -159,14 +186,14 @@ fn withheld_outputs_fail_the_command_of_their_client() {
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     setup.assert_no_result(&setup.job, "blob.missing", 3, "");
     let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job, "--no-receipt"]);
-    assert_eq!((&watched["state"], watched.get("outputs")), (&json!("settled"), None));
+    assert_eq!((&watched["state"], watched.get("outputs")), (&json!("final"), None));
 }
 
 #[test]
 fn a_forged_certificate_fails_the_command() {
     let setup = Setup::new();
-    let mut forged = api::receipt::Receipt::parse(SETTLED).unwrap();
-    forged.certificate = api::receipt::Receipt::parse(RESOLVED).unwrap().certificate;
+    let mut forged = api::receipt::Receipt::parse(AGREED).unwrap();
+    forged.certificate = api::receipt::Receipt::parse(CONTESTED).unwrap().certificate;
     setup.node.replace("/receipt", 200, &forged.to_bytes());
     setup.assert_no_result(&setup.job, "receipt.false", 8, "certificate: ");
     setup.assert_refused(&["receipt", "fetch", &setup.job], "receipt.false", 8, "certificate: ");
@@ -175,9 +202,9 @@ fn a_forged_certificate_fails_the_command() {
 #[test]
 fn an_inflated_cost_fails_the_command() {
     let setup = Setup::new();
-    setup.node.edit("palisade.job/1", |job| job["paid"] = json!("999000000"));
-    setup.assert_no_result(&setup.job, "receipt.false", 8, "paid: ");
-    setup.assert_refused(&["job", "show", &setup.job], "receipt.false", 8, "paid: ");
+    setup.node.edit("palisade.job/1", |job| job["cost"] = json!("999000000"));
+    setup.assert_no_result(&setup.job, "receipt.false", 8, "cost: ");
+    setup.assert_refused(&["job", "show", &setup.job], "receipt.false", 8, "cost: ");
 }
 
 #[test]
@@ -194,11 +221,11 @@ fn a_response_that_lacks_a_field_fails_the_command() {
     let setup = Setup::new();
     let show = ["account", "show", "client-0"];
     assert_eq!(setup.json(&show)["balance"], "7");
-    for (schema, member) in [("palisade.account/1", "balance"), ("palisade.job/1", "paid")] {
+    for (schema, member) in [("palisade.account/1", "balance"), ("palisade.job/1", "cost")] {
         setup.node.edit(schema, move |all| drop(all.as_object_mut().unwrap().remove(member)));
     }
     setup.assert_refused(&show, "api.bad_request", 2, "missing field `balance`");
-    setup.assert_no_result(&setup.job, "api.bad_request", 2, "missing field `paid`");
+    setup.assert_no_result(&setup.job, "api.bad_request", 2, "missing field `cost`");
 }
 
 #[test]
@@ -229,9 +256,9 @@ fn another_model_under_a_name_fails_the_command() {
 #[test]
 fn verify_receipt_names_and_demands_job_model_and_input() {
     let setup = Setup::new();
-    std::fs::write(setup.path("receipt.json"), SETTLED).unwrap();
+    std::fs::write(setup.path("receipt.json"), AGREED).unwrap();
     let verify = ["verify", "receipt", "../receipt.json"];
-    let spec = verified(SETTLED).spec().clone();
+    let spec = verified(AGREED).spec().clone();
     let (model, input) = (spec.model_root().to_string(), spec.input_root().to_string());
     let demands = ["--job", &setup.job, "--model", &model, "--input", &input];
     let (verdict, text) =
@@ -242,12 +269,14 @@ fn verify_receipt_names_and_demands_job_model_and_input() {
     }
 
     let echo = example_file("demo/echo.onnx").display().to_string();
-    let other_job = verified(RESOLVED).job().to_string();
+    std::fs::write(setup.path("other.bin"), &BUNDLE[1..]).unwrap();
+    let other_job = verified(CONTESTED).job().to_string();
     for (demand, cause) in [
         (&["--job", &other_job][..], "job"),
         (&["--model", &echo], "model"),
         (&["--model", &input], "model"),
         (&["--input", &model], "input"),
+        (&["--bundle", "../other.bin"], "bundle"),
     ] {
         let output = setup.run(&[&["--output", "json"], &verify[..], demand].concat());
         assert_eq!(
@@ -256,6 +285,6 @@ fn verify_receipt_names_and_demands_job_model_and_input() {
         );
         let verdict: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!((&verdict["ok"], &verdict["cause"]), (&json!(false), &json!(cause)));
-        assert!(verdict["result_root"].is_null() && verdict["paid"].is_null(), "{verdict}");
+        assert!(verdict["result_root"].is_null() && verdict["cost"].is_null(), "{verdict}");
     }
 }

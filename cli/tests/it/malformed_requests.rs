@@ -147,16 +147,13 @@ fn a_resumed_stream_names_the_height_of_a_node_that_is_behind() {
     assert!(data.starts_with("data: {\"newest\":"), "{data}");
 }
 
-/// The chain has one validator, so a job with a committee of `k` = 3 has no price. The other cases
-/// are out of range.
 #[test]
 fn jobs_that_nobody_can_run_have_no_price() {
     let node = Node::shared();
     for (field, status, code) in [
-        ("\"k\":0", 400, "api.bad_request"),
-        ("\"k\":3", 422, "job.too_few_validators"),
-        ("\"k\":70", 400, "api.bad_request"),
-        ("\"file_bytes\":1000000000000", 400, "api.bad_request"),
+        ("\"model_bytes\":1000000000000", 400, "api.bad_request"),
+        ("\"input_bytes\":1000000000000", 400, "api.bad_request"),
+        ("\"output_bytes\":1000000000000", 400, "api.bad_request"),
     ] {
         let body = format!("{{\"fuel_limit\":1000,{field}}}");
         assert_error(estimate(&node, "127.5.0.5", &body), status, code);

@@ -37,7 +37,7 @@ fn model_manifest(file: FileDigest) -> Vec<u8> {
 #[test]
 fn manifest_needs_uploaded_chunks() {
     let (owner, other) = (client("client-0"), client("client-1"));
-    let bytes = b"an input that is nobody else's";
+    let bytes = b"a secret of thirty-two bytes, and an input that is nobody else's";
     let file = FileDigest::of(bytes);
     let input = encode(&manifests::input(file.clone()));
     upload_chunk(&owner, bytes);
@@ -56,7 +56,7 @@ fn manifest_needs_uploaded_chunks() {
 #[test]
 fn only_models_are_public_after_a_restart() {
     let owner = Signer::of(Arc::new(Node::start()), HOST, "client-0");
-    let (model, input) = (b"a model", b"an input");
+    let (model, input) = (b"a model", b"a secret of thirty-two bytes, and an input");
     upload_chunk(&owner, model);
     post_manifest(&owner, &model_manifest(FileDigest::of(model)), &[]);
     upload_chunk(&owner, input);

@@ -20,7 +20,7 @@ fn model_runs_without_a_node() {
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(report["schema"], "palisade.model-run/1");
     assert!(report["fuel"].as_u64().unwrap() > 0 && report["memory_bytes"].as_u64().unwrap() > 0);
-    assert!(report["max_price"].as_str().unwrap().parse::<u64>().unwrap() > 0);
+    assert!(report["seat_price"].as_str().unwrap().parse::<u64>().unwrap() > 0);
     // The model echoes its input, so the output file ends with the same tensor data.
     let path = dir.path().join(report["files"][0].as_str().unwrap());
     let input_bytes = std::fs::read(Path::new(EXAMPLES).join("echo-x.npy")).unwrap();

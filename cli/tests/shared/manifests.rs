@@ -1,5 +1,6 @@
 //! Minimal model and input manifests, for tests that upload or serve files but never run them.
 
+use protocol::job::JobSecret;
 use protocol::manifest::{
     FileDigest, InputManifest, InputSpec, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest,
     OutputSpec,
@@ -23,15 +24,16 @@ pub(crate) fn model(name: &str, kind: ModelKind, file: FileDigest) -> ModelManif
     }
 }
 
-/// An input whose only tensor is the whole file.
+/// An input whose only tensor is the whole file after the job secret.
 pub(crate) fn input(bundle: FileDigest) -> InputManifest {
+    let offset = JobSecret::LEN as u64;
     InputManifest {
         version: MANIFEST_VERSION,
         inputs: vec![InputTensor {
             name: "x".to_owned(),
             dtype: Dtype::U8,
-            dims: vec![bundle.size],
-            offset: 0,
+            dims: vec![bundle.size - offset],
+            offset,
         }],
         bundle,
     }

@@ -26,7 +26,7 @@ const ALLOWED: [(&str, &str); 17] = [
     ("keystore", "protocol api"),
     ("sdk", "protocol ledger runner api keystore"),
     ("node", "protocol ledger consensus net storage sandbox runner actors metrics api keystore"),
-    ("testnet", "protocol net storage actors metrics api keystore sdk node"),
+    ("testnet", "protocol ledger net storage actors metrics api keystore sdk node"),
     ("cli", "protocol ledger net storage sandbox runner actors api keystore sdk node testnet"),
     ("simulator", "protocol ledger consensus storage actors"),
 ];

@@ -50,7 +50,43 @@ pub(crate) fn binary() -> Result<PathBuf> {
     }
 }
 
-/// A running testnet of four validators in a temporary directory.
+/// The validators of a testnet, their rules and their links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// Four validators with the local preset.
+    Four,
+    /// Ten validators with the network preset, whose links take 80 ms in each direction.
+    Wide,
+}
+
+impl Layout {
+    fn names(self) -> &'static [&'static str] {
+        let all = &[
+            "alice", "bob", "carol", "mallory", "dave", "erin", "frank", "grace", "heidi", "ivan",
+        ];
+        match self {
+            Self::Four => &all[..4],
+            Self::Wide => all,
+        }
+    }
+
+    fn manifest(self, genesis: &str) -> String {
+        let (links, preset, zone) = match self {
+            Self::Four => ("", "local", ""),
+            Self::Wide => {
+                ("mode = \"netns\"\nzones.far.far = \"80ms\"", "network", "zone = \"far\"\n")
+            }
+        };
+        let nodes: String =
+            self.names().iter().map(|name| format!("[node.{name}]\n{zone}")).collect();
+        format!(
+            "chain_name = \"palisade-local-bench\"\n{links}\n\
+             [genesis]\npreset = \"{preset}\"\n{genesis}\n{nodes}"
+        )
+    }
+}
+
+/// A running testnet in a temporary directory.
 pub(crate) struct BenchNet {
     binary: PathBuf,
     dir: tempfile::TempDir,
@@ -69,15 +105,24 @@ impl BenchNet {
         fund: &[String],
         node_toml: &str,
     ) -> Result<Self> {
+        Self::with_layout(binary, Layout::Four, genesis, fund, node_toml)
+    }
+
+    /// Like [`Self::up`], with these validators.
+    ///
+    /// # Errors
+    /// If a command fails.
+    pub(crate) fn with_layout(
+        binary: &Path,
+        layout: Layout,
+        genesis: &str,
+        fund: &[String],
+        node_toml: &str,
+    ) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("palisade-bench-").tempdir()?;
         let net = Self { binary: binary.to_owned(), dir };
-        let names = ["alice", "bob", "carol", "mallory"];
-        let nodes: String = names.iter().map(|name| format!("[node.{name}]\n")).collect();
         let manifest = net.dir.path().join("net.toml");
-        std::fs::write(
-            &manifest,
-            format!("chain_name = \"palisade-local-bench\"\n[genesis]\n{genesis}\n{nodes}"),
-        )?;
+        std::fs::write(&manifest, layout.manifest(genesis))?;
         let mut args = vec!["testnet", "up", "--detach", "--name", "bench", "-f"];
         args.push(manifest.to_str().context("not a path of text")?);
         for account in fund {
@@ -87,7 +132,7 @@ impl BenchNet {
         // The first start creates the `node.toml` files, so changing them takes a restart.
         if !node_toml.is_empty() {
             net.run::<IgnoredAny>(&["testnet", "down", "--name", "bench"])?;
-            for name in names {
+            for name in layout.names() {
                 let file = net.file(&format!("nodes/{name}/node.toml"));
                 let text = std::fs::read_to_string(&file)?;
                 std::fs::write(&file, merged(&text, node_toml)?)?;
@@ -154,7 +199,7 @@ impl BenchNet {
             .collect()
     }
 
-    /// CPU time of all nodes together, in milliseconds.
+    /// CPU time of all nodes and their sandboxes together, in milliseconds.
     ///
     /// # Errors
     /// If a node has ended.
@@ -194,19 +239,31 @@ pub(crate) fn merged(file: &str, settings: &str) -> Result<String> {
     Ok(toml::to_string(&table)?)
 }
 
-/// CPU time of a process in milliseconds.
-///
-/// This is user and system time: fields 14 and 15 of `/proc/PID/stat`, in ticks of 10 ms. Field 2 is the name
-/// in parentheses, which may contain spaces.
+/// CPU time of a process and all its descendants, ended ones included, in milliseconds.
 ///
 /// # Errors
 /// If there is no such process.
 pub(crate) fn cpu_ms(pid: u64) -> Result<f64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let (_, rest) = stat.rsplit_once(')').context("no name in stat")?;
-    // `rest` starts at field 3.
-    let ticks = rest.split_whitespace().skip(11).take(2);
-    ticks.map(|field| Ok(field.parse::<f64>()? * 10.0)).sum()
+    let pids = std::fs::read_dir("/proc")?.flatten();
+    let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let processes: Vec<(u64, u64, f64)> = pids.filter_map(read_stat).collect();
+    let mut family = vec![read_stat(pid).with_context(|| format!("no process {pid}"))?];
+    let mut total = 0.0;
+    while let Some((id, _, ms)) = family.pop() {
+        total += ms;
+        family.extend(processes.iter().filter(|(_, parent, _)| *parent == id));
+    }
+    Ok(total)
+}
+
+/// A process, its parent, and the CPU time in milliseconds of itself and the children that it has waited
+/// for. These are the fields 4 and 14 to 17 of `/proc/PID/stat`, which count ticks of 10 ms.
+fn read_stat(pid: u64) -> Option<(u64, u64, f64)> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // Field 2 is the name in parentheses, which may contain spaces.
+    let from_third: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let ticks = from_third.get(11..15)?.iter().map(|field| field.parse::<f64>().ok());
+    Some((pid, from_third.get(1)?.parse().ok()?, ticks.sum::<Option<f64>>()? * 10.0))
 }
 
 fn rss_mib(pid: u64) -> Result<f64> {

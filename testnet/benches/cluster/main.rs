@@ -1,8 +1,16 @@
-//! Benchmark of a testnet with four real processes: `cargo bench -p palisade-testnet`.
+//! Benchmarks of testnets of real processes: `cargo bench -p palisade-testnet`.
 //!
-//! There are three benchmarks: `unpaced` (heights per second without a block interval), `transfers`
-//! (throughput) and `digits` (latency of a job). They use the public command line and API of the
-//! release binary. Build it first with `cargo build --release`, or set `PALISADE_BIN`.
+//! | name | measures |
+//! |---|---|
+//! | `unpaced` | heights per second without a block interval |
+//! | `transfers` | transfers per second |
+//! | `jobs` | jobs per second, and the CPU time of one |
+//! | `latency` | the time of one job on the default testnet |
+//! | `wide-latency` | the same with the network preset, ten validators and slow links; needs root |
+//! | `growth` | memory and files of a node after thousands of jobs |
+//!
+//! They use the public command line and API of the release binary. Build it first with
+//! `cargo build --release`, or set `PALISADE_BIN`.
 //!
 //! Options, after `--`:
 //! - `--write` also writes the table to `docs/benchmarks.md`.
@@ -13,7 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod bench_net;
-mod digits;
+mod jobs;
 mod machine;
 mod malachite;
 mod report;
@@ -25,10 +33,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-/// Names of the benchmarks, in the order in which they run.
-const BENCHMARKS: [&str; 3] = ["unpaced", "transfers", "digits"];
+use crate::bench_net::Layout;
 
-/// Number of new testnets on which each benchmark runs. Single results differ by up to 20 %.
+/// Names of the benchmarks, in the order in which they run.
+const BENCHMARKS: [&str; 6] = ["unpaced", "transfers", "jobs", "latency", "wide-latency", "growth"];
+
+/// Number of new testnets on which each measurement of a rate runs. Single results differ by up to 20 %.
 const ROUNDS: u64 = 3;
 
 fn main() -> Result<()> {
@@ -42,7 +52,8 @@ fn main() -> Result<()> {
         if options.only.as_deref().is_some_and(|only| only != benchmark) {
             continue;
         }
-        for round in 1..=options.scale.choose(1, ROUNDS) {
+        let is_rate = matches!(benchmark, "unpaced" | "transfers" | "jobs");
+        for round in 1..=options.scale.choose(1, if is_rate { ROUNDS } else { 1 }) {
             eprintln!("{benchmark}, round {round} ...");
             // Alternate between the binaries, so that other load on the machine affects them equally.
             for binary in &mut binaries {
@@ -78,7 +89,10 @@ struct MeasuredBinary {
     verify: verify::SignatureTimes,
     unpaced: unpaced::Unpaced,
     transfers: Vec<transfers::Transfers>,
-    digits: digits::Digits,
+    jobs: Vec<jobs::Throughput>,
+    latency: Vec<f64>,
+    wide_latency: Vec<f64>,
+    growth: Option<jobs::Growth>,
 }
 
 impl MeasuredBinary {
@@ -89,7 +103,10 @@ impl MeasuredBinary {
             verify: verify::measure(),
             unpaced: unpaced::Unpaced::default(),
             transfers: Vec::new(),
-            digits: digits::Digits::default(),
+            jobs: Vec::new(),
+            latency: Vec::new(),
+            wide_latency: Vec::new(),
+            growth: None,
         })
     }
 
@@ -97,7 +114,10 @@ impl MeasuredBinary {
         match benchmark {
             "unpaced" => self.unpaced.add(unpaced::measure(&self.binary, scale)?),
             "transfers" => self.transfers.push(transfers::measure(&self.binary, scale)?),
-            _ => self.digits.add(digits::measure(&self.binary, scale)?),
+            "jobs" => self.jobs.push(jobs::throughput(&self.binary, scale)?),
+            "latency" => self.latency = jobs::latency(&self.binary, Layout::Four, scale)?,
+            "wide-latency" => self.wide_latency = jobs::latency(&self.binary, Layout::Wide, scale)?,
+            _ => self.growth = Some(jobs::growth(&self.binary, scale)?),
         }
         Ok(())
     }
@@ -110,8 +130,11 @@ impl MeasuredBinary {
             report.beside_malachite(&self.unpaced, malachite);
         }
         report.transfers(&self.transfers);
-        if !self.digits.rss_mib.is_empty() {
-            report.digits(&self.digits);
+        report.jobs(&self.jobs);
+        report.latency(Layout::Four, &self.latency);
+        report.latency(Layout::Wide, &self.wide_latency);
+        if let Some(growth) = &self.growth {
+            report.growth(growth);
         }
         report
     }

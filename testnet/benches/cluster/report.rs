@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use anyhow::Result;
+use storage::paths::STATE;
 
-use crate::digits::Digits;
+use crate::bench_net::Layout;
+use crate::jobs::{Growth, IN_FLIGHT, Throughput};
 use crate::transfers::{TRANSFERS_PER_ACCOUNT, TX_FACTOR, Transfers};
 use crate::unpaced::{CONSENSUS_FACTOR, Unpaced};
 use crate::verify::SignatureTimes;
@@ -30,6 +32,12 @@ pub(crate) struct Report {
 
 fn median(sorted: &[f64]) -> f64 {
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
+}
+
+fn sorted(values: impl IntoIterator<Item = f64>) -> Vec<f64> {
+    let mut values: Vec<f64> = values.into_iter().collect();
+    values.sort_by(f64::total_cmp);
+    values
 }
 
 fn largest(values: &[f64]) -> f64 {
@@ -144,11 +152,7 @@ impl Report {
         let Some(transfers) = rounds.first() else {
             return;
         };
-        let sorted = |value: fn(&Transfers) -> f64| {
-            let mut values: Vec<f64> = rounds.iter().map(value).collect();
-            values.sort_by(f64::total_cmp);
-            values
-        };
+        let sorted = |value: fn(&Transfers) -> f64| sorted(rounds.iter().map(value));
         let repeated: Vec<String> = rounds.iter().map(|r| r.repeated.to_string()).collect();
         let blocks: Vec<String> = rounds.iter().map(|r| r.blocks.to_string()).collect();
         let method = format!(
@@ -178,36 +182,62 @@ impl Report {
         );
     }
 
-    pub(crate) fn digits(&mut self, digits: &Digits) {
-        let blocks = digits.blocks.get(digits.blocks.len() / 2).copied().unwrap_or_default();
+    pub(crate) fn jobs(&mut self, rounds: &[Throughput]) {
+        if rounds.is_empty() {
+            return;
+        }
+        let counts: Vec<String> = rounds.iter().map(|round| round.jobs.to_string()).collect();
         let method = format!(
-            "three seats of four, {} ms blocks, {blocks} blocks from inclusion to settlement; from the start of the client's \
-             command, without its trial run and without the receipt; median (least to most) of {}",
-            digits.block_ms,
-            digits.settled_s.len()
+            "default testnet of four; one account of the Rust SDK keeps {IN_FLIGHT} jobs going, each to its verified receipt \
+             and outputs; median (least to most) of fresh nets with {} jobs",
+            counts.join(", ")
         );
+        let per_second = sorted(rounds.iter().map(|round| round.per_second));
+        self.row("digits jobs per second", median_and_range(&per_second, 0), &method);
+        let cpu = sorted(rounds.iter().map(|round| round.cpu_ms_each));
         self.row(
-            "digits job, submitted to settled",
-            format!("{} s", median_and_range(&digits.settled_s, 2)),
-            &method,
+            "CPU of all four nodes for one job",
+            format!("{} ms", median_and_range(&cpu, 1)),
+            "the same runs, with the nodes' sandboxes and without the client",
         );
-        let bare = median(&digits.bare_s);
+    }
+
+    pub(crate) fn latency(&mut self, layout: Layout, seconds: &[f64]) {
+        if seconds.is_empty() {
+            return;
+        }
+        let name = match layout {
+            Layout::Four => "one digits job, default testnet",
+            Layout::Wide => {
+                "one digits job, network preset, ten validators, links of 80 ms each way"
+            }
+        };
         let method = format!(
-            "`palisade job estimate`: client, sandbox with its self-test, runner, model, {} fuel; interleaved with the jobs. \
-             A client that does nothing takes {:.0} ms of it",
-            digits.fuel,
-            median(&digits.client_s) * 1000.0
+            "`Client::run` of the Rust SDK on an idle chain, to the verified receipt and outputs; the model is known, and \
+             the client's own link has no delay; median (least to most) of {}",
+            seconds.len()
         );
-        self.row("digits model, one bare run", format!("{:.2} s", bare), &method);
+        let value = median_and_range(&sorted(seconds.iter().copied()), 2);
+        self.row(name, format!("{value} s"), &method);
+    }
+
+    pub(crate) fn growth(&mut self, growth: &Growth) {
+        let ([few, many], [before, after]) = (growth.jobs, growth.rss_mib);
         self.row(
-            "job over bare run",
-            format!("{:.1} times", median(&digits.settled_s) / bare),
-            "the two medians",
+            &format!("memory of a node after {few} and after {many} jobs"),
+            format!("{before:.0} and {after:.0} MiB, {:+.0} %", 100.0 * (after / before - 1.0)),
+            "VmRSS, mean of four, once the records of the jobs have left the state",
         );
+        let entries = growth.bytes_each.iter().filter(|(_, bytes)| **bytes >= 1.0);
+        let all: Vec<String> =
+            entries.map(|(name, bytes)| format!("`{name}` {bytes:.0}")).collect();
         self.row(
-            "memory of a validator after these jobs",
-            format!("{:.0} MiB", largest(&digits.rss_mib)),
-            "VmRSS of the node's process, largest of four",
+            "database files for one job",
+            format!("{:.0} bytes", growth.bytes_each.get(STATE).unwrap_or(&f64::NAN)),
+            &format!(
+                "growth of `data/{STATE}`, with the chain index, on one node in the same run. All that grows, in bytes: {}",
+                all.join(", ")
+            ),
         );
     }
 
@@ -244,12 +274,12 @@ impl Report {
             "# Benchmarks\n\n\
              Written by `cargo bench -p palisade-testnet -- --write` after `cargo build --release`; not by hand.\n\n\
              {}\n\n\
-             Four validators are four processes of the release binary on one machine, over libp2p on loopback, every write to \
+             The validators are processes of the release binary on one machine, over libp2p on loopback, every write to \
              log and signing state synced to disk. Clients and the benchmark itself run on the same cores. Goals of this \
-             release: 3 times the heights at a third of the CPU of Malachite's test application; 8,900 transfers a second; a \
-             paid answer under a second; idle CPU at most 1.1 % of a core. Where a goal is missed, \
+             release: 3 times the heights at a third of the CPU of Malachite's test application; 8,900 transfers a second; \
+             150 jobs a second at 10 ms of CPU each; one job in 0.3 s, or in 2 s over slow links; idle CPU at most 1.1 % of a core. Where a goal is missed, \
              [scaling](scaling.md#where-the-time-of-a-height-goes) says what takes the time.\n\n\
-             ## A net of four\n\n{}\n{}\n",
+             ## Testnets\n\n{}\n{}\n",
             self.machine.join("\n\n"),
             self.table(),
             sandbox_section.unwrap_or_default().trim_end()

@@ -1,5 +1,5 @@
 //! Builds valid blocks, signed with the keys of all validators, and writes them to the files of a node.
-//! Some blocks contain a transfer, or a job that is cancelled in the next block.
+//! Some blocks contain a transfer, or a job that is cancelled before it can start.
 //!
 //! One thread builds the blocks, and another one certifies and writes them. For speed, and unlike a
 //! node, this tool does not verify header and vote signatures, and syncs blocks in batches.
@@ -15,7 +15,7 @@ use ledger::{BlockContext, BuilderKeys, State};
 use protocol::beacon;
 use protocol::block::{Block, Body, Header};
 use protocol::codec::encode;
-use protocol::digest::{Address, BlockId, ChainId, Digest, JobId, ValidatorId, sha256};
+use protocol::digest::{Address, BlockId, ChainId, Digest, ValidatorId, sha256};
 use protocol::engine::ENGINE_ONNX;
 use protocol::genesis::Genesis;
 use protocol::job::{JobParams, JobSpec};
@@ -61,7 +61,6 @@ pub(crate) fn make(net: &NetDir, node: &str, blocks: u64, accounts: u64) -> Resu
         state: State::genesis(&genesis)?,
         genesis: &genesis,
         keys: &keys,
-        job: None,
         last: Height(blocks),
         accounts,
     };
@@ -201,8 +200,6 @@ struct Chain<'a> {
     genesis: &'a Genesis,
     keys: &'a Keys,
     state: State,
-    /// Job to cancel in the next block.
-    job: Option<JobId>,
     /// Height of the last block.
     last: Height,
     /// Number of accounts to create.
@@ -230,12 +227,10 @@ impl Chain<'_> {
     }
 
     /// The signed transactions of the block at `height`, all from the client's account.
-    fn txs(&mut self, height: Height) -> Vec<Signed<Tx>> {
+    fn txs(&self, height: Height) -> Vec<Signed<Tx>> {
         let mut bodies = Vec::new();
-        if let Some(job) = self.job.take() {
-            bodies.push(TxBody::CancelJob(CancelJob { job }));
-        } else if height.0.is_multiple_of(JOB_INTERVAL) {
-            bodies.push(self.submit_job(height));
+        if height.0.is_multiple_of(JOB_INTERVAL) {
+            bodies.extend(self.cancelled_job(height));
         } else if height.0.is_multiple_of(TRANSFER_INTERVAL) {
             let to = self.genesis.accounts[0].address;
             let amount = Amount(height.0);
@@ -269,26 +264,24 @@ impl Chain<'_> {
         })
     }
 
-    /// Creates a job with made-up files, and remembers its id so that the next block cancels it.
-    fn submit_job(&mut self, height: Height) -> TxBody {
-        let params = &self.genesis.params;
-        let fuel_limit = Fuel(1_000_000);
-        let spec = JobSpec {
+    /// Submits a job with made-up files and cancels it. It would start at the end of the block.
+    fn cancelled_job(&self, height: Height) -> [TxBody; 2] {
+        let mut spec = JobSpec {
             model: ManifestRef::new(1, Digest([1; 32])),
             engine: ENGINE_ONNX,
             input: ManifestRef::new(1, Digest([2; 32])),
             input_proof: Digest([3; 32]),
             params: JobParams::default(),
-            fuel_limit,
-            k: params.k,
-            max_price: params.price_min(params.k, fuel_limit),
+            fuel_limit: Fuel(1_000_000),
+            max_price: Amount::ZERO,
             expiry: height.plus(100),
         };
+        spec.max_price = self.state.price_min(&spec);
         let client = self.keys.client.public().address();
         let nonce = self.state.account(&client).nonce;
-        self.job = Some(spec.job_id(&self.genesis.chain_id, &client, nonce));
+        let job = spec.job_id(&self.genesis.chain_id, &client, nonce);
         let sponsor = None;
-        TxBody::SubmitJob(SubmitJob { spec, sponsor })
+        [TxBody::SubmitJob(SubmitJob { spec, sponsor }), TxBody::CancelJob(CancelJob { job })]
     }
 }
 

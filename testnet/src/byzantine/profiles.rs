@@ -35,10 +35,11 @@ impl Profiles for ByzantineProfiles {
             "double-vote" => Arc::new(double_vote::DoubleVote),
             "double-proposal" => Arc::new(double_proposal::DoubleProposal),
             "wrong-result" => Arc::new(wrong_result::WrongResult),
-            "wrong-juror" => Arc::new(wrong_result::WrongEscalationVote),
-            "no-show" => Arc::new(seats::NoShow),
-            "withhold-reveal" => Arc::new(seats::WithholdReveal),
-            "bad-reveal" => Arc::new(seats::BadReveal),
+            "accomplice" => Arc::new(wrong_result::Accomplice),
+            "other-engine" => Arc::new(wrong_result::OtherEngine { passes_check: false }),
+            "other-engine-unchecked" => Arc::new(wrong_result::OtherEngine { passes_check: true }),
+            "silent-seat" => Arc::new(seats::SilentSeat),
+            "copy-attestation" => Arc::new(seats::CopyAttestation),
             "forged-evidence" => {
                 Arc::new(forged_evidence::ForgedEvidence::new(self.operator.clone()?))
             }

@@ -1,51 +1,55 @@
-//! Byzantine profiles that break the commit-reveal protocol of a job. An honest seat (a validator's
-//! place in the job's committee) first commits to a salted hash of its result, and then reveals the
-//! result and the salt.
+//! Byzantine profiles that do not do the work of their seats.
 
 use actors::byzantine::{ByzantineContext, ByzantineProfile};
-use protocol::tx::TxBody;
+use ledger::State;
+use ledger::jobs::SeatState;
+use protocol::digest::JobId;
+use protocol::tx::{Report, ReportEntry, Statement};
 
-/// Sends no transaction at all for its seats.
+/// Votes, but sends no report at all.
 #[derive(Debug)]
-pub(super) struct NoShow;
+pub(super) struct SilentSeat;
 
-impl ByzantineProfile for NoShow {
+impl ByzantineProfile for SilentSeat {
     fn name(&self) -> &'static str {
-        "no-show"
+        "silent-seat"
     }
 
-    fn seat_message(&self, body: TxBody, _: &ByzantineContext) -> Vec<TxBody> {
-        if body.kind().is_seat_tx() { Vec::new() } else { vec![body] }
+    fn report(&self, _: Report, _: &State, _: &ByzantineContext) -> Option<Report> {
+        None
     }
 }
 
-/// Commits to its result, but never reveals it.
+/// Waits until another seat has attested, and sends that seat's answer and seal as its own.
 #[derive(Debug)]
-pub(super) struct WithholdReveal;
+pub(super) struct CopyAttestation;
 
-impl ByzantineProfile for WithholdReveal {
+impl ByzantineProfile for CopyAttestation {
     fn name(&self) -> &'static str {
-        "withhold-reveal"
+        "copy-attestation"
     }
 
-    fn seat_message(&self, body: TxBody, _: &ByzantineContext) -> Vec<TxBody> {
-        if matches!(body, TxBody::RevealResult(_)) { Vec::new() } else { vec![body] }
+    fn report(&self, report: Report, state: &State, _: &ByzantineContext) -> Option<Report> {
+        let replace = |&ReportEntry { job, statement }: &ReportEntry| {
+            let statement = match statement {
+                Statement::Attest { .. } => first_attestation(state, &job)?,
+                Statement::Decline(_) => statement,
+                // Whoever has not run the model does not know the trace.
+                Statement::RevealTrace(_) => return None,
+            };
+            Some(ReportEntry { job, statement })
+        };
+        let entries: Vec<_> = report.entries.iter().filter_map(replace).collect();
+        let has_content = !entries.is_empty() || report.availability.is_some();
+        has_content.then_some(Report { entries, ..report })
     }
 }
 
-/// Reveals a wrong salt, so that the reveal does not match the commitment.
-#[derive(Debug)]
-pub(super) struct BadReveal;
-
-impl ByzantineProfile for BadReveal {
-    fn name(&self) -> &'static str {
-        "bad-reveal"
-    }
-
-    fn seat_message(&self, mut body: TxBody, _: &ByzantineContext) -> Vec<TxBody> {
-        if let TxBody::RevealResult(reveal) = &mut body {
-            reveal.salt.0[0] ^= 1;
+fn first_attestation(state: &State, job: &JobId) -> Option<Statement> {
+    state.jobs.get(job)?.seats.iter().find_map(|seat| match seat.state {
+        SeatState::Attested(other) => {
+            Some(Statement::Attest { answer: other.answer, seal: other.seal })
         }
-        vec![body]
-    }
+        _ => None,
+    })
 }

@@ -1,13 +1,13 @@
-//! Byzantine profiles that commit to and reveal a wrong job result.
-//!
-//! If the members of a job's committee disagree, the job is escalated: every validator runs it, and
-//! the validators whose result differs from the two-thirds majority are slashed.
+//! Byzantine profiles that attest wrong results. Each is deterministic, so validators with the same
+//! profile agree with each other.
 
 use actors::byzantine::{ByzantineProfile, SeatResult};
-use protocol::job::{Outcome, SeatRef};
-use protocol::result::root_of_blob;
+use protocol::attestation::Trace;
+use protocol::digest::{Digest, JobId, sha256};
+use protocol::job::Outcome;
+use protocol::result::{Dtype, decode_blob, encode_blob, root_of_blob};
 
-/// Falsifies the result of every successful run, as a committee member and in an escalation.
+/// Changes the output of every successful run.
 #[derive(Debug)]
 pub(super) struct WrongResult;
 
@@ -16,42 +16,71 @@ impl ByzantineProfile for WrongResult {
         "wrong-result"
     }
 
-    fn result(&self, _: &SeatRef, _: u16, result: SeatResult) -> SeatResult {
+    fn result(&self, _: &JobId, result: SeatResult) -> SeatResult {
         falsify(result)
     }
 }
 
-/// Is honest as a committee member, but falsifies its result when it joins an escalation, to
-/// support a faulty committee member.
+/// Helps a client that wants a false receipt: attests a wrong result, and keeps a large input from the
+/// validators that would contradict it.
 #[derive(Debug)]
-pub(super) struct WrongEscalationVote;
+pub(super) struct Accomplice;
 
-impl ByzantineProfile for WrongEscalationVote {
+impl ByzantineProfile for Accomplice {
     fn name(&self) -> &'static str {
-        "wrong-juror"
+        "accomplice"
     }
 
-    fn result(&self, seat: &SeatRef, committee_size: u16, result: SeatResult) -> SeatResult {
-        // The validators that join an escalation get the seat numbers after those of the committee.
-        let is_committee_member = seat.seat < committee_size;
-        if is_committee_member {
-            return result;
-        }
+    fn result(&self, _: &JobId, result: SeatResult) -> SeatResult {
+        falsify(result)
+    }
+
+    fn serves_large_inputs(&self) -> bool {
+        false
+    }
+}
+
+/// An honest validator whose engine rounds differently: its outputs and its traces differ.
+#[derive(Debug)]
+pub(super) struct OtherEngine {
+    /// Whether the conformance vectors fail to show the difference.
+    pub(super) passes_check: bool,
+}
+
+impl ByzantineProfile for OtherEngine {
+    fn name(&self) -> &'static str {
+        if self.passes_check { "other-engine-unchecked" } else { "other-engine" }
+    }
+
+    fn conformance(&self, found: Digest) -> Digest {
+        if self.passes_check { found } else { sha256(found.as_ref()) }
+    }
+
+    fn result(&self, _: &JobId, mut result: SeatResult) -> SeatResult {
+        result.trace = Trace(sha256(result.trace.0.as_ref()));
+        result.answer.trace_hash = result.trace.hash();
         falsify(result)
     }
 }
 
-/// Flips one bit of the output and recomputes its root. The result is consistent, so only
-/// a comparison with the results of other validators shows that it is wrong.
+/// Changes the output and recomputes its root. The result is consistent, so only a comparison with
+/// the results of other validators shows that it is wrong.
 fn falsify(mut result: SeatResult) -> SeatResult {
-    if result.outcome != Outcome::Ok {
-        return result;
-    }
-    if let Some(last) = result.output.last_mut() {
-        *last ^= 1;
-    }
-    if let Ok(root) = root_of_blob(&result.output) {
-        result.result_root = root;
+    if result.answer.outcome == Outcome::Ok
+        && let Some(output) = off_by_one_bit(&result.output)
+        && let Ok(root) = root_of_blob(&output)
+    {
+        (result.output, result.answer.result_root) = (output, root);
     }
     result
+}
+
+/// Flips the lowest bit of one number of an output blob, which changes a float by one ulp. `None`
+/// if the blob has no number.
+fn off_by_one_bit(blob: &[u8]) -> Option<Vec<u8>> {
+    let salt = Digest(*blob.first_chunk()?);
+    let mut tensors = decode_blob(blob).ok()?;
+    let mut numbers = tensors.iter_mut().rev().filter(|tensor| tensor.dtype != Dtype::String);
+    *numbers.find_map(|tensor| tensor.elements.first_mut())? ^= 1;
+    encode_blob(&salt, &tensors).ok()
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use api::jobs::Job;
+use api::jobs::{Job, JobState};
 use api::validators::Validator;
 use palisade_sdk::Transport;
 use protocol::digest::{BlockId, JobId};
@@ -94,10 +94,10 @@ impl DemoNet {
         self.api().job(&id.to_string()).ok()
     }
 
-    /// Waits until a job has ended, and returns it.
+    /// Waits until a job has ended and its seats are paid, and returns it.
     pub(super) fn job_end(&self, id: &JobId, limit: Duration) -> Result<Job> {
         self.wait(&format!("the end of job {id}"), limit, || {
-            self.job(id).filter(|job| job.end_height.is_some())
+            self.job(id).filter(|job| job.state.is_decided() && job.state != JobState::Final)
         })
     }
 

@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use api::jobs::{Job, JobState, SeatFailure};
+use api::jobs::{Job, JobState};
 use api::validators::ValidatorState;
+use protocol::job::DeclineReason;
 use serde::Serialize;
 
 use super::demo_net::{DemoNet, SandboxReport};
@@ -19,7 +20,7 @@ use super::{CheckResult, VALIDATORS, holds};
 const ATTACKS: [&str; 3] = ["open_socket", "read_secret", "fork_bomb"];
 /// A probe has no result, so validators always decline its job, and the reason carries the verdict:
 /// this one if the attack was stopped, `unavailable` if it succeeded.
-const CONTAINED: SeatFailure = SeatFailure::SandboxKilled;
+const CONTAINED: DeclineReason = DeclineReason::SandboxKilled;
 
 #[derive(Serialize)]
 struct Data {
@@ -58,7 +59,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     holds(detail, Data { tier, attacks })
 }
 
-/// The reasons for which the members of the job's committee declined to deliver a result.
+/// The reasons for which the job's seats were declined.
 fn decline_reasons(job: &Job) -> Result<String> {
     let declined: BTreeSet<&str> =
         job.seats.iter().filter_map(|seat| Some(seat.declined?.name())).collect();

@@ -114,7 +114,7 @@ const FACTS: [(&str, Check); 8] = [
     ("job_paid", paid::check),
     ("hostile_model_contained", hostile::check),
     ("crash_recovered", crash::check),
-    ("liar_slashed", wrong_result::check),
+    ("wrong_result_slashed", wrong_result::check),
     ("flooder_banned", flood::check),
     ("supply_conserved", supply::check),
     ("audit_verified", audit::check),

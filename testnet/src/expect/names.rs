@@ -42,12 +42,14 @@ const fn predicate(name: &'static str, arguments: &'static [Argument]) -> Functi
 use Argument::{Account, EvidenceOutcome, JobOutcome, Node, Offence, Peer, Text};
 
 /// All functions. The last parameter of [`value`] is the number of required arguments.
-pub(super) const FUNCTIONS: [Function; 23] = [
+pub(super) const FUNCTIONS: [Function; 25] = [
     value("height", &[Node], 0),
     value("agree", &[], 0),
     predicate("up", &[Node]),
     predicate("synced", &[Node]),
     predicate("active", &[Node]),
+    predicate("available", &[Node]),
+    predicate("slash_held", &[Node]),
     predicate("jailed", &[Node]),
     predicate("tombstoned", &[Node]),
     predicate("slashed", &[Node, Offence]),
@@ -68,10 +70,8 @@ pub(super) const FUNCTIONS: [Function; 23] = [
     value("slashes", &[], 0),
 ];
 
-/// Names of offences in the API. `wrong_juror` is a wrong result in the vote of all validators that
-/// follows if the results of a job's committee differ.
-pub(super) const OFFENCES: [&str; 4] =
-    ["double_vote", "double_proposal", "wrong_result", "wrong_juror"];
+/// Names of offences in the API.
+pub(super) const OFFENCES: [&str; 3] = ["double_vote", "double_proposal", "wrong_result"];
 /// Values of the optional second argument of `evidence`. The chain stores only accepted evidence,
 /// so `evidence(offence, accepted)` is the same as `evidence(offence)`.
 pub(super) const EVIDENCE_OUTCOMES: [&str; 1] = ["accepted"];

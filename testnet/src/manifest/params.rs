@@ -1,24 +1,52 @@
-//! Builds the chain parameters of a testnet: the preset [`Params::local`], overridden by the keys
-//! of the manifest's section `[genesis]`.
+//! Builds the chain parameters of a testnet: a [`Preset`], overridden by the keys of the manifest's
+//! section `[genesis]`.
 
 use protocol::params::Params;
 use protocol::units::TimeMs;
+use serde::{Deserialize, Serialize};
 
 use super::{Manifest, ManifestError, invalid_value, param_value};
 
-/// Default block interval under load. It is short enough for a job to take less than a second.
-const BLOCK_TIME: TimeMs = TimeMs(100);
-/// Default block interval without transactions. It is longer to save CPU time.
-const IDLE_BLOCK_TIME: TimeMs = TimeMs(1_000);
+/// The rules from which those of a testnet start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Preset {
+    /// [`Params::local`].
+    #[default]
+    Local,
+    /// [`Params::network`], except for the terms that no testnet would see the end of: activation,
+    /// unbonding, age of evidence, slash hold and jail are those of [`Params::local`].
+    Network,
+}
+
+impl Preset {
+    pub(super) fn params(self) -> Params {
+        let local = Params::local();
+        match self {
+            Self::Local => local,
+            Self::Network => Params {
+                activation_blocks: local.activation_blocks,
+                unbonding_blocks: local.unbonding_blocks,
+                unbonding_ms: local.unbonding_ms,
+                evidence_age_blocks: local.evidence_age_blocks,
+                evidence_age_ms: local.evidence_age_ms,
+                slash_hold_blocks: local.slash_hold_blocks,
+                slash_hold_ms: local.slash_hold_ms,
+                jail_wrong_blocks: local.jail_wrong_blocks,
+                jail_doubling_blocks: local.jail_doubling_blocks,
+                ..Params::network()
+            },
+        }
+    }
+}
 
 impl Manifest {
-    /// Returns the chain parameters. Unless `[genesis]` sets the committee size `k`, it is capped
-    /// at the number of nodes.
+    /// Returns the chain parameters.
     ///
     /// # Errors
     /// [`ManifestError`] with the name of the invalid parameter.
     pub(crate) fn params(&self) -> Result<Params, ManifestError> {
-        let mut params = self.preset();
+        let mut params = self.paced_preset();
         for (key, value) in &self.genesis.params {
             let key_path = || format!("genesis.{key}");
             // `features` is not a parameter, but the genesis file's list of protocol extensions.
@@ -48,28 +76,22 @@ impl Manifest {
                 .set(name, number)
                 .map_err(|error| invalid_value(key_path(), error.to_string()))?;
         }
-        if !self.genesis.params.contains_key("k") {
-            let nodes = u16::try_from(self.node.len()).unwrap_or(u16::MAX);
-            params.k = params.k.min(nodes.max(1));
-        }
         params.check().map_err(|error| invalid_value("genesis", error.to_string()))?;
         Ok(params)
     }
 
-    /// Returns [`Params::local`] adapted to `block_time` by [`Params::with_block_interval`], which
-    /// scales the periods that are counted in blocks. If the manifest sets `block_interval_ms`
-    /// instead, the periods are not scaled. If it sets either key, the idle interval defaults to
-    /// the same value.
-    fn preset(&self) -> Params {
+    /// Returns the preset, adapted to `block_time` by [`Params::with_block_interval`], which scales
+    /// the periods that are counted in blocks. If the manifest sets `block_interval_ms` instead, the
+    /// periods are not scaled. If it sets either key, the idle interval defaults to the same value.
+    fn paced_preset(&self) -> Params {
         let configured = |key: &str| self.genesis.params.get(key).and_then(param_value).map(TimeMs);
-        let block_time = configured("block_time");
-        let mut params = Params::local();
-        if let Some(interval) = configured("block_interval_ms") {
-            params.idle_block_interval_ms = interval;
-            return params;
+        let preset = self.genesis.preset.params();
+        match (configured("block_interval_ms"), configured("block_time")) {
+            (Some(interval), _) => Params { idle_block_interval_ms: interval, ..preset },
+            (None, Some(interval)) => {
+                Params { idle_block_interval_ms: interval, ..preset.with_block_interval(interval) }
+            }
+            (None, None) => preset,
         }
-        params = params.with_block_interval(block_time.unwrap_or(BLOCK_TIME));
-        params.idle_block_interval_ms = block_time.unwrap_or(IDLE_BLOCK_TIME);
-        params
     }
 }

@@ -33,7 +33,6 @@ struct Summary<'a> {
     accounts: Vec<AccountRow>,
     #[serde(serialize_with = "as_text")]
     supply: Amount,
-    committee: u16,
     block_interval_ms: u64,
 }
 
@@ -105,7 +104,6 @@ pub(super) fn print_summary(
         founders,
         accounts,
         supply,
-        committee: genesis.params.k,
         block_interval_ms: genesis.params.block_interval_ms.0,
     };
     context.output.document(&document, || to_text(genesis, &document, entries));
@@ -120,10 +118,9 @@ fn to_text(genesis: &Genesis, summary: &Summary<'_>, entries: &[PathBuf]) -> Str
     let mut lines = vec![
         format!("{}, hash {}", genesis.chain_name, genesis.chain_id),
         format!(
-            "starts {}: {} founders, committees of {}, a block every {} ms, supply {}",
+            "starts {}: {} founders, a block every {} ms, supply {}",
             summary.time,
             genesis.validators.len(),
-            genesis.params.k,
             genesis.params.block_interval_ms,
             format_pal(summary.supply.0),
         ),

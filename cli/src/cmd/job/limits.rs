@@ -6,7 +6,7 @@ use api::{ErrorCode, Problem};
 use palisade_sdk::EXPIRY_BLOCKS;
 use protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use protocol::params::Params;
-use protocol::units::{Amount, Fuel};
+use protocol::units::Amount;
 
 /// The command that explains the arguments, used as a hint in errors.
 pub(super) const HELP: &str = "palisade job submit --help";
@@ -17,9 +17,8 @@ pub(super) fn check_limits(
     fuel_limit: Option<u64>,
     expiry: Option<u64>,
 ) -> Result<()> {
-    // The ledger counts its minimum from the block that includes the job. `--expiry` counts from
-    // the current height, which is at least one block earlier.
-    let expiry_min = params.job_expiry_blocks_min().saturating_add(1);
+    // `--expiry` counts from the current height, and a job starts in a later block.
+    let expiry_min = 2;
     let fuel_max = params.job_fuel_max.0;
     // The real defaults are computed later. For an omitted option, check the lowest default
     // expiry, and a fuel limit of 1, which always passes.
@@ -35,18 +34,11 @@ pub(super) fn check_limits(
     Ok(())
 }
 
-/// Rejects a `--max-price` below the ledger's minimum, which depends on the committee size `seats`
-/// and on the job's limit of fuel (metered computation).
-pub(super) fn check_max_price(
-    params: &Params,
-    seats: u16,
-    fuel_limit: Fuel,
-    max_price: Amount,
-) -> Result<()> {
-    let min = params.price_min(seats, fuel_limit);
+/// Rejects a `--max-price` below `min`, the price of the job with the current validators.
+pub(super) fn check_max_price(max_price: Amount, min: Amount) -> Result<()> {
     if max_price < min {
         let text = format!(
-            "--max-price {}: {seats} seats and a fuel limit of {fuel_limit} need at least {}",
+            "--max-price {}: this job needs at least {}",
             format_pal(max_price.0),
             format_pal(min.0)
         );
@@ -63,17 +55,16 @@ mod tests {
     fn limits_outside_the_ledgers_bounds_are_rejected() {
         let (local, network) = (Params::local(), Params::network());
         for (params, fuel_limit, expiry) in [
-            (&local, None, 4),
-            (&local, Some(1), 1_000),
+            (&local, None, 2),
+            (&local, Some(1), 10_000),
             (&local, Some(10_000_000_000), 500),
             (&network, None, 7),
         ] {
             assert!(check_limits(params, fuel_limit, Some(expiry)).is_ok());
         }
         for (params, fuel_limit, expiry, detail) in [
-            (&local, None, 3, "--expiry 3: 4 to 1000 allowed"),
-            (&local, None, 1_001, "--expiry 1001: 4 to 1000 allowed"),
-            (&network, None, 6, "--expiry 6: 7 to 1000 allowed"),
+            (&local, None, 1, "--expiry 1: 2 to 10000 allowed"),
+            (&local, None, 10_001, "--expiry 10001: 2 to 10000 allowed"),
             (&local, Some(0), 4, "--fuel-limit 0: 1 to 10000000000 allowed"),
             (&local, Some(10_000_000_001), 4, "--fuel-limit 10000000001: 1 to 10000000000 allowed"),
         ] {
@@ -85,11 +76,10 @@ mod tests {
 
     #[test]
     fn a_price_below_the_ledgers_minimum_is_rejected() {
-        let params = Params::local();
-        assert!(check_max_price(&params, 3, Fuel(1), Amount(30_604)).is_ok());
-        let refused = check_max_price(&params, 3, Fuel(1), Amount(30_603)).unwrap_err();
+        assert!(check_max_price(Amount(30_604), Amount(30_604)).is_ok());
+        let refused = check_max_price(Amount(30_603), Amount(30_604)).unwrap_err();
         let refused = refused.downcast::<Problem>().unwrap();
         assert_eq!(refused.code, ErrorCode::Usage);
-        assert!(refused.detail.ends_with("need at least 0.030604 PAL"), "{}", refused.detail);
+        assert!(refused.detail.ends_with("needs at least 0.030604 PAL"), "{}", refused.detail);
     }
 }

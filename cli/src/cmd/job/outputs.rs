@@ -69,7 +69,7 @@ impl fmt::Display for Element {
 
 /// Decodes and formats the elements of an output; `None` if there are too many to print.
 fn elements<T>(output: &OutputTensor, format: impl Fn(Element) -> T) -> Option<Vec<T>> {
-    if output.dims.iter().product::<u64>() > PRINTED_ELEMENTS_MAX {
+    if is_too_long(output) {
         return None;
     }
     let (dtype, data) = (output.dtype, &output.elements);
@@ -126,8 +126,22 @@ pub(in crate::cmd) fn to_text(output: &OutputTensor) -> String {
     let head = format!("{name} {} {:?}", output.dtype, output.dims);
     match elements(output, |element| element.to_string()) {
         Some(elements) => format!("{head} = {}", elements.join(" ")),
-        None => format!("{head}, too long to print: use --output-dir"),
+        None => format!("{head}, too long to print"),
     }
+}
+
+/// As [`to_text`], for a command that has `--output-dir`. `file` is where the output was written.
+pub(in crate::cmd) fn to_text_with_file(output: &OutputTensor, file: Option<&str>) -> String {
+    let text = to_text(output);
+    match file {
+        Some(path) => format!("{text}\n  written to {path}"),
+        None if is_too_long(output) => format!("{text}: use --output-dir"),
+        None => text,
+    }
+}
+
+fn is_too_long(output: &OutputTensor) -> bool {
+    output.dims.iter().product::<u64>() > PRINTED_ELEMENTS_MAX
 }
 
 /// Returns a unique file stem for each output. The names come from the untrusted model, so they are
@@ -177,7 +191,7 @@ pub(in crate::cmd) fn write(
     let path = dir.join(format!("{name}.npy"));
     let file = npy::write(&npy::Array::from(output)).map_err(|error| {
         // A `.npy` file pads all strings to the length of the longest, which can make it too large.
-        let hint = "GET /v1/jobs/JOB/output returns the outputs of a job without padding.";
+        let hint = "palisade receipt fetch JOB saves the outputs of a job without padding.";
         write_problem(&path, &error).hint(hint)
     })?;
     let temporary = dir.join(format!(".{name}.npy-{}", std::process::id()));
@@ -252,6 +266,13 @@ mod tests {
             assert!(refused.hint.contains(&command), "{}", refused.hint);
         }
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn output_dir_is_advised_only_if_it_was_not_given() {
+        let long = OutputTensor { dims: vec![65], elements: vec![0; 65], ..tensor() };
+        assert!(to_text_with_file(&long, None).ends_with("too long to print: use --output-dir"));
+        assert!(to_text_with_file(&long, Some("a")).ends_with("too long to print\n  written to a"));
     }
 
     #[test]

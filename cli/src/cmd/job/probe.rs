@@ -2,6 +2,7 @@
 //! attacking it from inside.
 
 use palisade_sdk::{Input, Model};
+use protocol::job::JobSecret;
 use protocol::manifest::{
     FileDigest, InputManifest, InputTensor, LABEL_BYTES_MAX, MANIFEST_VERSION, ModelKind,
     ModelManifest, OutputSpec,
@@ -27,10 +28,11 @@ pub(super) fn model(attack: &str) -> Model {
     Model { manifest, file }
 }
 
-/// Every job has an input; the probe reads none.
+/// Every job has an input; the probe reads none. The secret is replaced on submission.
 pub(super) fn input() -> Input {
-    let bundle = vec![0];
-    let none = InputTensor { name: "none".to_owned(), dtype: Dtype::U8, dims: vec![1], offset: 0 };
+    let bundle = vec![0; JobSecret::LEN + 1];
+    let offset = JobSecret::LEN as u64;
+    let none = InputTensor { name: "none".to_owned(), dtype: Dtype::U8, dims: vec![1], offset };
     let manifest = InputManifest {
         version: MANIFEST_VERSION,
         inputs: vec![none],

@@ -1,25 +1,26 @@
 //! `palisade job estimate` and `palisade job submit`.
 //!
 //! Both read the model and its input, and run the job once on this machine to measure its fuel
-//! (metered computation). The fuel and the number of seats (committee members) determine the price.
-//! `submit` then uploads model and input to a node and sends the `SubmitJob` transaction.
+//! (metered computation). A node names the price for that fuel, and `submit` then pays for the job.
 
 use anyhow::Result;
 use api::amount::{format_pal, parse_amount};
 use api::{ErrorCode, Exit, Problem, printable, refuse};
 use node::home::Chain;
-use palisade_sdk::{Input, JobOrder, Model, SubmittedJob};
+use palisade_sdk::{Client, Input, JobOrder, Model, SubmittedJob};
 use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
-use protocol::params::Params;
 use protocol::units::{Amount, Fuel};
 use serde::Serialize;
 
 use super::limits::{HELP, check_limits, check_max_price};
-use super::{inputs, probe, seats};
+use super::{inputs, probe};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
 use crate::estimate::{self, Estimate};
+
+/// Default fuel limit of a job for the probe engine, which gives its attack time to start.
+const PROBE_FUEL: Fuel = Fuel(500_000_000);
 
 /// Arguments of `job estimate` and `job submit`.
 #[derive(clap::Args, Debug)]
@@ -33,13 +34,11 @@ pub(crate) struct SubmitArgs {
     /// Maximum fuel that the job may use; by default the fuel of a trial run on this machine.
     #[arg(long)]
     fuel_limit: Option<u64>,
-    /// Amount to lock for the job, such as 1.5PAL or 300000upal; the minimum by default.
+    /// Amount to lock for the job, such as 1.5PAL or 300000upal; the minimum by default. What the
+    /// job does not use is refunded.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     max_price: Option<u64>,
-    /// Number of seats in the committee; the chain's minimum by default.
-    #[arg(long)]
-    seats: Option<u16>,
-    /// Number of blocks after which a job without a committee expires; by default 500 plus the
+    /// Number of blocks after which a job that has not started expires; by default 500 plus the
     /// estimated wait for queued jobs.
     #[arg(long)]
     expiry: Option<u64>,
@@ -64,7 +63,6 @@ struct PreparedJob {
 /// The price of a job, with the limits that determine it.
 struct JobPrice {
     fuel_limit: Fuel,
-    seats: u16,
     max_price: Amount,
     /// Result of the run on this machine; `None` with `--no-estimate` and for the probe engine.
     estimate: Option<Estimate>,
@@ -75,10 +73,9 @@ impl JobPrice {
     fn to_text(&self) -> String {
         let estimate = self.estimate.as_ref();
         let line = format!(
-            "outcome {}, fuel {}, {} seats, locks {}",
+            "outcome {}, fuel {}, locks {}",
             estimate.map_or("not run", |estimate| estimate.outcome),
             self.fuel_limit,
-            self.seats,
             format_pal(self.max_price.0)
         );
         match estimate {
@@ -95,10 +92,8 @@ impl JobPrice {
 struct EstimateDocument {
     schema: &'static str,
     model: String,
-    input: String,
     engine: u16,
     fuel_limit: u64,
-    seats: u16,
     max_price: String,
     outcome: Option<&'static str>,
     remark: Option<String>,
@@ -114,12 +109,11 @@ pub(super) struct SubmitDocument {
     plan: EstimateDocument,
 }
 
-/// Runs `job estimate`: prices a job without submitting it. Prices come from the local genesis.
+/// Runs `job estimate`: prices a job without submitting it.
 pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Exit> {
     let chain = node.chain()?;
-    let params = &chain.genesis.params;
     let job = prepare(context, node, &chain, args)?;
-    let price = compute_price(context, params, &job, args, seats::seat_count(params, args.seats)?)?;
+    let price = compute_price(context, &node.client(&chain), &job, args)?;
     context.output.document(&estimate_document(&job, &price), || price.to_text());
     Ok(Exit::Ok)
 }
@@ -131,25 +125,19 @@ pub(super) fn submit(
     args: &SubmitArgs,
 ) -> Result<(SubmittedJob, SubmitDocument)> {
     let chain = node.chain()?;
-    let params = &chain.genesis.params;
     let job = prepare(context, node, &chain, args)?;
     let wallet = node.wallet(&chain)?;
-    node.transport.wait_until_ready()?;
-    let seats = seats::seat_count(params, args.seats)?;
-    let validators = node.transport.validators()?.validators;
-    let validators = validators.iter().map(|validator| (validator.operator, validator.state));
-    seats::check_enough_validators(params, seats, &wallet.address(), validators)?;
-    let price = compute_price(context, params, &job, args, seats)?;
+    let client = node.client(&chain);
+    let price = compute_price(context, &client, &job, args)?;
     check_estimate(&price)?;
     let order = JobOrder {
         model: &job.model,
         input: &job.input,
         fuel_limit: price.fuel_limit,
-        seats: Some(seats),
         max_price: Some(price.max_price),
         expiry_blocks: args.expiry,
     };
-    let submitted = node.client(&chain).submit(&wallet, &order)?;
+    let submitted = client.submit(&wallet, &order)?;
     let document = SubmitDocument {
         tx: IncludedTx::new("palisade.job-submit/1", &submitted.tx, &submitted.inclusion),
         job: submitted.id.to_string(),
@@ -160,7 +148,7 @@ pub(super) fn submit(
 }
 
 /// Rejects a job whose local run failed. Runs are deterministic, so the client would pay the
-/// committee for the same failure.
+/// validators for the same failure.
 fn check_estimate(price: &JobPrice) -> Result<()> {
     match &price.estimate {
         Some(estimate) if estimate.outcome != "ok" => {
@@ -174,10 +162,8 @@ fn estimate_document(job: &PreparedJob, price: &JobPrice) -> EstimateDocument {
     EstimateDocument {
         schema: "palisade.job-estimate/1",
         model: job.model.root().to_string(),
-        input: job.input.root().to_string(),
         engine: job.engine,
         fuel_limit: price.fuel_limit.0,
-        seats: price.seats,
         max_price: price.max_price.to_string(),
         outcome: price.estimate.as_ref().map(|estimate| estimate.outcome),
         remark: price.estimate.as_ref().map(|estimate| estimate.remark.clone()),
@@ -229,14 +215,15 @@ fn prepare_probe(chain: &Chain, args: &SubmitArgs) -> Result<PreparedJob> {
 /// Determines fuel limit and price, from a run on this machine unless `--no-estimate` is given.
 fn compute_price(
     context: &Context,
-    params: &Params,
+    client: &Client,
     job: &PreparedJob,
     args: &SubmitArgs,
-    seats: u16,
 ) -> Result<JobPrice> {
+    let params = &client.genesis().params;
+    let price_min = |fuel_limit| client.price(&JobOrder::new(&job.model, &job.input, fuel_limit));
     // If both are given, a price that is too low can be rejected without waiting for the run.
     if let (Some(fuel_limit), Some(max_price)) = (args.fuel_limit, args.max_price) {
-        check_max_price(params, seats, Fuel(fuel_limit), Amount(max_price))?;
+        check_max_price(Amount(max_price), price_min(Fuel(fuel_limit))?)?;
     }
     let mut estimate = match job.engine {
         ENGINE_ONNX if !args.no_estimate => {
@@ -249,13 +236,14 @@ fn compute_price(
     }
     let fuel_used = estimate.as_ref().map(|estimate| estimate.fuel);
     // Only jobs for the probe engine have neither a limit nor an estimate.
-    let fuel_limit = args.fuel_limit.map(Fuel).or(fuel_used).unwrap_or(params.fuel_per_block);
-    let max_price = args.max_price.map_or_else(|| params.price_min(seats, fuel_limit), Amount);
+    let fuel_limit = args.fuel_limit.map(Fuel).or(fuel_used).unwrap_or(PROBE_FUEL).max(Fuel(1));
+    let min = price_min(fuel_limit)?;
+    let max_price = args.max_price.map_or(min, Amount);
     // Skip the price check after a failed run, so that the caller reports that failure instead.
     if estimate.as_ref().is_none_or(|estimate| estimate.outcome == "ok") {
-        check_max_price(params, seats, fuel_limit, max_price)?;
+        check_max_price(max_price, min)?;
     }
-    Ok(JobPrice { fuel_limit, seats, max_price, estimate })
+    Ok(JobPrice { fuel_limit, max_price, estimate })
 }
 
 #[cfg(test)]
@@ -264,8 +252,7 @@ mod tests {
 
     #[test]
     fn a_job_whose_estimate_failed_is_not_submitted() {
-        let mut price =
-            JobPrice { fuel_limit: Fuel(9), seats: 3, max_price: Amount(1), estimate: None };
+        let mut price = JobPrice { fuel_limit: Fuel(9), max_price: Amount(1), estimate: None };
         assert!(check_estimate(&price).is_ok(), "--no-estimate");
         assert_eq!(price.to_text().lines().count(), 1);
         let mut estimate = Estimate { fuel: Fuel(10), outcome: "ok", ..Estimate::default() };
@@ -278,7 +265,7 @@ mod tests {
         assert!(refused.detail.contains(why), "{}", refused.detail);
         assert_eq!(
             price.to_text(),
-            format!("outcome fuel_exhausted, fuel 9, 3 seats, locks 0.000001 PAL\nwhy: {why}")
+            format!("outcome fuel_exhausted, fuel 9, locks 0.000001 PAL\nwhy: {why}")
         );
     }
 }

@@ -1,119 +1,295 @@
-//! Formats jobs and their events as text.
+//! Describes a job as text: its state, its seats and its cost.
 
 use api::amount::format_pal;
-use api::events::Event;
-use api::jobs::{Job, Seat};
+use api::events::{Event, EventFields, ExecutionEvent};
+use api::jobs::{Answer, Job, JobState, Seat, SeatState};
 use api::printable;
-use serde_json::Value;
+use protocol::digest::ValidatorId;
+use protocol::job::Outcome;
+use protocol::units::Amount;
 
-/// Names the lines of [`format_job`] that no receipt proves.
-pub(super) const UNPROVEN: &str =
-    "(height, reason, paid_from_slashes and the seats are the node's word)";
+/// The moniker that the node gives for the holder of a seat, or else the start of its id.
+pub(super) fn name_of(job: &Job, validator: &ValidatorId) -> String {
+    let seat = job.seats.iter().find(|seat| seat.validator == *validator);
+    let moniker = seat.and_then(|seat| seat.moniker.as_deref());
+    moniker.map_or_else(|| format!("{:.16}…", validator.to_text()), printable)
+}
+
+/// Joins the names of validators as in a sentence.
+pub(super) fn names_of(job: &Job, validators: impl IntoIterator<Item = ValidatorId>) -> String {
+    let names: Vec<String> = validators.into_iter().map(|id| name_of(job, &id)).collect();
+    match &names[..] {
+        [] => "nobody".to_owned(),
+        [only] => only.clone(),
+        [others @ .., last] => format!("{} and {last}", others.join(", ")),
+    }
+}
+
+fn holders(job: &Job, is_chosen: impl Fn(&Seat) -> bool) -> String {
+    names_of(job, job.seats.iter().filter(|seat| is_chosen(seat)).map(|seat| seat.validator))
+}
+
+/// The share of the stake that has attested the final or leading answer.
+fn attested_share(job: &Job) -> String {
+    stake_share(job.attested_stake, job.total_stake)
+}
+
+/// A share of the stake in percent, rounded down to a tenth.
+pub(in crate::cmd) fn stake_share(part: Amount, total: Amount) -> String {
+    let tenths = u128::from(part.0) * 1_000 / u128::from(total.0.max(1));
+    match (tenths / 10, tenths % 10) {
+        (whole, 0) => format!("{whole} % of the stake"),
+        (whole, tenth) => format!("{whole}.{tenth} % of the stake"),
+    }
+}
+
+/// What the job waits for, or how it has ended.
+pub(super) fn state_line(job: &Job) -> String {
+    let reason = job.reason.as_deref().map(printable);
+    match (job.state, job.answer, reason) {
+        (JobState::Running, ..) => {
+            let open = holders(job, |seat| seat.state == SeatState::Open);
+            let needed = if job.contested { "half, as answers differ" } else { "a third" };
+            match job.attested_stake.0 {
+                0 => format!("running on {open}"),
+                _ => format!(
+                    "running on {open}; {} has attested, and it takes more than {needed}",
+                    attested_share(job)
+                ),
+            }
+        }
+        (state, Some(Answer { outcome: Outcome::Ok, .. }), _) => state.to_string(),
+        (state, Some(answer), _) => {
+            format!("{state}, but the run ended as {}", answer.outcome.name())
+        }
+        (JobState::Failed, _, Some(code)) => format!("failed: {}", explain_failure(&code)),
+        (state, _, Some(reason)) => format!("{state}: {reason}"),
+        (state, _, None) => state.to_string(),
+    }
+}
+
+/// Says in words what the code of a failed job means.
+pub(super) fn explain_failure(code: &str) -> String {
+    let words = match code {
+        "file_missing" => "more than a third of the stake could not fetch the model or the input",
+        "time_exceeded" => "more than a third of the stake could not finish the run in time",
+        "not_attested" => "too few validators attested a result",
+        _ => return code.to_owned(),
+    };
+    format!("{words} ({code})")
+}
+
+/// Who stands behind the final answer, and who has contradicted it.
+pub(super) fn attesters_line(job: &Job) -> Option<String> {
+    let answer = job.answer?;
+    let attesters = holders(job, |seat| seat.answer == Some(answer));
+    let mut line = format!("attested by {attesters}, with {}", attested_share(job));
+    if job.seats.iter().any(|seat| seat.wrong) {
+        line.push_str(&format!("; {} attested a wrong result", holders(job, |seat| seat.wrong)));
+    }
+    Some(line)
+}
+
+/// What the job costs, and why if it has no result.
+pub(super) fn cost_line(job: &Job) -> String {
+    let locked = format_pal(job.locked.0);
+    match (job.cost.map(|cost| cost.0), job.answer) {
+        (None, _) => format!("at most {locked}, which is locked"),
+        (Some(0), _) => format!("nothing but the transaction's fee; {locked} was refunded"),
+        (Some(cost), Some(_)) => format_pal(cost),
+        (Some(cost), None) => format!("{}, burned because the job is to blame", format_pal(cost)),
+    }
+}
+
+/// The validators whose seals were false. Such a seat stays attested, so only its event tells.
+pub(super) fn false_seals(job: &Job, events: &[Event]) -> Vec<ValidatorId> {
+    let missed = events.iter().filter_map(|event| match event.fields {
+        EventFields::Execution(ExecutionEvent::Missed { validator, .. }) => Some(validator),
+        _ => None,
+    });
+    let has_attested = |id: &ValidatorId| {
+        job.seats.iter().any(|seat| seat.validator == *id && seat.state == SeatState::Attested)
+    };
+    missed.filter(has_attested).collect()
+}
 
 /// Formats a job as lines of `key value`, followed by a line for each seat.
-pub(super) fn format_job(job: &Job) -> String {
-    fn or_null(value: Option<impl ToString>) -> String {
-        value.map_or_else(|| "null".to_owned(), |value| value.to_string())
-    }
-    let members = [
-        ("burned", format_pal(job.burned.0)),
-        ("client", job.client.to_string()),
-        ("compensated", format_pal(job.compensated.0)),
-        ("deadline", job.deadline.to_string()),
-        ("end_height", or_null(job.end_height)),
-        ("engine", job.engine.to_string()),
-        ("fee", format_pal(job.fee.0)),
-        ("fuel", or_null(job.fuel)),
-        ("fuel_limit", job.fuel_limit.to_string()),
-        ("height", job.height.to_string()),
-        ("id", job.id.to_string()),
-        ("inclusion_height", job.inclusion_height.to_string()),
-        ("input", job.input.to_string()),
-        ("k", job.k.to_string()),
-        ("locked", format_pal(job.locked.0)),
-        ("model_root", job.model_root.to_string()),
-        ("outcome", or_null(job.outcome.map(|outcome| outcome.name()))),
-        ("paid", format_pal(job.paid.0)),
-        ("paid_from_slashes", format_pal(job.paid_from_slashes.0)),
-        ("payer", job.payer.to_string()),
-        ("reason", or_null(job.reason.as_deref().map(printable))),
-        ("refunded", format_pal(job.refunded.0)),
-        ("result_root", or_null(job.result_root)),
-        ("state", job.state.to_string()),
-    ];
-    let members = members.iter().map(|(key, value)| format!("{key:<16} {value}"));
-    members.chain(job.seats.iter().map(format_seat)).collect::<Vec<_>>().join("\n")
-}
-
-/// Describes the progress of a seat: nothing yet, committed to a result, revealed it, or declined.
-fn format_seat(seat: &Seat) -> String {
-    let status = match (seat.declined, seat.result_root, seat.commit_height) {
-        (Some(reason), ..) => format!("declined: {reason}"),
-        (None, Some(root), _) => format!("result {:.12}…", root.to_string()),
-        (None, None, Some(height)) => format!("committed at height {height}, nothing revealed"),
-        (None, None, None) => "nothing yet".to_owned(),
+pub(super) fn format_job(job: &Job, false_seals: &[ValidatorId]) -> String {
+    let fuel = match job.answer {
+        Some(answer) => format!("{} of at most {}", answer.fuel, job.fuel_limit),
+        None => format!("at most {}", job.fuel_limit),
     };
-    let moniker = printable(seat.moniker.as_deref().unwrap_or_default());
-    let paid = format_pal(seat.paid.0);
-    format!("seat {:<3} {:<10} {moniker:<10} {status}, paid {paid}", seat.seat, seat.level)
+    let heights = match (job.end_height, job.state) {
+        (Some(end), _) => format!("submitted at {}, decided at {end}", job.inclusion_height),
+        (None, JobState::Queued) => {
+            format!("submitted at {}, expires after {}", job.inclusion_height, job.expiry)
+        }
+        (None, _) => format!("submitted at {}, now {}", job.inclusion_height, job.height),
+    };
+    let members = [
+        ("job", Some(job.id.to_string())),
+        ("state", Some(state_line(job))),
+        ("client", Some(job.client.to_string())),
+        ("sponsor", (job.payer != job.client).then(|| job.payer.to_string())),
+        ("model", Some(job.model_root.to_string())),
+        ("input", Some(job.input.to_string())),
+        ("result", job.answer.map(|answer| answer.result_root.to_string())),
+        ("", attesters_line(job)),
+        ("fuel", Some(fuel)),
+        ("cost", Some(cost_line(job))),
+        ("heights", Some(heights)),
+    ];
+    let members = members.into_iter().filter_map(|(key, value)| Some((key, value?)));
+    let seats = job.seats.iter().map(|seat| {
+        let name = name_of(job, &seat.validator);
+        let status = seat_status(job, seat, false_seals.contains(&seat.validator));
+        let call = if seat.first_call { "first call" } else { "later call" };
+        ("seat", format!("{name:<12} {call}, {status}"))
+    });
+    let lines = members.chain(seats).map(|(key, value)| format!("{key:<8} {value}"));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Formats an event as one line, with all members that tell events of the same job apart.
-pub(super) fn format_event(event: &Event) -> String {
-    let fields = serde_json::to_value(&event.fields).unwrap_or_default();
-    let shown: Vec<String> = fields
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(key, _)| !["name", "job", "domain"].contains(&key.as_str()))
-        .map(|(key, value)| format!("{key} {}", shorten(value)))
-        .collect();
-    format!("{:>6}  {:<14} {}", event.height.0, event.fields.name(), shown.join(", "))
-}
-
-/// Formats a value of an event. Texts of more than 24 bytes, such as hashes, are cut to 16
-/// characters.
-fn shorten(value: &Value) -> String {
-    match value {
-        Value::String(text) if text.len() > 24 => format!("{}…", printable(&format!("{text:.16}"))),
-        Value::String(text) => printable(text),
-        Value::Array(items) => items.iter().map(shorten).collect::<Vec<_>>().join(" "),
-        other => printable(&other.to_string()),
+fn seat_status(job: &Job, seat: &Seat, has_false_seal: bool) -> String {
+    match seat.state {
+        SeatState::Open => format!("open until height {}", seat.deadline),
+        SeatState::Attested if seat.wrong => "attested a wrong result".to_owned(),
+        SeatState::Attested if has_false_seal => {
+            "attested with a false seal, which shows no run of its own: missed, not paid".to_owned()
+        }
+        SeatState::Attested if seat.paid.0 > 0 => {
+            format!("attested, paid {}", format_pal(seat.paid.0))
+        }
+        SeatState::Attested if job.state == JobState::Settled => "attested, not paid".to_owned(),
+        SeatState::Attested => "attested".to_owned(),
+        SeatState::Declined => {
+            format!("declined: {}", seat.declined.map_or("no reason", |reason| reason.name()))
+        }
+        SeatState::Missed => "missed".to_owned(),
+        SeatState::Dropped => "dropped after a wrong result in another job".to_owned(),
+        SeatState::Overdue => "late, and silent so far".to_owned(),
+        SeatState::Released => "not needed".to_owned(),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use api::jobs::{Level, SeatFailure};
-    use protocol::digest::ValidatorId;
-    use protocol::units::{Amount, Height};
+pub(super) mod tests {
+    use api::events::EventSchema;
+    use api::jobs::JobSchema;
+    use protocol::digest::{Address, Digest, JobId};
+    use protocol::units::{Fuel, Height};
 
     use super::*;
 
-    #[test]
-    fn seat_status_names_commit_result_or_reason() {
-        let root = format!("{:0<64}", "0123456789abcdef").parse().ok();
-        for (commit_height, result_root, declined, shown) in [
-            (None, None, None, "nothing yet"),
-            (Some(Height(7)), None, None, "committed at height 7, nothing revealed"),
-            (Some(Height(7)), root, None, "result 0123456789ab…"),
-            (None, None, Some(SeatFailure::NoShow), "declined: no_show"),
-        ] {
-            let seat = Seat {
-                seat: 0,
-                level: Level::Committee,
-                validator: ValidatorId::ZERO,
-                moniker: Some("bob".to_owned()),
-                commit_height,
-                reveal_height: None,
-                result_root,
-                declined,
-                paid: Amount::ZERO,
-            };
-            assert_eq!(
-                format_seat(&seat),
-                format!("seat 0   committee  bob        {shown}, paid 0 PAL")
-            );
+    pub(in crate::cmd::job) const ANSWER: Answer = Answer {
+        outcome: Outcome::Ok,
+        result_root: Digest::ZERO,
+        output_bytes: 40,
+        fuel: Fuel(7),
+        trace_hash: Digest::ZERO,
+    };
+
+    /// A job that has just started on alice, bob and carol, of a set of six equal validators.
+    pub(in crate::cmd::job) fn running_job() -> Job {
+        let seat = |(number, name): (u8, &str)| Seat {
+            validator: ValidatorId(Digest([number; 32])),
+            moniker: Some(name.to_owned()),
+            stake: Amount(1),
+            first_call: true,
+            called_height: Height(5),
+            deadline: Height(50),
+            state: SeatState::Open,
+            attested_height: None,
+            answer: None,
+            wrong: false,
+            declined: None,
+            paid: Amount::ZERO,
+        };
+        Job {
+            schema: JobSchema,
+            id: JobId::ZERO,
+            height: Height(5),
+            client: Address([7; 20]),
+            payer: Address([7; 20]),
+            state: JobState::Running,
+            reason: None,
+            answer: None,
+            contested: false,
+            attested_stake: Amount::ZERO,
+            total_stake: Amount(6),
+            engine: 2,
+            model_root: Digest::ZERO,
+            input: Digest::ZERO,
+            fuel_limit: Fuel(9),
+            cost: None,
+            locked: Amount(30_000),
+            paid: Amount::ZERO,
+            refunded: Amount::ZERO,
+            fee: Amount::ZERO,
+            burned: Amount::ZERO,
+            inclusion_height: Height(5),
+            expiry: Height(500),
+            end_height: None,
+            seats: (0..).zip(["alice", "bob", "\x1bcarol"]).map(seat).collect(),
         }
+    }
+
+    #[test]
+    fn a_running_job_says_whom_it_waits_for() {
+        let mut job = running_job();
+        assert_eq!(state_line(&job), "running on alice, bob and \\u{1b}carol");
+        (job.seats[2].state, job.attested_stake) = (SeatState::Attested, Amount(1));
+        assert_eq!(
+            state_line(&job),
+            "running on alice and bob; 16.6 % of the stake has attested, and it takes more than a third"
+        );
+        assert_eq!(cost_line(&job), "at most 0.03 PAL, which is locked");
+        assert!(!format_job(&job, &[]).contains("null"));
+    }
+
+    #[test]
+    fn a_final_job_names_its_attesters_and_those_who_were_wrong() {
+        let mut job = Job { state: JobState::Final, answer: Some(ANSWER), ..running_job() };
+        job.attested_stake = Amount(3);
+        (job.seats[0].answer, job.seats[1].wrong) = (Some(ANSWER), true);
+        assert_eq!(
+            attesters_line(&job).unwrap(),
+            "attested by alice, with 50 % of the stake; bob attested a wrong result"
+        );
+        job.answer = Some(Answer { outcome: Outcome::FuelExhausted, ..ANSWER });
+        assert_eq!(state_line(&job), "final, but the run ended as fuel_exhausted");
+    }
+
+    #[test]
+    fn a_false_seal_is_told_from_an_unpaid_seat_and_from_silence() {
+        let mut job = Job { state: JobState::Settled, answer: Some(ANSWER), ..running_job() };
+        let states = [SeatState::Attested, SeatState::Attested, SeatState::Missed];
+        job.seats.iter_mut().zip(states).for_each(|(seat, state)| seat.state = state);
+        let events = [1, 2].map(|seat| {
+            let missed =
+                ExecutionEvent::Missed { job: job.id, validator: job.seats[seat].validator };
+            let fields = EventFields::Execution(missed);
+            Event { schema: EventSchema, height: Height(6), index: 0, fields }
+        });
+        let false_seals = false_seals(&job, &events);
+        assert_eq!(false_seals, [job.seats[1].validator]);
+        let text = format_job(&job, &false_seals);
+        assert!(text.contains("alice        first call, attested, not paid"), "{text}");
+        assert!(text.contains("bob          first call, attested with a false seal"), "{text}");
+    }
+
+    #[test]
+    fn a_failed_job_says_why_and_who_paid() {
+        let failed = |code: &str, cost| Job {
+            state: JobState::Failed,
+            reason: Some(code.to_owned()),
+            cost: Some(Amount(cost)),
+            ..running_job()
+        };
+        let (blamed, blameless) = (failed("file_missing", 20_000), failed("not_attested", 0));
+        assert!(state_line(&blamed).ends_with("the model or the input (file_missing)"));
+        assert_eq!(cost_line(&blamed), "0.02 PAL, burned because the job is to blame");
+        assert!(cost_line(&blameless).starts_with("nothing but"));
+        assert_eq!(attesters_line(&blamed), None);
     }
 }

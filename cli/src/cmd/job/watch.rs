@@ -1,11 +1,11 @@
-//! `palisade job watch` and `job submit --watch`: polls a node and prints the events of a job.
-//! The events are the node's word. When the job has ended, its receipt and outputs are verified, and
-//! only then is a summary printed or a file written.
+//! `palisade job watch` and `job submit --watch`: waits for a job and prints its progress, which is
+//! the node's word. When the job is decided, its receipt and outputs are verified, and only then is
+//! a summary printed or a file written.
 
 use anyhow::Result;
 use api::jobs::Job;
-use api::{Exit, Problem};
-use palisade_sdk::{EndedJob, JobResult, VerifiedReceipt, is_withheld};
+use api::{ErrorCode, Exit, Problem};
+use palisade_sdk::{EndedJob, Input, JobResult, VerifiedReceipt};
 use protocol::digest::JobId;
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
@@ -14,7 +14,7 @@ use signal_hook::low_level::emulate_default_handler;
 
 use super::SaveArgs;
 use super::outputs::{self, OutputDocument};
-use super::text::{UNPROVEN, format_event, format_job};
+use super::text::{attesters_line, cost_line, state_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::{Context, receipt};
 
@@ -27,6 +27,7 @@ struct WatchDocument<'a> {
     schema: &'static str,
     job: String,
     job_id: String,
+    attesters: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     outputs: Option<Vec<OutputDocument>>,
     receipt: Option<ReceiptDocument>,
@@ -36,36 +37,51 @@ struct WatchDocument<'a> {
 struct ReceiptDocument {
     file: String,
     result: Option<String>,
+    input: Option<String>,
     /// Always true, because no other receipt is saved.
     verified: bool,
 }
 
-/// Prints a job's events until it ends, then its verified result. The exit code is `JobFailed` if
-/// the receipt proves that there are no outputs.
+/// Prints a job's progress, then its verified result. The exit code is `JobFailed` if the receipt
+/// proves that there are no outputs. `input` is known only to the command that submitted the job.
 pub(super) fn run(
     context: &Context,
     node: &NodeClient,
     id: JobId,
+    input: Option<&Input>,
     save: &SaveArgs,
 ) -> Result<Exit> {
     print_command_on_interrupt(context, id);
     let chain = node.chain()?;
     let client = node.client(&chain);
-    let job = client.wait(&id, |event| context.output.event(event, &format_event(event)))?;
-    if !job.receipt().has_outputs() {
-        finish(context, &job, None, "", save)?;
+    let mut last_line = String::new();
+    let job = client.wait(&id, |report| {
+        let line = state_line(report);
+        if line != last_line {
+            context.output.event(report, &line);
+            last_line = line;
+        }
+    })?;
+    let proof = job.receipt();
+    if !proof.has_outputs() {
+        finish(context, &job, None, input, save)?;
         return Ok(Exit::JobFailed);
     }
-    let reader = node.job_party(&chain, job.receipt())?;
-    let record = job.receipt().record();
-    let is_own_job =
-        reader.as_ref().is_some_and(|key| [record.client, record.payer].contains(&key.address()));
-    match client.result(job.receipt(), reader.as_ref()) {
-        Ok(result) => finish(context, &job, Some(&result), "", save)?,
-        Err(problem) if is_own_job => return Err(problem.into()),
-        Err(problem) => finish(context, &job, None, &missing_outputs_note(problem, save)?, save)?,
-    }
+    // Anybody may watch a job, but only its client gets the outputs.
+    let result = match node.client_key(&chain, proof)? {
+        Some(wallet) => Some(client.result(proof, &wallet)?),
+        None if save.output_dir.is_some() => return Err(not_the_client(proof).into()),
+        None => None,
+    };
+    finish(context, &job, result.as_ref(), input, save)?;
     Ok(Exit::Ok)
+}
+
+/// The error for a user who needs the outputs of a job, but lacks the key of its client.
+pub(in crate::cmd) fn not_the_client(receipt: &VerifiedReceipt) -> Problem {
+    let (job, client) = (receipt.job(), receipt.record().client);
+    Problem::new(ErrorCode::AuthRole, format!("only {client} gets the outputs of job {job}"))
+        .hint("Run the command in the home that has this wallet: palisade --home HOME --key NAME")
 }
 
 /// Makes Ctrl-C print the command that resumes watching the job, before it ends this process.
@@ -83,95 +99,82 @@ fn print_command_on_interrupt(context: &Context, id: JobId) {
     });
 }
 
-/// Saves the outputs and the receipt of an ended job, and prints its summary with `note`.
+/// Saves the outputs and the receipt of a decided job, and prints its summary.
 fn finish(
     context: &Context,
     job: &EndedJob,
     result: Option<&JobResult>,
-    note: &str,
+    input: Option<&Input>,
     save: &SaveArgs,
 ) -> Result<()> {
-    let outputs = result.map(|result| write_outputs(result, save)).transpose()?.unwrap_or_default();
-    let (receipt, receipt_lines) = save_receipt(job.receipt(), result, save);
-    let id = job.receipt().job().to_string();
+    let (proof, id) = (job.receipt(), job.receipt().job().to_string());
+    // A node can understate the cost of a settled job, so the receipt's is shown.
+    let report = &Job { cost: Some(proof.cost()), ..job.report().clone() };
+    let mut lines = match result {
+        Some(result) => write_outputs(result, save)?,
+        None if proof.has_outputs() => {
+            vec![format!("no outputs: only the job's client {} gets them", report.client)]
+        }
+        None => vec![state_line(report)],
+    };
+    lines.extend(attesters_line(report));
+    lines.push(format!("cost {}", cost_line(report)));
+    let (receipt, next) = save_receipt(proof, result, input, save, &mut lines);
+    lines.push(match proof.has_outputs() {
+        true => format!("next: {next}"),
+        false => format!("next: palisade job explain {id}"),
+    });
     let document = WatchDocument {
-        report: job.report(),
+        report,
         schema: "palisade.job-watch/1",
         job: id.clone(),
         job_id: id,
+        attesters: proof.attesters().iter().map(|validator| validator.to_text()).collect(),
         outputs: result.map(|result| result.outputs().iter().map(OutputDocument::from).collect()),
         receipt,
     };
-    let text = || format!("{}\n{UNPROVEN}{outputs}{note}{receipt_lines}", format_job(job.report()));
-    context.output.document(&document, text);
+    context.output.document(&document, || lines.join("\n"));
     Ok(())
 }
 
-/// Writes the outputs to files if asked to, and formats them as text.
-fn write_outputs(result: &JobResult, save: &SaveArgs) -> Result<String> {
-    let mut lines = String::new();
+/// Writes the outputs to files if asked to, and formats them as lines.
+fn write_outputs(result: &JobResult, save: &SaveArgs) -> Result<Vec<String>> {
+    let mut lines = Vec::new();
     for (output, name) in result.outputs().iter().zip(outputs::file_names(result.outputs())) {
-        lines.push_str(&format!("\noutput {}", outputs::to_text(output)));
-        if let Some(dir) = &save.output_dir {
-            let path = outputs::write(dir, &name, output, Some(result.receipt().job()))?;
-            lines.push_str(&format!("\n  written to {path}"));
-        }
+        let write = |dir| outputs::write(dir, &name, output, Some(result.receipt().job()));
+        let file = save.output_dir.as_deref().map(write).transpose()?;
+        lines.push(format!("output {}", outputs::to_text_with_file(output, file.as_deref())));
     }
     Ok(lines)
 }
 
-/// The text to print if the outputs of somebody else's job are not accessible. Anybody may watch a
-/// job, but the node restricts access to its outputs. It is an error only if files were requested.
-fn missing_outputs_note(problem: Problem, save: &SaveArgs) -> Result<String, Problem> {
-    if save.output_dir.is_some() || !is_withheld(&problem) {
-        return Err(problem);
-    }
-    Ok(format!("\nno outputs: {problem}"))
-}
-
-/// Saves the receipt, an offline proof of the job's result. Returns its description for the JSON
-/// output, and lines for the text output. A file that cannot be written is reported there, but does
-/// not fail the command: the result is verified, and the receipt can be fetched again.
+/// Saves the receipt, an offline proof of the job's result, and adds a line about it. Returns its
+/// description for the JSON output, and the next command. A file that cannot be written does not fail
+/// the command: the result is verified, and the receipt can be fetched again.
 fn save_receipt(
     receipt: &VerifiedReceipt,
     result: Option<&JobResult>,
+    input: Option<&Input>,
     save: &SaveArgs,
+    lines: &mut Vec<String>,
 ) -> (Option<ReceiptDocument>, String) {
     let id = receipt.job().to_string();
-    let fetch_hint = format!("\nnext: palisade receipt fetch {id}");
+    let fetch_command = format!("palisade receipt fetch {id}");
     if save.no_receipt {
-        return (None, fetch_hint);
+        lines.push("receipt verified".to_owned());
+        return (None, fetch_command);
     }
     let path = save.output_dir.clone().unwrap_or_default().join(format!("receipt-{id:.12}.json"));
-    let saved = match receipt::save(receipt, result, &path, None) {
+    let saved = match receipt::save(receipt, result, input, &path, None) {
         Ok(saved) => saved,
-        Err(error) => return (None, format!("\nreceipt not saved: {error:#}{fetch_hint}")),
+        Err(error) => {
+            lines.push(format!("receipt verified, but not saved: {error:#}"));
+            return (None, fetch_command);
+        }
     };
-    let file = path.display().to_string();
-    let lines = format!("\nreceipt {file}: it verifies\nnext: {}", saved.verify_command());
-    let result = saved.result.map(|path| path.display().to_string());
-    (Some(ReceiptDocument { file, result, verified: true }), lines)
-}
-
-#[cfg(test)]
-mod tests {
-    use api::ErrorCode;
-
-    use super::*;
-
-    /// Goal: watching the job of another client succeeds, with a note on why there are no outputs.
-    #[test]
-    fn outputs_of_others_are_an_error_only_if_files_were_requested() {
-        let note = |code, dir: Option<&str>| {
-            let save = SaveArgs { output_dir: dir.map(Into::into), no_receipt: false };
-            missing_outputs_note(Problem::new(code, "job ab12"), &save)
-        };
-        for code in [ErrorCode::AuthRequired, ErrorCode::AuthRole, ErrorCode::BlobMissing] {
-            assert!(note(code, None).unwrap().contains("job ab12"), "{code}");
-            assert!(note(code, Some("out")).is_err(), "{code}");
-        }
-        for code in [ErrorCode::ReceiptFalse, ErrorCode::ApiUnreachable] {
-            assert!(note(code, None).is_err(), "{code}");
-        }
-    }
+    let (file, next) = (path.display().to_string(), saved.verify_command());
+    lines.push(format!("receipt {file}: it verifies"));
+    let [result, input] =
+        [saved.result, saved.input].map(|path| path.map(|path| path.display().to_string()));
+    (Some(ReceiptDocument { file, result, input, verified: true }), next)
 }

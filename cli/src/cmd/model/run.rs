@@ -8,7 +8,7 @@ use api::amount::format_pal;
 use api::{ErrorCode, Exit, Problem, refuse};
 use palisade_sdk::Model;
 use protocol::params::Params;
-use protocol::result::{OutputTensor, decode_blob, root_of_blob};
+use protocol::result::{OutputTensor, decode_blob};
 use serde::Serialize;
 
 use crate::cmd::Context;
@@ -35,16 +35,16 @@ struct RunDocument<'a> {
     model: String,
     outputs: Vec<OutputDocument>,
     files: &'a [String],
-    result_root: String,
     fuel: u64,
     cpu_ms: u128,
     memory_bytes: u64,
-    seats: u16,
-    max_price: String,
+    /// What a job pays each of its seats, in upal.
+    seat_price: String,
 }
 
 /// Runs the model once and prints its outputs, resource usage and price. No chain is involved, so
-/// limits, prices and the committee size `k` are those of the preset `Params::network`.
+/// limits and prices are those of the preset `Params::network`. There is no result root, because
+/// that differs for each job.
 pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let dir = args.output_dir.as_deref();
     dir.map(outputs::create_writable_dir).transpose()?;
@@ -55,49 +55,38 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let Some(blob) = &estimate.blob else {
         refuse!(ErrorCode::ModelRefused, "{}: {}", estimate.outcome, estimate.remark)
     };
-    let invalid = |error| Problem::new(ErrorCode::Internal, error);
-    let result_root = root_of_blob(blob).map_err(invalid)?;
-    let tensors = decode_blob(blob).map_err(invalid)?;
+    let tensors = decode_blob(blob).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     let mut files = Vec::new();
     if let Some(dir) = dir {
         for (output, name) in tensors.iter().zip(outputs::file_names(&tensors)) {
             files.push(outputs::write(dir, &name, output, None)?);
         }
     }
-    // Like `job submit` by default, this takes the lowest allowed price as the job's `max_price`,
-    // the amount locked in escrow.
-    let price = params.price_min(params.k, estimate.fuel);
+    let bytes = (input.bundle.len() + blob.len()) as u64;
+    let price = params.seat_price(estimate.fuel, bytes);
     let document = RunDocument {
         schema: "palisade.model-run/1",
         model: model.root().to_string(),
         outputs: tensors.iter().map(OutputDocument::from).collect(),
         files: &files,
-        result_root: result_root.to_string(),
         fuel: estimate.fuel.0,
         cpu_ms: estimate.cpu.as_millis(),
         memory_bytes: estimate.memory_bytes,
-        seats: params.k,
-        max_price: price.to_string(),
+        seat_price: price.to_string(),
     };
     context.output.document(&document, || {
         let usage = format_usage(&estimate);
         let price = format_pal(price.0);
         let outputs = format_outputs(&tensors, &files);
-        format!(
-            "{outputs}result {result_root}\n{usage}\na job of {} seats locks {price} at a network's default prices",
-            params.k
-        )
+        format!("{outputs}{usage}\neach seat of a job costs {price} at a network's default prices")
     });
     Ok(Exit::Ok)
 }
 
 /// Formats the outputs as text, with the file that each was written to.
 fn format_outputs(tensors: &[OutputTensor], files: &[String]) -> String {
-    let mut files = files.iter();
-    let line = |output| match files.next() {
-        Some(path) => format!("{}\n  written to {path}\n", outputs::to_text(output)),
-        None => format!("{}\n", outputs::to_text(output)),
-    };
+    let mut files = files.iter().map(String::as_str);
+    let line = |output| format!("{}\n", outputs::to_text_with_file(output, files.next()));
     tensors.iter().map(line).collect()
 }
 

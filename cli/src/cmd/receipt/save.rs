@@ -1,15 +1,17 @@
-//! Writes the verified receipt and result of a job to files, for `palisade receipt fetch` and
+//! Writes the verified receipt of a job, its result and its input to files, for `palisade receipt fetch` and
 //! `palisade job watch`.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use palisade_sdk::{JobResult, VerifiedReceipt};
+use keystore::file::write_private;
+use palisade_sdk::{Input, JobResult, VerifiedReceipt};
 
-/// Paths of a saved receipt and, if it was available, of the job's result.
+/// Paths of a saved receipt and, if they were available, of the job's result and input.
 pub(crate) struct SavedReceipt {
     receipt: PathBuf,
     pub(crate) result: Option<PathBuf>,
+    pub(crate) input: Option<PathBuf>,
 }
 
 impl SavedReceipt {
@@ -22,10 +24,11 @@ impl SavedReceipt {
 }
 
 /// Writes a receipt to `receipt_path` and the result to `result_path`, by default to
-/// `<stem>-result.bin` next to the receipt.
+/// `<stem>-result.bin` next to the receipt. The input goes to `<stem>-input.bin`.
 pub(crate) fn save(
     receipt: &VerifiedReceipt,
     result: Option<&JobResult>,
+    input: Option<&Input>,
     receipt_path: &Path,
     result_path: Option<&Path>,
 ) -> Result<SavedReceipt> {
@@ -39,8 +42,17 @@ pub(crate) fn save(
     let stem = receipt_path.file_stem().unwrap_or_default().to_string_lossy();
     let default_path = || receipt_path.with_file_name(format!("{stem}-result.bin"));
     let result_path = result_path.map_or_else(default_path, Path::to_owned);
+    let input_path = receipt_path.with_file_name(format!("{stem}-input.bin"));
     Ok(SavedReceipt {
         receipt: write(receipt_path.to_owned(), receipt.as_bytes())?,
         result: result.map(|result| write(result_path, result.blob())).transpose()?,
+        input: input
+            .map(|input| write_input(&input_path, input).map(|()| input_path))
+            .transpose()?,
     })
+}
+
+/// Writes an input bundle. It contains the job's secret, so only its owner may read the file.
+pub(crate) fn write_input(path: &Path, input: &Input) -> Result<()> {
+    Ok(write_private(path, &input.bundle)?)
 }

@@ -3,18 +3,16 @@
 
 use protocol::codec::encode;
 use protocol::digest::{Digest, sha256};
-use protocol::engine::ENGINE_ONNX;
-use protocol::job::{JobParams, JobSpec, input_proof};
+use protocol::job::input_proof;
 use protocol::manifest::{CHUNK_BYTES, ManifestRef};
-use protocol::tx::{SubmitJob, TxBody};
-use protocol::units::{Amount, Fuel, Height};
+use protocol::units::Fuel;
 use testnet::clock::poll;
 
 use super::clients::upload_public_file;
-use super::honest::{HonestNet, honest_net, timed_net};
+use super::honest::{honest_net, timed_net};
 use super::witness::{get, head, run_attack};
-use crate::cli::number;
-use crate::client::{Client, Digits};
+use crate::cli::{list, number};
+use crate::client::{Client, DIGITS_FUEL, JobFiles};
 use crate::cluster::WAIT_TIMEOUT;
 use crate::http::{connect_from, http_exchange};
 
@@ -68,18 +66,9 @@ fn a_forged_job_causes_no_file_lookup() {
     let net = honest_net();
     let api = net.api("alice");
     let client = Client::new(&net.cluster, "client-0");
-    let spec = JobSpec {
-        model: ManifestRef::new(1, sha256(b"no model")),
-        engine: ENGINE_ONNX,
-        input: ManifestRef::new(1, sha256(b"no input")),
-        input_proof: Digest::ZERO,
-        params: JobParams::default(),
-        fuel_limit: Fuel(1),
-        k: 1,
-        max_price: Amount(1),
-        expiry: Height(client.height() + 100),
-    };
-    let job = client.tx(TxBody::SubmitJob(SubmitJob { spec, sponsor: None }));
+    let files =
+        (ManifestRef::new(1, sha256(b"no model")), ManifestRef::new(1, sha256(b"no input")));
+    let (_, job) = client.job_tx(&client.spec(files, Digest::ZERO, Fuel(1)));
     let mut forged = client.sign(job);
     *forged.last_mut().unwrap() ^= 1;
     run_attack(&net, "127.4.9.1", || {
@@ -98,16 +87,17 @@ fn a_forged_job_causes_no_file_lookup() {
 #[test]
 fn a_client_cannot_use_the_input_of_another_client() {
     let net = honest_net();
-    let digits = Digits::put(&net.cluster);
+    let digits = JobFiles::digits(&net.cluster);
     let (owner, thief) =
         (Client::new(&net.cluster, "client-0"), Client::new(&net.cluster, "client-1"));
-    assert_job_settles(&net, &owner, &digits);
+    owner.upload_files(&digits).unwrap();
     let owners_proof = input_proof(&owner.key.public().address(), &digits.bundle);
-    let files = (digits.model.reference(), digits.input.reference());
-    let job = thief.submit_job(files, owners_proof, Fuel(100_000_000)).unwrap();
-    let ended = net.cluster.wait_for_job(&job.to_string());
-    assert_eq!(ended["outcome"], "input_not_shown", "{ended}");
-    assert!(number(&ended["paid"]) > 0, "validators are paid: {ended}");
+    let job = thief.submit_job(&thief.spec(digits.references(), owners_proof, DIGITS_FUEL));
+    let ended = net.cluster.wait_for_job(&job.unwrap());
+    assert_eq!(ended["reason"], "file_missing", "{ended}");
+    assert!(number(&ended["cost"]) > 0, "{ended}");
+    let mut answers = list(&ended["seats"]).iter().filter_map(|seat| seat["answer"].as_object());
+    assert!(answers.all(|answer| answer["outcome"] == "input_not_shown"), "{ended}");
 }
 
 /// A manifest with the right file hash and wrong chunk hashes is refused. Otherwise, peers that
@@ -115,13 +105,13 @@ fn a_client_cannot_use_the_input_of_another_client() {
 #[test]
 fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
     let net = honest_net();
-    let digits = Digits::put(&net.cluster);
+    let digits = JobFiles::digits(&net.cluster);
     let client = Client::new(&net.cluster, "client-1");
     let mut forged = digits.model.clone();
     forged.file.chunks = vec![sha256(b"another chunk")];
     let put = client.post("/v1/blobs/manifests?kind=model", &encode(&forged));
     assert_eq!(put.body["code"], "model.refused", "{put:?}");
-    assert_job_settles(&net, &client, &digits);
+    net.cluster.wait_until_settled(&[client.submit_digits(&digits)]);
     net.check_unharmed();
 }
 
@@ -137,11 +127,4 @@ fn assembling_a_file_does_not_delete_another_file() {
     let (status, text) = http_exchange(connect_from("127.4.12.1", &api), &get(&api, &path));
     assert_eq!(status, 200, "{text}");
     net.check_unharmed();
-}
-
-/// Submits a job for the digits model and checks that it settles.
-fn assert_job_settles(net: &HonestNet, client: &Client, digits: &Digits) {
-    let job = client.submit_digits(digits);
-    let ended = net.cluster.wait_for_job(&job.to_string());
-    assert_eq!(ended["state"], "settled", "{ended}");
 }

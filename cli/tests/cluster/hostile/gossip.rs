@@ -132,11 +132,11 @@ fn flood_keeps_finality() {
     let labels = [("topic", "tx")];
     let limited_before = net.metric("alice", "p2p_rate_limited_total", &[]);
     let expiry = Height(net.height() + 500);
-    for nonce in 0..5_000 {
-        let seed = u8::try_from(nonce % 250).unwrap();
-        let txs = [transfer_until(expiry, seed, nonce)];
+    let transfer = |nonce| transfer_until(expiry, u8::try_from(nonce % 250).unwrap(), nonce);
+    let flood: Vec<Vec<u8>> = (0..5_000).map(transfer).collect();
+    for txs in flood.chunks(50) {
         // Messages dropped by the attacker's own queue do not matter.
-        let _dropped = attacker.handle.publish_raw(Topic::Tx, bundle(&txs)).is_err();
+        let _dropped = attacker.handle.publish_raw(Topic::Tx, bundle(txs)).is_err();
     }
     net.wait_metric("p2p_messages_total", &labels, |count| count > 0.0);
     net.wait_metric("p2p_rate_limited_total", &[], |count| count > limited_before);

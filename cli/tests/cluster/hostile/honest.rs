@@ -52,6 +52,18 @@ pub(crate) fn chain() -> ChainId {
     CHAIN.get().expect("this thread has started a testnet")
 }
 
+/// Starts a non-validator peer at the IP address `from`, and connects it to the first validator. Its
+/// identity is derived from `seed`.
+pub(crate) fn connect_stranger(cluster: &Cluster, seed: u8, from: &str) -> Node {
+    CHAIN.set(Some(text(&cluster.endpoints["chain_id"]).parse().unwrap()));
+    let mut config = stranger(seed, Transport::Quic);
+    config.listen = vec![format!("/ip4/{from}/udp/0/quic-v1").parse().unwrap()];
+    config.static_peers = vec![text(&cluster.endpoint(NAMES[0])["p2p"]).parse().unwrap()];
+    let node = Node::start(config);
+    node.wait_for_peers(1);
+    node
+}
+
 /// Starts a testnet for an attack that needs little CPU time.
 pub(crate) fn honest_net() -> HonestNet {
     HonestNet::start(light())
@@ -138,15 +150,9 @@ impl HonestNet {
         slashes.find(|slash| slash["validator"] == id)
     }
 
-    /// Starts a non-validator peer at the IP address `from`, and connects it to the first
-    /// validator. Its identity is derived from `seed`.
+    /// See [`connect_stranger`].
     pub(crate) fn connect_peer(&self, seed: u8, from: &str) -> Node {
-        let mut config = stranger(seed, Transport::Quic);
-        config.listen = vec![format!("/ip4/{from}/udp/0/quic-v1").parse().unwrap()];
-        config.static_peers = vec![self.quic_address()];
-        let node = Node::start(config);
-        node.wait_for_peers(1);
-        node
+        connect_stranger(&self.cluster, seed, from)
     }
 
     /// Reads a metric of a node.

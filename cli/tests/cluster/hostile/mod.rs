@@ -51,4 +51,4 @@ mod sockets;
 mod streams;
 mod witness;
 
-pub(crate) use honest::chain;
+pub(crate) use honest::{chain, connect_stranger};

@@ -1,0 +1,144 @@
+//! Goal: validators that are drained, rebooted or down do not hold up jobs, keep their votes, and get
+//! seats again without their operators. Method: take validators of one testnet with the rules of the
+//! network preset away and bring them back, and count the blocks that jobs take.
+
+use protocol::units::Fuel;
+use serde_json::Value;
+
+use crate::cli::{arg, list, number};
+use crate::client::{Client, JobFiles};
+use crate::cluster::{Cluster, NAMES, first_call, seat_of};
+
+/// Blocks by which a validator that is down may delay a job.
+const DELAY_BLOCKS_MAX: u64 = 10;
+/// Number of jobs that run side by side.
+const BATCH: usize = 4;
+/// A validator is in half of the first calls, so it has fewer than three seats in this many jobs with a
+/// probability below 10⁻⁹.
+const JOBS_MAX: usize = 40;
+
+/// Submits digits jobs with the highest fuel limit, whose seats have the latest deadlines.
+struct Jobs<'a> {
+    net: &'a Cluster,
+    client: Client,
+    digits: JobFiles,
+    fuel_limit: Fuel,
+}
+
+impl Jobs<'_> {
+    fn submit(&self, count: usize) -> Vec<String> {
+        (0..count).map(|_| self.client.submit_small(&self.digits, self.fuel_limit)).collect()
+    }
+
+    fn run(&self, count: usize) -> Vec<Value> {
+        self.net.wait_until_settled(&self.submit(count))
+    }
+
+    /// Blocks from the inclusion of a job to its settlement.
+    fn blocks(&self, job: &Value) -> u64 {
+        let settled = self.net.wait_for_event(job, "Settled");
+        number(&settled["height"]) - number(&job["inclusion_height"])
+    }
+
+    fn run_until_paid(&self, node: &str) {
+        let is_paid =
+            |job: &Value| seat_of(job, node).is_some_and(|seat| number(&seat["paid"]) > 0);
+        let earns = (0..JOBS_MAX / BATCH).any(|_| self.run(BATCH).iter().any(is_paid));
+        assert!(earns, "{node} has earned nothing in {JOBS_MAX} jobs");
+    }
+}
+
+#[test]
+fn jobs_go_on_while_validators_are_away() {
+    let net = Cluster::with_network_rules("away", "suspension_blocks = 20", &[]);
+    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let fuel_limit = client.genesis.params.job_fuel_max;
+    let jobs = Jobs { net: &net, client, digits, fuel_limit };
+    // With the first jobs, the validators fetch the model.
+    jobs.run(BATCH);
+    let mut usual: Vec<u64> = jobs.run(BATCH).iter().map(|job| jobs.blocks(job)).collect();
+    usual.sort_unstable();
+
+    two_drained_validators_are_passed_over(&jobs);
+    a_drained_validator_reboots(&jobs);
+    // The chain survives this only if the rebooted validator still votes.
+    a_dead_validator_is_replaced_and_returns(&jobs, usual[BATCH / 2]);
+    net.assert_no_penalties(&["alice"]);
+}
+
+fn drain(net: &Cluster, node: &str, flags: &[&str]) {
+    let home = net.file(&format!("nodes/{node}"));
+    net.cli.json(&[&["--home", arg(&home), "drain"], flags].concat());
+}
+
+fn two_drained_validators_are_passed_over(jobs: &Jobs<'_>) {
+    let net = jobs.net;
+    for node in ["bob", "carol"] {
+        drain(net, node, &[]);
+        net.wait_for_availability(node, "drained");
+    }
+    for job in jobs.run(3 * BATCH) {
+        assert_eq!(first_call(&job), ["alice", "mallory"], "{job}");
+    }
+    drain(net, "bob", &["--off"]);
+    net.wait_for_availability("bob", "available");
+}
+
+/// Carol is still drained.
+fn a_drained_validator_reboots(jobs: &Jobs<'_>) {
+    let net = jobs.net;
+    net.testnet("fault", &["kill", "carol"]);
+    for job in jobs.run(BATCH) {
+        assert!(!first_call(&job).contains(&"carol"), "{job}");
+    }
+    net.testnet("fault", &["resume", "carol"]);
+    net.wait_for_availability("carol", "available");
+    jobs.run_until_paid("carol");
+    assert_eq!(net.validators("alice")["carol"]["misses"], 0);
+}
+
+fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>, usual_blocks: u64) {
+    let (net, dead) = (jobs.net, "mallory");
+    net.testnet("fault", &["kill", dead]);
+    remove_operator_key(net, dead);
+
+    // Three missed seats suspend a validator.
+    let (mut ids, mut seats) = (Vec::new(), 0);
+    while seats < 3 {
+        assert!(ids.len() < JOBS_MAX, "{seats} seats in {JOBS_MAX} jobs");
+        let batch = jobs.submit(BATCH);
+        let started = batch.iter().map(|id| net.wait_for_start(id));
+        seats += started.filter(|job| seat_of(job, dead).is_some()).count();
+        ids.extend(batch);
+    }
+    for job in net.wait_until_settled(&ids) {
+        let blocks = jobs.blocks(&job);
+        assert!(blocks <= usual_blocks + DELAY_BLOCKS_MAX, "{blocks}, not {usual_blocks}: {job}");
+    }
+    net.wait_for_availability(dead, "suspended");
+    for job in jobs.run(2 * BATCH) {
+        assert_eq!(seat_of(&job, dead), None, "{job}");
+    }
+    net.assert_holds(&["all(active, validators)"]);
+
+    net.testnet("fault", &["resume", dead]);
+    net.wait_for_availability(dead, "available");
+    jobs.run_until_paid(dead);
+    let last = net.height("alice");
+    net.wait(&format!("height > {last} && agree && all(signing, {})", NAMES.join(", ")));
+}
+
+fn remove_operator_key(net: &Cluster, node: &str) {
+    let home = net.file(&format!("nodes/{node}"));
+    let has_key = || {
+        let keys = net.cli.json(&["--home", arg(&home), "keys", "list"]);
+        list(&keys["keys"]).iter().any(|key| key["role"] == "operator")
+    };
+    assert!(has_key());
+    for entry in std::fs::read_dir(home.join("keys")).unwrap().map(Result::unwrap) {
+        if entry.file_name().to_string_lossy().contains("operator") {
+            std::fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    assert!(!has_key());
+}

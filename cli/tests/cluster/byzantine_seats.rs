@@ -1,0 +1,154 @@
+//! Goal: a validator that does not do the work of its seats, or does it wrongly, changes no result and
+//! is treated exactly by the rules. Method: switch one node to a byzantine profile
+//! (`testnet::byzantine`), and compare seats and amounts with those that follow from the rules.
+
+use protocol::units::Amount;
+use serde_json::Value;
+
+use crate::cli::{arg, list, number, text};
+use crate::client::{Client, DIGITS_FUEL, JobFiles};
+use crate::cluster::{Cluster, NAMES, STAKE, first_call, seat_of};
+
+const FAULTY: &str = "mallory";
+const HONEST: [&str; 3] = ["alice", "bob", "carol"];
+/// A validator is in half of the first calls, so it has fewer than three seats in this many jobs with a
+/// probability below 10⁻⁹.
+const JOBS_MAX: usize = 40;
+
+/// Submits digits jobs until `node` is in the first call of `seats` of them. Returns those jobs, once
+/// all are settled.
+fn jobs_with_seats(net: &Cluster, digits: &JobFiles, node: &str, seats: usize) -> Vec<Value> {
+    let client = Client::new(net, "client-0");
+    let (mut ids, mut found) = (Vec::new(), 0);
+    while found < seats {
+        assert!(ids.len() < JOBS_MAX, "{node} has {found} seats in {JOBS_MAX} jobs");
+        let id = client.submit_digits(digits);
+        found += usize::from(first_call(&net.wait_for_start(&id)).contains(&node));
+        ids.push(id);
+    }
+    let mut jobs = net.wait_until_settled(&ids);
+    jobs.retain(|job| first_call(job).contains(&node));
+    jobs
+}
+
+fn operator_balance(net: &Cluster, node: &str) -> u64 {
+    net.balance("alice", text(&net.validators("alice")[node]["operator"]))
+}
+
+/// The job is contested, and the three others make the true answer final. The client pays for two seats
+/// as always. The slash is held and then executed, and pays what the later seats lack.
+#[test]
+fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
+    let net = Cluster::with_jobs("wrong-result");
+    let digits = JobFiles::digits(&net);
+    net.testnet("byzantine", &[FAULTY, "wrong-result"]);
+    let balance = operator_balance(&net, FAULTY);
+    let job = &jobs_with_seats(&net, &digits, FAULTY, 1)[0];
+    assert_eq!(job["contested"], true, "{job}");
+    let faulty = seat_of(job, FAULTY).unwrap();
+    assert_eq!((&faulty["wrong"], number(&faulty["paid"])), (&true.into(), 0), "{job}");
+
+    let reward = net.seat_reward(job, digits.bundle.len());
+    for seat in HONEST.map(|name| seat_of(job, name).unwrap()) {
+        assert_eq!(seat["answer"], job["answer"], "{job}");
+        // The two later seats share what the faulty one has not earned.
+        let expected = if seat["first_call"] == true { reward } else { reward / 2 };
+        assert_eq!(number(&seat["paid"]), expected, "{job}");
+    }
+    let paid = reward + 2 * (reward / 2);
+    assert_eq!(number(&job["cost"]), paid + paid * 2 / 100, "{job}");
+
+    let (params, amount) = (net.genesis().params, Amount(STAKE).share(5, 100).0);
+    let held = net.wait_for_event(job, "SlashHeld");
+    assert_eq!((&held["validator"], number(&held["amount"])), (&faulty["validator"], amount));
+    let time = |at: &Value| number(&net.block("alice", number(&at["height"]))["time_ms"]);
+    for node in NAMES {
+        let slashes = net.wait_for_slashes(node);
+        let [slash] = slashes.as_slice() else { panic!("{node}: {slashes:?}") };
+        assert_eq!((&slash["offence"], &slash["job"]), (&"wrong_result".into(), &job["id"]));
+        assert_eq!(number(&slash["amount"]), amount, "{node}");
+        assert_eq!(number(&slash["burned"]), amount - 2 * (reward - reward / 2), "{node}");
+        assert!(number(&slash["height"]) >= number(&held["until"]), "{slash} {held}");
+        net.wait(&format!("height(alice) >= {}", slash["height"]));
+        assert!(time(slash) >= time(&held) + params.slash_hold_ms.0, "{slash} {held}");
+        for (name, row) in net.validators(node) {
+            let (stake, state) =
+                if name == FAULTY { (STAKE - amount, "jailed") } else { (STAKE, "active") };
+            assert_eq!((number(&row["stake"]), text(&row["state"])), (stake, state), "{name}");
+        }
+        let until = number(&slash["height"]) + params.jail_wrong_blocks;
+        assert_eq!(number(&net.validators(node)[FAULTY]["jailed_until"]), until, "{node}");
+    }
+    // As the builder of a block, the faulty validator still earns half of its fees.
+    assert!(operator_balance(&net, FAULTY) - balance < reward);
+    net.assert_holds(&["supply_conserved", "agree"]);
+}
+
+#[test]
+fn copied_and_silent_seats_are_unpaid_and_count_as_missed() {
+    let net = Cluster::with_network_rules("lazy", "suspension_blocks = 10", &[]);
+    let digits = JobFiles::digits(&net);
+
+    net.testnet("byzantine", &["carol", "copy-attestation"]);
+    let job = &jobs_with_seats(&net, &digits, "carol", 1)[0];
+    net.testnet("byzantine", &["carol", "off"]);
+    let copy = seat_of(job, "carol").unwrap();
+    assert_eq!((&copy["answer"], number(&copy["paid"])), (&job["answer"], 0), "{job}");
+    assert_eq!(net.wait_for_event(job, "Missed")["validator"], copy["validator"]);
+
+    net.testnet("byzantine", &[FAULTY, "silent-seat"]);
+    for job in jobs_with_seats(&net, &digits, FAULTY, 3) {
+        // The seat that replaces the silent one earns its reward.
+        let reward = net.seat_reward(&job, digits.bundle.len());
+        assert_eq!(number(&job["paid"]), 2 * reward, "{job}");
+        assert_eq!(number(&seat_of(&job, FAULTY).unwrap()["paid"]), 0, "{job}");
+    }
+    net.wait_for_availability(FAULTY, "suspended");
+    net.assert_no_penalties(&["alice"]);
+    net.testnet("byzantine", &[FAULTY, "off"]);
+    net.wait_for_availability(FAULTY, "available");
+}
+
+#[test]
+fn another_engine_takes_no_seats_or_is_one_offence() {
+    // The hold outlasts the test.
+    let genesis = "slash_hold_ms = \"60m\"\nunbonding_ms = \"90m\"";
+    let net = Cluster::with_network_rules("engines", genesis, &[]);
+    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let twelve_at_once = || {
+        let ids: Vec<_> = (0..12).map(|_| client.submit_small(&digits, DIGITS_FUEL)).collect();
+        net.wait_until_settled(&ids)
+    };
+
+    net.testnet("byzantine", &[FAULTY, "other-engine"]);
+    net.wait_for_availability(FAULTY, "not_conforming");
+    let home = net.file(&format!("nodes/{FAULTY}"));
+    let status = net.cli.run(&["--home", arg(&home), "status", "--check"]);
+    let message = status.assert_error(8, "check.conformance");
+    assert!(message.contains(&net.genesis().conformance.to_string()[..8]), "{message}");
+    for job in twelve_at_once() {
+        assert!(!first_call(&job).contains(&FAULTY), "{job}");
+        assert_eq!(job["contested"], false, "{job}");
+    }
+
+    net.testnet("byzantine", &[FAULTY, "other-engine-unchecked"]);
+    net.wait_for_availability(FAULTY, "available");
+    // Once in 4,096 times, the faulty validator is in none of twelve first calls.
+    let has_seat = |job: &Value| first_call(job).contains(&FAULTY);
+    let mut rounds = std::iter::repeat_with(twelve_at_once).take(3);
+    for job in rounds.find(|jobs| jobs.iter().any(has_seat)).unwrap() {
+        for seat in list(&job["seats"]).iter().filter(|seat| seat["state"] == "attested") {
+            assert_eq!(seat["wrong"], seat["moniker"] == FAULTY, "{job}");
+        }
+    }
+    for (name, row) in net.validators("alice") {
+        let held = list(&row["held_slashes"]).iter().map(|slash| number(&slash["amount"]));
+        let stake = number(&row["stake"]);
+        assert!(held.eq((name == FAULTY).then_some(stake / 20)), "{row}");
+    }
+    net.assert_no_penalties(&["alice"]);
+
+    // Without bob, every block needs the vote of the faulty validator.
+    net.testnet("fault", &["kill", "bob"]);
+    net.wait(&format!("height > {} && slash_held({FAULTY})", net.height("alice") + 2));
+}

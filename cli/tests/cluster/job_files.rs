@@ -1,0 +1,200 @@
+//! Goal: outputs reach their clients, and a client that withholds files gains nothing and holds up
+//! nobody. Method: one testnet with the rules of the network preset, and a full node beside it. Two
+//! validators have 15 % of the stake each, so together they stay below a third.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+use net::Topic;
+use palisade_sdk::{Input, JobOrder, Model, Wallet, npy};
+use protocol::codec::encode;
+use protocol::digest::{Digest, sha256};
+use protocol::envelope::{EnvelopeKind, seal_tx};
+use protocol::job::JobSpec;
+use protocol::limits::SMALL_INPUT_BYTES_MAX;
+use protocol::manifest::ManifestRef;
+use protocol::result::Dtype;
+use protocol::signed::{Message as _, Signed};
+use protocol::units::Fuel;
+use serde_json::Value;
+
+use crate::cli::{arg, example, number, text};
+use crate::client::{Client, DIGITS_FUEL, JobFiles};
+use crate::cluster::{Cluster, first_call, seat_of};
+use crate::extra_node::ExtraNode;
+use crate::hostile::connect_stranger;
+
+const STAKES: [&str; 4] = ["35000 PAL", "35000 PAL", "15000 PAL", "15000 PAL"];
+const ACCOMPLICES: [&str; 2] = ["carol", "mallory"];
+
+const MAKE_FULL_NODE: &str = r#"
+set -eu
+(umask 077 && echo secret > password)
+palisade --home host init --chain $1 --genesis-hash $2 --role full --moniker own \
+    --listen /ip4/127.0.0.1/udp/0/quic-v1 --peer $3
+palisade --home host --password-file password keys new --role peer
+"#;
+
+#[test]
+fn outputs_are_delivered_and_withheld_files_do_no_harm() {
+    let net = Cluster::with_network_rules("files", "job_record_blocks = 10", &STAKES);
+    let own_node = ExtraNode::start(&net, MAKE_FULL_NODE);
+    let echo = an_output_comes_through_a_full_node(&net, &own_node);
+    a_validator_sends_one_transaction_per_block(&net);
+
+    let client = Client::new(&net, "client-2");
+    let balance = net.balance("alice", "client-2");
+    let missing = submit_jobs_with_missing_files(&net, &client);
+    let others = run_other_jobs(&net);
+    net.assert_holds(&["metric(alice, \"jobs_records\") >= 2"]);
+    // The jobs with missing files are never run, so the accomplices do not disturb them.
+    accomplices_get_no_result(&net);
+    let (mut cost, file_wait) = (0, client.genesis.params.file_wait_blocks);
+    for (id, spec, fee) in &missing {
+        let job = net.wait_for_job(id);
+        assert_eq!((text(&job["state"]), text(&job["reason"])), ("failed", "file_missing"));
+        let end = number(&job["end_height"]);
+        // At most three calls follow each other, however large the files claim to be.
+        assert!(end - number(&job["inclusion_height"]) <= 3 * (file_wait + 10), "{job}");
+        assert!(others.iter().all(|other| number(&other["end_height"]) < end), "{job}");
+        let params = &client.genesis.params;
+        let price = params.seat_price(params.work_of(spec), 0).0 * first_call(&job).len() as u64;
+        assert_eq!((number(&job["cost"]), number(&job["burned"])), (price, price), "{job}");
+        cost += price + fee;
+    }
+    assert_eq!(net.balance("alice", "client-2"), balance - cost);
+
+    receipt_and_output_outlive_the_record(&net, &own_node, &echo);
+    net.assert_holds(&["supply_conserved", "none(slash_held, validators)", "slashes == 0"]);
+}
+
+/// An input of the model `echo` with this many bytes, which is also its output.
+fn echo_array(bytes: usize) -> npy::Array {
+    let values = (0..bytes / 4).map(|index| f32::from(u16::try_from(index).unwrap()));
+    let elements = values.flat_map(f32::to_le_bytes).collect();
+    npy::Array { dtype: Dtype::F32, dims: vec![bytes as u64 / 4], elements }
+}
+
+/// Returns the job.
+fn an_output_comes_through_a_full_node(net: &Cluster, own_node: &ExtraNode) -> Value {
+    let (input, folder) = (net.cli.path("x.npy"), net.cli.path("out"));
+    let array = echo_array(8 << 10);
+    std::fs::write(&input, npy::write(&array).unwrap()).unwrap();
+    let model = example("demo/echo.onnx");
+    let submit = ["job", "submit", "--model", arg(&model), "--input", arg(&input), "--watch"];
+    let ran =
+        net.try_ask_at(&own_node.api, &[&submit[..], &["--output-dir", arg(&folder)]].concat());
+    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    let output = npy::read(&std::fs::read(folder.join("y.npy")).unwrap()).unwrap();
+    assert_eq!(output.elements, array.elements);
+    ran.document
+}
+
+fn receipt_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, job: &Value) {
+    let id = text(&job["id"]);
+    net.wait("metric(bob, \"jobs_records\") == 0");
+
+    let (receipt, result) = (net.cli.path("receipt.json"), net.cli.path("result.bin"));
+    for api in [&own_node.api, &net.api("bob")] {
+        let fetch = ["receipt", "fetch", id, "--to", arg(&receipt), "--result", arg(&result)];
+        let fetched = net.try_ask_at(api, &fetch);
+        assert_eq!(fetched.code, 0, "{api}: {}", fetched.stderr);
+        assert!(std::fs::read(&result).unwrap().ends_with(&echo_array(8 << 10).elements), "{api}");
+        let genesis = net.file("genesis.toml");
+        let verify = ["verify", "receipt", arg(&receipt), "--genesis", arg(&genesis)];
+        net.cli.json(&[&verify[..], &["--job", id, "--result", arg(&result)]].concat());
+        for file in [&receipt, &result] {
+            std::fs::remove_file(file).unwrap();
+        }
+    }
+}
+
+/// One account sends a burst of jobs with the SDK. The events of the jobs name the transactions that
+/// carried their attestations and traces.
+fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
+    const JOBS: usize = 40;
+    let (sdk, wallet) = (net.sdk(), Wallet::dev("client-1").unwrap());
+    let model = Model::read(example("digits/digits.onnx")).unwrap();
+    let input = Input::read(&model, example("digits/samples/digit-00.npy")).unwrap();
+    let ids = Mutex::new(Vec::new());
+    let orders = std::iter::repeat_n(JobOrder::new(&model, &input, DIGITS_FUEL), JOBS);
+    let ran = sdk.run_many(&wallet, orders, JOBS, |_, receipt| {
+        let result = receipt.and_then(|receipt| sdk.result(&receipt, &wallet));
+        ids.lock().unwrap().push(result.map(|result| result.receipt().job().to_string()));
+    });
+    ran.unwrap();
+    let ids: Vec<_> = ids.into_inner().unwrap().into_iter().map(Result::unwrap).collect();
+    assert_eq!(ids.len(), JOBS);
+
+    let mut entries: BTreeMap<(u64, String), Vec<String>> = BTreeMap::new();
+    for job in net.wait_until_settled(&ids) {
+        net.wait_for_event(&job, "Settled");
+        let events = net.job_events(text(&job["id"]));
+        for event in events.iter().filter(|event| event["domain"] == "execution") {
+            let sender = (number(&event["height"]), text(&event["validator"]).to_owned());
+            entries.entry(sender).or_default().extend(event["tx"].as_str().map(str::to_owned));
+        }
+    }
+    for (sender, txs) in &entries {
+        assert!(txs.iter().collect::<BTreeSet<_>>().len() <= 1, "{sender:?}: {txs:?}");
+    }
+    assert!(entries.values().any(|txs| txs.len() > 1), "no report has several entries");
+}
+
+/// Submits two jobs that claim the largest files, and waits until they run. A node would refuse them at
+/// its API, so a peer gossips them. Returns id, spec and transaction fee of each.
+fn submit_jobs_with_missing_files(net: &Cluster, client: &Client) -> [(String, JobSpec, u64); 2] {
+    let peer = connect_stranger(net, 77, "127.184.7.1");
+    let params = &client.genesis.params;
+    [1, 2].map(|number| {
+        let model = ManifestRef::new(params.model_bytes_max, sha256(&[number, 0]));
+        let input = ManifestRef::new(params.input_bytes_max, sha256(&[number, 1]));
+        let spec = client.spec((model, input), Digest::ZERO, Fuel(1));
+        let (id, tx) = client.job_tx(&spec);
+        let (bytes, until, fee) = (encode(&tx), tx.valid_until, tx.fee.0);
+        let signed = Signed::sign(tx, &client.key, &client.chain);
+        let signer = signed.message.signer();
+        let envelope = seal_tx(EnvelopeKind::Tx, &bytes, signer, until, &signed.signature);
+        // A message is lost if it is published before the node has announced its topics.
+        net.wait_until("the job is in a block", || {
+            let _is_queued = peer.handle.publish(Topic::Tx, envelope.clone()).is_ok();
+            client.get(&format!("/v1/jobs/{id}")).status == 200
+        });
+        net.wait_for_start(&id);
+        (id, spec, fee)
+    })
+}
+
+/// Runs short jobs, and jobs that use the same capacity as the large ones. All must start at once.
+fn run_other_jobs(net: &Cluster) -> Vec<Value> {
+    let (client, digits) = (Client::new(net, "client-0"), JobFiles::digits(net));
+    let limits = [DIGITS_FUEL, DIGITS_FUEL, client.genesis.params.job_fuel_max];
+    let jobs = net.wait_until_settled(&limits.map(|fuel| client.submit_small(&digits, fuel)));
+    for job in &jobs {
+        assert_eq!(job["seats"][0]["called_height"], job["inclusion_height"], "{job}");
+    }
+    jobs
+}
+
+/// The client uploads its input only to two validators, which attest the same wrong result.
+fn accomplices_get_no_result(net: &Cluster) {
+    // An input of this size is not pushed to the seats.
+    let files = JobFiles::read("demo/echo.onnx", echo_array(SMALL_INPUT_BYTES_MAX));
+    let clients = ACCOMPLICES.map(|node| {
+        net.testnet("byzantine", &[node, "accomplice"]);
+        let client = Client::at(net, "client-3", node);
+        client.upload_files(&files).unwrap();
+        client
+    });
+    let id = clients[0].submit_uploaded(&files, DIGITS_FUEL).unwrap();
+    let job = net.wait_for_job(&id);
+    assert_eq!((text(&job["state"]), text(&job["reason"])), ("failed", "file_missing"));
+    let answers = ACCOMPLICES.map(|node| &seat_of(&job, node).unwrap()["answer"]);
+    assert!(answers[0].is_object() && answers[0] == answers[1], "{job}");
+    for honest in ["alice", "bob"] {
+        assert_eq!(seat_of(&job, honest).unwrap()["declined"], "file_missing", "{job}");
+    }
+    assert!(number(&job["cost"]) > 0 && number(&job["paid"]) == 0, "{job}");
+    let receipt = net.sdk().receipt(&id.parse().unwrap()).unwrap();
+    assert!(receipt.answer().is_none() && !receipt.has_outputs(), "{receipt:?}");
+}

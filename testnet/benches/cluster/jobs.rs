@@ -1,0 +1,164 @@
+//! Measures jobs as a client of the Rust SDK sees them: from the submission to the verified receipt
+//! and outputs. The model is `demo/digits`, a small classifier of handwritten digits, so the results
+//! show the cost of the protocol and not that of inference.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use palisade_sdk::{Client, Input, JobOrder, Model, Wallet};
+use protocol::units::Fuel;
+use testnet::clock::{Deadline, Stopwatch, poll};
+
+use crate::bench_net::{BenchNet, Layout, Scale};
+use crate::unpaced::as_float;
+
+const FUEL_LIMIT: Fuel = Fuel(1_000_000);
+/// Number of jobs that the client keeps going under load.
+pub(crate) const IN_FLIGHT: usize = 512;
+/// Maximum time for the blocks after which the records of jobs leave the state.
+const BLOCKS_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Measurements of one testnet under load.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Throughput {
+    pub jobs: u64,
+    pub per_second: f64,
+    /// CPU time of all nodes and their sandboxes for one job, in milliseconds.
+    pub cpu_ms_each: f64,
+}
+
+/// The size of the nodes after some jobs, and after four times as many.
+#[derive(Debug, Clone)]
+pub(crate) struct Growth {
+    pub jobs: [u64; 2],
+    /// Mean resident memory of a node at each of these counts, in MiB.
+    pub rss_mib: [f64; 2],
+    /// Growth of each entry of the first node's folder `data` for one job, in bytes.
+    pub bytes_each: BTreeMap<String, f64>,
+}
+
+/// A client with one account, and its testnet.
+struct Customer {
+    client: Client,
+    wallet: Wallet,
+    model: Model,
+    input: Input,
+    net: BenchNet,
+}
+
+impl Customer {
+    /// Runs some jobs that are not measured, with which the validators fetch the model.
+    fn of(net: BenchNet) -> Result<Self> {
+        let digits = testnet::models::Model::by_name("demo/digits").context("no digits")?;
+        let (file, inputs) = digits.write(&net.file("models"))?;
+        let model = Model::read(file)?;
+        let input = Input::read(&model, &inputs[0])?;
+        let client = Client::testnet_at(&net.file(""))?.with_sent_dir(&net.file("sent"));
+        let customer = Self { client, wallet: Wallet::dev("client-0")?, model, input, net };
+        customer.run_while(|sent| sent < 20)?;
+        Ok(customer)
+    }
+
+    const fn order(&self) -> JobOrder<'_> {
+        JobOrder::new(&self.model, &self.input, FUEL_LIMIT)
+    }
+
+    /// Submits jobs while `goes_on` is true for the number of those sent, and waits for all their
+    /// outputs. Returns their number.
+    fn run_while(&self, goes_on: impl Fn(u64) -> bool) -> Result<u64> {
+        let orders = (0..).take_while(|sent| goes_on(*sent)).map(|_| self.order());
+        let ends = Mutex::new(Vec::new());
+        self.client.run_many(&self.wallet, orders, IN_FLIGHT, |_, receipt| {
+            let result = receipt.and_then(|receipt| self.client.result(&receipt, &self.wallet));
+            if let Ok(mut ends) = ends.lock() {
+                ends.push(result.map(drop).map_err(anyhow::Error::from));
+            }
+        })?;
+        let ends = ends.into_inner().map_err(|_| anyhow!("a worker has panicked"))?;
+        ends.into_iter().try_fold(0, |count, end| end.map(|()| count + 1))
+    }
+
+    fn wait_for_blocks(&self, count: u64) -> Result<()> {
+        let last = self.client.height()?.plus(count);
+        let reached = poll(BLOCKS_TIMEOUT, || (self.client.height().ok()? >= last).then_some(()));
+        reached.with_context(|| format!("height {last} was not reached"))
+    }
+}
+
+/// Keeps a default testnet busy with jobs.
+///
+/// # Errors
+/// If a job has no outputs.
+pub(crate) fn throughput(binary: &Path, scale: Scale) -> Result<Throughput> {
+    let customer = Customer::of(BenchNet::up(binary, "", &[], "")?)?;
+    let (cpu_ms_before, clock) = (customer.net.cpu_ms()?, Stopwatch::start());
+    let end = Deadline::after(Duration::from_secs(scale.choose(2, 30)));
+    let jobs = customer.run_while(|sent| !end.passed() && sent < scale.choose(100, u64::MAX))?;
+    let per_second = as_float(jobs) / clock.seconds();
+    // The settlement of the last jobs is a part of their cost.
+    customer.wait_for_blocks(2)?;
+    let cpu_ms_each = (customer.net.cpu_ms()? - cpu_ms_before) / as_float(jobs);
+    Ok(Throughput { jobs, per_second, cpu_ms_each })
+}
+
+/// Runs single jobs on an idle testnet. Returns their times in seconds.
+///
+/// # Errors
+/// If a job has no outputs.
+pub(crate) fn latency(binary: &Path, layout: Layout, scale: Scale) -> Result<Vec<f64>> {
+    let customer = Customer::of(BenchNet::with_layout(binary, layout, "", &[], "")?)?;
+    let idle = Duration::from_millis(customer.client.genesis().params.idle_block_interval_ms.0);
+    let count = scale.choose(2, 11);
+    let measure = |index: u32| {
+        // The chain becomes idle, and each job arrives at another point between two blocks.
+        std::thread::sleep(idle + idle * index / count);
+        let clock = Stopwatch::start();
+        customer.client.run(&customer.wallet, &customer.order())?;
+        Ok(clock.seconds())
+    };
+    (0..count).map(measure).collect()
+}
+
+/// Runs many jobs, and measures the nodes whenever the records of all jobs have left the state.
+///
+/// # Errors
+/// If a job has no outputs.
+pub(crate) fn growth(binary: &Path, scale: Scale) -> Result<Growth> {
+    // Records are kept for a number of blocks, which an idle chain would take minutes for.
+    let genesis = "idle_block_time = \"100ms\"";
+    let customer = Customer::of(BenchNet::up(binary, genesis, &[], "")?)?;
+    let data = customer.net.file("nodes/alice/data");
+    let before = entry_sizes(&data)?;
+    let jobs = scale.choose([25, 100], [5_000, 20_000]);
+    let (mut done, mut rss_mib) = (0, [0.0; 2]);
+    for (total, mean) in jobs.into_iter().zip(&mut rss_mib) {
+        done += customer.run_while(|sent| done + sent < total)?;
+        customer.wait_for_blocks(customer.client.genesis().params.job_record_blocks + 20)?;
+        let nodes = customer.net.rss_mib()?;
+        *mean = nodes.iter().sum::<f64>() / as_float(u64::try_from(nodes.len())?);
+    }
+    let grown = entry_sizes(&data)?.into_iter().map(|(name, bytes)| {
+        let growth = bytes.saturating_sub(before.get(&name).copied().unwrap_or(0));
+        (name, as_float(growth) / as_float(done))
+    });
+    Ok(Growth { jobs, rss_mib, bytes_each: grown.collect() })
+}
+
+fn entry_sizes(folder: &Path) -> Result<BTreeMap<String, u64>> {
+    let size = |entry: std::fs::DirEntry| {
+        (entry.file_name().to_string_lossy().into_owned(), disk_usage(&entry.path()))
+    };
+    Ok(std::fs::read_dir(folder)?.flatten().map(size).collect())
+}
+
+/// Bytes that a file or folder takes on the disk. A file that the node deletes meanwhile counts as 0.
+fn disk_usage(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| disk_usage(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
+    }
+}
