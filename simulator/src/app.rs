@@ -65,8 +65,7 @@ impl Files {
 /// An invariant that does not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant's short name in docs/simulator.md, such as `S3`. Two names are not listed
-    /// there: `E2` and `J1` mean that a check could not find a record that it needs in the ledger.
+    /// The invariant's short name in docs/simulator.md, such as `S3`.
     pub invariant: &'static str,
     /// What was found, and what was expected.
     pub detail: String,

@@ -1,156 +1,77 @@
-//! Measures what byzantine strategies earn compared with honest work, on the production ledger.
-//! `simulator --economics` prints the report, and docs/economics.md discusses it.
+//! Measures on the production ledger what byzantine strategies earn compared with honest work, and how
+//! many jobs a second the rules allow. docs/economics.md discusses the results.
 //!
 //! ```text
-//!   strategy, seats   what a byzantine validator does with its seat (place) in a job's committee
-//!   chain             a ledger without consensus, and the keys of all participants
-//!   play              runs batches of jobs under one strategy
-//!   grind, crowd      strategies that bias the committee draw or flood the job queue
-//!   stats, table      means with 95 % confidence intervals, and the report as text
+//!   strategy       the strategies, and who follows them
+//!   chain          a ledger without consensus, with the parameters of the network preset
+//!   hosts          what each validator reports about its seats
+//!   play           one batch of jobs under one strategy
+//!   stats, table   means with 95 % confidence intervals, and the report as text
+//!   throughput     jobs a second
 //! ```
-//! The members of a strategy are the colluding validators that follow it; they also own a client
-//! account. The profit of a strategy is the change in their wealth (balances, bonded and unbonding
-//! stake) minus the cost of their model runs. Its edge is that profit minus the profit of the same
-//! members when they work honestly.
-//!
-//! Reading order: `strategy`, `chain`, `play`, `stats`, `table`.
-//!
-//! Every batch checks that money is conserved. All arithmetic uses integers, so a seed gives the
-//! same report on every machine.
-//!
-//! The profit does not include what an attacker gains from a wrong result outside the chain. The
-//! report counts the wrong results of each strategy, so that readers can estimate that gain.
+//! The *members* of a strategy are the colluding validators that follow it; they also own a client
+//! account. The profit of a strategy is the change in their wealth, after all held slashes have been
+//! executed, minus the cost of their runs. Its edge is that profit minus the profit of the same members
+//! when they work honestly. All arithmetic uses integers, so a seed gives the same report everywhere.
 
 mod chain;
-mod crowd;
-mod grind;
+mod hosts;
 mod play;
-mod seats;
 mod stats;
 mod strategy;
 mod table;
 #[cfg(test)]
 mod tests;
+mod throughput;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
-use protocol::keys::simulated::SimulatedKeyScope;
-use protocol::params::Params;
-use protocol::units::{Amount, Fuel};
 use serde::Serialize;
 
+use crate::rng::Rng;
+use play::{BatchResult, play_batch};
 use stats::Sample;
-use strategy::{Group, Strategy};
+use strategy::{STRATEGIES, Strategy};
+pub use throughput::{ThroughputReport, throughput};
 
 /// Number of batches of jobs per strategy. Each batch gives one sample for the confidence interval.
 const BATCHES: u64 = 20;
-/// Assumed cost of one model run, in thousandths of the reward that a committee seat earns for it.
+/// Assumed cost of one run, in thousandths of the reward of its seat.
 const RUN_COST_PERMILLE: u64 = 500;
-/// Chance in thousandths of guessing a result without a run, as for a classifier with ten labels.
-const GUESS_PERMILLE: u64 = 100;
-
-/// Protocol parameters and validators of a measurement.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, clap::ValueEnum)]
-#[serde(rename_all = "snake_case")]
-pub enum Preset {
-    /// Parameters of a local test network, with 16 validators.
-    Local,
-    /// Parameters of a public network, with 100 validators.
-    Network,
-}
-
-impl Preset {
-    pub const ALL: [Self; 2] = [Self::Local, Self::Network];
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::Network => "network",
-        }
-    }
-
-    fn params(self) -> Params {
-        match self {
-            Self::Local => Params::local(),
-            Self::Network => Params::network(),
-        }
-    }
-
-    const fn validators(self) -> u64 {
-        match self {
-            Self::Local => 16,
-            Self::Network => 100,
-        }
-    }
-
-    /// Self-bond of each honest validator.
-    const fn stake(self) -> Amount {
-        match self {
-            Self::Local => Amount::pal(1_000),
-            Self::Network => Amount::pal(20_000),
-        }
-    }
-
-    /// Fuel limit of each job: what a host is expected to execute in one block interval.
-    fn fuel(self) -> Fuel {
-        self.params().fuel_per_block
-    }
-
-    fn reward(self) -> Amount {
-        self.params().seat_reward(self.fuel())
-    }
-
-    fn run_cost(self) -> Amount {
-        self.reward().share(RUN_COST_PERMILLE, 1_000)
-    }
-}
 
 /// Parameters of the measurement.
 #[derive(Debug, Clone)]
 pub struct EconomicsArgs {
-    pub presets: Vec<Preset>,
+    /// The sizes of the validator set, each from 4 to 100.
+    pub validators: Vec<usize>,
     /// Jobs of each strategy, rounded up to a multiple of the number of batches.
     pub jobs: u64,
     pub seed: u64,
 }
 
-/// The result of a strategy. Amounts are in thousandths of a upal (the smallest unit of money) per
-/// job, except that `profit` is per offence for `DoubleSign` and per flood of jobs for `CrowdOut`.
+/// The result of a strategy. Amounts are in upal per job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct StrategyRow {
     strategy: &'static str,
     members: &'static str,
-    profit: Sample,
+    harmless: bool,
     /// The profit of the same members when they work honestly.
-    honest: Sample,
-    /// The difference `profit` minus `honest`.
+    honest: i64,
     edge: Sample,
-    /// Model runs by members, per thousand jobs.
-    runs_per_thousand: u64,
-    /// Jobs that ended with a wrong result, per thousand jobs.
-    falsified_per_thousand: u64,
-    /// Jobs that ended without a result, per thousand jobs.
-    unserved_per_thousand: u64,
-    verdict: EdgeSign,
+    /// What a job costs its payer.
+    price: u64,
+    /// Blocks from the submission of a job to its result or failure, in tenths.
+    tenths_of_blocks: u64,
+    /// Number of jobs with a wrong result.
+    wrong: u64,
+    /// Number of jobs without a result.
+    none: u64,
 }
 
-/// The sign of an edge, with 95 % confidence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum EdgeSign {
-    Positive,
-    Negative,
-    /// The interval contains zero.
-    Undecided,
-}
-
-/// The results under one preset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct PresetSection {
-    preset: Preset,
-    validators: u64,
-    seat_reward_upal: u64,
-    run_cost_upal: u64,
+struct Section {
+    validators: usize,
     rows: Vec<StrategyRow>,
 }
 
@@ -160,76 +81,74 @@ pub struct EconomicsReport {
     schema: &'static str,
     seed: u64,
     jobs: u64,
-    sections: Vec<PresetSection>,
+    sections: Vec<Section>,
+    /// The rows with a wrong result, without a result for a job that honest hosts can run, or with a
+    /// positive edge although the strategy harms others.
+    pub violations: Vec<String>,
 }
 
-/// Runs every strategy under every requested preset.
+/// Plays every strategy with every requested number of validators.
 ///
 /// # Errors
-/// If the ledger refuses a valid transaction or money is not conserved: both are bugs.
+/// If the ledger refuses a valid transaction, breaks an invariant, or punishes an honest validator.
 pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
-    let scope = SimulatedKeyScope::enter();
-    let jobs_per_batch = args.jobs.div_ceil(BATCHES).max(1);
-    let mut sections = Vec::new();
-    for preset in &args.presets {
-        sections.push(section(*preset, jobs_per_batch, args.seed, &scope)?);
+    let jobs = args.jobs.div_ceil(BATCHES).max(1);
+    let (mut sections, mut violations) = (Vec::new(), Vec::new());
+    for &validators in &args.validators {
+        let context = |strategy: &Strategy, text: &str| {
+            format!("{}, {validators} validators: {text}", strategy.name)
+        };
+        // A strategy and its baseline use the same seeds, and therefore the same jobs and proposers.
+        let play = |strategy: &Strategy| -> Result<Vec<BatchResult>, String> {
+            let seeds = (0..BATCHES).map(|batch| Rng::new(args.seed).fork(batch).draw());
+            let batches = seeds.map(|seed| play_batch(strategy, validators, jobs, seed));
+            batches.collect::<Result<_, _>>().map_err(|error| context(strategy, &error))
+        };
+        let (mut baselines, mut rows) = (BTreeMap::new(), Vec::new());
+        for strategy in &STRATEGIES {
+            let baseline = strategy.honest_baseline();
+            let honest = match baselines.entry((baseline.group, baseline.client)) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(unknown) => unknown.insert(play(&baseline)?),
+            };
+            let row = StrategyRow::of(strategy, &play(strategy)?, honest, jobs);
+            violations.extend(row.violation(strategy).map(|text| context(strategy, text)));
+            rows.push(row);
+        }
+        sections.push(Section { validators, rows });
     }
-    Ok(EconomicsReport {
-        schema: "palisade.economics/1",
-        seed: args.seed,
-        jobs: jobs_per_batch * BATCHES,
-        sections,
-    })
+    let (schema, seed) = ("palisade.economics/1", args.seed);
+    Ok(EconomicsReport { schema, seed, jobs: jobs * BATCHES, sections, violations })
 }
 
-/// Plays every strategy and its honest baseline under one preset, with `jobs` jobs per batch.
-fn section(
-    preset: Preset,
-    jobs: u64,
-    seed: u64,
-    scope: &SimulatedKeyScope,
-) -> Result<PresetSection, String> {
-    // Strategies share a baseline if they have the same members (`group`) and the same number of
-    // non-members that reveal wrong results (`dissenters`).
-    let mut baselines: BTreeMap<(Group, u64), Sample> = BTreeMap::new();
-    let mut rows = Vec::new();
-    for strategy in Strategy::all() {
-        let result = play::play_strategy(preset, strategy, jobs, seed, scope)?;
-        let baseline = strategy.honest_baseline();
-        let honest = match baselines.get(&(baseline.group, baseline.dissenters)) {
-            Some(honest) => *honest,
-            None => Sample::of(&play::play_strategy(preset, baseline, jobs, seed, scope)?.profits),
-        };
-        baselines.insert((baseline.group, baseline.dissenters), honest);
-        let profit = Sample::of(&result.profits);
-        let edge = profit.minus(&honest);
-        rows.push(StrategyRow {
+impl StrategyRow {
+    /// Compares the batches of a strategy with those of its baseline. Each has `jobs` jobs.
+    fn of(strategy: &Strategy, played: &[BatchResult], honest: &[BatchResult], jobs: u64) -> Self {
+        let per_job = |amount: i64| amount / jobs.cast_signed();
+        let edges = played.iter().zip(honest).map(|(own, honest)| own.profit - honest.profit);
+        let sum = |field: fn(&BatchResult) -> u64| played.iter().map(field).sum::<u64>();
+        Self {
             strategy: strategy.name,
             members: strategy.group.name(),
-            verdict: edge_sign(&edge),
-            profit,
-            honest,
-            edge,
-            runs_per_thousand: result.per_thousand(result.runs),
-            falsified_per_thousand: result.per_thousand(result.falsified),
-            unserved_per_thousand: result.per_thousand(result.unserved),
-        });
+            harmless: strategy.is_harmless(),
+            honest: Sample::of(honest.iter().map(|batch| per_job(batch.profit))).mean,
+            edge: Sample::of(edges.map(per_job)),
+            price: sum(|batch| batch.price) / (jobs * BATCHES),
+            tenths_of_blocks: 10 * sum(|batch| batch.blocks) / (jobs * BATCHES),
+            wrong: sum(|batch| batch.wrong),
+            none: sum(|batch| batch.none),
+        }
     }
-    Ok(PresetSection {
-        preset,
-        validators: preset.validators(),
-        seat_reward_upal: preset.reward().0,
-        run_cost_upal: preset.run_cost().0,
-        rows,
-    })
-}
 
-const fn edge_sign(edge: &Sample) -> EdgeSign {
-    if edge.mean - edge.half > 0 {
-        EdgeSign::Positive
-    } else if edge.mean + edge.half < 0 {
-        EdgeSign::Negative
-    } else {
-        EdgeSign::Undecided
+    const fn violation(&self, strategy: &Strategy) -> Option<&'static str> {
+        if self.wrong > 0 {
+            Some("a wrong result became final")
+        } else if self.none > 0 && strategy.has_runnable_jobs() {
+            Some("a job that honest hosts can run got no result")
+        } else if self.edge.is_positive() && !self.harmless {
+            Some("the strategy harms others and has a positive edge")
+        } else {
+            None
+        }
     }
 }

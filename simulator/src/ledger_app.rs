@@ -6,7 +6,7 @@
 //!   scenario, cluster_state     the random scenario of a seed; state shared by all nodes
 //!   clients/                    clients, operators and reporters of evidence
 //!   workflows                   drives the five workflows and performs their effects
-//!   sandbox, seat_faults        simulated job execution; byzantine behaviour in a job's committee
+//!   sandbox, seat_faults        simulated job execution; byzantine behaviour in jobs
 //!   forgery                     forged evidence and other invalid messages
 //!   invariants/, seat_liveness  checks that run after every block
 //! ```
@@ -43,15 +43,17 @@ use protocol::digest::{ChainId, Digest, TxId, ValidatorId};
 use protocol::evidence::Equivocation;
 use protocol::keys::PublicKey;
 use protocol::roster::Roster;
+use protocol::tx::TxBody;
 use protocol::units::{Height, Round, TimeMs};
 
 use crate::app::{App, Committed, Context, Files, Replay, Sender, Violation};
 use crate::keys::{Keyring, Purpose};
 use crate::plan::{Plan, Role};
 use crate::rng::Rng;
-use cluster_state::{ClusterState, key_serial};
+use cluster_state::{BlockFacts, ClusterState, key_serial};
 pub(crate) use forgery::{conflicting_votes, double_vote, random_message};
 use invariants::BlockView;
+use seat_faults::SeatFault;
 use wire::InboundMessage;
 use workflows::Workflows;
 
@@ -121,7 +123,9 @@ impl LedgerApp {
         if header.height <= shared.newest.height() {
             return Ok(());
         }
-        shared.record_block_time(header.height, header.time_ms);
+        let facts =
+            BlockFacts { builder: header.builder, time: header.time_ms, committed_ms: cx.now.ms() };
+        shared.facts.blocks.insert(header.height, facts);
         let view =
             BlockView { facts: &shared.facts, before: self.executor.state(), block, applied };
         shared.checks.check_block(&view)?;
@@ -179,7 +183,13 @@ impl App for LedgerApp {
         let session = cx.keys.secret(Purpose::Session, member);
         let vrf = cx.keys.vrf(member);
         let builder = BuilderKeys { id: self.own, session: &session, vrf: &vrf };
-        let pool = self.admission.pool().candidates();
+        let mut pool = self.admission.pool().candidates();
+        if shared.facts.scenario.hosts[member].fault == SeatFault::OmittedReports {
+            let own = session.public();
+            pool.retain(|tx| {
+                !matches!(tx.message().body, TxBody::Report(_)) || tx.message().signer == own
+            });
+        }
         let clock = TimeMs(cx.local_time_ms());
         let mut block = match self.executor.build((builder, round), clock, &pool) {
             Ok(built) => {
@@ -268,7 +278,6 @@ impl App for LedgerApp {
                     Sender::Node(_) => TxSource::Peer,
                 };
                 if let Some(tx) = shared.verified.verify(bytes, &shared.genesis.chain_id) {
-                    self.workflows.record_other_commit(tx.message());
                     let offered = self.admission.offer(self.executor.state(), tx, source);
                     self.gossip_admitted(shared, cx, &offered);
                 }

@@ -10,7 +10,7 @@
 //! the same events in every build and on every machine. Layer 1 runs consensus under a small app
 //! (`agreement_app`); layer 2 runs the ledger, the mempool and the workflows of the actors as well
 //! (`ledger_app`). [`economics`] is separate: it plays strategies against the ledger and measures what
-//! they earn.
+//! they earn, and how many jobs a second the rules allow.
 //!
 //! Reading order: `rng`, `time`, `plan`, `app`, `disk`, `node`, `world`, `invariants`, `byzantine`,
 //! `run`, then `ledger_app`.
@@ -27,11 +27,13 @@ mod app;
 mod byzantine;
 mod disk;
 pub mod economics;
+mod genesis;
 mod invariants;
 mod keys;
 mod ledger_app;
 mod node;
 mod plan;
+mod results;
 mod rng;
 mod run;
 mod time;

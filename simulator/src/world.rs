@@ -16,7 +16,6 @@ mod wire;
 use std::sync::Arc;
 
 use consensus::{Input, TimerId, Timing};
-use protocol::params::Params;
 use protocol::units::Height;
 
 use super::app::{App, Violation};
@@ -138,7 +137,7 @@ impl<A: App> World<A> {
             checks: AgreementChecks::new(&plan, &keys, chain),
             violation: None,
             counts: Counts::default(),
-            timing: Timing::from(&Params::local()),
+            timing: Timing::from(&crate::genesis::cluster_params()),
             size_check_every: u64::try_from(plan.members / 16).unwrap_or(1).max(1),
             goal: None,
             keys,

@@ -28,13 +28,13 @@ const CONSENSUS: [InjectedFault; 10] = [
 const LEDGER_AND_WORKFLOWS: [InjectedFault; 9] = [
     DoubleSlash,
     MissingRefund,
-    RevealInCommitPhase,
-    LateDrawList,
+    ContestedByThird,
+    UncheckedSeal,
     ExpiredEvidence,
     EarlyMaturity,
-    UnpunishedAbsence,
+    UncountedMisses,
     ConstantJailTerm,
-    ReusedSalt,
+    EarlyTrace,
 ];
 
 /// Runs one seed: `run_consensus_layer` or `run_ledger_layer`.

@@ -1,301 +1,179 @@
-//! Plays one strategy over many jobs and measures the profit of its members, the byzantine
-//! validators that follow it. The jobs run in `BATCHES` independent batches, each on a new chain,
-//! and each batch gives one sample of the profit. A *seat* is a validator's place in the committee
-//! of a job.
+//! Plays one batch of jobs under one strategy, on a chain of its own.
 
-use std::collections::BTreeMap;
-
-use ledger::execution::{Seat, SeatState};
-use ledger::jobs::Phase;
-use protocol::digest::JobId;
-use protocol::events::Level;
-use protocol::job::SeatRef;
-use protocol::keys::simulated::SimulatedKeyScope;
+use ledger::State;
+use protocol::digest::{JobId, ValidatorId};
+use protocol::events::Event;
+use protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 use protocol::signed::Verified;
-use protocol::tx::{CancelJob, Heartbeat, Tx, TxBody};
-use protocol::units::Round;
+use protocol::tx::{CancelJob, Tx, TxBody};
+use protocol::units::{Fuel, Round, TimeMs};
 
-use super::chain::{Chain, Side, Validator};
-use super::grind::Outlook;
-use super::seats::result_root;
-use super::strategy::{Action, Behaviour, CORRECT, Client, DISSENTERS_WRONG, Strategy};
-use super::{BATCHES, GUESS_PERMILLE, Preset};
+use super::chain::Chain;
+use super::hosts::Hosts;
+use super::strategy::{Behaviour, Client, Strategy};
+use crate::keys::Purpose;
 use crate::ledger_app::double_vote;
-use crate::rng::Rng;
+use crate::results;
 
-/// Upper bound for the duration of a job in blocks, even if all validators of the larger preset
-/// have to vote on its result.
-pub(super) const JOB_BLOCKS_MAX: u64 = 700;
-/// Jobs that `Behaviour::Spam` submits and cancels for each job that runs.
-const SPAM_JOBS: u64 = 5;
-/// Number of job ids that the members' client tries when it can predict the committee draw.
-const VARIANTS: u64 = 200;
+/// Fuel limit of a measured job: a tenth of a second.
+const FUEL: Fuel = Fuel(100_000_000);
+/// Jobs that are submitted in one block, so that a validator has several open seats at once.
+const JOBS_PER_BLOCK: u64 = 4;
+/// Blocks without a submission after which all jobs must have ended.
+const IDLE_BLOCKS_MAX: u64 = 5_000;
+/// Number of job ids among which the members' client chooses.
+const VARIANTS: u64 = 16;
+/// The jobs of `Behaviour::CrowdOut`, which are as large as short jobs can be.
+const FLOOD_JOBS: u64 = 64;
+const FLOOD_FUEL: Fuel = Fuel(490_000_000);
 
-/// The results of a strategy.
-#[derive(Debug, Default)]
-pub(super) struct StrategyResult {
-    /// Profit of each batch, in thousandths of a upal (the smallest unit of money) per job.
-    pub(super) profits: Vec<i64>,
-    pub(super) jobs: u64,
-    /// Model runs by members.
-    pub(super) runs: u64,
-    /// Jobs that ended with a wrong result.
-    pub(super) falsified: u64,
-    /// Jobs that ended without a result.
-    pub(super) unserved: u64,
+/// Sums over the measured jobs of a batch. Amounts are in upal.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct BatchResult {
+    pub(super) profit: i64,
+    pub(super) price: u64,
+    /// Blocks from submission to result or failure.
+    pub(super) blocks: u64,
+    pub(super) wrong: u64,
+    pub(super) none: u64,
 }
 
-impl StrategyResult {
-    pub(super) fn per_thousand(&self, count: u64) -> u64 {
-        count * 1_000 / self.jobs.max(1)
-    }
-}
-
-/// Plays `BATCHES` batches of `jobs` jobs each.
-pub(super) fn play_strategy(
-    preset: Preset,
+struct Batch {
     strategy: Strategy,
+    chain: Chain,
+    hosts: Hosts,
+    /// The jobs of `Strategy::client`, without those of `Spam` and `CrowdOut`.
+    measured: Vec<JobId>,
+    result: BatchResult,
+}
+
+pub(super) fn play_batch(
+    strategy: &Strategy,
+    validators: usize,
     jobs: u64,
     seed: u64,
-    scope: &SimulatedKeyScope,
-) -> Result<StrategyResult, String> {
-    let mut result = StrategyResult::default();
-    // Two strategies run only once per batch: `DoubleSign` removes the validator for good, and
-    // `CrowdOut` submits a hundred jobs each time.
-    let jobs = match strategy.behaviour {
-        Behaviour::DoubleSign | Behaviour::CrowdOut => 1,
-        _ => jobs,
-    };
-    for index in 0..BATCHES {
-        let mut batch = Batch::open(preset, strategy, Rng::new(seed).fork(index), scope)?;
-        let wealth_before = batch.chain.member_wealth();
-        for _ in 0..jobs {
-            match batch.run_job()? {
-                JobResult::Correct => {}
-                JobResult::Wrong => result.falsified += 1,
-                JobResult::None => result.unserved += 1,
-            }
+) -> Result<BatchResult, String> {
+    let (members, bonds) = strategy.group.bonds(validators);
+    let chain = Chain::new(seed, &bonds)?;
+    let hosts = Hosts::new(*strategy, &chain, members);
+    let result = BatchResult::default();
+    let mut batch = Batch { strategy: *strategy, chain, hosts, measured: Vec::new(), result };
+    let wealth_before = batch.member_wealth();
+    let interval = batch.chain.state.params().block_interval_ms;
+
+    let mut txs = batch.flood();
+    for submitted in (0..jobs.div_ceil(JOBS_PER_BLOCK)).map(|block| block * JOBS_PER_BLOCK) {
+        for _ in 0..JOBS_PER_BLOCK.min(jobs - submitted) {
+            txs.extend(batch.submit());
         }
-        if strategy.behaviour == Behaviour::DoubleSign {
-            batch.double_sign()?;
-        }
-        batch.chain.check()?;
-        let cost = batch.runs * preset.run_cost().0;
-        let profit =
-            i128::from(batch.chain.member_wealth()) - i128::from(wealth_before) - i128::from(cost);
-        let per_job = profit * 1_000 / i128::from(jobs.max(1));
-        let per_job = i64::try_from(per_job).map_err(|error| error.to_string())?;
-        result.profits.push(per_job);
-        result.jobs += jobs;
-        result.runs += batch.runs;
+        batch.add_block(interval, std::mem::take(&mut txs))?;
     }
-    Ok(result)
-}
+    batch.run_while(interval, State::has_work)?;
+    if strategy.behaviour == Behaviour::DoubleSign {
+        let evidence = batch.report_own_double_vote();
+        batch.add_block(interval, vec![evidence])?;
+    }
+    batch.run_while(TimeMs(BLOCK_TIME_STEP_MS_MAX), |state| !state.held_slashes.is_empty())?;
+    batch.chain.state.check_invariants().map_err(|error| error.to_string())?;
 
-/// The result that the client of a job got.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum JobResult {
-    Correct,
-    Wrong,
-    None,
-}
-
-/// A sequence of jobs on one chain, which run one after another under one strategy.
-pub(super) struct Batch {
-    pub(super) chain: Chain,
-    strategy: Strategy,
-    rng: Rng,
-    /// The actions of the members' seats in the current job, by seat number.
-    actions: BTreeMap<u16, Action>,
-    /// Model runs by members so far.
-    pub(super) runs: u64,
+    let profit = batch.member_wealth() - wealth_before - batch.hosts.cost.0.cast_signed();
+    Ok(BatchResult { profit, ..batch.result })
 }
 
 impl Batch {
-    pub(super) fn open(
-        preset: Preset,
-        strategy: Strategy,
-        mut rng: Rng,
-        scope: &SimulatedKeyScope,
-    ) -> Result<Self, String> {
-        Ok(Self {
-            chain: Chain::open(preset, &strategy, rng.draw(), scope)?,
-            strategy,
-            rng,
-            actions: BTreeMap::new(),
-            runs: 0,
-        })
-    }
-
-    /// Submits a job and runs it to its end. `Spam` and `CrowdOut` also submit jobs of their own.
-    pub(super) fn run_job(&mut self) -> Result<JobResult, String> {
-        match self.strategy.behaviour {
-            Behaviour::Spam => self.spam()?,
-            Behaviour::CrowdOut => return self.crowd_out(),
-            _ => {}
-        }
-        let (job, tx) = self.submission()?;
-        self.actions.clear();
-        self.chain.apply_block(&[tx])?;
-        for _ in 0..JOB_BLOCKS_MAX {
-            let head = self.chain.state.jobs.get(&job).ok_or("job not found")?;
-            if head.phase.is_end() {
-                return self.result_of(job);
-            }
-            let mut txs = self.messages(job)?;
-            txs.extend(self.unjail_members());
-            self.chain.apply_block(&txs)?;
-        }
-        Err(format!("job {job} did not end in {JOB_BLOCKS_MAX} blocks"))
-    }
-
-    pub(super) fn result_of(&self, job: JobId) -> Result<JobResult, String> {
-        let head = self.chain.state.jobs.get(&job).ok_or("job not found")?;
-        let answer = head.answer.map(|answer| answer.result_root);
-        Ok(match head.phase {
-            Phase::Settled | Phase::Resolved if answer == result_root(CORRECT) => {
-                JobResult::Correct
-            }
-            Phase::Settled | Phase::Resolved => JobResult::Wrong,
-            _ => JobResult::None,
-        })
-    }
-
-    /// Signs the client's next job. With `Behaviour::Grind`, it becomes `Chain::target_job`, and
-    /// the members' own client searches for a job id whose committee consists of members only.
-    fn submission(&mut self) -> Result<(JobId, Verified<Tx>), String> {
-        let client = self.strategy.client;
-        let (default_job, default_tx) = self.chain.new_job(client, 0, 0);
-        if self.strategy.behaviour != Behaviour::Grind {
-            return Ok((default_job, default_tx));
-        }
-        self.chain.target_job = Some(default_job);
-        for variant in 0..VARIANTS {
-            let (job, tx) = self.chain.new_job(client, 0, variant);
-            let txs = std::slice::from_ref(&tx);
-            let (outlook, _) = self.chain.best_round(&self.chain.state, job, txs)?;
-            if outlook == Outlook::Captured {
-                self.chain.target_job = Some(job);
-                return Ok((job, tx));
-            }
-            // The ordinary client does not search, and a search is useless if the draw is unknown.
-            if client == Client::Ordinary || outlook == Outlook::Unknown {
-                break;
-            }
-        }
-        Ok((default_job, default_tx))
-    }
-
-    /// Submits jobs and cancels them before their committees are drawn.
-    fn spam(&mut self) -> Result<(), String> {
-        let (jobs, txs): (Vec<_>, Vec<_>) =
-            (0..SPAM_JOBS).map(|ahead| self.chain.new_job(Client::Members, ahead, 0)).unzip();
-        self.chain.apply_block(&txs)?;
-        let cancel = |(ahead, job)| {
-            let body = TxBody::CancelJob(CancelJob { job });
-            self.chain.sign_wallet_tx(self.chain.client(Client::Members), ahead, body)
-        };
-        let txs: Vec<_> = (0..).zip(jobs).map(cancel).collect();
-        self.chain.apply_block(&txs)
-    }
-
-    /// Returns the transactions that a job's seats send for the next block.
-    fn messages(&mut self, job: JobId) -> Result<Vec<Verified<Tx>>, String> {
-        let head = self.chain.state.jobs.get(&job).cloned().ok_or("job not found")?;
-        let (Phase::Commit(level) | Phase::Reveal(level)) = head.phase else {
-            return Ok(Vec::new());
-        };
-        let seats = self.chain.state.seats_of(job, &head, level);
-        self.choose_actions(&seats, level);
-        let mut messages = Vec::new();
-        let is_due = |state: &SeatState| match head.phase {
-            Phase::Commit(_) => *state == SeatState::Open,
-            _ => matches!(state, SeatState::Committed(_)),
-        };
-        for (number, seat) in seats.iter().filter(|(_, seat)| is_due(&seat.state)) {
-            let validator =
-                self.chain.validator(&seat.validator).ok_or("an unknown validator has a seat")?;
-            let action = match validator.side {
-                Side::Byzantine => self.actions.get(number).copied().unwrap_or(Action::Silent),
-                Side::Dissenter if level == Level::Committee => Action::Wrong(DISSENTERS_WRONG),
-                // With `Exhaust`, the members submit jobs that no other host can finish.
-                _ if self.strategy.behaviour == Behaviour::Exhaust => Action::Decline,
-                Side::Dissenter | Side::Honest => Action::Run,
-            };
-            let seat_ref = SeatRef { job, attempt: head.attempt, seat: *number };
-            messages.extend(self.message(&seats, seat, seat_ref, action));
-        }
-        Ok(messages)
-    }
-
-    /// Chooses the actions of the members' new seats: once for the committee, and once more if the
-    /// job escalates to all validators (`Level::WholeSet`).
-    fn choose_actions(&mut self, seats: &[(u16, Seat)], level: Level) {
-        let member_seats: Vec<u16> = seats
-            .iter()
-            .filter(|(_, seat)| seat.state == SeatState::Open)
-            .filter(|(number, seat)| {
-                let validator = self.chain.validator(&seat.validator);
-                validator.is_some_and(|v| v.side == Side::Byzantine)
-                    && !self.actions.contains_key(number)
-            })
-            .map(|(number, _)| *number)
-            .collect();
-        if member_seats.is_empty() {
-            return;
-        }
-        let rng = &mut self.rng;
-        let guess = || rng.chance_permille(GUESS_PERMILLE);
-        let actions = match level {
-            Level::Committee => self.strategy.committee(member_seats.len(), seats.len(), guess),
-            Level::WholeSet => {
-                let committee_actions: Vec<Action> = self.actions.values().copied().collect();
-                self.strategy.whole_set(member_seats.len(), &committee_actions)
-            }
-        };
-        let runs = actions.iter().filter(|action| **action == Action::Run).count();
-        self.runs += u64::try_from(runs).unwrap_or(0);
-        self.actions.extend(member_seats.into_iter().zip(actions));
-    }
-
-    /// Returns an `Unjail` transaction for each member whose jail term is over.
-    fn unjail_members(&self) -> Vec<Verified<Tx>> {
+    /// Balances, bonds and unbonding stake of the members and their client.
+    fn member_wealth(&self) -> i64 {
         let state = &self.chain.state;
-        let bond_min = state.params().self_bond_min;
-        let can_unjail = |validator: &&Validator| {
-            state.validators.get(&validator.id).is_some_and(|row| {
-                let is_term_over = row.jail.is_some_and(|jail| jail.until <= state.height().next());
-                is_term_over && row.exit.is_none() && row.bonded >= bond_min
-            })
-        };
-        let validators = self.chain.validators.iter();
-        validators
-            .filter(|validator| validator.side == Side::Byzantine)
-            .filter(can_unjail)
-            .map(|validator| {
-                let heartbeat = Heartbeat::sign(
-                    &state.chain_id(),
-                    &validator.id,
-                    (state.height(), state.head().block),
-                    &validator.consensus,
-                    &validator.session,
-                    &validator.vrf,
-                );
-                let body = TxBody::Unjail(heartbeat);
-                self.chain.sign_wallet_tx(&validator.operator, 0, body)
-            })
-            .collect()
+        let client = self.chain.keys.public(Purpose::Client, Client::Members as usize).address();
+        let mut sum = state.balance(&client).0;
+        for (id, row) in state.validators.iter().filter(|(id, _)| self.is_member(id)) {
+            sum += state.balance(&row.operator).0 + row.bonded.0;
+            sum += state.unbonding_of(id).map(|(_, row)| row.amount.0).sum::<u64>();
+        }
+        sum.cast_signed()
     }
 
-    /// Lets a member sign two votes for one round, and the members' client submit the evidence.
-    pub(super) fn double_sign(&mut self) -> Result<(), String> {
-        let (height, chain) = (self.chain.state.height(), self.chain.state.chain_id());
-        let mut validators = self.chain.validators.iter();
-        let faulty = validators.find(|validator| validator.side == Side::Byzantine);
-        let key = &faulty.ok_or("no members")?.consensus;
-        let evidence = double_vote((key.public(), key), &chain, height, Round::ZERO);
-        let body = TxBody::SubmitEvidence(evidence);
-        let tx = self.chain.sign_wallet_tx(self.chain.client(Client::Members), 0, body);
-        self.chain.apply_block(&[tx])
+    fn is_member(&self, id: &ValidatorId) -> bool {
+        self.hosts.members.contains(id)
+    }
+
+    fn flood(&mut self) -> Vec<Verified<Tx>> {
+        let jobs = if self.strategy.behaviour == Behaviour::CrowdOut { FLOOD_JOBS } else { 0 };
+        let spec = self.chain.spec(FLOOD_FUEL, 0);
+        (0..jobs).map(|_| self.chain.sign_job(Client::Members, spec.clone())).collect()
+    }
+
+    /// Signs the next measured job, and the spam that comes with it.
+    fn submit(&mut self) -> Vec<Verified<Tx>> {
+        let (chain, client) = (&self.chain, self.strategy.client);
+        let member_seats = |variant: &u64| {
+            let job = chain.job_id(client, &chain.spec(FUEL, *variant));
+            chain.state.likely_seats(&job).iter().filter(|id| self.is_member(id)).count()
+        };
+        let variant = match client {
+            Client::Ordinary => 0,
+            Client::Members => (0..VARIANTS).max_by_key(member_seats).unwrap_or(0),
+        };
+        let spec = chain.spec(FUEL, variant);
+        self.measured.push(chain.job_id(client, &spec));
+        let mut txs = vec![self.chain.sign_job(client, spec.clone())];
+        if self.strategy.behaviour == Behaviour::Spam {
+            let cancel = CancelJob { job: self.chain.job_id(Client::Members, &spec) };
+            txs.push(self.chain.sign_job(Client::Members, spec));
+            txs.push(self.chain.sign_wallet_tx(Client::Members, TxBody::CancelJob(cancel)));
+        }
+        txs
+    }
+
+    fn report_own_double_vote(&mut self) -> Verified<Tx> {
+        let (state, key) = (&self.chain.state, self.chain.keys.consensus(0, 0));
+        let evidence =
+            double_vote((key.public(), &key), &state.chain_id(), state.height(), Round::ZERO);
+        self.chain.sign_wallet_tx(Client::Members, TxBody::SubmitEvidence(evidence))
+    }
+
+    fn run_while(&mut self, interval: TimeMs, goes_on: fn(&State) -> bool) -> Result<(), String> {
+        for _ in 0..IDLE_BLOCKS_MAX {
+            if !goes_on(&self.chain.state) {
+                return Ok(());
+            }
+            self.add_block(interval, Vec::new())?;
+        }
+        Err(format!("a job or a hold has not ended in {IDLE_BLOCKS_MAX} blocks"))
+    }
+
+    fn add_block(&mut self, after: TimeMs, mut txs: Vec<Verified<Tx>>) -> Result<(), String> {
+        txs.extend(self.hosts.reports(&self.chain)?);
+        for event in self.chain.add_block(after, &txs)? {
+            match event {
+                Event::Settled { job, .. }
+                | Event::Failed { job, .. }
+                | Event::Ambiguous { job, .. }
+                | Event::Expired { job, .. } => self.count_ended(job)?,
+                Event::SlashHeld { validator, .. }
+                | Event::AvailabilityChanged { validator, .. }
+                    if !self.is_member(&validator) =>
+                {
+                    return Err(format!("an honest validator is punished: {event:?}"));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn count_ended(&mut self, job: JobId) -> Result<(), String> {
+        let (state, result) = (&self.chain.state, &mut self.result);
+        let (head, request) =
+            state.jobs.get(&job).zip(state.requests.get(&job)).ok_or("a job has no record")?;
+        let correct = results::correct(&job, &request.spec).answer;
+        result.wrong += u64::from(head.answer.is_some_and(|answer| answer != correct));
+        if let Some(place) = self.measured.iter().position(|measured| *measured == job) {
+            self.measured.swap_remove(place);
+            result.none += u64::from(head.answer.is_none());
+            result.price += head.cost().0;
+            result.blocks += head.decided.map_or(0, |at| at.0 - head.submitted.0);
+        }
+        Ok(())
     }
 }

@@ -1,229 +1,170 @@
-//! The strategies that the economics report measures. A strategy is a `Behaviour` that a `Group` of
-//! colluding validators, its members, follows. For each seat (place in a job's committee) that a
-//! member gets, the strategy chooses an `Action`. No model really runs: a numeric code stands for
-//! each result.
+//! The strategies of the economics report. A strategy is a `Behaviour` that a `Group` of colluding
+//! validators, its members, follows.
 
-/// The members of a strategy, by their share of all stake.
+use protocol::units::Amount;
+
+/// The bond of an ordinary validator.
+const STAKE: Amount = Amount::pal(30_000);
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Group {
+pub(super) enum Group {
+    /// One validator with an ordinary bond.
     One,
-    Tenth,
-    Fifth,
-    /// 33 % of the stake, just below the share that could stop the chain.
+    /// A third of the validators, at least two, with as much stake as is less than a third.
     Third,
+    /// As `Third`. The last validator is no member, holds a fifth of the stake, and declines every seat.
+    ThirdBesideDecliner,
+    /// The stake of `Third` in one validator.
+    ThirdUnsplit,
 }
 
 impl Group {
-    pub(crate) const fn name(self) -> &'static str {
+    pub(super) const fn name(self) -> &'static str {
         match self {
-            Self::One => "one validator",
-            Self::Tenth => "10 % of stake",
-            Self::Fifth => "20 % of stake",
-            Self::Third => "33 % of stake",
+            Self::One => "one",
+            _ => "third",
         }
     }
 
-    /// Share of all stake in percent; `None` for a single validator with ordinary stake.
-    pub(crate) const fn percent(self) -> Option<u64> {
-        match self {
-            Self::One => None,
-            Self::Tenth => Some(10),
-            Self::Fifth => Some(20),
-            Self::Third => Some(33),
+    /// The number of members, and the bonds of all validators, beginning with the members.
+    pub(super) fn bonds(self, validators: usize) -> (usize, Vec<Amount>) {
+        if self == Self::One {
+            return (1, vec![STAKE; validators]);
         }
+        let members = ((validators - 1) / 3).max(2);
+        let mut others = vec![STAKE; validators - members];
+        if self == Self::ThirdBesideDecliner {
+            // Three tenths of the two thirds that the members do not hold.
+            others.pop();
+            others.push(STAKE.share(3 * others.len() as u64, 7));
+        }
+        let members = if self == Self::ThirdUnsplit { 1 } else { members };
+        let stake = (others.iter().map(|bond| bond.0).sum::<u64>() - 1) / 2;
+        (members, [vec![Amount(stake / members as u64); members], others].concat())
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Behaviour {
+pub(super) enum Behaviour {
     Honest,
-    /// Commit to a guessed result without running the model.
-    Guess,
-    /// Repeat another seat's commit and reveal.
-    CopyCommit,
-    /// When a disputed job escalates to all validators, copy the result that most of the committee
-    /// has revealed. This is modelled as the correct result without a run.
-    CopyReveals,
-    /// One member runs the job, the others repeat its result.
+    /// Work honestly, with the stake in many validators instead of one.
+    SplitStake,
+    /// One member runs the job, and gives result and trace to the others.
     ShareRuns,
-    /// Commit to the same wrong result from all committee seats.
-    Wrong,
-    /// Commit to the same wrong result, but only with a majority of the committee.
-    WrongWithMajority,
-    /// Bias the committee draw (see `grind`), and commit to a wrong result if all seats go to
-    /// members.
-    Grind,
-    /// Commit and never reveal.
-    Withhold,
-    /// Send neither a commit nor a reveal.
+    /// Decline a later seat whose pay will not cover the run.
+    DeclineUnderpaid,
+    /// Attest the correct output without a run, and therefore with an invented trace.
+    Guess,
+    /// Repeat the answer and the seal of another seat.
+    Copy,
+    /// Attest the same wrong result.
+    Lie,
+    /// Lie only with most of the seats of the first call.
+    LieWithMajority,
+    /// The first member lies in all its open seats at once, so that the others get later seats, which
+    /// its slash pays.
+    ProvokeDisputes,
+    /// Give the input only to members, which attest this many different wrong results.
+    HideInput {
+        inventions: usize,
+    },
+    /// Give the input to other validators just before the first would give up, so that they are late.
+    ReleaseInputLate,
+    /// Work honestly, and only omit the reports of others, as all harmful strategies do.
+    OmitReports,
+    /// Never reveal a trace, so that the price is refunded.
+    WithholdTrace,
     Silent,
-    /// Claim that the input is unavailable, but only if members hold a quorum of the committee.
-    Unavailable,
-    /// Submit jobs that no honest host can finish, so that others are unpaid or jailed.
+    /// Decline every seat for a missing file, so that the job is blamed.
+    ClaimNoInput,
+    /// Submit jobs that exceed their time on every other host.
     Exhaust,
-    /// Submit jobs and cancel them.
+    /// Submit further jobs, and cancel them in the same block.
     Spam,
-    /// Submit so many jobs at once that others get no seats.
+    /// Submit more further jobs at once than the validators have capacity for.
     CrowdOut,
     /// Sign two conflicting votes and report them, to collect the reporter's reward.
     DoubleSign,
 }
 
-/// A client of the measured chain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Client {
-    Ordinary,
-    /// Belongs to the members of the strategy.
-    Members,
+/// A client of the measured chain, and the index of its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Client {
+    Ordinary = 0,
+    /// Belongs to the members, and searches for job ids that give them many seats.
+    Members = 1,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Strategy {
-    pub(crate) name: &'static str,
-    pub(crate) behaviour: Behaviour,
-    pub(crate) group: Group,
-    /// The client that submits the measured jobs. The extra jobs of `Spam` and `CrowdOut` always
-    /// come from the members' client.
-    pub(crate) client: Client,
-    /// Number of non-members that reveal wrong results, so that jobs escalate to all validators.
-    pub(crate) dissenters: u64,
+pub(super) struct Strategy {
+    pub(super) name: &'static str,
+    pub(super) behaviour: Behaviour,
+    pub(super) group: Group,
+    /// The client of the measured jobs.
+    pub(super) client: Client,
 }
 
-/// What a validator does with one seat.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
-    /// Commits to the result of a run.
-    Run,
-    /// Commits to the correct result without a run.
-    Correct,
-    /// Commits to a wrong result with this code.
-    Wrong(u32),
-    /// Repeats another seat's commit.
-    CopyCommit,
-    /// Commits and never reveals.
-    Withhold,
-    /// Sends no transaction at all.
-    Silent,
-    /// Reports that it cannot fetch the input.
-    Unavailable,
-    /// Reports that its host cannot finish the run.
-    Decline,
-}
-
-/// The code of every job's correct result.
-pub(crate) const CORRECT: u32 = 1;
-/// The code of the wrong result that members agree on.
-pub(crate) const WRONG: u32 = 7;
-/// The code of the wrong result that dissenters reveal.
-pub(crate) const DISSENTERS_WRONG: u32 = 50;
-/// The code of a wrong guess.
-const WRONG_GUESS: u32 = 99;
+/// The rows of the report.
+pub(super) const STRATEGIES: [Strategy; 24] = {
+    use Behaviour::*;
+    use Client::{Members, Ordinary};
+    use Group::{One, Third, ThirdBesideDecliner};
+    [
+        Strategy::new("guess", Guess, One, Ordinary),
+        Strategy::new("copy an attestation", Copy, One, Ordinary),
+        Strategy::new("copy an attestation", Copy, Third, Ordinary),
+        Strategy::new("lie alone", Lie, One, Ordinary),
+        Strategy::new("lie to own client", Lie, One, Members),
+        Strategy::new("lie always", Lie, Third, Ordinary),
+        Strategy::new("lie with a majority", LieWithMajority, Third, Ordinary),
+        Strategy::new("lie on own jobs", LieWithMajority, Third, Members),
+        Strategy::new("provoke disputes", ProvokeDisputes, Third, Ordinary),
+        Strategy::new("hide the input", HideInput { inventions: 1 }, Third, Members),
+        Strategy::new("hide it and disagree", HideInput { inventions: 2 }, Third, Members),
+        Strategy::new("release the input late", ReleaseInputLate, Third, Members),
+        Strategy::new("make others decline", Exhaust, Third, Members),
+        Strategy::new("omit reports", OmitReports, Third, Ordinary),
+        Strategy::new("withhold the trace", WithholdTrace, Third, Members),
+        Strategy::new("say nothing", Silent, Third, Ordinary),
+        Strategy::new("claim no input", ClaimNoInput, Third, Ordinary),
+        Strategy::new("spam and cancel", Spam, Third, Ordinary),
+        Strategy::new("crowd out", CrowdOut, Third, Ordinary),
+        Strategy::new("double-sign, report", DoubleSign, One, Ordinary),
+        Strategy::new("hire oneself", Honest, Third, Members),
+        Strategy::new("share a run", ShareRuns, Third, Ordinary),
+        Strategy::new("split the stake", SplitStake, Third, Ordinary),
+        Strategy::new("decline if underpaid", DeclineUnderpaid, ThirdBesideDecliner, Ordinary),
+    ]
+};
 
 impl Strategy {
-    const fn new(name: &'static str, behaviour: Behaviour, group: Group) -> Self {
-        Self { name, behaviour, group, client: Client::Ordinary, dissenters: 0 }
+    pub(super) const HONEST: Self =
+        Self::new("honest", Behaviour::Honest, Group::One, Client::Ordinary);
+
+    const fn new(name: &'static str, behaviour: Behaviour, group: Group, client: Client) -> Self {
+        Self { name, behaviour, group, client }
     }
 
-    /// The baseline of this strategy: the same members work honestly on jobs of the ordinary client.
-    pub(crate) const fn honest_baseline(&self) -> Self {
-        Self { name: "honest", behaviour: Behaviour::Honest, client: Client::Ordinary, ..*self }
+    /// The same stake works honestly on the same jobs. Honest work for the members' own client is
+    /// compared with that for the ordinary one.
+    pub(super) const fn honest_baseline(&self) -> Self {
+        let (group, client) = match self.behaviour {
+            Behaviour::SplitStake => (Group::ThirdUnsplit, self.client),
+            Behaviour::Honest => (self.group, Client::Ordinary),
+            _ => (self.group, self.client),
+        };
+        Self { group, client, ..Self::HONEST }
     }
 
-    /// The strategies of the report, in its order. The honest baselines are not included.
-    pub(crate) fn all() -> Vec<Self> {
-        use Group::{Fifth, One, Tenth, Third};
-        let for_own_client = |strategy: Self| Self { client: Client::Members, ..strategy };
-        vec![
-            Self::new("guess", Behaviour::Guess, One),
-            Self::new("copy a commit", Behaviour::CopyCommit, One),
-            Self { dissenters: 5, ..Self::new("echo as voter", Behaviour::CopyReveals, Third) },
-            Self::new("share off-chain", Behaviour::ShareRuns, Tenth),
-            Self::new("share off-chain", Behaviour::ShareRuns, Third),
-            Self::new("lie alone", Behaviour::Wrong, One),
-            Self::new("lie always", Behaviour::Wrong, Tenth),
-            Self::new("lie always", Behaviour::Wrong, Fifth),
-            Self::new("lie always", Behaviour::Wrong, Third),
-            Self::new("lie when safe", Behaviour::WrongWithMajority, Tenth),
-            Self::new("lie when safe", Behaviour::WrongWithMajority, Fifth),
-            Self::new("lie when safe", Behaviour::WrongWithMajority, Third),
-            Self::new("grind the draw", Behaviour::Grind, Third),
-            for_own_client(Self::new("grind own jobs", Behaviour::Grind, Third)),
-            Self::new("withhold reveals", Behaviour::Withhold, One),
-            Self::new("withhold reveals", Behaviour::Withhold, Third),
-            Self::new("say nothing", Behaviour::Silent, One),
-            Self::new("claim no input", Behaviour::Unavailable, Third),
-            Self::new("spam and cancel", Behaviour::Spam, Third),
-            Self::new("crowd out", Behaviour::CrowdOut, Third),
-            for_own_client(Self::new("hire oneself", Behaviour::Honest, Third)),
-            for_own_client(Self::new("lie to own client", Behaviour::Wrong, One)),
-            for_own_client(Self::new("make others decline", Behaviour::Exhaust, Third)),
-            Self::new("double-sign, report", Behaviour::DoubleSign, One),
-        ]
+    /// Whether the members attest only what one of them has computed, and keep nobody from working.
+    /// Otherwise they also omit the reports of all others from the blocks that they build.
+    pub(super) const fn is_harmless(&self) -> bool {
+        use Behaviour::{DeclineUnderpaid, Honest, ShareRuns, SplitStake};
+        matches!(self.behaviour, Honest | SplitStake | ShareRuns | DeclineUnderpaid)
     }
 
-    /// Returns an action for each of the members' `member_seats` seats in a committee of `k` seats.
-    /// `guess` decides at random whether a guessed result is correct.
-    pub(crate) fn committee(
-        &self,
-        member_seats: usize,
-        k: usize,
-        mut guess: impl FnMut() -> bool,
-    ) -> Vec<Action> {
-        let quorum = (2 * k).div_ceil(3);
-        let all_seats = |action: Action| vec![action; member_seats];
-        match self.behaviour {
-            Behaviour::Honest
-            | Behaviour::CopyReveals
-            | Behaviour::Spam
-            | Behaviour::CrowdOut
-            | Behaviour::DoubleSign => all_seats(Action::Run),
-            Behaviour::Guess => (0..member_seats)
-                .map(|_| if guess() { Action::Correct } else { Action::Wrong(WRONG_GUESS) })
-                .collect(),
-            Behaviour::CopyCommit => all_seats(Action::CopyCommit),
-            Behaviour::ShareRuns => {
-                let mut actions = all_seats(Action::Correct);
-                if let Some(first) = actions.first_mut() {
-                    *first = Action::Run;
-                }
-                actions
-            }
-            Behaviour::Wrong => all_seats(Action::Wrong(WRONG)),
-            // The members have built these jobs, so they know the result without a run.
-            Behaviour::Exhaust => all_seats(Action::Correct),
-            Behaviour::WrongWithMajority if 2 * member_seats > k => all_seats(Action::Wrong(WRONG)),
-            Behaviour::Grind if member_seats == k => all_seats(Action::Wrong(WRONG)),
-            Behaviour::Unavailable if member_seats >= quorum => all_seats(Action::Unavailable),
-            Behaviour::WrongWithMajority | Behaviour::Unavailable | Behaviour::Grind => {
-                all_seats(Action::Run)
-            }
-            Behaviour::Withhold => all_seats(Action::Withhold),
-            Behaviour::Silent => all_seats(Action::Silent),
-        }
-    }
-
-    /// Returns an action for each of the members' `member_seats` seats after a job has escalated to
-    /// all validators. `committee_actions` are the actions of their committee seats in that job.
-    /// Most behaviours cheat only in committees, and vote honestly here.
-    pub(crate) fn whole_set(
-        &self,
-        member_seats: usize,
-        committee_actions: &[Action],
-    ) -> Vec<Action> {
-        match self.behaviour {
-            Behaviour::CopyReveals => vec![Action::Correct; member_seats],
-            // The members keep their wrong result. The ledger treats a wrong majority of the
-            // committee as a fault of the engine and slashes nobody, so this strategy pays with a
-            // third of the stake: a known weakness (docs/economics.md).
-            Behaviour::WrongWithMajority if committee_actions.contains(&Action::Wrong(WRONG)) => {
-                vec![Action::Wrong(WRONG); member_seats]
-            }
-            Behaviour::ShareRuns if committee_actions.contains(&Action::Run) => {
-                vec![Action::Correct; member_seats]
-            }
-            // No member has run the job yet, so one runs it now, as in a committee.
-            Behaviour::ShareRuns => self.committee(member_seats, member_seats, || false),
-            _ => vec![Action::Run; member_seats],
-        }
+    /// Whether honest hosts can get the files of the measured jobs, and run them in time.
+    pub(super) const fn has_runnable_jobs(&self) -> bool {
+        !matches!(self.behaviour, Behaviour::HideInput { .. } | Behaviour::Exhaust)
     }
 }

@@ -1,75 +1,61 @@
-//! Formats the economics report as text: one table per preset, with one row per strategy.
-//!
-//! `members` are the byzantine validators that follow the strategy. `profit` is what they gain per
-//! job, `honest` what they gain by honest work, and `edge` the difference. `verdict` is the sign of
-//! the edge with 95 % confidence: "POSITIVE" means that the attack pays. The columns `runs`,
-//! `false` and `none` count, per thousand jobs, the members' model runs, the jobs with a wrong
-//! result, and the jobs without a result. Two rows give `profit` in another unit: "crowd out" per
-//! flood of jobs, and "double-sign, report" per offence.
+//! The reports as text. docs/economics.md explains the columns.
 
-use std::fmt::Write as _;
-
-use super::stats::Sample;
-use super::{BATCHES, EconomicsReport, EdgeSign, GUESS_PERMILLE, PresetSection, RUN_COST_PERMILLE};
-
-impl EdgeSign {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Positive => "POSITIVE",
-            Self::Negative => "negative",
-            Self::Undecided => "undecided",
-        }
-    }
-}
+use super::{BATCHES, EconomicsReport, RUN_COST_PERMILLE, StrategyRow, ThroughputReport};
 
 impl EconomicsReport {
-    /// Formats the report. Amounts are in upal (the smallest unit of money) per job, rounded down.
+    /// One table for each number of validators, with one row for each strategy.
     #[must_use]
     pub fn table(&self) -> String {
-        let mut text = format!(
-            "seed {}, {} jobs per strategy in {BATCHES} batches; a run costs {RUN_COST_PERMILLE}/1000 of its reward, {GUESS_PERMILLE}/1000 of guesses are correct\n",
+        let mut lines = vec![format!(
+            "seed {}, {} jobs per strategy in {BATCHES} batches; a run costs {RUN_COST_PERMILLE}/1000 of its reward",
             self.seed, self.jobs
-        );
+        )];
         for section in &self.sections {
-            // Writing into a string cannot fail.
-            let _infallible = section.write(&mut text);
+            lines.push(format!(
+                "\n{:<22} {:<7} {:>7} {:>23} {:>6} {:>6} {:>5} {:>5}  verdict",
+                format!("{} validators", section.validators),
+                "members",
+                "honest",
+                "edge",
+                "price",
+                "blocks",
+                "wrong",
+                "none"
+            ));
+            lines.extend(section.rows.iter().map(StrategyRow::line));
         }
-        text
+        lines.join("\n")
     }
 }
 
-/// Formats a sample as "mean ±half width" in whole upal.
-fn format_upal(sample: &Sample) -> String {
-    let (mean, half) = (sample.mean.div_euclid(1_000), sample.half.div_euclid(1_000));
-    format!("{mean} ±{half}")
+impl StrategyRow {
+    fn line(&self) -> String {
+        let Self { strategy, members, honest, price, wrong, none, .. } = self;
+        let verdict = match self.edge {
+            edge if edge.is_positive() && self.harmless => "positive, harmless",
+            edge if edge.is_positive() => "POSITIVE",
+            edge if edge.is_negative() => "negative",
+            edge if edge.half == 0 => "no edge",
+            _ => "undecided",
+        };
+        let edge = format!("{} ±{}", self.edge.mean, self.edge.half);
+        let blocks = format!("{}.{}", self.tenths_of_blocks / 10, self.tenths_of_blocks % 10);
+        format!(
+            "{strategy:<22} {members:<7} {honest:>7} {edge:>23} {price:>6} {blocks:>6} {wrong:>5} {none:>5}  {verdict}"
+        )
+    }
 }
 
-impl PresetSection {
-    fn write(&self, text: &mut String) -> std::fmt::Result {
-        let (name, count) = (self.preset.name(), self.validators);
-        let (pay, cost) = (self.seat_reward_upal, self.run_cost_upal);
-        writeln!(
-            text,
-            "\n{name}: {count} validators, a seat earns {pay} upal, a run costs {cost}"
-        )?;
-        writeln!(
-            text,
-            "{:<20} {:<14} {:>22} {:>18} {:>22} {:>5} {:>5} {:>5}  verdict",
-            "strategy", "members", "profit", "honest", "edge", "runs", "false", "none"
-        )?;
-        for row in &self.rows {
-            let [profit, honest, edge] = [&row.profit, &row.honest, &row.edge].map(format_upal);
-            writeln!(
-                text,
-                "{:<20} {:<14} {profit:>22} {honest:>18} {edge:>22} {:>5} {:>5} {:>5}  {}",
-                row.strategy,
-                row.members,
-                row.runs_per_thousand,
-                row.falsified_per_thousand,
-                row.unserved_per_thousand,
-                row.verdict.name(),
-            )?;
-        }
-        Ok(())
+impl ThroughputReport {
+    /// One line for each number of validators.
+    #[must_use]
+    pub fn table(&self) -> String {
+        let lines = self.rows.iter().map(|row| {
+            format!(
+                "{:>2} validators: {} jobs a second, at most {} bytes in a block",
+                row.validators, row.jobs_per_second, row.block_bytes_max
+            )
+        });
+        lines.collect::<Vec<_>>().join("\n")
     }
 }

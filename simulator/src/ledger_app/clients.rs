@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use ledger::State;
 use ledger::staking::Exit;
-use protocol::tx::{CancelJob, Transfer, TxBody};
+use protocol::limits::NONCE_AHEAD_MAX;
+use protocol::tx::{Transfer, TxBody};
 use protocol::units::Amount;
 
 use super::cluster_state::ClusterState;
-use super::sandbox::model;
-use super::scenario::{Action, BULK_CLIENTS, CLIENTS, JobKind, TICK_INTERVAL_MS};
+use super::scenario::{Action, BURST_CLIENTS, CLIENTS, JobKind, TICK_INTERVAL_MS};
 use super::wallet::Wallet;
 use super::wire;
 use crate::app::Context;
@@ -28,13 +28,11 @@ use evidence::DelayedReport;
 const SPONSOR: usize = CLIENTS;
 /// The account that reports evidence.
 const REPORTER: usize = CLIENTS + 1;
-/// The first of the `BULK_CLIENTS` accounts that submit many jobs at once.
-const BULK_FIRST: usize = CLIENTS + 2;
+/// The first of the `BURST_CLIENTS` accounts that submit many jobs at once.
+const BURST_FIRST: usize = CLIENTS + 2;
 /// The account that owns more than all validators have bonded. It can register a validator whose
 /// node never runs.
-const RICH_CLIENT: usize = BULK_FIRST + BULK_CLIENTS;
-/// Number of distinct models for each `JobKind`.
-const MODELS: u8 = 3;
+const RICH_CLIENT: usize = BURST_FIRST + BURST_CLIENTS;
 
 /// Longest time after GST (global stabilisation time) that a run waits to reach
 /// `Scenario::min_height`.
@@ -46,8 +44,6 @@ const SET_CHANGES_MS: u64 = 3_000;
 /// Timer token of the periodic tick. Token 0 starts the clients, and token `i + 1` performs action
 /// `i` of the scenario.
 const TICK: u64 = 1 << 40;
-/// Timer token `CANCEL + i` sends entry `i` of `Clients::cancellations`.
-const CANCEL: u64 = 1 << 41;
 
 #[derive(Debug)]
 pub(super) struct Clients {
@@ -55,13 +51,8 @@ pub(super) struct Clients {
     /// The operator's wallet of each member of the first validator set.
     operators: Vec<Wallet>,
     delayed_reports: Vec<DelayedReport>,
-    /// Jobs that will be cancelled, with their clients.
-    cancellations: Vec<(usize, CancelJob)>,
-    /// Number of job specifications drawn so far. It makes their inputs differ.
-    jobs: u64,
-    /// Scenario actions and cancellations whose timer has not fired yet.
+    /// Scenario actions whose timer has not fired yet.
     actions_left: usize,
-    bulk_jobs_left: usize,
     /// Virtual time in milliseconds since which no transaction or job has been open.
     idle_since: Option<u64>,
 }
@@ -72,16 +63,13 @@ impl Clients {
     /// The account that owns more than all validators have bonded.
     pub(super) const RICH: usize = RICH_CLIENT;
 
-    pub(super) fn new(keys: &Keyring, members: usize) -> Self {
+    pub(super) fn new(keys: &Keyring, members: usize, actions: usize) -> Self {
         let wallet = |purpose| move |index| Wallet::new(keys.secret(purpose, index));
         Self {
             wallets: (0..Self::ACCOUNTS).map(wallet(Purpose::Client)).collect(),
             operators: (0..members).map(wallet(Purpose::Operator)).collect(),
             delayed_reports: Vec::new(),
-            cancellations: Vec::new(),
-            jobs: 0,
-            actions_left: 0,
-            bulk_jobs_left: 0,
+            actions_left: actions,
             idle_since: None,
         }
     }
@@ -90,7 +78,6 @@ impl Clients {
     fn are_done(&mut self, state: &State) -> bool {
         let idle = |wallet: &mut Wallet| wallet.waiting(state).is_empty();
         self.actions_left == 0
-            && self.bulk_jobs_left == 0
             && self.delayed_reports.iter().all(DelayedReport::is_done)
             && self.wallets.iter_mut().all(idle)
             && self.operators.iter_mut().all(idle)
@@ -101,29 +88,7 @@ impl Clients {
     }
 }
 
-const ALL_KINDS: [JobKind; 9] = [
-    JobKind::Plain,
-    JobKind::Long,
-    JobKind::Trap,
-    JobKind::Poison,
-    JobKind::NoInput,
-    JobKind::Unfillable,
-    JobKind::Underpaid,
-    JobKind::Sponsored,
-    JobKind::Regretted,
-];
-
-/// Registers the models of all job kinds, and counts the actions of the scenario.
-pub(super) fn prepare(shared: &mut ClusterState) {
-    for kind in ALL_KINDS {
-        for index in 0..MODELS {
-            shared.facts.add_model(model(kind, index).model_root(), kind);
-        }
-    }
-    shared.clients.actions_left = shared.facts.scenario.actions.len();
-}
-
-/// Handles a client timer. `TICK` and `CANCEL` describe the tokens.
+/// Handles a client timer. `TICK` describes the tokens.
 pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
     match token {
         0 => {
@@ -137,7 +102,6 @@ pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64)
             shared.is_done = is_done(shared, cx);
             cx.client_timer_after(TICK_INTERVAL_MS, TICK);
         }
-        token if token >= CANCEL => jobs::cancel_job(shared, cx, token - CANCEL),
         token => {
             let index = usize::try_from(token - 1).unwrap_or(usize::MAX);
             if let Some((_, action)) = shared.facts.scenario.actions.get(index).copied() {
@@ -156,12 +120,12 @@ pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) 
     }
 }
 
-/// Unjails validators, sends due reports and remaining bulk jobs, and resends the transactions that
+/// Unjails validators, sends due evidence, cancels jobs, and resends the transactions that
 /// are not in a block yet.
 fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
     operators::unjail_validators(shared, cx);
     evidence::send_due_reports(shared, cx);
-    jobs::submit_bulk_jobs(shared, cx);
+    jobs::cancel_queued_job(shared, cx);
     let state = shared.newest.clone();
     let clients = &mut shared.clients;
     let wallets = clients.wallets.iter_mut().chain(&mut clients.operators);
@@ -171,14 +135,15 @@ fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
     }
 }
 
-/// Whether the run can end. GST must have passed, the clients must have finished, and no job may be
-/// open. The run also waits, for a limited time each, until the chain reaches
+/// Whether the run can end. GST must have passed, the clients must have finished, and no job or slash
+/// may be open. The run also waits, for a limited time each, until the chain reaches
 /// `Scenario::min_height` and until all proved offences are punished.
 fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
     let state = shared.newest.clone();
     let (now, gst) = (cx.now.ms(), shared.facts.gst_ms);
     let idle = shared.clients.are_done(&state)
-        && state.live_jobs().is_empty()
+        && !state.has_work()
+        && state.held_slashes.is_empty()
         && (state.height().0 >= shared.facts.scenario.min_height
             || now >= gst + MIN_HEIGHT_WAIT_MS)
         && now >= gst;
@@ -197,9 +162,9 @@ fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
 /// Describes the jobs, transactions and actions for which the run still waits.
 pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
     let state = &shared.newest;
-    let jobs = state.live_jobs().into_iter().filter_map(|job| {
+    let jobs = state.live_jobs().filter_map(|job| {
         let head = state.jobs.get(&job)?;
-        Some(format!("job {job} {:?} until {}", head.phase, head.deadline))
+        Some(format!("job {job} {:?} until {}", head.phase, head.due))
     });
     let clients = &shared.clients;
     let wallets = clients.wallets.iter().chain(&clients.operators);
@@ -207,9 +172,8 @@ pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
     let reports = clients.delayed_reports.iter().filter(|report| !report.is_done()).count();
     let mut parts: Vec<String> = jobs.chain(pending_txs).collect();
     parts.push(format!(
-        "{} actions, {} jobs in bulk and {reports} reports left at {}",
+        "{} actions and {reports} reports left at {}",
         clients.actions_left,
-        clients.bulk_jobs_left,
         state.height()
     ));
     parts.join(", ")
@@ -228,14 +192,14 @@ fn perform_action(shared: &mut ClusterState, cx: &mut Context<'_>, action: Actio
         Action::Transfer { client } => transfer(shared, cx, client),
         Action::Job { client, kind } => jobs::submit_job(shared, cx, client, kind),
         Action::Spam { client } => spam(shared, cx, client),
-        Action::BulkJobs { jobs } => {
-            shared.clients.bulk_jobs_left = jobs;
-            jobs::submit_bulk_jobs(shared, cx);
+        Action::Burst { each } => {
+            for client in BURST_FIRST..RICH_CLIENT {
+                (0..each).for_each(|_| jobs::submit_job(shared, cx, client, JobKind::Plain));
+            }
         }
-        Action::Burst { each } => jobs::submit_burst(shared, cx, each),
         Action::UnservableJobs { client, jobs } => {
             for number in 0..jobs {
-                let kinds = [JobKind::Poison, JobKind::Poison, JobKind::NoInput];
+                let kinds = [JobKind::Endless, JobKind::HiddenInput];
                 jobs::submit_job(shared, cx, client, kinds[number % kinds.len()]);
             }
         }
@@ -298,14 +262,14 @@ fn transfer(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
 }
 
 /// Submits 30 transfers at once, with reused and future nonces. Some exceed the client's balance,
-/// and some nonces lie beyond the mempool's limit (`NONCE_AHEAD_MAX`).
+/// and some nonces lie beyond the mempool's limit.
 fn spam(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
     for _ in 0..30 {
         let body = transfer_body(shared, cx, Amount::pal(60));
         let ahead = cx.rng.below(24);
         let state = &shared.newest;
         let wallet = &mut shared.clients.wallets[client];
-        let nonce = wallet.next_nonce(state) + ahead;
+        let nonce = wallet.next_nonce(state) + ahead + if ahead > 16 { NONCE_AHEAD_MAX } else { 0 };
         let bytes = wallet.sign_at(state, nonce, Amount(ahead * 50), body);
         submit(cx, &bytes);
     }

@@ -5,26 +5,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use actors::seat::SeatResult;
 use actors::verified_txs::VerifiedTxs;
 use ledger::{AppliedBlock, State};
-use protocol::digest::{BlockId, ChainId, Digest, EvidenceId, TxId, ValidatorId};
-use protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
-use protocol::job::JobSpec;
+use protocol::digest::{BlockId, EvidenceId, TxId, ValidatorId};
+use protocol::genesis::Genesis;
 use protocol::units::{Amount, Height, TimeMs};
 
 use super::clients::Clients;
 use super::invariants::LedgerChecks;
-use super::sandbox;
-use super::scenario::{JobKind, Scenario, rotations};
-use crate::app::START_MS;
-use crate::keys::{Keyring, Purpose};
+use super::scenario::{Scenario, rotations};
+use crate::genesis::{cluster_params, genesis};
+use crate::keys::Keyring;
 use crate::plan::{Plan, Role};
 use crate::rng::Rng;
 
 /// Self-bond in PAL for each unit of voting power in the `Plan`.
 const PAL_PER_POWER: u64 = 100;
-/// Balance of each account at genesis, except `Clients::RICH`.
+/// Balance of each client at genesis, except `Clients::RICH`.
 const BALANCE: Amount = Amount::pal(50);
 
 /// An equivocation of which an honest node has stored evidence.
@@ -34,6 +31,15 @@ pub(super) struct ProvenOffence {
     pub(super) height: Height,
     /// Whether it was found after its evidence had expired.
     pub(super) late: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BlockFacts {
+    pub(super) builder: ValidatorId,
+    /// The time in its header.
+    pub(super) time: TimeMs,
+    /// The virtual time at which the first node committed it.
+    pub(super) committed_ms: u64,
 }
 
 /// Facts about the run that the invariant checks and the simulated hosts use.
@@ -47,12 +53,7 @@ pub(super) struct RunFacts {
     pub(super) scenario: Scenario,
     /// The global stabilisation time (GST), after which the network is reliable.
     pub(super) gst_ms: u64,
-    /// Whether no process, disk or link fails in this run.
-    is_fault_free: bool,
-    /// The kind of job that each model root stands for.
-    models: BTreeMap<Digest, JobKind>,
-    /// The header time of each committed block.
-    times: BTreeMap<Height, TimeMs>,
+    pub(super) blocks: BTreeMap<Height, BlockFacts>,
     proven_offences: BTreeMap<EvidenceId, ProvenOffence>,
     /// The fee of each `SubmitEvidence` transaction with forged signatures that a byzantine
     /// proposer has put into its block.
@@ -68,29 +69,8 @@ impl RunFacts {
         self.validators.get(member).is_some_and(|id| self.honest.contains(id))
     }
 
-    /// Whether a validator is honest and its node is up and reachable during the whole run.
-    pub(super) fn serves_throughout(&self, id: &ValidatorId) -> bool {
-        self.is_fault_free && self.is_honest(id)
-    }
-
-    pub(super) fn time_of(&self, height: Height) -> Option<TimeMs> {
-        self.times.get(&height).copied()
-    }
-
-    pub(super) fn kind_of(&self, spec: &JobSpec) -> JobKind {
-        self.kind_of_model(&spec.model_root())
-    }
-
-    pub(super) fn kind_of_model(&self, root: &Digest) -> JobKind {
-        self.models.get(root).copied().unwrap_or(JobKind::Plain)
-    }
-
-    pub(super) fn correct_result(&self, spec: &JobSpec) -> SeatResult {
-        sandbox::correct_result(self.kind_of(spec), spec)
-    }
-
-    pub(super) fn add_model(&mut self, root: Digest, kind: JobKind) {
-        self.models.insert(root, kind);
+    pub(super) fn block(&self, height: Height) -> Option<BlockFacts> {
+        self.blocks.get(&height).copied()
     }
 
     fn record_proven_offence(&mut self, id: EvidenceId, proof: ProvenOffence) {
@@ -153,39 +133,6 @@ pub(super) fn key_serial(state: &State, id: &ValidatorId) -> u32 {
     keys.map_or(0, |keys| keys.serial)
 }
 
-fn genesis(plan: &Plan, keys: &Keyring, scenario: &Scenario) -> Genesis {
-    let address = |purpose, index| keys.public(purpose, index).address();
-    let members = 0..plan.members;
-    let validators = members.clone().map(|member| GenesisValidator {
-        moniker: format!("n{member}"),
-        operator: address(Purpose::Operator, member),
-        consensus_pk: keys.public(Purpose::Consensus, member),
-        session_pk: keys.public(Purpose::Session, member),
-        vrf_pk: keys.vrf(member).public(),
-        // The peer id is a placeholder, because the simulation does not use libp2p.
-        peer_id: "16Uiu2HAm".to_owned(),
-        self_bond: Amount::pal(plan.power.get(member).copied().unwrap_or(1) * PAL_PER_POWER),
-    });
-    let clients = 0..Clients::ACCOUNTS;
-    let rich = address(Purpose::Client, Clients::RICH);
-    let stake = Amount::pal(plan.power.iter().sum::<u64>() * PAL_PER_POWER);
-    let accounts = clients
-        .map(|index| address(Purpose::Client, index))
-        .chain(members.map(|member| address(Purpose::Operator, member)))
-        .map(|address| GenesisAccount {
-            address,
-            balance: if address == rich { stake.saturating_add(stake) } else { BALANCE },
-        });
-    Genesis {
-        chain_id: ChainId::of_genesis(&plan.seed.to_be_bytes()),
-        chain_name: "palisade-simulated".to_owned(),
-        time_ms: TimeMs(START_MS),
-        params: scenario.params.clone(),
-        accounts: accounts.collect(),
-        validators: validators.collect(),
-    }
-}
-
 /// For each member, whether it misbehaves in jobs. These are the members without `Role::Honest`. If
 /// there are none, four runs in five pick random members that together hold less than a third of
 /// the power.
@@ -221,7 +168,12 @@ impl ClusterState {
         let span_ms = plan.gst.ms() + 6_000;
         let mut scenario = Scenario::draw(&byzantine, span_ms, rng);
         scenario.actions.extend(rotations(plan, span_ms));
-        let genesis = genesis(plan, keys, &scenario);
+        let bonds: Vec<Amount> = (0..plan.members)
+            .map(|member| Amount::pal(plan.power.get(member).copied().unwrap_or(1) * PAL_PER_POWER))
+            .collect();
+        let mut balances = [BALANCE; Clients::ACCOUNTS];
+        balances[Clients::RICH] = Amount(2 * bonds.iter().map(|bond| bond.0).sum::<u64>());
+        let genesis = genesis(plan.seed, keys, cluster_params(), &bonds, &balances);
         let ids = genesis.validators.iter();
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
         let honest = validators
@@ -237,18 +189,14 @@ impl ClusterState {
             validators,
             scenario,
             gst_ms: plan.gst.ms(),
-            is_fault_free: plan.crashes.is_empty()
-                && plan.partitions.is_empty()
-                && plan.before.loss_permille == 0,
-            models: BTreeMap::new(),
-            times: [(Height::ZERO, genesis.time_ms)].into(),
+            blocks: BTreeMap::new(),
             proven_offences: BTreeMap::new(),
             forged_reports: BTreeMap::new(),
         };
-        let mut shared = Self {
+        Self {
             checks: LedgerChecks::new(&genesis_state),
             verified: VerifiedTxs::default(),
-            clients: Clients::new(keys, plan.members),
+            clients: Clients::new(keys, plan.members, facts.scenario.actions.len()),
             newest: genesis_state.clone(),
             applied: BTreeMap::new(),
             last_start_ms: 0,
@@ -258,13 +206,7 @@ impl ClusterState {
             genesis,
             genesis_state,
             facts,
-        };
-        super::clients::prepare(&mut shared);
-        shared
-    }
-
-    pub(super) fn record_block_time(&mut self, height: Height, time: TimeMs) {
-        self.facts.times.insert(height, time);
+        }
     }
 
     /// Records an equivocation that an honest node can prove, and restarts the limited time for

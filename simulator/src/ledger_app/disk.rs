@@ -1,78 +1,44 @@
-//! The records that a simulated node's workflows store: the commit (result hash) of each committee
-//! seat, and evidence of equivocation. Each kind has an append-only file on the simulated disk.
-//! After a restart, the types here rebuild their maps from the records that survived.
+//! The records that a simulated node's workflows store: attestations, and evidence of equivocation. Each
+//! kind has an append-only file on the simulated disk. After a restart, the types here rebuild their
+//! maps from the records that survived.
 
 use std::collections::BTreeMap;
 
+use protocol::attestation::{Answer, Trace};
+use protocol::codec::decode_canonical;
 use protocol::digest::{Digest, EvidenceId, JobId};
-use protocol::job::SeatRef;
+use storage::attestations::Attestation;
 
 /// The simulated disk identifies files by number ([`crate::app::Files`]).
-pub(super) const COMMITS_FILE: u8 = 0;
+pub(super) const ATTESTATIONS_FILE: u8 = 0;
 pub(super) const PAIRS_FILE: u8 = 1;
 
 /// First byte of a record in `PAIRS_FILE`. The evidence id follows, and the pair if it is added.
 const PAIR_ADDED: u8 = 1;
 const PAIR_REMOVED: u8 = 2;
 
-/// The first commit of each seat. As in the `SeatCommits` of the `storage` crate, a later commit
-/// never replaces it.
+/// The durable attestations. As in the `storage` crate, the first one of a job is never replaced.
 #[derive(Debug)]
-pub(super) struct SeatCommits(BTreeMap<SeatRef, Digest>);
+pub(super) struct Attestations(BTreeMap<JobId, (Answer, Trace)>);
 
-/// The result of recording a seat's commit.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum CommitRecord {
-    /// The same commit is already stored.
-    Known,
-    /// The seat already has a different commit.
-    Refused,
-    /// The commit is new, and the caller must append this record to the file.
-    Write(Vec<u8>),
-}
-
-impl SeatCommits {
+impl Attestations {
     pub(super) fn read(records: &[Vec<u8>]) -> Self {
-        let mut commits = BTreeMap::new();
-        for (seat, commit) in records.iter().filter_map(|bytes| decode_commit(bytes)) {
-            commits.entry(seat).or_insert(commit);
-        }
-        Self(commits)
+        let mut attestations = Self(BTreeMap::new());
+        records
+            .iter()
+            .filter_map(|bytes| decode_canonical(bytes).ok())
+            .for_each(|it| attestations.add(&it));
+        attestations
     }
 
-    pub(super) fn record(&mut self, seat: SeatRef, commit: Digest) -> CommitRecord {
-        match self.0.get(&seat) {
-            Some(stored) if *stored == commit => CommitRecord::Known,
-            Some(_) => CommitRecord::Refused,
-            None => {
-                self.0.insert(seat, commit);
-                CommitRecord::Write(encode_commit(&seat, &commit))
-            }
-        }
+    /// Adds an attestation whose record has become durable.
+    pub(super) fn add(&mut self, attestation: &Attestation) {
+        self.0.entry(attestation.job).or_insert((attestation.answer, attestation.trace));
     }
-}
 
-fn encode_commit(seat: &SeatRef, commit: &Digest) -> Vec<u8> {
-    [
-        seat.job.0.as_bytes().as_slice(),
-        &seat.attempt.to_be_bytes(),
-        &seat.seat.to_be_bytes(),
-        commit.as_bytes(),
-    ]
-    .concat()
-}
-
-fn decode_commit(bytes: &[u8]) -> Option<(SeatRef, Digest)> {
-    let (job, rest) = bytes.split_first_chunk::<32>()?;
-    let (attempt, rest) = rest.split_first_chunk::<4>()?;
-    let (seat, rest) = rest.split_first_chunk::<2>()?;
-    let commit = rest.first_chunk::<32>()?;
-    let seat = SeatRef {
-        job: JobId(Digest(*job)),
-        attempt: u32::from_be_bytes(*attempt),
-        seat: u16::from_be_bytes(*seat),
-    };
-    Some((seat, Digest(*commit)))
+    pub(super) fn get(&self, job: &JobId) -> Option<(Answer, Trace)> {
+        self.0.get(job).copied()
+    }
 }
 
 /// Equivocations whose evidence is not on the chain yet. Each is an encoded pair of conflicting messages.
@@ -126,16 +92,22 @@ mod tests {
     use protocol::digest::sha256;
 
     #[test]
-    fn another_commit_for_a_seat_is_refused_after_a_restart() {
+    fn the_first_attestation_of_a_job_is_read_after_a_restart() {
         let job = JobId(sha256(b"job"));
-        let seat = SeatRef { job, attempt: 0, seat: 2 };
-        let mut commits = SeatCommits::read(&[]);
-        let CommitRecord::Write(record) = commits.record(seat, sha256(b"one")) else {
-            panic!("a new seat is written");
+        let record = |trace: Trace| {
+            let answer = Answer {
+                outcome: protocol::job::Outcome::Ok,
+                result_root: Digest::ZERO,
+                output_bytes: 0,
+                fuel: protocol::units::Fuel(1),
+                trace_hash: trace.hash(),
+            };
+            let (started, client) = Default::default();
+            protocol::codec::encode(&Attestation { job, started, client, answer, trace })
         };
-        let mut restarted = SeatCommits::read(&[record]);
-        assert_eq!(restarted.record(seat, sha256(b"one")), CommitRecord::Known);
-        assert_eq!(restarted.record(seat, sha256(b"other")), CommitRecord::Refused);
+        let (first, second) = (Trace(sha256(b"one")), Trace(sha256(b"other")));
+        let restarted = Attestations::read(&[record(first), record(second)]);
+        assert_eq!(restarted.get(&job).map(|(_, trace)| trace), Some(first));
     }
 
     #[test]

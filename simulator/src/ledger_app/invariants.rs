@@ -3,36 +3,41 @@
 //!
 //! ```text
 //!   balances     replays every movement of money on a map                          M
-//!   stakes       slashes, evidence, unbonding                                      S2-S5, S8, S9
-//!   jail_terms   who is jailed, at which block, for how long                       S6
-//!   settlement   payments, refunds, fees and burns of each ended job, exactly      E1, S1
-//!   seats        draws, windows, results, salts                                    J2, J3, J5-J7
+//!   stakes       evidence, unbonding, voting power                                 S2-S5, S8, S9
+//!   jobs         calls, seats, results, traces, records                            J2, J3, J5-J7, J9, J10
+//!   settlement   payments, refunds, burns, slashes and jail terms, exactly         E1, E3, S1, S6
+//!   suspensions  who is suspended, at which block, for how long                    S10
 //! ```
 //! The last column has the names under which violations are reported; docs/simulator.md describes
-//! each. This file checks I1-I8 (the ledger's own invariants), S7 and J4. E2 and J1 are reported
-//! when a check cannot find a record that it needs.
+//! each. This file checks I1-I8 (the ledger's own invariants), S7 and J4. E2 is reported when a check
+//! cannot find a record that it needs.
 //!
 //! Each height is checked once, at the first node that commits it. The other nodes must then reach
 //! the same state root (invariant R).
 
 mod balances;
-mod jail_terms;
-mod seats;
+mod jobs;
 mod settlement;
 mod stakes;
+mod suspensions;
 
 use std::collections::BTreeMap;
 
+use ledger::jobs::JobHead;
 use ledger::{AppliedBlock, State};
 use protocol::block::Block;
-use protocol::events::{Event, JailCause};
+use protocol::digest::JobId;
+use protocol::events::{Availability, Event};
+use protocol::job::JobSpec;
+use protocol::units::Height;
 
 use super::cluster_state::RunFacts;
 use crate::app::Violation;
 use balances::Balances;
-use jail_terms::JailTerms;
-use seats::Seats;
+pub(super) use jobs::Jobs;
+use settlement::Settlement;
 use stakes::Stakes;
+use suspensions::Suspensions;
 
 pub(super) type CheckResult = Result<(), Violation>;
 
@@ -43,6 +48,10 @@ pub(super) fn ensure(
     detail: impl FnOnce() -> String,
 ) -> CheckResult {
     if holds { Ok(()) } else { Err(Violation::new(invariant, detail())) }
+}
+
+fn missing(key: impl std::fmt::Display) -> Violation {
+    Violation::new("E2", format!("the ledger has no record of {key}"))
 }
 
 /// A block with the states before and after it.
@@ -58,6 +67,19 @@ impl BlockView<'_> {
     pub(super) const fn after(&self) -> &State {
         &self.applied.state
     }
+
+    const fn height(&self) -> Height {
+        self.block.header.height
+    }
+
+    /// The record of a job after the block.
+    fn head(&self, job: &JobId) -> Result<&JobHead, Violation> {
+        self.after().jobs.get(job).ok_or_else(|| missing(job))
+    }
+
+    fn spec(&self, job: &JobId) -> Result<&JobSpec, Violation> {
+        self.after().requests.get(job).map(|request| &request.spec).ok_or_else(|| missing(job))
+    }
 }
 
 /// The name under which an event is counted in `LedgerChecks::tally`.
@@ -65,9 +87,10 @@ fn tally_name(event: &Event) -> &'static str {
     match event {
         Event::Failed { code, .. } => code.name(),
         Event::Slashed { offence, .. } => offence.name(),
-        Event::Jailed { cause, .. } => match cause {
-            JailCause::WrongResult => "jailed_wrong",
-            JailCause::Absence => "jailed_absence",
+        Event::AvailabilityChanged { availability, .. } => match availability {
+            Availability::Available => "available",
+            Availability::Unavailable(_) => "unavailable",
+            Availability::Suspended { .. } => "suspended",
         },
         event => event.name(),
     }
@@ -90,8 +113,9 @@ fn punishes_replaced_key(state: &State, event: &Event) -> bool {
 pub(super) struct LedgerChecks {
     balances: Balances,
     stakes: Stakes,
-    jail_terms: JailTerms,
-    pub(super) seats: Seats,
+    pub(super) jobs: Jobs,
+    settlement: Settlement,
+    suspensions: Suspensions,
     /// How often each kind of event happened.
     pub(super) tally: BTreeMap<&'static str, u64>,
 }
@@ -101,8 +125,9 @@ impl LedgerChecks {
         Self {
             balances: Balances::new(genesis),
             stakes: Stakes::default(),
-            jail_terms: JailTerms::default(),
-            seats: Seats::default(),
+            jobs: Jobs::default(),
+            settlement: Settlement::default(),
+            suspensions: Suspensions::default(),
             tally: BTreeMap::new(),
         }
     }
@@ -123,9 +148,9 @@ impl LedgerChecks {
         })?;
         self.balances.check(view)?;
         self.stakes.check(view)?;
-        self.jail_terms.check(view)?;
-        settlement::check(view)?;
-        self.seats.check(view)
+        self.jobs.check(view)?;
+        self.settlement.check(view)?;
+        self.suspensions.check(view)
     }
 
     pub(super) fn count(&mut self, name: &'static str, times: u64) {
@@ -147,15 +172,11 @@ impl LedgerChecks {
         Ok(())
     }
 
-    /// Checks the end of a run: all jobs have ended and released their seat bonds (J4), and all
+    /// Checks the end of a run: all jobs have ended (J4), and all
     /// proved offences are punished (S5).
     pub(super) fn at_end(&self, facts: &RunFacts, state: &State) -> CheckResult {
-        let live = state.live_jobs();
-        ensure(live.is_empty(), "J4", || format!("jobs {live:?} have not ended"))?;
-        for (id, row) in state.validators.iter() {
-            ensure(row.seat_locked.0 == 0, "J4", || {
-                format!("{id} still locks {} for seats", row.seat_locked)
-            })?;
+        for (job, head) in state.jobs.iter() {
+            ensure(head.phase.is_end(), "J4", || format!("job {job} has not ended"))?;
         }
         self.stakes.at_end(facts, state)
     }

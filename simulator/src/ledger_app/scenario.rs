@@ -1,8 +1,5 @@
-//! The random scenario of a simulation with the ledger: the chain parameters, the behaviour of
+//! The random scenario of a simulation with the ledger: the behaviour of
 //! each validator's host when it runs jobs, and a schedule of actions by clients and operators.
-
-use protocol::params::Params;
-use protocol::units::{Fuel, TimeMs};
 
 use super::seat_faults::SeatFault;
 use crate::plan::Plan;
@@ -10,82 +7,40 @@ use crate::rng::Rng;
 
 /// Accounts that request ordinary jobs.
 pub(super) const CLIENTS: usize = 3;
-/// Accounts that request jobs in bulk.
-pub(super) const BULK_CLIENTS: usize = 8;
+/// Accounts that request many jobs at once.
+pub(super) const BURST_CLIENTS: usize = 4;
 /// Interval at which operators and clients check the chain.
 pub(super) const TICK_INTERVAL_MS: u64 = 1_000;
 /// Height that a long run waits for, so that stake unbonded early in the run is paid out.
 const LONG_RUN_HEIGHT: u64 = 60;
+/// Time over which a long run gets further jobs, so that validators return from jail and suspension.
+const LONG_RUN_MS: u64 = 25_000;
 
-/// Valid chain parameters with short windows, so that unbonding completes and job records expire
-/// within a run.
-pub(super) fn params() -> Params {
-    let local = Params::local();
-    let mut params = Params {
-        activation_blocks: 2,
-        evidence_age_blocks: 14,
-        evidence_age_ms: TimeMs(7_000),
-        unbonding_ms: TimeMs(8_000),
-        job_fuel_max: Fuel(500_000_000),
-        // Models and inputs are references without files here, each with a length of one byte.
-        model_bytes_max: 1,
-        input_bytes_max: 1,
-        reveal_blocks: 5,
-        jail_wrong_blocks: 8,
-        jail_absence_blocks: 6,
-        jail_doubling_blocks: 60,
-        job_record_blocks: 16,
-        seats_max: 4,
-        ..local
-    };
-    // The smallest values that `Params::check` accepts.
-    params.cohort_freeze_blocks = params.longest_job_blocks();
-    params.unbonding_blocks =
-        params.evidence_age_blocks.saturating_add(params.longest_job_blocks());
-    params
-}
-
-/// Kinds of jobs that hosts or the ledger treat differently. The variant names are hashed into the
-/// model roots, so renaming one changes the digest of every run that uses it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// Kinds of jobs that hosts or the ledger treat differently.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum JobKind {
-    /// An output that fits into the reveal.
     Plain,
-    /// An output too large for a reveal.
+    /// Uses the capacity for long jobs.
     Long,
     /// The model fails on this input, on every host alike.
     Trap,
-    /// No host can finish the run.
-    Poison,
-    /// Nobody has the model. Hosts report this in the same way as a missing input.
-    NoInput,
-    /// The job asks for more seats than there are validators, so it waits until it expires.
-    Unfillable,
+    /// The run exceeds its time on every host.
+    Endless,
+    /// Only byzantine validators get the input.
+    HiddenInput,
     /// The ledger refuses the job, because its price is below the minimum.
     Underpaid,
     /// Another account pays for the job.
     Sponsored,
-    /// The client cancels the job soon after submitting it.
-    Regretted,
 }
 
-/// The kinds from which jobs are drawn. A repeated kind is more likely.
-const KINDS: [JobKind; 14] = [
-    JobKind::Plain,
-    JobKind::Plain,
-    JobKind::Plain,
-    JobKind::Plain,
-    JobKind::Plain,
-    JobKind::Long,
-    JobKind::Trap,
-    JobKind::Trap,
-    JobKind::Poison,
-    JobKind::NoInput,
-    JobKind::Unfillable,
-    JobKind::Underpaid,
-    JobKind::Sponsored,
-    JobKind::Regretted,
-];
+impl JobKind {
+    /// The kinds from which jobs are drawn. A repeated kind is more likely.
+    pub(super) const WEIGHTED: [Self; 11] = {
+        use JobKind::*;
+        [Plain, Plain, Plain, Plain, Plain, Long, Trap, Endless, HiddenInput, Underpaid, Sponsored]
+    };
+}
 
 /// An action of a client, an operator or a reporter of evidence. `client` is the index of an
 /// account, and `member` the index of a genesis validator.
@@ -103,11 +58,7 @@ pub(super) enum Action {
     Spam {
         client: usize,
     },
-    /// Many jobs that never get a committee, so that a large number of them expires in one block.
-    BulkJobs {
-        jobs: usize,
-    },
-    /// Jobs of many accounts at one instant, `each` per account.
+    /// More jobs at one instant than the validators have capacity for, `each` per account.
     Burst {
         each: u64,
     },
@@ -149,15 +100,16 @@ pub(super) struct HostPlan {
     pub(super) fault: SeatFault,
     /// Number of jobs that the host can run at the same time.
     pub(super) slots: usize,
-    /// Chance in thousandths that a run takes longer than any commit window.
+    /// Chance in thousandths that a run hangs.
     pub(super) slow_permille: u64,
     /// Chance in thousandths that a run fails because the host is out of memory.
     pub(super) decline_permille: u64,
+    /// The virtual times in milliseconds from which and until which the host is drained.
+    pub(super) drained_ms: (u64, u64),
 }
 
 #[derive(Debug)]
 pub(super) struct Scenario {
-    pub(super) params: Params,
     /// The host of each member of the first validator set.
     pub(super) hosts: Vec<HostPlan>,
     /// The actions, each with its virtual time in milliseconds.
@@ -170,14 +122,16 @@ impl Scenario {
     /// Draws a scenario whose actions fall within the first `span_ms` of the run. `byzantine` tells which members
     /// may misbehave; they hold less than a third of the stake.
     pub(super) fn draw(byzantine: &[bool], span_ms: u64, rng: &mut Rng) -> Self {
-        let hosts: Vec<HostPlan> =
-            byzantine.iter().map(|is_byzantine| HostPlan::draw(*is_byzantine, rng)).collect();
+        let hosts: Vec<HostPlan> = byzantine
+            .iter()
+            .map(|is_byzantine| HostPlan::draw(*is_byzantine, span_ms, rng))
+            .collect();
         let mut actions = Vec::new();
         let mut add = |rng: &mut Rng, action| actions.push((rng.between(100, span_ms), action));
         let member = |rng: &mut Rng| rng.index(byzantine.len());
         let client = |rng: &mut Rng| rng.index(CLIENTS);
         for _ in 0..rng.between(2, 6) {
-            let kind = KINDS[rng.index(KINDS.len())];
+            let kind = JobKind::WEIGHTED[rng.index(JobKind::WEIGHTED.len())];
             let action = Action::Job { client: client(rng), kind };
             add(rng, action);
         }
@@ -196,10 +150,14 @@ impl Scenario {
         draw_attacks(byzantine, rng, |rng, action| {
             actions.push((rng.between(100, span_ms), action));
         });
-        actions.sort_by_key(|(at, _)| *at);
         let is_long_run = rng.chance_permille(150);
+        for _ in 0..if is_long_run { 12 } else { 0 } {
+            let action = Action::Job { client: client(rng), kind: JobKind::Plain };
+            actions.push((rng.between(100, LONG_RUN_MS), action));
+        }
+        actions.sort_by_key(|(at, _)| *at);
         let min_height = if is_long_run { LONG_RUN_HEIGHT } else { 0 };
-        Self { params: params(), hosts, actions, min_height }
+        Self { hosts, actions, min_height }
     }
 }
 
@@ -210,12 +168,8 @@ fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng,
         let action = Action::Spam { client: rng.index(CLIENTS) };
         add(rng, action);
     }
-    if rng.chance_permille(15) {
-        let jobs = 100 + rng.index(220);
-        add(rng, Action::BulkJobs { jobs });
-    }
-    if rng.chance_permille(30) {
-        let each = rng.between(2, 9);
+    if rng.chance_permille(80) {
+        let each = rng.between(2, 12);
         add(rng, Action::Burst { each });
     }
     if rng.chance_permille(150) {
@@ -256,23 +210,16 @@ pub(super) fn rotations(plan: &Plan, span_ms: u64) -> Vec<(u64, Action)> {
 }
 
 impl HostPlan {
-    fn draw(byzantine: bool, rng: &mut Rng) -> Self {
+    fn draw(byzantine: bool, span_ms: u64, rng: &mut Rng) -> Self {
         let fault = if byzantine { SeatFault::draw(rng) } else { SeatFault::None };
+        let drained_from = rng.below(span_ms);
+        let drained_for = if rng.chance_permille(100) { rng.between(500, 5_000) } else { 0 };
         Self {
             fault,
             slots: 1 + rng.index(3),
             slow_permille: if rng.chance_permille(100) { 150 } else { 0 },
             decline_permille: if rng.chance_permille(100) { 150 } else { 10 },
+            drained_ms: (drained_from, drained_from + drained_for),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn short_windows_are_valid_parameters() {
-        assert_eq!(params().check(), Ok(()));
     }
 }

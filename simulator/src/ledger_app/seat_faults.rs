@@ -1,122 +1,109 @@
-//! Misbehaviour of byzantine validators in the committee seats of jobs. Such a validator runs the
-//! production workflows, and its `SeatFault` alters their results and outgoing transactions.
+//! Misbehaviour of byzantine validators in jobs. Such a validator runs the production workflows, and
+//! its `SeatFault` alters their results, its reports or its blocks.
 
-use protocol::digest::{Digest, sha256};
-use protocol::job::{DeclineReason, Outcome, SeatRef};
-use protocol::tx::{CommitResult, RevealResult, RevealedOutput, TxBody};
-use protocol::units::Fuel;
-
+use actors::execution::workflow::RunOrder;
 use actors::seat::SeatResult;
+use ledger::State;
+use ledger::jobs::{Phase, SeatState};
+use protocol::digest::ValidatorId;
+use protocol::job::DeclineReason;
+use protocol::tx::{Report, ReportEntry, Statement};
 
+use super::sandbox;
+use crate::results::invented;
 use crate::rng::Rng;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SeatFault {
     None,
-    /// Commits to a wrong result that differs from that of every other validator.
-    WrongResult,
-    /// Commits to the same wrong result as all other validators with this fault.
+    /// Each run gives another wrong result, also after a restart.
+    RandomResult,
+    /// Attests the same wrong result as all other validators with this fault.
     SharedWrongResult,
-    /// Sends another seat's commit as its own, or nothing if it has not seen one yet.
-    CopiedCommit,
-    WithheldReveal,
-    /// Sends no messages for its seats.
-    NoShow,
-    /// The reveal does not match the commit.
-    MismatchedReveal,
-    /// Reveals while others still commit.
-    EarlyReveal,
-    /// Sends two different commits.
-    DoubleCommit,
-}
-
-/// The faults from which a byzantine validator draws one. A repeated fault is more likely.
-const WEIGHTED_FAULTS: [SeatFault; 11] = [
-    SeatFault::WrongResult,
-    SeatFault::WrongResult,
-    SeatFault::SharedWrongResult,
-    SeatFault::SharedWrongResult,
-    SeatFault::CopiedCommit,
-    SeatFault::WithheldReveal,
-    SeatFault::NoShow,
-    SeatFault::MismatchedReveal,
-    SeatFault::EarlyReveal,
-    SeatFault::DoubleCommit,
-    SeatFault::None,
-];
-
-/// Result code of `SharedWrongResult`. `WrongResult` uses 100 plus the validator's index.
-const SHARED_WRONG_CODE: u32 = 77;
-
-/// A result that is wrong for every job, because the simulated engine refuses no model.
-fn wrong_result(code: u32, fuel: Fuel) -> SeatResult {
-    let outcome = Outcome::EngineRefused;
-    SeatResult {
-        outcome,
-        result_root: outcome.root(code).unwrap_or_default(),
-        fuel,
-        output: Vec::new(),
-        code,
-    }
+    /// Sends the answer and the seal of another seat, and nothing until there are some.
+    CopiedAttestation,
+    WithheldTrace,
+    /// Sends no entries.
+    Silent,
+    /// Declines every seat for a missing file.
+    FalseDecline,
+    /// Adds early traces and second attestations to its reports.
+    StaleEntries,
+    /// Builds its blocks without the reports of others.
+    OmittedReports,
 }
 
 impl SeatFault {
     pub(super) fn draw(rng: &mut Rng) -> Self {
-        WEIGHTED_FAULTS[rng.index(WEIGHTED_FAULTS.len())]
+        use SeatFault::*;
+        // A repeated fault is more likely.
+        let faults = [
+            RandomResult,
+            RandomResult,
+            SharedWrongResult,
+            SharedWrongResult,
+            CopiedAttestation,
+            WithheldTrace,
+            Silent,
+            Silent,
+            FalseDecline,
+            StaleEntries,
+            OmittedReports,
+            None,
+        ];
+        faults[rng.index(faults.len())]
     }
 
-    /// Alters the result of a run before it is committed. A host that gives wrong results does so
-    /// even if the run failed, where an honest host would decline the job.
+    /// Alters the result of a run before it is stored. A host that gives wrong results does so even if
+    /// the run failed.
     pub(super) fn alter_result(
         self,
-        member: usize,
-        run_result: Result<SeatResult, DeclineReason>,
+        order: &RunOrder,
+        end: Result<SeatResult, DeclineReason>,
+        rng: &mut Rng,
     ) -> Result<SeatResult, DeclineReason> {
-        let fuel = run_result.as_ref().map_or(Fuel(1), |result| result.fuel);
         match self {
-            Self::WrongResult => Ok(wrong_result(100 + u32::try_from(member).unwrap_or(0), fuel)),
-            Self::SharedWrongResult => Ok(wrong_result(SHARED_WRONG_CODE, fuel)),
-            _ => run_result,
+            Self::RandomResult => Ok(invented(&order.job, &order.spec, rng.index(1 << 30))),
+            Self::SharedWrongResult => Ok(invented(&order.job, &order.spec, 0)),
+            Self::FalseDecline => Err(DeclineReason::FileMissing),
+            _ => end,
         }
     }
 
-    /// Returns the transactions to send instead of `body`. `other_commit` looks up the commit of
-    /// another seat of the job, and `own_reveal` the reveal of this seat.
-    pub(super) fn alter_message(
-        self,
-        body: TxBody,
-        other_commit: impl FnOnce(&SeatRef) -> Option<Digest>,
-        own_reveal: impl FnOnce(&SeatRef) -> Option<RevealResult>,
-    ) -> Vec<TxBody> {
-        match (self, body) {
-            (Self::NoShow, body) if body.seat().is_some() => Vec::new(),
-            (Self::WithheldReveal, TxBody::RevealResult(_)) => Vec::new(),
-            (Self::CopiedCommit, TxBody::CommitResult(sent)) => other_commit(&sent.seat)
-                .map(|commit| TxBody::CommitResult(CommitResult { seat: sent.seat, commit }))
-                .into_iter()
-                .collect(),
-            (Self::MismatchedReveal, TxBody::RevealResult(sent)) => vec![mismatched_reveal(sent)],
-            (Self::EarlyReveal, TxBody::CommitResult(sent)) => {
-                let early = own_reveal(&sent.seat).map(TxBody::RevealResult);
-                [Some(TxBody::CommitResult(sent)), early].into_iter().flatten().collect()
+    /// Alters a report of the validator `own` before it is signed.
+    pub(super) fn alter_report(self, state: &State, own: &ValidatorId, report: &mut Report) {
+        let entries = &mut report.entries;
+        match self {
+            Self::Silent => entries.clear(),
+            Self::WithheldTrace => {
+                entries.retain(|entry| !matches!(entry.statement, Statement::RevealTrace(_)));
             }
-            (Self::DoubleCommit, TxBody::CommitResult(sent)) => {
-                let commit = sha256(sent.commit.as_bytes());
-                let other = CommitResult { seat: sent.seat, commit };
-                vec![TxBody::CommitResult(sent), TxBody::CommitResult(other)]
+            Self::CopiedAttestation => entries.retain_mut(|entry| {
+                let mut seats = state.jobs.get(&entry.job).into_iter().flat_map(|head| &head.seats);
+                let copy = seats.find_map(|seat| match seat.state {
+                    SeatState::Attested(other) => Some((other.answer, other.seal)),
+                    _ => None,
+                });
+                copy.map(|(answer, seal)| entry.statement = Statement::Attest { answer, seal })
+                    .is_some()
+            }),
+            Self::StaleEntries => {
+                for (job, head, seat) in state.pending_seats(own) {
+                    let has_attested = head.phase == Phase::Running && !seat.is_open();
+                    let Some(request) = state.requests.get(&job).filter(|_| has_attested) else {
+                        continue;
+                    };
+                    let other = invented(&job, &request.spec, 0);
+                    let statement = if report.seen.0.is_multiple_of(2) {
+                        Statement::RevealTrace(sandbox::correct_result(&job, &request.spec).trace)
+                    } else {
+                        Statement::Attest { answer: other.answer, seal: other.trace.seal(own) }
+                    };
+                    entries.push(ReportEntry { job, statement });
+                }
+                entries.sort_by_key(|entry| entry.job);
             }
-            (_, body) => vec![body],
+            _ => {}
         }
     }
-}
-
-/// A well-formed reveal of another result.
-fn mismatched_reveal(sent: RevealResult) -> TxBody {
-    let (outcome, code) = (Outcome::ModelTrap, 9);
-    TxBody::RevealResult(RevealResult {
-        outcome,
-        result_root: outcome.root(code).unwrap_or_default(),
-        output: RevealedOutput::Code(code),
-        ..sent
-    })
 }

@@ -1,173 +1,94 @@
-//! Invariant J8: an honest node that is up and connected sends the commits and reveals of its
-//! committee seats in time.
-//!
-//! Each node process tracks the seats that it can be expected to serve. When a job ends, a tracked
-//! seat that missed a message is a violation, unless a simulated fault explains the miss.
+//! Invariant J8: an honest node that is up and connected misses no seat, and declines none without a
+//! simulated cause. With J6 it follows that a job which honest hosts can run gets its result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use actors::execution::workflow::RunOrder;
-use ledger::State;
-use ledger::execution::SeatState;
-use ledger::jobs::Phase;
-use protocol::events::{Event, FailCode};
-use protocol::job::SeatRef;
-use protocol::tx::TxKind;
-use protocol::units::Height;
+use actors::jobs::view::{ChainView, SeatTask};
+use protocol::digest::{JobId, ValidatorId};
+use protocol::events::Event;
+use protocol::job::DeclineReason;
+use protocol::limits::SLACK_BLOCKS_MIN;
+use protocol::tx::{Report, Statement};
 
 use super::cluster_state::ClusterState;
 use super::invariants::{CheckResult, ensure};
-use crate::app::{Context, Violation};
+use crate::app::Context;
 
-/// Time after the global stabilisation time (GST) in which nodes may still be catching up.
+/// Time after the global stabilisation time (GST), or after its start, in which a node may still be
+/// catching up.
 const CATCH_UP_MS: u64 = 3_000;
-/// Blocks that a restarted node needs to serve a seat: download, run, and have the commit included.
-const RESTART_BLOCKS: u64 = 4;
+/// Blocks before its deadline that a seat needs for a fetch, a wait for a slot, a run and a report.
+const SERVICE_BLOCKS: u64 = 8;
 
-/// The transactions with which a seat can respond in the commit window.
-const COMMIT_PHASE_KINDS: [TxKind; 3] =
-    [TxKind::CommitResult, TxKind::Decline, TxKind::InputUnavailable];
-
-/// The seats whose messages this process must send.
+/// The seats that one process of a node must serve.
 #[derive(Debug, Default)]
 pub(super) struct SeatLiveness {
-    seats: BTreeSet<SeatRef>,
-    /// The last height at which a run of the seat failed, or hanging runs occupied all slots.
-    host_failures: BTreeMap<SeatRef, Height>,
-    /// When a seat first sent a message of each kind, in milliseconds.
-    sent: BTreeMap<(SeatRef, TxKind), u64>,
+    covered: BTreeSet<JobId>,
+    may_decline: BTreeSet<JobId>,
 }
 
 impl SeatLiveness {
-    /// Tracks a seat that was assigned while the process was running.
-    pub(super) fn seat_assigned(
-        &mut self,
-        shared: &ClusterState,
-        cx: &Context<'_>,
-        order: &RunOrder,
-    ) {
-        if is_expected_to_serve(shared, cx) {
-            self.seats.insert(order.seat);
+    /// Covers the open seats for which the process has enough time.
+    pub(super) fn follow(&mut self, shared: &mut ClusterState, cx: &Context<'_>, view: &ChainView) {
+        let plan = cx.plan;
+        let is_connected = (plan.before.loss_permille == 0 && plan.partitions.is_empty())
+            || cx.now.ms() >= shared.facts.gst_ms + CATCH_UP_MS;
+        if !is_connected || !shared.facts.is_honest(&view.validator) {
+            return;
+        }
+        let earliest = shared.newest.height().plus(SERVICE_BLOCKS);
+        for seat in view.seats.iter().filter(|seat| seat.task == SeatTask::Attest) {
+            if seat.order.deadline >= earliest && self.covered.insert(seat.order.job) {
+                shared.checks.count("honest_seats", 1);
+            }
         }
     }
 
-    /// Tracks a seat that was open when the process started, if the process has time to send its next message.
-    pub(super) fn seat_resumed(
-        &mut self,
-        shared: &ClusterState,
-        cx: &Context<'_>,
-        order: &RunOrder,
-    ) {
-        let closes = order.reveal_closes.unwrap_or(order.commit_closes);
-        let blocks_left = closes.0.saturating_sub(shared.newest.height().0);
-        let awaits_reveal_window = order.committed.is_some() && order.reveal_closes.is_none();
-        if is_expected_to_serve(shared, cx)
-            && (awaits_reveal_window || blocks_left >= RESTART_BLOCKS)
-        {
-            self.seats.insert(order.seat);
-        }
+    /// Records that a simulated fault keeps the host from running this job.
+    pub(super) fn allow_decline(&mut self, job: JobId) {
+        self.may_decline.insert(job);
     }
 
-    pub(super) fn record_host_failure(&mut self, seat: SeatRef, height: Height) {
-        self.host_failures.insert(seat, height);
+    pub(super) fn check_declines(&self, report: &Report) -> CheckResult {
+        report.entries.iter().try_for_each(|entry| match entry.statement {
+            Statement::Decline(reason) if reason != DeclineReason::Superseded => {
+                let job = &entry.job;
+                ensure(!self.covered.contains(job) || self.may_decline.contains(job), "J8", || {
+                    format!("an honest node declines job {job} without a cause: {reason:?}")
+                })
+            }
+            _ => Ok(()),
+        })
     }
 
-    /// Records that the process has submitted a transaction for a seat.
-    pub(super) fn message_sent(&mut self, cx: &Context<'_>, seat: SeatRef, kind: TxKind) {
-        self.sent.entry((seat, kind)).or_insert(cx.now.ms());
-    }
-
-    /// Checks the seats of the jobs that ended in a block.
-    pub(super) fn check_ended_jobs(
-        &mut self,
+    /// Checks the misses in a block. One is excused if the builders of the last blocks may have
+    /// omitted the report, or lost it in a restart.
+    pub(super) fn check_misses(
+        &self,
         shared: &mut ClusterState,
-        state: &State,
+        own: &ValidatorId,
         events: &[Event],
     ) -> CheckResult {
-        let has_ended = |seat: &SeatRef| {
-            events.iter().any(|event| {
-                let ends = matches!(
-                    event,
-                    Event::Settled { .. }
-                        | Event::Resolved { .. }
-                        | Event::Ambiguous { .. }
-                        | Event::Expired { .. }
-                        | Event::Failed { .. }
-                );
-                ends && event.job() == Some(seat.job)
-            })
+        let Some(Event::Block { height, .. }) = events.last() else {
+            return Ok(());
         };
-        let ended: Vec<SeatRef> =
-            self.seats.iter().filter(|seat| has_ended(seat)).copied().collect();
-        for seat in ended {
-            self.seats.remove(&seat);
-            let excused = self.check_seat(shared, state, &seat)?;
-            shared.checks.count("honest_seats", 1);
-            shared.checks.count("honest_seats_excused", u64::from(excused));
+        for event in events {
+            let Event::Missed { job, validator } = event else {
+                continue;
+            };
+            if validator == own && self.covered.contains(job) {
+                let mut last = (0..SLACK_BLOCKS_MIN - 1)
+                    .filter_map(|back| shared.facts.block(height.minus(back)));
+                let is_excused = last.any(|block| {
+                    !shared.facts.is_honest(&block.builder)
+                        || block.committed_ms < shared.last_start_ms + CATCH_UP_MS
+                });
+                ensure(is_excused, "J8", || {
+                    format!("{own} misses its seat in job {job} although its honest node is up")
+                })?;
+                shared.checks.count("honest_seats_excused", 1);
+            }
         }
         Ok(())
     }
-
-    /// Checks a seat of an ended job. Returns true if it missed a message for an accepted reason,
-    /// and false if it missed none. Any other miss violates J8.
-    fn check_seat(
-        &self,
-        shared: &ClusterState,
-        state: &State,
-        seat: &SeatRef,
-    ) -> Result<bool, Violation> {
-        let (Some(row), Some(head)) = (state.seats.get(seat), state.jobs.get(&seat.job)) else {
-            return Ok(false);
-        };
-        let reveals_were_due = matches!(
-            head.phase,
-            Phase::Settled
-                | Phase::Resolved
-                | Phase::Ambiguous
-                | Phase::Failed(FailCode::NoQuorum | FailCode::CohortFrozen)
-        );
-        let missed = match row.state {
-            SeatState::Open => Some(("commits", false, &COMMIT_PHASE_KINDS[..])),
-            SeatState::Committed(_) if reveals_were_due => {
-                Some(("reveals", true, &[TxKind::RevealResult][..]))
-            }
-            _ => None,
-        };
-        let Some((action, is_committed, kinds)) = missed else {
-            return Ok(false);
-        };
-        let host_failed = is_committed && self.has_host_failed(seat, state.height());
-        let mut kinds = kinds.iter();
-        let excused = host_failed || kinds.any(|kind| self.may_be_lost(shared, seat, *kind));
-        ensure(excused, "J8", || {
-            let (number, job) = (seat.seat, seat.job);
-            format!("seat {number} of job {job} never {action} although its honest node is up")
-        })?;
-        Ok(true)
-    }
-
-    /// Whether the seat's run failed or hung, or all sandbox slots hung, within the last
-    /// `RESTART_BLOCKS` blocks. Such a failure excuses only a missing reveal: a seat that has not
-    /// committed yet must decline in time instead.
-    fn has_host_failed(&self, seat: &SeatRef, now: Height) -> bool {
-        let last = self.host_failures.get(seat);
-        last.is_some_and(|last| last.plus(RESTART_BLOCKS) >= now)
-    }
-
-    /// Whether any node has started or restarted since the message was sent. That node lacks the
-    /// message, and it may propose all blocks of the window: mempools are not stored, and unlike a
-    /// real node, a simulated one does not rebroadcast its transactions.
-    fn may_be_lost(&self, shared: &ClusterState, seat: &SeatRef, kind: TxKind) -> bool {
-        let sent = self.sent.get(&(*seat, kind));
-        sent.is_some_and(|sent| shared.last_start_ms >= *sent)
-    }
-}
-
-/// Whether the node is honest and can be assumed to be up to date: either the run loses no
-/// messages, or `CATCH_UP_MS` have passed since GST.
-fn is_expected_to_serve(shared: &ClusterState, cx: &Context<'_>) -> bool {
-    let plan = cx.plan;
-    let has_reliable_links = plan.before.loss_permille == 0 && plan.partitions.is_empty();
-    let honest = shared.facts.is_honest_member(plan.member_of(cx.node));
-    honest && (has_reliable_links || cx.now.ms() >= shared.facts.gst_ms + CATCH_UP_MS)
 }

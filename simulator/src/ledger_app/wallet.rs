@@ -12,7 +12,7 @@ use protocol::units::{Amount, Height};
 
 /// Number of blocks for which a new transaction is valid.
 const VALID_BLOCKS: u64 = 30;
-/// Limit of pending transactions: the mempool accepts sixteen future nonces (`NONCE_AHEAD_MAX`).
+/// Limit of pending transactions, each of which is resent every second.
 const PENDING_MAX: usize = 16;
 
 /// A signed transaction that is not in a block yet.

@@ -4,47 +4,50 @@
 //! and returns *intents*, the effects that it wants performed. This module replaces the actors, and
 //! `effects` performs the intents. As in a real node, every workflow processes a committed height
 //! before it receives the messages that other workflows send in response to that height.
-//!
-//! A *seat* is a validator's place in the committee of a job.
 
 mod effects;
 mod submission;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use actors::blob_fetch::Artifact;
 use actors::escrow::workflow::{self as escrow, Escrow};
 use actors::evidence::pairs;
 use actors::evidence::workflow::{self as evidence, Evidence};
 use actors::execution::workflow::{self as execution, Execution};
-use actors::jobs::orders;
-use actors::jobs::workflow::{self as jobs, Artifact, Jobs};
+use actors::jobs::view::ChainView;
+use actors::jobs::workflow::{self as jobs, Jobs};
 use actors::seat::SeatResult;
 use actors::staking::workflow::{self as staking, Committed, Staking, ValidatorStatus};
 use ledger::State;
-use protocol::digest::{Digest, EvidenceId, JobId, ValidatorId};
+use protocol::digest::{EvidenceId, JobId};
 use protocol::events::{Domain, Event};
 use protocol::evidence::EvidenceKind;
-use protocol::job::{DeclineReason, SeatRef};
+use protocol::job::DeclineReason;
 use protocol::keys::SecretKey;
-use protocol::tx::{RevealResult, Tx, TxBody};
+use protocol::tx::{HostStatus, UnavailableReason};
 use protocol::units::Height;
+use storage::attestations::Attestation;
 
 use super::LedgerApp;
 use super::cluster_state::{ClusterState, ProvenOffence};
-use super::disk::{COMMITS_FILE, PAIRS_FILE, SeatCommits, StoredPairs};
+use super::disk::{ATTESTATIONS_FILE, Attestations, PAIRS_FILE, StoredPairs};
 use super::scenario::HostPlan;
-use super::seat_faults::SeatFault;
 use super::seat_liveness::SeatLiveness;
 use crate::app::{Context, Files};
 use crate::keys::Purpose;
+
+/// Seats that one sandbox slot serves in time, however slow their runs are.
+const SEATS_PER_SLOT: usize = 3;
 
 /// An operation of a peer, the sandbox or the disk that completes later.
 #[derive(Debug)]
 enum Operation {
     /// A download. The flag is true if a peer has the file, so that the download succeeds.
     Fetch(Artifact, bool),
-    Run(SeatRef, Result<SeatResult, DeclineReason>),
-    StoreCommit(SeatRef),
+    Run(JobId, Result<Box<SeatResult>, DeclineReason>),
+    StoreAttestation(Attestation),
+    ReportTimer,
     StorePair(EvidenceId, ProvenOffence),
     RemovePair,
 }
@@ -70,20 +73,15 @@ pub(super) struct Workflows {
     jobs: Jobs,
     execution: Execution,
     evidence: Evidence,
-    commits: SeatCommits,
+    attestations: Attestations,
     pairs: StoredPairs,
     /// Operations in progress, by the token of the timer or disk write that completes them.
     pending: BTreeMap<u64, Operation>,
     last_token: u64,
     /// Events of the replayed block log, for workflows that have not processed them.
     replayed: Vec<(Height, Vec<Event>)>,
-    /// The reveals of a byzantine host's seats.
-    own_reveals: BTreeMap<SeatRef, RevealResult>,
-    /// Commits of other validators' seats, for a host that copies them.
-    other_commits: BTreeMap<JobId, Vec<(SeatRef, Digest)>>,
     liveness: SeatLiveness,
-    /// Seats whose sandbox runs take longer than any commit window.
-    hanging_runs: BTreeSet<SeatRef>,
+    hanging_runs: BTreeSet<JobId>,
 }
 
 fn in_domain(events: &[Event], domain: Domain) -> Vec<Event> {
@@ -92,8 +90,8 @@ fn in_domain(events: &[Event], domain: Domain) -> Vec<Event> {
 }
 
 impl Workflows {
-    /// Reads the stored commits and evidence. The five workflows are placeholders, which
-    /// `start_workflows` replaces once the block log is replayed.
+    /// Reads the stored attestations and evidence. `start_workflows` replaces the workflows that
+    /// follow events once the block log is replayed.
     pub(super) fn new(
         shared: &ClusterState,
         cx: &Context<'_>,
@@ -108,16 +106,14 @@ impl Workflows {
             session: cx.keys.secret(Purpose::Session, member),
             staking: Staking::new(start),
             escrow: Escrow::new(start),
-            jobs: Jobs::new(plan.slots, start),
-            execution: Execution::default(),
+            jobs: Jobs::new(),
+            execution: Execution::new(plan.slots),
             evidence: Evidence::new(None, start),
-            commits: SeatCommits::read(files.records(COMMITS_FILE)),
+            attestations: Attestations::read(files.records(ATTESTATIONS_FILE)),
             pairs: StoredPairs::read(files.records(PAIRS_FILE)),
             pending: BTreeMap::new(),
             last_token: 0,
             replayed: Vec::new(),
-            own_reveals: BTreeMap::new(),
-            other_commits: BTreeMap::new(),
             liveness: SeatLiveness::default(),
             hanging_runs: BTreeSet::new(),
         }
@@ -126,17 +122,6 @@ impl Workflows {
     /// Keeps the events of a replayed block until `start_workflows` is called.
     pub(super) fn replayed(&mut self, height: Height, events: &[Event]) {
         self.replayed.push((height, events.to_vec()));
-    }
-
-    /// Remembers another seat's commit if this host copies commits.
-    pub(super) fn record_other_commit(&mut self, tx: &Tx) {
-        if self.plan.fault == SeatFault::CopiedCommit
-            && let TxBody::CommitResult(sent) = &tx.body
-            && tx.signer != self.session.public()
-        {
-            let commits = self.other_commits.entry(sent.seat.job).or_default();
-            commits.push((sent.seat, sent.commit));
-        }
     }
 
     /// Draws the height after which the workflows resume at a restart, so that they see some events
@@ -149,27 +134,31 @@ impl Workflows {
         processed.minus(cx.rng.below(3))
     }
 
-    /// Tells the liveness check which seats the host is unable to serve: the seats with hanging
-    /// runs and, if these runs occupy all sandbox slots, the waiting seats.
-    fn record_host_failures(&mut self, height: Height) {
-        let waiting = if self.hanging_runs.len() >= self.plan.slots {
-            self.jobs.waiting().collect()
-        } else {
-            Vec::new()
-        };
-        for seat in waiting.iter().chain(&self.hanging_runs) {
-            self.liveness.record_host_failure(*seat, height);
+    /// Builds the messages that tell the jobs workflow about the host and the newest state.
+    fn seat_messages(
+        &mut self,
+        shared: &mut ClusterState,
+        cx: &Context<'_>,
+        view: ChainView,
+    ) -> [WorkflowMessage; 2] {
+        let (from, until) = self.plan.drained_ms;
+        let is_drained = (from..until).contains(&cx.now.ms());
+        self.liveness.follow(shared, cx, &view);
+        let is_overloaded =
+            self.jobs.waiting() > SEATS_PER_SLOT * self.plan.slots.saturating_sub(1).max(1);
+        if is_drained || is_overloaded || !self.hanging_runs.is_empty() {
+            view.seats.iter().for_each(|seat| self.liveness.allow_decline(seat.order.job));
         }
+        let host = if is_drained {
+            HostStatus::Unavailable(UnavailableReason::Drained)
+        } else {
+            HostStatus::Available
+        };
+        [jobs::Input::Host(host), jobs::Input::Committed(Box::new(view))].map(WorkflowMessage::Jobs)
     }
 
-    /// Steps the staking and escrow workflows. If an `Activate` transaction is to be sent, returns its
-    /// `valid_until` height.
-    fn step_staking_and_escrow(
-        &mut self,
-        state: &State,
-        height: Height,
-        events: &[Event],
-    ) -> Option<Height> {
+    /// Steps the staking and escrow workflows. Returns whether an `Activate` transaction is to be sent.
+    fn step_staking_and_escrow(&mut self, state: &State, height: Height, events: &[Event]) -> bool {
         let own = state.session_holder(&self.session.public());
         self.staking.set_validator(own);
         let set = state.validator_set(state.height().next());
@@ -180,25 +169,21 @@ impl Workflows {
             set: set.map(|set| set.digest()).unwrap_or_default(),
         };
         // `Activate` is the only staking intent that has an effect on the chain.
-        let intents = self.staking.step(&input).into_iter();
-        let mut deadlines = intents.filter_map(|intent| match intent {
-            staking::Intent::Activate { deadline } => Some(deadline),
-            _ => None,
-        });
-        let activate_until = deadlines.next();
+        let intents = self.staking.step(&input);
+        let activates = intents.iter().any(|intent| matches!(intent, staking::Intent::Activate));
         let validator = own.and_then(|own| state.validators.get(&own));
         self.escrow.set_operator(validator.map(|row| row.operator));
-        // The escrow intents only write to the audit log and save the height, so they are dropped.
+        // The escrow intents only change metrics, so they are dropped.
         let _intents = self
             .escrow
             .step(&escrow::Committed { height, events: in_domain(events, Domain::Escrow) });
-        activate_until
+        activates
     }
 }
 
 impl LedgerApp {
     /// Starts the workflows after the block log is replayed. They get the stored evidence, then the
-    /// events that they have not processed, then the seats that still have to commit or reveal.
+    /// events that they have not processed, then the pending seats.
     pub(super) fn start_workflows(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
         let state = self.executor.state().clone();
         shared.last_start_ms = cx.now.ms();
@@ -207,8 +192,6 @@ impl LedgerApp {
         let own = state.session_holder(&workflows.session.public());
         workflows.staking = Staking::new(processed);
         workflows.escrow = Escrow::new(processed);
-        workflows.jobs = Jobs::new(workflows.plan.slots, processed);
-        workflows.execution = Execution::default();
         workflows.evidence = Evidence::new(own, processed);
         for bytes in workflows.pairs.all() {
             if let Some((kind, first, second)) = pairs::from_disk(&bytes) {
@@ -222,24 +205,10 @@ impl LedgerApp {
         }
         for (height, events) in std::mem::take(&mut self.workflows.replayed) {
             if height > processed {
-                let activate_until =
-                    self.workflows.step_staking_and_escrow(&state, height, &events);
-                self.activate(shared, cx, activate_until);
-                // Replayed heights carry no open seats; `Started` below delivers them.
-                self.run_workflows(
-                    shared,
-                    cx,
-                    committed_messages(&state, height, own, &events, Vec::new()),
-                );
+                self.follow_events(shared, cx, height, &events);
             }
         }
-        let open = own.map(|own| orders::open_seats(&state, own));
-        let open = open.unwrap_or_default();
-        for order in &open {
-            self.workflows.liveness.seat_resumed(shared, cx, order);
-        }
-        let started = WorkflowMessage::Jobs(jobs::Input::Started(open));
-        self.run_workflows(shared, cx, [started].into());
+        self.follow_seats(shared, cx);
     }
 
     /// Gives a committed height to the workflows.
@@ -250,38 +219,40 @@ impl LedgerApp {
         height: Height,
         events: &[Event],
     ) {
-        let state = self.executor.state().clone();
-        let activate_until = self.workflows.step_staking_and_escrow(&state, height, events);
-        self.activate(shared, cx, activate_until);
-        self.workflows.record_host_failures(height);
-        let own = state.session_holder(&self.workflows.session.public());
-        let job_events = in_domain(events, Domain::Jobs);
-        let open = own.map(|own| orders::open_seats(&state, own));
-        let open = open.unwrap_or_default();
-        let is_newly_drawn = |order: &&execution::RunOrder| {
-            job_events.iter().any(|event| {
-                let draws = matches!(event, Event::Assigned { .. } | Event::Escalated { .. });
-                draws && event.job() == Some(order.seat.job)
-            })
-        };
-        for order in open.iter().filter(is_newly_drawn) {
-            self.workflows.liveness.seat_assigned(shared, cx, order);
-        }
-        let upcoming = own
-            .map(|own| orders::upcoming_jobs(&state, own, &job_events))
-            .into_iter()
-            .flatten()
-            .map(jobs::Input::UpcomingJob);
-        let mut queue: MessageQueue = upcoming.map(WorkflowMessage::Jobs).collect();
-        queue.extend(committed_messages(&state, height, own, events, open));
-        self.run_workflows(shared, cx, queue);
-        self.reveal_early(shared, cx);
+        self.follow_events(shared, cx, height, events);
+        self.follow_seats(shared, cx);
         if let Some(processed) = shared.processed_heights.get_mut(cx.node) {
             *processed = height;
         }
-        if let Err(violation) = self.workflows.liveness.check_ended_jobs(shared, &state, events) {
+        if let Err(violation) = self.workflows.liveness.check_misses(shared, &self.own, events) {
             cx.fail(violation);
         }
+    }
+
+    /// Gives the events of a height to the staking, escrow and evidence workflows.
+    fn follow_events(
+        &mut self,
+        shared: &mut ClusterState,
+        cx: &mut Context<'_>,
+        height: Height,
+        events: &[Event],
+    ) {
+        if self.workflows.step_staking_and_escrow(self.executor.state(), height, events) {
+            self.activate(shared, cx);
+        }
+        let input = evidence::Input::Committed {
+            height,
+            height_min: self.executor.state().evidence_height_min(),
+            own: Some(self.own),
+            events: in_domain(events, Domain::Evidence),
+        };
+        self.run_workflows(shared, cx, [WorkflowMessage::Evidence(input)].into());
+    }
+
+    fn follow_seats(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
+        let view = ChainView::of(self.executor.state(), self.own);
+        let messages = self.workflows.seat_messages(shared, cx, view);
+        self.run_workflows(shared, cx, messages.into());
     }
 
     /// Gives two votes or proposals to the evidence workflow, if they prove equivocation.
@@ -314,19 +285,15 @@ impl LedgerApp {
             Some(Operation::Fetch(artifact, held)) => {
                 WorkflowMessage::Jobs(jobs::Input::Fetched { artifact, held })
             }
-            Some(Operation::Run(seat, end)) => {
-                self.workflows.hanging_runs.remove(&seat);
-                if end.is_err() {
-                    let height = self.executor.state().height();
-                    self.workflows.liveness.record_host_failure(seat, height);
-                }
-                WorkflowMessage::Execution(execution::Input::RunEnded { seat, end })
+            Some(Operation::Run(job, end)) => {
+                self.workflows.hanging_runs.remove(&job);
+                WorkflowMessage::Execution(execution::Input::RunEnded { job, end })
             }
-            Some(Operation::StoreCommit(seat)) => {
-                // `store_commit` answers a refusal at once, without starting an operation.
-                let allowed = true;
-                WorkflowMessage::Jobs(jobs::Input::CommitSaved { seat, allowed })
+            Some(Operation::StoreAttestation(attestation)) => {
+                self.workflows.attestations.add(&attestation);
+                self.workflows.stored(attestation.job)
             }
+            Some(Operation::ReportTimer) => WorkflowMessage::Jobs(jobs::Input::ReportDue),
             Some(Operation::StorePair(id, offence)) => {
                 if shared.facts.is_honest_member(self.workflows.member) {
                     shared.record_proven_offence(id, offence);
@@ -353,8 +320,8 @@ impl LedgerApp {
                     }
                 }
                 WorkflowMessage::Execution(input) => {
-                    if let Some(intent) = self.workflows.execution.step(input) {
-                        self.perform_execution_intent(shared, cx, intent, &mut queue);
+                    for intent in self.workflows.execution.step(input) {
+                        self.perform_execution_intent(cx, intent, &mut queue);
                     }
                 }
                 WorkflowMessage::Evidence(input) => {
@@ -365,29 +332,4 @@ impl LedgerApp {
             }
         }
     }
-}
-
-/// Builds the messages that announce a committed height to the jobs and evidence workflows. `own`
-/// is this node's validator, and `open` are its seats that still have to commit or reveal.
-fn committed_messages(
-    state: &State,
-    height: Height,
-    own: Option<ValidatorId>,
-    events: &[Event],
-    open: Vec<execution::RunOrder>,
-) -> MessageQueue {
-    [
-        WorkflowMessage::Jobs(jobs::Input::Committed {
-            height,
-            events: in_domain(events, Domain::Jobs),
-            open,
-        }),
-        WorkflowMessage::Evidence(evidence::Input::Committed {
-            height,
-            height_min: state.evidence_height_min(),
-            own,
-            events: in_domain(events, Domain::Evidence),
-        }),
-    ]
-    .into()
 }

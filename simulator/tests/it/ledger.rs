@@ -30,22 +30,30 @@ fn invariants_hold_under_every_profile_with_a_ledger() {
 /// name in `tally`, and each expected name must occur in some run.
 #[test]
 fn seeds_reach_every_job_outcome_and_every_penalty() {
-    const EXPECTED: [&str; 17] = [
+    const EXPECTED: [&str; 25] = [
         "Settled",
-        "Resolved",
+        "Ambiguous",
+        "Contested",
+        "Dropped",
+        "Missed",
         "Expired",
         "Cancelled",
-        "declined",
-        "input_unavailable",
-        "no_quorum",
+        "file_missing",
+        "time_exceeded",
+        "not_attested",
+        "SlashHeld",
+        "SlashPaid",
         "wrong_result",
         "double_vote",
         "Accepted",
         "Tombstoned",
-        "jailed_wrong",
-        "jailed_absence",
+        "Jailed",
         "Unjailed",
+        "suspended",
+        "unavailable",
+        "available",
         "Unbonded",
+        "TraceRevealed",
         "lies_refused",
         "honest_seats",
     ];
@@ -65,7 +73,7 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
     }
     assert!(missing.is_empty(), "never seen: {missing:?} in {tally:?}");
     let count = |name| tally.get(name).copied().unwrap_or(0);
-    // An honest validator must serve its committee seats unless a simulated fault excuses it.
+    // An honest validator must serve its seats unless a simulated fault excuses it.
     // Excuses must be rare, or that invariant would check little.
     let (seats, excused) = (count("honest_seats"), count("honest_seats_excused"));
     assert!(excused * 10 <= seats, "{excused} of {seats} seats are excused");
@@ -101,16 +109,8 @@ fn a_run_with_a_ledger_depends_only_on_its_seed() {
 fn ledger_seeds_that_once_failed() {
     // An operator with less than the minimum stake sent `Unjail` for ever.
     run_checked(555, 4, Profile::Mixed);
-    let missed_seat_seeds = [
-        // The run of a committed seat waited behind a hung run in the only sandbox slot.
-        40,
-        // After a restart a run failed and its seat declined, and then its old commit was included.
-        401, // All nodes that had a gossiped commit lost their mempools.
-        822,
-    ];
-    for seed in missed_seat_seeds {
-        run_checked_for(5, seed, 7, Profile::Mixed);
-    }
+    // A validator was suspended in the block that called it.
+    run_checked_for(5, 64, 4, Profile::Mixed);
     // The run ended between the proof of an offence and the check that waits for its punishment.
     run_checked_for(5, 7_000_134, 4, Profile::Mixed);
     // An operator bonded more than its balance and waited for ever for the last bond.

@@ -3,16 +3,15 @@
 use clap::{Parser, ValueEnum};
 use protocol::limits::VALIDATORS_MAX;
 use simulator::Profile;
-use simulator::economics::Preset;
 
 /// Run simulated clusters with injected faults and check their invariants.
 #[derive(Debug, Parser)]
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Run a single seed. With `--economics`, the default is 1.
+    /// Run a single seed. With `--economics` and `--throughput`, the default is 1.
     // `u64::MAX` is excluded because the seed becomes the range `seed..seed + 1`.
     #[arg(long, value_parser = clap::value_parser!(u64).range(..u64::MAX))]
-    #[arg(conflicts_with = "seeds", required_unless_present_any = ["seeds", "economics"])]
+    #[arg(conflicts_with = "seeds", required_unless_present_any = ["seeds", "economics", "throughput"])]
     pub(crate) seed: Option<u64>,
     /// Run a range of seeds, such as `0..2000`; the end is excluded.
     #[arg(long, value_name = "A..B")]
@@ -42,12 +41,13 @@ pub(crate) struct Args {
     /// `--heights`, `--profile`, `--layer` and `--threads`.
     #[arg(long, conflicts_with_all = ["seeds", "trace", "real_signatures"])]
     pub(crate) economics: bool,
-    /// Measure only this preset of protocol parameters, instead of all presets.
-    #[arg(long, requires = "economics")]
-    pub(crate) preset: Option<Preset>,
+    /// Measure how many jobs a second the rules allow on the network preset. Ignores the same
+    /// arguments as `--economics`.
+    #[arg(long, conflicts_with_all = ["seeds", "trace", "real_signatures", "economics"])]
+    pub(crate) throughput: bool,
     /// Number of jobs per strategy, split into 20 batches.
-    #[arg(long, default_value_t = 2_000, requires = "economics")]
-    #[arg(value_parser = clap::value_parser!(u64).range(20..=1_000_000))]
+    #[arg(long, default_value_t = 400, requires = "economics")]
+    #[arg(value_parser = clap::value_parser!(u64).range(20..=20_000))]
     pub(crate) jobs: u64,
     /// Output format of the report.
     #[arg(long, value_enum, default_value_t, value_name = "FMT")]
@@ -114,5 +114,6 @@ and the command that repeats them. Progress goes to stderr, the result to stdout
   simulator --seed 485 --n 4 --trace         one seed, one line for each event
   simulator --seeds 0..200 --profile twins   one kind of fault
   simulator --economics                      what byzantine strategies earn
+  simulator --throughput                     jobs a second that the rules allow
 
 docs/simulator.md lists the faults and the invariants.";

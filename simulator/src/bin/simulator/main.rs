@@ -1,6 +1,6 @@
 //! The `simulator` binary: simulates one validator cluster for each seed, on several threads, and
 //! reports violated invariants. With `--economics` it measures what byzantine strategies earn
-//! instead. See docs/simulator.md.
+//! instead, and with `--throughput` how many jobs a second the rules allow. See docs/simulator.md.
 #![forbid(unsafe_code)]
 
 mod cli;
@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicBool;
 
 use clap::Parser as _;
 use serde::Serialize;
-use simulator::economics::{self, EconomicsArgs, Preset};
+use simulator::economics::{self, EconomicsArgs};
 use simulator::{
     Setup, Signatures, SimulationOutcome, Tracing, run_consensus_layer, run_ledger_layer,
 };
@@ -24,6 +24,8 @@ use cli::{Args, LayerChoice, Output};
 
 const EXIT_VIOLATION: u8 = 8;
 const EXIT_INTERRUPTED: u8 = 130;
+/// Blocks over which `--throughput` measures.
+const THROUGHPUT_BLOCKS: u64 = 40;
 
 /// A kind of simulation: layer 1 runs consensus alone, and layer 2 runs it with the ledger.
 #[derive(Debug, Clone, Copy)]
@@ -86,7 +88,7 @@ impl Runs {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let result = if args.economics { measure_economics(&args) } else { simulate(&args) };
+    let result = if args.economics || args.throughput { measure(&args) } else { simulate(&args) };
     result.unwrap_or_else(|error| {
         print_stderr(&format!("error: {error}"));
         ExitCode::FAILURE
@@ -129,14 +131,20 @@ fn simulate(args: &Args) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn measure_economics(args: &Args) -> Result<ExitCode, String> {
-    let report = economics::report(&EconomicsArgs {
-        presets: args.preset.map_or(Preset::ALL.to_vec(), |preset| vec![preset]),
-        jobs: args.jobs,
-        seed: args.seed.unwrap_or(1),
-    })?;
-    print(args.output, &report, || report.table())?;
-    Ok(ExitCode::SUCCESS)
+fn measure(args: &Args) -> Result<ExitCode, String> {
+    let seed = args.seed.unwrap_or(1);
+    let violations = if args.economics {
+        let validators = vec![4, 16, 100];
+        let report = economics::report(&EconomicsArgs { validators, jobs: args.jobs, seed })?;
+        print(args.output, &report, || report.table())?;
+        report.violations
+    } else {
+        let report = economics::throughput(THROUGHPUT_BLOCKS, seed)?;
+        print(args.output, &report, || report.table())?;
+        report.violations
+    };
+    violations.iter().for_each(|violation| print_stderr(violation));
+    Ok(if violations.is_empty() { ExitCode::SUCCESS } else { EXIT_VIOLATION.into() })
 }
 
 /// Writes `document` to stdout as JSON, or the text from `human` if the format is `Output::Human`.

@@ -1,90 +1,324 @@
-//! Invariants E1 (the payments, refunds and burns of each ended job) and S1 (who is slashed, and by
-//! how much). `expected` computes the amounts a second time from the rules, and `check` compares
-//! them with the block's movements of money and `Slashed` events.
+//! Computes the payments, slashes and jail terms that the rules require for one block, and compares
+//! them with the ledger's. The formulas are repeated here on purpose: the check must not depend on the
+//! code that it checks. All amounts are in upal.
+//!
+//! - E1: the payments, refunds and burns of jobs and slashes.
+//! - E3: no job costs more than its first call.
+//! - S1: who is slashed, when, and by how much.
+//! - S6: who is jailed, and for how long.
 
-mod expected;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
-use ledger::jobs::Phase;
+use ledger::jobs::{JobHead, Seat, SeatState};
 use ledger::money::{Compartment, Reason};
-use protocol::digest::JobId;
-use protocol::events::Event;
+use protocol::digest::{Address, EvidenceId, JobId, ValidatorId};
+use protocol::events::{Event, Offence};
+use protocol::evidence::EvidenceKind;
+use protocol::job::JobSpec;
+use protocol::params::Params;
+use protocol::units::{Height, TimeMs, UPAL_PER_PAL};
 
-use super::{BlockView, CheckResult};
+use super::jobs::end_without_result;
+use super::{BlockView, CheckResult, ensure, missing, stakes};
 use crate::app::Violation;
-use expected::{Expected, Flows, Slash};
+use crate::ledger_app::sandbox::correct_result;
 
-/// The movements of money that `Expected` predicts: those of ended jobs and of slashes.
-const CHECKED_REASONS: [Reason; 9] = [
+/// The movements of money that are predicted.
+const CHECKED_REASONS: [Reason; 7] = [
     Reason::SeatPay,
     Reason::ProtocolFee,
     Reason::Refund,
-    Reason::DeclinedPay,
-    Reason::CancelledDraw,
+    Reason::WastedWork,
     Reason::SlashBurn,
-    Reason::SlashClient,
-    Reason::SlashEscalationVoter,
+    Reason::SlashClaim,
     Reason::SlashReporter,
 ];
 
-pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
-    let mut expected = Expected::new(view);
-    for event in &view.applied.events {
-        expected.add_evidence(event)?;
+/// Amounts by destination and reason.
+type Flows = BTreeMap<(Compartment, Reason), u64>;
+
+#[derive(Debug)]
+struct HeldSlash {
+    amount: u64,
+    verdict_ms: TimeMs,
+    claims: BTreeMap<ValidatorId, u64>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Settlement {
+    /// By validator and height of the verdict.
+    held: BTreeMap<(ValidatorId, Height), HeldSlash>,
+    /// The heights at which each validator was slashed for a wrong result.
+    wrong_results: BTreeMap<ValidatorId, Vec<Height>>,
+}
+
+/// What one block must contain.
+struct Expected<'a> {
+    view: &'a BlockView<'a>,
+    flows: Flows,
+    slashes: Vec<(ValidatorId, Offence, u64)>,
+    jailed: Vec<(ValidatorId, Height)>,
+    /// The stake that can still be slashed. Matured stake counts, because it is paid out last.
+    stake: BTreeMap<ValidatorId, u64>,
+}
+
+fn share(amount: u64, part: u64, whole: u64) -> u64 {
+    let share = u128::from(amount) * u128::from(part) / u128::from(whole.max(1));
+    u64::try_from(share).unwrap_or(u64::MAX)
+}
+
+fn seat_price(params: &Params, fuel: u64, bytes: u64) -> u64 {
+    params.seat_base.0
+        + (fuel * params.fuel_price_per_million.0).div_ceil(1_000_000)
+        + (bytes * params.byte_price_per_mib.0).div_ceil(1 << 20)
+}
+
+pub(super) fn has_valid_seal(job: &JobId, spec: &JobSpec, seat: &Seat) -> bool {
+    let seal = correct_result(job, spec).trace.seal(&seat.validator);
+    matches!(seat.state, SeatState::Attested(attestation) if attestation.seal == seal)
+}
+
+impl Settlement {
+    pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
+        let mut expected = Expected::new(view);
+        let (mut slashes, mut jailed) = (Vec::new(), Vec::new());
+        for event in &view.applied.events {
+            match event {
+                Event::EvidenceAccepted { evidence, kind, validator, reporter } => {
+                    expected.add_evidence(evidence, *kind, *validator, *reporter)?;
+                }
+                Event::Final { job, .. } => self.add_final(&mut expected, job)?,
+                Event::Settled { job, .. } => self.add_settled(&mut expected, job)?,
+                Event::Failed { job, .. }
+                | Event::Ambiguous { job, .. }
+                | Event::Cancelled { job, .. }
+                | Event::Expired { job, .. } => expected.add_job_without_result(job)?,
+                Event::Slashed { validator, offence, amount, .. } => {
+                    slashes.push((*validator, *offence, amount.0));
+                }
+                Event::Jailed { validator, until } => jailed.push((*validator, *until)),
+                _ => {}
+            }
+        }
+        self.add_ended_holds(&mut expected)?;
+
+        let held = view.after().held_slashes.iter().map(|(key, row)| (*key, row.amount.0));
+        let rule = self.held.iter().map(|(key, row)| (*key, row.amount));
+        let (held, rule): (Vec<_>, Vec<_>) = (held.collect(), rule.collect());
+        ensure(held == rule, "S1", || format!("held {held:?}, the rules say {rule:?}"))?;
+        ensure(slashes == expected.slashes, "S1", || {
+            format!("slashed {slashes:?}, the rules say {:?}", expected.slashes)
+        })?;
+        ensure(jailed == expected.jailed, "S6", || {
+            format!("jailed {jailed:?}, the rules say {:?}", expected.jailed)
+        })?;
+        expected.check_flows()
     }
-    for (job, phase) in ended_jobs(view) {
-        expected.add_ended_job(job, phase)?;
+
+    /// Refunds what the job cannot cost any more, and holds a slash for each wrong attestation.
+    fn add_final(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
+        let view = expected.view;
+        let (head, (_, price)) = (view.head(job)?, expected.reward_and_price(job)?);
+        let refund = view.spec(job)?.max_price.0.checked_sub(price);
+        let refund =
+            refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
+        expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
+        for seat in head.seats.iter().filter(|seat| is_wrong(head, seat)) {
+            if let Entry::Vacant(entry) = self.held.entry((seat.validator, view.height())) {
+                let amount =
+                    share(seat.stake.0, 5, 100).max(view.after().params().wrong_slash_min.0);
+                let verdict_ms = view.block.header.time_ms;
+                entry.insert(HeldSlash { amount, verdict_ms, claims: BTreeMap::new() });
+            }
+        }
+        Ok(())
     }
-    let mut actual = Flows::new();
-    for movement in &view.applied.moves {
-        if CHECKED_REASONS.contains(&movement.reason) {
+
+    fn add_settled(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
+        let view = expected.view;
+        let (head, spec, (reward, price)) =
+            (view.head(job)?, view.spec(job)?, expected.reward_and_price(job)?);
+        let has_trace = view.applied.events.iter().any(
+            |event| matches!(event, Event::TraceRevealed { job: revealed, .. } if revealed == job),
+        );
+        let trace_deadline = head.decided.map(|at| at.plus(view.after().params().reveal_blocks));
+        ensure(has_trace || trace_deadline == Some(view.height()), "E1", || {
+            format!("job {job} is settled without a trace, and not at its deadline")
+        })?;
+        let correct = |seats: &[Seat]| -> Vec<ValidatorId> {
+            let attesters = seats.iter().filter(|seat| has_trace && seat.answer() == head.answer);
+            attesters
+                .filter(|seat| has_valid_seal(job, spec, seat))
+                .map(|seat| seat.validator)
+                .collect()
+        };
+        let (first, later) = head.seats.split_at(head.first_call.into());
+        let (first, later) = (correct(first), correct(later));
+        let unearned = reward * (u64::from(head.first_call) - first.len() as u64);
+        let later_pay = share(unearned, 1, later.len() as u64).min(reward);
+        let mut paid = 0;
+        for (ids, pay) in [(&first, reward), (&later, later_pay)] {
+            for id in ids {
+                expected.add_flow(expected.operator(id)?, Reason::SeatPay, pay);
+                paid += pay;
+            }
+        }
+        let fee = share(paid, 2, 100);
+        let refund = price.checked_sub(paid + fee);
+        let refund =
+            refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
+        expected.add_flow(Compartment::FeePool, Reason::ProtocolFee, fee);
+        expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
+
+        let verdict = |seat: &Seat| match seat.state {
+            SeatState::Dropped { verdict } if head.is_contested() => {
+                Some((seat.validator, verdict))
+            }
+            _ if is_wrong(head, seat) => Some((seat.validator, head.decided?)),
+            _ => None,
+        };
+        let verdicts: Vec<_> = head.seats.iter().filter_map(verdict).collect();
+        let claim = share(reward - later_pay, 1, verdicts.len() as u64);
+        for key in &verdicts {
+            if let Some(held) = self.held.get_mut(key) {
+                later.iter().for_each(|id| *held.claims.entry(*id).or_default() += claim);
+            }
+        }
+        Ok(())
+    }
+
+    /// Executes the slashes whose hold has ended in blocks and in time, and jails their validators.
+    fn add_ended_holds(&mut self, expected: &mut Expected<'_>) -> CheckResult {
+        let view = expected.view;
+        let (params, height) = (view.after().params(), view.height());
+        let ended = self.held.extract_if(.., |(_, verdict), held| {
+            verdict.plus(params.slash_hold_blocks) <= height
+                && held.verdict_ms.saturating_add(params.slash_hold_ms) <= view.block.header.time_ms
+        });
+        for ((id, _), held) in ended {
+            let slashed = expected.slash(id, Offence::WrongResult, held.amount);
+            let claimed: u64 = held.claims.values().sum();
+            let mut burned = slashed;
+            for (claimant, claim) in &held.claims {
+                let pay = share(*claim, claimed.min(slashed / 2), claimed);
+                expected.add_flow(expected.operator(claimant)?, Reason::SlashClaim, pay);
+                burned -= pay;
+            }
+            expected.add_flow(Compartment::Burned, Reason::SlashBurn, burned);
+
+            let heights = self.wrong_results.entry(id).or_default();
+            heights.retain(|at| *at >= height.minus(params.jail_doubling_blocks));
+            heights.push(height);
+            let until = height.plus(params.jail_wrong_blocks << (heights.len().min(3) - 1));
+            // A term that is running is not shortened.
+            let running = view.before.validators.get(&id).and_then(|row| row.jail);
+            expected.jailed.push((id, running.map_or(until, |jail| jail.until.max(until))));
+            let has_exited = view.after().validators.get(&id).is_some_and(|row| row.exit.is_some());
+            ensure(heights.len() < 3 || has_exited, "S6", || {
+                format!("{id} gave three wrong results and has not been removed")
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn is_wrong(head: &JobHead, seat: &Seat) -> bool {
+    seat.answer().is_some() && seat.answer() != head.answer
+}
+
+impl<'a> Expected<'a> {
+    fn new(view: &'a BlockView<'a>) -> Self {
+        let mut stake = stakes::totals(view.before);
+        for movement in &view.applied.moves {
+            if let (Compartment::Bonded(id), Reason::Bond) = (movement.to, movement.reason) {
+                *stake.entry(id).or_default() += movement.amount.0;
+            }
+        }
+        Self { view, flows: Flows::new(), slashes: Vec::new(), jailed: Vec::new(), stake }
+    }
+
+    fn add_flow(&mut self, to: Compartment, reason: Reason, amount: u64) {
+        if amount > 0 {
+            *self.flows.entry((to, reason)).or_default() += amount;
+        }
+    }
+
+    fn operator(&self, id: &ValidatorId) -> Result<Compartment, Violation> {
+        let row = self.view.after().validators.get(id).ok_or_else(|| missing(id))?;
+        Ok(Compartment::Balance(row.operator))
+    }
+
+    /// The reward of a seat of a final job, and the most that the job can cost.
+    fn reward_and_price(&self, job: &JobId) -> Result<(u64, u64), Violation> {
+        let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
+        let answer = correct_result(job, spec).answer;
+        let bytes = spec.input.file_bytes + u64::from(answer.output_bytes);
+        let reward = seat_price(self.view.after().params(), answer.fuel.0, bytes);
+        let pay = reward * (head.attesters().count() as u64).min(head.first_call.into());
+        Ok((reward, pay + share(pay, 2, 100)))
+    }
+
+    /// Slashes `required`, or the remaining stake if that is less. Returns the slashed amount.
+    fn slash(&mut self, validator: ValidatorId, offence: Offence, required: u64) -> u64 {
+        let stake = self.stake.entry(validator).or_default();
+        let amount = required.min(*stake);
+        *stake -= amount;
+        self.slashes.push((validator, offence, amount));
+        amount
+    }
+
+    /// Slashes 5 % of the offender's stake at the height of the offence. The reporter gets 5 % of that,
+    /// at most 1,000 PAL, and the rest is burned.
+    fn add_evidence(
+        &mut self,
+        evidence: &EvidenceId,
+        kind: EvidenceKind,
+        validator: ValidatorId,
+        reporter: Address,
+    ) -> CheckResult {
+        let state = self.view.after();
+        let set = state.evidence.get(evidence).and_then(|record| state.set_at(record.height));
+        let power = set
+            .and_then(|set| Some(set.get(&validator)?.power))
+            .ok_or_else(|| missing(evidence))?;
+        let offence = match kind {
+            EvidenceKind::DoubleVote => Offence::DoubleVote,
+            EvidenceKind::DoubleProposal => Offence::DoubleProposal,
+        };
+        let amount = self.slash(validator, offence, share(power, 5, 100));
+        let reward = share(amount, 5, 100).min(1_000 * UPAL_PER_PAL);
+        self.add_flow(Compartment::Balance(reporter), Reason::SlashReporter, reward);
+        self.add_flow(Compartment::Burned, Reason::SlashBurn, amount - reward);
+        Ok(())
+    }
+
+    /// Burns the price of the first call's work if the job is to blame, and refunds the rest.
+    fn add_job_without_result(&mut self, job: &JobId) -> CheckResult {
+        let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
+        let (params, (_, is_blamed)) = (self.view.after().params(), end_without_result(head));
+        let seats = if is_blamed { head.first_call.into() } else { 0 };
+        let burned = seats * seat_price(params, params.work_of(spec).0, 0);
+        let refund = spec.max_price.0.checked_sub(burned);
+        let refund =
+            refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
+        self.add_flow(Compartment::Burned, Reason::WastedWork, burned);
+        self.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
+        Ok(())
+    }
+
+    fn check_flows(&self) -> CheckResult {
+        let mut actual = Flows::new();
+        for movement in
+            self.view.applied.moves.iter().filter(|it| CHECKED_REASONS.contains(&it.reason))
+        {
             *actual.entry((movement.to, movement.reason)).or_default() += movement.amount.0;
         }
+        actual.keys().chain(self.flows.keys()).try_for_each(|flow| {
+            let (moved, rule) = (actual.get(flow), self.flows.get(flow));
+            ensure(moved == rule, "E1", || {
+                format!("{flow:?}: moved {moved:?}, the rules say {rule:?}")
+            })
+        })
     }
-    expected.flows.retain(|_, amount| *amount > 0);
-    if actual != expected.flows {
-        let flows = &expected.flows;
-        let differs = |flow: &&(Compartment, Reason)| actual.get(flow) != flows.get(flow);
-        let flow = actual.keys().chain(flows.keys()).find(differs);
-        let text = flow.map(|flow| {
-            let (moved, rule) = (actual.get(flow), flows.get(flow));
-            format!("{flow:?}: moved {moved:?}, the rule says {rule:?}")
-        });
-        return Err(Violation::new("E1", text.unwrap_or_default()));
-    }
-    expected.slashes.sort();
-    let mut slashed = slashes_in(view);
-    slashed.sort();
-    super::ensure(slashed == expected.slashes, "S1", || {
-        format!("slashed {slashed:?}, the rules say {:?}", expected.slashes)
-    })
-}
-
-/// The jobs that ended in this block, in order.
-pub(super) fn ended_jobs(view: &BlockView<'_>) -> Vec<(JobId, Phase)> {
-    let events = view.applied.events.iter();
-    events.filter_map(|event| job_ended_by(view, event)).collect()
-}
-
-/// The job that an event ends, and its last phase.
-pub(super) fn job_ended_by(view: &BlockView<'_>, event: &Event) -> Option<(JobId, Phase)> {
-    let job = match event {
-        Event::Settled { job, .. }
-        | Event::Resolved { job, .. }
-        | Event::Ambiguous { job }
-        | Event::Cancelled { job }
-        | Event::Expired { job }
-        | Event::Failed { job, .. } => *job,
-        _ => return None,
-    };
-    Some((job, view.after().jobs.get(&job)?.phase))
-}
-
-fn slashes_in(view: &BlockView<'_>) -> Vec<Slash> {
-    let slash = |event: &Event| match event {
-        Event::Slashed { validator, offence, amount, .. } => {
-            Some(Slash { validator: *validator, offence: *offence, amount: amount.0 })
-        }
-        _ => None,
-    };
-    view.applied.events.iter().filter_map(slash).collect()
 }

@@ -1,10 +1,10 @@
 //! Invariants of stake, by their names in docs/simulator.md:
 //!
-//! - S2: honest validators lose no stake, and can be jailed only for absence.
+//! - S2: honest validators lose no stake, and are never found wrong or jailed.
 //! - S3: evidence is accepted only once and only before it expires, and tombstones the offender.
 //! - S4: unbonding stake is not paid out early.
 //! - S5: proved offences are punished.
-//! - S8: in a run without crashes, partitions and lost messages, no honest validator is jailed.
+//! - S8: voting power changes only by staking transactions and executed slashes.
 //! - S9: a validator whose node never ran does not become active.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,11 +13,11 @@ use ledger::State;
 use ledger::money::{Compartment, Reason};
 use ledger::staking::Exit;
 use protocol::digest::{EvidenceId, ValidatorId};
-use protocol::events::{Event, JailCause};
+use protocol::events::Event;
 use protocol::units::{Height, TimeMs};
 
 use super::{BlockView, CheckResult, ensure};
-use crate::app::Violation;
+use crate::app::{START_MS, Violation};
 use crate::ledger_app::cluster_state::RunFacts;
 
 /// When an amount started to unbond.
@@ -53,27 +53,19 @@ impl Stakes {
         }
         self.check_unbonding(view)?;
         check_active_stake(view)?;
+        check_voting_power(view)?;
         check_honest_stake(view)
     }
 
     fn check_event(&mut self, view: &BlockView<'_>, event: &Event) -> CheckResult {
         let honest = |id: &ValidatorId| view.facts.is_honest(id);
         match event {
-            Event::Slashed { validator, offence, .. } => ensure(!honest(validator), "S2", || {
-                format!("honest {validator} is slashed for {}", offence.name())
+            Event::SlashHeld { validator, .. }
+            | Event::Slashed { validator, .. }
+            | Event::Tombstoned { validator, .. }
+            | Event::Jailed { validator, .. } => ensure(!honest(validator), "S2", || {
+                format!("an honest validator is punished: {event:?}")
             }),
-            Event::Tombstoned { validator, .. } => {
-                ensure(!honest(validator), "S2", || format!("honest {validator} is tombstoned"))
-            }
-            Event::Jailed { validator, cause, .. } => {
-                let is_allowed = *cause == JailCause::Absence || !honest(validator);
-                ensure(is_allowed, "S2", || {
-                    format!("honest {validator} is jailed for {}", cause.name())
-                })?;
-                ensure(!view.facts.serves_throughout(validator), "S8", || {
-                    format!("honest {validator} is jailed in a run without faults")
-                })
-            }
             Event::EvidenceAccepted { evidence, validator, .. } => {
                 self.check_evidence(view, *evidence, validator)
             }
@@ -99,7 +91,7 @@ impl Stakes {
         };
         let record = state.evidence.get(&evidence).ok_or_else(missing)?;
         let blocks = view.block.header.height.0.saturating_sub(record.height.0);
-        let time = view.facts.time_of(record.height).ok_or_else(missing)?;
+        let time = view.facts.block(record.height).map_or(TimeMs(START_MS), |block| block.time);
         let age_ms = view.block.header.time_ms.0.saturating_sub(time.0);
         let is_expired = blocks > params.evidence_age_blocks && age_ms > params.evidence_age_ms.0;
         ensure(!is_expired, "S3", || {
@@ -165,6 +157,25 @@ fn check_active_stake(view: &BlockView<'_>) -> CheckResult {
         ensure(view.facts.validators.contains(&id), "S9", || {
             format!("{id} is active with {stake} although its node never ran")
         })?;
+    }
+    Ok(())
+}
+
+/// Checks that each change of voting power has a cause that is not a job. S1 checks that a slash is not
+/// executed before its hold has ended.
+fn check_voting_power(view: &BlockView<'_>) -> CheckResult {
+    let (before, after) = (view.before.active_validators(), view.after().active_validators());
+    let changed =
+        before.iter().chain(&after).filter(|it| !before.contains(it) || !after.contains(it));
+    for (id, _) in changed {
+        let has_cause = view.applied.events.iter().any(|event| match event {
+            Event::Activated { validator, .. }
+            | Event::Unbonding { validator, .. }
+            | Event::Unjailed { validator }
+            | Event::Slashed { validator, .. } => validator == id,
+            _ => false,
+        });
+        ensure(has_cause, "S8", || format!("the voting power of {id} changes without a cause"))?;
     }
     Ok(())
 }

@@ -4,21 +4,21 @@
 //! An intent that takes time becomes a pending `Operation`. When its timer fires or its disk write
 //! is durable, `LedgerApp::completed` passes the result to the workflow.
 
+use actors::blob_fetch::Artifact;
 use actors::evidence::pairs;
 use actors::evidence::workflow as evidence;
 use actors::execution::workflow as execution;
-use actors::jobs::commit_opening::Opening;
-use actors::jobs::workflow::{self as jobs, Artifact};
-use actors::seat::{self, SeatResult};
-use protocol::digest::Digest;
-use protocol::job::{DeclineReason, SeatRef};
+use actors::jobs::workflow as jobs;
+use protocol::codec::encode;
+use protocol::digest::JobId;
+use protocol::job::DeclineReason;
+use storage::attestations::Attestation;
 
 use super::{MessageQueue, Operation, WorkflowMessage, Workflows};
 use crate::app::{Context, Violation};
 use crate::ledger_app::cluster_state::{ClusterState, ProvenOffence};
-use crate::ledger_app::disk::{COMMITS_FILE, CommitRecord, PAIRS_FILE};
+use crate::ledger_app::disk::{ATTESTATIONS_FILE, PAIRS_FILE};
 use crate::ledger_app::scenario::JobKind;
-use crate::ledger_app::seat_faults::SeatFault;
 use crate::ledger_app::{LedgerApp, sandbox, wire};
 
 /// Time until a killed run has ended.
@@ -48,104 +48,101 @@ impl Workflows {
         let token = self.add_pending(operation);
         cx.write(file, record, token);
     }
+
+    /// The answer of storage about a job.
+    pub(super) fn stored(&self, job: JobId) -> WorkflowMessage {
+        WorkflowMessage::Jobs(jobs::Input::Stored { job, attested: self.attestations.get(&job) })
+    }
 }
 
 impl LedgerApp {
     pub(super) fn perform_job_intent(
         &mut self,
-        shared: &ClusterState,
+        shared: &mut ClusterState,
         cx: &mut Context<'_>,
         intent: jobs::Intent,
         queue: &mut MessageQueue,
     ) {
+        let workflows = &mut self.workflows;
         match intent {
-            jobs::Intent::Fetch(artifact) | jobs::Intent::Prefetch(artifact) => {
-                // Despite its name, `JobKind::NoInput` is a job whose model no peer has.
-                let peer_has_it = match artifact {
-                    Artifact::Model(root) => shared.facts.kind_of_model(&root) != JobKind::NoInput,
-                    Artifact::Input(_) | Artifact::Output { .. } => true,
-                };
-                let duration_ms = sandbox::fetch_ms(cx.rng);
-                let fetch = Operation::Fetch(artifact, peer_has_it);
-                self.workflows.complete_after(cx, duration_ms, fetch);
-            }
+            jobs::Intent::Fetch(artifact) => self.fetch(shared, cx, artifact),
+            jobs::Intent::CancelFetch(artifact) => workflows
+                .pending
+                .retain(|_, it| !matches!(it, Operation::Fetch(other, _) if *other == artifact)),
             jobs::Intent::Run(order) => {
                 queue.push_back(WorkflowMessage::Execution(execution::Input::Run(order)));
             }
-            jobs::Intent::Stop(seat) => {
-                queue.push_back(WorkflowMessage::Execution(execution::Input::Stop(seat)));
+            jobs::Intent::Stop(job) => {
+                queue.push_back(WorkflowMessage::Execution(execution::Input::Stop(job)));
             }
-            jobs::Intent::SaveCommit { seat, commit } => self.store_commit(cx, seat, commit, queue),
-            // The simulation never loses an output, so storing one succeeds at once.
-            jobs::Intent::StoreOutput { seat, .. } => {
-                queue.push_back(WorkflowMessage::Jobs(jobs::Input::OutputStored(seat)));
+            jobs::Intent::Store { job, client, started, result }
+                if workflows.attestations.get(&job).is_none() =>
+            {
+                let (answer, trace) = (result.answer, result.trace);
+                let attestation = Attestation { job, started, client, answer, trace };
+                let record = encode(&attestation);
+                let operation = Operation::StoreAttestation(attestation);
+                workflows.append_record(cx, ATTESTATIONS_FILE, record, operation);
             }
-            jobs::Intent::Submit { body, valid_until } => {
-                self.submit(shared, cx, *body, valid_until)
+            jobs::Intent::Store { job, .. } | jobs::Intent::Load { job, .. } => {
+                queue.push_back(workflows.stored(job));
             }
-            // Downloads always run to their end. The height is not written to the disk: a restart
-            // derives it from `ClusterState::processed_heights`.
-            jobs::Intent::CancelFetch(_) | jobs::Intent::SaveHeight(_) => {}
+            jobs::Intent::Report(report) => self.submit_report(shared, cx, report),
+            jobs::Intent::SetReportTimer { after_ms } => {
+                workflows.complete_after(cx, after_ms, Operation::ReportTimer);
+            }
         }
+    }
+
+    /// Downloads a file. If no peer serves it, the fetch fails after `file_wait_blocks`.
+    fn fetch(&mut self, shared: &ClusterState, cx: &mut Context<'_>, artifact: Artifact) {
+        let (state, params) = (self.executor.state(), &shared.genesis.params);
+        if let Artifact::Input { job, .. } = artifact
+            && state
+                .requests
+                .get(&job)
+                .is_some_and(|it| JobKind::of(&it.spec) == JobKind::HiddenInput)
+            && shared.facts.is_honest(&self.own)
+        {
+            self.workflows.liveness.allow_decline(job);
+            let wait_ms = params.file_wait_blocks * params.block_interval_ms.0;
+            return self.workflows.complete_after(cx, wait_ms, Operation::Fetch(artifact, false));
+        }
+        let duration_ms = cx.rng.between(1, 250);
+        self.workflows.complete_after(cx, duration_ms, Operation::Fetch(artifact, true));
     }
 
     pub(super) fn perform_execution_intent(
         &mut self,
-        shared: &mut ClusterState,
         cx: &mut Context<'_>,
         intent: execution::Intent,
         queue: &mut MessageQueue,
     ) {
+        let workflows = &mut self.workflows;
         match intent {
             execution::Intent::Start(order) => {
-                let kind = shared.facts.kind_of(&order.spec);
-                let (duration_ms, end) =
-                    sandbox::run(kind, &order.spec, &self.workflows.plan, cx.rng);
-                cx.log(|| format!("runs seat {} of {}", order.seat.seat, order.seat.job));
+                let job = order.job;
+                let (duration_ms, end) = sandbox::run(&job, &order.spec, &workflows.plan, cx.rng);
+                cx.log(|| format!("runs job {job} for {duration_ms} ms"));
                 if duration_ms >= sandbox::SLOW_MS {
-                    self.workflows.hanging_runs.insert(order.seat);
+                    workflows.hanging_runs.insert(job);
                 }
-                self.workflows.complete_after(cx, duration_ms, Operation::Run(order.seat, end));
-            }
-            execution::Intent::Kill(seat) => {
-                let is_seat_run =
-                    |op: &Operation| matches!(op, Operation::Run(other, _) if *other == seat);
-                self.workflows.pending.retain(|_, pending| !is_seat_run(pending));
-                let end = Err(DeclineReason::SandboxKilled);
-                self.workflows.complete_after(cx, KILL_MS, Operation::Run(seat, end));
-            }
-            execution::Intent::Report { seat, end } => {
-                if let Some(input) = self.run_ended(shared, cx, seat, end) {
-                    queue.push_back(WorkflowMessage::Jobs(input));
+                if end.is_err() {
+                    workflows.liveness.allow_decline(job);
                 }
+                let end = workflows.plan.fault.alter_result(&order, end, cx.rng).map(Box::new);
+                workflows.complete_after(cx, duration_ms, Operation::Run(job, end));
+                queue.push_back(WorkflowMessage::Jobs(jobs::Input::RunStarted(job)));
             }
-        }
-    }
-
-    /// Stores a seat's commit hash before it is sent, or refuses it if the seat has another one.
-    /// The workflow repeats the intent until it is answered; a repeat during the write is ignored.
-    fn store_commit(
-        &mut self,
-        cx: &mut Context<'_>,
-        seat: SeatRef,
-        commit: Digest,
-        queue: &mut MessageQueue,
-    ) {
-        let is_same_write =
-            |op: &Operation| matches!(op, Operation::StoreCommit(other) if *other == seat);
-        if self.workflows.pending.values().any(is_same_write) {
-            return;
-        }
-        match self.workflows.commits.record(seat, commit) {
-            CommitRecord::Known => {
-                self.workflows.complete_after(cx, 0, Operation::StoreCommit(seat))
+            execution::Intent::Kill(job) => {
+                workflows
+                    .pending
+                    .retain(|_, it| !matches!(it, Operation::Run(other, _) if *other == job));
+                let end = Err(DeclineReason::Unavailable);
+                workflows.complete_after(cx, KILL_MS, Operation::Run(job, end));
             }
-            CommitRecord::Refused => {
-                let allowed = false;
-                queue.push_back(WorkflowMessage::Jobs(jobs::Input::CommitSaved { seat, allowed }));
-            }
-            CommitRecord::Write(record) => {
-                self.workflows.append_record(cx, COMMITS_FILE, record, Operation::StoreCommit(seat))
+            execution::Intent::Report { job, end } => {
+                queue.push_back(WorkflowMessage::Jobs(jobs::Input::RunEnded { job, end }));
             }
         }
     }
@@ -181,10 +178,7 @@ impl LedgerApp {
                 }
             }
             evidence::Intent::Gossip(proof) => cx.broadcast(wire::pair(&proof.pair)),
-            evidence::Intent::Submit(proof) => {
-                let (body, until) = pairs::report(&proof.pair, self.executor.state().height());
-                self.submit(shared, cx, body, until);
-            }
+            evidence::Intent::Submit(proof) => self.submit(shared, cx, pairs::report(&proof.pair)),
             evidence::Intent::RemovePair(id) => {
                 if let Some(record) = self.workflows.pairs.remove(id) {
                     self.workflows.append_record(cx, PAIRS_FILE, record, Operation::RemovePair);
@@ -205,32 +199,5 @@ impl LedgerApp {
             }
             evidence::Intent::Audit(..) | evidence::Intent::SaveHeight(_) => {}
         }
-    }
-
-    /// Turns the result of a run into an input for the jobs workflow: a byzantine host alters the
-    /// result, and every host adds the salt of its commit. The salts of honest hosts are checked
-    /// for reuse. Returns `None` if the node's session key belongs to no validator.
-    fn run_ended(
-        &mut self,
-        shared: &mut ClusterState,
-        cx: &mut Context<'_>,
-        seat: SeatRef,
-        end: Result<SeatResult, DeclineReason>,
-    ) -> Option<jobs::Input> {
-        let chain = shared.genesis.chain_id;
-        let session = self.workflows.session.public();
-        let own = self.executor.state().session_holder(&session)?;
-        let (fault, member) = (self.workflows.plan.fault, self.workflows.member);
-        let salt = seat::salt(&self.workflows.session, &chain, &seat, &own);
-        let opening = |result| Box::new(Opening::new(chain, seat, own, salt, result));
-        let end = fault.alter_result(member, end).map(opening);
-        if fault == SeatFault::None {
-            if let Err(violation) = shared.checks.seats.check_salt(seat, salt) {
-                cx.fail(violation);
-            }
-        } else if let Ok(opening) = &end {
-            self.workflows.own_reveals.insert(seat, opening.reveal());
-        }
-        Some(jobs::Input::RunEnded { seat, end })
     }
 }
