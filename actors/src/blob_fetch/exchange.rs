@@ -84,8 +84,7 @@ pub(crate) struct Exchange {
     wanted: BTreeMap<JobId, Wanted>,
     /// Requests of validators whose seats this node does not see yet.
     early_wants: BTreeSet<(JobId, ValidatorId)>,
-    /// Requests that were answered since the last block. Repeating them has no effect.
-    answered: BTreeSet<(JobId, ValidatorId)>,
+    answered_since_block: BTreeSet<(JobId, ValidatorId)>,
 }
 
 impl Exchange {
@@ -103,7 +102,7 @@ impl Exchange {
             outgoing: Outgoing::default(),
             wanted: BTreeMap::new(),
             early_wants: BTreeSet::new(),
-            answered: BTreeSet::new(),
+            answered_since_block: BTreeSet::new(),
         }
     }
 
@@ -160,7 +159,7 @@ impl Exchange {
 
     /// Answers the requests that came just before the block that gave their seats.
     pub(crate) fn committed(&mut self, state: &State) {
-        self.answered.clear();
+        self.answered_since_block.clear();
         self.wanted.retain(|job, _| job_status(state, job, None) != JobStatus::Decided);
         for (job, validator) in std::mem::take(&mut self.early_wants) {
             self.answer(state, job, validator);
@@ -307,7 +306,7 @@ impl Exchange {
         if has_seat
             && let Some(input) = self.inputs.small(&job)
             && let Some(peer) = self.routes.towards(&validator, &job)
-            && self.answered.insert((job, validator))
+            && self.answered_since_block.insert((job, validator))
         {
             self.outgoing.push(peer, (job, validator), &[], &input);
         }
