@@ -14,7 +14,7 @@ use super::guard::guarded;
 use super::{Batch, Flow, Kv, StoreError};
 
 /// Size of sled's cache (the default is 1 GiB). It can be small, because the node keeps the state
-/// in memory and reads only events and the chain index from the database after startup.
+/// in memory and reads only the chain index from the database after startup.
 const CACHE_BYTES: u64 = 4 << 20;
 /// Maximum number of times that `drop` polls the lock on sled's file (two seconds in total).
 const CLOSE_POLLS_MAX: u32 = 1_000;
