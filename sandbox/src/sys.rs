@@ -131,6 +131,20 @@ pub(crate) fn wait_pidfd(pidfd: BorrowedFd<'_>) -> SysResult<ChildExit> {
     Ok(ChildExit { code: info.si_code, status, usage: RawUsage::from_rusage(&usage) })
 }
 
+/// The CPU time, in microseconds, that the kernel compares with `RLIMIT_CPU`. It can be read until the
+/// process is reaped.
+///
+/// The kernel samples this time at its ticks. On a busy host it can exceed the exact time of
+/// `rusage` by half.
+pub(crate) fn sampled_cpu_us(pid: libc::pid_t) -> SysResult<u64> {
+    // `MAKE_PROCESS_CPUCLOCK(pid, CPUCLOCK_PROF)` of Linux's `posix-timers_types.h`.
+    let clock = !pid << 3;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer is to a live `timespec`. std cannot read the clock of another process.
+    check_result(unsafe { libc::clock_gettime(clock, &raw mut time) }.into())?;
+    Ok(microseconds(libc::timeval { tv_sec: time.tv_sec, tv_usec: time.tv_nsec / 1000 }))
+}
+
 /// Closes all descriptors whose number is `first` or higher.
 pub(crate) fn close_from(first: u32) -> SysResult<()> {
     // SAFETY: the arguments are integers. Callers are at the very start of a process that has
@@ -379,4 +393,25 @@ pub(crate) fn fork_sleeping_child() -> SysResult<i32> {
         }
     }
     Ok(pid)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use nix::sys::wait::{Id, WaitPidFlag, waitid};
+    use nix::unistd::Pid;
+
+    use super::*;
+
+    #[test]
+    fn a_process_that_its_cpu_limit_killed_has_reached_it_by_the_sampled_time() {
+        let spin = "ulimit -t 1; while :; do :; done";
+        let mut child = Command::new("sh").args(["-c", spin]).spawn().unwrap();
+        let pid = libc::pid_t::try_from(child.id()).unwrap();
+        waitid(Id::Pid(Pid::from_raw(pid)), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT).unwrap();
+        let sampled = sampled_cpu_us(pid).unwrap();
+        assert!((1_000_000..2_000_000).contains(&sampled), "{sampled}");
+        child.wait().unwrap();
+    }
 }

@@ -134,6 +134,8 @@ pub(crate) struct JobEnd {
     /// The launcher killed the job because of its wall-clock limit, as the slot had not done so.
     pub(crate) overdue: bool,
     pub(crate) usage: RawUsage,
+    /// See [`sys::sampled_cpu_us`].
+    pub(crate) sampled_cpu_us: u64,
     pub(crate) setup_error: Option<SetupError>,
     pub(crate) stage_times: StageTimes,
 }

@@ -15,7 +15,7 @@ use testnet::clock::{Deadline, Stopwatch};
 
 use crate::cli::{Cli, CommandOutput, arg, example, list, number, text};
 use crate::client::get;
-use crate::machine::{Share, alone, busy, light, starting};
+use crate::machine::{Share, busy, light, starting};
 
 /// The stake of every validator at genesis with the local preset, in upal (1000 PAL).
 pub(crate) const STAKE: u64 = 1_000_000_000;
@@ -109,11 +109,6 @@ impl Cluster {
     /// Like [`Self::with_jobs`], for a test that needs much CPU time.
     pub(crate) fn with_jobs_busy(name: &'static str) -> Self {
         Self::with_genesis(name, busy(), JOB_GENESIS, &[])
-    }
-
-    /// Like [`Self::with_jobs`], for a test whose runs must reach their limit of CPU time.
-    pub(crate) fn with_jobs_alone(name: &'static str) -> Self {
-        Self::with_genesis(name, alone(), JOB_GENESIS, &[])
     }
 
     /// Starts four validators with the rules of the network preset, its long terms shortened, and these

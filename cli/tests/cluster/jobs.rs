@@ -244,7 +244,7 @@ const ATTACKS: [(&str, &str, &[&str]); 7] = [
 /// No attack succeeds or is paid, and no validator is penalized.
 #[test]
 fn hostile_models_are_contained() {
-    let net = Cluster::with_jobs_alone("hostile");
+    let net = Cluster::with_jobs_busy("hostile");
     let params = net.genesis().params;
     for (attack, fuel, reasons) in ATTACKS {
         let (before, burned) =

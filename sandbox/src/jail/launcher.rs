@@ -187,6 +187,7 @@ impl Launcher {
                     init_status: None,
                     overdue: false,
                     usage: RawUsage::default(),
+                    sampled_cpu_us: 0,
                     setup_error: Some(setup_error),
                     stage_times: self.stage_times.read(),
                 };
@@ -207,12 +208,14 @@ impl Launcher {
 
     /// Reaps the ended process and collects the facts that the slot needs about its end.
     fn reap(&self, running: &RunningProcess) -> Result<JobEnd, WireError> {
+        let sampled_cpu_us = sys::sampled_cpu_us(running.pid).unwrap_or(0);
         let exit = sys::wait_pidfd(running.pidfd.as_fd()).map_err(WireError::Os)?;
         Ok(JobEnd {
             siginfo: Some((exit.code, exit.status)),
             init_status: running.init_status,
             overdue: running.overdue,
             usage: exit.usage,
+            sampled_cpu_us,
             setup_error: running.setup_error,
             stage_times: self.stage_times.read(),
         })
@@ -244,6 +247,7 @@ impl Launcher {
         child::record_stage(&context, SetupStage::Clone);
         drop(child_end);
         let mut running = RunningProcess {
+            pid,
             pidfd,
             status: launcher_end,
             deadline: None,
@@ -252,7 +256,7 @@ impl Launcher {
             overdue: false,
             namespaces: Vec::new(),
         };
-        if let Err(setup_error) = self.release_child(pid, &running) {
+        if let Err(setup_error) = self.release_child(&running) {
             running.kill();
             return Err(setup_error);
         }
@@ -264,7 +268,8 @@ impl Launcher {
     }
 
     /// Writes the id maps, then sends the byte that the child waits for.
-    fn release_child(&self, pid: libc::pid_t, running: &RunningProcess) -> Result<(), SetupError> {
+    fn release_child(&self, running: &RunningProcess) -> Result<(), SetupError> {
+        let pid = running.pid;
         let launcher_uid = sys::effective_uid();
         if self.layers.namespaces {
             let map = |file: &str, text: String| {

@@ -22,6 +22,7 @@ const BACKUP_GRACE: Duration = Duration::from_secs(1);
 /// The launcher's handle of a cloned process: a job, or a *spare* that still waits for its job.
 #[derive(Debug)]
 pub(crate) struct RunningProcess {
+    pub(crate) pid: libc::pid_t,
     pub(crate) pidfd: OwnedFd,
     /// The launcher's end of the status socket.
     pub(crate) status: OwnedFd,

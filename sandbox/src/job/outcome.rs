@@ -121,6 +121,7 @@ pub(crate) struct RunFacts {
     pub(crate) setup_error: Option<SetupError>,
     /// How the program ended; `None` if the launcher did not report it.
     pub(crate) exit: Option<ProcessExit>,
+    /// The largest measure of the CPU time. On a busy host, that is the one on which the limit acts.
     pub(crate) cpu_us: u64,
     pub(crate) cpu_limit_seconds: u64,
     /// Number of processes killed because of the memory limit.

@@ -344,12 +344,13 @@ impl SupervisedRun {
             // Only a control group measures all processes of a job, so report an upper bound.
             (Profile::Native, None) => wall.saturating_mul(allowed_cpus()),
         };
+        let sampled_cpu_us = job_end.map_or(0, |end| end.sampled_cpu_us);
         let outcome = RunFacts {
             stop_cause: self.stop_cause.take(),
             overdue: job_end.is_some_and(|end| end.overdue),
             setup_error: job_end.and_then(|end| end.setup_error),
             exit: job_end.and_then(program_exit),
-            cpu_us: rusage_cpu_us.max(cgroup.cpu_us),
+            cpu_us: rusage_cpu_us.max(cgroup.cpu_us).max(sampled_cpu_us),
             cpu_limit_seconds: self.spec.limits.cpu_seconds,
             oom_kills: cgroup.oom_kills,
             pids_refused: cgroup.pids_refused,
