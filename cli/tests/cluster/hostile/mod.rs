@@ -47,6 +47,7 @@ mod control;
 mod files;
 mod gossip;
 mod honest;
+mod honest_jobs;
 mod sockets;
 mod streams;
 mod witness;
