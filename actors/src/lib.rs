@@ -40,6 +40,7 @@
 #![forbid(unsafe_code)]
 
 pub mod agreement;
+mod anchors;
 pub mod audit;
 pub mod blob_fetch;
 pub mod blobs;

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use protocol::attestation::{Answer, Trace};
-use protocol::digest::{ChainId, Digest};
+use protocol::audit::AnchorUpdate;
+use protocol::codec::{Canonical, encode};
+use protocol::digest::ChainId;
 use protocol::keys::SecretKey;
 use protocol::signed::Signed;
 use protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
@@ -26,25 +28,65 @@ impl fmt::Debug for SeatResult {
 }
 
 /// Signs a validator transaction, which uses the session key and has nonce and fee zero. It
-/// needs no nonce, because the ledger rejects a repetition. `anchor` is the hash of the newest
-/// checkpoint of this node's audit log, which the transaction records on the chain.
+/// needs no nonce, because the ledger rejects a repetition. `anchor` is left out if the
+/// transaction has no room for it.
 #[must_use]
 pub fn sign_validator_tx(
     session: &SecretKey,
     chain: &ChainId,
     body: TxBody,
     valid_until: Height,
-    anchor: Option<Digest>,
+    anchor: Option<AnchorUpdate>,
 ) -> Signed<Tx> {
-    let tx = Tx {
+    let mut tx = Tx {
         version: TX_VERSION,
         key_kind: KeyKind::Session,
         signer: session.public(),
         nonce: 0,
         fee: Amount::ZERO,
         valid_until,
-        anchor,
+        anchor: anchor.map(Box::new),
         body,
     };
+    if tx.anchor.is_some() && encode(&tx).len() > Tx::BYTES_MAX {
+        tx.anchor = None;
+    }
     Signed::sign(tx, session, chain)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::audit::Anchor;
+    use protocol::digest::{Digest, JobId};
+    use protocol::job::Outcome;
+    use protocol::limits::{ANCHOR_PROOF_HASHES_MAX, REPORT_ENTRIES_MAX};
+    use protocol::tx::{Report, ReportEntry, Statement};
+    use protocol::units::Fuel;
+
+    use super::*;
+
+    #[test]
+    fn a_full_report_goes_without_the_anchor() {
+        let (key, hash) = (SecretKey::from_bytes(&[1; 32]).unwrap(), Digest::ZERO);
+        let answer = Answer {
+            outcome: Outcome::Ok,
+            result_root: hash,
+            output_bytes: 0,
+            fuel: Fuel::ZERO,
+            trace_hash: hash,
+        };
+        let entry =
+            ReportEntry { job: JobId::ZERO, statement: Statement::Attest { answer, seal: hash } };
+        for (count, has_anchor) in [(1, true), (REPORT_ENTRIES_MAX, false)] {
+            let entries = vec![entry; count];
+            let body =
+                TxBody::Report(Report { seen: Height(1), number: 0, availability: None, entries });
+            let (anchor, proof) =
+                (Anchor { size: 1, root: hash }, vec![hash; ANCHOR_PROOF_HASHES_MAX]);
+            let update = AnchorUpdate { replaces: None, anchor, proof };
+            let signed = sign_validator_tx(&key, &ChainId::ZERO, body, Height(2), Some(update));
+            let decoded = Signed::<Tx>::from_bytes(&signed.to_bytes()).unwrap();
+            assert_eq!(decoded.message.anchor.is_some(), has_anchor);
+        }
+    }
 }

@@ -13,6 +13,7 @@ use protocol::units::Height;
 use storage::handle::StorageHandle;
 use tokio::sync::watch;
 
+use crate::anchors::AnchorStatus;
 use crate::byzantine::ByzantineSwitch;
 use crate::catalogue::MempoolMessage;
 use crate::mailbox::Outbox;
@@ -35,6 +36,7 @@ pub(crate) struct Submitter {
     pub(crate) snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     pub(crate) mempool: Outbox<MempoolMessage>,
     pub(crate) storage: StorageHandle,
+    pub(crate) anchors: watch::Receiver<AnchorStatus>,
     pub(crate) byzantine: ByzantineSwitch,
 }
 
@@ -50,9 +52,7 @@ impl Submitter {
 
     fn sign(&self, body: TxBody, valid_until: Height) -> Option<Verified<Tx>> {
         let session = self.session()?;
-        // The anchor records the newest audit checkpoint on the chain, which makes a later
-        // truncation of the audit log detectable.
-        let anchor = self.storage.audit_anchor();
+        let anchor = self.anchors.borrow().update.clone();
         // The mempool takes a `Verified` transaction, which only `verify` can create.
         seat::sign_validator_tx(&session, &self.chain, body, valid_until, anchor)
             .verify(&self.chain)

@@ -12,18 +12,21 @@ schema_tag!(AuditAnchorsSchema = "palisade.audit-anchors/1");
 schema_tag!(AuditRecordsSchema = "palisade.audit-records/1");
 schema_tag!(AuditProofSchema = "palisade.audit-proof/1");
 
-/// The newest checkpoint of a node's audit log.
+/// The durable records of a node's audit log, which are its next anchor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditCheckpoint {
     #[schema(inline)]
     pub schema: AuditCheckpointSchema,
-    /// Hash of the checkpoint.
+    pub records: u64,
+    /// Root of their Merkle tree.
     #[serde(with = "wire")]
-    #[schema(required, value_type = Option<wire::Hash>)]
-    pub anchor: Option<Digest>,
+    #[schema(value_type = wire::Hash)]
+    pub root: Digest,
+    /// The gaps of the log on the chain, plus one if the node has found a gap that is not there yet.
+    pub gaps: u32,
 }
 
-/// The newest checkpoints of all validators that the chain has.
+/// The newest anchors of all validators that have published one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditAnchors {
     #[schema(inline)]
@@ -34,7 +37,7 @@ pub struct AuditAnchors {
     pub anchors: Vec<AuditAnchor>,
 }
 
-/// The newest checkpoint that a validator has published on the chain.
+/// What the chain knows about the audit log of a validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditAnchor {
     #[serde(with = "wire")]
@@ -42,10 +45,32 @@ pub struct AuditAnchor {
     pub validator: ValidatorId,
     /// Peer id of the key that signs the checkpoints.
     pub peer_id: String,
-    /// SHA-256 of the checkpoint.
+    /// Number of records that the anchor covers.
+    pub records: u64,
+    /// Root of their Merkle tree.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
-    pub anchor: Digest,
+    pub root: Digest,
+    /// How often the log lacked records that had been anchored. It never decreases.
+    pub gaps: u32,
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub last_gap: Option<AuditGap>,
+}
+
+/// An anchor whose records the log no longer had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditGap {
+    /// The block that replaced the anchor.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub height: Height,
+    /// Number of records that the anchor covered.
+    pub records: u64,
+    /// Root of their Merkle tree.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub root: Digest,
 }
 
 /// A record of the audit log.

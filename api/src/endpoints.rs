@@ -396,12 +396,12 @@ endpoints! {
     ListPeers = GET "/v1/peers" -> PeerList in Node
         .may_be_signed();
 
-    /// Newest checkpoint of the audit log.
+    /// Size, root and gaps of this node's audit log.
     GetAuditCheckpoint = GET "/v1/audit/checkpoint" -> AuditCheckpoint in Node;
 
-    /// Newest checkpoints of all validators that the chain has.
+    /// Newest anchors and gaps of the audit logs of all validators.
     ///
-    /// A log without the checkpoint that the chain has of it was cut or rewritten.
+    /// A log that does not begin with the records of its anchor was cut or rewritten.
     ListAuditAnchors = GET "/v1/audit/anchors" -> AuditAnchors in Node;
 
     /// Records of this node's audit log, oldest first.

@@ -157,6 +157,8 @@ events! {
             = Tombstoned { validator, evidence };
         SetChanged { from: Height, set: Digest, members: u32 } = SetChanged { from, set, members };
         KeysRotated { validator: ValidatorId, serial: u32 } = KeysRotated { validator, serial };
+        PeerChanged { validator: ValidatorId, peer_id: String } = PeerChanged { validator, peer_id };
+        AuditGap { validator: ValidatorId, records: u64 } = AuditGap { validator, records };
     }
     Escrow(EscrowEvent) {
         Locked { job: JobId, payer: Address, amount: Amount } = Locked { job, payer, amount };
@@ -206,7 +208,7 @@ macro_rules! as_is {
             type Json = Self;
 
             fn to_json(&self) -> Self {
-                *self
+                Self::clone(self)
             }
 
             fn from_json(json: Self) -> Result<Self, String> {
@@ -215,7 +217,7 @@ macro_rules! as_is {
         }
     )*};
 }
-as_is!(u32, Answer, Availability, EvidenceKind, FailCode, Offence);
+as_is!(u32, u64, String, Answer, Availability, EvidenceKind, FailCode, Offence);
 
 /// The type of a member of an event.
 trait Member {
@@ -250,7 +252,8 @@ macro_rules! members {
 members! {
     inline {
         u32: u32;
-        u64: Height;
+        u64: Height, u64;
+        String: String;
     }
     named {
         wire::Hash: BlockId, Digest, EvidenceId, JobId, TxId;

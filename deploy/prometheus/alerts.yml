@@ -24,6 +24,13 @@ groups:
           summary: "An audit record could not be written"
           impact: "The node stops with 76; what it did last may be unrecorded."
           runbook_url: docs/operations/runbooks.md#audit-write-failed
+      - alert: PalisadeAuditGap
+        expr: palisade_audit_gaps > min_over_time(palisade_audit_gaps[1d])
+        labels: { incident_level: INC-1, severity: page }
+        annotations:
+          summary: "The audit log lacks records that were anchored on the chain"
+          impact: "Somebody may have removed their traces from this host."
+          runbook_url: docs/operations/runbooks.md#audit-gap
       - alert: PalisadeConsensusStalled
         expr: time() - palisade_consensus_last_commit_timestamp_seconds > clamp_min(20 * palisade_chain_block_time_seconds, 60)
         for: 1m

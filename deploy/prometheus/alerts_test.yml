@@ -41,6 +41,19 @@ tests:
               summary: "An audit record could not be written"
               impact: "The node stops with 76; what it did last may be unrecorded."
               runbook_url: "docs/operations/runbooks.md#audit-write-failed"
+  - name: AuditGap
+    interval: 1m
+    input_series:
+      - { series: 'palisade_audit_gaps{job="palisade",instance="alice"}', values: '0 0 1 1' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: PalisadeAuditGap
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-1", "severity": "page", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "The audit log lacks records that were anchored on the chain"
+              impact: "Somebody may have removed their traces from this host."
+              runbook_url: "docs/operations/runbooks.md#audit-gap"
   - name: ConsensusStalled
     interval: 1m
     input_series:
@@ -436,6 +449,7 @@ tests:
       - { series: 'palisade_halted{job="palisade",instance="alice",reason="sign_state"}', values: '0x60' }
       - { series: 'palisade_economy_supply_invariant_ok{job="palisade",instance="alice"}', values: '1x60' }
       - { series: 'palisade_audit_write_failures_total{job="palisade",instance="alice"}', values: '0x60' }
+      - { series: 'palisade_audit_gaps{job="palisade",instance="alice"}', values: '1x60' }
       - { series: 'palisade_consensus_last_commit_timestamp_seconds{job="palisade",instance="alice"}', values: '0+60x60' }
       - { series: 'palisade_chain_block_time_seconds{job="palisade",instance="alice"}', values: '0.5x60' }
       - { series: 'palisade_slashing_slashes_total{job="palisade",instance="alice",offence="wrong_result",self="true"}', values: '0x60' }
@@ -475,6 +489,7 @@ tests:
       - { eval_time: 60m, alertname: PalisadeHalted, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeSupplyInvariantBroken, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeAuditWriteFailed, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeAuditGap, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeConsensusStalled, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeNodeDown, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeOwnValidatorSlashed, exp_alerts: [] }

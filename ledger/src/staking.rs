@@ -15,9 +15,10 @@
 //! raise its share by omitting transactions, or with a bug of the engine.
 //!
 //! Reading order: `registration`, `activation`, `bonding`, `validator_set`, `rotation`, `availability`,
-//! `slashing`, `held_slash`, `jail`.
+//! `slashing`, `held_slash`, `jail`, `anchors`.
 
 mod activation;
+mod anchors;
 mod availability;
 mod bonding;
 mod held_slash;
@@ -29,7 +30,7 @@ mod validator_set;
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
-use protocol::digest::{Address, Digest, ValidatorId};
+use protocol::digest::{Address, ValidatorId};
 use protocol::events::Availability;
 use protocol::keys::PublicKey;
 use protocol::limits::{MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX};
@@ -37,6 +38,8 @@ use protocol::units::{Amount, Height};
 use protocol::vrf::VrfPublicKey;
 
 pub(crate) use activation::activate;
+pub(crate) use anchors::update_anchor;
+pub use anchors::{AnchoredLog, AuditGap};
 pub use availability::LastSuspension;
 pub(crate) use availability::{Attendance, record_attendance, set_availability};
 pub use bonding::Unbonding;
@@ -45,7 +48,7 @@ pub use held_slash::HeldSlash;
 pub(crate) use held_slash::{add_claim, execute_held_slashes, hold_slash};
 pub use jail::{Exit, Jail};
 pub(crate) use jail::{expel, unjail};
-pub(crate) use registration::register;
+pub(crate) use registration::{change_peer, register};
 pub use rotation::{SigningKeys, new_keys_valid_from};
 pub(crate) use rotation::{apply_rotations, rotate};
 pub(crate) use slashing::slash;
@@ -89,8 +92,8 @@ pub struct Validator {
     /// Heights of its last slashes for wrong results, at most three. Those older than
     /// `jail_doubling_blocks` are removed only when the next one is added.
     pub wrong_results: Vec<Height>,
-    /// Hash of the latest checkpoint of its audit log, if it keeps one.
-    pub anchor: Option<Digest>,
+    /// `None` until it has published an anchor of its audit log.
+    pub audit: Option<AnchoredLog>,
 }
 
 /// The last report of a validator that a block has included.

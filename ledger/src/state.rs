@@ -131,7 +131,7 @@ impl State {
                 last_suspension: None,
                 last_report: None,
                 wrong_results: Vec::new(),
-                anchor: None,
+                audit: None,
             };
             state.add_validator(validator.id(&genesis.chain_id), row);
         }

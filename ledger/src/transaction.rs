@@ -13,7 +13,7 @@ use protocol::units::{Amount, Height};
 use crate::authorization::{self, TxSender};
 use crate::context::Context;
 use crate::error::TxError;
-use crate::money::{Compartment, InvariantBroken, Move, Reason};
+use crate::money::{Compartment, Move, Reason};
 use crate::state::State;
 use crate::{account, evidence, fees, jobs, staking};
 
@@ -94,7 +94,7 @@ pub struct TxOutcome {
     pub id: TxId,
     pub fee: Amount,
     /// Why the transaction failed. It is in the block nevertheless: it pays its fee and uses up its
-    /// nonce, and its audit log anchor is stored.
+    /// nonce.
     pub refused: Option<TxError>,
     /// The signer's account if a wallet signed, and all accounts whose balance the transaction
     /// changed other than by its fee.
@@ -120,7 +120,9 @@ pub(crate) fn execute(
         row.nonce = message.nonce.checked_add(1).ok_or(TxError::Overflow)?;
         ctx.state.accounts.put(address, row);
     }
-    store_anchor(ctx, sender, message)?;
+    if let (TxSender::Session { validator, .. }, Some(update)) = (sender, &message.anchor) {
+        staking::update_anchor(ctx, validator, update)?;
+    }
     // Evidence pays a fee only if it is refused, so it is charged after its handler has run.
     let is_evidence = matches!(message.body, TxBody::SubmitEvidence(_));
     if !is_evidence {
@@ -165,28 +167,6 @@ fn affected_accounts<'a>(sender: TxSender, moves: impl Iterator<Item = &'a Move>
     accounts
 }
 
-/// If the transaction carries an anchor (the hash of the latest checkpoint of the sender's audit
-/// log), stores it in the record of the sender's validator.
-fn store_anchor(ctx: &mut Context, sender: TxSender, tx: &Tx) -> Result<(), InvariantBroken> {
-    let Some(anchor) = tx.anchor else {
-        return Ok(());
-    };
-    let validator = match sender {
-        TxSender::Session { validator, .. } => Some(validator),
-        // If all validators of an operator have exited, the lookup may return a different one on
-        // each node. Skipping exited validators keeps the state the same on all nodes.
-        TxSender::Wallet(address) => ctx
-            .state
-            .validator_of_operator(&address)
-            .filter(|(_, row)| row.exit.is_none())
-            .map(|(id, _)| id),
-    };
-    match validator {
-        Some(id) => ctx.update_validator(id, |row| row.anchor = Some(anchor)),
-        None => Ok(()),
-    }
-}
-
 /// Calls the handler for the kind of the transaction.
 fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), TxError> {
     let account = sender.account();
@@ -206,5 +186,6 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::SubmitEvidence(body) => evidence::submit(ctx, sender, body),
         TxBody::Activate(body) => staking::activate(ctx, validator?, body),
         TxBody::RotateKey(body) => staking::rotate(ctx, account, (tx.nonce, id), body),
+        TxBody::ChangePeer(body) => staking::change_peer(ctx, account, body),
     }
 }

@@ -221,6 +221,12 @@ events! {
         Block { height: Height, id: BlockId, builder: ValidatorId, txs: u32 }
         Transferred { from: Address, to: Address, amount: Amount, tx: TxId }
     }
+    Staking {
+        /// The validator's node has a new peer key.
+        PeerChanged { validator: ValidatorId, peer_id: String }
+        /// The validator's audit log no longer begins with the `records` records that it had anchored.
+        AuditGap { validator: ValidatorId, records: u64 }
+    }
 }
 
 /// The events of one block, in the order in which they were emitted.

@@ -39,6 +39,7 @@
 )]
 
 pub mod attestation;
+pub mod audit;
 pub mod beacon;
 pub mod block;
 pub mod call_order;

@@ -93,6 +93,10 @@ pub const JOB_FUEL_MAX: u64 = 60_000_000_000;
 pub const EVIDENCE_MESSAGE_BYTES_MAX: usize = 1 << 10;
 const _: () = assert!(2 * EVIDENCE_MESSAGE_BYTES_MAX + 1_024 <= SIGNED_TX_BYTES_MAX);
 
+/// Number of hashes in the proof of an [anchor](crate::audit): enough for a log of 2^32 records.
+/// Validator transactions are free, so a longer proof would only be padding.
+pub const ANCHOR_PROOF_HASHES_MAX: usize = 33;
+
 /// Number of unbonding entries of one validator that have not matured.
 pub const UNBONDING_ENTRIES_MAX: u32 = 32;
 /// Number of key rotations of one validator within an unbonding period. Each adds a row to the state.

@@ -1,9 +1,9 @@
 //! Transactions: the only inputs of the ledger, each signed by exactly one key.
 //!
 //! ```text
-//! version  key kind  signer  nonce  fee  valid_until  anchor?  body            | signature
-//! u8 = 1   u8        33      u64    u64  u64          1 or 33  u32 kind, fields | 64
-//! \________________________ Tx, the signed bytes ________________________________/
+//! version  key kind  signer  nonce  fee  valid_until  anchor?   body            | signature
+//! u8 = 1   u8        33      u64    u64  u64          1 or more u32 kind, fields | 64
+//! \________________________ Tx, the signed bytes _________________________________/
 //! ```
 //! The second row gives types or lengths in bytes. The chain id is signed but not sent.
 //! `Signed<Tx>` has the same encoding on the wire, in blocks and in the API: the bytes of the
@@ -26,6 +26,7 @@ pub use body::*;
 pub use registration::{HostKeys, Registrant};
 pub use report::{HostStatus, Report, ReportEntry, Statement, UnavailableReason};
 
+use crate::audit::AnchorUpdate;
 use crate::codec::{Canonical, CodecError, decode_canonical, encode};
 use crate::digest::{ChainId, Digest, Tag, TxId, tagged_hash};
 use crate::keys::{PublicKey, Signature};
@@ -92,10 +93,9 @@ pub struct Tx {
     /// The last height that may include it. The ledger refuses a value that is more than
     /// [`VALID_UNTIL_BLOCKS_MAX`](crate::limits::VALID_UNTIL_BLOCKS_MAX) blocks ahead.
     pub valid_until: Height,
-    /// Hash of the latest checkpoint of a validator's audit log. The ledger stores it, so that
-    /// later changes to the log can be detected (docs/security/audit-trail.md). It is ignored
-    /// unless the sender is a validator or its operator.
-    pub anchor: Option<Digest>,
+    /// A new anchor of a validator's audit log (docs/security/audit-trail.md). It is ignored unless
+    /// a session key has signed.
+    pub anchor: Option<Box<AnchorUpdate>>,
     pub body: TxBody,
 }
 

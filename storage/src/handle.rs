@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
+use protocol::audit::Anchor;
 use protocol::digest::{Digest, JobId};
 use protocol::keys::PublicKey;
 use protocol::units::Height;
@@ -347,17 +348,16 @@ impl StorageHandle {
         &self.set_changes
     }
 
-    /// Hash of the newest audit checkpoint. The node includes it in each validator transaction,
-    /// which makes a later truncation of the audit log detectable.
+    /// Size and root of the durable part of the audit log.
     #[must_use]
-    pub fn audit_anchor(&self) -> Option<Digest> {
+    pub fn audit_anchor(&self) -> Anchor {
         self.status.audit_anchor()
     }
 
     /// Number of records in the audit log, which is the index of the next one.
     #[must_use]
     pub fn audit_size(&self) -> u64 {
-        self.status.audit_size()
+        self.audit_anchor().size
     }
 
     /// Reader of committed blocks, which does not wait for the journal thread.

@@ -104,6 +104,8 @@ pub struct Recovered {
     pub blocks: BlockLogReport,
     /// Whether the audit log was intact. If not, a new one was started.
     pub audit_intact: bool,
+    /// Directory of the audit log, for [`crate::audit::read`].
+    pub audit_dir: PathBuf,
     /// The last process that used the directory.
     pub previous: Option<PreviousRun>,
     /// Time since the clean shutdown of that process; see [`HomeLock::stopped_ago`].
@@ -174,9 +176,10 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain, config.disk_reserve);
     let set_changes = SetChanges::open(&data.join(HEADERS));
     let input_files = InputFiles::new(data.join(INPUTS));
+    let audit_dir = data.join(AUDIT);
     let (audit, audit_intact) = AuditLog::open(
         Arc::clone(fs),
-        &data.join(AUDIT),
+        &audit_dir,
         *chain,
         segments.audit,
         config.checkpoint_signer,
@@ -193,11 +196,11 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         wal_tail_zeroed,
         blocks: block_report,
         audit_intact,
+        audit_dir,
         previous: lock.previous().cloned(),
         stopped_ago: lock.stopped_ago(clock::wall()),
     };
-    let status = Arc::new(SharedStatus::default());
-    status.set_audit(&audit);
+    let status = Arc::new(SharedStatus::new(&audit));
     let reader = blocks.reader();
     let (state_sender, state_requests) = crate::state_thread::state_queue();
     let journal = Journal {

@@ -3,17 +3,15 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use protocol::digest::Digest;
+use protocol::audit::Anchor;
 use protocol::units::Height;
 
 use crate::audit::log::AuditLog;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct SharedStatus {
-    /// Hash of the newest audit checkpoint. The node records ("anchors") it on chain.
-    anchor: Mutex<Option<Digest>>,
-    /// Number of audit records.
-    audit_size: AtomicU64,
+    /// The durable records of the audit log.
+    anchor: Mutex<Anchor>,
     /// Whether a vote or proposal was signed since the store was opened. A clean shutdown saves it
     /// as `PreviousRun::signed`, for the doppelganger check of the next start.
     signed: AtomicBool,
@@ -22,12 +20,17 @@ pub(crate) struct SharedStatus {
 }
 
 impl SharedStatus {
-    /// Publishes the hash of the newest checkpoint and the size of the audit log. Called on opening
-    /// and after each sync, even a failed one. A failure stops the node, but a transaction signed
-    /// before it stops may anchor a checkpoint that is not on disk. The log then looks truncated.
+    pub(crate) fn new(audit: &AuditLog) -> Self {
+        Self {
+            anchor: Mutex::new(audit.anchor()),
+            signed: AtomicBool::new(false),
+            oldest_open_job: AtomicU64::new(0),
+        }
+    }
+
+    /// Publishes the durable records of the audit log, after a sync.
     pub(crate) fn set_audit(&self, log: &AuditLog) {
         *self.anchor.lock().unwrap_or_else(PoisonError::into_inner) = log.anchor();
-        self.audit_size.store(log.size(), Ordering::Relaxed);
     }
 
     pub(crate) fn set_oldest_open_job(&self, started: Height) {
@@ -46,11 +49,7 @@ impl SharedStatus {
         self.signed.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn audit_anchor(&self) -> Option<Digest> {
+    pub(crate) fn audit_anchor(&self) -> Anchor {
         *self.anchor.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn audit_size(&self) -> u64 {
-        self.audit_size.load(Ordering::Relaxed)
     }
 }

@@ -27,6 +27,7 @@ use super::parts::{Node, Startup};
 use super::threads::{self, ActorSystem};
 use crate::agreement::actor::ConsensusActor;
 use crate::agreement::boot::{self, JoinSettings, Restored};
+use crate::anchors::{AnchorStatus, Anchoring};
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Inputs;
 use crate::blob_fetch::actor::BlobFetchActor;
@@ -152,7 +153,9 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         verified: VerifiedTxs::default(),
         muted: views.muted,
     };
+    let (anchor_sender, anchors) = watch::channel(AnchorStatus::default());
     let node = Node {
+        anchors,
         audit: AuditTrail::new(storage.clone(), supervisor.clone(), registry)?,
         feed: EventFeed::new(restored.recent_events, snapshot.height),
         outputs: Outputs::new(&routes, &storage, &keys, &views.snapshots),
@@ -178,7 +181,21 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let system = start_actors(&node, &startup, consensus, mailboxes, queues, status_sender)?;
     proofs.start_renewal(&node.net, node.network.clone(), node.snapshots.clone());
     logged_bans.start(&node.net, node.audit.clone());
+    anchoring(&node, &startup, anchor_sender).start(&node.net);
     Ok(NodeHandle::new(node, saver, parts.storage, system))
+}
+
+fn anchoring(node: &Node, startup: &Startup, status: watch::Sender<AnchorStatus>) -> Anchoring {
+    Anchoring {
+        chain: node.chain,
+        dir: startup.recovered.audit_dir.clone(),
+        keys: node.keys.clone(),
+        snapshots: node.snapshots.clone(),
+        storage: node.storage.clone(),
+        audit: node.audit.clone(),
+        gaps: startup.metrics.audit_gaps.clone(),
+        status,
+    }
 }
 
 /// Restores the state, and measures how long that takes.

@@ -284,6 +284,12 @@ impl NodeHandle {
         &self.node.public_blobs
     }
 
+    /// How often the audit log lacked anchored records, including a gap that is not on the chain yet.
+    #[must_use]
+    pub fn audit_gaps(&self) -> u32 {
+        self.node.anchors.borrow().gaps
+    }
+
     /// The audit trail, for actions of the API and the operator.
     #[must_use]
     pub fn audit(&self) -> &AuditTrail {

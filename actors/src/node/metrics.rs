@@ -1,8 +1,9 @@
 //! Registration of the actors' metrics.
 
-use palisade_metrics::{Error, Registry};
+use palisade_metrics::{Error, IntGauge, Registry};
 
 use crate::agreement::metrics::ConsensusMetrics;
+use crate::anchors::Anchoring;
 use crate::audit::AuditTrail;
 use crate::escrow::EscrowMetrics;
 use crate::evidence::effects::EvidenceMetrics;
@@ -22,6 +23,7 @@ pub(super) struct Metrics {
     pub(super) jobs: JobsMetrics,
     pub(super) execution: ExecutionMetrics,
     pub(super) evidence: EvidenceMetrics,
+    pub(super) audit_gaps: IntGauge,
     pub(super) net: net::Metrics,
 }
 
@@ -35,6 +37,7 @@ impl Metrics {
             jobs: JobsMetrics::new(registry)?,
             execution: ExecutionMetrics::new(registry)?,
             evidence: EvidenceMetrics::new(registry)?,
+            audit_gaps: Anchoring::register_gauge(registry)?,
             net: net::Metrics::new(registry)?,
         })
     }

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::mailboxes::ActorHandles;
 use super::metrics::Metrics;
+use crate::anchors::AnchorStatus;
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Inputs;
 use crate::byzantine::ByzantineSwitch;
@@ -51,6 +52,7 @@ pub(super) struct Node {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) host: Host,
     pub(super) audit: AuditTrail,
+    pub(super) anchors: watch::Receiver<AnchorStatus>,
     pub(super) byzantine: ByzantineSwitch,
     pub(super) supervisor: Supervisor,
 }
@@ -63,6 +65,7 @@ impl Node {
             snapshots: self.snapshots.clone(),
             mempool: self.actors.mempool.clone(),
             storage: self.storage.clone(),
+            anchors: self.anchors.clone(),
             byzantine: self.byzantine.clone(),
         }
     }

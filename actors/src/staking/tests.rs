@@ -59,7 +59,8 @@ fn registered_and_rotated_keys_update_the_admitted_validators() {
         active_from: Height(9),
     };
     let rotated = Event::KeysRotated { validator: id(b"other"), serial: 1 };
-    for (height, event) in (2..).zip([registered, rotated]) {
+    let moved = Event::PeerChanged { validator: id(b"other"), peer_id: "new".to_owned() };
+    for (height, event) in (2..).zip([registered, rotated, moved]) {
         assert_eq!(
             staking.step(&committed(height, vec![event], active(), b"set")),
             [Intent::Admit, Intent::SaveHeight(Height(height))]

@@ -181,8 +181,12 @@ impl Staking {
     /// Processes one height. The first call publishes the status even if the height was processed before.
     pub fn step(&mut self, input: &Committed) -> Vec<Intent> {
         let mut intents = Vec::new();
-        let changes_keys =
-            |event: &Event| matches!(event, Event::Registered { .. } | Event::KeysRotated { .. });
+        let changes_keys = |event: &Event| {
+            matches!(
+                event,
+                Event::Registered { .. } | Event::KeysRotated { .. } | Event::PeerChanged { .. }
+            )
+        };
         if self.set != Some(input.set) || input.events.iter().any(changes_keys) {
             self.set = Some(input.set);
             intents.push(Intent::Admit);
@@ -223,6 +227,7 @@ impl Staking {
             | Event::Jailed { validator, .. }
             | Event::Unjailed { validator }
             | Event::KeysRotated { validator, .. }
+            | Event::PeerChanged { validator, .. }
             | Event::Activated { validator, .. }
             | Event::AvailabilityChanged { validator, .. }
             | Event::SlashHeld { validator, .. }
@@ -251,6 +256,7 @@ impl Staking {
             Event::Slashed { .. } => "validator_slashed",
             Event::Tombstoned { .. } => "validator_tombstoned",
             Event::KeysRotated { .. } => "validator_keys_rotated",
+            Event::PeerChanged { .. } => "validator_peer_changed",
             _ => return intents,
         };
         if own {

@@ -16,7 +16,7 @@ use node::keys::rotation;
 use node::problem::from_error;
 use palisade_sdk::Wallet;
 use protocol::digest::{Address, ValidatorId};
-use protocol::tx::{Bond, Registrant, TxBody, Unbond};
+use protocol::tx::{Bond, ChangePeer, Registrant, TxBody, Unbond};
 use protocol::units::{Amount, Height};
 use serde::Serialize;
 
@@ -65,8 +65,9 @@ pub(crate) enum ValidatorCommand {
     Unjail,
     /// Replace the consensus, session and VRF keys with new ones that the running node generates.
     Rotate {
-        /// Replace only this key.
-        #[arg(long, value_parser = ["consensus", "session", "vrf"])]
+        /// Replace only this key. `peer` generates no key: it publishes the peer id of the running
+        /// node, after you have replaced its key file.
+        #[arg(long, value_parser = ["consensus", "session", "vrf", "peer"])]
         role: Option<String>,
     },
 }
@@ -77,6 +78,9 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
         ValidatorCommand::Status { id } => status(context, &node, id.as_deref()),
         ValidatorCommand::Join { self_bond, moniker, yes } => {
             join(context, &node, *self_bond, moniker.as_deref(), *yes)
+        }
+        ValidatorCommand::Rotate { role: Some(role) } if role == "peer" => {
+            send_as_operator(context, &node, |operator| change_peer(context, &node, operator))
         }
         ValidatorCommand::Rotate { role } => rotate::run(context, &node, role.as_deref()),
         ValidatorCommand::Bond { amount } => send_as_operator(context, &node, |operator| {
@@ -98,6 +102,23 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
             Ok(TxBody::Unjail(heartbeat.into()))
         }),
     }
+}
+
+/// The transaction that gives the operator's validator the peer id of the running node.
+fn change_peer(context: &Context, node: &NodeClient, operator: &Wallet) -> Result<TxBody> {
+    // The public API may be that of another node. Of the registration only the peer id is used, so
+    // the nonce does not matter.
+    let registrant = Registrant { chain: node.chain()?.id, operator: operator.address(), nonce: 0 };
+    let peer_id = registration::fetch(context, operator, &registrant)?.peer_id;
+    let validators = node.transport.validators()?.validators;
+    if validators.iter().any(|row| row.operator == registrant.operator && row.peer_id == peer_id) {
+        let text = format!("the chain has the node's peer id already: {peer_id}");
+        let hint = "For a new one, stop the node, delete its file keys/peer-NAME.json, run palisade \
+                    keys new --role peer, and start the node (docs/security/keys.md).";
+        return Err(Problem::new(ErrorCode::TxInapplicable, text).hint(hint).into());
+    }
+    context.output.progress(&format!("new peer id: {peer_id}"));
+    Ok(TxBody::ChangePeer(ChangePeer { peer_id }))
 }
 
 /// Sends one transaction that is signed with the operator key, and waits until it is included.

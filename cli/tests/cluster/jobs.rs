@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::cli::{arg, example, list, number, text};
 use crate::client::{Client, DIGITS_FUEL, JobFiles};
-use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT, poll};
+use crate::cluster::{Cluster, NAMES};
 
 /// The true label of a sample, from the list that comes with the samples.
 fn label_of(sample: &str) -> u64 {
@@ -90,21 +90,6 @@ fn models_run_and_seats_are_paid() {
         "jobs(failed) == 0",
         "supply_conserved",
     ]);
-    audit_anchors_reach_the_chain(&net);
-}
-
-/// Validators anchor their audit logs on the chain: their transactions carry the log's newest
-/// checkpoint. Checkpoints lag by some seconds, so this submits jobs until an anchor appears.
-fn audit_anchors_reach_the_chain(net: &Cluster) {
-    let client = Client::new(net, "client-0");
-    let anchored = poll(WAIT_TIMEOUT, || {
-        net.wait_for_job(&net.submit_digits("digit-00.npy", &[]).id);
-        let anchors = client.get("/v1/audit/anchors");
-        list(&anchors.body["anchors"]).first().cloned()
-    });
-    let row = anchored.expect("no anchor is on the chain");
-    let ids = NAMES.map(|name| net.validator_id(name));
-    assert!(ids.iter().any(|id| row["validator"] == *id), "{row}");
 }
 
 /// Checks that the escrow of a job equals the sum of payments, 2 % fee and refund, and that the

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
+use protocol::audit::leaf_hash;
 use protocol::digest::{Digest, sha256};
 use protocol::keys::SecretKey;
 use storage::audit::checkpoint::LogIdentity;
-use storage::audit::tree::leaf_hash;
 use testnet::clock::poll;
 use testnet::home::{KeySource, NodeKeys};
 
@@ -46,6 +46,24 @@ fn changed_record_is_reported() {
     let detail = problem["detail"].as_str().unwrap();
     let record = format!("record {}", document["first_bad"]);
     assert!(detail.contains(&record), "{problem}");
+}
+
+#[test]
+fn a_verification_without_a_chain_says_so() {
+    let node = Node::start();
+    let verify = |flags: &str| {
+        run_line(node.dir.path(), &format!("--home net/nodes/alice {flags}audit verify"))
+    };
+    assert!(stdout(&verify("")).contains("\ncompared with the chain at height"));
+
+    // Nothing listens on port 1.
+    let nobody = "http://127.0.0.1:1";
+    std::fs::write(home(node.dir.path()).join("run/api"), nobody).unwrap();
+    let alone = verify("");
+    assert_eq!(alone.status.code(), Some(0));
+    assert!(stdout(&alone).contains("\nNOT compared with the chain"), "{}", stdout(&alone));
+    let named = verify(&format!("--output json --api {nobody} "));
+    assert_eq!(problem(&named)["code"], "api.unreachable");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use protocol::digest::{Address, TxId, ValidatorId};
 use protocol::events::{Availability, Event};
 use protocol::genesis::{moniker_is_valid, peer_id_is_valid};
-use protocol::tx::{RegisterValidator, Registrant, VALIDATOR_FEE};
+use protocol::tx::{ChangePeer, RegisterValidator, Registrant, VALIDATOR_FEE};
 use protocol::units::Amount;
 
 use super::{Exit, Validator};
@@ -50,13 +50,28 @@ pub(crate) fn register(
         last_suspension: None,
         last_report: None,
         wrong_results: Vec::new(),
-        anchor: None,
+        audit: None,
     };
     ctx.state.add_validator(id, row);
     let (from, to) = (Compartment::Balance(operator), Compartment::Bonded(id));
     ctx.move_money(from, to, body.self_bond, Reason::Bond)?;
     let self_bond = body.self_bond;
     ctx.emit(Event::Registered { validator: id, operator, self_bond, active_from });
+    Ok(())
+}
+
+/// Replaces the peer id of the sender's validator. Jailed validators may do this too.
+pub(crate) fn change_peer(
+    ctx: &mut Context,
+    operator: Address,
+    ChangePeer { peer_id }: &ChangePeer,
+) -> Result<(), TxError> {
+    let (validator, _) = operated_validator(ctx, &operator)?;
+    if !peer_id_is_valid(peer_id) {
+        return Err(TxError::BadPeerId);
+    }
+    ctx.update_validator(validator, |row| row.peer_id.clone_from(peer_id))?;
+    ctx.emit(Event::PeerChanged { validator, peer_id: peer_id.clone() });
     Ok(())
 }
 

@@ -9,8 +9,8 @@ use ledger::money::Reason;
 use protocol::params::Params;
 use protocol::signed::Verified;
 use protocol::tx::{
-    ACCOUNT_FEE, Bond, CancelJob, FEE_PER_BYTE, HostStatus, Tx, TxBody, TxKind, UnavailableReason,
-    Unbond, VALIDATOR_FEE,
+    ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, Tx, TxBody, TxKind,
+    UnavailableReason, Unbond, VALIDATOR_FEE,
 };
 use protocol::units::{Amount, Height};
 
@@ -118,6 +118,11 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             world.blocks(5);
             let tx = activate(&world, "new");
             (Payer::Registration, (world, tx))
+        }
+        TxKind::ChangePeer => {
+            // As long as the peer id of the genesis, which is shorter than real ones.
+            let body = TxBody::ChangePeer(ChangePeer { peer_id: "16Uiu2new".to_owned() });
+            (Payer::Sender, wallet_tx("alice/operator", body))
         }
         TxKind::RotateKey => {
             let world = world();

@@ -5,6 +5,7 @@
 mod account;
 mod activation;
 mod admission;
+mod anchors;
 mod availability;
 mod beacon;
 mod block;

@@ -4,10 +4,13 @@
 use ledger::TxError;
 use ledger::staking::Exit;
 use protocol::digest::{BlockId, ValidatorId, sha256};
+use protocol::events::Event;
 use protocol::limits::HEARTBEAT_BLOCKS_MAX;
 use protocol::params::Params;
 use protocol::signed::Verified;
-use protocol::tx::{Bond, Heartbeat, HostKeys, RegisterValidator, Registrant, Tx, TxBody, Unbond};
+use protocol::tx::{
+    Bond, ChangePeer, Heartbeat, HostKeys, RegisterValidator, Registrant, Tx, TxBody, Unbond,
+};
 use protocol::units::{Amount, Height};
 
 use crate::rotation::{key_name, vrf_key};
@@ -209,37 +212,6 @@ fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
     );
 }
 
-/// An anchor is the hash of a checkpoint of the sender's audit log. Goal: its effect does not
-/// depend on whether a node has reloaded its state. Method: operators with two exited validators
-/// each send anchors to a running state, and to a state that is loaded from its Merkle leaves.
-#[test]
-fn anchors_of_exited_validators_are_not_stored() {
-    let mut world = World::new();
-    for (first, second) in [("alice", "second"), ("bob", "third")] {
-        let operator = format!("{first}/operator");
-        world.block(&[unbond(&world, &operator, 1_000)]);
-        world.names.push(second.to_owned());
-        let fresh = registration(&world, second, &operator, 200);
-        world.block(&[fresh]);
-        world.block(&[unbond(&world, &operator, 200)]);
-    }
-    let running = world.state.clone();
-    let loaded = ledger::State::from_leaves(&world.genesis, running.leaves()).unwrap();
-    assert_eq!(loaded.root(), running.root());
-    let anchored = |world: &World, operator: &str| {
-        let mut tx = world.transfer(operator, "client-0", Amount(1)).message().clone();
-        tx.anchor = Some(sha256(b"checkpoint"));
-        tx.fee = Amount(100_000);
-        world.sign(operator, tx)
-    };
-    let txs = [anchored(&world, "alice/operator"), anchored(&world, "bob/operator")];
-    world.block(&txs);
-    let root = world.state.root();
-    world.state = loaded;
-    world.block(&txs);
-    assert_eq!(world.state.root(), root);
-}
-
 #[test]
 fn at_most_32_amounts_unbond_at_once() {
     let mut world = World::new();
@@ -313,14 +285,16 @@ fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
 }
 
 #[test]
-fn anchors_are_kept_per_validator() {
+fn only_the_operator_changes_the_peer_id() {
     let mut world = World::new();
-    let anchor = Some(sha256(b"checkpoint"));
-    let mut tx = world.transfer("alice/operator", "x", Amount(1)).message().clone();
-    tx.anchor = anchor;
-    tx.fee = Amount(5_000);
-    let tx = world.sign("alice/operator", tx);
-    world.block(&[tx]);
-    assert_eq!(world.row("alice").anchor, anchor);
-    assert_eq!(world.row("bob").anchor, None);
+    let change = |peer_id: &str| TxBody::ChangePeer(ChangePeer { peer_id: peer_id.to_owned() });
+    assert_eq!(world.refused(world.wallet("rich", change("new"))), TxError::NotOperator);
+    let by_host = world.refused(world.session("alice", change("new")));
+    assert_eq!(by_host, TxError::WrongKey { kind: "change_peer" });
+    let malformed = world.wallet("alice/operator", change("not base58!"));
+    assert_eq!(world.refused(malformed), TxError::BadPeerId);
+    world.block(&[world.wallet("alice/operator", change("new"))]);
+    assert_eq!(world.row("alice").peer_id, "new");
+    let (validator, peer_id) = (world.validator("alice"), "new".to_owned());
+    assert!(world.events.contains(&Event::PeerChanged { validator, peer_id }));
 }

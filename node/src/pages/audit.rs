@@ -14,7 +14,7 @@ use super::table::{cell, table};
 /// its successor. "Intact" says no more than that: it misses a change to the newest record of the
 /// page, and a log that was rewritten with new hashes. Finding the latter takes the signed
 /// checkpoints, so the page refers to `palisade audit verify`.
-pub(crate) fn show(records: &[AuditRecord]) -> Markup {
+pub(crate) fn show(records: &[AuditRecord], gaps: u32) -> Markup {
     let rows = records.iter().rev().map(|record| {
         [
             cell("index", record.index),
@@ -26,6 +26,11 @@ pub(crate) fn show(records: &[AuditRecord]) -> Markup {
         ]
     });
     html! {
+        @if gaps > 0 {
+            p #gaps {
+                strong { "This log has lost records that were anchored on the chain. Gaps: " (gaps) "." }
+            }
+        }
         p #verdict {
             @if let Some(index) = first_unlinked(records) {
                 strong { "Record " (index) " is missing or breaks the hash chain." }
@@ -33,7 +38,7 @@ pub(crate) fn show(records: &[AuditRecord]) -> Markup {
                 "The hash chain of the records on this page is intact."
             }
         }
-        p #verify { code { "palisade audit verify" } " checks the whole log with its signatures." }
+        p #verify { code { "palisade audit verify" } " checks the whole log with its signatures, and compares it with the chain." }
         (table("audit-rows", rows, "None."))
         @if let Some(first) = records.first().filter(|first| first.index > 0) {
             p { a href={ "?before=" (first.index) } { "More" } }
@@ -71,12 +76,18 @@ mod tests {
 
     #[test]
     fn newest_records_are_first_and_link_to_older_ones() {
-        let page = |first| show(&[record(first, 0), record(first + 1, first)]).into_string();
+        let page = |first| show(&[record(first, 0), record(first + 1, first)], 0).into_string();
         let last = page(7);
         let [later, earlier] = ["action 8", "action 7"].map(|action| last.find(action).unwrap());
         assert!(later < earlier, "{last}");
         assert!(last.contains("href=\"?before=7\""), "{last}");
         assert!(!page(0).contains("?before"));
+    }
+
+    #[test]
+    fn gaps_are_shown() {
+        assert!(show(&[], 2).into_string().contains("Gaps: 2."));
+        assert!(!show(&[], 0).into_string().contains("Gaps"));
     }
 
     #[test]

@@ -87,6 +87,8 @@ transactions! {
     9 Activate(Heartbeat) = "activate";
     /// Replaces keys of the sender's validator from a later height on.
     10 RotateKey(RotateKey) = "rotate_key";
+    /// Replaces the peer id of the sender's validator at once.
+    11 ChangePeer(ChangePeer) = "change_peer";
 }
 
 impl TxKind {
@@ -231,6 +233,14 @@ pub struct RotateKey {
     pub session: Option<NewKey>,
     /// The new VRF key; `None` keeps the current key.
     pub vrf: Option<NewVrfKey>,
+}
+
+/// Names the node of the sender's validator after a change of its peer key. The old key does not
+/// sign, because it may be lost or stolen.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ChangePeer {
+    /// libp2p peer id, in text form.
+    pub peer_id: String,
 }
 
 /// A consensus or session key that was never registered before.

@@ -3,10 +3,12 @@
 
 use super::*;
 use crate::attestation::{Answer, Trace};
+use crate::audit::Anchor;
 use crate::digest::{Address, JobId, sha256};
 use crate::evidence::EvidenceKind;
 use crate::job::{DeclineReason, JobParams, JobSpec, Outcome, Sponsor};
 use crate::keys::SecretKey;
+use crate::limits::ANCHOR_PROOF_HASHES_MAX;
 use crate::manifest::ManifestRef;
 use crate::units::Fuel;
 use crate::vrf::{VrfProof, VrfSecretKey};
@@ -97,6 +99,7 @@ fn every_body() -> Vec<TxBody> {
             session: None,
             vrf: None,
         }),
+        TxBody::ChangePeer(ChangePeer { peer_id: "16Uiu2".to_owned() }),
     ]
 }
 
@@ -114,12 +117,19 @@ fn encoding_matches_the_documented_layout() {
     expected.extend_from_slice(&[5; 20]);
     expected.extend_from_slice(&3_u64.to_be_bytes());
     assert_eq!(encode(&transfer()), expected);
+}
 
-    let anchored = Tx { anchor: Some(sha256(b"checkpoint")), ..transfer() };
-    let bytes = encode(&anchored);
-    // Byte 59 is the anchor flag, and the anchor follows it.
-    assert_eq!(bytes[59], 1);
-    assert_eq!(bytes[60..92], *sha256(b"checkpoint").as_bytes());
+#[test]
+fn an_anchor_with_an_overlong_proof_is_malformed() {
+    let decode = |hashes: usize| {
+        let anchor = Anchor { size: 2, root: sha256(b"root") };
+        let update = AnchorUpdate { replaces: None, anchor, proof: vec![anchor.root; hashes] };
+        let tx = Tx { anchor: Some(Box::new(update)), ..transfer() };
+        let signed = Signed::sign(tx, &key(), &chain());
+        Signed::from_bytes(&signed.to_bytes()).map(|decoded| decoded == signed)
+    };
+    assert_eq!(decode(ANCHOR_PROOF_HASHES_MAX), Ok(true));
+    assert!(matches!(decode(ANCHOR_PROOF_HASHES_MAX + 1), Err(TxDecodeError::Codec(_))));
 }
 
 #[test]
@@ -170,7 +180,7 @@ fn decode_errors_name_the_cause() {
     assert!(matches!(error_with_byte(1, 2), TxDecodeError::Codec(_)), "unknown key kind");
     assert!(matches!(error_with_byte(2, 9), TxDecodeError::Codec(_)), "signer off the curve");
     assert!(matches!(error_with_byte(59, 2), TxDecodeError::Codec(_)), "anchor flag");
-    assert!(matches!(error_with_byte(63, 11), TxDecodeError::Codec(_)), "unknown kind");
+    assert!(matches!(error_with_byte(63, 12), TxDecodeError::Codec(_)), "unknown kind");
     assert_eq!(Signed::from_bytes(&[1; 63]), Err(TxDecodeError::TooShort(63)));
     let long = vec![1; SIGNED_TX_BYTES_MAX + 1];
     assert_eq!(Signed::from_bytes(&long), Err(TxDecodeError::TooLong { len: long.len() }));

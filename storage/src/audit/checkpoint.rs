@@ -130,11 +130,10 @@ impl LogIdentity {
     }
 }
 
-/// Returns the *anchor* of an encoded checkpoint: its hash, which a validator publishes on the
-/// chain in its next validator transaction.
-#[must_use]
-pub fn anchor(checkpoint: &[u8]) -> Digest {
-    sha256(checkpoint)
+/// The key that a checkpoint names as its signer, without verifying the signature.
+pub(super) fn named_signer(bytes: &[u8]) -> Option<PublicKey> {
+    let origin = std::str::from_utf8(bytes).ok()?.lines().next()?;
+    origin.rsplit('/').next()?.parse().ok()
 }
 
 /// Parses size and root without verifying the signature.

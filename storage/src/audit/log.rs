@@ -13,13 +13,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
+use protocol::audit::{Anchor, leaf_hash};
 use protocol::codec::{Canonical, decode_canonical, encode};
 use protocol::digest::{ChainId, Digest};
+use protocol::keys::PublicKey;
 use protocol::units::TimeMs;
 
-use super::checkpoint::{Checkpoint, CheckpointSigner, LogIdentity, anchor};
+use super::checkpoint::{Checkpoint, CheckpointSigner, LogIdentity, named_signer};
 use super::record::{AuditEntry, AuditRecord, EntryTooLong, RECORD_BYTES_MAX};
-use super::tree::{Frontier, leaf_hash};
+use super::tree::Frontier;
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::record::RecordFold;
@@ -69,8 +71,8 @@ struct AuditState {
     last: Digest,
     /// Number of records that the last checkpoint covers.
     checkpointed: u64,
-    /// Hash of the last checkpoint, to be anchored on chain.
-    anchor: Option<Digest>,
+    /// The key that the last checkpoint names.
+    signer: Option<PublicKey>,
     /// Index of the first record that breaks the hash chain. Later records are ignored.
     broken_at: Option<u64>,
 }
@@ -85,7 +87,7 @@ impl AuditState {
             tree: Frontier::new(),
             last: chain.0,
             checkpointed: 0,
-            anchor: None,
+            signer: None,
             broken_at: None,
         }
     }
@@ -105,7 +107,7 @@ impl RecordFold for AuditState {
         }
         if kind == RECORD_CHECKPOINT {
             self.checkpointed = index;
-            self.anchor = Some(anchor(payload));
+            self.signer = named_signer(payload);
             return;
         }
         match AuditRecord::decode(payload) {
@@ -158,6 +160,8 @@ pub struct AuditLog {
     chain: ChainId,
     signer: Option<Box<dyn CheckpointSigner>>,
     state: AuditState,
+    /// The records up to the last successful sync.
+    durable: Anchor,
 }
 
 impl fmt::Debug for AuditLog {
@@ -195,7 +199,8 @@ impl AuditLog {
     /// Opens the log, and returns it with a flag that is true if the log was intact. If it is
     /// damaged, its directory is renamed and a new log is started, whose first record names the
     /// damaged record. A torn write at the end is not damage. Checkpoint signatures are checked
-    /// only by [`super::verify`].
+    /// only by [`super::verify`]. If `signer` is not the key of the last checkpoint, the change is
+    /// recorded.
     ///
     /// # Errors
     /// When the files cannot be used.
@@ -216,6 +221,7 @@ impl AuditLog {
         match Self::replay(Arc::clone(&fs), config.clone(), chain)? {
             Ok(mut log) => {
                 log.signer = signer;
+                log.record_key_change(now)?;
                 Ok((log, true))
             }
             Err(broken_at) => {
@@ -263,7 +269,19 @@ impl AuditLog {
         if let Some(index) = state.broken_at {
             return Ok(Err(index));
         }
-        Ok(Ok(Self { log, chain, signer: None, state }))
+        // Opening has synced what it has read.
+        Ok(Ok(Self { log, chain, signer: None, durable: state.tree.anchor(), state }))
+    }
+
+    fn record_key_change(&mut self, now: TimeMs) -> Result<(), AuditError> {
+        let keys = self.state.signer.zip(self.signer.as_ref().map(|signer| signer.public_key()));
+        let Some((from, to)) = keys.filter(|(from, to)| from != to) else {
+            return Ok(());
+        };
+        tracing::warn!(%from, %to, "peer_key_changed");
+        self.append(AuditEntry::key_change(now, &from, &to))?;
+        self.checkpoint()?;
+        self.sync()
     }
 
     /// Appends an entry, which the next `sync` makes durable, and returns its index. A signed
@@ -312,7 +330,7 @@ impl AuditLog {
         let bytes = log_identity.sign(&Checkpoint { size, root: self.state.tree.root() }, signer);
         self.append_record(RECORD_CHECKPOINT, &bytes)?;
         self.state.checkpointed = size;
-        self.state.anchor = Some(anchor(&bytes));
+        self.state.signer = Some(log_identity.signer);
         Ok(())
     }
 
@@ -322,13 +340,15 @@ impl AuditLog {
     /// When the log fails.
     pub fn sync(&mut self) -> Result<(), AuditError> {
         self.log.sync()?;
+        self.durable = self.state.tree.anchor();
         Ok(())
     }
 
-    /// Hash of the newest checkpoint, which the node's next validator transaction anchors on chain.
+    /// The records that may be anchored on the chain. They are durable, so no power cut can make
+    /// the log look cut.
     #[must_use]
-    pub const fn anchor(&self) -> Option<Digest> {
-        self.state.anchor
+    pub const fn anchor(&self) -> Anchor {
+        self.durable
     }
 
     #[must_use]

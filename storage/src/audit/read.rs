@@ -1,6 +1,6 @@
-//! Reads records of the audit log for display, and builds Merkle inclusion proofs for them.
+//! Reads records of the audit log for display, and builds Merkle proofs for records and anchors.
 //!
-//! Both work while a node appends to the log, and neither reads the whole log. A binary search over
+//! Both work while a node appends to the log, and need not read all of it. A binary search over
 //! the first record of each segment file finds the segment to start with. A proof takes the tree of
 //! all earlier records from the summary file of the previous segment.
 
@@ -9,12 +9,13 @@ use std::io::{self, Read as _};
 use std::ops::ControlFlow;
 use std::path::Path;
 
+use protocol::audit::{Anchor, leaf_hash, root_of_path};
 use protocol::digest::{ChainId, Digest};
 
 use super::checkpoint::parse;
 use super::log::{RECORD_CHECKPOINT, RECORD_ENTRY, identity, tree_after_segment};
 use super::record::AuditRecord;
-use super::tree::{Frontier, ProofBuilder, leaf_hash, root_of_path};
+use super::tree::{Frontier, ProofBuilder};
 use crate::record::format::{
     Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, decode_record,
     decode_segment_header,
@@ -77,17 +78,7 @@ pub fn records(
 pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<RecordProof>> {
     let identity = identity(chain);
     let ordinals = segments(dir)?;
-    let mut first_segment = segment_of(dir, &identity, &ordinals, index);
-    let mut tree = Frontier::new();
-    // Step back over segments without a summary. Their records are read and hashed below.
-    while let Some(previous) = first_segment.checked_sub(1) {
-        let ordinal = ordinals.get(previous).copied().unwrap_or_default();
-        if let Some(stored_tree) = tree_after_segment(dir, &identity, ordinal) {
-            tree = stored_tree;
-            break;
-        }
-        first_segment = previous;
-    }
+    let (first_segment, tree) = summarized_start(dir, &identity, &ordinals, index);
     let (mut builder, mut record, mut checkpoint) = (ProofBuilder::new(tree), None, None);
     for ordinal in ordinals.into_iter().skip(first_segment) {
         let flow = visit_records(dir, ordinal, &identity, |raw| {
@@ -113,6 +104,73 @@ pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<Record
         path: builder.path(),
     });
     Ok(proof.filter(RecordProof::is_valid))
+}
+
+/// How much of the log a proof reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reading {
+    /// Every record, which also finds a change in a closed segment.
+    Whole,
+    /// Only the segments from the first record that the proof needs. Summaries stand for the others.
+    Tail,
+}
+
+/// Proves that the records of `newer` begin with those of `older` ([`Anchor::is_prefix_of`]). Returns
+/// `None` if they do not, or if the files do not have the records of `newer`.
+///
+/// # Errors
+/// When directory or files cannot be read.
+pub fn prove_prefix(
+    dir: &Path,
+    chain: ChainId,
+    (older, newer): (Anchor, Anchor),
+    reading: Reading,
+) -> io::Result<Option<Vec<Digest>>> {
+    let Some(index) = older.size.checked_sub(1).filter(|index| *index < newer.size) else {
+        return Ok(None);
+    };
+    let identity = identity(chain);
+    let ordinals = segments(dir)?;
+    let (first_segment, tree) = match reading {
+        Reading::Whole => (0, Frontier::new()),
+        Reading::Tail => summarized_start(dir, &identity, &ordinals, index),
+    };
+    let (mut builder, mut proof) = (ProofBuilder::new(tree), Vec::new());
+    for ordinal in ordinals.into_iter().skip(first_segment) {
+        let flow = visit_records(dir, ordinal, &identity, |raw| {
+            if raw.kind == RECORD_ENTRY {
+                let (leaf, is_target) = (leaf_hash(raw.payload), builder.size() == index);
+                proof.extend(is_target.then_some(leaf));
+                builder.push(leaf, is_target);
+            }
+            if builder.size() < newer.size {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        });
+        if flow?.is_break() {
+            break;
+        }
+    }
+    proof.extend(builder.path());
+    Ok(older.is_prefix_of(&newer, &proof).then_some(proof))
+}
+
+/// Returns the position in `ordinals` from which a proof for record `index` must read, and the tree
+/// of all records before it.
+fn summarized_start(
+    dir: &Path,
+    identity: &Identity,
+    ordinals: &[u32],
+    index: u64,
+) -> (usize, Frontier) {
+    let earlier = ordinals.iter().take(segment_of(dir, identity, ordinals, index)).enumerate();
+    // Segments without a summary are passed over, so the caller reads their records.
+    let summarized = earlier.rev().find_map(|(position, ordinal)| {
+        Some((position + 1, tree_after_segment(dir, identity, *ordinal)?))
+    });
+    summarized.unwrap_or_default()
 }
 
 impl RecordProof {

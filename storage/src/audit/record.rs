@@ -7,10 +7,11 @@
 //! `seq` counts audit records from 0; `prev_hash` is the Merkle leaf hash of the previous record,
 //! or the genesis hash in the first record. Integers are big-endian.
 
+use protocol::audit::leaf_hash;
 use protocol::digest::{Digest, sha256};
+use protocol::keys::PublicKey;
 use protocol::units::TimeMs;
 
-use super::tree::leaf_hash;
 use crate::record::format::take_array;
 
 const VERSION: u8 = 1;
@@ -69,6 +70,19 @@ impl AuditEntry {
             action: action.to_owned(),
             subject: format!("{} deleted", names.len()),
             body_hash: sha256(names.join("\n").as_bytes()),
+        }
+    }
+
+    /// The entry that announces a new key for the checkpoints. The next checkpoint signs it with that
+    /// key. The old key signs nothing, because it may be lost or stolen.
+    #[must_use]
+    pub fn key_change(time: TimeMs, from: &PublicKey, to: &PublicKey) -> Self {
+        Self {
+            time,
+            actor: "storage".to_owned(),
+            action: "peer_key_changed".to_owned(),
+            subject: format!("from {from} to {to}"),
+            body_hash: Digest::ZERO,
         }
     }
 

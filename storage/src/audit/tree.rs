@@ -5,27 +5,8 @@
 //! counter.
 
 use bincode::{Decode, Encode};
+use protocol::audit::{Anchor, node_hash};
 use protocol::digest::{Digest, sha256};
-
-/// Hash of a leaf. Leaves are prefixed with the byte 0 and inner nodes with the byte 1, so that
-/// neither can be passed off as the other.
-#[must_use]
-pub fn leaf_hash(leaf: &[u8]) -> Digest {
-    let mut bytes = Vec::with_capacity(1 + leaf.len());
-    bytes.push(0);
-    bytes.extend_from_slice(leaf);
-    sha256(&bytes)
-}
-
-/// Hash of an inner node.
-#[must_use]
-pub(crate) fn node_hash(left: &Digest, right: &Digest) -> Digest {
-    let mut bytes = [0; 65];
-    bytes[0] = 1;
-    bytes[1..33].copy_from_slice(left.as_bytes());
-    bytes[33..].copy_from_slice(right.as_bytes());
-    sha256(&bytes)
-}
 
 /// The roots of the complete subtrees that cover all leaves, largest first. They suffice to append leaves and
 /// to compute the root.
@@ -71,30 +52,12 @@ impl Frontier {
             |smallest| right_to_left.fold(smallest, |right, left| node_hash(&left, &right)),
         )
     }
-}
 
-/// Computes the root of a tree with `size` leaves from the leaf at `index` and its inclusion path,
-/// by the algorithm of RFC 9162 §2.1.3.2. Returns `None` if the path has the wrong length.
-pub(crate) fn root_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<Digest> {
-    // `at` and `last` (the RFC's `fn` and `sn`) index `node` and the last node on the same level.
-    let (mut at, mut last, mut node) = (index, size.checked_sub(1)?, leaf);
-    for sibling in path {
-        if last == 0 {
-            return None;
-        }
-        if at & 1 == 1 || at == last {
-            node = node_hash(sibling, &node);
-            while at & 1 == 0 && at != 0 {
-                at >>= 1;
-                last >>= 1;
-            }
-        } else {
-            node = node_hash(&node, sibling);
-        }
-        at >>= 1;
-        last >>= 1;
+    /// Size and root of the tree.
+    #[must_use]
+    pub fn anchor(&self) -> Anchor {
+        Anchor { size: self.size, root: self.root() }
     }
-    (last == 0).then_some(node)
 }
 
 /// A complete subtree.
@@ -167,6 +130,8 @@ impl ProofBuilder {
 
 #[cfg(test)]
 mod tests {
+    use protocol::audit::{leaf_hash, root_of_path};
+
     use super::*;
 
     /// Goal: the path of every leaf leads to the root, whichever frontier the builder starts with.
@@ -185,6 +150,31 @@ mod tests {
                     let found = root_of_path(leaf(index), index, size, &tree.path());
                     assert_eq!(found, Some(whole.root()), "{index} of {size}, {known} known");
                 }
+            }
+        }
+    }
+
+    /// Goal: the path of an anchor's last leaf proves that anchor, and fails if any record of the
+    /// anchor is changed in the longer log.
+    #[test]
+    fn a_path_proves_exactly_the_prefix_that_ends_with_its_leaf() {
+        let is_proved = |older_size: u64, size: u64, changed: Option<u64>| {
+            let leaf = |index: u64| leaf_hash(&index.to_be_bytes());
+            let new_leaf = |index| leaf(if changed == Some(index) { u64::MAX } else { index });
+            let (mut older, mut newer) = (Frontier::new(), Frontier::new());
+            let mut builder = ProofBuilder::new(Frontier::new());
+            (0..older_size).for_each(|index| older.push(leaf(index)));
+            for index in 0..size {
+                newer.push(new_leaf(index));
+                builder.push(new_leaf(index), index == older_size - 1);
+            }
+            let proof = [vec![new_leaf(older_size - 1)], builder.path()].concat();
+            older.anchor().is_prefix_of(&newer.anchor(), &proof)
+        };
+        for older_size in 1..18 {
+            for size in 1..18 {
+                assert_eq!(is_proved(older_size, size, None), older_size <= size);
+                assert!(!(0..older_size).any(|index| is_proved(older_size, size, Some(index))));
             }
         }
     }

@@ -1,20 +1,21 @@
 //! Read-only verification of an audit log, as run by `palisade audit verify`.
 //!
 //! The verifier checks the checksums, the hash chain, and the size, root and signature of every
-//! checkpoint. It then looks up the given *anchors*, checkpoint hashes that the validator published
-//! on the chain. An anchor without a checkpoint shows that the log was truncated. The command
-//! passes no anchors, so it does not detect a log that was cut off at a record boundary.
+//! checkpoint. The key may change where a record announces it. The last key then signs the whole
+//! log, so it is the one that must be known. If the validator's *anchor* on the chain is given, the
+//! log must begin with its records.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use protocol::digest::Digest;
+use protocol::audit::{Anchor, leaf_hash};
+use protocol::digest::{ChainId, Digest};
+use protocol::keys::PublicKey;
 
-use super::checkpoint::{LogIdentity, anchor};
+use super::checkpoint::{LogIdentity, named_signer};
 use super::log::{RECORD_CHECKPOINT, RECORD_ENTRY, identity};
-use super::record::AuditRecord;
-use super::tree::{Frontier, leaf_hash};
+use super::record::{AuditEntry, AuditRecord};
+use super::tree::Frontier;
 use crate::record::format::{SEGMENT_HEADER_BYTES, decode_record, decode_segment_header, is_blank};
 use crate::record::{segment_ordinal, segment_path};
 
@@ -29,8 +30,12 @@ pub enum AuditFault {
     Root,
     /// A checkpoint's format, size or signature is wrong.
     Checkpoint,
-    /// A segment or an anchored checkpoint is missing.
+    /// The key of the checkpoints changes without a record, or ends as another than the expected one.
+    Signer,
+    /// A segment or an anchored record is missing.
     Truncated,
+    /// This record, the last of the anchor, or an earlier one is not the one that was anchored.
+    Rewritten,
 }
 
 impl AuditFault {
@@ -42,9 +47,30 @@ impl AuditFault {
             Self::Chain => "chain",
             Self::Root => "root",
             Self::Checkpoint => "checkpoint",
+            Self::Signer => "signer",
             Self::Truncated => "truncated",
+            Self::Rewritten => "rewritten",
         }
     }
+}
+
+/// What is known about a log from elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpectedLog {
+    pub chain: ChainId,
+    /// The key of the last checkpoint. `None` accepts any key.
+    pub signer: Option<PublicKey>,
+    /// The validator's anchor on the chain.
+    pub anchor: Option<Anchor>,
+}
+
+/// A recorded change of the key that signs the checkpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyChange {
+    /// Index of the record that announces it.
+    pub record: u64,
+    pub from: PublicKey,
+    pub to: PublicKey,
 }
 
 /// Result of the verification of a log.
@@ -54,12 +80,10 @@ pub struct AuditVerdict {
     pub records: u64,
     /// The first fault, with the index of the record that it concerns.
     pub fault: Option<(u64, AuditFault)>,
-    /// Number of anchors that were looked up among the checkpoints of the log.
-    pub anchors_checked: usize,
-    /// Number of anchors without a checkpoint in the log.
-    pub anchors_missing: usize,
-    /// Hashes of the checkpoints found.
-    pub checkpoints: BTreeSet<Digest>,
+    pub checkpoints: u64,
+    /// The key of the last valid checkpoint.
+    pub signer: Option<PublicKey>,
+    pub key_changes: Vec<KeyChange>,
 }
 
 impl AuditVerdict {
@@ -78,17 +102,13 @@ pub struct UnreadableLog {
     pub source: io::Error,
 }
 
-/// Verifies the log in `dir`. `anchors` are the checkpoint hashes found on the chain.
+/// Verifies the log in `dir`.
 ///
 /// While a node writes the log, its last record may be incomplete, which counts as a fault.
 ///
 /// # Errors
 /// When directory or files cannot be read.
-pub fn verify_dir(
-    dir: &Path,
-    log: &LogIdentity,
-    anchors: &[Digest],
-) -> Result<AuditVerdict, UnreadableLog> {
+pub fn verify_dir(dir: &Path, log: &ExpectedLog) -> Result<AuditVerdict, UnreadableLog> {
     let unreadable = |path: &Path| {
         let path = path.to_path_buf();
         move |source| UnreadableLog { path, source }
@@ -105,13 +125,13 @@ pub fn verify_dir(
         let bytes = std::fs::read(&path).map_err(unreadable(&path))?;
         verifier.segment(&bytes);
     }
-    Ok(verifier.finish(anchors))
+    Ok(verifier.finish())
 }
 
 /// Verifies a log one segment at a time. It does no I/O: the caller passes in the bytes.
 #[derive(Clone, Debug)]
 pub struct Verifier {
-    log: LogIdentity,
+    log: ExpectedLog,
     /// Expected sequence number of the next record in the file. It starts at 1 and counts
     /// checkpoints too, unlike [`AuditRecord::seq`].
     next_seq: u64,
@@ -120,13 +140,19 @@ pub struct Verifier {
     last: Digest,
     has_blank_segment: bool,
     fault: Option<(u64, AuditFault)>,
-    checkpoints: BTreeSet<Digest>,
+    /// The last record, until a checkpoint follows it.
+    unsigned: Option<AuditRecord>,
+    checkpoints: u64,
+    signer: Option<PublicKey>,
+    key_changes: Vec<KeyChange>,
+    /// The tree when it had the size of the expected anchor.
+    anchored: Option<Anchor>,
 }
 
 impl Verifier {
     /// Starts the verification of a log.
     #[must_use]
-    pub fn new(log: LogIdentity) -> Self {
+    pub fn new(log: ExpectedLog) -> Self {
         Self {
             log,
             next_seq: 1,
@@ -134,7 +160,11 @@ impl Verifier {
             last: log.chain.0,
             has_blank_segment: false,
             fault: None,
-            checkpoints: BTreeSet::new(),
+            unsigned: None,
+            checkpoints: 0,
+            signer: None,
+            key_changes: Vec::new(),
+            anchored: None,
         }
     }
 
@@ -148,20 +178,25 @@ impl Verifier {
         }
     }
 
-    /// Looks up the anchors and returns the result.
+    /// Compares the log with what is expected of it, and returns the result.
     #[must_use]
-    pub fn finish(mut self, anchors: &[Digest]) -> AuditVerdict {
-        let missing = anchors.iter().filter(|anchor| !self.checkpoints.contains(anchor)).count();
+    pub fn finish(self) -> AuditVerdict {
         let records = self.tree.size();
-        if missing > 0 {
-            self.fault = self.fault.or(Some((records, AuditFault::Truncated)));
-        }
+        let anchor_fault = match (self.log.anchor, self.anchored) {
+            (Some(anchor), _) if anchor.size > records => Some((records, AuditFault::Truncated)),
+            (Some(anchor), Some(found)) if anchor != found => {
+                Some((anchor.size - 1, AuditFault::Rewritten))
+            }
+            _ => None,
+        };
+        let other_signer = self.log.signer.zip(self.signer).filter(|(one, other)| one != other);
+        let signer_fault = other_signer.map(|_| (records, AuditFault::Signer));
         AuditVerdict {
             records,
-            fault: self.fault,
-            anchors_checked: anchors.len(),
-            anchors_missing: missing,
+            fault: self.fault.or(anchor_fault).or(signer_fault),
             checkpoints: self.checkpoints,
+            signer: self.signer,
+            key_changes: self.key_changes,
         }
     }
 
@@ -200,18 +235,33 @@ impl Verifier {
         }
         self.last = leaf_hash(payload);
         self.tree.push(self.last);
+        self.unsigned = Some(record);
+        if self.log.anchor.is_some_and(|anchor| anchor.size == self.tree.size()) {
+            self.anchored = Some(self.tree.anchor());
+        }
         Ok(())
     }
 
     fn check_checkpoint(&mut self, payload: &[u8]) -> Result<(), AuditFault> {
-        let checkpoint = self.log.verify(payload).map_err(|_| AuditFault::Checkpoint)?;
+        let signer = named_signer(payload).ok_or(AuditFault::Checkpoint)?;
+        let identity = LogIdentity { chain: self.log.chain, signer };
+        let checkpoint = identity.verify(payload).map_err(|_| AuditFault::Checkpoint)?;
         if checkpoint.size != self.tree.size() {
             return Err(AuditFault::Checkpoint);
         }
         if checkpoint.root != self.tree.root() {
             return Err(AuditFault::Root);
         }
-        self.checkpoints.insert(anchor(payload));
+        let last_record = self.unsigned.take();
+        if let Some(from) = self.signer.filter(|from| *from != signer) {
+            let announces = |record: &AuditRecord| {
+                record.entry == AuditEntry::key_change(record.entry.time, &from, &signer)
+            };
+            let record = last_record.filter(announces).ok_or(AuditFault::Signer)?;
+            self.key_changes.push(KeyChange { record: record.seq, from, to: signer });
+        }
+        self.signer = Some(signer);
+        self.checkpoints += 1;
         Ok(())
     }
 }

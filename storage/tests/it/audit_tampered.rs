@@ -2,19 +2,25 @@
 //! and the cause. Method: write a small log, then flip each byte, forge records with valid
 //! checksums, and truncate it.
 //!
-//! An *anchor* is the hash of a signed checkpoint. Validators publish anchors on the chain, which
-//! makes a truncation detectable.
+//! An *anchor* is the size and root of the log. Validators publish anchors on the chain, which makes
+//! a log detectable that was cut, or rewritten with its own key.
 
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
 
+use protocol::audit::{Anchor, leaf_hash};
 use protocol::digest::Digest;
+use protocol::keys::SecretKey;
 use protocol::units::TimeMs;
-use storage::audit::checkpoint::{Checkpoint, CheckpointError, LogIdentity, anchor};
+use storage::audit::checkpoint::{Checkpoint, CheckpointError, CheckpointSigner, LogIdentity};
 use storage::audit::log::AuditLog;
+use storage::audit::read::{Reading, prove_prefix};
 use storage::audit::record::AuditRecord;
-use storage::audit::tree::{Frontier, leaf_hash};
-use storage::audit::verify::{AuditFault, AuditVerdict, Verifier, verify_dir};
+use storage::audit::tree::Frontier;
+use storage::audit::verify::{
+    AuditFault, AuditVerdict, ExpectedLog, KeyChange, Verifier, verify_dir,
+};
 use storage::record::format::{
     FileKind, Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, decode_record,
     encode_record, encode_segment_header,
@@ -47,12 +53,12 @@ fn identity() -> LogIdentity {
 
 /// Opens the log. The flag is false if the log was broken and has been replaced by a new one.
 fn open(dir: &Path) -> (AuditLog, bool) {
-    let signer = Some(Box::new(key()) as Box<dyn storage::audit::checkpoint::CheckpointSigner>);
+    let signer = Some(Box::new(key()) as Box<dyn CheckpointSigner>);
     AuditLog::open(os(), dir, chain(), SEGMENT_BYTES, signer, TimeMs(5)).unwrap()
 }
 
 /// Writes four entries, a checkpoint, two more entries and a checkpoint. Returns both anchors.
-fn write(dir: &Path) -> Vec<Digest> {
+fn write(dir: &Path) -> Vec<Anchor> {
     let (mut log, intact) = open(dir);
     assert!(intact);
     let mut anchors = Vec::new();
@@ -62,15 +68,19 @@ fn write(dir: &Path) -> Vec<Digest> {
         }
         log.checkpoint().unwrap();
         log.sync().unwrap();
-        anchors.push(log.anchor().unwrap());
+        anchors.push(log.anchor());
     }
     anchors
 }
 
-fn verify(bytes: &[u8], anchors: &[Digest]) -> AuditVerdict {
-    let mut verifier = Verifier::new(identity());
+fn expected(anchor: Option<Anchor>) -> ExpectedLog {
+    ExpectedLog { chain: chain(), signer: Some(key().public()), anchor }
+}
+
+fn verify(bytes: &[u8], anchor: Option<Anchor>) -> AuditVerdict {
+    let mut verifier = Verifier::new(expected(anchor));
     verifier.segment(bytes);
-    verifier.finish(anchors)
+    verifier.finish()
 }
 
 fn segment(dir: &Path) -> Vec<u8> {
@@ -106,13 +116,13 @@ fn an_untouched_log_verifies_and_opening_it_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let anchors = write(dir.path());
     let before = segment(dir.path());
-    let verdict = verify_dir(dir.path(), &identity(), &anchors).unwrap();
+    let verdict = verify_dir(dir.path(), &expected(Some(anchors[1]))).unwrap();
     assert!(verdict.ok(), "{verdict:?}");
-    assert_eq!((verdict.records, verdict.anchors_checked, verdict.anchors_missing), (6, 2, 0));
+    assert_eq!((verdict.records, verdict.checkpoints), (6, 2));
     assert_eq!(segment(dir.path()), before);
     let (log, intact) = open(dir.path());
     assert!(intact);
-    assert_eq!((log.size(), log.anchor()), (6, anchors.last().copied()));
+    assert_eq!((log.size(), log.anchor()), (6, anchors[1]));
 }
 
 /// Flips each byte of the segment header, of the records, and of the first 50 zeroes after them.
@@ -129,9 +139,9 @@ fn every_flipped_byte_is_found_at_its_record() {
         copy[flipped] ^= 0x04;
         // The reported index is the number of complete entries before the flipped byte.
         let before = |record: &&RawRecord| record.kind == ENTRY_KIND && record.end() <= flipped;
-        let expected = records.iter().filter(before).count() as u64;
-        let verdict = verify(&copy, &[]);
-        assert_eq!(verdict.fault, Some((expected, AuditFault::Crc)), "byte {flipped}");
+        let index = records.iter().filter(before).count() as u64;
+        let verdict = verify(&copy, None);
+        assert_eq!(verdict.fault, Some((index, AuditFault::Crc)), "byte {flipped}");
     }
 }
 
@@ -141,10 +151,10 @@ fn forged_records_with_valid_checksums_are_detected() {
     write(dir.path());
     let genuine = records(&segment(dir.path()));
     assert!(
-        verify(&forge(&genuine), &[]).ok(),
+        verify(&forge(&genuine), None).ok(),
         "re-encoding unchanged records must give a valid log"
     );
-    let fault = |records: &[RawRecord]| verify(&forge(records), &[]).fault;
+    let fault = |records: &[RawRecord]| verify(&forge(records), None).fault;
 
     let mut edited = genuine.clone();
     let mut record = AuditRecord::decode(&edited[1].payload).unwrap();
@@ -195,7 +205,7 @@ fn a_rewritten_chain_fails_at_the_checkpoint_root() {
             last = leaf_hash(payload);
         }
     }
-    assert_eq!(verify(&forge(&rewritten), &[]).fault, Some((4, AuditFault::Root)));
+    assert_eq!(verify(&forge(&rewritten), None).fault, Some((4, AuditFault::Root)));
 }
 
 #[test]
@@ -208,11 +218,112 @@ fn a_truncation_is_detected_only_with_an_anchor() {
         let cut = &bytes[..whole[kept].offset];
         let entries =
             whole[..kept].iter().filter(|record| record.kind == ENTRY_KIND).count() as u64;
-        assert!(verify(cut, &[]).ok(), "a hash chain alone cannot reveal a truncation");
-        let verdict = verify(cut, &anchors);
-        assert_eq!(verdict.fault, Some((entries, AuditFault::Truncated)), "{kept} records kept");
-        assert_eq!(verdict.anchors_missing, if kept > 4 { 1 } else { 2 });
+        assert!(verify(cut, None).ok(), "a hash chain alone cannot reveal a truncation");
+        // Without only its last checkpoint, the log still has all records.
+        let fault = (entries < 6).then_some((entries, AuditFault::Truncated));
+        assert_eq!(verify(cut, Some(anchors[1])).fault, fault, "{kept} records kept");
     }
+}
+
+/// Appends the entries with these numbers and a checkpoint, signed with `signer`.
+fn extend(dir: &Path, signer: SecretKey, numbers: Range<u64>) -> Anchor {
+    let signer = Some(Box::new(signer) as Box<dyn CheckpointSigner>);
+    let (mut log, _) =
+        AuditLog::open(os(), dir, chain(), SEGMENT_BYTES, signer, TimeMs(5)).unwrap();
+    for number in numbers {
+        log.append(audit_entry(number)).unwrap();
+    }
+    log.checkpoint().unwrap();
+    log.sync().unwrap();
+    log.anchor()
+}
+
+/// Goal: the verifier and the node's proof agree about logs that are valid in themselves.
+#[test]
+fn only_a_log_that_has_grown_matches_its_anchor() {
+    let anchor = extend(tempfile::tempdir().unwrap().path(), key(), 0..150);
+    let cases = [
+        ("unchanged", 0..150, 0..0, None),
+        ("grown", 0..150, 150..300, None),
+        ("deleted", 0..0, 0..0, Some((0, AuditFault::Truncated))),
+        ("an older copy", 0..100, 0..0, Some((100, AuditFault::Truncated))),
+        ("cut and grown again", 0..149, 500..600, Some((149, AuditFault::Rewritten))),
+        ("signed again without a record", 0..3, 4..151, Some((149, AuditFault::Rewritten))),
+    ];
+    for (name, first, then, fault) in cases {
+        let dir = tempfile::tempdir().unwrap();
+        extend(dir.path(), key(), first);
+        let newer = extend(dir.path(), key(), then);
+        assert!(verify_dir(dir.path(), &expected(None)).unwrap().ok(), "{name}");
+        assert_eq!(verify_dir(dir.path(), &expected(Some(anchor))).unwrap().fault, fault, "{name}");
+        for reading in [Reading::Whole, Reading::Tail] {
+            let proof = prove_prefix(dir.path(), chain(), (anchor, newer), reading).unwrap();
+            assert_eq!(proof.is_some(), fault.is_none(), "{name}, {reading:?}");
+        }
+    }
+}
+
+/// Opening reads only the summaries of closed segments, so it does not notice this.
+#[test]
+fn reading_the_whole_log_finds_a_change_in_a_closed_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let anchor = extend(dir.path(), key(), 0..300);
+    let mut bytes = segment(dir.path());
+    let offset = records(&bytes)[1].offset + 40;
+    bytes[offset] ^= 1;
+    fs::write(dir.path().join("0000000001.plsr"), bytes).unwrap();
+    let newer = extend(dir.path(), key(), 300..301);
+    let prove = |reading| prove_prefix(dir.path(), chain(), (anchor, newer), reading).unwrap();
+    assert!(prove(Reading::Tail).is_some());
+    assert_eq!(prove(Reading::Whole), None);
+}
+
+#[test]
+fn records_that_a_power_cut_can_lose_are_not_anchored() {
+    let dir = tempfile::tempdir().unwrap();
+    let durable = write(dir.path())[1];
+    let (mut log, _) = open(dir.path());
+    log.append(audit_entry(6)).unwrap();
+    log.checkpoint().unwrap();
+    assert_eq!(log.anchor(), durable);
+    // The buffered records are lost with the log.
+    drop(log);
+    let newer = extend(dir.path(), key(), 50..52);
+    assert_eq!(newer.size, 8);
+    assert!(prove_prefix(dir.path(), chain(), (durable, newer), Reading::Whole).unwrap().is_some());
+}
+
+#[test]
+fn a_change_of_the_key_verifies_only_if_it_is_recorded() {
+    let new_key = || SecretKey::from_bytes(&[9; 32]).unwrap();
+    let (from, to) = (key().public(), new_key().public());
+    let dir = tempfile::tempdir().unwrap();
+    let anchor = extend(dir.path(), key(), 0..2);
+    let with_new_key = ExpectedLog { signer: Some(to), ..expected(Some(anchor)) };
+    let fault = |records: &[RawRecord]| {
+        let mut verifier = Verifier::new(with_new_key);
+        verifier.segment(&forge(records));
+        verifier.finish().fault
+    };
+    extend(dir.path(), new_key(), 2..3);
+    extend(dir.path(), new_key(), 3..4);
+    let verdict = verify_dir(dir.path(), &with_new_key).unwrap();
+    assert_eq!((verdict.fault, verdict.records), (None, 5));
+    assert_eq!(verdict.key_changes, [KeyChange { record: 2, from, to }]);
+
+    // The thief of the old key can write the record, but cannot sign it with the new key.
+    let genuine = records(&segment(dir.path()));
+    assert_eq!(fault(&genuine[..4]), Some((3, AuditFault::Signer)));
+
+    let mut unrecorded = genuine[..3].to_vec();
+    let checkpoint = Checkpoint { size: anchor.size, root: anchor.root };
+    let payload = LogIdentity { chain: chain(), signer: to }.sign(&checkpoint, &new_key());
+    unrecorded.push(RawRecord { payload, ..genuine[2].clone() });
+    assert_eq!(fault(&unrecorded), Some((2, AuditFault::Signer)));
+
+    // Anybody can record a change to a key of their own.
+    extend(dir.path(), key(), 4..5);
+    assert_eq!(verify_dir(dir.path(), &with_new_key).unwrap().fault, Some((7, AuditFault::Signer)));
 }
 
 #[test]
@@ -224,10 +335,10 @@ fn a_missing_segment_is_a_truncation() {
     }
     log.sync().unwrap();
     drop(log);
-    let verdict = verify_dir(dir.path(), &identity(), &[]).unwrap();
+    let verdict = verify_dir(dir.path(), &expected(None)).unwrap();
     assert_eq!((verdict.records, verdict.fault), (200, None));
     fs::remove_file(dir.path().join("0000000002.plsr")).unwrap();
-    let verdict = verify_dir(dir.path(), &identity(), &[]).unwrap();
+    let verdict = verify_dir(dir.path(), &expected(None)).unwrap();
     assert_eq!(verdict.fault.map(|(_, cause)| cause), Some(AuditFault::Truncated));
 }
 
@@ -281,7 +392,7 @@ fn a_broken_log_is_recorded_with_the_index_of_the_verifier() {
         log.sync().unwrap();
         drop(log);
         fs::write(dir.join("0000000001.plsr"), damage(&segment(&dir))).unwrap();
-        let verdict = verify_dir(&dir, &identity(), &[]).unwrap();
+        let verdict = verify_dir(&dir, &expected(None)).unwrap();
         assert_eq!(verdict.fault.map(|(index, _)| index), Some(4));
         assert!(!open(&dir).1);
         let payload = records(&segment(&dir)).remove(0).payload;
@@ -310,9 +421,8 @@ fn only_the_canonical_encoding_of_a_signed_checkpoint_verifies() {
     ] {
         assert_eq!(identity().verify(other.as_bytes()), Err(CheckpointError::Malformed));
     }
-    let other_key = protocol::keys::SecretKey::from_bytes(&[9; 32]).unwrap();
+    let other_key = SecretKey::from_bytes(&[9; 32]).unwrap();
     let forged = identity().sign(&checkpoint, &other_key);
     assert_eq!(identity().verify(&forged), Err(CheckpointError::BadSignature));
-    assert_ne!(anchor(&forged), anchor(&bytes));
     assert_eq!(Frontier::new().root(), protocol::digest::sha256(b""));
 }

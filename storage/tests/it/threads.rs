@@ -148,16 +148,14 @@ fn evidence_is_kept_until_it_is_closed() {
 }
 
 #[test]
-fn audit_records_are_numbered_and_anchored_after_sixty_four() {
+fn audit_records_are_numbered_and_can_be_anchored_once_they_are_durable() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
     for index in 0..64 {
-        assert_eq!(handle.audit_anchor(), None);
         let seq = ask(|answer| handle.append_audit(audit_entry(index), answer));
         assert_eq!(seq.unwrap(), index);
-        assert_eq!(handle.audit_size(), index + 1);
+        assert_eq!(handle.audit_anchor().size, index + 1);
     }
-    assert!(handle.audit_anchor().is_some());
     storage.close().unwrap();
 }

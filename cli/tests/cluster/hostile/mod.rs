@@ -44,6 +44,7 @@
 
 mod clients;
 mod control;
+mod cut_audit_log;
 mod files;
 mod gossip;
 mod honest;

@@ -1,7 +1,7 @@
 //! Routes for the audit log of this node (`storage::audit`): checkpoints, records and proofs.
 //!
 //! The records are the leaves of a Merkle tree, and a checkpoint signs its size and root. A
-//! validator publishes the hash of its newest checkpoint on the chain; that hash is its *anchor*.
+//! validator publishes size and root on the chain too, as its *anchor*.
 //! These routes are public: a record shows actor, action and subject, and only a hash of details.
 
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::audit::{
     AuditAnchor, AuditAnchors, AuditAnchorsSchema, AuditCheckpoint, AuditCheckpointSchema,
-    AuditProof, AuditProofSchema, AuditRecords, AuditRecordsSchema,
+    AuditGap, AuditProof, AuditProofSchema, AuditRecords, AuditRecordsSchema,
 };
 use api::{ErrorCode, Problem};
 use storage::audit::read::{self, RecordProof};
@@ -19,21 +19,34 @@ use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 
-/// `GET /v1/audit/checkpoint`: the hash of the audit log's newest checkpoint.
+/// `GET /v1/audit/checkpoint`: size, root and gaps of the audit log.
 pub(crate) fn checkpoint(
     shared: &Arc<ApiState>,
     _: &ApiRequest,
 ) -> Result<AuditCheckpoint, Problem> {
     let anchor = shared.node.storage().audit_anchor();
-    Ok(AuditCheckpoint { schema: AuditCheckpointSchema, anchor })
+    let (records, root, gaps) = (anchor.size, anchor.root, shared.node.audit_gaps());
+    Ok(AuditCheckpoint { schema: AuditCheckpointSchema, records, root, gaps })
 }
 
 /// `GET /v1/audit/anchors`: the anchor of each validator that has published one. An audit log that
-/// lacks the anchored checkpoint was truncated or rewritten.
+/// lacks the anchored records was truncated or rewritten.
 pub(crate) fn anchors(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<AuditAnchors, Problem> {
     let snapshot = shared.snapshot();
     let anchors = snapshot.state.validators.iter().filter_map(|(id, row)| {
-        Some(AuditAnchor { validator: *id, anchor: row.anchor?, peer_id: row.peer_id.clone() })
+        let log = row.audit?;
+        Some(AuditAnchor {
+            validator: *id,
+            peer_id: row.peer_id.clone(),
+            records: log.anchor.size,
+            root: log.anchor.root,
+            gaps: log.gaps,
+            last_gap: log.last_gap.map(|gap| AuditGap {
+                height: gap.height,
+                records: gap.lost.size,
+                root: gap.lost.root,
+            }),
+        })
     });
     Ok(AuditAnchors {
         schema: AuditAnchorsSchema,

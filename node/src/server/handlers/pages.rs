@@ -124,13 +124,19 @@ pub(crate) async fn sandbox_runs(shared: Arc<ApiState>, request: ApiRequest) -> 
 
 /// `GET /audit`: the newest records, or those before the index `?before`.
 pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) -> ApiResult {
-    let size = shared.node.storage().audit_size();
-    let before = request.query_number("before", size)?.min(size);
+    let log = audit::checkpoint(&shared, &request)?;
+    let before = request.query_number("before", log.records)?.min(log.records);
     let query = audit::query_before(before, request.page_limit()?);
     request.query = parse_query(&query)?;
     let records = audit::records(shared.clone(), request.clone()).await?.records;
     let source = format!("/v1/audit/records?{query}");
-    page_with_source(&shared, &request, "Audit log", &source, &pages::audit::show(&records))
+    page_with_source(
+        &shared,
+        &request,
+        "Audit log",
+        &source,
+        &pages::audit::show(&records, log.gaps),
+    )
 }
 
 pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {

@@ -1,0 +1,55 @@
+//! Anchors of validators' audit logs.
+//!
+//! An anchor is replaced either with a proof that the log has only grown, or at the price of a gap
+//! in the validator's record, which nothing removes. A log that matches the newest anchor of a
+//! validator without gaps therefore has every record that was ever anchored, whoever holds the keys.
+
+use bincode::{Decode, Encode};
+use protocol::audit::{Anchor, AnchorUpdate};
+use protocol::digest::ValidatorId;
+use protocol::events::Event;
+use protocol::units::Height;
+
+use crate::context::Context;
+use crate::money::InvariantBroken;
+
+/// What the chain knows about the audit log of a validator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct AnchoredLog {
+    pub anchor: Anchor,
+    /// Number of anchors that were replaced without a proof.
+    pub gaps: u32,
+    pub last_gap: Option<AuditGap>,
+}
+
+/// An anchor that was replaced without a proof, in the block of `height`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct AuditGap {
+    pub height: Height,
+    pub lost: Anchor,
+}
+
+/// Stores the new anchor of a validator, unless the update is meant for another than its current one.
+pub(crate) fn update_anchor(
+    ctx: &mut Context,
+    validator: ValidatorId,
+    update: &AnchorUpdate,
+) -> Result<(), InvariantBroken> {
+    let (stored, anchor) =
+        (ctx.state.validators.get(&validator).and_then(|row| row.audit), update.anchor);
+    if stored.map(|log| log.anchor) != update.replaces || update.replaces == Some(anchor) {
+        return Ok(());
+    }
+    let log = match stored {
+        None => AnchoredLog { anchor, gaps: 0, last_gap: None },
+        Some(log) if log.anchor.is_prefix_of(&anchor, &update.proof) => {
+            AnchoredLog { anchor, ..log }
+        }
+        Some(AnchoredLog { anchor: lost, gaps, .. }) => {
+            ctx.emit(Event::AuditGap { validator, records: lost.size });
+            let last_gap = Some(AuditGap { height: ctx.block.height, lost });
+            AnchoredLog { anchor, gaps: gaps.saturating_add(1), last_gap }
+        }
+    };
+    ctx.update_validator(validator, |row| row.audit = Some(log))
+}
