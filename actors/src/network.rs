@@ -1,6 +1,7 @@
 //! Interface to the network: admission of gossip, data served to peers, and sent messages.
 
 pub(crate) mod admission;
+pub(crate) mod admitted;
 pub(crate) mod ban_audit;
 pub(crate) mod outputs;
 pub(crate) mod peer_proof;

@@ -58,7 +58,7 @@ pub struct Config {
     /// IP addresses that are exempt from the per-address limits of `ip_guard`, from IP bans, and from gossipsub's
     /// colocation penalty.
     pub ip_exempt: HashSet<IpAddr>,
-    /// Upload capacity of this host. Blobs use at most 60 % of it.
+    /// Upload capacity of this host. Validators get at most 60 % of it for files, and strangers 20 %.
     pub uplink_bytes_per_second: u32,
     /// DNS server to ask instead of those of the system.
     pub name_server: Option<SocketAddr>,

@@ -77,6 +77,16 @@ impl Connections {
         &mut self.peers
     }
 
+    /// Whether a peer has neither proved to belong to an admitted validator, nor been configured by
+    /// the operator.
+    pub(crate) fn is_stranger(&self, peer: &PeerId) -> bool {
+        let config = &self.env.config;
+        !(self.peers.is_validator(peer)
+            || config.sentries.contains(peer)
+            || config.private_peers.contains(peer)
+            || self.dialer.targets().is_static(peer))
+    }
+
     pub(crate) const fn dialer(&self) -> &Dialer {
         &self.dialer
     }

@@ -6,7 +6,7 @@
 //!
 //! Each call of [`EventLoop::turn`] handles at most [`ITEMS_PER_TURN`] items of each kind, in this
 //! order: verified messages, urgent commands, swarm events, responses read from disk, timers,
-//! resolved DNS names, bulk commands. Commands arrive on two channels, so that bulk commands
+//! queued requests of strangers, resolved DNS names, bulk commands. Commands arrive on two channels, so that bulk commands
 //! (fetches and dials) cannot delay urgent ones, such as publishing a vote.
 //!
 //! All connections stall while the swarm is not polled, so nothing here may block:
@@ -43,7 +43,7 @@ use crate::metrics::INBOUND;
 use crate::penalties::bans::Ban;
 use crate::penalties::peer_score::Offence;
 use crate::penalties::{Penalties, Penalty, end_mutes_and_quarantines};
-use crate::requests::blob_relay::BlobRelay;
+use crate::requests::blob_relay::{BlobRelay, RelayLinks};
 use crate::requests::fetch::Fetch;
 use crate::requests::frame::Request;
 use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmission, Responder};
@@ -133,6 +133,7 @@ impl EventLoop {
         while self.ticks.poll_tick(cx) {
             self.on_tick();
         }
+        has_more |= self.serve_strangers();
         has_more |= self.drain(
             |this| this.connections.dialer_mut().poll_resolved(cx),
             |this, dial| this.connections.dial_peer(&dial),
@@ -167,6 +168,24 @@ impl EventLoop {
             }
             Poll::Ready(None) | Poll::Pending => false,
         })
+    }
+
+    /// Serves the queued requests whose turn it is. Returns whether there were any; their responses
+    /// have not been polled yet.
+    fn serve_strangers(&mut self) -> bool {
+        let mut served = 0;
+        while served < ITEMS_PER_TURN
+            && let Some((responder, request)) = self.inbound.next_of_strangers()
+        {
+            self.serve_request(responder, &Request::Bytes(request));
+            served += 1;
+        }
+        served > 0
+    }
+
+    fn relay(&mut self) -> (&mut BlobRelay, RelayLinks<'_>) {
+        let Self { relay, connections, outbound, inbound, .. } = self;
+        (relay, RelayLinks { connections, outbound, inbound })
     }
 
     fn poll_urgent(&mut self, cx: &mut Context<'_>) -> Poll<Option<UrgentCommand>> {
@@ -210,7 +229,11 @@ impl EventLoop {
             BulkCommand::FetchBlock { peer, block } => (peer, Fetch::Block { block }),
             BulkCommand::FetchDecidedBlocks { peer, from } => (peer, Fetch::Sync { from }),
             BulkCommand::FetchSnapshotOffer { peer, from } => (peer, Fetch::Snapshot { from }),
-            BulkCommand::FetchChunk { peer, request } => (peer, Fetch::Blob { request }),
+            BulkCommand::FetchChunk { peer, request, hash } => {
+                // The hashes of an input are private.
+                let hash = hash.filter(|_| self.env.config.sentries.contains(&peer));
+                (peer, Fetch::Blob { request, hash })
+            }
             BulkCommand::SendInputs { peer, messages } => {
                 if !messages.iter().all(|message| self.input_batches.add(peer, message)) {
                     self.env.metrics.count_request(RequestProtocol::Input, "held_back");
@@ -248,6 +271,9 @@ impl EventLoop {
         end_mutes_and_quarantines(&mut self.connections, now);
         self.gossip.on_tick(&mut self.connections, &mut self.outbound, now);
         self.outbound.send_queued_requests(&mut self.connections);
+        self.inbound.on_tick(self.connections.peers());
+        let (relay, mut links) = self.relay();
+        relay.on_tick(&mut links);
         self.connections.dial_due_peers(now, |peer| self.penalties.is_banned(peer));
         if self.ticks.take_due(Task::Housekeeping, now) {
             self.penalties.expire_bans(&mut self.connections);
@@ -271,7 +297,7 @@ impl EventLoop {
             self.gossip.prune(now);
             self.inbound.prune();
             self.outbound.prune();
-            self.relay.prune(self.connections.peers());
+            self.relay.prune();
             self.penalties.prune(now);
             self.recheck_proofs();
             self.connections.dialer_mut().save_learned_addresses();
@@ -389,8 +415,9 @@ impl EventLoop {
     ) {
         match event {
             request_response::Event::Message { peer, message, .. } => match message {
-                Message::Request { request, channel, .. } => {
-                    self.on_request(Responder { protocol, peer, channel }, &request);
+                Message::Request { request_id: id, request, channel } => {
+                    let is_charged = protocol.is_costly() && self.connections.is_stranger(&peer);
+                    self.on_request(Responder { protocol, peer, channel, id, is_charged }, request);
                 }
                 Message::Response { request_id, response } => {
                     self.on_response(protocol, request_id, &response);
@@ -399,24 +426,34 @@ impl EventLoop {
             request_response::Event::OutboundFailure { request_id, error, .. } => {
                 self.on_outbound_failure(protocol, request_id, &error);
             }
-            request_response::Event::InboundFailure { error, .. } => {
+            request_response::Event::InboundFailure { request_id, error, .. } => {
+                self.inbound.on_request_ended(protocol, request_id);
                 self.inbound.on_inbound_failure(protocol, &error);
             }
-            request_response::Event::ResponseSent { .. } => {
+            request_response::Event::ResponseSent { request_id, .. } => {
+                self.inbound.on_request_ended(protocol, request_id);
                 self.env.metrics.count_request(protocol, "served");
             }
         }
     }
 
-    fn on_request(&mut self, responder: Responder, request: &Request) {
+    fn on_request(&mut self, responder: Responder, request: Request) {
         let Responder { protocol, peer, .. } = responder;
-        match self.inbound.admit(self.connections.peers(), protocol, peer, request) {
+        match self.inbound.admit(self.connections.peers(), protocol, peer, &request) {
             RequestAdmission::Admitted => {}
             RequestAdmission::NoHandshake => return,
             RequestAdmission::RateLimited => {
                 return self.on_rate_limit_exceeded(peer, "request", 1);
             }
         }
+        match request {
+            Request::Bytes(bytes) if responder.is_charged => self.inbound.enqueue(responder, bytes),
+            request => self.serve_request(responder, &request),
+        }
+    }
+
+    fn serve_request(&mut self, responder: Responder, request: &Request) {
+        let Responder { protocol, peer, .. } = responder;
         let served = match request {
             Request::Bytes(bytes) => self.dispatch_request(responder, bytes),
             Request::Malformed => Err(WireError::Frame),
@@ -481,9 +518,10 @@ impl EventLoop {
     }
 
     fn on_prepared_response(&mut self, prepared: PreparedResponse) {
-        let Self { connections, outbound, inbound, relay, .. } = self;
-        if let Some((responder, request)) = inbound.on_prepared_response(connections, prepared) {
-            relay.relay(connections, outbound, inbound, responder, request);
+        let missing = self.inbound.on_prepared_response(&mut self.connections, prepared);
+        if let Some((responder, request, hash)) = missing {
+            let (relay, mut links) = self.relay();
+            relay.relay(&mut links, responder, request, hash);
         }
     }
 
@@ -511,7 +549,7 @@ impl EventLoop {
         kind: RequestKind,
         bytes: &[u8],
     ) -> Result<(), WireError> {
-        let Self { connections, outbound, inbound, .. } = self;
+        let Self { connections, outbound, .. } = self;
         match kind {
             RequestKind::Hello => {
                 self.on_hello(peer, Hello::decode(bytes)?);
@@ -524,8 +562,9 @@ impl EventLoop {
             RequestKind::Voteset => self.on_votes(peer, decode_voteset_response(bytes)?),
             RequestKind::Peers => self.discovery.on_records(connections, decode_records(bytes)?)?,
             RequestKind::Fetch(fetch) => fetch.deliver(&self.env.events, peer, bytes)?,
-            RequestKind::RelayedBlob { relay_id } => {
-                self.relay.on_response(connections, outbound, inbound, relay_id, peer, bytes)?;
+            RequestKind::RelayedBlob { request } => {
+                let (relay, mut links) = self.relay();
+                relay.on_response(&mut links, peer, request, bytes)?;
             }
             RequestKind::Inputs => {}
             RequestKind::Output { reply_id } => {
@@ -580,17 +619,17 @@ impl EventLoop {
 
     /// Reports a failed request to the component that waits for its response, if there is one.
     fn dispatch_failure(&mut self, peer: PeerId, kind: RequestKind, failure: FetchFailure) {
-        let Self { connections, outbound, inbound, .. } = self;
         match kind {
             RequestKind::Hello
             | RequestKind::Status
             | RequestKind::Voteset
             | RequestKind::Peers
             | RequestKind::Inputs => {}
-            RequestKind::Output { reply_id } => outbound.end_output(reply_id, Err(failure)),
+            RequestKind::Output { reply_id } => self.outbound.end_output(reply_id, Err(failure)),
             RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, failure),
-            RequestKind::RelayedBlob { relay_id } => {
-                self.relay.on_failure(connections, outbound, inbound, relay_id, failure);
+            RequestKind::RelayedBlob { request } => {
+                let (relay, mut links) = self.relay();
+                relay.on_failure(&mut links, peer, request, failure);
             }
         }
     }
@@ -632,8 +671,8 @@ impl EventLoop {
     }
 
     fn update_own_limits(&mut self) {
-        let own = self.handshakes.own_validator();
-        self.outbound.is_validator = own.is_some_and(|own| self.validators.is_admitted(&own));
+        let mut own = self.handshakes.own_validators();
+        self.outbound.is_validator = own.any(|own| self.validators.is_admitted(&own));
     }
 
     fn update_validator_peers(&mut self) {

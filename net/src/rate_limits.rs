@@ -68,11 +68,16 @@ impl Rate {
     }
 }
 
-/// Limit on the bytes of blobs (models and job data) served to all peers together: 60 % of the
-/// uplink, with a burst of at least 1 MiB.
-pub(crate) fn blob_rate(uplink_bytes_per_second: u32) -> Rate {
-    let bytes = uplink_bytes_per_second / 5 * 3;
-    Rate::per_second(bytes, bytes.max(MIB))
+/// Percentages of the uplink: for the files that all validators together get, for the outputs among
+/// them, and for all that strangers get. The rest is left to consensus and gossip.
+pub(crate) const FILES_PERCENT: u32 = 60;
+pub(crate) const OUTPUTS_PERCENT: u32 = 30;
+pub(crate) const STRANGERS_PERCENT: u32 = 20;
+
+/// A part of the uplink in bytes a second, with a burst that holds the longest output.
+pub(crate) fn uplink_share(uplink_bytes_per_second: u32, percent: u32) -> Rate {
+    let bytes = uplink_bytes_per_second / 100 * percent;
+    Rate::per_second(bytes, bytes.max(percent * MIB))
 }
 
 /// Limits of one gossip topic.

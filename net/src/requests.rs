@@ -9,4 +9,5 @@ pub(crate) mod input_batches;
 pub(crate) mod messages;
 pub(crate) mod outbound;
 pub(crate) mod request_protocol;
+mod stranger_queue;
 pub(crate) mod wire;

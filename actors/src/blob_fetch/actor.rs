@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ledger::State;
 use net::{ChunkEvent, InputEvent};
-use protocol::digest::ValidatorId;
+use protocol::digest::{JobId, ValidatorId};
 use protocol::events::Event;
 use protocol::limits::SMALL_INPUT_BYTES_MAX;
 use tokio::sync::watch;
@@ -40,6 +41,8 @@ pub(crate) struct BlobFetchActor {
     is_about_to_ask: bool,
     /// Fetches that this host's storage has failed. They start again after the next block.
     interrupted: BTreeSet<Artifact>,
+    /// Jobs of this node's clients that have open seats.
+    accepted: BTreeSet<JobId>,
     started: Instant,
 }
 
@@ -66,6 +69,7 @@ impl BlobFetchActor {
             keys,
             is_about_to_ask: false,
             interrupted: BTreeSet::new(),
+            accepted: BTreeSet::new(),
             started: monotonic(),
         }
     }
@@ -146,18 +150,16 @@ impl BlobFetchActor {
                 Event::Queued { job, .. } if self.own.is_some() => {
                     new_models.extend(self.files.model_of(job));
                 }
-                // A seat can ask only its peers, and this node may be the only one with the files.
-                Event::Called { job, validators }
+                Event::Called { job, .. }
                     if self.files.was_submitted_here(job)
                         || self.inputs.held().is_from_client(job) =>
                 {
-                    for validator in validators.iter().filter(|id| Some(**id) != self.own) {
-                        self.effects.routes.reach(state, validator, job);
-                    }
+                    self.accepted.insert(*job);
                 }
                 _ => {}
             }
         }
+        self.connect_to_seats(state);
         new_models.retain(|root| !self.effects.public.contains(root));
         if self.workflow.is_prefetching() {
             self.workflow.keep_prefetches_of(&self.files.models());
@@ -173,6 +175,20 @@ impl BlobFetchActor {
         }
     }
 
+    /// A seat can ask only its peers, and this node may be the only one with the files. This is
+    /// repeated after each block, because strangers can displace a connection.
+    fn connect_to_seats(&mut self, state: &State) {
+        let mut reached = BTreeSet::from_iter(self.own);
+        self.accepted.retain(|job| {
+            let seats = state.jobs.get(job).map_or(&[][..], |head| &head.seats);
+            let open = || seats.iter().filter(|seat| seat.is_open());
+            for seat in open().filter(|seat| reached.insert(seat.validator)) {
+                self.effects.routes.reach(state, &seat.validator, job);
+            }
+            open().next().is_some()
+        });
+    }
+
     /// Runs one step of the workflow at the current time, and performs the resulting intents.
     fn step(&mut self, step: impl FnOnce(&mut Fetcher) -> Vec<Intent>) {
         let blocks = self.snapshots.borrow().height.0;
@@ -181,7 +197,7 @@ impl BlobFetchActor {
             if let Intent::Finished(artifact, _) = &intent {
                 self.exchange.forget(artifact);
             }
-            if let Err((peer, request)) = self.effects.perform(intent) {
+            if let Err((peer, request)) = self.effects.perform(intent, &self.workflow) {
                 self.workflow.request_not_sent(peer, request);
             }
         }
@@ -190,8 +206,7 @@ impl BlobFetchActor {
 
     /// As [`Self::step`], after updating the list of connected peers.
     fn step_with_peers(&mut self, step: impl FnOnce(&mut Fetcher) -> Vec<Intent>) {
-        self.workflow.set_peers(self.effects.peers());
-        self.workflow.set_sentries(self.effects.sentries());
+        self.effects.update_peers(&mut self.workflow);
         self.step(step);
     }
 }

@@ -1,10 +1,9 @@
 //! Effects of the blob fetch actor: requests to peers and storage, results to the jobs actor.
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use net::{BlobRequest, Offence, PeerId, Role};
+use net::{BlobRequest, Offence, PeerId, PeerInfo, Role};
 use protocol::digest::Digest;
 use protocol::manifest::FileDigest;
 use storage::blobs::{BlobError, Retention};
@@ -13,7 +12,7 @@ use storage::request::Reply;
 
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Artifact;
-use crate::blob_fetch::workflow::Intent;
+use crate::blob_fetch::workflow::{Fetcher, Intent};
 use crate::catalogue::{BlobFetchMessage, JobsMessage};
 use crate::clock::{TimerKey, Timers};
 use crate::mailbox::Outbox;
@@ -44,21 +43,17 @@ pub(crate) struct BlobFetchEffects {
 }
 
 impl BlobFetchEffects {
-    /// Peers to request blobs from: validators and their sentries, then full nodes, then the rest.
-    pub(crate) fn peers(&self) -> Vec<PeerId> {
+    /// Tells the workflow which peers it can ask.
+    pub(crate) fn update_peers(&self, workflow: &mut Fetcher) {
         let view = self.routes.net.view();
         let mut rows: Vec<_> = view.peers.iter().filter(|row| row.role != Role::Seed).collect();
-        rows.sort_by_cached_key(|row| {
-            let hash = self.peer_order.hash_one(row.peer);
-            (row.validator.is_none(), row.role != Role::Full, hash)
-        });
-        rows.into_iter().map(|row| row.peer).collect()
-    }
-
-    /// Connected peers that are proven sentries of any validator, not only of this one.
-    pub(crate) fn sentries(&self) -> BTreeSet<PeerId> {
-        let view = self.routes.net.view();
-        view.peers.iter().filter(|row| row.role == Role::Sentry).map(|row| row.peer).collect()
+        rows.sort_by_cached_key(|row| self.peer_order.hash_one(row.peer));
+        let ids = |filter: fn(&PeerInfo) -> bool| {
+            rows.iter().filter(move |row| filter(row)).map(|row| row.peer)
+        };
+        workflow.set_peers(ids(|row| row.validator.is_some() || row.is_own_sentry).collect());
+        workflow.set_sentries(ids(|row| row.role == Role::Sentry || row.is_own_sentry).collect());
+        workflow.set_strangers(ids(|row| row.validator.is_none() && !row.is_own_sentry).collect());
     }
 
     /// Sets the timer for the next tick if anything is pending.
@@ -84,10 +79,19 @@ impl BlobFetchEffects {
     ///
     /// # Errors
     /// Returns the unsent request and its peer if the queue of the network is full.
-    pub(crate) fn perform(&mut self, intent: Intent) -> Result<(), (PeerId, BlobRequest)> {
+    pub(crate) fn perform(
+        &mut self,
+        intent: Intent,
+        workflow: &Fetcher,
+    ) -> Result<(), (PeerId, BlobRequest)> {
         match intent {
             Intent::Request(peer, request) => {
-                return self.routes.net.fetch_chunk(peer, request).map_err(|_| (peer, request));
+                let hash = workflow.expected_hash(&peer, &request);
+                return self
+                    .routes
+                    .net
+                    .fetch_piece(peer, request, hash)
+                    .map_err(|_| (peer, request));
             }
             Intent::ReadManifest(artifact) => self.read_manifest(artifact),
             Intent::ListMissing(artifact, file) => self.list_missing(artifact, file),

@@ -12,8 +12,11 @@
 //! all, so after one failed piece a peer gets no requests for the others. If a response is late
 //! ([`pending_requests`]), the piece is requested from other peers, too, and the late peer is ranked lower
 //! ([`peer_ranking`]). After all peers have failed, there is a pause before the next round
-//! ([`peer_backoff`]). The fetch fails when no piece has arrived for the chain's `file_wait_blocks`,
-//! whatever the peers do. While no peer is connected, it waits.
+//! ([`peer_backoff`]). All this concerns only peers that belong to validators; the others are asked
+//! separately ([`strangers`]).
+//!
+//! The fetch fails when no validator has sent a piece for the chain's `file_wait_blocks`. A piece that
+//! may come from a stranger adds only [`PIECE_TIME`] to that wait. While no peer is connected, it waits.
 #![cfg_attr(
     not(test),
     deny(
@@ -33,6 +36,7 @@ mod peer_ranking;
 mod pending_requests;
 mod responses;
 mod scheduling;
+mod strangers;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +49,7 @@ use self::manifests::file_in_manifest;
 use self::peer_backoff::{Failure, PeerBackoff};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
+use self::strangers::Strangers;
 use crate::blob_fetch::Artifact;
 
 /// [`CHUNK_BYTES`] as `u64`, the type of offsets.
@@ -52,6 +57,8 @@ const CHUNK_LEN: u64 = 256 << 10;
 const _: () = assert!(CHUNK_BYTES == 256 << 10);
 /// Maximum number of models that are prefetched at once. Together they take at most 2 GiB.
 const PREFETCHES_MAX: usize = 4;
+/// A stranger keeps a fetch alive only with one piece in this time, which is 1 MiB a second.
+const PIECE_TIME: Duration = Duration::from_millis(250);
 
 /// A point or a span of time, by the host's clock and by the chain's height. A wait ends only by both,
 /// because a host can stall, and blocks come faster while a node catches up.
@@ -155,6 +162,7 @@ pub(crate) struct Fetcher {
     ranking: PeerRanking,
     backoff: PeerBackoff,
     sentries: BTreeSet<PeerId>,
+    strangers: Strangers,
 }
 
 impl Fetcher {
@@ -168,8 +176,20 @@ impl Fetcher {
         self.now = now;
     }
 
+    /// Replaces the peers that belong to validators.
     pub(crate) fn set_peers(&mut self, peers: Vec<PeerId>) {
         self.ranking.set_peers(peers);
+    }
+
+    /// Replaces all other peers.
+    pub(crate) fn set_strangers(&mut self, peers: Vec<PeerId>) {
+        self.strangers.peers = peers;
+    }
+
+    /// The hash of the piece that a pending request to a validator or sentry is for.
+    pub(crate) fn expected_hash(&self, peer: &PeerId, request: &BlobRequest) -> Option<Digest> {
+        let piece = self.requests.piece_of(peer, request)?;
+        Some(self.pieces.get(&piece)?.unwrap_or(piece.1))
     }
 
     /// Replaces the set of sentries, which relay the files of other peers.
@@ -223,6 +243,7 @@ impl Fetcher {
             return Vec::new();
         }
         self.transfers.insert(artifact, Stage::ReadingManifest);
+        self.strangers.wait_for_validators(artifact, self.now.time);
         vec![Intent::ReadManifest(artifact)]
     }
 
@@ -240,8 +261,7 @@ impl Fetcher {
             None => {
                 self.transfers.insert(artifact, Stage::FetchingManifest);
                 self.pieces.insert((artifact, artifact.root(), 0), None);
-                self.progress.insert(artifact, self.now);
-                self.schedule_requests()
+                self.request_new_pieces(artifact)
             }
         }
     }
@@ -274,13 +294,20 @@ impl Fetcher {
             offset = offset.saturating_add(CHUNK_LEN);
         }
         self.transfers.insert(artifact, Stage::FetchingChunks { file, unstored });
-        self.progress.insert(artifact, self.now);
-        self.schedule_requests()
+        self.request_new_pieces(artifact)
+    }
+
+    fn request_new_pieces(&mut self, artifact: Artifact) -> Vec<Intent> {
+        self.progress.entry(artifact).or_insert(self.now);
+        let mut intents = self.schedule_requests();
+        intents.extend(self.ask_strangers(None, Some(artifact)));
+        intents
     }
 
     /// Called if a request could not be sent to the network.
     pub(crate) fn request_not_sent(&mut self, peer: PeerId, request: BlobRequest) {
         self.requests.remove(&peer, &request, self.now.time);
+        self.strangers.requests.remove(&peer, &request, self.now.time);
     }
 
     /// Called when storage has written a piece, or could not.
@@ -328,10 +355,12 @@ impl Fetcher {
             }
         }
         self.retries.clear();
+        self.strangers.tick(self.now.time);
+        let is_alone = self.ranking.peers().is_empty() && self.strangers.peers.is_empty();
         self.backoff.end_pauses(self.now.time);
         let mut intents = Vec::new();
         for (artifact, since) in self.progress.clone() {
-            if self.ranking.peers().is_empty() || self.pieces_of(&artifact).next().is_none() {
+            if is_alone || self.pieces_of(&artifact).next().is_none() {
                 self.progress.insert(artifact, self.now);
             } else if self.now.is_after(since, self.patience) {
                 intents.extend(self.finish(artifact, false));
@@ -340,6 +369,7 @@ impl Fetcher {
             }
         }
         intents.extend(self.schedule_requests());
+        intents.extend(self.ask_strangers(None, None));
         intents
     }
 
@@ -369,6 +399,7 @@ impl Fetcher {
         self.prefetches.remove(artifact);
         self.manifests.remove(artifact);
         self.backoff.forget(artifact);
+        self.strangers.forget(artifact);
         self.progress.remove(artifact);
         for piece in self.pieces_of(artifact).collect::<Vec<_>>() {
             self.pieces.remove(&piece);

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::clock::wall;
 use crate::mempool::MutedAccounts;
+use crate::network::admitted::{is_admitted, may_activate};
 use crate::snapshot::ChainSnapshot;
 
 /// A node whose last block is older than this may lack the block that funded an account.
@@ -47,11 +48,15 @@ impl AdmissionPolicy {
         }
     }
 
-    /// Whether this is a current, upcoming or recently replaced session key of a validator. If not,
-    /// the sender is not penalized: a block that this node lacks may have registered the key.
-    fn is_session_key(&self, signer: &[u8; 33]) -> bool {
-        PublicKey::from_bytes(*signer)
-            .is_ok_and(|key| self.0.snapshots.borrow().state.is_recent_session_key(&key))
+    /// Whether the signer is a current, upcoming or recently replaced session key of a validator that
+    /// may send this kind of message. If not, the sender is not penalized: a block that this node
+    /// lacks may have admitted the validator.
+    fn may_sign(&self, header: &EnvelopeHeader) -> bool {
+        let Ok(key) = PublicKey::from_bytes(header.signer) else { return false };
+        let state = &self.0.snapshots.borrow().state;
+        let is_tx = header.kind == EnvelopeKind::ValidatorTx;
+        let holder = state.key_holder(&key).filter(|_| state.is_recent_session_key(&key));
+        holder.is_some_and(|id| is_admitted(state, &id) || is_tx && may_activate(state, &id))
     }
 }
 
@@ -64,18 +69,14 @@ impl net::AdmissionPolicy for AdmissionPolicy {
             // The validator that relays a certificate signs it with its session key.
             EnvelopeKind::Certificate => match from_consensus(self.0.window.borrow().admit(header))
             {
-                Admission::Admit | Admission::Late if !self.is_session_key(&header.signer) => {
-                    Admission::Ignore
-                }
+                Admission::Admit | Admission::Late if !self.may_sign(header) => Admission::Ignore,
                 admission => admission,
             },
             // The header of a transaction contains its expiry height.
             EnvelopeKind::Tx => self.check_expiry(header.height),
-            EnvelopeKind::ValidatorTx if self.is_session_key(&header.signer) => {
-                self.check_expiry(header.height)
-            }
+            EnvelopeKind::ValidatorTx if self.may_sign(header) => self.check_expiry(header.height),
             // A pair is evidence of equivocation that a validator relays.
-            EnvelopeKind::Pair if self.is_session_key(&header.signer) => Admission::Admit,
+            EnvelopeKind::Pair if self.may_sign(header) => Admission::Admit,
             EnvelopeKind::ValidatorTx | EnvelopeKind::Pair => Admission::Ignore,
         }
     }

@@ -7,6 +7,8 @@ use ledger::State;
 use net::{NetHandle, PeerId, PeerInfo, Role};
 use protocol::digest::{JobId, ValidatorId};
 
+use super::admitted::is_admitted;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Routes {
     pub(crate) net: NetHandle,
@@ -69,7 +71,8 @@ impl Routes {
             .or_else(|| choose(&view.peers, turn, |row| self.is_own_sentry(&row.peer)))
     }
 
-    /// As [`Self::towards`]. If there is no such peer, dials the validator for the next time.
+    /// As [`Self::towards`]. If there is no such peer, dials the validator for the next time. One that
+    /// has left the set proves nothing, but still has outputs: it is reached at its registered node.
     pub(crate) fn reach(
         &self,
         state: &State,
@@ -81,6 +84,11 @@ impl Routes {
             && let Some(node) = state.validators.get(validator)
             && let Ok(node) = node.peer_id.parse()
         {
+            if !is_admitted(state, validator)
+                && self.net.view().peers.iter().any(|row| row.peer == node)
+            {
+                return Some(node);
+            }
             let _tried_again_later = self.net.connect(node);
         }
         peer

@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use net::{BlobAccess, BlobRequest, Chunk, DecidedBlock, NodeInterface, PeerStore, Tip};
-use protocol::digest::{BlockId, JobId, ValidatorId};
+use protocol::digest::{BlockId, Digest, JobId, ValidatorId};
 use protocol::genesis::Genesis;
 use protocol::light_client::TrustedSet;
 use protocol::snapshot::SnapshotOffer;
@@ -154,5 +154,9 @@ impl net::Blobs for ServedData {
     fn has_seat(&self, job: &JobId, validators: &[ValidatorId]) -> bool {
         let state = &self.views.snapshots.borrow().state;
         validators.iter().any(|validator| has_open_seat(state, job, validator))
+    }
+
+    fn has_hash(&self, bytes: &[u8], hash: &Digest) -> bool {
+        storage::blobs::is_blob_with_key(hash, bytes)
     }
 }

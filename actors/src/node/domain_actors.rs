@@ -60,6 +60,7 @@ pub(super) fn staking(
         effects: StakingEffects {
             submitter: node.submitter(),
             net: node.net.clone(),
+            admitted: Vec::new(),
             status_sender,
             audit: node.audit.clone(),
             metrics: startup.metrics.staking.clone(),

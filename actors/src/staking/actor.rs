@@ -23,13 +23,13 @@ pub(crate) struct StakingActor {
 impl StakingActor {
     fn on_committed(&mut self, committed: &DomainEvents) {
         let snapshot = &committed.snapshot;
+        self.effects.admit(snapshot);
         let own = self.effects.own_validator(snapshot);
         self.workflow.set_validator(own);
         let input = Committed {
             height: committed.height,
             events: committed.events.clone(),
             status: ValidatorStatus::of(&snapshot.state, own),
-            set: snapshot.next_validator_set().digest(),
         };
         for intent in self.workflow.step(&input) {
             self.effects.perform(intent, snapshot);

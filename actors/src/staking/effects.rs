@@ -8,6 +8,7 @@ use protocol::tx::TxBody;
 use tokio::sync::watch;
 
 use crate::audit::{AuditTrail, actor_id};
+use crate::network::admitted;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::{Intent, ValidatorStatus};
 use crate::submitter::Submitter;
@@ -54,6 +55,8 @@ impl StakingMetrics {
 pub(crate) struct StakingEffects {
     pub(crate) submitter: Submitter,
     pub(crate) net: NetHandle,
+    /// The validators that the network was last told to admit.
+    pub(crate) admitted: Vec<ValidatorIdentity>,
     pub(crate) status_sender: watch::Sender<ValidatorStatus>,
     pub(crate) audit: AuditTrail,
     pub(crate) metrics: StakingMetrics,
@@ -67,7 +70,6 @@ impl StakingEffects {
 
     pub(crate) fn perform(&self, intent: Intent, snapshot: &ChainSnapshot) {
         match intent {
-            Intent::Admit => self.admit(snapshot),
             Intent::Publish(status) => self.publish(status),
             Intent::Activate => self.activate(snapshot),
             Intent::Contradicted { job, until } => {
@@ -90,24 +92,16 @@ impl StakingEffects {
         }
     }
 
-    /// Tells the network to admit all validators that have not exited. This includes jailed
-    /// validators, which need blocks to learn when they can be unjailed. If the network's command
-    /// queue is full, the update is lost until the validator set or a key changes again. Meanwhile
-    /// the network keeps its old list, and does not recognise the peers of new validators.
-    fn admit(&self, snapshot: &ChainSnapshot) {
-        let members = snapshot
-            .state
-            .validators
-            .iter()
-            .filter(|(_, row)| row.exit.is_none())
-            .map(|(id, row)| ValidatorIdentity {
-                validator: *id,
-                session_key: row.session_pk,
-                peer: row.peer_id.parse().ok(),
-            })
-            .collect();
-        if let Err(error) = self.net.set_validators(members) {
-            tracing::warn!(%error, "admit_failed");
+    /// Tells the network which validators are admitted, if that has changed. If its command queue is
+    /// full, the next block repeats the attempt.
+    pub(crate) fn admit(&mut self, snapshot: &ChainSnapshot) {
+        let admitted = admitted::identities(&snapshot.state);
+        if admitted == self.admitted {
+            return;
+        }
+        match self.net.set_validators(admitted.clone()) {
+            Ok(()) => self.admitted = admitted,
+            Err(error) => tracing::warn!(%error, "admit_failed"),
         }
     }
 

@@ -1,8 +1,7 @@
-//! Tests of the staking workflow. After each block it publishes this validator's status, updates
-//! the validators that the network admits (`Intent::Admit`), activates new stake, and writes audit
-//! records.
+//! Tests of the staking workflow. After each block it publishes this validator's status, activates
+//! new stake, and writes audit records.
 
-use protocol::digest::{Address, Digest, EvidenceId, JobId, ValidatorId, sha256};
+use protocol::digest::{Digest, EvidenceId, JobId, ValidatorId, sha256};
 use protocol::events::{Event, Offence};
 use protocol::units::{Amount, Height};
 
@@ -16,9 +15,9 @@ fn active() -> ValidatorStatus {
     ValidatorStatus { state: ValidatorState::Active, bonded: Amount(10), awaits_heartbeat: false }
 }
 
-/// The input for a committed block. The hash of `set` stands for the digest of the validator set.
-fn committed(height: u64, events: Vec<Event>, status: ValidatorStatus, set: &[u8]) -> Committed {
-    Committed { height: Height(height), events, status, set: sha256(set) }
+/// The input for a committed block.
+fn committed(height: u64, events: Vec<Event>, status: ValidatorStatus) -> Committed {
+    Committed { height: Height(height), events, status }
 }
 
 fn slashed(validator: ValidatorId) -> Event {
@@ -36,43 +35,16 @@ fn slashed(validator: ValidatorId) -> Event {
 fn changes_are_published_once() {
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(id(b"me")));
-    let first = staking.step(&committed(1, vec![], active(), b"set"));
-    assert_eq!(first, [Intent::Admit, Intent::Publish(active()), Intent::SaveHeight(Height(1))]);
-    assert_eq!(
-        staking.step(&committed(2, vec![], active(), b"set")),
-        [Intent::SaveHeight(Height(2))]
-    );
-    let changed = staking.step(&committed(3, vec![], active(), b"other set"));
-    assert_eq!(changed, [Intent::Admit, Intent::SaveHeight(Height(3))]);
-}
-
-/// Goal: the network admits the node of a new validator before its stake is active, and learns of
-/// rotated keys.
-#[test]
-fn registered_and_rotated_keys_update_the_admitted_validators() {
-    let mut staking = Staking::new(Height(0));
-    staking.step(&committed(1, vec![], active(), b"set"));
-    let registered = Event::Registered {
-        validator: id(b"new"),
-        operator: Address([1; 20]),
-        self_bond: Amount(10),
-        active_from: Height(9),
-    };
-    let rotated = Event::KeysRotated { validator: id(b"other"), serial: 1 };
-    let moved = Event::PeerChanged { validator: id(b"other"), peer_id: "new".to_owned() };
-    for (height, event) in (2..).zip([registered, rotated, moved]) {
-        assert_eq!(
-            staking.step(&committed(height, vec![event], active(), b"set")),
-            [Intent::Admit, Intent::SaveHeight(Height(height))]
-        );
-    }
+    let first = staking.step(&committed(1, vec![], active()));
+    assert_eq!(first, [Intent::Publish(active()), Intent::SaveHeight(Height(1))]);
+    assert_eq!(staking.step(&committed(2, vec![], active())), [Intent::SaveHeight(Height(2))]);
 }
 
 #[test]
 fn a_restart_publishes_the_status_of_a_processed_height() {
     let mut staking = Staking::new(Height(9));
-    let intents = staking.step(&committed(9, vec![slashed(id(b"me"))], active(), b"set"));
-    assert_eq!(intents, [Intent::Admit, Intent::Publish(active())], "no event is audited again");
+    let intents = staking.step(&committed(9, vec![slashed(id(b"me"))], active()));
+    assert_eq!(intents, [Intent::Publish(active())], "no event is audited again");
 }
 
 /// Goal: the node activates new stake with a heartbeat transaction, and sends another one if the
@@ -83,7 +55,7 @@ fn the_node_activates_pending_stake_with_a_heartbeat() {
     let mut staking = Staking::new(Height(0));
     let awaiting = ValidatorStatus { awaits_heartbeat: true, ..active() };
     let mut is_sent = |height: u64, status: &ValidatorStatus| {
-        staking.step(&committed(height, vec![], status.clone(), b"set")).contains(&Intent::Activate)
+        staking.step(&committed(height, vec![], status.clone())).contains(&Intent::Activate)
     };
     assert!(!is_sent(1, &active()));
     let found: Vec<_> = (2..14).filter(|height| is_sent(*height, &awaiting)).collect();
@@ -99,7 +71,7 @@ fn only_the_own_held_slash_raises_an_alert() {
     staking.set_validator(Some(me));
     for (height, validator) in [(1, id(b"other")), (2, me)] {
         let held = Event::SlashHeld { validator, job, amount: Amount(3), until };
-        let intents = staking.step(&committed(height, vec![held], active(), b"set"));
+        let intents = staking.step(&committed(height, vec![held], active()));
         assert_eq!(intents.contains(&Intent::Contradicted { job, until }), validator == me);
     }
 }
@@ -119,7 +91,7 @@ fn only_events_of_the_own_validator_are_audited() {
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
     for (height, (event, expected)) in (1..).zip(cases) {
-        let intents = staking.step(&committed(height, vec![event.clone()], active(), b"set"));
+        let intents = staking.step(&committed(height, vec![event.clone()], active()));
         let found = intents.iter().find_map(|intent| match intent {
             Intent::Audit { action, .. } => Some(*action),
             _ => None,
@@ -133,9 +105,8 @@ fn slashes_of_all_validators_are_counted() {
     let me = id(b"me");
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
-    staking.step(&committed(1, vec![], active(), b"set"));
-    let intents =
-        staking.step(&committed(2, vec![slashed(id(b"other")), slashed(me)], active(), b"set"));
+    staking.step(&committed(1, vec![], active()));
+    let intents = staking.step(&committed(2, vec![slashed(id(b"other")), slashed(me)], active()));
     let offence = Offence::DoubleVote;
     let slash = |own| Intent::Slashed { offence, amount: Amount(3), own };
     assert_eq!(intents[0], slash(false));

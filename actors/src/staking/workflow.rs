@@ -1,8 +1,8 @@
 //! The pure reducer of the staking actor: turns each committed height into [`Intent`]s.
 //!
-//! It tracks the status of this node's validator, notices changes of the validator set, and decides
-//! when to send a heartbeat. A heartbeat is a signature over a recent block, sent in an `Activate`
-//! transaction; bonded stake becomes active only through a heartbeat.
+//! It tracks the status of this node's validator, and decides when to send a heartbeat. A heartbeat
+//! is a signature over a recent block, sent in an `Activate` transaction; bonded stake becomes active
+//! only through a heartbeat.
 #![cfg_attr(
     not(test),
     deny(
@@ -118,15 +118,11 @@ pub struct Committed {
     pub events: Vec<Event>,
     /// Status of the node's own validator after this height.
     pub status: ValidatorStatus,
-    /// Digest of the validator set of the next height.
-    pub set: Digest,
 }
 
 /// An action that the reducer asks the staking actor to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// Update the validators that the network admits (see [`crate::staking`]).
-    Admit,
     Publish(ValidatorStatus),
     /// Sign and submit an `Activate` transaction with a heartbeat.
     Activate,
@@ -158,8 +154,6 @@ pub enum Intent {
 pub struct Staking {
     validator: Option<ValidatorId>,
     status: Option<ValidatorStatus>,
-    /// Digest of the validator set at the last [`Intent::Admit`].
-    set: Option<Digest>,
     /// The last processed height.
     height: Height,
     /// Height at which the last `Activate` transaction was sent; `None` if no stake awaits one.
@@ -170,7 +164,7 @@ impl Staking {
     /// Creates the reducer. `height` is the last height that was processed before this start.
     #[must_use]
     pub const fn new(height: Height) -> Self {
-        Self { validator: None, status: None, set: None, height, activation_sent_at: None }
+        Self { validator: None, status: None, height, activation_sent_at: None }
     }
 
     /// Sets the node's own validator, which may be registered while the node runs.
@@ -181,16 +175,6 @@ impl Staking {
     /// Processes one height. The first call publishes the status even if the height was processed before.
     pub fn step(&mut self, input: &Committed) -> Vec<Intent> {
         let mut intents = Vec::new();
-        let changes_keys = |event: &Event| {
-            matches!(
-                event,
-                Event::Registered { .. } | Event::KeysRotated { .. } | Event::PeerChanged { .. }
-            )
-        };
-        if self.set != Some(input.set) || input.events.iter().any(changes_keys) {
-            self.set = Some(input.set);
-            intents.push(Intent::Admit);
-        }
         if self.status.as_ref() != Some(&input.status) {
             self.status = Some(input.status.clone());
             intents.push(Intent::Publish(input.status.clone()));

@@ -51,6 +51,8 @@ pub struct PeerInfo {
     pub validator: Option<ValidatorId>,
     /// For a sentry of several validators, the others.
     pub further_validators: Vec<ValidatorId>,
+    /// Whether it is a sentry of this node, even if this node's validator is not admitted.
+    pub is_own_sentry: bool,
     /// Agent string, as received: printable ASCII.
     pub agent: String,
     /// The last block that it claims to have.
@@ -91,11 +93,11 @@ pub(crate) struct Handshake {
     pub(crate) agent: String,
     pub(crate) tip: Tip,
     pub(crate) proof: Option<PeerProof>,
-    /// The validator that `proof` names. It is set only if the proof was valid at its last check
-    /// and the validator is among those passed to [`crate::NetHandle::set_validators`].
+    /// The first validator that `proof` or `further_proofs` name and that is among those passed to
+    /// [`crate::NetHandle::set_validators`]. It is set only if its proof was valid at the last check.
     pub(crate) validator: Option<ValidatorId>,
     pub(crate) further_proofs: Vec<PeerProof>,
-    /// The validators that the valid ones of `further_proofs` name.
+    /// The other admitted validators that the valid ones of `further_proofs` name.
     pub(crate) further_validators: Vec<ValidatorId>,
 }
 
@@ -103,7 +105,8 @@ impl Handshake {
     /// The effective role. A validator or sentry without a valid proof counts as a full node.
     pub(crate) fn role(&self) -> Role {
         match (self.validator, &self.proof, self.claimed_role) {
-            (Some(_), Some(proof), _) => proof.role,
+            (Some(validator), Some(proof), _) if proof.validator == validator => proof.role,
+            (Some(_), _, _) => Role::Sentry,
             (_, _, Role::Validator | Role::Sentry) => Role::Full,
             (_, _, claimed) => claimed,
         }
@@ -122,7 +125,7 @@ pub(crate) struct Peer {
     pub(crate) quarantined_until: Option<Duration>,
     /// Number of messages and requests above a rate limit.
     pub(crate) rate_limited: u64,
-    /// Number of responses to this peer that are being read from disk.
+    /// Number of responses to this peer that are being read from disk, unless it is a stranger.
     pub(crate) disk_reads: usize,
     /// Number of consecutive silence windows without gossip ([`crate::Config::silence_window`]).
     pub(crate) silent_windows: u32,

@@ -58,9 +58,9 @@ impl Handshakes {
         }
     }
 
-    /// The validator that this node claims to belong to.
-    pub(crate) fn own_validator(&self) -> Option<ValidatorId> {
-        self.proof.as_ref().map(|proof| proof.validator)
+    /// The validators that this node claims to belong to.
+    pub(crate) fn own_validators(&self) -> impl Iterator<Item = ValidatorId> {
+        self.proof.iter().chain(self.further_proofs.values()).map(|proof| proof.validator)
     }
 
     /// The handshake message of this node for a peer.
@@ -129,13 +129,9 @@ impl Handshakes {
         peer: PeerId,
         hello: Hello,
     ) -> bool {
-        let validator = hello
-            .proof
-            .as_ref()
-            .and_then(|proof| validators.verify_proof(connections.peers(), peer, proof));
         let further = hello.further_proofs;
-        let further_validators =
-            validators.verify_further(connections.peers(), peer, validator, &further);
+        let (validator, further_validators) =
+            validators.verify_proofs(connections.peers(), peer, hello.proof.as_ref(), &further);
         let handshake = Handshake {
             further_proofs: further,
             further_validators,
@@ -270,7 +266,7 @@ impl Handshakes {
     /// Returns whether the proof is news to the peers.
     fn add_further_proof(&mut self, proof: PeerProof, now_ms: u64) -> bool {
         self.further_proofs.retain(|_, known| known.expires_ms > now_ms);
-        let is_news = self.own_validator() != Some(proof.validator)
+        let is_news = self.own_validators().next() != Some(proof.validator)
             && match self.further_proofs.get(&proof.validator) {
                 Some(known) => known.expires_ms < proof.expires_ms,
                 None => self.further_proofs.len() < FURTHER_PROOFS_MAX,

@@ -61,23 +61,20 @@ impl ValidatorPeers {
     }
 
     /// Whether a peer belongs to a validator: it has shown a valid [`crate::PeerProof`], a
-    /// validator has registered it on the chain, or it is a validator behind this sentry.
+    /// validator has registered it on the chain, or it is a validator behind this sentry or a
+    /// sentry of this node.
     pub(crate) fn belongs_to_validator(&self, peers: &Peers, peer: &PeerId) -> bool {
         let has_proof = peers.get(peer).is_some_and(|peer| peer.validator().is_some());
         has_proof
             || self.proved.values().any(|proved| proved == peer)
             || self.registered.contains(peer)
             || self.env.config.private_peers.contains(peer)
+            || self.env.config.sentries.contains(peer)
     }
 
     /// Returns the validator that a peer's proof names, if the proof is valid, the validator is in
     /// `session_keys`, and it has fewer than [`PEERS_PER_VALIDATOR`] other peers.
-    pub(crate) fn verify_proof(
-        &self,
-        peers: &Peers,
-        peer: PeerId,
-        proof: &PeerProof,
-    ) -> Option<ValidatorId> {
+    fn verify_proof(&self, peers: &Peers, peer: PeerId, proof: &PeerProof) -> Option<ValidatorId> {
         let session_key = self.session_keys.get(&proof.validator)?;
         let others = peers
             .iter()
@@ -95,17 +92,24 @@ impl ValidatorPeers {
         }
     }
 
-    /// The validators that the further proofs of a sentry name. They are checked only if its first
-    /// proof was valid (`first`), so that a stranger cannot cause more signature checks.
-    pub(crate) fn verify_further(
+    /// The admitted validators that the valid proofs of a peer name: the first, and the others. A
+    /// sentry keeps its rights as long as any of its validators is admitted. The first proof that is
+    /// checked must be valid, so that a stranger cannot cause more signature checks.
+    pub(crate) fn verify_proofs(
         &self,
         peers: &Peers,
         peer: PeerId,
-        first: Option<ValidatorId>,
-        proofs: &[PeerProof],
-    ) -> Vec<ValidatorId> {
-        let proofs = proofs.iter().filter(|_| first.is_some());
-        proofs.filter_map(|proof| self.verify_proof(peers, peer, proof)).collect()
+        proof: Option<&PeerProof>,
+        further: &[PeerProof],
+    ) -> (Option<ValidatorId>, Vec<ValidatorId>) {
+        let proofs = proof.into_iter().chain(further);
+        let mut validators = proofs
+            .filter(|proof| self.is_admitted(&proof.validator))
+            .map(|proof| self.verify_proof(peers, peer, proof));
+        match validators.next().flatten() {
+            Some(first) => (Some(first), validators.flatten().collect()),
+            None => (None, Vec::new()),
+        }
     }
 
     pub(crate) fn is_admitted(&self, validator: &ValidatorId) -> bool {
@@ -120,13 +124,9 @@ impl ValidatorPeers {
             else {
                 continue;
             };
-            let validator = handshake
-                .proof
-                .as_ref()
-                .and_then(|proof| self.verify_proof(connections.peers(), peer, proof));
-            let further = &handshake.further_proofs;
-            let further_validators =
-                self.verify_further(connections.peers(), peer, validator, further);
+            let (proof, further) = (handshake.proof.as_ref(), &handshake.further_proofs);
+            let (validator, further_validators) =
+                self.verify_proofs(connections.peers(), peer, proof, further);
             let has_changed = validator != handshake.validator;
             let handshake = Handshake { validator, further_validators, ..handshake };
             let (role, tip) = (handshake.role(), handshake.tip);

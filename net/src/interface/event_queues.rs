@@ -27,7 +27,8 @@ const CONSENSUS_EVENTS_MAX: usize = 1_024;
 const EVIDENCE_EVENTS_MAX: usize = 128;
 const VALIDATOR_TX_EVENTS_MAX: usize = 512;
 const TX_EVENTS_MAX: usize = 2_048;
-const BULK_EVENTS_MAX: usize = 64;
+/// Four responses of each peer fit, so strangers that respond together displace no validator.
+const BULK_EVENTS_MAX: usize = 1_024;
 /// This queue is short because a snapshot offer can be 4 MiB long, and a joining node requests only
 /// one at a time.
 const SNAPSHOT_EVENTS_MAX: usize = 4;

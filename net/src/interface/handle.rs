@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use libp2p::{Multiaddr, PeerId};
 use protocol::codec::encode;
-use protocol::digest::BlockId;
+use protocol::digest::{BlockId, Digest};
 use protocol::envelope::{
     EnvelopeKind, seal_certificate, seal_pair, seal_proposal, seal_tx, seal_vote,
 };
@@ -212,7 +212,18 @@ impl NetHandle {
     /// Requests a chunk of a blob, such as a model file. The result arrives as a
     /// [`crate::ChunkEvent`], unless the event queue is full.
     pub fn fetch_chunk(&self, peer: PeerId, request: BlobRequest) -> Result<(), CommandError> {
-        self.send_bulk(BulkCommand::FetchChunk { peer, request })
+        self.fetch_piece(peer, request, None)
+    }
+
+    /// As [`Self::fetch_chunk`]. `hash` identifies the expected bytes ([`crate::Blobs::has_hash`]).
+    /// It is sent only to a sentry of this node, which needs it to take the piece from strangers.
+    pub fn fetch_piece(
+        &self,
+        peer: PeerId,
+        request: BlobRequest,
+        hash: Option<Digest>,
+    ) -> Result<(), CommandError> {
+        self.send_bulk(BulkCommand::FetchChunk { peer, request, hash })
     }
 
     /// Sends input messages to a peer. Those that cannot be sent are dropped without an error.

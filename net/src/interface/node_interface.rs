@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use protocol::digest::{BlockId, JobId, ValidatorId};
+use protocol::digest::{BlockId, Digest, JobId, ValidatorId};
 use protocol::envelope::EnvelopeHeader;
 use protocol::snapshot::SnapshotOffer;
 use protocol::tx::Tx;
@@ -57,6 +57,10 @@ impl Blobs for WithoutChain {
     }
 
     fn has_seat(&self, _: &JobId, _: &[ValidatorId]) -> bool {
+        false
+    }
+
+    fn has_hash(&self, _: &[u8], _: &Digest) -> bool {
         false
     }
 }
@@ -157,6 +161,8 @@ pub trait Blobs: Send + Sync + 'static {
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk>;
     /// Whether one of these validators has a seat in the job. Must not block.
     fn has_seat(&self, job: &JobId, validators: &[ValidatorId]) -> bool;
+    /// Whether these bytes are the chunk with this hash, or the manifest with this root. Must not block.
+    fn has_hash(&self, bytes: &[u8], hash: &Digest) -> bool;
 }
 
 /// Who requests a blob. Any peer may read models and state snapshots.

@@ -22,7 +22,7 @@ pub(crate) fn current(
     let mut peers: Vec<PeerInfo> = connections
         .peers()
         .iter()
-        .filter_map(|(id, peer)| peer_info(penalties, *id, peer, now))
+        .filter_map(|(id, peer)| peer_info(env, penalties, *id, peer, now))
         .collect();
     peers.sort_by_key(|info| info.peer);
     for standing in FLOODING_STANDINGS {
@@ -38,7 +38,13 @@ pub(crate) fn current(
 }
 
 /// Describes a peer; `None` before its handshake.
-fn peer_info(penalties: &Penalties, id: PeerId, peer: &Peer, now: Duration) -> Option<PeerInfo> {
+fn peer_info(
+    env: &Environment,
+    penalties: &Penalties,
+    id: PeerId,
+    peer: &Peer,
+    now: Duration,
+) -> Option<PeerInfo> {
     let handshake = peer.handshake.as_ref()?;
     let connection = peer.connections.first()?;
     Some(PeerInfo {
@@ -48,6 +54,7 @@ fn peer_info(penalties: &Penalties, id: PeerId, peer: &Peer, now: Duration) -> O
         role: handshake.role(),
         validator: handshake.validator,
         further_validators: handshake.further_validators.clone(),
+        is_own_sentry: env.config.sentries.contains(&id),
         agent: handshake.agent.clone(),
         tip: handshake.tip,
         connected_seconds: now.saturating_sub(peer.since).as_secs(),

@@ -2,25 +2,28 @@
 //! validators behind a sentry have no other connections, so they exchange blobs through it.
 //!
 //! The sentry relays requests for blobs that it lacks. A request from a validator behind the sentry
-//! goes to all other peers, the *outside* peers. A request from an outside peer goes to the
+//! goes to the other peers, the *outside* peers. A request from an outside peer goes to the
 //! validators behind the sentry, but only if that peer itself belongs to a validator. A request
 //! for an input is relayed only for a validator with a seat in the job, because the next peer sees
-//! only the sentry ([`crate::BlobAccess`]). The peers that a request goes to are its *sources*; the sentry asks
-//! them one after another.
+//! only the sentry ([`crate::BlobAccess`]). The peers that a request goes to are its *sources*.
 //!
-//! A sentry cannot verify chunks, because it does not have the manifests that list their hashes.
-//! The requester verifies them, and repeats a request whose response was invalid or late. The
-//! sentry then asks another source first.
+//! The source of the file's last piece is asked first, and then more and more validators at once.
+//! If none has the piece, all strangers are asked together, because the node that accepted a job may
+//! be one of them. They are not waited for: what they send late is kept for the next attempt of the
+//! requester. A validator tells its sentry the hash that it expects, so a stranger cannot get ahead
+//! of the others with false data either. A request without a hash goes to no stranger.
 //!
 //! An outside peer applies one rate limit to the sentry, regardless of which validator a request
 //! came from. Each validator behind the sentry gets an equal share of that limit, so that none can
 //! starve the others. In the other direction, the validators do not limit their sentry; the sentry
 //! limits each peer whose requests it relays.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use libp2p::PeerId;
+use protocol::digest::Digest;
 
 use super::inbound::{InboundRequests, Responder};
 use super::messages::{BlobRequest, decode_blob_response, encode_blob_response};
@@ -35,8 +38,24 @@ use crate::environment::Environment;
 use crate::interface::event::FetchFailure;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 
-/// Maximal number of requests of a peer that are remembered, to recognise repeated ones.
-const ASKED_MAX: usize = 512;
+/// Interval at which the number of validators that are asked doubles while none responds.
+const WIDEN_AFTER: Duration = Duration::from_millis(250);
+/// How long validators are waited for before strangers are asked as well.
+const VALIDATOR_WAIT: Duration = Duration::from_secs(1);
+/// Time from asking the strangers to the end of a request.
+const STRANGER_WAIT: Duration = Duration::from_millis(100);
+/// Maximal number of pieces that are kept because they came late, and how long they are kept.
+const LATE_PIECES_MAX: usize = 32;
+const LATE_PIECE_LIFETIME: Duration = Duration::from_secs(5);
+/// Maximal number of entries in each table of [`History`].
+const HISTORY_MAX: usize = 4_096;
+
+/// The parts of the event loop through which the relay sends.
+pub(crate) struct RelayLinks<'a> {
+    pub(crate) connections: &'a mut Connections,
+    pub(crate) outbound: &'a mut OutboundRequests,
+    pub(crate) inbound: &'a mut InboundRequests,
+}
 
 /// A request that this node has passed on.
 #[derive(Debug)]
@@ -44,36 +63,59 @@ struct RelayedRequest {
     /// The peer that sent the request and waits for the response.
     responder: Responder,
     request: BlobRequest,
-    /// Peers that were not asked yet. The next one to ask is at the end.
-    sources: Vec<PeerId>,
-    /// Whether all peers so far have responded that they do not have the blob.
+    /// The hash of the piece, if a validator behind this sentry has named it.
+    hash: Option<Digest>,
+    /// Sources that were not asked yet. The next validator to ask is at the end.
+    validators: Vec<PeerId>,
+    strangers: Vec<PeerId>,
+    /// Sources that were asked and have not responded.
+    pending: Vec<PeerId>,
+    /// The source of the last piece, until it fails or is slow. The search does not widen meanwhile.
+    favourite: Option<PeerId>,
+    /// Whether all sources so far have responded that they do not have the blob.
     is_missing: bool,
+    widen_at: Duration,
+    /// When the strangers are asked or, after that, the request fails. A request without a hash has
+    /// none, because a late response to it could not be kept.
+    deadline: Option<Duration>,
 }
 
-/// The sources that were used for the earlier requests of one peer.
+/// A verified response that no request was waiting for.
+#[derive(Debug)]
+struct LatePiece {
+    request: BlobRequest,
+    hash: Digest,
+    response: Vec<u8>,
+    expires_at: Duration,
+}
+
+/// The sources of earlier pieces.
 #[derive(Debug, Default)]
-struct Requester {
-    /// The source that served the last chunk. It is asked first, because it probably has the rest
-    /// of the file.
-    last_source: Option<PeerId>,
-    /// For each recent request, the source that was asked last.
-    asked: HashMap<BlobRequest, PeerId>,
+struct History {
+    /// For the key of each recent file, the source that probably has the rest of it.
+    last_sources: HashMap<Digest, PeerId>,
+    /// The source of each recent response that was passed on unverified, by requester and request.
+    unverified: HashMap<(PeerId, BlobRequest), PeerId>,
 }
 
-impl Requester {
-    fn record_asked(&mut self, request: BlobRequest, source: PeerId) {
-        if self.asked.len() >= ASKED_MAX {
-            self.asked.clear();
-        }
-        self.asked.insert(request, source);
+impl History {
+    /// Moves the source whose response the requester has rejected to the start of `validators`, which
+    /// are asked from the end. Returns the source to ask before all others.
+    fn arrange(
+        &self,
+        requester: PeerId,
+        request: BlobRequest,
+        validators: &mut [PeerId],
+    ) -> Option<PeerId> {
+        let rejected = self.unverified.get(&(requester, request));
+        validators.sort_by_key(|source| Some(source) != rejected);
+        self.last_sources.get(&request.key).filter(|last| Some(*last) != rejected).copied()
     }
 
-    /// Sorts `sources`, which are asked from the end. `last_source` is asked first, but the source
-    /// that already got this same request is asked last.
-    fn sort(&self, sources: &mut [PeerId], request: BlobRequest) {
-        let asked = self.asked.get(&request);
-        let last = self.last_source.as_ref();
-        sources.sort_by_key(|source| (Some(source) != asked, Some(source) == last));
+    fn bound(&mut self) {
+        if self.last_sources.len().max(self.unverified.len()) >= HISTORY_MAX {
+            *self = Self::default();
+        }
     }
 }
 
@@ -98,142 +140,265 @@ impl Shares {
 /// The relay state of a sentry.
 pub(crate) struct BlobRelay {
     env: Arc<Environment>,
-    /// Requests that wait for a response from a source, by relay id.
-    waiting: HashMap<u64, RelayedRequest>,
-    last_relay_id: u64,
-    requesters: HashMap<PeerId, Requester>,
+    waiting: Vec<RelayedRequest>,
+    /// This node's unanswered requests, with the hashes that it expects. They outlast the requests
+    /// that caused them, and are not sent twice.
+    asked: HashMap<(PeerId, BlobRequest), Option<Digest>>,
+    late_pieces: VecDeque<LatePiece>,
+    history: History,
+    /// Number of relayed requests, by which the validators take turns.
+    turn: usize,
     shares: Shares,
 }
 
 impl BlobRelay {
     pub(crate) fn new(env: Arc<Environment>) -> Self {
-        let shares = Shares::new(&env.config, &env.config.clock);
-        Self { env, waiting: HashMap::new(), last_relay_id: 0, requesters: HashMap::new(), shares }
+        Self {
+            shares: Shares::new(&env.config, &env.config.clock),
+            waiting: Vec::new(),
+            asked: HashMap::new(),
+            late_pieces: VecDeque::new(),
+            history: History::default(),
+            turn: 0,
+            env,
+        }
     }
 
     /// Relays a request for a blob that this node does not have. If no source has it, responds
     /// that it is missing. A node that is not a sentry has no sources, so it responds at once.
     pub(crate) fn relay(
         &mut self,
-        connections: &mut Connections,
-        outbound: &mut OutboundRequests,
-        inbound: &InboundRequests,
+        links: &mut RelayLinks<'_>,
         responder: Responder,
         request: BlobRequest,
+        hash: Option<Digest>,
     ) {
-        let sources = self.blob_sources(connections.peers(), &responder.peer, request);
-        let relayed = RelayedRequest { responder, request, sources, is_missing: true };
-        self.last_relay_id += 1;
-        self.waiting.insert(self.last_relay_id, relayed);
-        self.ask_next_source(connections, outbound, inbound, self.last_relay_id);
-    }
-
-    /// The peers to ask for a blob on behalf of `peer`; none if this node does not relay its requests.
-    fn blob_sources(&self, peers: &Peers, peer: &PeerId, request: BlobRequest) -> Vec<PeerId> {
+        let (peer, now) = (responder.peer, self.env.now());
+        if !self.may_relay(links.connections.peers(), &peer, request) {
+            return links.inbound.respond(links.connections, responder, encode_blob_response(None));
+        }
         let private = &self.env.config.private_peers;
-        let is_private = private.contains(peer);
-        let belongs_to_validator = peers.get(peer).is_some_and(|entry| entry.validator().is_some());
-        if !is_private && !belongs_to_validator {
-            return Vec::new();
+        let hash = hash.filter(|_| private.contains(&peer));
+        let is_wanted = |late: &&LatePiece| late.request == request && Some(late.hash) == hash;
+        if let Some(late) = self.late_pieces.iter().find(is_wanted) {
+            return links.inbound.respond(links.connections, responder, late.response.clone());
         }
-        if let Some((job, _)) = request.input_piece()
-            && !self.env.node.blobs.has_seat(&job, &peers.validators_of(peer))
-        {
-            return Vec::new();
-        }
-        let mut sources = peers.handshaked();
         // Relay only across the sentry: from a private peer to outside peers, or the reverse.
-        sources.retain(|source| source != peer && private.contains(source) != is_private);
-        // `handshaked` lists the peers that belong to validators first, and `sources` is asked
-        // from its end.
-        sources.reverse();
-        if let Some(requester) = self.requesters.get(peer) {
-            requester.sort(&mut sources, request);
+        let sources = links.connections.peers().handshaked().into_iter();
+        let (mut validators, mut strangers): (Vec<_>, Vec<_>) = sources
+            .filter(|source| private.contains(source) != private.contains(&peer))
+            .partition(|source| !links.connections.is_stranger(source));
+        strangers.retain(|_| hash.is_some());
+        self.turn = self.turn.wrapping_add(1);
+        let first = self.turn.checked_rem(validators.len()).unwrap_or(0);
+        validators.rotate_left(first);
+        let favourite = self.history.arrange(peer, request, &mut validators);
+        // Beside a stranger, one validator is asked for each piece, so that a stranger cannot keep a
+        // download slow after the validators have got the file.
+        let more = usize::from(favourite.is_some_and(|last| strangers.contains(&last)));
+        let favourite = favourite.filter(|last| more > 0 || validators.contains(last));
+        for sources in [&mut validators, &mut strangers] {
+            sources.retain(|source| Some(*source) != favourite);
         }
-        sources
+        let mut relayed = RelayedRequest {
+            responder,
+            request,
+            hash,
+            validators,
+            strangers,
+            pending: Vec::new(),
+            favourite: None,
+            is_missing: true,
+            widen_at: now + WIDEN_AFTER,
+            deadline: hash.map(|_| now + VALIDATOR_WAIT),
+        };
+        if let Some(source) = favourite {
+            self.ask(links, &mut relayed, source);
+            relayed.favourite = relayed.pending.first().copied();
+        }
+        self.advance(links, relayed, more);
     }
 
-    /// Sends a relayed request to its next source, or ends the request if no source is left.
-    fn ask_next_source(
-        &mut self,
-        connections: &mut Connections,
-        outbound: &mut OutboundRequests,
-        inbound: &InboundRequests,
-        relay_id: u64,
-    ) {
-        let Some(relayed) = self.waiting.get_mut(&relay_id) else {
-            return;
-        };
-        // The request has timed out or the requester has disconnected, so stop asking.
+    fn may_relay(&self, peers: &Peers, peer: &PeerId, request: BlobRequest) -> bool {
+        let private = &self.env.config.private_peers;
+        !private.is_empty()
+            && (private.contains(peer) || peers.is_validator(peer))
+            && request.input_piece().is_none_or(|(job, _)| {
+                self.env.node.blobs.has_seat(&job, &peers.validators_of(peer))
+            })
+    }
+
+    /// Asks `more` further validators, or the strangers if it is their turn. Ends the request if
+    /// nobody is left to wait for.
+    fn advance(&mut self, links: &mut RelayLinks<'_>, mut relayed: RelayedRequest, more: usize) {
+        // The request has timed out or the requester has disconnected.
         if !relayed.responder.channel.is_open() {
-            relayed.sources.clear();
+            return;
         }
-        if let Some(source) = relayed.sources.pop() {
-            let (peer, request) = (relayed.responder.peer, relayed.request);
-            let requester = self.requesters.entry(peer).or_default();
-            requester.record_asked(request, source);
-            let kind = RequestKind::RelayedBlob { relay_id };
+        let width = (relayed.pending.len() + more).max(1);
+        while relayed.pending.len() < width
+            && let Some(source) = relayed.validators.pop()
+        {
+            self.ask(links, &mut relayed, source);
+        }
+        let now = self.env.now();
+        let is_overdue =
+            |relayed: &RelayedRequest| relayed.deadline.is_some_and(|deadline| deadline <= now);
+        let is_awaited = |source: &PeerId| {
+            Some(*source) == relayed.favourite || !links.connections.is_stranger(source)
+        };
+        let is_turn_of_strangers = relayed.validators.is_empty()
+            && !relayed.pending.iter().any(is_awaited)
+            || is_overdue(&relayed);
+        if is_turn_of_strangers {
+            let end = now + STRANGER_WAIT;
+            relayed.deadline = relayed.deadline.map(|deadline| deadline.min(end));
+            for source in std::mem::take(&mut relayed.strangers) {
+                self.ask(links, &mut relayed, source);
+                relayed.deadline = Some(end);
+            }
+        }
+        if !relayed.pending.is_empty() {
+            if !is_overdue(&relayed) {
+                self.waiting.push(relayed);
+            }
+        } else if relayed.is_missing {
+            // Otherwise the blob may exist, and dropping the channel makes the request fail.
+            links.inbound.respond(links.connections, relayed.responder, encode_blob_response(None));
+        }
+    }
+
+    fn ask(&mut self, links: &mut RelayLinks<'_>, relayed: &mut RelayedRequest, source: PeerId) {
+        let (peer, request) = (relayed.responder.peer, relayed.request);
+        if !self.asked.contains_key(&(source, request)) {
+            let kind = RequestKind::RelayedBlob { request };
+            let bytes = request.encode(None);
             if self.env.config.private_peers.contains(&peer) && !self.shares.take(peer, source) {
                 self.env.metrics.count_request(RequestProtocol::Blob, "held_back");
-            } else if outbound.try_request(connections, source, request.encode(), kind).is_ok() {
-                return;
+            } else if links.outbound.try_request(links.connections, source, bytes, kind).is_ok() {
+                self.asked.insert((source, request), relayed.hash);
             }
-            return self.on_failure(
-                connections,
-                outbound,
-                inbound,
-                relay_id,
-                FetchFailure::NoAnswer,
-            );
         }
-        // Respond "missing" only if every source did. Otherwise the blob may exist, and dropping
-        // the channel makes the request fail.
-        if let Some(relayed) = self.waiting.remove(&relay_id)
-            && relayed.is_missing
-        {
-            let missing = encode_blob_response(None);
-            inbound.respond(connections, relayed.responder, missing);
+        match self.asked.contains_key(&(source, request)) {
+            true => relayed.pending.push(source),
+            false => relayed.is_missing = false,
         }
     }
 
-    /// Passes the response of a source on to the peer that has requested the blob, or asks the next
-    /// source if this one does not have it.
+    /// Passes the response of a source on to the peers that wait for it, or asks further sources if
+    /// this one does not have the piece.
     pub(crate) fn on_response(
         &mut self,
-        connections: &mut Connections,
-        outbound: &mut OutboundRequests,
-        inbound: &InboundRequests,
-        relay_id: u64,
+        links: &mut RelayLinks<'_>,
         source: PeerId,
+        request: BlobRequest,
         response: &[u8],
     ) -> Result<(), WireError> {
-        if decode_blob_response(response)?.is_none() {
-            self.on_failure(connections, outbound, inbound, relay_id, FetchFailure::NotHeld);
-        } else if let Some(relayed) = self.waiting.remove(&relay_id) {
-            self.requesters.entry(relayed.responder.peer).or_default().last_source = Some(source);
-            inbound.respond(connections, relayed.responder, response.to_vec());
-        }
+        let hash = self.asked.get(&(source, request)).copied().flatten();
+        let failure = match decode_blob_response(response)? {
+            None => FetchFailure::NotHeld,
+            // The source is not penalized, because the hash may come from a false manifest.
+            Some(chunk)
+                if hash.is_some_and(|hash| !self.env.node.blobs.has_hash(&chunk.bytes, &hash)) =>
+            {
+                FetchFailure::Malformed
+            }
+            Some(_) => {
+                self.deliver(links, source, (request, hash), response);
+                // For the requests that expect another hash.
+                self.end_asking(links, source, request, FetchFailure::Malformed);
+                return Ok(());
+            }
+        };
+        self.on_failure(links, source, request, failure);
         Ok(())
     }
 
-    /// Asks the next source after one has failed.
-    pub(crate) fn on_failure(
+    fn deliver(
         &mut self,
-        connections: &mut Connections,
-        outbound: &mut OutboundRequests,
-        inbound: &InboundRequests,
-        relay_id: u64,
-        failure: FetchFailure,
+        links: &mut RelayLinks<'_>,
+        source: PeerId,
+        (request, hash): (BlobRequest, Option<Digest>),
+        response: &[u8],
     ) {
-        if let Some(relayed) = self.waiting.get_mut(&relay_id) {
-            relayed.is_missing &= failure == FetchFailure::NotHeld;
+        self.history.bound();
+        let is_answered = |relayed: &mut RelayedRequest| match relayed.hash {
+            Some(_) => relayed.request == request && relayed.hash == hash,
+            None => relayed.request == request && relayed.pending.contains(&source),
+        };
+        let mut is_late = true;
+        for relayed in self.waiting.extract_if(.., is_answered) {
+            if relayed.hash.is_none() {
+                self.history.unverified.insert((relayed.responder.peer, request), source);
+            }
+            links.inbound.respond(links.connections, relayed.responder, response.to_vec());
+            is_late = false;
         }
-        self.ask_next_source(connections, outbound, inbound, relay_id);
+        let is_stranger = |peer: &PeerId| links.connections.is_stranger(peer);
+        let last = self.history.last_sources.entry(request.key).or_insert(source);
+        if !is_late || is_stranger(last) && !is_stranger(&source) {
+            *last = source;
+        }
+        if let Some(hash) = hash.filter(|_| is_late) {
+            self.late_pieces.retain(|late| late.request != request);
+            if self.late_pieces.len() >= LATE_PIECES_MAX {
+                self.late_pieces.pop_front();
+            }
+            let (response, expires_at) = (response.to_vec(), self.env.now() + LATE_PIECE_LIFETIME);
+            self.late_pieces.push_back(LatePiece { request, hash, response, expires_at });
+        }
     }
 
-    /// Forgets peers that are not connected.
-    pub(crate) fn prune(&mut self, peers: &Peers) {
-        self.requesters.retain(|peer, _| peers.is_connected(peer));
+    /// Asks further sources after one has failed.
+    pub(crate) fn on_failure(
+        &mut self,
+        links: &mut RelayLinks<'_>,
+        source: PeerId,
+        request: BlobRequest,
+        failure: FetchFailure,
+    ) {
+        if self.history.last_sources.get(&request.key) == Some(&source) {
+            self.history.last_sources.remove(&request.key);
+        }
+        self.end_asking(links, source, request, failure);
+    }
+
+    fn end_asking(
+        &mut self,
+        links: &mut RelayLinks<'_>,
+        source: PeerId,
+        request: BlobRequest,
+        failure: FetchFailure,
+    ) {
+        self.asked.remove(&(source, request));
+        let has_asked = |relayed: &mut RelayedRequest| {
+            relayed.request == request && relayed.pending.contains(&source)
+        };
+        for mut relayed in self.waiting.extract_if(.., has_asked).collect::<Vec<_>>() {
+            relayed.pending.retain(|pending| *pending != source);
+            relayed.favourite.take_if(|favourite| *favourite == source);
+            relayed.is_missing &= failure == FetchFailure::NotHeld;
+            let more = if relayed.favourite.is_some() { 0 } else { 2 };
+            self.advance(links, relayed, more);
+        }
+    }
+
+    /// Widens the searches that get no response, and ends those whose time is over.
+    pub(crate) fn on_tick(&mut self, links: &mut RelayLinks<'_>) {
+        let now = self.env.now();
+        self.late_pieces.retain(|late| late.expires_at > now);
+        for mut relayed in std::mem::take(&mut self.waiting) {
+            let mut more = 0;
+            if relayed.widen_at <= now {
+                (relayed.widen_at, relayed.favourite) = (now + WIDEN_AFTER, None);
+                more = relayed.pending.len();
+            }
+            self.advance(links, relayed, more);
+        }
+    }
+
+    /// Frees the rate limit buckets that are no longer needed.
+    pub(crate) fn prune(&self) {
         self.shares.0.prune();
     }
 }
@@ -250,19 +415,17 @@ mod tests {
     /// source, or a peer that always sends invalid data would block the download.
     #[test]
     fn repeated_requests_go_to_another_peer() {
-        let [faulty, honest, third] = [(); 3].map(|()| PeerId::random());
+        let [requester, faulty, honest] = [(); 3].map(|()| PeerId::random());
         let request = |offset| BlobRequest { key: sha256(b"model"), offset };
-        let mut requester = Requester::default();
-        let first = |requester: &Requester, offset| {
-            let mut sources = vec![faulty, third, honest];
-            requester.sort(&mut sources, request(offset));
-            sources.pop()
+        let mut history = History::default();
+        history.last_sources.insert(request(0).key, faulty);
+        history.unverified.insert((requester, request(0)), faulty);
+        let first = |offset| {
+            let mut sources = [honest, faulty];
+            history.arrange(requester, request(offset), &mut sources).unwrap_or(sources[1])
         };
-        assert_eq!(first(&requester, 0), Some(honest));
-        requester.record_asked(request(0), faulty);
-        requester.last_source = Some(faulty);
-        assert_eq!(first(&requester, 1), Some(faulty), "it may have the whole file");
-        assert_eq!(first(&requester, 0), Some(honest), "its data were invalid");
+        assert_eq!(first(1), faulty, "it may have the whole file");
+        assert_eq!(first(0), honest, "its data were invalid");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! carries the response or reports the failure.
 
 use libp2p::PeerId;
-use protocol::digest::BlockId;
+use protocol::digest::{BlockId, Digest};
 use protocol::units::Height;
 
 use super::messages::{
@@ -19,7 +19,7 @@ use crate::interface::event_queues::{EventSenders, SendResult};
 pub(crate) enum Fetch {
     Block { block: BlockId },
     Sync { from: Height },
-    Blob { request: BlobRequest },
+    Blob { request: BlobRequest, hash: Option<Digest> },
     Snapshot { from: Height },
 }
 
@@ -37,7 +37,7 @@ impl Fetch {
         match self {
             Self::Block { block } => encode_block_request(&block),
             Self::Sync { from } | Self::Snapshot { from } => encode_height_request(from),
-            Self::Blob { request } => request.encode(),
+            Self::Blob { request, hash } => request.encode(hash),
         }
     }
 
@@ -57,7 +57,7 @@ impl Fetch {
                 let blocks = decode_sync_response(bytes)?;
                 events.consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks })
             }
-            Self::Blob { request } => {
+            Self::Blob { request, .. } => {
                 let outcome = decode_blob_response(bytes)?.ok_or(FetchFailure::NotHeld);
                 events.bulk(ChunkEvent { peer, request, outcome })
             }
@@ -80,7 +80,7 @@ impl Fetch {
             Self::Sync { from } => {
                 events.consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks: Vec::new() })
             }
-            Self::Blob { request } => {
+            Self::Blob { request, .. } => {
                 events.bulk(ChunkEvent { peer, request, outcome: Err(failure) })
             }
             Self::Snapshot { from } => events.snapshot(SnapshotEvent { peer, from, offer: None }),

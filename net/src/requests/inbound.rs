@@ -3,7 +3,12 @@
 //! Responses that need the disk (`sync`, `blob`, `snapshot`) are read on blocking threads and
 //! return to the event loop as [`PreparedResponse`]. A request is refused by dropping its response
 //! channel, which the peer sees as a failure.
+//!
+//! Validators, their sentries and static peers have disk reads and a share of the uplink to
+//! themselves. The costly requests of all other peers, the *strangers*, wait in
+//! [`super::stranger_queue`], and have their own bounds on disk reads and on unsent responses.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -11,9 +16,9 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use libp2p::PeerId;
-use libp2p::request_response::{InboundFailure, ResponseChannel};
+use libp2p::request_response::{InboundFailure, InboundRequestId, ResponseChannel};
 use protocol::codec::encode;
-use protocol::digest::BlockId;
+use protocol::digest::{BlockId, Digest};
 use protocol::units::Height;
 use tokio::sync::{mpsc, oneshot};
 
@@ -23,6 +28,7 @@ use super::messages::{
     encode_block_response, encode_output_response, encode_sync_response, tokens_of_batch,
 };
 use super::request_protocol::RequestProtocol;
+use super::stranger_queue::StrangerQueue;
 use crate::connections::Connections;
 use crate::connections::peers::Peers;
 use crate::environment::Environment;
@@ -30,15 +36,19 @@ use crate::interface::event::{InputEvent, OutputEvent};
 use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::BlobAccess;
 use crate::metrics::{INBOUND, OUTBOUND};
-use crate::rate_limits::blob_rate;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
+use crate::rate_limits::{FILES_PERCENT, OUTPUTS_PERCENT, STRANGERS_PERCENT, uplink_share};
 
 /// Maximal number of simultaneous disk reads for one peer.
 const DISK_READS_PER_PEER_MAX: usize = 4;
-/// Maximal number of simultaneous disk reads for all peers.
+/// Maximal number of simultaneous disk reads for all peers but strangers.
 const DISK_READS_MAX: usize = 16;
+/// Maximal number of simultaneous disk reads for all strangers together.
+const STRANGER_DISK_READS_MAX: usize = 2;
+/// Maximal length of all responses that strangers have not read yet.
+const STRANGER_UNSENT_BYTES_MAX: usize = 32 << 20;
 /// Maximal number of prepared responses that wait for the event loop.
-const PREPARED_MAX: usize = DISK_READS_MAX;
+const PREPARED_MAX: usize = DISK_READS_MAX + STRANGER_DISK_READS_MAX;
 
 /// Where the response to a request goes. Dropping it refuses the request.
 #[derive(Debug)]
@@ -46,6 +56,17 @@ pub(crate) struct Responder {
     pub(crate) protocol: RequestProtocol,
     pub(crate) peer: PeerId,
     pub(crate) channel: ResponseChannel<Vec<u8>>,
+    pub(crate) id: InboundRequestId,
+    /// Whether the request counts against the share of strangers.
+    pub(crate) is_charged: bool,
+}
+
+/// A response to a stranger that is still in memory.
+#[derive(Debug)]
+struct UnsentResponse {
+    request: (RequestProtocol, InboundRequestId),
+    peer: PeerId,
+    length: usize,
 }
 
 /// Whether a request is served.
@@ -68,7 +89,7 @@ enum ReadResponse {
     Bytes(Vec<u8>),
     /// This node does not have the blob, or the peer may not read it. [`super::blob_relay`]
     /// then either relays the request or responds that the blob is missing.
-    MissingBlob(BlobRequest),
+    MissingBlob(BlobRequest, Option<Digest>),
 }
 
 /// The limits on serving requests, and the responses that are being read from disk.
@@ -80,10 +101,17 @@ pub(crate) struct InboundRequests {
     validator_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
     /// Rate limits on the bytes of our responses to each peer, by [`RequestProtocol::index`].
     response_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
-    /// Rate limit on the bytes of blobs (models, job data, snapshots) sent to all peers together.
+    /// Rate limit on the bytes of files (models, job data, snapshots) sent to all peers but strangers.
     uplink: TokenBuckets<()>,
-    /// Number of responses that are being read from disk.
+    /// The part of `uplink` that outputs may take. Validators also request them for their clients
+    /// and for strangers, who must not take the uplink from the seats in that way.
+    output_uplink: TokenBuckets<()>,
+    /// Number of responses that are being read from disk, for all peers but strangers.
     disk_reads: usize,
+    stranger_disk_reads: usize,
+    stranger_queue: StrangerQueue<(Responder, Vec<u8>)>,
+    /// Oldest first.
+    unsent: VecDeque<UnsentResponse>,
     /// Blocking threads send the responses that they have read through this channel.
     prepared_sender: mpsc::Sender<PreparedResponse>,
     prepared_responses: mpsc::Receiver<PreparedResponse>,
@@ -96,6 +124,7 @@ impl InboundRequests {
         let clock = &env.config.clock;
         let limits = RequestProtocol::ALL.map(|protocol| env.config.limits.protocol(protocol));
         let (prepared_sender, prepared_responses) = mpsc::channel(PREPARED_MAX);
+        let share = |percent| uplink_share(env.config.uplink_bytes_per_second, percent);
         Self {
             request_limits: limits.map(|limits| TokenBuckets::new(limits.requests, clock)),
             validator_limits: RequestProtocol::ALL.map(|protocol| {
@@ -103,8 +132,12 @@ impl InboundRequests {
             }),
             awaited: FuturesUnordered::new(),
             response_limits: limits.map(|limits| TokenBuckets::new(limits.response_bytes, clock)),
-            uplink: TokenBuckets::new(blob_rate(env.config.uplink_bytes_per_second), clock),
+            uplink: TokenBuckets::new(share(FILES_PERCENT), clock),
+            output_uplink: TokenBuckets::new(share(OUTPUTS_PERCENT), clock),
             disk_reads: 0,
+            stranger_disk_reads: 0,
+            stranger_queue: StrangerQueue::new(share(STRANGERS_PERCENT).count),
+            unsent: VecDeque::new(),
             prepared_sender,
             prepared_responses,
             env,
@@ -150,8 +183,27 @@ impl InboundRequests {
         protocol.carries_job_files() && self.env.config.sentries.contains(peer)
     }
 
+    /// Lets the costly request of a stranger wait for [`Self::next_of_strangers`].
+    pub(crate) fn enqueue(&mut self, responder: Responder, request: Vec<u8>) {
+        let Responder { protocol, peer, .. } = responder;
+        if !self.stranger_queue.push(peer, protocol, (responder, request)) {
+            self.env.metrics.count_request(protocol, "refused");
+        }
+    }
+
+    /// The next request of a stranger that may be served now.
+    pub(crate) fn next_of_strangers(&mut self) -> Option<(Responder, Vec<u8>)> {
+        let may_read = self.stranger_disk_reads < STRANGER_DISK_READS_MAX;
+        self.stranger_queue.pop(self.env.now(), |protocol| may_read || !protocol.reads_disk())
+    }
+
+    pub(crate) fn on_tick(&mut self, peers: &Peers) {
+        self.stranger_queue
+            .on_tick(|peer| peers.is_connected(peer), |(responder, _)| responder.channel.is_open());
+    }
+
     pub(crate) fn serve_block(
-        &self,
+        &mut self,
         connections: &mut Connections,
         responder: Responder,
         block: &BlockId,
@@ -172,7 +224,7 @@ impl InboundRequests {
         &mut self,
         peers: &mut Peers,
         responder: Responder,
-        request: BlobRequest,
+        (request, hash): (BlobRequest, Option<Digest>),
     ) {
         let access = match self.env.config.sentries.contains(&responder.peer) {
             true => BlobAccess::OwnSentry,
@@ -181,7 +233,7 @@ impl InboundRequests {
         let blobs = Arc::clone(&self.env.node.blobs);
         self.respond_from_disk(peers, responder, move || match blobs.chunk(request, access) {
             Some(chunk) => ReadResponse::Bytes(encode_blob_response(Some(&chunk))),
-            None => ReadResponse::MissingBlob(request),
+            None => ReadResponse::MissingBlob(request, hash),
         });
     }
 
@@ -241,12 +293,14 @@ impl InboundRequests {
         let Some(entry) = peers.get_mut(&responder.peer) else {
             return;
         };
-        if entry.disk_reads >= DISK_READS_PER_PEER_MAX || self.disk_reads >= DISK_READS_MAX {
-            self.env.metrics.count_request(responder.protocol, "refused");
-            return;
+        if responder.is_charged {
+            self.stranger_disk_reads += 1;
+        } else if entry.disk_reads < DISK_READS_PER_PEER_MAX && self.disk_reads < DISK_READS_MAX {
+            entry.disk_reads += 1;
+            self.disk_reads += 1;
+        } else {
+            return self.env.metrics.count_request(responder.protocol, "refused");
         }
-        entry.disk_reads += 1;
-        self.disk_reads += 1;
         let prepared = self.prepared_sender.clone();
         drop(tokio::task::spawn_blocking(move || {
             let response = read();
@@ -268,35 +322,42 @@ impl InboundRequests {
         &mut self,
         connections: &mut Connections,
         prepared: PreparedResponse,
-    ) -> Option<(Responder, BlobRequest)> {
+    ) -> Option<(Responder, BlobRequest, Option<Digest>)> {
         let PreparedResponse { responder, response } = prepared;
-        self.disk_reads = self.disk_reads.saturating_sub(1);
-        if let Some(entry) = connections.peers_mut().get_mut(&responder.peer) {
-            entry.disk_reads = entry.disk_reads.saturating_sub(1);
+        if responder.is_charged {
+            self.stranger_disk_reads = self.stranger_disk_reads.saturating_sub(1);
+        } else {
+            self.disk_reads = self.disk_reads.saturating_sub(1);
+            if let Some(entry) = connections.peers_mut().get_mut(&responder.peer) {
+                entry.disk_reads = entry.disk_reads.saturating_sub(1);
+            }
         }
         match response {
             ReadResponse::Bytes(bytes) => {
                 self.respond(connections, responder, bytes);
                 None
             }
-            ReadResponse::MissingBlob(request) => Some((responder, request)),
+            ReadResponse::MissingBlob(request, hash) => Some((responder, request, hash)),
         }
     }
 
     /// Sends a response, or refuses the request if the response would exceed the byte limit for
     /// this peer or, for a file, the limit of the uplink.
     pub(crate) fn respond(
-        &self,
+        &mut self,
         connections: &mut Connections,
         responder: Responder,
         bytes: Vec<u8>,
     ) {
-        let Responder { protocol, peer, channel } = responder;
+        let Responder { protocol, peer, channel, id, is_charged } = responder;
+        if is_charged {
+            self.stranger_queue.refund(&peer, protocol, bytes.len());
+        }
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let peer_limit = &self.response_limits[protocol.index()];
         let allowed = (self.is_relayed_file(protocol, &peer)
             || peer_limit.take(&peer, length) == Taken::Yes)
-            && (!protocol.carries_job_files() || self.uplink.take(&(), length) == Taken::Yes);
+            && (is_charged || self.take_uplink(protocol, length));
         if !allowed {
             self.env.metrics.count_rate_limited("egress", 1);
             self.env.metrics.count_request(protocol, "refused");
@@ -304,9 +365,37 @@ impl InboundRequests {
         }
         self.env.metrics.count_bytes(OUTBOUND, u64::from(length));
         let requests = connections.behaviour_mut().requests(protocol);
+        let unsent = UnsentResponse { request: (protocol, id), peer, length: bytes.len() };
         if requests.send_response(channel, bytes).is_err() {
             self.env.metrics.count_request(protocol, "failed");
+        } else if is_charged {
+            self.unsent.push_back(unsent);
+            self.disconnect_slow_readers(connections);
         }
+    }
+
+    fn take_uplink(&self, protocol: RequestProtocol, length: u32) -> bool {
+        let take = |share: &TokenBuckets<()>| share.take(&(), length) == Taken::Yes;
+        (protocol != RequestProtocol::Output || take(&self.output_uplink))
+            && (!protocol.carries_job_files() || take(&self.uplink))
+    }
+
+    /// Frees memory by disconnecting the strangers with the oldest unsent responses. Waiting for them
+    /// instead would let a few that never read block all others.
+    fn disconnect_slow_readers(&mut self, connections: &mut Connections) {
+        while self.unsent.iter().map(|unsent| unsent.length).sum::<usize>()
+            > STRANGER_UNSENT_BYTES_MAX
+            && let Some(peer) = self.unsent.front().map(|oldest| oldest.peer)
+        {
+            tracing::info!(event = "slow_reader_disconnected", %peer);
+            self.unsent.retain(|unsent| unsent.peer != peer);
+            connections.disconnect(&peer);
+        }
+    }
+
+    /// Called when a response has been sent, or the request has failed.
+    pub(crate) fn on_request_ended(&mut self, protocol: RequestProtocol, id: InboundRequestId) {
+        self.unsent.retain(|unsent| unsent.request != (protocol, id));
     }
 
     pub(crate) fn on_inbound_failure(&self, protocol: RequestProtocol, error: &InboundFailure) {

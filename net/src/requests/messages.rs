@@ -197,17 +197,20 @@ impl BlobRequest {
         (self.offset & INPUT_BIT != 0).then_some((JobId(self.key), self.offset & !INPUT_BIT))
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// A request to a sentry of this node may end with the hash of the piece.
+    pub(crate) fn encode(&self, hash: Option<Digest>) -> Vec<u8> {
         let mut out = self.key.as_ref().to_vec();
         out.extend_from_slice(&self.offset.to_be_bytes());
+        out.extend(hash.iter().flat_map(|hash| hash.0));
         out
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<(Self, Option<Digest>), WireError> {
         let mut reader = Reader::new(bytes);
         let request = Self { key: reader.digest()?, offset: reader.u64()? };
+        let hash = reader.digest().ok();
         reader.end()?;
-        Ok(request)
+        Ok((request, hash))
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::fetch::Fetch;
 use super::frame::Request;
-use super::messages::{OutputChunk, OutputRequest, encode_tip};
+use super::messages::{BlobRequest, OutputChunk, OutputRequest, encode_tip};
 use super::request_protocol::RequestProtocol;
 use crate::connections::Connections;
 use crate::environment::Environment;
@@ -47,7 +47,7 @@ pub(crate) enum RequestKind {
     Fetch(Fetch),
     /// A blob request of another peer that this sentry relays ([`super::blob_relay`]).
     RelayedBlob {
-        relay_id: u64,
+        request: BlobRequest,
     },
     Inputs,
     Output {

@@ -120,6 +120,16 @@ impl RequestProtocol {
         matches!(self, Self::Blob | Self::Input | Self::Output)
     }
 
+    /// Whether its responses are read from disk by this crate.
+    pub(crate) const fn reads_disk(self) -> bool {
+        matches!(self, Self::Sync | Self::Blob | Self::Snapshot)
+    }
+
+    /// Whether its responses can be long, so that strangers must take turns.
+    pub(crate) const fn is_costly(self) -> bool {
+        self.reads_disk() || matches!(self, Self::Voteset | Self::Block | Self::Output)
+    }
+
     /// The position in [`Self::ALL`], for arrays with one entry for each protocol.
     pub(crate) const fn index(self) -> usize {
         match self {

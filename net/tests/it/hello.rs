@@ -122,6 +122,19 @@ fn proof_counts_once_its_validator_is_admitted() {
     drop(guest);
 }
 
+/// The proof names the right peer, and is signed by an admitted validator, but not by the one that it
+/// names. Otherwise a validator could read the inputs of another one's seats.
+#[test]
+fn a_validator_cannot_prove_to_be_another() {
+    let host = Node::start(config(1, Transport::Quic));
+    let mut guest = config(2, Transport::Quic);
+    let (key, peer) = (crate::support::session_key(2), guest.node_key.peer_id());
+    let (chain, now) = (guest.chain, guest.clock.unix_ms());
+    guest.proof = Some(net::PeerProof::sign(&key, &chain, Role::Sentry, validator(3), peer, now));
+    let _guest = Node::connect(guest, &host);
+    assert_eq!(host.handle.view().peers[0].validator, None);
+}
+
 #[test]
 fn peers_without_a_handshake_are_disconnected() {
     for transport in [Transport::Quic, Transport::Noise] {

@@ -32,6 +32,7 @@ mod relay;
 mod restarts;
 mod sentries;
 mod silence;
+mod strangers;
 mod support;
 mod transfers;
 mod votes;

@@ -12,14 +12,14 @@ use net::{
 use protocol::digest::{JobId, sha256};
 
 use crate::support::{
-    Node, Transport, chain, config, next, node_key, session_key, stranger, validator, vote,
+    Node, Transport, chain, config, member, next, node_key, session_key, stranger, validator, vote,
 };
 use crate::world::lock;
 
 // Key seeds of the three nodes.
-const HIDDEN: u8 = 1;
+pub(crate) const HIDDEN: u8 = 1;
 const SENTRY: u8 = 2;
-const PUBLIC: u8 = 3;
+pub(crate) const PUBLIC: u8 = 3;
 
 /// Starts `(hidden, sentry, public)`, and waits until both validators have verified the sentry's
 /// role.
@@ -27,7 +27,7 @@ fn start() -> (Node, Node, Node) {
     start_with(&RateLimits::default())
 }
 
-fn start_with(limits: &RateLimits) -> (Node, Node, Node) {
+pub(crate) fn start_with(limits: &RateLimits) -> (Node, Node, Node) {
     let config = |seed| Config { limits: limits.clone(), ..config(seed, Transport::Quic) };
     let mut sentry = config(SENTRY);
     sentry.role = Role::Sentry;
@@ -153,6 +153,13 @@ fn a_shared_sentry_proves_each_of_its_validators() {
         view.peers.iter().any(|row| row.belongs_to(&validator(5)) && row.belongs_to(&validator(6)))
     });
     assert!(!view.peers[0].belongs_to(&validator(7)));
+    // Its first proof names a validator that is no longer admitted, for example a jailed one.
+    public.handle.set_validators(vec![member(6)]).unwrap();
+    public.wait("the sentry of one validator", |view| {
+        let row = &view.peers[0];
+        (row.role, row.validator) == (Role::Sentry, Some(validator(6)))
+            && row.further_validators.is_empty()
+    });
 }
 
 #[test]

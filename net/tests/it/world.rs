@@ -9,7 +9,7 @@ use net::{
     Admission, AdmissionPolicy, Ban, BlobAccess, BlobRequest, Blobs, Chain, Chunk, DecidedBlock,
     KnownPeer, PeerStore, Tip, TxPrecheck,
 };
-use protocol::digest::{BlockId, JobId, ValidatorId, sha256};
+use protocol::digest::{BlockId, Digest, JobId, ValidatorId, sha256};
 use protocol::envelope::EnvelopeHeader;
 use protocol::snapshot::SnapshotOffer;
 use protocol::tx::Tx;
@@ -106,6 +106,10 @@ impl Blobs for World {
 
     fn has_seat(&self, _: &JobId, validators: &[ValidatorId]) -> bool {
         lock(&self.seats).iter().any(|seat| validators.contains(seat))
+    }
+
+    fn has_hash(&self, bytes: &[u8], hash: &Digest) -> bool {
+        sha256(bytes) == *hash
     }
 }
 

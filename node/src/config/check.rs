@@ -81,6 +81,10 @@ impl Config {
         }
         check_ports_differ(&self.api, metrics, &self.net.listen)?;
         check_factors(&self.limits)?;
+        if !(1 << 20..=2 << 30).contains(&self.net.uplink.0) {
+            let text = format!("{}, 1MiB to 2GiB allowed", self.net.uplink);
+            return Err(InvalidValue::new("net.uplink", text));
+        }
         self.check_sandbox()?;
         EnvFilter::try_new(&self.log.filter).map(drop).map_err(|error| {
             let text = format!("{:?}: {error}; as in \"info,net=debug\"", self.log.filter);
@@ -431,6 +435,7 @@ mod tests {
             ("[api]\nadmin_listen = \"127.0.0.1:8646\"", "api.admin_listen"),
             ("[api]\nlisten = \"127.0.0.1:9464\"", "api.listen"),
             ("[metrics]\nlisten = \"127.0.0.1:8645\"", "metrics.listen"),
+            ("[net]\nuplink = \"1KiB\"", "net.uplink"),
             ("[limits]\ntx_factor = 0", "limits.tx_factor"),
             ("[limits]\nconsensus_factor = 1001", "limits.consensus_factor"),
             ("[sandbox]\nslots = 1", "sandbox.slots"),

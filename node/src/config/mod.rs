@@ -140,6 +140,9 @@ pub struct NetSection {
     /// IP addresses of peers that are exempt from per-address connection limits and IP bans. The
     /// rate limits of the API still apply to them.
     pub exempt: Vec<String>,
+    /// What this host can upload in a second, 1MiB to 2GiB. Validators get up to 60 % of it for the
+    /// files of jobs, and all peers without stake together 20 %.
+    pub uplink: Size,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -307,6 +310,7 @@ impl Default for NetSection {
             sentries: Vec::new(),
             private_peer_ids: Vec::new(),
             exempt: Vec::new(),
+            uplink: Size(100 << 20),
         }
     }
 }

@@ -60,6 +60,7 @@ pub(super) fn net_config(
         .map(|text| text.parse().map_err(|error| invalid(text, &error)))
         .collect();
     settings.ip_exempt = exempt?;
+    settings.uplink_bytes_per_second = u32::try_from(config.net.uplink.0).unwrap_or(u32::MAX);
     let interval = chain.genesis.params.block_interval_ms;
     settings.limits = net_limits(&config.limits, chain.genesis.is_local(), interval);
     Ok(settings)

@@ -161,12 +161,10 @@ impl Workflows {
     fn step_staking_and_escrow(&mut self, state: &State, height: Height, events: &[Event]) -> bool {
         let own = state.session_holder(&self.session.public());
         self.staking.set_validator(own);
-        let set = state.validator_set(state.height().next());
         let input = Committed {
             height,
             events: in_domain(events, Domain::Staking),
             status: ValidatorStatus::of(state, own),
-            set: set.map(|set| set.digest()).unwrap_or_default(),
         };
         // `Activate` is the only staking intent that has an effect on the chain.
         let intents = self.staking.step(&input);

@@ -1,6 +1,6 @@
 //! Backoff for peers that could not serve an artifact. Pure.
 //!
-//! The blob fetcher asks peers for an artifact in rounds. A round ends when every peer has failed.
+//! The blob fetcher asks validators for an artifact in rounds. A round ends when each has failed.
 //! The next round starts after a pause, which gives peers time to obtain the artifact.
 
 use std::collections::{BTreeMap, BTreeSet};

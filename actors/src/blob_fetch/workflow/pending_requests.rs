@@ -36,6 +36,20 @@ impl PendingRequests {
         self.0.entry(peer).or_default().insert(piece, pending);
     }
 
+    pub(super) fn piece_of(&self, peer: &PeerId, request: &BlobRequest) -> Option<PieceKey> {
+        self.0.get(peer)?.keys().find(|piece| request_for(piece) == *request).copied()
+    }
+
+    /// Number of pending requests for each piece that has any.
+    pub(super) fn count_by_piece(&self) -> BTreeMap<PieceKey, usize> {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for piece in self.0.values().flat_map(BTreeMap::keys) {
+            let count = counts.entry(*piece).or_default();
+            *count = count.saturating_add(1);
+        }
+        counts
+    }
+
     /// Removes a request. Returns its piece and how long it was pending; `None` if it is unknown.
     pub(super) fn remove(
         &mut self,
@@ -43,8 +57,8 @@ impl PendingRequests {
         request: &BlobRequest,
         now: Duration,
     ) -> Option<(PieceKey, Duration)> {
+        let piece = self.piece_of(peer, request)?;
         let requests = self.0.get_mut(peer)?;
-        let piece = *requests.keys().find(|piece| request_for(piece) == *request)?;
         let pending = requests.remove(&piece)?;
         if requests.is_empty() {
             self.0.remove(peer);

@@ -8,14 +8,22 @@
 //! does not match them is not reported. Unless it is a sentry, it is not asked for the artifact again.
 
 use net::{BlobRequest, Chunk, FetchFailure, PeerId};
-use protocol::digest::{Digest, sha256};
+use protocol::digest::sha256;
 use storage::blobs::is_blob_with_key;
 
 use super::manifests::file_in_manifest;
 use super::peer_backoff::Failure;
 use super::pending_requests::SLOW_AFTER;
-use super::{CHUNK_LEN, Fetcher, Intent, PieceKey};
+use super::{CHUNK_LEN, Fetcher, Intent, PIECE_TIME, PieceKey};
 use crate::blob_fetch::Artifact;
+
+/// The peer that has responded.
+#[derive(Clone, Copy, Debug)]
+enum Sender {
+    /// The node or a sentry of a validator.
+    Validator(PeerId),
+    Stranger(PeerId),
+}
 
 /// Result of comparing a response with its request, without other data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +58,11 @@ impl Fetcher {
         request: BlobRequest,
         outcome: Result<Chunk, FetchFailure>,
     ) -> Vec<Intent> {
+        if let Some((piece, _)) = self.strangers.requests.remove(&peer, &request, self.now.time) {
+            let mut intents = self.verify(piece, Sender::Stranger(peer), outcome);
+            intents.extend(self.ask_strangers(Some(peer), None));
+            return intents;
+        }
         let Some((piece, took)) = self.requests.remove(&peer, &request, self.now.time) else {
             return Vec::new();
         };
@@ -58,84 +71,88 @@ impl Fetcher {
         } else if outcome.is_ok() {
             self.ranking.record_prompt(peer);
         }
-        // Another peer may have sent the piece already.
-        let Some(expected) = self.pieces.get(&piece).copied() else {
-            return self.schedule_requests();
-        };
-        let (artifact, key, offset) = piece;
-        let Ok(response) = outcome else {
-            return self.peer_failed(artifact, peer, Failure::NotServed);
-        };
-        let check = check_response(&BlobRequest { key, offset }, &response);
-        if check == ResponseCheck::Contradictory {
-            let mut intents = vec![Intent::Report(peer)];
-            intents.extend(self.peer_failed(artifact, peer, Failure::InvalidData));
-            return intents;
-        }
-        match expected {
-            Some(chunk) if sha256(&response.bytes) == chunk => {
-                self.chunk_received(piece, peer, chunk, response.bytes)
-            }
-            // Either the manifest or the peer is wrong, and there is no way to tell which.
-            Some(_) => self.peer_failed(artifact, peer, Failure::InvalidData),
-            None => self.manifest_received(artifact, peer, check, response.bytes),
-        }
-    }
-
-    fn chunk_received(
-        &mut self,
-        piece: PieceKey,
-        peer: PeerId,
-        chunk: Digest,
-        bytes: Vec<u8>,
-    ) -> Vec<Intent> {
-        let (artifact, ..) = piece;
-        self.pieces.remove(&piece);
-        self.progress.insert(artifact, self.now);
-        self.backoff.record_success(artifact, peer);
-        let mut intents = vec![Intent::Store(artifact, chunk, bytes)];
+        let mut intents = self.verify(piece, Sender::Validator(peer), outcome);
         intents.extend(self.schedule_requests());
+        // All validators have failed.
+        if self.backoff.is_paused(&piece.0) {
+            intents.extend(self.ask_strangers(None, Some(piece.0)));
+        }
         intents
     }
 
-    fn manifest_received(
+    /// Accepts a piece that has the expected hash, whatever size the response states: a sentry checks
+    /// only the hash of what a stranger sends.
+    fn verify(
         &mut self,
-        artifact: Artifact,
-        peer: PeerId,
-        check: ResponseCheck,
-        bytes: Vec<u8>,
+        piece: PieceKey,
+        sender: Sender,
+        outcome: Result<Chunk, FetchFailure>,
     ) -> Vec<Intent> {
-        match file_in_manifest(&artifact, &bytes) {
-            Some(file) => {
-                self.pieces.remove(&(artifact, artifact.root(), 0));
-                self.backoff.record_success(artifact, peer);
-                self.manifests.insert(artifact, bytes);
-                let mut intents = self.list_missing(artifact, file);
-                intents.extend(self.schedule_requests());
-                intents
-            }
+        // Another peer may have sent the piece already.
+        let Some(expected) = self.pieces.get(&piece).copied() else {
+            return Vec::new();
+        };
+        let (artifact, key, offset) = piece;
+        let Ok(response) = outcome else {
+            self.peer_failed(artifact, sender, Failure::NotServed);
+            return Vec::new();
+        };
+        if let Some(chunk) = expected.filter(|chunk| sha256(&response.bytes) == *chunk) {
+            self.piece_received(piece, sender);
+            return vec![Intent::Store(artifact, chunk, response.bytes)];
+        }
+        if expected.is_none()
+            && let Some(file) = file_in_manifest(&artifact, &response.bytes)
+        {
+            self.piece_received(piece, sender);
+            self.manifests.insert(artifact, response.bytes);
+            return self.list_missing(artifact, file);
+        }
+        let check = check_response(&BlobRequest { key, offset }, &response);
+        if expected.is_none() && check == ResponseCheck::WholeBlob {
             // The job names a blob of another type, so other peers cannot help.
-            None if check == ResponseCheck::WholeBlob => self.finish(artifact, false),
-            None => self.peer_failed(artifact, peer, Failure::InvalidData),
+            return self.finish(artifact, false);
+        }
+        // Unless the response contradicts itself, the manifest may be wrong instead of the peer.
+        self.peer_failed(artifact, sender, Failure::InvalidData);
+        let (Sender::Validator(peer) | Sender::Stranger(peer)) = sender;
+        Vec::from_iter((check == ResponseCheck::Contradictory).then_some(Intent::Report(peer)))
+    }
+
+    fn piece_received(&mut self, piece: PieceKey, sender: Sender) {
+        let ((artifact, ..), now) = (piece, self.now);
+        self.pieces.remove(&piece);
+        match sender {
+            Sender::Validator(peer) => {
+                self.backoff.record_success(artifact, peer);
+                self.strangers.wait_for_validators(artifact, now.time);
+            }
+            Sender::Stranger(peer) => self.strangers.record_success(artifact, peer),
+        }
+        // The fetches share this host's link, so each may be slower the more there are.
+        let earned = PIECE_TIME.saturating_mul(self.progress.len().try_into().unwrap_or(u32::MAX));
+        let since = self.progress.entry(artifact).or_insert(now);
+        match sender {
+            Sender::Validator(peer) if !self.sentries.contains(&peer) => *since = now,
+            _ => since.time = since.time.saturating_add(earned).min(now.time),
         }
     }
 
-    /// Sends no further requests for this artifact to this peer in the current round, and none at all after
-    /// invalid data. Invalid data from a sentry count as a missing response: a sentry relays data of other
-    /// peers, asks another one next time, and may be this validator's only peer.
-    pub(super) fn peer_failed(
-        &mut self,
-        artifact: Artifact,
-        peer: PeerId,
-        failure: Failure,
-    ) -> Vec<Intent> {
-        let failure = match failure {
-            Failure::InvalidData if self.sentries.contains(&peer) => Failure::NotServed,
-            failure => failure,
-        };
-        self.backoff.record_failure(artifact, peer, failure);
-        self.end_round(&artifact);
-        self.schedule_requests()
+    /// Pauses the requests for this artifact to this peer, and ends them after invalid data. Invalid
+    /// data from a sentry count as a missing response: a sentry relays data of other peers, asks another
+    /// one next time, and may be this validator's only peer.
+    fn peer_failed(&mut self, artifact: Artifact, sender: Sender, failure: Failure) {
+        match sender {
+            Sender::Validator(peer) => {
+                let is_sentry = self.sentries.contains(&peer);
+                let failure = if is_sentry { Failure::NotServed } else { failure };
+                self.backoff.record_failure(artifact, peer, failure);
+                self.end_round(&artifact);
+            }
+            Sender::Stranger(peer) => {
+                self.strangers.record_failure(&artifact, peer, failure, self.now.time);
+            }
+        }
     }
 }
 

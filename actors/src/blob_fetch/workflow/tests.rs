@@ -23,7 +23,7 @@ fn peer() -> PeerId {
 pub(super) const PATIENCE: Moment = Moment { time: Duration::from_secs(5), blocks: 10 };
 
 /// A model with this file, and its manifest.
-fn model_of(bytes: &[u8]) -> (Artifact, ModelManifest) {
+pub(super) fn model_of(bytes: &[u8]) -> (Artifact, ModelManifest) {
     let manifest = ModelManifest {
         version: MANIFEST_VERSION,
         kind: ModelKind::Probe,

@@ -2,7 +2,7 @@
 //! requests to peers ([`BulkCommand`]) cannot delay votes and other [`UrgentCommand`]s.
 
 use libp2p::{Multiaddr, PeerId};
-use protocol::digest::BlockId;
+use protocol::digest::{BlockId, Digest};
 use protocol::units::{Height, Round};
 use thiserror::Error;
 use tokio::sync::mpsc;
@@ -84,7 +84,7 @@ pub(crate) enum BulkCommand {
     FetchBlock { peer: PeerId, block: BlockId },
     FetchDecidedBlocks { peer: PeerId, from: Height },
     FetchSnapshotOffer { peer: PeerId, from: Height },
-    FetchChunk { peer: PeerId, request: BlobRequest },
+    FetchChunk { peer: PeerId, request: BlobRequest, hash: Option<Digest> },
     SendInputs { peer: PeerId, messages: Vec<InputMessage> },
     FetchOutput { peer: PeerId, request: OutputRequest, reply: OutputReply },
     Dial(Multiaddr),

@@ -186,6 +186,7 @@ mod tests {
         let ids = [1, 2].map(|key| net::NodeKey::from_bytes([key; 32]).unwrap().peer_id());
         let peers = ids.map(|peer| PeerInfo {
             further_validators: Vec::new(),
+            is_own_sentry: false,
             peer,
             address: "/ip4/10.0.0.1/tcp/1".parse().unwrap(),
             direction: net::Direction::Inbound,

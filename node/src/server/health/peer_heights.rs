@@ -41,7 +41,7 @@ pub(crate) fn can_know_tip(
     own: Option<ValidatorId>,
 ) -> bool {
     let power = reachable_power(peers, set, own);
-    u128::from(power) * 3 > u128::from(set.total_power()) || has_sentry(peers, own)
+    u128::from(power) * 3 > u128::from(set.total_power()) || has_sentry(peers)
 }
 
 /// Voting power of this node and its peers in percent, rounded down, if it is too little to commit
@@ -53,7 +53,7 @@ pub(crate) fn percent_below_quorum(
 ) -> Option<u64> {
     let power = reachable_power(peers, set, own);
     let percent = u128::from(power) * 100 / u128::from(set.total_power().max(1));
-    let is_enough = set.is_quorum(power) || has_sentry(peers, own);
+    let is_enough = set.is_quorum(power) || has_sentry(peers);
     (!is_enough).then(|| u64::try_from(percent).unwrap_or(100))
 }
 
@@ -64,9 +64,8 @@ fn reachable_power(peers: &[PeerInfo], set: &ValidatorSet, own: Option<Validator
     ids.iter().filter_map(|id| Some(set.get(id)?.power)).fold(0, u64::saturating_add)
 }
 
-/// Whether a peer has proved that it belongs to this node's validator, and so is its sentry.
-fn has_sentry(peers: &[PeerInfo], own: Option<ValidatorId>) -> bool {
-    own.is_some() && peers.iter().any(|peer| peer.validator == own)
+fn has_sentry(peers: &[PeerInfo]) -> bool {
+    peers.iter().any(|peer| peer.is_own_sentry)
 }
 
 /// The highest tip that validators with more than a third of the `total` power claim or exceed.

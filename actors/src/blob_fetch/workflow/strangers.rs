@@ -1,0 +1,154 @@
+//! The search for pieces among *strangers*: peers that belong to no validator. Pure.
+//!
+//! The node that accepted a job may be a stranger, so they must be asked. But identities are free, so
+//! any queue or round that they share can be filled with silent ones. Each stranger is therefore asked
+//! on its own schedule. What it does changes neither the requests to validators nor those to other
+//! strangers, except that a piece which it has delivered is no longer needed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use net::PeerId;
+
+use super::peer_backoff::{FIRST_PAUSE, Failure, ROUND_PAUSE};
+use super::pending_requests::{LATE_AFTER, PendingRequests};
+use super::scheduling::PER_PEER_MAX;
+use super::{Fetcher, Intent, PieceKey, request_for};
+use crate::blob_fetch::Artifact;
+
+/// Number of requests that one stranger gets, from tick to tick, for artifacts that it did not have.
+const RETRIES_PER_TICK: usize = 2;
+
+/// The requests to one stranger for one artifact so far.
+#[derive(Clone, Copy, Debug, Default)]
+struct Attempts {
+    /// Until a stranger has sent a valid piece, it is asked for only one at a time.
+    has_served: bool,
+    /// Number of pauses since the last success. Each is twice as long as the one before.
+    pauses: u32,
+    paused_until: Duration,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Search {
+    /// When the fetch began, or a validator last sent a piece.
+    unserved_since: Duration,
+    attempts: BTreeMap<PeerId, Attempts>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Strangers {
+    pub(super) peers: Vec<PeerId>,
+    pub(super) requests: PendingRequests,
+    searches: BTreeMap<Artifact, Search>,
+    /// Number of repeated requests to each stranger since the last tick.
+    retries: BTreeMap<PeerId, usize>,
+}
+
+impl Strangers {
+    /// Gives the validators [`LATE_AFTER`] to send the next piece before new strangers are asked.
+    pub(super) fn wait_for_validators(&mut self, artifact: Artifact, now: Duration) {
+        self.searches.entry(artifact).or_default().unserved_since = now;
+    }
+
+    pub(super) fn record_success(&mut self, artifact: Artifact, peer: PeerId) {
+        let attempts = Attempts { has_served: true, ..Attempts::default() };
+        self.searches.entry(artifact).or_default().attempts.insert(peer, attempts);
+    }
+
+    pub(super) fn record_failure(
+        &mut self,
+        artifact: &Artifact,
+        peer: PeerId,
+        failure: Failure,
+        now: Duration,
+    ) {
+        let Some(search) = self.searches.get_mut(artifact) else { return };
+        let attempts = search.attempts.entry(peer).or_default();
+        if failure == Failure::InvalidData {
+            attempts.paused_until = Duration::MAX;
+        } else if attempts.paused_until <= now {
+            let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(attempts.pauses));
+            attempts.paused_until = now.saturating_add(pause.min(ROUND_PAUSE));
+            attempts.pauses = attempts.pauses.saturating_add(1);
+        }
+    }
+
+    /// Renews the allowance of retries, and forgets lost requests and disconnected peers.
+    pub(super) fn tick(&mut self, now: Duration) {
+        self.retries.clear();
+        self.requests.mark_late(now);
+        let peers = &self.peers;
+        for search in self.searches.values_mut() {
+            if search.attempts.len() > peers.len() {
+                search.attempts.retain(|peer, _| peers.contains(peer));
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, artifact: &Artifact) {
+        self.searches.remove(artifact);
+    }
+}
+
+impl Fetcher {
+    /// Returns the requests that are due to one stranger or all, for one artifact or all.
+    pub(super) fn ask_strangers(
+        &mut self,
+        peer: Option<PeerId>,
+        artifact: Option<Artifact>,
+    ) -> Vec<Intent> {
+        let peers = peer.map_or_else(|| self.strangers.peers.clone(), |peer| vec![peer]);
+        let mut artifacts: Vec<Artifact> =
+            artifact.map_or_else(|| self.transfers.keys().copied().collect(), |one| vec![one]);
+        artifacts.retain(|artifact| self.pieces_of(artifact).next().is_some());
+        let (mut counts, mut intents) = (self.strangers.requests.count_by_piece(), Vec::new());
+        for peer in peers {
+            while let Some((piece, is_retry)) = self.next_piece(&peer, &artifacts, &counts) {
+                self.strangers.requests.add(peer, piece, self.now.time);
+                let count = counts.entry(piece).or_default();
+                *count = count.saturating_add(1);
+                let retries = self.strangers.retries.entry(peer).or_default();
+                *retries = retries.saturating_add(usize::from(is_retry));
+                intents.push(Intent::Request(peer, request_for(&piece)));
+            }
+        }
+        intents
+    }
+
+    /// The next piece to request from a stranger, and whether it has denied that artifact before.
+    /// A request to another stranger does not reserve a piece; `counts` only spreads them.
+    fn next_piece(
+        &self,
+        peer: &PeerId,
+        artifacts: &[Artifact],
+        counts: &BTreeMap<PieceKey, usize>,
+    ) -> Option<(PieceKey, bool)> {
+        let (Strangers { requests, searches, retries, .. }, now) = (&self.strangers, self.now.time);
+        if requests.count_for(peer) >= PER_PEER_MAX {
+            return None;
+        }
+        let may_retry = retries.get(peer).is_none_or(|sent| *sent < RETRIES_PER_TICK);
+        let turn_of = |artifact: &Artifact| {
+            let search = searches.get(artifact)?;
+            let attempts = search.attempts.get(peer).copied().unwrap_or_default();
+            let pending = requests.artifacts_at(peer).filter(|other| *other == artifact).count();
+            let is_unserved = self.ranking.peers().is_empty()
+                || self.backoff.has_failed_round(artifact)
+                || now.saturating_sub(search.unserved_since) >= LATE_AFTER;
+            let is_due = attempts.paused_until <= now && (attempts.pauses == 0 || may_retry);
+            let turn = (self.prefetches.contains(artifact), pending, attempts.pauses, *artifact);
+            (is_due && (attempts.has_served || is_unserved && pending == 0)).then_some(turn)
+        };
+        let mut turns: Vec<_> = artifacts.iter().filter_map(turn_of).collect();
+        turns.sort_unstable();
+        turns.into_iter().find_map(|(_, _, pauses, artifact)| {
+            let open = || self.pieces_of(&artifact).filter(|it| !requests.is_requested(peer, it));
+            let piece = open().find(|piece| !counts.contains_key(piece));
+            Some((piece.or_else(|| open().min_by_key(|piece| counts.get(piece)))?, pauses > 0))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

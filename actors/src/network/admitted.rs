@@ -1,0 +1,37 @@
+//! Which validators have privileges in the network. Being registered gives none: a record stays in
+//! the state for ever, and costs next to nothing once its stake is withdrawn.
+//!
+//! A validator that is jailed, or not activated yet, connects and catches up like any full node.
+
+use ledger::State;
+use net::ValidatorIdentity;
+use protocol::digest::ValidatorId;
+use protocol::limits::SET_DELAY_BLOCKS;
+
+/// Whether a validator is in the set of the last block or in one that is already scheduled, which
+/// takes the minimum bond and a running node. One that has left stays admitted until it has
+/// finished its seats, because they need their files and must report.
+pub(crate) fn is_admitted(state: &State, id: &ValidatorId) -> bool {
+    let heights = (0..=SET_DELAY_BLOCKS).map(|delay| state.height().plus(delay));
+    let mut sets = heights.filter_map(|height| state.validator_set(height));
+    sets.any(|set| set.get(id).is_some()) || state.pending_seats(id).next().is_some()
+}
+
+/// Whether a validator has the stake to enter the set, and only needs to send `Activate`. Its node
+/// may be a few blocks ahead of this one.
+pub(crate) fn may_activate(state: &State, id: &ValidatorId) -> bool {
+    let (height, bond_min) = (state.height().plus(SET_DELAY_BLOCKS), state.params().self_bond_min);
+    state.validators.get(id).is_some_and(|row| row.awaits_heartbeat(height, bond_min))
+}
+
+/// The admitted validators, as the network recognises their peers.
+pub(crate) fn identities(state: &State) -> Vec<ValidatorIdentity> {
+    let admitted = state.validators.iter().filter(|(id, _)| is_admitted(state, id));
+    admitted
+        .map(|(id, row)| ValidatorIdentity {
+            validator: *id,
+            session_key: row.session_pk,
+            peer: row.peer_id.parse().ok(),
+        })
+        .collect()
+}
