@@ -19,5 +19,5 @@ pub use metrics::register_metrics;
 pub use uploads::{BlobAccessError, ManifestPut};
 
 pub use crate::mailbox::AskError;
-pub use crate::network::outputs::OutputError;
+pub use crate::network::outputs::{FoundOutput, OutputError};
 pub use crate::validator_keys::NodeKeys;

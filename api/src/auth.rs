@@ -6,34 +6,35 @@
 //! `Signature-Input` has exactly one accepted encoding: it is parsed, encoded again and compared
 //! byte for byte. The signed digest has its own domain separation tag, so a request signature is
 //! never valid for a transaction or a vote. In the headers, the signature has the label `pal`.
+//!
+//! A signature names its node twice. The [`NODE_HEADER`] tells apart nodes that have the same
+//! address, such as `127.0.0.1:8645`, and the runs of one node. The authority is the address that
+//! the client has dialled, so a node gains nothing by announcing the id of a node at another one.
 
-use std::collections::HashMap;
+mod nonces;
 
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use protocol::digest::{ChainId, Digest, Tag, sha256, tagged_hash};
 use protocol::keys::{PublicKey, SecretKey, Signature};
 
+pub use self::nonces::UsedNonces;
 use crate::error_code::ErrorCode;
 use crate::problem::Problem;
 
 /// The list of [`CoveredComponents`], as it appears in `Signature-Input`.
-const COMPONENTS: &str = "(\"@method\" \"@authority\" \"@path\" \"@query\" \"content-digest\")";
+const COMPONENTS: &str =
+    "(\"@method\" \"@authority\" \"@path\" \"@query\" \"content-digest\" \"palisade-node\")";
 /// The `Accept-Signature` header of responses with status 401.
-pub const ACCEPT_SIGNATURE: &str = "pal=(\"@method\" \"@authority\" \"@path\" \"@query\" \"content-digest\");created;expires;nonce;keyid;tag=\"palisade-api-v1\"";
+pub const ACCEPT_SIGNATURE: &str = "pal=(\"@method\" \"@authority\" \"@path\" \"@query\" \"content-digest\" \"palisade-node\");created;expires;nonce;keyid;tag=\"palisade-api-v1\"";
+/// The header with the id of a running node. Every response has it, and a signed request repeats it.
+pub const NODE_HEADER: &str = "palisade-node";
 /// The `tag` parameter of a signature, which names the profile.
 const TAG: &str = "palisade-api-v1";
 /// Maximum time for which a signature is valid.
 const LIFETIME_SECONDS: u64 = 60;
 /// Tolerated lead of a client's clock.
 const CLOCK_SKEW_SECONDS_MAX: u64 = 5;
-/// Maximum number of remembered nonces, of all keys together.
-const NONCES_MAX: usize = 300_000;
-/// The part of [`NONCES_MAX`] that is reserved for keys with fewer than [`FEW_NONCES`].
-const NONCES_RESERVED: usize = 100_000;
-const FEW_NONCES: usize = 1_000;
-/// Seconds after which expired nonces are removed although the table is not full.
-const CLEANUP_SECONDS: u64 = 10;
 /// Length of a nonce: 16 bytes in base64url without padding.
 const NONCE_CHARS: usize = 22;
 
@@ -49,6 +50,8 @@ pub struct CoveredComponents<'a> {
     pub query: &'a str,
     /// The `Content-Digest` header. The body is compared with it after the signature is verified.
     pub digest: &'a str,
+    /// The [`NODE_HEADER`].
+    pub node: &'a str,
 }
 
 /// The `Signature-Input` and `Signature` headers.
@@ -108,10 +111,10 @@ pub fn content_digest(body: &[u8]) -> String {
 
 /// The digest that is signed: the chain id and the signature base (RFC 9421, section 2.5).
 fn signing_digest(request: &CoveredComponents<'_>, params: &str, chain: &ChainId) -> Digest {
-    let CoveredComponents { method, authority, path, query, digest } = request;
+    let CoveredComponents { method, authority, path, query, digest, node } = request;
     let base = format!(
         "\"@method\": {method}\n\"@authority\": {authority}\n\"@path\": {path}\n\"@query\": ?{query}\n\
-         \"content-digest\": {digest}\n\"@signature-params\": {params}"
+         \"content-digest\": {digest}\n\"palisade-node\": {node}\n\"@signature-params\": {params}"
     );
     tagged_hash(Tag::Http, &[chain.as_ref(), base.as_bytes()])
 }
@@ -174,102 +177,6 @@ impl ParsedSignature {
         key.verify(&signing_digest(request, &self.text, chain), &self.signature)
             .map_err(|_| Problem::new(ErrorCode::AuthBadSignature, "does not verify"))?;
         Ok(key)
-    }
-}
-
-/// Used nonces of signatures that have not expired. If the table is full, requests are rejected.
-#[derive(Debug)]
-pub struct UsedNonces {
-    /// Unix time in seconds when this process started.
-    started: u64,
-    /// Expiry of each nonce, as Unix time in seconds.
-    expiry: HashMap<(PublicKey, String), u64>,
-    count_by_key: HashMap<PublicKey, usize>,
-    /// Unix time in seconds when expired nonces were last removed. It limits the cleanup to once a
-    /// second.
-    last_cleanup: u64,
-}
-
-impl UsedNonces {
-    /// An empty table for a process that starts now. Signatures created earlier are rejected,
-    /// because their nonces are no longer known. Limitation: a signature that the previous process
-    /// accepted can be replayed once if its `created` is `now` or later, as with a fast clock.
-    pub fn new(now: u64) -> Self {
-        Self {
-            started: now,
-            expiry: HashMap::new(),
-            count_by_key: HashMap::new(),
-            last_cleanup: now,
-        }
-    }
-
-    /// Checks that a signature is not expired and its nonce is unused.
-    pub fn check(&self, signature: &ParsedSignature, now: u64) -> Result<(), Problem> {
-        let SignatureParams { created, expires, ref nonce, key } = signature.params;
-        let is_current = created <= now + CLOCK_SKEW_SECONDS_MAX
-            && created >= self.started
-            && expires > created
-            && expires <= created.saturating_add(LIFETIME_SECONDS)
-            && expires >= now;
-        if !is_current {
-            let text = format!("created {created}, expires {expires}, now {now}");
-            return Err(Problem::new(ErrorCode::AuthExpired, text));
-        }
-        if self.expiry.contains_key(&(key, nonce.clone())) {
-            return Err(Problem::new(ErrorCode::AuthReplay, "nonce"));
-        }
-        Ok(())
-    }
-
-    /// Records the nonce of a verified signature as used. Of several requests with the same nonce,
-    /// only the first succeeds.
-    pub fn take(&mut self, signature: &ParsedSignature, now: u64) -> Result<(), Problem> {
-        self.check(signature, now)?;
-        let key_and_nonce = (signature.params.key, signature.params.nonce.clone());
-        self.remember(key_and_nonce, signature.params.expires, now)
-    }
-
-    fn remember(
-        &mut self,
-        key_and_nonce: (PublicKey, String),
-        expires: u64,
-        now: u64,
-    ) -> Result<(), Problem> {
-        let (key, _) = key_and_nonce;
-        let pause = if self.is_full(&key) { 1 } else { CLEANUP_SECONDS };
-        if self.last_cleanup.saturating_add(pause) <= now {
-            self.remove_expired(now);
-        }
-        if self.is_full(&key) && self.count_of(&key) >= FEW_NONCES {
-            let text = format!("too many requests signed by this key in {LIFETIME_SECONDS} s");
-            return Err(Problem::new(ErrorCode::ApiRate, text));
-        }
-        if self.expiry.len() >= NONCES_MAX {
-            let text = "too many signed requests at once";
-            return Err(Problem::new(ErrorCode::ApiOverloaded, text));
-        }
-        *self.count_by_key.entry(key).or_insert(0) += 1;
-        self.expiry.insert(key_and_nonce, expires);
-        Ok(())
-    }
-
-    /// Whether the part of the table that this key may use is full.
-    fn is_full(&self, key: &PublicKey) -> bool {
-        let reserved = if self.count_of(key) >= FEW_NONCES { NONCES_RESERVED } else { 0 };
-        self.expiry.len() >= NONCES_MAX - reserved
-    }
-
-    fn count_of(&self, key: &PublicKey) -> usize {
-        self.count_by_key.get(key).copied().unwrap_or(0)
-    }
-
-    fn remove_expired(&mut self, now: u64) {
-        self.last_cleanup = now;
-        self.expiry.retain(|_, expires| *expires >= now);
-        self.count_by_key.clear();
-        for (key, _) in self.expiry.keys() {
-            *self.count_by_key.entry(*key).or_insert(0) += 1;
-        }
     }
 }
 

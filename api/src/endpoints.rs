@@ -93,7 +93,7 @@ macro_rules! endpoints {
 
 /// The reasons for which a request signature is missing or not accepted.
 pub(crate) const UNAUTHORIZED: &[ErrorCode] =
-    &[AuthRequired, AuthForm, AuthExpired, AuthReplay, AuthBadSignature];
+    &[AuthRequired, AuthForm, AuthExpired, AuthNode, AuthReplay, AuthBadSignature];
 
 /// The rules that a wallet's transaction can break.
 const TX_REFUSED: &[ErrorCode] = &[
@@ -416,16 +416,12 @@ endpoints! {
         .errors(&[ApiBadRequest, AuditUnknown, Internal]);
 
     /// Stream of the chain's events.
-    ///
-    /// A signed request counts for its account, which may have more open streams than an address.
     StreamEvents = GET "/v1/events" in Events
         .see("events.md", "All events, and limits of the stream")
-        .may_be_signed()
         .parameter(topics())
         .parameter(client())
         .parameter(last_event_id())
         .event_stream()
-        .errors(UNAUTHORIZED)
         .errors(&[ApiBadRequest, AuthRole, Internal]);
 
     /// Get 10 PAL on a local chain.

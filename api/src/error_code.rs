@@ -98,7 +98,7 @@ registry! {
         ApiContentType "api.content_type" 415 Usage "Unsupported content type" "Send Content-Type: application/json or application/octet-stream.";
         ApiCrossSite "api.cross_site" 403 Refused "Cross-site request rejected" "Send it from a program or from a page that this node serves; a proxy must not change the Host header.";
         ApiForbidden "api.forbidden" 403 Refused "Not allowed on this listener" "Administration needs the node's unix socket: on the node's host, run palisade --home HOME.";
-        ApiHeadTooLarge "api.head_too_large" 431 Usage "The request headers are too large" "Send at most 64 headers and 16 KiB in total.";
+        ApiHeadTooLarge "api.head_too_large" 431 Usage "The request headers are too large" "Send at most 48 headers and 8 KiB in total, with a target of at most 2 KiB.";
         ApiHost "api.host" 421 Usage "Unknown name in the Host header" "Add the name to `api.authorities` in node.toml, then run palisade config check.";
         ApiLengthRequired "api.length_required" 411 Usage "Missing Content-Length header" "Send the length of the body; chunked bodies are not supported.";
         ApiMethod "api.method" 405 Usage "Method not allowed" "The Allow header lists the methods of this path.";
@@ -116,6 +116,7 @@ registry! {
         AuthBadSignature "auth.bad_signature" 401 Refused "The request's signature does not verify" "Sign exactly the signature base of RFC 9421, with the key that keyid names.";
         AuthExpired "auth.expired" 401 Refused "The request's signature is not valid at this time" "Compare your clock with the Date header, then sign again.";
         AuthForm "auth.form" 401 Refused "Malformed signature headers" "The Accept-Signature header of the response shows the expected form.";
+        AuthNode "auth.node" 401 Refused "The request is signed for another node, or for an earlier run of this one" "Sign again, with the Palisade-Node header of this response.";
         AuthReplay "auth.replay" 401 Refused "The nonce of the signature was used before" "Sign again with a new nonce.";
         AuthRequired "auth.required" 401 Refused "A signed request is required" "Sign it with a wallet or session key; the Accept-Signature header shows the expected form.";
         AuthRole "auth.role" 403 Refused "The key that signed has no access" "Sign with a wallet key that has an account, or with a validator's session key.";

@@ -132,7 +132,7 @@ pub(crate) fn print_version() {
 #[cfg(test)]
 mod tests {
     /// Codes whose remedy is not a `palisade` command.
-    const NO_COMMAND: [&str; 25] = [
+    const NO_COMMAND: [&str; 26] = [
         "api.content_type",
         "api.cross_site",
         "api.head_too_large",
@@ -143,6 +143,7 @@ mod tests {
         "auth.bad_signature",
         "auth.expired",
         "auth.form",
+        "auth.node",
         "auth.replay",
         "auth.required",
         "auth.role",

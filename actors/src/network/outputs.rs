@@ -36,8 +36,9 @@ const HEDGE_AFTER: Duration = Duration::from_millis(250);
 const HEDGE_PER_CHUNK: Duration = Duration::from_millis(16);
 /// Number of chunks of one output that are requested at once.
 const WINDOW: usize = 4;
-/// Number of chunks that all downloads of long outputs may hold together: 128 MiB.
-const CHUNKS_MAX: usize = 512;
+/// Number of chunks that all downloads of long outputs may hold together: 32 MiB, which
+/// lets the longest one come from two attesters at once.
+const CHUNKS_MAX: usize = 128;
 /// How long a request waits for the block that makes its job final. The client may have learned of
 /// that block from another node.
 const FINAL_WAIT: Duration = Duration::from_secs(2);
@@ -78,10 +79,35 @@ pub(crate) struct Outputs {
 }
 
 /// A grant with its signer.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Authorised {
     grant: OutputGrant,
     signer: Address,
+}
+
+/// An output that the holder of a grant may have, and the validators to ask for it.
+#[derive(Debug)]
+pub struct FoundOutput<'a> {
+    outputs: &'a Outputs,
+    grant: Authorised,
+    claim: Claim,
+    holders: Vec<ValidatorId>,
+}
+
+impl FoundOutput<'_> {
+    /// Length of the output.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.claim.1
+    }
+
+    /// Reads the output from this node's store or from an attester, and verifies it.
+    ///
+    /// # Errors
+    /// [`OutputError`] if no attester sends it.
+    pub async fn download(self) -> Result<Vec<u8>, OutputError> {
+        self.outputs.download_from_any(&self.grant, self.claim, self.holders).await
+    }
 }
 
 impl Outputs {
@@ -214,12 +240,12 @@ impl Outputs {
             .unwrap_or(Err(FetchFailure::NoAnswer))
     }
 
-    /// See [`crate::node::NodeHandle::output`].
-    pub(crate) async fn get(
+    /// See [`crate::node::NodeHandle::find_output`].
+    pub(crate) async fn find(
         &self,
         grant: OutputGrant,
         record: Option<JobHead>,
-    ) -> Result<Vec<u8>, OutputError> {
+    ) -> Result<FoundOutput<'_>, OutputError> {
         let (job, grant) = (grant.job, self.verify(grant)?);
         let mut snapshots = self.snapshots.clone();
         let is_worth_waiting =
@@ -229,7 +255,7 @@ impl Outputs {
         drop(timeout(FINAL_WAIT, decided).await);
         let Some(head) = self.snapshot().state.jobs.get(&job).cloned().or(record) else {
             let (claim, holders) = self.survey(&grant).await?;
-            return self.download_from_any(&grant, claim, holders).await;
+            return Ok(FoundOutput { outputs: self, grant, claim, holders });
         };
         if head.client != grant.signer {
             return Err(OutputError::NotClient);
@@ -239,9 +265,9 @@ impl Outputs {
         }
         let answer = head.answer.filter(|answer| answer.output_bytes > 0);
         let answer = answer.ok_or(OutputError::NoOutput)?;
-        let attesters = head.attesters().map(|seat| seat.validator).collect();
-        self.download_from_any(&grant, (answer.result_root, answer.output_bytes.into()), attesters)
-            .await
+        let holders = head.attesters().map(|seat| seat.validator).collect();
+        let claim = (answer.result_root, answer.output_bytes.into());
+        Ok(FoundOutput { outputs: self, grant, claim, holders })
     }
 
     /// Asks all validators about a job of which this node has no record. Returns the output with the

@@ -18,7 +18,7 @@ use crate::blob_fetch::inputs::SmallInput;
 use crate::blob_fetch::job_files::JobRoots;
 use crate::catalogue::BlobFetchMessage;
 use crate::mempool::AdmissionResult;
-use crate::network::outputs::OutputError;
+use crate::network::outputs::{FoundOutput, OutputError};
 
 /// Why a job with its input did not reach the mempool.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -124,6 +124,18 @@ impl NodeHandle {
         grant: OutputGrant,
         record: Option<JobHead>,
     ) -> Result<Vec<u8>, OutputError> {
-        self.node.outputs.get(grant, record).await
+        self.find_output(grant, record).await?.download().await
+    }
+
+    /// The first half of [`Self::output`], for a caller that makes room before the download.
+    ///
+    /// # Errors
+    /// [`OutputError`] if the grant is not valid or not the client's, or the job has no output.
+    pub async fn find_output(
+        &self,
+        grant: OutputGrant,
+        record: Option<JobHead>,
+    ) -> Result<FoundOutput<'_>, OutputError> {
+        self.node.outputs.find(grant, record).await
     }
 }

@@ -1,5 +1,5 @@
 //! Tests of HTTP request signatures: the test vector of the specification, altered and replayed
-//! requests, expiry, and the limit on stored nonces.
+//! requests, and expiry.
 
 use super::*;
 use crate::error_code::ErrorCode;
@@ -22,6 +22,7 @@ fn request() -> CoveredComponents<'static> {
         path: "/v1/jobs/estimate",
         query: "",
         digest: "sha-256=:ylAt7ARSPNwzr+zmmptgDVub0CLUU3kcxpO2s3L4CK0=:",
+        node: "16Uiu2HAm.0123456789abcdef",
     }
 }
 
@@ -54,13 +55,13 @@ fn auth_vector() {
     let params = headers.input.strip_prefix("pal=").unwrap();
     assert_eq!(
         signing_digest(&request(), params, &chain()).to_string(),
-        "d28f7b1c052070cc1526bb0fc4faf0f5850b2f6ded46a3530c6c6d21fac54cff"
+        "9e98e455b5804b77ecf38090d969485d8949c8189e214ee2860e230bb7f1dab8"
     );
     assert_eq!(
         headers.signature,
-        "pal=:lWrq68GZhXxikxh+EXisNF1xEClQFUXhEvGHU5A12+A7K/+nefcgnwYMVqPpwEZAxKxskPVVUh1neIbrCD998g==:"
+        "pal=:mQ2XhOemqjvRq1icd4p/l54kV+sVHbxXAZXeiv5NiLsUB0tzQJcb3REiOyVfGfUY0FvVo8p8m3ccQCJwuiFOrw==:"
     );
-    let mut nonces = UsedNonces::new(NOW);
+    let mut nonces = UsedNonces::default();
     let signer = check(&mut nonces, &request(), &headers, &chain(), NOW).unwrap();
     assert_eq!(signer, key().public());
 }
@@ -68,7 +69,7 @@ fn auth_vector() {
 #[test]
 fn auth_any_altered_component_fails() {
     let is_rejected = |request: &CoveredComponents<'_>, headers: &SignatureHeaders| {
-        check(&mut UsedNonces::new(NOW), request, headers, &chain(), NOW).is_err()
+        check(&mut UsedNonces::default(), request, headers, &chain(), NOW).is_err()
     };
     let original = request();
     let other_body = content_digest(b"{\"limit\":11}");
@@ -78,6 +79,7 @@ fn auth_any_altered_component_fails() {
         CoveredComponents { path: "/v1/jobs/estimatf", ..original },
         CoveredComponents { query: "a=1", ..original },
         CoveredComponents { digest: &other_body, ..original },
+        CoveredComponents { node: "16Uiu2HAm.0123456789abcdee", ..original },
     ] {
         assert!(is_rejected(&changed, &signed_headers()), "{changed:?}");
     }
@@ -97,28 +99,24 @@ fn auth_any_altered_component_fails() {
         }
     }
     let other = ChainId::of_genesis(b"another");
-    let nonces = &mut UsedNonces::new(NOW);
+    let nonces = &mut UsedNonces::default();
     assert!(check(nonces, &original, &headers, &other, NOW).is_err());
 }
 
 #[test]
 fn auth_replay_fails() {
-    let mut nonces = UsedNonces::new(NOW);
+    let mut nonces = UsedNonces::default();
     let mut check_at = |now: u64| check(&mut nonces, &request(), &signed_headers(), &chain(), now);
     check_at(NOW).unwrap();
     let replayed = check_at(NOW + 1).unwrap_err();
     assert_eq!(replayed.code, ErrorCode::AuthReplay);
-    // After a restart, older signatures are rejected.
-    let restarted = &mut UsedNonces::new(NOW + 1);
-    let error = check(restarted, &request(), &signed_headers(), &chain(), NOW + 1).unwrap_err();
-    assert_eq!(error.code, ErrorCode::AuthExpired);
 }
 
 /// Goal: of several concurrent requests with the same nonce, only one succeeds.
 #[test]
 fn nonce_is_accepted_once() {
     let parsed = ParsedSignature::parse(&signed_headers(), &chain()).unwrap();
-    let mut nonces = UsedNonces::new(NOW);
+    let mut nonces = UsedNonces::default();
     assert!((0..100).all(|_| nonces.check(&parsed, NOW).is_ok()));
     let passed = (0..100).filter(|_| nonces.take(&parsed, NOW).is_ok());
     assert_eq!(passed.count(), 1);
@@ -129,7 +127,7 @@ fn nonce_is_accepted_once() {
 #[test]
 fn signature_times_are_bounded() {
     let check_at = |now: u64| {
-        let nonces = &mut UsedNonces::new(NOW - 100);
+        let nonces = &mut UsedNonces::default();
         check(nonces, &request(), &signed_headers(), &chain(), now)
     };
     assert!(check_at(NOW - 5).is_ok() && check_at(NOW + 60).is_ok());
@@ -138,28 +136,14 @@ fn signature_times_are_bounded() {
     }
 }
 
-#[test]
-fn a_busy_key_leaves_room_for_others_and_its_nonces_expire() {
-    let mut nonces = UsedNonces::new(NOW);
-    let signer = key().public();
-    for number in 0..NONCES_MAX - NONCES_RESERVED {
-        nonces.remember((signer, number.to_string()), NOW + 10, NOW).unwrap();
-    }
-    let error = nonces.remember((signer, "x".into()), NOW + 10, NOW);
-    assert_eq!(error.unwrap_err().code, ErrorCode::ApiRate);
-    let other = SecretKey::from_bytes(&[2; 32]).unwrap().public();
-    assert!(nonces.remember((other, "x".into()), NOW + 10, NOW).is_ok());
-    assert!(nonces.remember((signer, "x".into()), NOW + 30, NOW + 11).is_ok());
-}
-
 /// Goal: a signature has only one valid base64 encoding, so it cannot be replayed in another one.
 #[test]
 fn only_canonical_base64_is_accepted() {
     let headers = signed_headers();
-    assert!(headers.signature.ends_with("98g==:"));
-    for ending in ["98g:", "98g=:", "98g===:", "98h==:", "98g==\n:", "98 g==:", "98-g==:", "98==:"]
+    assert!(headers.signature.ends_with("Orw==:"));
+    for ending in ["Orw:", "Orw=:", "Orw===:", "Orx==:", "Orw==\n:", "Or w==:", "Or-w==:", "Or==:"]
     {
-        let signature = headers.signature.replace("98g==:", ending);
+        let signature = headers.signature.replace("Orw==:", ending);
         let input = headers.input.clone();
         let error =
             ParsedSignature::parse(&SignatureHeaders { input, signature }, &chain()).unwrap_err();

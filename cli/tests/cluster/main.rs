@@ -23,6 +23,8 @@ mod crash;
 mod damage;
 mod evidence;
 mod extra_node;
+#[path = "../shared/flood.rs"]
+mod flood;
 mod found_a_network;
 mod founders;
 mod hostile;

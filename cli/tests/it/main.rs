@@ -16,6 +16,8 @@ mod doctor;
 mod false_answers;
 mod firewall;
 mod first_block;
+#[path = "../shared/flood.rs"]
+mod flood;
 mod genesis_commands;
 mod home_and_port_conflicts;
 #[path = "../shared/http.rs"]

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
+use crate::http::http_exchange;
 use crate::node::{HOST, Node};
 
 fn send(node: &Node, method: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
@@ -27,9 +28,12 @@ fn assert_error(response: (u16, String), status: u16, code: &str) {
 fn assert_oversized_headers_are_rejected(node: &Node) {
     let get_with = |headers: &str| send(node, "GET", "/v1/status", headers, b"");
     let long = |bytes: usize| format!("X-Long: {}\r\n", "a".repeat(bytes));
-    assert_eq!(get_with(&long(15_000)).0, 200);
-    assert_error(get_with(&long(17_000)), 431, "api.head_too_large");
-    let many: String = (0..65).map(|n| format!("X-{n}: a\r\n")).collect();
+    assert_eq!(get_with(&long(8_000)).0, 200);
+    for bytes in [8_200, 200_000] {
+        assert_error(get_with(&long(bytes)), 431, "api.head_too_large");
+    }
+    assert_error(node.get(&format!("/v1/status?{}", "a".repeat(2_048))), 431, "api.head_too_large");
+    let many: String = (0..47).map(|n| format!("X-{n}: a\r\n")).collect();
     assert_error(get_with(&many), 431, "api.head_too_large");
 }
 
@@ -188,7 +192,19 @@ fn pipelined_requests_are_answered_in_order() {
             "{number}: {response}"
         );
     }
-    assert!(responses[999].starts_with("404"));
+    assert!(responses[999].starts_with("404") || responses[999].starts_with("429"));
+}
+
+/// Goal: requests that fail before they have a route count against the rate limit too.
+#[test]
+fn early_errors_are_rate_limited() {
+    let node = Node::shared();
+    for (source, path) in [("127.5.0.6", "/x"), ("127.5.0.7", "//")] {
+        let mut stream = node.connect(source);
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", node.api);
+        let mut statuses = (0..20_000).map(|_| http_exchange(&mut stream, request.as_bytes()).0);
+        assert!(statuses.any(|status| status == 429), "{path}");
+    }
 }
 
 #[test]

@@ -222,6 +222,10 @@ impl Node {
         kib / 1024
     }
 
+    pub(crate) fn pid(&self) -> u64 {
+        self.child.id().into()
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = nix::unistd::Pid::from_raw(self.child.id().try_into().unwrap());
         nix::sys::signal::kill(pid, signal).unwrap();

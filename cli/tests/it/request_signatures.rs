@@ -8,7 +8,7 @@ use protocol::keys::SecretKey;
 use testnet::clock;
 
 use crate::authorization::{CLIENT_IP, OCTET_STREAM_HEADER, assert_error};
-use crate::node::Node;
+use crate::node::{Node, PROXY};
 use crate::signing::Signing;
 
 /// A client of the shared node that signs its requests with the key of a development account.
@@ -122,6 +122,33 @@ fn signature_times_and_keys_are_checked() {
         Signer { key: SecretKey::from_bytes(&[77; 32]).unwrap(), ..Signer::new("client-0") };
     let response = stranger.send_with(&stranger.signing(b"chunk"), b"chunk", |text| text);
     assert_error(response, 403, "auth.role", "a key that the chain does not know");
+}
+
+/// Goal: a hostile node that its client reaches on loopback cannot pass a request on to another
+/// host, even if it has announced the id of the node there.
+#[test]
+fn a_signature_for_loopback_is_refused_from_another_host() {
+    let signer = Signer::at(PROXY, "client-0");
+    let signing = Signing::new("GET", &signer.node.api, "/v1/problems/usage");
+    let from = |client: &str| {
+        let forwarded = format!("\r\nX-Forwarded-For: {client}\r\n");
+        signer.send_with(&signing, b"", |text| text.replacen("\r\n", &forwarded, 1))
+    };
+    assert_error(from("192.0.2.77"), 421, "api.host", "another host");
+    assert_eq!(from("127.3.0.4").0, 200);
+}
+
+/// Goal: a restart, which empties the table of nonces, allows no replay, even of a signature that is
+/// dated ahead.
+#[test]
+fn a_signature_does_not_outlive_the_process_that_it_names() {
+    let before = Node::start();
+    let old = Signing::new("GET", &before.api, "/v1/problems/usage");
+    let signer = Signer::of(Arc::new(before.restart()), CLIENT_IP, "client-0");
+    let new = Signing::new("GET", &signer.node.api, "/v1/problems/usage");
+    let replay = Signing { node: old.node, created: new.created + 4, ..new.clone() };
+    assert_error(signer.send_with(&replay, b"", |text| text), 401, "auth.node", "after a restart");
+    assert_eq!(signer.send_with(&new, b"", |text| text).0, 200);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::http::{connect_from, http_exchange};
 use crate::node::{Node, account, home, make_home};
 use crate::run;
-use crate::signing::Signing;
+use crate::signing::{Signing, node_id_in};
 use crate::tls_client::wrap_in_tls;
 
 /// Connects from a different loopback address each time, so that no per-address rate limit applies.
@@ -127,7 +127,9 @@ impl SecureNode {
                 &format!("Content-Type: application/octet-stream\r\nContent-Length: {length}\r\n");
         }
         if let Some(key) = caller.key {
-            let signed = Signing::new(method, host, target).headers(key, &self.chain, body);
+            let (_, response) = self.request(&Caller::OPERATOR, "GET", "/v1/admin/bans", b"");
+            let signing = Signing::for_node(&node_id_in(&response), method, host, target);
+            let signed = signing.headers(key, &self.chain, body);
             head.extend(signed.map(|(name, value)| format!("{name}: {value}\r\n")));
         }
         let request = [head.as_bytes(), b"\r\n", body].concat();

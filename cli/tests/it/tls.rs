@@ -11,6 +11,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use testnet::clock::poll;
 
+use crate::flood::{Flooder, GROWTH_MIB_MAX, MemoryPeak, fill_listener};
 use crate::http::{connect_from, http_exchange};
 use crate::node::{self, Node, home, make_home};
 use crate::tls_client::wrap_in_tls;
@@ -181,6 +182,58 @@ fn silent_connections_do_not_block_others() {
         let output = client(&node, &ca_args);
         assert_eq!(output.status.code(), Some(0), "{} silent: {output:?}", silent.len());
     }
+}
+
+/// Goal: TLS, whose buffers add to those of HTTP, keeps the bound on memory. Method: all connections
+/// of the API send a handshake message that never ends, and then requests whose responses they never
+/// read, as do all those of the metrics.
+#[test]
+fn tls_connections_cost_bounded_memory() {
+    let node = start_with_tls();
+    let (tls, memory) = (home(node.dir.path()).join("tls"), MemoryPeak::watch(node.pid()));
+    let request = |host: &str, path: &str| {
+        let headers: String = (0..46).map(|n| format!("X-{n}: {}\r\n", "a".repeat(160))).collect();
+        format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n")
+    };
+    let is_served = || {
+        let stream = wrap_in_tls(node.connect("127.8.0.1"), &tls, None);
+        http_exchange(stream, request(&node.api, "/v1/status").as_bytes()).0 == 200
+    };
+
+    // Three records of 16 KiB begin a ClientHello of 65,000 bytes.
+    let record = [&[22, 3, 1, 64, 0, 1, 0, 0xfd, 0xe8][..], &[0; (16 << 10) - 4]].concat();
+    let handshakes = fill_listener("127.8.1", &node.api).map(|mut stream| {
+        let _closed = stream.write_all(&record.repeat(3)).is_err();
+        stream
+    });
+    let handshakes: Vec<_> = handshakes.collect();
+    assert!(is_served());
+    drop(handshakes);
+
+    let requests = request(&node.api, "/openapi.json").repeat(30);
+    let scrapes = request(&node.metrics, "/metrics").repeat(30);
+    let scrapers = fill_listener("127.8.2", &node.metrics).map(|stream| {
+        stream.set_nonblocking(true).unwrap();
+        Flooder::new(stream, scrapes.as_bytes())
+    });
+    let mut scrapers: Vec<_> = scrapers.collect();
+    let readers = fill_listener("127.8.3", &node.api).filter_map(|stream| {
+        let mut stream = wrap_in_tls(stream, &tls, None);
+        stream.conn.complete_io(&mut stream.sock).ok()?;
+        stream.sock.set_nonblocking(true).unwrap();
+        let mut flooder = Flooder::new(stream, requests.as_bytes());
+        flooder.step(0).then_some(flooder)
+    });
+    let mut readers: Vec<_> = readers.collect();
+    assert!(readers.len() > 300, "{}", readers.len());
+    for _ in 0..20 {
+        readers.retain_mut(|flooder| flooder.step(0));
+        scrapers.retain_mut(|flooder| flooder.step(0));
+        assert!(is_served());
+    }
+    let grown = memory.growth_mib();
+    println!("peak +{grown} MiB");
+    assert!(grown < GROWTH_MIB_MAX, "{grown} MiB");
 }
 
 /// Goal: metrics that other hosts can read are encrypted. Method: a chain with random keys,

@@ -1,4 +1,4 @@
-"""Addresses and rate limits."""
+"""Addresses, rate limits, and the node that a signature names."""
 
 from __future__ import annotations
 
@@ -23,6 +23,20 @@ def test_more_slowly_is_obeyed(node: FakeNode, client: Client) -> None:
     node.replaced["POST /v1/tx"] = busy
     client.run(MODEL, IMAGE)
     assert (node.seen.count("POST /v1/tx"), len(node.jobs)) == (3, 1)
+
+
+def test_a_request_is_signed_again_for_a_restarted_node(node: FakeNode, client: Client) -> None:
+    named = []
+
+    def restarted(request: Request) -> None:
+        named.append(request.headers["Palisade-Node"])
+        if named[-1] == "peer.2":
+            return node.honest(request)
+        return request.problem(401, "auth.node", Palisade_Node="peer.2")
+
+    node.replaced["POST /v1/blobs/manifests"] = restarted
+    client.run(MODEL, IMAGE)
+    assert named[:2] == ["unknown", "peer.2"]
 
 
 @pytest.mark.parametrize(

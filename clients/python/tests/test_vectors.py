@@ -157,6 +157,7 @@ def test_signed_requests() -> None:
         CHAIN,
         "POST",
         "node.example:8645",
+        "16Uiu2HAm.0123456789abcdef",
         "/v1/jobs/estimate",
         b'{"limit":10}',
         created=1_790_000_000,

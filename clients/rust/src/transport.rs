@@ -270,7 +270,7 @@ impl Transport {
     fn fetch_with(&self, path: &str, header: (&str, &str), timeout: Duration) -> Result<Vec<u8>> {
         self.exchange(|url| {
             let request = self.agent.get(format!("{url}{path}")).header(header.0, header.1);
-            Ok(self.prepare(request, "GET", path, &[], timeout)?.call())
+            Ok(self.prepare(request, "GET", url, path, &[], timeout)?.call())
         })
     }
 
@@ -283,14 +283,14 @@ impl Transport {
     ) -> Result<Vec<u8>> {
         self.exchange(|url| {
             let request = self.agent.post(format!("{url}{path}")).header("content-type", kind);
-            Ok(self.prepare(request, "POST", path, body, timeout)?.send(body))
+            Ok(self.prepare(request, "POST", url, path, body, timeout)?.send(body))
         })
     }
 
     fn put_bytes(&self, path: &str, body: &[u8]) -> Result<Vec<u8>> {
         self.exchange(|url| {
             let request = self.agent.put(format!("{url}{path}")).header("content-type", BINARY);
-            Ok(self.prepare(request, "PUT", path, body, self.timeouts().file)?.send(body))
+            Ok(self.prepare(request, "PUT", url, path, body, self.timeouts().file)?.send(body))
         })
     }
 
@@ -299,6 +299,7 @@ impl Transport {
         &self,
         request: RequestBuilder<B>,
         method: &str,
+        url: &str,
         path: &str,
         body: &[u8],
         timeout: Duration,
@@ -308,32 +309,49 @@ impl Transport {
             return Ok(request);
         };
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
-        let authority = self.url().split_once("://").map_or("", |(_, authority)| authority);
+        let authority = url.split_once("://").map_or("", |(_, authority)| authority);
         let (authority, digest) = (authority.to_ascii_lowercase(), auth::content_digest(body));
-        let covered =
-            auth::CoveredComponents { method, authority: &authority, path, query, digest: &digest };
+        let node = self.nodes.id(url);
+        let covered = auth::CoveredComponents {
+            method,
+            authority: &authority,
+            path,
+            query,
+            digest: &digest,
+            node: &node,
+        };
         let headers = auth::sign(&covered, &wallet.key, chain, clock::unix_seconds(), random()?);
         Ok(request
             .header("content-digest", digest)
+            .header(auth::NODE_HEADER, node)
             .header("signature-input", headers.input)
             .header("signature", headers.signature))
     }
 
     /// Calls `send` with the URL of the current node, and returns the body of the response. Converts
-    /// an error status to a [`Problem`], and retries while the request is rate-limited.
+    /// an error status to a [`Problem`], and retries while the request is rate-limited. A request that
+    /// was signed before the node's id was known is repeated once.
     fn exchange(
         &self,
         send: impl Fn(&str) -> Result<Result<Response, ureq::Error>>,
     ) -> Result<Vec<u8>> {
         let deadline = Deadline::after(self.timeouts().rate_limit);
+        let mut may_sign_again = true;
         loop {
-            let response = send(self.url())?.map_err(|error| self.transport_problem(&error))?;
+            let url = self.url();
+            let response = send(url)?.map_err(|error| self.transport_problem(&error))?;
+            if let Some(Ok(id)) = response.headers().get(auth::NODE_HEADER).map(|id| id.to_str()) {
+                self.nodes.set_id(url, id);
+            }
             let status = response.status().as_u16();
             let body = read_body(response)?;
             if status < 400 {
                 return Ok(body);
             }
-            let problem = parse_problem(status, &body, self.url());
+            let problem = parse_problem(status, &body, url);
+            if problem.code == ErrorCode::AuthNode && std::mem::take(&mut may_sign_again) {
+                continue;
+            }
             if problem.code != ErrorCode::ApiRate || deadline.passed() {
                 return Err(problem);
             }

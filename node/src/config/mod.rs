@@ -258,6 +258,11 @@ const fn loopback(port: u16) -> SocketAddr {
 }
 
 impl ApiSection {
+    /// Whether `authorities` has this `Host` header.
+    pub(crate) fn lists_authority(&self, host: &str) -> bool {
+        self.authorities.iter().any(|name| name.eq_ignore_ascii_case(host))
+    }
+
     /// Returns the URL at which clients on this host reach the API. It has a loopback address if
     /// the API listens on all addresses.
     pub fn url(&self, mut listening: SocketAddr) -> String {

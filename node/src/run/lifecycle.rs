@@ -12,7 +12,6 @@ use actors::engine::Engine;
 use actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
 use actors::supervisor::{Fatal, HaltReason, Supervisor};
 use anyhow::{Result, bail};
-use api::auth::UsedNonces;
 use api::{ErrorCode, Exit, Problem};
 use clap::ColorChoice;
 use keystore::file;
@@ -28,7 +27,6 @@ use super::open::{HotKeys, decrypt_keys, open_sandbox, open_store};
 use super::signals::Signals;
 use super::sockets::{self, InheritedSockets, Sockets};
 use super::{finish_rotation, halt, notify};
-use crate::clock;
 use crate::config::{Config, LogFormat};
 use crate::history::{self, History};
 use crate::home::{Chain, Home};
@@ -242,11 +240,12 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
         history,
         home: home.clone(),
         log_filter: parts.log_filter,
+        node_id: format!("{}.{}", parts.peer_id, hex::encode(keystore::format::random::<8>()?)),
         peer_id: parts.peer_id,
         host: parts.host,
         registry: parts.registry,
         key_folder: parts.key_folder,
-        nonces: Mutex::new(UsedNonces::new(clock::unix_seconds())),
+        nonces: Mutex::default(),
         frames: FrameCache::default(),
         halted: AtomicBool::new(false),
     }))

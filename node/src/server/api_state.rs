@@ -13,10 +13,8 @@ use protocol::params::Params;
 use super::handlers::events::FrameCache;
 use super::handlers::models::ModelList;
 use super::health::checks::HostInfo;
-use super::limits::body::BodyBudget;
 use super::limits::concurrency_limits::ConcurrencyLimits;
 use super::limits::rate_limits::RateLimits;
-use super::limits::response_budget::ResponseBudget;
 use super::limits::upload_quotas::UploadQuotas;
 use super::metrics::ApiMetrics;
 use super::transport::connections::Connections;
@@ -38,6 +36,9 @@ pub(crate) struct ApiState {
     pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) log_filter: LogFilter,
     pub(crate) peer_id: String,
+    /// What signed requests must name: the peer id, and a random number of this process. The number
+    /// keeps a request from being replayed after a restart, when its nonce is no longer known.
+    pub(crate) node_id: String,
     /// Stored blocks, and the index of their transactions, jobs and events.
     pub(crate) history: History,
     pub(crate) model_list: ModelList,
@@ -62,11 +63,9 @@ pub(crate) struct ApiState {
 /// Limits on connections, requests, memory and storage that all clients share.
 #[derive(Debug)]
 pub(crate) struct Budgets {
-    /// Connections of the public listener.
+    /// Connections of the public listener, with the memory for their bodies.
     pub(crate) connections: Connections,
     pub(crate) handlers: ConcurrencyLimits,
-    pub(crate) bodies: BodyBudget,
-    pub(crate) responses: ResponseBudget,
     pub(crate) uploads: Mutex<UploadQuotas>,
 }
 
@@ -74,10 +73,8 @@ impl Budgets {
     /// Creates the budgets. The upload quotas depend on the size limits in `params`.
     pub(crate) fn new(params: &Params) -> Self {
         Self {
-            connections: Connections::default(),
+            connections: Connections::public(),
             handlers: ConcurrencyLimits::default(),
-            bodies: BodyBudget::default(),
-            responses: ResponseBudget::default(),
             uploads: Mutex::new(UploadQuotas::new(params)),
         }
     }

@@ -1,10 +1,11 @@
 //! Entry point of all HTTP requests: [`dispatch`] checks a request and calls its route's handler.
 //!
 //! The checks run in this order, the cheap ones first:
-//! 1. the request target and the `Host` header, then the lookup of the route;
-//! 2. the role that an admin connection proves, the rate limit of the client's address, and CSRF;
-//! 3. the form of the signature headers, and the memory budget for the body;
-//! 4. the signature, and the roles of the caller.
+//! 1. the rate limit of the client's address, which counts every request;
+//! 2. the request target, the `Host` header and the route;
+//! 3. the role that an admin connection proves, and CSRF;
+//! 4. the form of the signature headers, and the length of the body;
+//! 5. the signature, and the roles of the caller.
 //!
 //! The body is read last, and only if the caller is authorized. The signature covers a digest of
 //! the body, which is compared afterwards.
@@ -14,9 +15,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use actix_web::body::{BodySize, MessageBody as _};
 use actix_web::http::header::{ACCEPT, ALLOW, CONTENT_LENGTH, HOST, HeaderMap, HeaderName};
 use actix_web::http::{StatusCode, Uri};
 use actix_web::{HttpRequest, HttpResponse, web};
+use api::auth::NODE_HEADER;
 use api::endpoints::Method;
 use api::{ErrorCode, Problem};
 use futures::FutureExt as _;
@@ -35,14 +38,19 @@ use super::response;
 use super::response::ErrorFormat;
 use super::routes::{ListenerKind, Route, RouteMatch, find_route};
 use super::transport::client_address;
-use super::transport::connections::{Connection, ConnectionHandle};
+use super::transport::connections::{Budget, ConnectionHandle};
+use super::transport::exchange::Exchange;
 use crate::clock;
 
 /// Applies only while a handler awaits something; a synchronous handler is never interrupted.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
-const HEADERS_MAX: usize = 64;
-/// Maximum size of the target and of all names and values of headers.
-const HEAD_BYTES_MAX: usize = 16 << 10;
+/// Maximum size of the path and the query. Handlers and errors keep several copies.
+const TARGET_BYTES_MAX: usize = 2 << 10;
+/// Delay of the response to a rate-limited request. A connection has one request at a time, so this
+/// bounds the work that a client can cause by ignoring the limit.
+const RATE_LIMIT_DELAY: Duration = Duration::from_millis(250);
+/// By how much a response may have grown when its handler runs a second time.
+const RESPONSE_GROWTH_BYTES: usize = 4 << 10;
 
 /// Number of the next request, which becomes its `x-request-id`.
 static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
@@ -82,23 +90,17 @@ impl Rejection {
 /// Answers every request of every listener.
 pub(crate) async fn dispatch(
     request: HttpRequest,
-    payload: web::Payload,
+    mut payload: web::Payload,
     shared: web::Data<ApiState>,
     data: web::Data<ListenerData>,
 ) -> HttpResponse {
     let start = clock::instant();
     let shared = shared.into_inner();
-    let connection = request.conn_data::<Connection>().map(Connection::handle);
-    match &connection {
-        Some(connection) => connection.serving(),
-        // Connections to the admin socket are not registered.
-        None if data.listener == ListenerKind::Admin => {}
-        // The connection was rejected when it was opened.
-        None => return HttpResponse::ServiceUnavailable().finish(),
-    }
+    let mut exchange = Exchange::begin(&request);
     let id = format!("{:016x}", NEXT_REQUEST.fetch_add(1, Ordering::Relaxed));
-    let mut route = None;
-    let work = handle(&request, payload, &shared, data.listener, connection.as_ref(), &mut route);
+    let found = match_route(&request, data.listener);
+    let route = found.as_ref().ok().map(|(route, _)| *route);
+    let work = handle(&request, &mut payload, &shared, data.listener, exchange.as_mut(), found);
     let result = std::panic::AssertUnwindSafe(work).catch_unwind().await;
     // A panic in a handler becomes a response with status 500.
     let result = result.unwrap_or_else(|_| {
@@ -106,25 +108,33 @@ pub(crate) async fn dispatch(
         tracing::error!(request_id = %id, path = request.path(), "http_handler_panicked");
         Err(Problem::new(ErrorCode::Internal, "the handler failed").into())
     });
-    let response = match result {
-        Ok(response) => response,
-        Err(rejection) => {
-            let code = rejection.problem.code;
-            shared.metrics.count_signature_failure(code);
-            let response = error_response(rejection, &id, error_format(route, &request));
-            let responses = &shared.budgets.responses;
-            // Short responses need no budget, so `send` can fail only for an unusually long error.
-            let sent = responses.send(response, connection.as_ref()).await;
-            sent.unwrap_or_else(|_| HttpResponse::ServiceUnavailable().finish())
+    let mut response = result.unwrap_or_else(|rejection| {
+        shared.metrics.count_signature_failure(rejection.problem.code);
+        let response = error_response(rejection, &id, error_format(route, &request));
+        // Only an unusually long error needs memory from the budget.
+        match try_reserve(&response, exchange.as_ref().map(|exchange| &exchange.connection)) {
+            Ok(()) => response,
+            Err(_) => response::error(&Budget::Responses.exhausted(), &id, None, ErrorFormat::Json),
         }
-    };
+    });
     shared.metrics.count_request(
         request.method().as_str(),
         route.map_or("none", |route| route.path),
         response.status().as_u16(),
         start.elapsed(),
     );
-    with_request_id(response, &id)
+    if response.status() == StatusCode::TOO_MANY_REQUESTS {
+        tokio::time::sleep(RATE_LIMIT_DELAY).await;
+    }
+    for (name, value) in [("x-request-id", &id), (NODE_HEADER, &shared.node_id)] {
+        if let Ok(value) = value.parse() {
+            response.headers_mut().insert(HeaderName::from_static(name), value);
+        }
+    }
+    match exchange {
+        Some(exchange) => exchange.respond(response, payload),
+        None => response,
+    }
 }
 
 /// Chooses the format of an error: HTML for explorer pages, and for requests that match no route
@@ -149,47 +159,39 @@ fn error_response(rejection: Rejection, id: &str, format: ErrorFormat) -> HttpRe
     response
 }
 
-fn with_request_id(mut response: HttpResponse, id: &str) -> HttpResponse {
-    if let Ok(value) = id.parse() {
-        response.headers_mut().insert(HeaderName::from_static("x-request-id"), value);
-    }
-    response
-}
-
-/// Checks a request and calls its handler. Sets `matched` once the route is known, so that the
-/// caller can label its metrics and format an error even if a later step fails.
+/// Checks a request and calls the handler of its route.
 async fn handle(
     request: &HttpRequest,
-    payload: web::Payload,
+    payload: &mut web::Payload,
     shared: &Arc<ApiState>,
     listener: ListenerKind,
-    connection: Option<&ConnectionHandle>,
-    matched: &mut Option<&'static Route>,
+    exchange: Option<&mut Exchange>,
+    found: Result<(&'static Route, Vec<String>), Rejection>,
 ) -> Result<HttpResponse, Rejection> {
     let headers = request.headers();
-    check_target(request.uri(), headers)?;
-    let host = check_host(request, shared, listener)?;
-    let (route, path_params) = match_route(request, listener)?;
-    *matched = Some(route);
-    let admin_role = role_of_connection(request, listener)?;
-    check_scope(route, shared)?;
+    let connection = exchange.as_ref().map(|exchange| exchange.connection.clone());
     let trusted = &shared.config.api.trusted_proxies;
     let peer = request.peer_addr().map(|address| address.ip());
     let client = peer.map(|peer| client_address::client(peer, headers, trusted));
-    if let Some((connection, client)) = connection.zip(client) {
+    if let Some((connection, client)) = connection.as_ref().zip(client) {
         connection.set_client(client);
     }
-    check_rate_limit(route, client, shared)?;
+    check_rate_limit(found.as_ref().ok().map(|(route, _)| *route), client, shared)?;
+    check_target(request.uri(), headers)?;
+    let host = check_host(request, shared, listener)?;
+    let (route, path_params) = found?;
+    let admin_role = role_of_connection(request, listener)?;
+    check_scope(route, shared)?;
     browser::check_origin(route, headers, &host)?;
     let signature = signature::parse(signing(route, request), headers, shared)?;
     let length = body::content_length(route, headers)?;
-    let bodies = &shared.budgets.bodies;
-    let has_credentials = admin_role.is_some() || signature.is_some();
-    let _reserved = bodies.reserve(length, has_credentials, connection).await?;
-    let signer =
-        signature.as_ref().map(|signature| authenticate(signature, route, request, &host, shared));
+    let signer = signature.as_ref().map(|signature| {
+        signature::check_authority(&host, client, shared)?;
+        authenticate(signature, route, request, &host, shared)
+    });
     let caller = authorize(route, admin_role, signer.transpose()?, &shared.metrics)?;
-    let body = body::read(length, payload, connection).await?;
+    let budget = if caller.key.is_some() { Budget::SignedBodies } else { Budget::UnsignedBodies };
+    let body = body::read(length, budget, payload, exchange).await?;
     if let Some(signature) = &signature {
         signature.check_body(&body)?;
     }
@@ -197,38 +199,63 @@ async fn handle(
         record_change(request, &caller, &body, shared);
     }
     let header_text = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);
-    let api_request = ApiRequest {
+    let query = parse_query(request.query_string())?;
+    let api_request = |body| ApiRequest {
         target: request.uri().to_string(),
-        path_params,
-        query: parse_query(request.query_string())?,
+        path_params: path_params.clone(),
+        query: query.clone(),
         body,
         last_event_id: header_text("last-event-id"),
         output_grant: header_text(api::delivery::OUTPUT_GRANT_HEADER),
         wants_bytes: header_text("accept").is_some_and(|mime| mime == "application/octet-stream"),
-        caller,
-        client,
-        connection: connection.cloned(),
+        caller: caller.clone(),
+        connection: connection.clone(),
     };
-    // The permit is held until memory is reserved for the response. This bounds the number of
-    // responses that wait for memory.
-    let _permit = shared.budgets.handlers.acquire(route.class).await?;
-    let handler = (route.handler)(shared.clone(), api_request);
-    match tokio::time::timeout(HANDLER_TIMEOUT, handler).await {
-        Ok(Ok(response)) => {
-            let response = response.into_http();
-            let is_admitted =
-                route.class == CostClass::Tx && response.status() == StatusCode::ACCEPTED;
-            if let Some(client) = client.filter(|_| is_admitted) {
-                shared.rate_limits.credit(client);
-            }
-            Ok(shared.budgets.responses.send(response, connection).await?)
-        }
-        Ok(Err(problem)) => Err(problem.into()),
-        Err(_) => Err(Problem::new(ErrorCode::ApiTimeout, "the handler took too long").into()),
+    let response = call_handler(route, shared, || api_request(body)).await?;
+    let is_admitted = route.class == CostClass::Tx && response.status() == StatusCode::ACCEPTED;
+    if let Some(client) = client.filter(|_| is_admitted) {
+        shared.rate_limits.credit(client);
     }
+    let Err(bytes) = try_reserve(&response, connection.as_ref()) else { return Ok(response) };
+    // A response never waits for memory, because it would have that memory meanwhile. It is made
+    // again when there is room.
+    drop(response);
+    if let Some(connection) = connection.as_ref().filter(|_| route.method == Method::GET) {
+        connection.reserve(Budget::Responses, bytes + RESPONSE_GROWTH_BYTES).await?;
+        let response = call_handler(route, shared, || api_request(Vec::new())).await?;
+        if try_reserve(&response, Some(connection)).is_ok() {
+            return Ok(response);
+        }
+    }
+    Err(Budget::Responses.exhausted().into())
 }
 
-/// Rejects oversized heads, and requests that a proxy and this server might parse differently. The
+/// Waits for a permit, and calls the handler of a route.
+async fn call_handler(
+    route: &Route,
+    shared: &Arc<ApiState>,
+    request: impl FnOnce() -> ApiRequest,
+) -> Result<HttpResponse, Problem> {
+    let _permit = shared.budgets.handlers.acquire(route).await?;
+    let handler = (route.handler)(shared.clone(), request());
+    let too_long = |_| Problem::new(ErrorCode::ApiTimeout, "the handler took too long");
+    Ok(tokio::time::timeout(HANDLER_TIMEOUT, handler).await.map_err(too_long)??.into_http())
+}
+
+/// Reserves the memory of a response until it is sent. The error is the number of bytes that it
+/// needs. An event stream needs none, because it makes one part at a time.
+fn try_reserve(
+    response: &HttpResponse,
+    connection: Option<&ConnectionHandle>,
+) -> Result<(), usize> {
+    let (Some(connection), BodySize::Sized(bytes)) = (connection, response.body().size()) else {
+        return Ok(());
+    };
+    let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+    if connection.try_reserve(Budget::Responses, bytes) { Ok(()) } else { Err(bytes) }
+}
+
+/// Rejects long targets, and requests that a proxy and this server might parse differently. The
 /// target must be a normalized path of unreserved characters, and neither `Host` nor
 /// `Content-Length` may be repeated.
 fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
@@ -244,10 +271,8 @@ fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
     {
         return bad("the path has an invalid character or segment");
     }
-    let header_bytes: usize =
-        headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-    if headers.len() > HEADERS_MAX || uri.to_string().len() + header_bytes > HEAD_BYTES_MAX {
-        let text = format!("at most {HEADERS_MAX} headers, {HEAD_BYTES_MAX} bytes with the target");
+    if uri.path_and_query().is_some_and(|target| target.as_str().len() > TARGET_BYTES_MAX) {
+        let text = format!("at most {TARGET_BYTES_MAX} bytes of path and query");
         return Err(Problem::new(ErrorCode::ApiHeadTooLarge, text));
     }
     for name in [HOST, CONTENT_LENGTH] {
@@ -281,8 +306,7 @@ fn check_host(
         format!("127.0.0.1:{port}"),
         format!("[::1]:{port}"),
     ];
-    let mut authorities = shared.config.api.authorities.iter();
-    if names.contains(&host) || authorities.any(|name| name.eq_ignore_ascii_case(&host)) {
+    if names.contains(&host) || shared.config.api.lists_authority(&host) {
         return Ok(host);
     }
     Err(Problem::new(ErrorCode::ApiHost, format!("Host {host:?} is not this server")))
@@ -305,18 +329,18 @@ fn match_route(
     }
 }
 
-/// Takes a token from the rate limit of the client's address. Clients of the unix socket have no
-/// address and are not limited.
+/// Takes a token from the rate limit of the client's address. A request without a route counts
+/// as a read. Clients of the unix socket have no address and are not limited.
 fn check_rate_limit(
-    route: &Route,
+    route: Option<&Route>,
     client: Option<IpAddr>,
     shared: &ApiState,
 ) -> Result<(), Rejection> {
     let Some(client) = client else { return Ok(()) };
-    let taken = shared.rate_limits.take(route.class, client);
+    let taken = shared.rate_limits.take(route.map_or(CostClass::Read, |route| route.class), client);
     taken.map_err(|seconds| {
         let throttled = &shared.metrics.throttled;
-        throttled.with_label_values(&[route.path]).inc();
+        throttled.with_label_values(&[route.map_or("none", |route| route.path)]).inc();
         Rejection::rate_limited(seconds)
     })
 }

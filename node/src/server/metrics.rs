@@ -52,7 +52,7 @@ pub(crate) struct ApiMetrics {
 }
 
 /// Reasons for rejecting a signature: error codes without `auth.`.
-const SIGNATURE_FAILURES: [&str; 4] = ["bad_signature", "expired", "form", "replay"];
+const SIGNATURE_FAILURES: [&str; 5] = ["bad_signature", "expired", "form", "node", "replay"];
 const SYNC_STATES: [&str; 3] = ["synced", "syncing", "stalled"];
 /// The values of `Validator::state_name`.
 const VALIDATOR_STATES: [&str; 6] =

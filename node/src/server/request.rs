@@ -1,7 +1,6 @@
 //! [`ApiRequest`], which `dispatch` passes to a route handler after all checks, and query parsing.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::str::FromStr;
 
 use api::{ErrorCode, Problem};
@@ -13,6 +12,8 @@ use super::transport::connections::ConnectionHandle;
 
 /// The largest number in a query. The OpenAPI document declares these numbers as `int64`.
 const QUERY_NUMBER_MAX: u64 = i64::MAX.unsigned_abs();
+/// A parsed parameter needs a hundred bytes, however short it is.
+const QUERY_PARAMETERS_MAX: usize = 16;
 
 /// A validated request, as route handlers get it.
 #[derive(Clone, Debug)]
@@ -31,8 +32,6 @@ pub(crate) struct ApiRequest {
     /// Whether the `Accept` header asks for the canonical binary encoding instead of JSON.
     pub(crate) wants_bytes: bool,
     pub(crate) caller: Caller,
-    /// The client's IP address, used only for per-client limits. `None` on the unix socket.
-    pub(crate) client: Option<IpAddr>,
     /// The connection of the request. `None` on the unix socket.
     pub(crate) connection: Option<ConnectionHandle>,
 }
@@ -80,8 +79,12 @@ impl ApiRequest {
 
 /// Parses a query string such as `a=1&b=2%2C3`.
 pub(crate) fn parse_query(text: &str) -> Result<BTreeMap<String, String>, Problem> {
-    text.split('&')
-        .filter(|pair| !pair.is_empty())
+    let pairs = text.split('&').filter(|pair| !pair.is_empty());
+    if pairs.clone().count() > QUERY_PARAMETERS_MAX {
+        let text = format!("at most {QUERY_PARAMETERS_MAX} parameters are allowed in a query");
+        return Err(Problem::new(ErrorCode::ApiBadRequest, text));
+    }
+    pairs
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
         .map(|(key, value)| Ok((percent_decode(key)?, percent_decode(value)?)))
         .collect()
@@ -113,7 +116,7 @@ mod tests {
         let pairs = query.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         let expected = [("a", "ä+1"), ("b", ""), ("topics", "jobs,chain")];
         assert!(pairs.eq(expected), "{query:?}");
-        for bad in ["a=%", "a=1%2", "a=%zz", "%%41=1", "a=%ff"] {
+        for bad in ["a=%", "a=1%2", "a=%zz", "%%41=1", "a=%ff", &"a&".repeat(17)] {
             assert_eq!(parse_query(bad).unwrap_err().code, ErrorCode::ApiBadRequest);
         }
     }

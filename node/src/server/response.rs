@@ -204,6 +204,18 @@ pub(crate) fn error(
     response
 }
 
+/// The bytes of an error response that ends a connection on which no request was read.
+pub(crate) fn without_request(problem: &Problem) -> Vec<u8> {
+    let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let body = problem.to_json_line();
+    let head = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: application/problem+json\r\n\
+         Content-Length: {}\r\nConnection: close\r\n\r\n",
+        body.len()
+    );
+    (head + &body).into_bytes()
+}
+
 fn add_common_headers(response: &mut HttpResponse) {
     let headers = response.headers_mut();
     let mut set = |name: &'static str, value: &'static str| {

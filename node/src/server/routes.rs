@@ -50,6 +50,8 @@ pub(crate) struct Route {
     /// Whether the route is a page of the explorer. Such a route returns errors as HTML, and is not
     /// in the OpenAPI document.
     pub(crate) is_page: bool,
+    /// Whether the handler returns without waiting for anything.
+    pub(crate) is_sync: bool,
     pub(crate) handler: Handler,
 }
 
@@ -77,13 +79,15 @@ macro_rules! routes {
         pub(crate) const ROUTES: &[Route] = &[$(Route {
             method: Method::$method, path: $path, listener: ListenerKind::$listener,
             roles: &[$(Role::$role),+], scope: Scope::$scope, class: CostClass::$class,
-            body_max: $body, is_page: routes!(@is_page $kind),
+            body_max: $body, is_page: routes!(@is_page $kind), is_sync: routes!(@is_sync $kind),
             handler: routes!(@handler $kind $handler, routes!(@respond $listener $kind $($endpoint)?)),
         }),*];
         $($(const _: () = assert!(is_route_of::<endpoints::$endpoint>(Method::$method, $path), "{}", $path);)?)*
     };
     (@is_page page) => { true };
     (@is_page $other:ident) => { false };
+    (@is_sync sync) => { true };
+    (@is_sync $other:ident) => { false };
     (@handler sync $handler:path, $respond:expr) => {
         |shared, request| Box::pin(std::future::ready($handler(&shared, &request).and_then($respond)))
     };

@@ -29,8 +29,7 @@ const SEED: u64 = 42;
 /// Multiaddress suffixes of a validator's transports. By default, validators listen only on QUIC.
 const QUIC: &str = "/udp/8640/quic-v1";
 const TCP: &str = "/tcp/8640";
-/// Allowed growth of a node's memory during an attack: twice its budgets for requests and
-/// responses.
+/// Allowed growth of a node's memory during an attack.
 const GROWTH_KIB_MAX: u64 = 256 << 10;
 /// Number of new blocks that shows that the chain continues.
 const MIN_BLOCKS: u64 = 3;

@@ -42,6 +42,7 @@
 //! | 27 | invented identities | `net: peer_score::tests::a_full_table_keeps_the_worst_scores`, `rate_limits::token_bucket::tests::pruning_forgets_idle_keys` |
 //! | 28 | a flood during honest voting | `net: flood::other_messages_arrive_during_a_flood` |
 
+mod api_exhaustion;
 mod clients;
 mod control;
 mod cut_audit_log;

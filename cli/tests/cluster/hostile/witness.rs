@@ -12,7 +12,7 @@ use crate::http::{connect_from, http_exchange};
 /// Minimum number of measured responses from each node.
 const MIN_RESPONSES: usize = 100;
 /// Limit for the 95th percentile of the response time during an attack.
-const RESPONSE_TIME_MAX: Duration = Duration::from_millis(300);
+pub(super) const RESPONSE_TIME_MAX: Duration = Duration::from_millis(300);
 
 /// Runs `attack` against the first validator. Meanwhile the witness, at the IP address
 /// `witness_ip`, polls the status of that node and of one that is not attacked. Checks the response
@@ -52,14 +52,14 @@ pub(crate) fn run_attack<T>(net: &HonestNet, witness_ip: &str, attack: impl FnOn
     });
 }
 
-fn response_time(api: &str, witness_ip: &str) -> Duration {
+pub(super) fn response_time(api: &str, witness_ip: &str) -> Duration {
     let clock = Stopwatch::start();
     let (status, text) = http_exchange(connect_from(witness_ip, api), &get(api, "/v1/status"));
     assert_eq!(status, 200, "{text}");
     clock.elapsed()
 }
 
-fn p95(mut times: Vec<Duration>) -> Duration {
+pub(super) fn p95(mut times: Vec<Duration>) -> Duration {
     times.sort();
     times[(times.len() - 1) * 95 / 100]
 }

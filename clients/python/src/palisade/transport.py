@@ -43,6 +43,7 @@ _TRUST = (
 _ADDRESS = re.compile(
     r"(https?)://((?:[\w-]{1,63}\.)*[\w-]{1,63}\.?|\[[\da-fA-F:]+\])(?::(\d{1,5}))?/?", re.ASCII
 )
+_NODE_ID = re.compile(r"[\w.]{1,128}", re.ASCII)
 
 T = TypeVar("T")
 
@@ -87,6 +88,8 @@ class Transport:
         self._host, self._port = host.strip("[]"), port or usual
         self.authority = host if self._port == usual else f"{host}:{port}"
         self.url = f"{scheme}://{self.authority}"
+        # As last announced. The node refuses any other id, with an answer that has its own.
+        self._node_id = "unknown"
         self._idle: list[_Idle] = []
         weakref.finalize(self, _close_all, self._idle)
 
@@ -129,15 +132,20 @@ class Transport:
         `canonical` asks for the canonical encoding of what is JSON by default. `extra` are headers.
         """
         until = time.monotonic() + _PATIENCE_SECONDS
+        may_sign_again = signer is not None
         while True:
             headers = ({"Content-Type": kind} if body else {}) | (extra or {})
             if canonical:
                 headers["Accept"] = "application/octet-stream"
+            node_id = self._node_id
             if signer is not None:
-                headers |= signer.headers(method, self.authority, path, body)
+                headers |= signer.headers(method, self.authority, node_id, path, body)
             status, wait, data = self._once(method, path, body, headers, limit, seconds)
             if status < 400:
                 return data
+            if status == 401 and may_sign_again and node_id != self._node_id:
+                may_sign_again = False
+                continue
             if status != 429 or time.monotonic() + wait > until:
                 raise self.refusal(status, data)
             time.sleep(wait)
@@ -156,6 +164,8 @@ class Transport:
         def ask(connection: http.client.HTTPConnection) -> tuple[int, float, bytes]:
             connection.request(method, path, body or None, {"Host": self.authority, **headers})
             answer = connection.getresponse()
+            if _NODE_ID.fullmatch(node_id := answer.headers.get("Palisade-Node", "")):
+                self._node_id = node_id
             wait = answer.headers.get("Retry-After", "1")
             return answer.status, float(wait) if wait.isdecimal() else 1.0, _read(answer, limit)
 
@@ -230,8 +240,10 @@ class Signer:
     def __init__(self, key: SecretKey, chain: bytes) -> None:
         self._key, self._chain = key, chain
 
-    def headers(self, method: str, authority: str, path: str, body: bytes) -> dict[str, str]:
-        return signature_headers(self._key, self._chain, method, authority, path, body)
+    def headers(
+        self, method: str, authority: str, node: str, path: str, body: bytes
+    ) -> dict[str, str]:
+        return signature_headers(self._key, self._chain, method, authority, node, path, body)
 
 
 def _tls_context(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:

@@ -1,6 +1,8 @@
 //! The list of nodes that a `Transport` may use, with round-robin failover.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use api::{ErrorCode, Problem};
 
@@ -9,6 +11,8 @@ use api::{ErrorCode, Problem};
 pub(super) struct KnownNodes {
     urls: Vec<String>,
     current: AtomicUsize,
+    /// The id that the node at each URL has last announced, which signed requests repeat.
+    ids: Mutex<BTreeMap<String, String>>,
 }
 
 impl KnownNodes {
@@ -23,7 +27,7 @@ impl KnownNodes {
         if urls.is_empty() || !urls.iter().all(is_url) {
             return Err(Problem::new(ErrorCode::ApiAddress, urls.join(",")));
         }
-        Ok(Self { urls, current: AtomicUsize::new(0) })
+        Ok(Self { urls, current: AtomicUsize::new(0), ids: Mutex::default() })
     }
 
     pub(super) fn count(&self) -> usize {
@@ -42,6 +46,18 @@ impl KnownNodes {
     /// URL of the node at a position; the first node follows the last.
     pub(super) fn url(&self, position: usize) -> &str {
         self.urls.get(position % self.urls.len()).map_or("", String::as_str)
+    }
+
+    /// The id of the node at `url`. Before its first response, this is a placeholder, which the node
+    /// refuses with a response that has the id.
+    pub(super) fn id(&self, url: &str) -> String {
+        let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        ids.get(url).map_or("unknown", String::as_str).to_owned()
+    }
+
+    pub(super) fn set_id(&self, url: &str, id: &str) {
+        let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        ids.insert(url.to_owned(), id.to_owned());
     }
 
     pub(super) fn select(&self, position: usize) {

@@ -1,9 +1,10 @@
 //! Authenticates signed requests for `dispatch`; [`api::auth`] defines the signature format.
 //!
-//! [`parse`] runs early and makes the cheap checks of form, expiry and nonce. Verifying the
+//! [`parse`] runs early and makes the cheap checks of form, node, expiry and nonce. Verifying the
 //! signature is expensive, so [`RequestSignature::verify`] runs later. The body is read last, and
 //! [`RequestSignature::check_body`] compares it with the signed digest.
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{MutexGuard, PoisonError};
 
 use actix_web::HttpRequest;
@@ -59,8 +60,28 @@ pub(crate) fn parse<'a>(
         signature: header(headers, "signature")?.to_owned(),
     };
     let parsed = ParsedSignature::parse(&signature_headers, &shared.chain.id)?;
+    if header(headers, auth::NODE_HEADER)? != shared.node_id {
+        return Err(Problem::new(ErrorCode::AuthNode, format!("this is {}", shared.node_id)));
+    }
     nonces(shared).check(&parsed, clock::unix_seconds())?;
     Ok(Some(RequestSignature { parsed, digest }))
+}
+
+/// Rejects a signature for a loopback address that comes from another host. Every node answers to
+/// such an address, so one that announces our id could otherwise pass on its clients' requests.
+pub(crate) fn check_authority(
+    host: &str,
+    client: Option<IpAddr>,
+    shared: &ApiState,
+) -> Result<(), Problem> {
+    let is_loopback = host.starts_with("localhost:")
+        || host.parse::<SocketAddr>().is_ok_and(|host| host.ip().to_canonical().is_loopback());
+    let is_remote = client.is_some_and(|client| !client.is_loopback());
+    if is_loopback && is_remote && !shared.config.api.lists_authority(host) {
+        let text = format!("the request is signed for {host}, and comes from another host");
+        return Err(Problem::new(ErrorCode::ApiHost, text));
+    }
+    Ok(())
 }
 
 impl RequestSignature<'_> {
@@ -79,6 +100,7 @@ impl RequestSignature<'_> {
             path: request.path(),
             query: request.query_string(),
             digest: self.digest,
+            node: &shared.node_id,
         };
         let key = self.parsed.verify(&components, &shared.chain.id)?;
         let roles = roles_of(&key, listener, shared);

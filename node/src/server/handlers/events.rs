@@ -29,12 +29,12 @@ use tokio::sync::watch;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
-use crate::server::transport::connections::{ConnectionHandle, StreamOwner};
+use crate::server::transport::connections::ConnectionHandle;
 
 /// An idle stream gets a comment line this often, so that proxies keep the connection open.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Size at which a part of the response is complete. The next is made when the client has read it.
-const PART_BYTES: usize = 64 << 10;
+const PART_BYTES: usize = 8 << 10;
 /// Number of blocks whose frames are cached. Streams that keep up read only the newest.
 const CACHED_BLOCKS: usize = 4;
 
@@ -165,10 +165,8 @@ pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult 
         None => EventId { height: newest.next(), index: 0 },
     };
     let unregistered = || Problem::new(ErrorCode::Internal, "the connection is not registered");
-    let connection = request.connection.clone().zip(request.client);
-    let (connection, client) = connection.ok_or_else(unregistered)?;
-    let account = request.caller.account().map(StreamOwner::Account);
-    connection.open_stream(account.unwrap_or_else(|| StreamOwner::network(client)))?;
+    let connection = request.connection.clone().ok_or_else(unregistered)?;
+    connection.open_stream()?;
     let mut opening = ": palisade events\n\n".to_owned();
     // Such a client gets no events until this node catches up, which may never happen if the client
     // has followed another chain.
@@ -199,6 +197,8 @@ fn parse_event_id(text: &str) -> Option<EventId> {
 impl EventStream {
     /// The next part of the response; `None` if the node stops.
     async fn next_part(&mut self) -> Option<String> {
+        // A client that catches up must leave the worker to the other connections between parts.
+        tokio::task::yield_now().await;
         let mut keep_alive = pin!(tokio::time::sleep(KEEP_ALIVE_INTERVAL));
         loop {
             self.heights.borrow_and_update();

@@ -14,6 +14,7 @@ use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
+use crate::server::transport::connections::Budget;
 
 const GRANT_HINT: &str = "Send the header Palisade-Output-Grant with a grant for this job, signed \
     by its client, as `palisade job watch` does.";
@@ -26,8 +27,12 @@ pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
         true => None,
         false => last_record(&shared, id).await,
     };
-    let output = shared.node.output(grant, record).await;
-    output.map(ApiResponse::Bytes).map_err(output_problem)
+    let output = shared.node.find_output(grant, record).await.map_err(output_problem)?;
+    if let Some(connection) = &request.connection {
+        let bytes = usize::try_from(output.bytes()).unwrap_or(usize::MAX);
+        connection.reserve(Budget::Outputs, bytes).await?;
+    }
+    output.download().await.map(ApiResponse::Bytes).map_err(output_problem)
 }
 
 fn parse_grant(header: Option<&str>, job: &JobId) -> Result<OutputGrant, Problem> {

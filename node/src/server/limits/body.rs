@@ -1,7 +1,7 @@
 //! Reads request bodies within limits on memory and time.
 //!
-//! `dispatch` checks the declared length ([`content_length`]), reserves that much memory
-//! ([`BodyBudget::reserve`]), and only then receives the body ([`read`]).
+//! `dispatch` checks the declared length ([`content_length`]) and the caller. Only then is memory
+//! reserved and the body received ([`read`]).
 
 use std::time::Duration;
 
@@ -9,39 +9,19 @@ use actix_web::http::header::{CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
 use actix_web::web;
 use api::{ErrorCode, Problem};
 use futures::StreamExt as _;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock;
 use crate::server::access::browser;
 use crate::server::routes::Route;
-use crate::server::transport::connections::{Activity, ConnectionHandle};
+use crate::server::transport::connections::Budget;
+use crate::server::transport::exchange::Exchange;
 
 /// Time limit for receiving a whole body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this time, the client must have sent one KiB for each further second.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const KIB: usize = 1 << 10;
-/// Maximum total size of the bodies that are being read or handled. Unsigned requests have a
-/// separate budget, so that they cannot starve signed requests. Admin requests count as signed.
-const UNSIGNED_BYTES_MAX: usize = 16 << 20;
-const SIGNED_BYTES_MAX: usize = 48 << 20;
-
-/// Memory for request bodies, as semaphores with one permit for each KiB.
-#[derive(Debug)]
-pub(crate) struct BodyBudget {
-    unsigned_kib: Semaphore,
-    signed_kib: Semaphore,
-}
-
-impl Default for BodyBudget {
-    fn default() -> Self {
-        Self {
-            unsigned_kib: Semaphore::new(UNSIGNED_BYTES_MAX / KIB),
-            signed_kib: Semaphore::new(SIGNED_BYTES_MAX / KIB),
-        }
-    }
-}
 
 /// Returns the declared length of the body in bytes, after checking the route's size limit and the
 /// content type.
@@ -67,44 +47,24 @@ pub(crate) fn content_length(route: &Route, headers: &HeaderMap) -> Result<usize
     Ok(length)
 }
 
-impl BodyBudget {
-    /// Reserves `length` bytes until the permit is dropped; an empty body needs no permit. If the
-    /// budget is used up, other connections that are sending a body may be closed to free it.
-    ///
-    /// `has_credentials` selects the budget of signed requests. `dispatch` verifies the signature
-    /// right after this call, so a forged one holds no memory while a body is read.
-    pub(crate) async fn reserve(
-        &self,
-        length: usize,
-        has_credentials: bool,
-        connection: Option<&ConnectionHandle>,
-    ) -> Result<Option<SemaphorePermit<'_>>, Problem> {
-        if length == 0 {
-            return Ok(None);
-        }
-        let budget = if has_credentials { &self.signed_kib } else { &self.unsigned_kib };
-        let kib = u32::try_from(length.div_ceil(KIB)).unwrap_or(u32::MAX);
-        let take = || budget.try_acquire_many(kib).ok();
-        let permit = match connection {
-            Some(connection) => connection.reserve(Activity::Reading, take).await,
-            None => take(),
-        };
-        let full = || Problem::new(ErrorCode::ApiOverloaded, "too many request bodies at once");
-        permit.map(Some).ok_or_else(full)
-    }
-}
-
-/// Reads a body of `length` bytes, for which budget was reserved.
+/// Reserves `length` bytes of `budget`, and reads a body of that length.
 pub(crate) async fn read(
     length: usize,
-    mut payload: web::Payload,
-    connection: Option<&ConnectionHandle>,
+    budget: Budget,
+    payload: &mut web::Payload,
+    mut exchange: Option<&mut Exchange>,
 ) -> Result<Vec<u8>, Problem> {
+    if length == 0 {
+        return Ok(Vec::new());
+    }
+    if let Some(exchange) = &exchange {
+        exchange.connection.reserve(budget, length).await?;
+    }
     let start = clock::instant();
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(length);
     while bytes.len() < length {
-        if let Some(connection) = connection {
-            connection.reading();
+        if let Some(exchange) = &mut exchange {
+            exchange.read_on(bytes.len());
         }
         let extension = Duration::from_secs(u64::try_from(bytes.len() / KIB).unwrap_or(0));
         let deadline = start + BODY_TIMEOUT.min(GRACE_PERIOD + extension);
@@ -119,8 +79,8 @@ pub(crate) async fn read(
         }
         bytes.extend_from_slice(&chunk);
     }
-    if let Some(connection) = connection {
-        connection.serving();
+    if let Some(exchange) = exchange {
+        exchange.connection.serving();
     }
     Ok(bytes)
 }

@@ -1,8 +1,8 @@
-//! Limits the number of requests that are handled at once.
+//! Limits the number of handlers that run at once, and with that the memory which they use.
 //!
-//! Each route has a [`CostClass`]. `dispatch` acquires a permit of that class before it calls the
-//! route's handler. It releases the permit before the response is sent, so open event streams hold
-//! none; `connections` limits those.
+//! `dispatch` acquires a permit for the route's [`CostClass`] before it calls the handler, and
+//! releases it before the response is sent. Permits go to requests in the order of their arrival.
+//! No handler that waits for blocks or peers has one, so strangers cannot keep them for long.
 
 use std::time::Duration;
 
@@ -10,57 +10,56 @@ use api::{ErrorCode, Problem};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::rate_limits::CostClass;
+use crate::server::routes::{ListenerKind, Route};
 
-/// Maximum number of concurrent requests in each cheap and in each expensive class.
-const LIGHT_REQUESTS_MAX: usize = 64;
-const HEAVY_REQUESTS_MAX: usize = 16;
-/// Maximum number of concurrent requests for the results of jobs, which mostly wait.
-const WAITING_REQUESTS_MAX: usize = 512;
 /// A request that has waited this long for a permit is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// A semaphore for each cost class, so that downloads do not delay status requests.
+/// A semaphore for each cost class, so that downloads do not delay transactions.
 #[derive(Debug)]
 pub(crate) struct ConcurrencyLimits {
     read: Semaphore,
     heavy: Semaphore,
     tx: Semaphore,
     blob: Semaphore,
-    job: Semaphore,
-    sse: Semaphore,
 }
 
 impl Default for ConcurrencyLimits {
     fn default() -> Self {
+        // A handler of the first two classes can hold several copies of a block.
         Self {
-            read: Semaphore::new(LIGHT_REQUESTS_MAX),
-            heavy: Semaphore::new(HEAVY_REQUESTS_MAX),
-            tx: Semaphore::new(LIGHT_REQUESTS_MAX),
-            blob: Semaphore::new(HEAVY_REQUESTS_MAX),
-            job: Semaphore::new(WAITING_REQUESTS_MAX),
-            sse: Semaphore::new(HEAVY_REQUESTS_MAX),
+            read: Semaphore::new(8),
+            heavy: Semaphore::new(4),
+            tx: Semaphore::new(64),
+            blob: Semaphore::new(16),
         }
     }
 }
 
 impl ConcurrencyLimits {
-    /// Waits for a permit of this class. Returns `None` for health requests, which need no permit.
+    /// Waits for a permit for this route. Returns `None` if only the number of connections limits it.
     pub(crate) async fn acquire(
         &self,
-        class: CostClass,
+        route: &Route,
     ) -> Result<Option<SemaphorePermit<'_>>, Problem> {
-        let semaphore = match class {
+        let semaphore = match route.class {
+            // Operators do not queue behind strangers, nor a look at memory behind reads of blocks.
+            _ if route.listener != ListenerKind::Public => return Ok(None),
+            CostClass::Read if route.is_sync => return Ok(None),
+            CostClass::Job | CostClass::Sse | CostClass::Health => return Ok(None),
             CostClass::Read => &self.read,
             CostClass::Heavy => &self.heavy,
             CostClass::Tx => &self.tx,
             CostClass::Blob => &self.blob,
-            CostClass::Job => &self.job,
-            CostClass::Sse => &self.sse,
-            CostClass::Health => return Ok(None),
         };
         let permit = tokio::time::timeout(WAIT_MAX, semaphore.acquire()).await;
-        let permit = permit.ok().and_then(Result::ok);
         let busy = || Problem::new(ErrorCode::ApiOverloaded, "too many requests are being handled");
-        permit.map(Some).ok_or_else(busy)
+        let permit = permit.ok().and_then(Result::ok).ok_or_else(busy)?;
+        if route.class == CostClass::Heavy {
+            // A handler that never waits would not meet a second one, so nothing would keep all
+            // connections of a worker from computing in a row while a cheap request waits.
+            tokio::task::yield_now().await;
+        }
+        Ok(Some(permit))
     }
 }

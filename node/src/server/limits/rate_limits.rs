@@ -24,8 +24,9 @@ use protocol::digest::Address;
 
 /// Factor for the limits on local (development) chains, where all clients share one IP address.
 pub(crate) const LOCAL_FACTOR: u32 = 8;
-/// Number of keys (IP addresses or accounts) in a limiter above which idle keys are removed.
-const KEYS_MAX: usize = 100_000;
+/// Interval at which keys (IP addresses or accounts) with full buckets are removed. Every bucket is
+/// full again within 4 s, so a limiter holds only the keys of the last few seconds' requests.
+const FORGET_INTERVAL: Duration = Duration::from_secs(2);
 /// Credits for one admitted transaction. A job takes three requests, and five with an uploaded input.
 const CREDITS_PER_TX: u32 = 8;
 /// Maximum credits of one key: those of all nonces that an account can use ahead.
@@ -33,7 +34,7 @@ const CREDITS_MAX: u32 = CREDITS_PER_TX * 1_024;
 /// Number of keys with credits above which all credits are halved.
 const CREDITED_KEYS_MAX: usize = 10_000;
 
-/// How costly a route is. Each class has a rate limit, and all but `Health` a concurrency limit.
+/// How costly a route is. Each class has a rate limit, and some have a concurrency limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CostClass {
     Read,
@@ -84,10 +85,6 @@ fn new_limiter<K: Clone + Eq + Hash, C: Clock + Clone>(quota: Quota, clock: &C) 
 
 /// Takes one token. The error is the number of seconds until the next one.
 fn take<K: Clone + Eq + Hash, C: Clock>(limiter: &Limiter<K, C>, key: &K) -> Result<(), u64> {
-    if limiter.len() > KEYS_MAX {
-        limiter.retain_recent();
-        limiter.shrink_to_fit();
-    }
     limiter.check_key(key).map_err(|not_until| {
         let wait = not_until.wait_time_from(limiter.clock().now());
         // Round up to whole seconds, the unit of `Retry-After`.
@@ -105,6 +102,14 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
             CostClass::Job => &self.job,
             CostClass::Sse => &self.sse,
             CostClass::Health => &self.health,
+        }
+    }
+
+    fn forget_idle(&self) {
+        let Self { read, heavy, tx, blob, job, sse, health, credits: _ } = self;
+        for limiter in [read, heavy, tx, blob, job, sse, health] {
+            limiter.retain_recent();
+            limiter.shrink_to_fit();
         }
     }
 
@@ -143,6 +148,15 @@ impl RateLimits {
     /// the class `Tx` are also multiplied by `tx_factor`, the setting `limits.tx_factor`.
     pub(crate) fn new(is_local: bool, tx_factor: u32) -> Self {
         Self::with_clock(&DefaultClock::default(), is_local, tx_factor)
+    }
+
+    /// Runs forever and removes the keys whose buckets are full.
+    pub(crate) async fn forget_idle(&self) {
+        loop {
+            tokio::time::sleep(FORGET_INTERVAL).await;
+            self.ips.forget_idle();
+            self.accounts.forget_idle();
+        }
     }
 }
 
@@ -255,6 +269,21 @@ mod tests {
         assert_eq!(allowed(CostClass::Tx, stranger), 20);
         assert_eq!(allowed(CostClass::Heavy, payer), 10);
         assert_eq!(allowed(CostClass::Tx, payer), CREDITS_MAX as usize - 2);
+    }
+
+    #[test]
+    fn idle_addresses_are_forgotten_and_busy_ones_stay_limited() {
+        let clock = FakeRelativeClock::default();
+        let limits = RateLimits::with_clock(&clock, false, 1);
+        let address = |number: u32| IpAddr::V4(number.into());
+        for number in 1..10_000 {
+            limits.take(CostClass::Read, address(number)).unwrap();
+        }
+        clock.advance(FORGET_INTERVAL);
+        while limits.take(CostClass::Read, address(0)).is_ok() {}
+        limits.ips.forget_idle();
+        assert_eq!(limits.ips.read.len(), 1);
+        assert!(limits.take(CostClass::Read, address(0)).is_err());
     }
 
     #[test]

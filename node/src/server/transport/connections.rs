@@ -15,26 +15,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::Problem;
+use futures::future::AbortHandle;
 use nix::sys::socket::{MsgFlags, Shutdown, send, setsockopt, shutdown, sockopt};
-use table::{ConnectionTable, Eviction};
+use table::{Activity, ConnectionTable};
 
 use crate::clock;
 
-pub(crate) use table::{Activity, CONNECTIONS_PER_NETWORK, StreamOwner};
+pub(crate) use table::{Budget, CONNECTIONS_PER_NETWORK};
 
-/// Number of attempts in [`ConnectionHandle::reserve`], and the pause between two attempts.
-const RESERVE_TRIES: usize = 400;
-const RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// Maximum number of connections of the public listener, and of each other one.
+const PUBLIC_CONNECTIONS_MAX: usize = 384;
+const PRIVATE_CONNECTIONS_MAX: usize = 32;
+/// How long [`ConnectionHandle::reserve`] tries, and its first and longest pause.
+const RESERVE_WAIT_MAX: Duration = Duration::from_secs(5);
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// The open connections of a listener, with duplicates of their sockets by connection id.
-#[derive(Debug, Default)]
+/// The open connections of a listener, with their tasks and duplicates of their sockets by id.
+#[derive(Debug)]
 struct OpenConnections {
     table: ConnectionTable,
-    sockets: BTreeMap<u64, OwnedFd>,
+    sockets: BTreeMap<u64, (OwnedFd, AbortHandle)>,
 }
 
 /// Shared registry of the open connections of one listener.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Connections {
     open: Arc<Mutex<OpenConnections>>,
 }
@@ -47,11 +52,13 @@ pub(crate) struct Connection {
 }
 
 impl OpenConnections {
-    /// Resets a connection. The kernel discards unsent data as well.
+    /// Resets a connection and ends its task, which frees its memory. The kernel
+    /// discards unsent data as well.
     fn reset(&self, id: u64) {
-        let Some(socket) = self.sockets.get(&id) else {
+        let Some((socket, task)) = self.sockets.get(&id) else {
             return;
         };
+        task.abort();
         let no_linger = nix::libc::linger { l_onoff: 1, l_linger: 0 };
         let set = setsockopt(socket, sockopt::Linger, &no_linger);
         let shut = shutdown(socket.as_raw_fd(), Shutdown::Both);
@@ -61,6 +68,21 @@ impl OpenConnections {
 }
 
 impl Connections {
+    /// The registry of the public listener.
+    pub(crate) fn public() -> Self {
+        Self::new(PUBLIC_CONNECTIONS_MAX)
+    }
+
+    /// The registry of the listener for metrics or for administration.
+    pub(crate) fn private() -> Self {
+        Self::new(PRIVATE_CONNECTIONS_MAX)
+    }
+
+    fn new(capacity: usize) -> Self {
+        let table = ConnectionTable::new(capacity);
+        Self { open: Arc::new(Mutex::new(OpenConnections { table, sockets: BTreeMap::new() })) }
+    }
+
     fn lock(&self) -> MutexGuard<'_, OpenConnections> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -72,6 +94,7 @@ impl Connections {
     pub(crate) fn register(
         &self,
         socket: impl AsFd,
+        task: AbortHandle,
         peer: IpAddr,
         limit: Option<usize>,
         overloaded_response: &[u8],
@@ -91,7 +114,7 @@ impl Connections {
         if let Some(other) = evicted {
             open.reset(other);
         }
-        open.sockets.insert(id, duplicate);
+        open.sockets.insert(id, (duplicate, task));
         drop(open);
         Some(Connection { connections: self.clone(), id })
     }
@@ -157,42 +180,33 @@ impl ConnectionHandle {
         self.set(Activity::Sending);
     }
 
-    /// Reports that the response is complete.
+    /// Reports that the response is complete, which ends its reservation.
     pub(crate) fn idle(&self) {
         self.set(Activity::Idle);
     }
 
-    /// Reserves memory for a request body or a response by calling `take`. While `take` fails, this
-    /// method closes other connections with the same `activity` and retries, for up to two seconds.
-    /// It gives up at once if [`ConnectionTable::evict`] allows it to close none.
-    pub(crate) async fn reserve<T>(
-        &self,
-        activity: Activity,
-        take: impl Fn() -> Option<T>,
-    ) -> Option<T> {
-        for _ in 0..RESERVE_TRIES {
-            if let Some(permit) = take() {
-                return Some(permit);
-            }
-            if !self.evict(activity) {
-                return None;
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
+    /// Reserves memory from a budget until the response is complete, in place of an earlier
+    /// reservation, and if necessary by closing other connections (see [`ConnectionTable::reserve`]).
+    pub(crate) fn try_reserve(&self, budget: Budget, bytes: usize) -> bool {
+        let mut open = self.connections.lock();
+        let evicted = open.table.reserve(self.id, budget, bytes, clock::instant());
+        for other in evicted.iter().flatten() {
+            open.reset(*other);
         }
-        None
+        evicted.is_some()
     }
 
-    /// Tries to close another connection with this activity. Returns whether memory will be freed.
-    fn evict(&self, activity: Activity) -> bool {
-        let mut open = self.connections.lock();
-        match open.table.evict(self.id, activity, clock::instant()) {
-            Eviction::Close(other) => {
-                open.reset(other);
-                true
+    /// As [`Self::try_reserve`], but waits for some seconds. The caller must not have the bytes yet.
+    pub(crate) async fn reserve(&self, budget: Budget, bytes: usize) -> Result<(), Problem> {
+        let (start, mut pause) = (clock::instant(), RETRY_PAUSE_MIN);
+        while !self.try_reserve(budget, bytes) {
+            if start.elapsed() > RESERVE_WAIT_MAX {
+                return Err(budget.exhausted());
             }
-            Eviction::InProgress => true,
-            Eviction::Denied => false,
+            tokio::time::sleep(pause).await;
+            pause = RETRY_PAUSE_MAX.min(2 * pause);
         }
+        Ok(())
     }
 
     fn set(&self, activity: Activity) {
@@ -200,11 +214,11 @@ impl ConnectionHandle {
         open.table.set(self.id, activity, clock::instant());
     }
 
-    /// Turns this connection into an event stream of `owner`. If all streams are in use, the owner
-    /// with the most streams may lose one (see [`ConnectionTable::open_stream`]).
-    pub(crate) fn open_stream(&self, owner: StreamOwner) -> Result<(), Problem> {
+    /// Turns this connection into an event stream. If all streams are in use, the network with the
+    /// most may lose one (see [`ConnectionTable::open_stream`]).
+    pub(crate) fn open_stream(&self) -> Result<(), Problem> {
         let mut open = self.connections.lock();
-        let evicted = open.table.open_stream(self.id, owner, clock::instant())?;
+        let evicted = open.table.open_stream(self.id, clock::instant())?;
         if let Some(other) = evicted {
             open.reset(other);
         }
@@ -223,12 +237,13 @@ mod tests {
     fn refused_connections_are_answered() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let connections = Connections::default();
+        let connections = Connections::public();
         let connect = || {
             let client = TcpStream::connect(address).unwrap();
             let (server, peer) = listener.accept().unwrap();
             let limit = Some(CONNECTIONS_PER_NETWORK);
-            let connection = connections.register(&server, peer.ip(), limit, b"too many");
+            let (task, _) = AbortHandle::new_pair();
+            let connection = connections.register(&server, task, peer.ip(), limit, b"too many");
             (client, server, connection)
         };
         // Connections that are being served are not closed for others.

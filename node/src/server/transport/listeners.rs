@@ -1,10 +1,10 @@
 //! Starts and stops the HTTP servers: the public API, metrics and administration.
 //!
 //! Each listener has its own actix server, which passes all requests to `dispatch`. This module
-//! also sets the connection limits and timeouts that apply before a request is read.
+//! also sets the timeouts that apply before a request is read.
 
 use std::any::Any;
-use std::net::{IpAddr, TcpListener};
+use std::net::TcpListener;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
@@ -16,28 +16,20 @@ use std::time::Duration;
 
 use actix_web::dev::{Extensions, ServerHandle};
 use actix_web::rt::System;
-use actix_web::rt::net::{TcpStream, UnixStream};
+use actix_web::rt::net::UnixStream;
 use actix_web::{App, HttpServer, web};
 use anyhow::{Context as _, Result};
-use api::{ErrorCode, Problem};
 use rustls::ServerConfig;
 
-use super::connections::{CONNECTIONS_PER_NETWORK, Connection, Connections};
-use super::tls_server;
+use super::connections::Connections;
+use super::tcp_server;
 use crate::panic;
 use crate::server::access::authorization::PeerUid;
 use crate::server::api_state::ApiState;
-use crate::server::dispatch::{ListenerData, LocalAddress, dispatch};
-use crate::server::limits::rate_limits::LOCAL_FACTOR;
+use crate::server::dispatch::{ListenerData, dispatch};
 use crate::server::routes::ListenerKind;
 use crate::tls::Certificate;
 
-/// Maximum number of connections that actix accepts for each worker thread.
-pub(crate) const CONNECTIONS_PER_WORKER: usize = 512;
-pub(crate) const WORKERS: usize = 2;
-/// Intended length of the kernel's accept queue. It has no effect: actix applies it only to sockets
-/// that it binds itself, so the [`Listeners`] keep the length that they were created with.
-pub(crate) const BACKLOG: u32 = 256;
 /// Time that a client has to send the request line and the headers.
 pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which an idle connection stays open.
@@ -115,143 +107,52 @@ type StartedServers = (Vec<ServerHandle>, Vec<actix_web::dev::Server>);
 fn start_servers(shared: Arc<ApiState>, listeners: Listeners) -> Result<StartedServers> {
     // The task ends with the runtime of this thread.
     let _disk_watch = actix_web::rt::spawn(shared.clone().watch_disk());
+    let limited = shared.clone();
+    let _rate_limits = actix_web::rt::spawn(async move { limited.rate_limits.forget_idle().await });
     let connections = shared.budgets.connections.clone();
     let certificate = listeners.certificate.as_ref();
     let tls = certificate.map(|certificate| certificate.server_config());
     let tls = tls.transpose()?;
     let metrics_use_tls = shared.config.metrics_use_tls(listeners.metrics.local_addr()?);
     let metrics_tls = tls.clone().filter(|_| metrics_use_tls);
-    let public = start_tcp(shared.clone(), ListenerKind::Public, listeners.api, connections, tls)?;
-    let metrics = start_tcp(
-        shared.clone(),
-        ListenerKind::Metrics,
-        listeners.metrics,
-        Connections::default(),
-        metrics_tls,
-    )?;
-    let mut servers = vec![public, metrics];
+    let start = |listener, socket, connections, tls| {
+        tcp_server::start(shared.clone(), listener, socket, connections, tls)
+    };
+    let mut servers = vec![
+        start(ListenerKind::Public, listeners.api, connections, tls)?,
+        start(ListenerKind::Metrics, listeners.metrics, Connections::private(), metrics_tls)?,
+    ];
     if let Some((socket, tls)) = listeners.admin_tls {
-        servers.push(start_tcp(
-            shared.clone(),
-            ListenerKind::Admin,
-            socket,
-            Connections::default(),
-            Some(tls),
-        )?);
+        servers.push(start(ListenerKind::Admin, socket, Connections::private(), Some(tls))?);
     }
     servers.push(start_unix(shared, listeners.admin)?);
     Ok((servers.iter().map(actix_web::dev::Server::handle).collect(), servers))
 }
 
-// Configures a plain HTTP server. It is a macro because the type of the server contains closures,
-// which a function signature cannot name.
-macro_rules! server {
-    ($shared:expr, $listener:expr, $on_connect:expr) => {{
-        let shared = web::Data::from($shared);
-        let listener = web::Data::new(ListenerData { listener: $listener });
-        HttpServer::new(move || {
-            // This closure runs on each worker's own thread, where panics become error responses.
-            panic::catch_on_this_thread();
-            App::new()
-                .app_data(shared.clone())
-                .app_data(listener.clone())
-                .default_service(web::to(dispatch))
-        })
-        .on_connect($on_connect)
-        .workers(WORKERS)
-        .max_connections(CONNECTIONS_PER_WORKER)
-        .backlog(BACKLOG)
-        .client_request_timeout(HEAD_TIMEOUT)
-        .client_disconnect_timeout(DISCONNECT_TIMEOUT)
-        .keep_alive(KEEP_ALIVE)
-        .shutdown_timeout(SHUTDOWN_SECONDS)
-        .disable_signals()
-    }};
-}
-
-/// Admits new connections to a listener, within the limit for the client's network: its IPv4
-/// address or IPv6 /64 prefix.
-#[derive(Clone)]
-pub(crate) struct ConnectionGuard {
-    connections: Connections,
-    trusted_proxies: Vec<IpAddr>,
-    /// Connections allowed from one network. Trusted proxies have no such limit.
-    per_network_max: usize,
-    /// The bytes sent to a client whose connection is rejected. Empty with TLS, because nothing can
-    /// be sent before the handshake.
-    overloaded_response: Vec<u8>,
-}
-
-/// The HTTP response for a rejected connection. The text is the same if the whole listener is full.
-fn overloaded_response() -> Vec<u8> {
-    let problem = Problem::new(ErrorCode::ApiOverloaded, "too many connections from this address");
-    let body = problem.to_json_line();
-    let head = format!(
-        "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n",
-        body.len()
-    );
-    (head + &body).into_bytes()
-}
-
-impl ConnectionGuard {
-    /// Registers a connection. If a limit is reached, shuts it down and returns `None`.
-    pub(crate) fn register(&self, stream: &TcpStream) -> Option<Connection> {
-        let peer = stream.peer_addr().ok()?.ip();
-        // Otherwise an event would wait for the client's delayed acknowledgement of the last one.
-        stream.set_nodelay(true).ok()?;
-        // A proxy forwards requests of many clients, which are limited by their own addresses.
-        let mut proxies = self.trusted_proxies.iter();
-        let is_proxy = proxies.any(|proxy| proxy.to_canonical() == peer.to_canonical());
-        let limit = (!is_proxy).then_some(self.per_network_max);
-        self.connections.register(stream, peer, limit, &self.overloaded_response)
-    }
-}
-
-fn start_tcp(
-    shared: Arc<ApiState>,
-    listener: ListenerKind,
-    socket: TcpListener,
-    connections: Connections,
-    tls: Option<ServerConfig>,
-) -> Result<actix_web::dev::Server> {
-    // This task closes connections that have timed out. It ends with the runtime of this thread.
-    let _reaper = actix_web::rt::spawn(connections.clone().reap());
-    let per_network_max = match shared.chain.genesis.is_local() {
-        true => CONNECTIONS_PER_NETWORK.saturating_mul(usize::try_from(LOCAL_FACTOR)?),
-        false => CONNECTIONS_PER_NETWORK,
-    };
-    let trusted_proxies = shared.config.api.trusted_proxies.clone();
-    let guard = ConnectionGuard {
-        connections,
-        trusted_proxies,
-        per_network_max,
-        overloaded_response: tls.as_ref().map_or_else(overloaded_response, |_| Vec::new()),
-    };
-    if let Some(config) = tls {
-        let listener = ListenerData { listener };
-        return tls_server::start(shared, listener, socket, guard, config);
-    }
-    let on_connect = move |connection: &dyn Any, data: &mut Extensions| {
-        let Some(stream) = connection.downcast_ref::<TcpStream>() else {
-            return;
-        };
-        if let (Some(connection), Ok(local)) = (guard.register(stream), stream.local_addr()) {
-            data.insert(connection);
-            data.insert(LocalAddress(local));
-        }
-    };
-    Ok(server!(shared, listener, on_connect).listen(socket)?.run())
-}
-
+/// Serves the admin socket. Only the node's own user can connect, so its connections have no limits.
 fn start_unix(shared: Arc<ApiState>, socket: UnixListener) -> Result<actix_web::dev::Server> {
-    let on_connect = |connection: &dyn Any, data: &mut Extensions| {
+    let shared = web::Data::from(shared);
+    let listener = web::Data::new(ListenerData { listener: ListenerKind::Admin });
+    let server = HttpServer::new(move || {
+        panic::catch_on_this_thread();
+        App::new()
+            .app_data(shared.clone())
+            .app_data(listener.clone())
+            .default_service(web::to(dispatch))
+    })
+    .on_connect(|connection: &dyn Any, data: &mut Extensions| {
         let stream = connection.downcast_ref::<UnixStream>();
         if let Some(credentials) = stream.and_then(|stream| stream.peer_cred().ok()) {
             data.insert(PeerUid(credentials.uid()));
         }
-    };
-    Ok(server!(shared, ListenerKind::Admin, on_connect).listen_uds(socket)?.run())
+    })
+    .workers(1)
+    .client_request_timeout(HEAD_TIMEOUT)
+    .client_disconnect_timeout(DISCONNECT_TIMEOUT)
+    .keep_alive(KEEP_ALIVE)
+    .shutdown_timeout(SHUTDOWN_SECONDS)
+    .disable_signals();
+    Ok(server.listen_uds(socket)?.run())
 }
 
 impl RunningServers {

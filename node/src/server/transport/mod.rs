@@ -1,6 +1,9 @@
-//! Listeners, TLS and connections: everything before a request is read.
+//! Listeners, TLS and connections: how the bytes of requests and responses move.
 
 pub(super) mod client_address;
 pub(super) mod connections;
+pub(super) mod exchange;
+pub(super) mod gate;
 pub(super) mod listeners;
-mod tls_server;
+mod metered_socket;
+mod tcp_server;

@@ -1,30 +1,29 @@
 //! Table of the open connections of a listener, and the policy that chooses which one to close.
 //!
 //! Connections are grouped by *network*: the client's IPv4 address or IPv6 /64 prefix. When
-//! connections or the memory budget for bodies and responses run out, the table evicts an idle or
-//! stalled connection, or else a connection of the network that uses the most. Server-sent event
-//! streams are limited in a similar way for each [`StreamOwner`].
+//! connections, event streams or a memory [`Budget`] run out, the table evicts an idle or stalled
+//! connection, or else a connection of the network that uses the most.
 //!
 //! The table does no I/O: the parent module passes the time and closes the sockets.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use api::{ErrorCode, Problem};
-use protocol::digest::Address;
+use protocol::limits::OUTPUT_BYTES_MAX;
 
 use crate::server::limits::rate_limits::network_of;
 
 /// Once a network has this many connections, a new one replaces an idle or stalled one if possible.
 pub(crate) const CONNECTIONS_PER_NETWORK: usize = 16;
-/// Maximum number of connections of a listener. It is below actix's own limit, so that a full
-/// listener still accepts a connection and this table decides which one to close.
-pub(super) const CONNECTIONS_MAX: usize = 896;
-/// Maximum number of event streams of one network, of one account, and in total.
+/// Maximum number of event streams of one network, and in total. Accounts have no share of their
+/// own, because one host can have any number of them.
 pub(super) const STREAMS_PER_NETWORK: usize = 4;
-pub(super) const STREAMS_PER_ACCOUNT: usize = 8;
 pub(super) const STREAMS_MAX: usize = 64;
+/// A body of up to this size needs no budget, because the number of connections is limited.
+const UNBUDGETED_BYTES_MAX: usize = 8 << 10;
 /// An idle connection is not evicted before this age, as its first request may be on the way.
 const IDLE_AGE_MIN: Duration = Duration::from_millis(250);
 /// A transfer without progress for this time may be evicted.
@@ -51,56 +50,60 @@ pub(crate) enum Activity {
     Sending,
 }
 
-/// The decision of [`ConnectionTable::evict`] for a request that needs memory budget.
+/// Memory for one kind of long bodies, which the connections of a listener share. Each kind has its
+/// own, so that what anybody can ask for does not starve what needs an account or a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Eviction {
-    /// The caller closes the connection with this id, which frees budget.
-    Close(u64),
-    /// Another connection is being closed already, and the request may wait for its budget.
-    InProgress,
-    /// No connection may be closed for this request.
-    Denied,
+pub(crate) enum Budget {
+    UnsignedBodies,
+    SignedBodies,
+    Responses,
+    /// Responses with the output of a job.
+    Outputs,
 }
 
-/// The account or network that an event stream counts for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StreamOwner {
-    /// The stream was opened without a signature.
-    Network(IpAddr),
-    Account(Address),
-}
-
-impl StreamOwner {
-    /// The owner of a stream that was opened without a signature.
-    pub(crate) fn network(client: IpAddr) -> Self {
-        Self::Network(network_of(client))
-    }
-
-    const fn streams_max(self) -> usize {
+impl Budget {
+    const fn bytes(self) -> usize {
         match self {
-            Self::Network(_) => STREAMS_PER_NETWORK,
-            Self::Account(_) => STREAMS_PER_ACCOUNT,
+            Self::UnsignedBodies => 4 << 20,
+            Self::SignedBodies => 6 << 20,
+            Self::Responses => 12 << 20,
+            Self::Outputs => 20 << 20,
         }
     }
+
+    /// The error of a request that has got no memory from this budget.
+    pub(crate) fn exhausted(self) -> Problem {
+        let text = match self {
+            Self::UnsignedBodies | Self::SignedBodies => "too many request bodies at once",
+            Self::Responses | Self::Outputs => "too many unread responses",
+        };
+        Problem::new(ErrorCode::ApiOverloaded, text)
+    }
 }
+
+const _: () = assert!(Budget::Outputs.bytes() as u64 > OUTPUT_BYTES_MAX);
 
 /// The state of one connection.
 #[derive(Clone, Debug)]
 struct Row {
     network: IpAddr,
     activity: Activity,
-    /// Last progress: a change of activity, or the last piece received or sent.
+    /// Last progress: a change of activity, or a further part received or sent.
     last_progress: Instant,
     /// Start of the current response. Meaningful only while the activity is `Sending`.
     response_start: Instant,
-    /// Set while the connection carries an event stream.
-    stream: Option<StreamOwner>,
+    /// Whether the connection carries an event stream.
+    is_stream: bool,
+    /// The bytes that the current request has of a budget.
+    reserved: Option<(Budget, usize)>,
     /// The connection is being closed and no longer counts.
     closing: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ConnectionTable {
+    /// Maximum number of connections.
+    capacity: usize,
     rows: BTreeMap<u64, Row>,
     /// The id of the most recently registered connection.
     last_id: u64,
@@ -114,26 +117,30 @@ impl Row {
             && match self.activity {
                 Activity::Idle => idle >= IDLE_AGE_MIN,
                 Activity::Serving => false,
-                Activity::Reading | Activity::Sending => self.stream.is_none() && idle >= STALL_AGE,
+                Activity::Reading | Activity::Sending => !self.is_stream && idle >= STALL_AGE,
             }
     }
 
     fn is_overdue(&self, now: Instant) -> bool {
         let idle = now.saturating_duration_since(self.last_progress);
         !self.closing
-            && match (self.activity, self.stream) {
+            && match (self.activity, self.is_stream) {
                 (Activity::Idle, _) => idle > IDLE_TIMEOUT,
                 (Activity::Reading | Activity::Serving, _) => idle > SERVING_TIMEOUT,
-                (Activity::Sending, None) => {
+                (Activity::Sending, false) => {
                     now.saturating_duration_since(self.response_start) > RESPONSE_TIMEOUT
                 }
                 // Event streams have no total timeout, but the client must keep reading.
-                (Activity::Sending, Some(_)) => idle > RESPONSE_TIMEOUT,
+                (Activity::Sending, true) => idle > RESPONSE_TIMEOUT,
             }
     }
 }
 
 impl ConnectionTable {
+    pub(super) const fn new(capacity: usize) -> Self {
+        Self { capacity, rows: BTreeMap::new(), last_id: 0 }
+    }
+
     /// The connections that are not being closed.
     fn live(&self) -> impl Iterator<Item = (&u64, &Row)> {
         self.rows.iter().filter(|(_, row)| !row.closing)
@@ -167,15 +174,14 @@ impl ConnectionTable {
                 return None;
             }
         }
-        if evicted.is_none() && self.live().count() >= CONNECTIONS_MAX {
+        if evicted.is_none() && self.live().count() >= self.capacity {
             let own_count = self.count(network);
             // Evict only from the same or a larger network: on a busy machine, the connections of
             // honest clients look idle until their request is read.
             let sizes = self.network_sizes(|_| true);
             let has_more = |row: &Row| sizes.get(&row.network).is_some_and(|n| *n > own_count);
             let found = self.find_evictable(now, |row| row.network == network || has_more(row));
-            let found = found.or_else(|| self.find_in_larger_network(own_count, now, |_| true));
-            evicted = Some(found?);
+            evicted = Some(found.or_else(|| self.find_active(own_count, now))?);
         }
         if let Some(other) = evicted {
             self.mark_closing(other);
@@ -186,7 +192,8 @@ impl ConnectionTable {
             activity: Activity::Idle,
             last_progress: now,
             response_start: now,
-            stream: None,
+            is_stream: false,
+            reserved: None,
             closing: false,
         };
         self.rows.insert(self.last_id, row);
@@ -200,17 +207,15 @@ impl ConnectionTable {
         found.map(|(_, id)| id)
     }
 
-    /// As [`Self::find_in_largest_network`], but returns `None` unless that network has more
-    /// candidates than the requesting network will have, which is `own_count + 1`. The chosen
-    /// connection may be an active one.
-    fn find_in_larger_network(
-        &self,
-        own_count: usize,
-        now: Instant,
-        is_candidate: impl Fn(&Row) -> bool,
-    ) -> Option<u64> {
-        let (size, id) = self.find_in_largest_network(now, is_candidate)?;
-        (size > own_count + 1).then_some(id)
+    /// The connection that a network with `own_count` of them may replace although it is active: one
+    /// of a network that will still have more. A network without any may replace the one that has
+    /// made no progress for the longest time, so that many addresses cannot lock it out.
+    fn find_active(&self, own_count: usize, now: Instant) -> Option<u64> {
+        match self.find_in_largest_network(now, |_| true)? {
+            (size, id) if size > own_count + 1 => Some(id),
+            _ if own_count > 0 => None,
+            _ => self.find_in_largest_network(now, |row| !row.is_stream).map(|(_, id)| id),
+        }
     }
 
     /// Number of candidates of each network.
@@ -266,31 +271,58 @@ impl ConnectionTable {
         row.activity = activity;
         row.last_progress = now;
         if activity != Activity::Sending {
-            row.stream = None;
+            row.is_stream = false;
+        }
+        if activity == Activity::Idle {
+            row.reserved = None;
         }
     }
 
-    /// Chooses a connection to close when connection `id` finds the budget for bodies (`Reading`)
-    /// or responses (`Sending`) used up. Among the connections with that `activity`, it picks a
-    /// stalled one, or else one of a network that has more of them. It closes one at a time.
-    pub(super) fn evict(&mut self, id: u64, activity: Activity, now: Instant) -> Eviction {
-        let competes = |row: &Row| row.activity == activity && row.stream.is_none();
-        let network = self.rows.get(&id).map(|row| row.network);
-        let rows = self.live().filter(|(_, row)| competes(row));
-        let own_count = rows.filter(|(_, row)| Some(row.network) == network).count();
-        if self.rows.values().any(|row| row.closing && competes(row)) {
-            // An eviction is in progress. The budget that it frees is left to networks that hold
-            // none, so only they may wait for it.
-            return if own_count == 0 { Eviction::InProgress } else { Eviction::Denied };
+    /// Reserves memory for connection `id` until it is idle. Returns the ids of the connections to
+    /// close for that, or `None` if there is no room. Among the holders of the budget, those go that
+    /// are stalled, and then those of networks with more holders than the requester's will have.
+    pub(super) fn reserve(
+        &mut self,
+        id: u64,
+        budget: Budget,
+        bytes: usize,
+        now: Instant,
+    ) -> Option<Vec<u64>> {
+        let row = self.rows.get_mut(&id).filter(|row| !row.closing)?;
+        if bytes <= row.reserved.map_or(UNBUDGETED_BYTES_MAX, |(_, reserved)| reserved) {
+            return Some(Vec::new());
         }
-        let found = self.find_evictable(now, competes);
-        match found.or_else(|| self.find_in_larger_network(own_count, now, competes)) {
-            Some(other) => {
-                self.mark_closing(other);
-                Eviction::Close(other)
+        row.reserved = None;
+        let network = row.network;
+        let held = |row: &Row| row.reserved.filter(|(of, _)| *of == budget).map(|(_, bytes)| bytes);
+        let mut holders: Vec<_> =
+            self.live().filter_map(|(id, row)| Some((*id, row, held(row)?))).collect();
+        let mut needed = bytes + holders.iter().map(|(_, _, bytes)| bytes).sum::<usize>();
+        let mut evicted = Vec::new();
+        if needed > budget.bytes() {
+            let mut sizes = self.network_sizes(|row| held(row).is_some());
+            let own_count = sizes.get(&network).copied().unwrap_or(0);
+            holders.sort_by_cached_key(|(_, row, _)| {
+                let size = sizes.get(&row.network).copied();
+                (Reverse((row.is_evictable(now), size)), row.last_progress)
+            });
+            for (other, row, bytes) in holders {
+                let size = sizes.get_mut(&row.network)?;
+                if needed > budget.bytes() && (row.is_evictable(now) || *size > own_count + 1) {
+                    *size -= 1;
+                    needed -= bytes;
+                    evicted.push(other);
+                }
             }
-            None => Eviction::Denied,
         }
+        if needed > budget.bytes() {
+            return None;
+        }
+        for other in &evicted {
+            self.mark_closing(*other);
+        }
+        self.rows.get_mut(&id)?.reserved = Some((budget, bytes));
+        Some(evicted)
     }
 
     /// Marks all connections that exceeded a timeout as closing, and returns their ids.
@@ -303,37 +335,29 @@ impl ConnectionTable {
         overdue
     }
 
-    fn streams_of(&self, owner: StreamOwner) -> usize {
-        let rows = self.live().filter(|(_, row)| row.stream == Some(owner));
-        rows.count()
-    }
-
     pub(super) fn streams(&self) -> usize {
-        self.live().filter(|(_, row)| row.stream.is_some()).count()
+        self.live().filter(|(_, row)| row.is_stream).count()
     }
 
-    /// Turns a connection into an event stream. If all streams are in use, the owner with the most
-    /// streams loses its oldest one, provided that it has more streams than `owner` will have.
-    /// Returns the id of the connection to close.
-    pub(super) fn open_stream(
-        &mut self,
-        id: u64,
-        owner: StreamOwner,
-        now: Instant,
-    ) -> Result<Option<u64>, Problem> {
-        let (own_count, max) = (self.streams_of(owner), owner.streams_max());
-        if own_count >= max {
-            let text = format!("{own_count} event streams are open already, at most {max} allowed");
+    /// Turns a connection into an event stream. If all streams are in use, the network with the most
+    /// loses one, provided that the requesting network has none, or will still have fewer. Returns
+    /// the id of the connection to close.
+    pub(super) fn open_stream(&mut self, id: u64, now: Instant) -> Result<Option<u64>, Problem> {
+        let sizes = self.network_sizes(|row| row.is_stream);
+        let size_of = |row: &Row| sizes.get(&row.network).copied().unwrap_or(0);
+        let own_count = self.rows.get(&id).map_or(0, size_of);
+        if own_count >= STREAMS_PER_NETWORK {
+            let text = format!("{own_count} event streams are open already, and no more allowed");
             return Err(Problem::new(ErrorCode::ApiRate, text));
         }
         let mut evicted = None;
         if self.streams() >= STREAMS_MAX {
-            let streams = self.live().filter_map(|(id, row)| Some((*id, row.stream?)));
-            let of_largest_owner = streams
-                .map(|(id, other)| (self.streams_of(other), std::cmp::Reverse(id)))
+            let streams = self.live().filter(|(_, row)| row.is_stream);
+            let oldest_of_largest = streams
+                .map(|(id, row)| (size_of(row), Reverse(*id)))
                 .max()
-                .filter(|(size, _)| *size > own_count + 1);
-            let Some((_, std::cmp::Reverse(other))) = of_largest_owner else {
+                .filter(|(size, _)| own_count == 0 || *size > own_count + 1);
+            let Some((_, Reverse(other))) = oldest_of_largest else {
                 let text = format!("all {STREAMS_MAX} event streams are taken");
                 return Err(Problem::new(ErrorCode::ApiOverloaded, text));
             };
@@ -342,7 +366,7 @@ impl ConnectionTable {
         }
         self.set(id, Activity::Sending, now);
         if let Some(row) = self.rows.get_mut(&id) {
-            row.stream = Some(owner);
+            row.is_stream = true;
         }
         Ok(evicted)
     }

@@ -6,6 +6,7 @@ use api::ErrorCode;
 use super::*;
 use crate::clock;
 
+const CONNECTIONS_MAX: usize = 384;
 /// Maximum number of connections of one client address.
 const LIMIT: Option<usize> = Some(128);
 
@@ -21,7 +22,7 @@ fn after(now: Instant, seconds: u64) -> Instant {
 /// Goal: idle connections of one address evict each other, but no connection of another address.
 #[test]
 fn idle_connections_of_an_address_replace_each_other() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     let (other, _) = table.register(address(2), LIMIT, now).unwrap();
     for number in 0..1_000 {
         let now = after(now, number);
@@ -36,7 +37,7 @@ fn idle_connections_of_an_address_replace_each_other() {
 /// limited.
 #[test]
 fn new_connections_are_not_evicted() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     let registered = (0..1_000).filter_map(|_| table.register(address(1), LIMIT, now));
     let evictions = registered.filter(|(_, evicted)| evicted.is_some()).count();
     assert_eq!((evictions, Some(table.live().count())), (0, LIMIT));
@@ -49,7 +50,7 @@ fn new_connections_are_not_evicted() {
 /// being served.
 #[test]
 fn stalled_connections_are_evicted_but_not_busy_ones() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     let register = |table: &mut ConnectionTable, activity, now| {
         let (id, evicted) = table.register(address(1), Some(20), now)?;
         table.set(id, activity, now);
@@ -68,41 +69,53 @@ fn stalled_connections_are_evicted_but_not_busy_ones() {
     assert_eq!(evicted, Some(stalled_id));
 }
 
-/// Goal: when the memory budget for responses is used up, an address with few responses in progress
-/// evicts a response of an address with many.
+/// Goal: a budget is never exceeded. When it is used up, an address with few responses in progress
+/// evicts those of an address with many, and anybody evicts a stalled one.
 #[test]
-fn response_budget_is_taken_from_the_largest_holder() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
-    let mut sending = |client: u32| {
+fn a_budget_is_taken_from_the_largest_holder() {
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
+    let quarter = Budget::Responses.bytes() / 4;
+    let send = |table: &mut ConnectionTable, client, bytes, now| {
         let (id, _) = table.register(address(client), LIMIT, now).unwrap();
         table.set(id, Activity::Sending, now);
-        id
+        table.reserve(id, Budget::Responses, bytes, now)
     };
-    let large_holder: Vec<u64> = (0..4).map(|_| sending(1)).collect();
-    let (small_holder, newcomer) = (sending(2), sending(3));
-    table.set(newcomer, Activity::Serving, now);
-    assert_eq!(table.evict(large_holder[0], Activity::Sending, now), Eviction::Denied);
-    let Eviction::Close(first) = table.evict(newcomer, Activity::Sending, now) else {
-        panic!("no connection was evicted");
-    };
-    assert!(large_holder.contains(&first));
-    // No further connection is evicted until the first one is closed.
-    assert_eq!(table.evict(newcomer, Activity::Sending, now), Eviction::InProgress);
-    table.remove(first);
-    assert!(matches!(table.evict(newcomer, Activity::Sending, now), Eviction::Close(_)));
-    table.rows.retain(|_, row| !row.closing);
-    assert_eq!(table.evict(small_holder, Activity::Sending, now), Eviction::Denied);
-    assert!(matches!(
-        table.evict(small_holder, Activity::Sending, now + STALL_AGE),
-        Eviction::Close(_)
-    ));
+    for _ in 0..4 {
+        assert_eq!(send(&mut table, 1, quarter, now), Some(vec![]));
+    }
+    assert_eq!(send(&mut table, 1, quarter, now), None);
+    assert_eq!(send(&mut table, 1, UNBUDGETED_BYTES_MAX, now), Some(vec![]));
+    // Nobody is closed for a request that cannot be served.
+    assert_eq!(send(&mut table, 2, 4 * quarter, now), None);
+    assert_eq!(send(&mut table, 2, 2 * quarter, now), Some(vec![1, 2]));
+    assert_eq!(send(&mut table, 2, quarter, now), None);
+    assert_eq!(send(&mut table, 2, quarter, now + STALL_AGE), Some(vec![3]));
+    // A complete response frees its part, and other budgets are not affected.
+    table.set(4, Activity::Idle, now);
+    assert_eq!(send(&mut table, 2, quarter, now), Some(vec![]));
+    assert_eq!(table.reserve(4, Budget::Outputs, 16 << 20, now), Some(vec![]));
+}
+
+/// Goal: addresses that have one busy connection or one event stream each do not lock out another.
+#[test]
+fn many_addresses_do_not_lock_out_a_new_one() {
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
+    for client in 0..1_000 {
+        let (id, _) = table.register(address(client), LIMIT, now).unwrap();
+        match client % 2 {
+            0 => table.set(id, Activity::Serving, now),
+            _ => assert!(table.open_stream(id, now).is_ok()),
+        }
+    }
+    assert!(table.live().count() <= CONNECTIONS_MAX);
+    assert_eq!(table.streams(), STREAMS_MAX);
 }
 
 /// Goal: a full table admits a new address by evicting a connection of the address that has the
 /// most.
 #[test]
 fn full_table_evicts_from_the_largest_holder() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     let single = table.register(address(0), LIMIT, now).unwrap().0;
     for number in 1..u32::try_from(CONNECTIONS_MAX).unwrap() {
         table.register(address(1 + number / 8), LIMIT, now).unwrap();
@@ -117,7 +130,7 @@ fn full_table_evicts_from_the_largest_holder() {
 
 #[test]
 fn ipv6_addresses_are_counted_by_network() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     for number in 0..100_u16 {
         let peer: IpAddr = format!("2001:db8::{number:x}").parse().unwrap();
         table.register(peer, Some(CONNECTIONS_PER_NETWORK), now);
@@ -128,7 +141,7 @@ fn ipv6_addresses_are_counted_by_network() {
 /// Goal: every activity has a timeout, and a client that reads steadily keeps its stream.
 #[test]
 fn overdue_connections_are_found() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     let mut ids = (0..5).map(|_| table.register(address(1), LIMIT, now).unwrap().0);
     let [idle, serving, slow, unread_stream, read_stream] =
         std::array::from_fn(|_| ids.next().unwrap());
@@ -138,7 +151,7 @@ fn overdue_connections_are_found() {
         table.set(slow, Activity::Sending, after(now, second));
     }
     for stream in [unread_stream, read_stream] {
-        table.open_stream(stream, StreamOwner::network(address(1)), now).unwrap();
+        table.open_stream(stream, now).unwrap();
     }
     assert!(table.mark_overdue(after(now, 30)).is_empty());
     assert_eq!(table.mark_overdue(after(now, 31)), [idle]);
@@ -151,10 +164,10 @@ fn overdue_connections_are_found() {
 /// Goal: a new address gets an event stream even when all streams are in use.
 #[test]
 fn event_streams_are_shared_fairly() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     let mut open = |client: u32| {
         let (id, _) = table.register(address(client), LIMIT, now).unwrap();
-        let opened = table.open_stream(id, StreamOwner::network(address(client)), now);
+        let opened = table.open_stream(id, now);
         (id, opened)
     };
     for client in 0..16 {
@@ -168,22 +181,13 @@ fn event_streams_are_shared_fairly() {
     let (_, second) = open(101);
     assert!(second.unwrap().is_some_and(|other| other != newcomer));
     assert_eq!(table.streams(), STREAMS_MAX);
-    let owner = StreamOwner::Account(Address::default());
-    for number in 0..=STREAMS_PER_ACCOUNT {
-        let (id, _) = table.register(address(200), LIMIT, now).unwrap();
-        let opened = table.open_stream(id, owner, now);
-        let error_code = opened.err().map(|problem| problem.code);
-        // All streams are in use. The account evicts one only if its owner has more than the
-        // account will have. Addresses have at most four streams, so the account gets three.
-        assert_eq!(error_code.is_some(), number > 2, "{number}: {error_code:?}");
-    }
 }
 
 /// Goal: an address with many connections cannot evict the only connection of another address, even
 /// if it looks idle. On a busy machine, a connection looks idle until its request is read.
 #[test]
 fn large_holders_do_not_evict_the_only_connection_of_others() {
-    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), clock::instant());
     let single = table.register(address(0), LIMIT, now).unwrap().0;
     let later = now + IDLE_AGE_MIN;
     for number in 1..u32::try_from(CONNECTIONS_MAX).unwrap() {
