@@ -15,6 +15,7 @@ mod interrupted_seats;
 mod joined;
 mod joined_by_snapshot;
 mod killed;
+mod lost_privileges;
 mod mempool;
 mod node;
 mod paid_job;

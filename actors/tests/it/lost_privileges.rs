@@ -1,0 +1,84 @@
+//! Goal: a validator's privileges in the network end with its place in the set and its seats, on a
+//! connection that stays open. It still follows the chain, and can come back.
+
+use std::collections::HashSet;
+
+use net::{PeerInfo, Role};
+use protocol::tx::{Bond, TxBody, Unbond};
+use protocol::units::Amount;
+
+use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet};
+use crate::node::{OBSERVER, key, node_key};
+use crate::paid_job::{first_call, submit};
+
+/// What node `index` knows about the node `other`.
+fn row(cluster: &Cluster, index: usize, other: usize) -> Option<PeerInfo> {
+    let peer = cluster.node(other).net().peer_id();
+    cluster.node(index).network().peers.iter().find(|row| row.peer == peer).cloned()
+}
+
+fn withdraw_all_but_one_upal(cluster: &Cluster, index: usize) {
+    let amount = Amount(cluster.genesis.validators[index].self_bond.0 - 1);
+    let seed = u8::try_from(index + 1).unwrap();
+    cluster.submit(0, &operator(seed), TxBody::Unbond(Unbond { amount }));
+}
+
+/// Method: the last validator is behind a sentry. Its return needs its session key's gossip to pass
+/// while it has no privileges.
+#[test]
+fn a_validator_and_its_sentry_are_strangers_while_it_lacks_the_minimum_bond() {
+    let mut cluster = Cluster::new(4);
+    cluster.configure = |index, config| {
+        let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
+        if index == OBSERVER {
+            (config.role, config.private_peers) = (Role::Sentry, HashSet::from([peer(3)]));
+        } else if index == 3 {
+            config.sentries = HashSet::from([peer(OBSERVER)]);
+            let sentry = peer(OBSERVER).to_string();
+            config.static_peers.retain(|address| address.to_string().ends_with(&sentry));
+        }
+    };
+    for index in [0, 1, 2, OBSERVER, 3] {
+        cluster.start_node(index);
+    }
+    let wait_for_role = |role| {
+        cluster.wait(0, "the role of the sentry", |_| {
+            row(&cluster, 0, OBSERVER).is_some_and(|row| row.role == role)
+        })
+    };
+    wait_for_role(Role::Sentry);
+    withdraw_all_but_one_upal(&cluster, 3);
+    let left = wait_for_role(Role::Full).height;
+    cluster.wait_height(left.0 + 2);
+    assert!(row(&cluster, 3, OBSERVER).unwrap().is_own_sentry);
+
+    let (to, amount) = (operator(4).public().address(), Amount::pal(500));
+    cluster.submit(0, &wallet(1), transfer(to, amount));
+    cluster.wait(0, "the transfer", |snapshot| snapshot.state.balance(&to) > amount);
+    cluster.submit(0, &operator(4), TxBody::Bond(Bond { amount }));
+    wait_for_role(Role::Sentry);
+    cluster.wait(0, "its vote", |snapshot| is_signed_by(snapshot, key(4, "consensus").public()));
+}
+
+/// Method: a validator leaves the set while its run is blocked.
+#[test]
+fn a_validator_that_has_left_the_set_finishes_its_seat_and_then_is_a_stranger() {
+    let cluster = Cluster::start(4);
+    cluster.wait_height(2);
+    cluster.gates.iter().for_each(|gate| gate.close());
+    submit(&cluster);
+    let leaving = first_call(&cluster).into_iter().max().unwrap();
+    let id = cluster.validator(leaving);
+    withdraw_all_but_one_upal(&cluster, leaving);
+    let left = cluster.wait(0, "the new set", |now| now.next_validator_set().get(&id).is_none());
+    cluster.wait_height(left.height.0 + 4);
+    assert_eq!(row(&cluster, 0, leaving).unwrap().validator, Some(id));
+    cluster.gates.iter().for_each(|gate| gate.open());
+    cluster.wait_settled(0, 1);
+    let state = cluster.node(0).snapshot().state.clone();
+    let (_, job) = state.jobs.iter().next().unwrap();
+    assert!(job.seat(&id).unwrap().answer().is_some(), "{job:?}");
+    cluster.wait(0, "the end of its privileges", |_| {
+        row(&cluster, 0, leaving).is_some_and(|row| row.validator.is_none())
+    });
+}
