@@ -65,6 +65,9 @@ pub struct Config {
     /// Interval of the check for silent validators. A validator is redialled if it sends no gossip
     /// for three intervals while other validators do.
     pub silence_window: Duration,
+    /// Time without a new block after which this node replaces the peers that it has chosen, except
+    /// those of validators. `None` keeps them.
+    pub stall_limit: Option<Duration>,
     pub clock: Clock,
 }
 
@@ -114,6 +117,7 @@ impl Config {
             uplink_bytes_per_second: 100_000_000,
             name_server: None,
             silence_window: Duration::from_secs(5),
+            stall_limit: None,
             clock: Clock::system(),
         }
     }

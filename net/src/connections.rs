@@ -296,8 +296,24 @@ impl Connections {
 
     /// Dials the peers that are due, except banned ones.
     pub(crate) fn dial_due_peers(&mut self, now: Duration, is_banned: impl Fn(&PeerId) -> bool) {
+        if self.dialer.take_has_stalled(now) {
+            for peer in self.peers.handshaked() {
+                if !self.peers.is_validator(&peer) {
+                    self.replace(peer);
+                }
+            }
+        }
         for dial in self.dialer.take_due_dials(&self.peers, now, is_banned) {
             self.dial_peer(&dial);
+        }
+    }
+
+    /// See [`crate::NetHandle::replace`].
+    pub(crate) fn replace(&mut self, peer: PeerId) {
+        if self.peers.is_connected(&peer)
+            && let Some(surplus) = self.dialer.replace(peer)
+        {
+            self.disconnect(&surplus);
         }
     }
 

@@ -12,6 +12,7 @@
 pub(crate) mod address_book;
 pub(crate) mod node_address;
 pub(crate) mod peer_record;
+mod source;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -19,9 +20,11 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
+use self::address_book::Sender;
 use self::node_address::{NODE_ADDRESSES_MAX, NodeAddress, own_addresses};
 use self::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
 use crate::connections::Connections;
+use crate::connections::ip_guard::ip_address;
 use crate::environment::Environment;
 use crate::identity::role::Role;
 use crate::requests::messages::{PeersRequest, RECORDS_MAX, encode_records};
@@ -41,8 +44,6 @@ pub(crate) struct Discovery {
     /// The delay that follows the next request to a random peer. It doubles each time.
     interval: Duration,
     next_request_at: Duration,
-    /// The last peer id in the latest response. A later request may start at this id.
-    cursor: PeerId,
 }
 
 impl Discovery {
@@ -51,7 +52,6 @@ impl Discovery {
             own_record: None,
             interval: REQUEST_INTERVAL_MIN,
             next_request_at: Duration::ZERO,
-            cursor: env.local,
             env,
         }
     }
@@ -132,10 +132,8 @@ impl Discovery {
 
     /// Sends this node's record to a peer and asks for the records of others.
     ///
-    /// The response lists records in the order of peer ids, starting at an id that the request
-    /// names. That id is chosen at random among the dial targets that are not connected, the
-    /// validators whose addresses are unknown, and the cursor. If it were always the cursor, which
-    /// the last response has set, a hostile peer could make this node skip validators.
+    /// The request names one peer whose record is wanted. It is chosen at random among the dial
+    /// targets that are not connected and the validators whose addresses are unknown.
     pub(crate) fn request_records(
         &self,
         connections: &mut Connections,
@@ -144,13 +142,13 @@ impl Discovery {
     ) {
         let local = self.env.local;
         let is_found = |peer: &PeerId| *peer == local || connections.peers().is_connected(peer);
-        let mut start_ids = connections.dialer().targets().missing(is_found);
+        let mut missing = connections.dialer().targets().missing(is_found);
         let validators = connections.dialer().address_book().missing_validators();
-        start_ids.extend(validators.filter(|peer| !is_found(peer)));
-        start_ids.push(self.cursor);
+        missing.extend(validators.filter(|peer| !is_found(peer)));
         let random = RandomState::new();
-        let first = start_ids.into_iter().min_by_key(|peer| random.hash_one(peer));
-        let request = PeersRequest { first: first.unwrap_or(local), own: self.own_record.clone() };
+        let wanted = missing.into_iter().min_by_key(|peer| random.hash_one(peer));
+        let request =
+            PeersRequest { wanted: wanted.unwrap_or(local), own: self.own_record.clone() };
         outbound.request(connections, peer, request.encode(), RequestKind::Peers);
     }
 
@@ -165,11 +163,10 @@ impl Discovery {
             if record.peer() != peer {
                 return Err(WireError::Value("peer of an address record"));
             }
-            self.add_record(connections, record)?;
+            self.add_record(connections, peer, record)?;
         }
-        let known =
-            connections.dialer().address_book().records_from(request.first, self.env.now_ms());
-        let others = known.filter(|record| record.peer() != peer);
+        let book = connections.dialer().address_book();
+        let others = book.records_to_share(peer, request.wanted, self.env.now_ms());
         let records: Vec<PeerRecord> =
             self.own_record.iter().chain(others).take(RECORDS_MAX).cloned().collect();
         Ok(encode_records(&records))
@@ -179,12 +176,10 @@ impl Discovery {
     pub(crate) fn on_records(
         &mut self,
         connections: &mut Connections,
+        peer: PeerId,
         records: Vec<PeerRecord>,
     ) -> Result<(), WireError> {
-        if let Some(last) = records.last() {
-            self.cursor = last.peer();
-        }
-        records.into_iter().try_for_each(|record| self.add_record(connections, record))
+        records.into_iter().try_for_each(|record| self.add_record(connections, peer, record))
     }
 
     /// Stores a record if it is new, unless it describes this node or a validator behind this
@@ -192,13 +187,18 @@ impl Discovery {
     fn add_record(
         &mut self,
         connections: &mut Connections,
+        sender: PeerId,
         record: PeerRecord,
     ) -> Result<(), WireError> {
         let peer = record.peer();
         if self.env.config.private_peers.contains(&peer) || peer == self.env.local {
             return Ok(());
         }
-        if connections.dialer_mut().add_record(record)? {
+        let connection = connections.peers().get(&sender).and_then(|peer| peer.connections.first());
+        let Some(ip) = connection.and_then(|connection| ip_address(&connection.address)) else {
+            return Ok(());
+        };
+        if connections.dialer_mut().add_record(record, Sender { peer: sender, ip })? {
             self.request_soon();
         }
         Ok(())

@@ -244,6 +244,7 @@ impl EventLoop {
                 return self.outbound.fetch_output(&mut self.connections, peer, &request, reply);
             }
             BulkCommand::Dial(address) => return self.connections.dial(address.into()),
+            BulkCommand::Replace(peer) => return self.connections.replace(peer),
             BulkCommand::Connect(peer) => {
                 if let Some(dial) = self.connections.dialer().dial_on_demand(peer) {
                     self.connections.dial_peer(&dial);
@@ -560,7 +561,9 @@ impl EventLoop {
             }
             RequestKind::Status => connections.update_tip(peer, decode_tip(bytes)?),
             RequestKind::Voteset => self.on_votes(peer, decode_voteset_response(bytes)?),
-            RequestKind::Peers => self.discovery.on_records(connections, decode_records(bytes)?)?,
+            RequestKind::Peers => {
+                self.discovery.on_records(connections, peer, decode_records(bytes)?)?;
+            }
             RequestKind::Fetch(fetch) => fetch.deliver(&self.env.events, peer, bytes)?,
             RequestKind::RelayedBlob { request } => {
                 let (relay, mut links) = self.relay();

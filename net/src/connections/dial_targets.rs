@@ -4,13 +4,13 @@
 //! Static peers are always targets. Public validators and sentries also dial the nodes of
 //! validators: all of them in a set of up to 50, and only the next four by peer id in a larger set.
 //! While fewer than 8 targets are connected (16 if this node dials into a larger set), peers from
-//! the address book ("known peers") are added.
+//! the address book ("known peers") are added. One that is of no use can be replaced.
 //!
 //! After failures the backoff doubles from 1 s up to 10 s for static peers and validators, and up
 //! to 300 s for known peers. It has random jitter, so that nodes that restart together do not dial
 //! at the same moment.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -45,6 +45,10 @@ const NEIGHBOURS: usize = 4;
 const CONNECTED_MIN: usize = 8;
 /// Minimum number of connected targets if there are too many validators for a full mesh.
 const CONNECTED_MIN_LARGE_SET: usize = 16;
+/// Number of replaced peers that stay connected.
+const REPLACED_MAX: usize = 8;
+/// Time for which a replaced peer is not chosen again after it was disconnected.
+const REPLACED_PAUSE: Duration = Duration::from_secs(60);
 /// Maximum length of `DialTarget::wrong_addresses`.
 const WRONG_ADDRESSES_MAX: usize = 16;
 
@@ -87,6 +91,8 @@ pub(crate) struct DialTargets {
     /// Known peers are added while fewer targets than this are connected.
     connected_min: usize,
     add_known_peers_at: Duration,
+    /// Former targets that are still connected, oldest first.
+    replaced: VecDeque<PeerId>,
     /// Random number generator: hashes of a counter with random keys.
     random: RandomState,
     random_count: u64,
@@ -108,6 +114,7 @@ impl DialTargets {
             targets: Vec::new(),
             connected_min: CONNECTED_MIN,
             add_known_peers_at: Duration::ZERO,
+            replaced: VecDeque::new(),
             random: RandomState::new(),
             random_count: 0,
         };
@@ -269,6 +276,30 @@ impl DialTargets {
         book.on_failure(&peer, now.saturating_add(wait));
     }
 
+    /// Frees the place of a connected known peer for another. The peer stays connected, because it
+    /// may only be slow, and the next one may not even exist. Returns a peer to disconnect if too
+    /// many have stayed.
+    pub(crate) fn replace(
+        &mut self,
+        peer: PeerId,
+        now: Duration,
+        book: &mut AddressBook,
+    ) -> Option<PeerId> {
+        if !self.peers_of(DialReason::Known).any(|known| known == peer) {
+            return None;
+        }
+        self.remove_known(peer, BACKOFF_MIN, now, book);
+        self.add_known_peers_at = now;
+        self.replaced.push_back(peer);
+        if self.replaced.len() <= REPLACED_MAX {
+            return None;
+        }
+        let oldest = self.replaced.pop_front()?;
+        self.remove_known(oldest, REPLACED_PAUSE, now, book);
+        // It may have become a target again, as the node of a validator.
+        (!self.contains(&oldest)).then_some(oldest)
+    }
+
     /// Records a successful dial.
     pub(crate) fn on_connected(&mut self, peer: PeerId, address: &Multiaddr) {
         let address = without_peer_id(address);
@@ -300,6 +331,7 @@ impl DialTargets {
             _ => BACKOFF_MIN,
         };
         self.remove_known(peer, pause, now, book);
+        self.replaced.retain(|replaced| *replaced != peer);
         let wait = self.jitter(pause);
         for target in self.of_peer(peer) {
             target.attempts = 0;
@@ -428,6 +460,7 @@ mod tests {
             peer: *peer,
             addresses: vec![address(port)],
             record: None,
+            source: IpAddr::from([127, 0, 0, 1]),
             is_anchor: false,
         });
         AddressBook::new(known.collect(), false)
@@ -630,6 +663,33 @@ mod tests {
         let later = Duration::from_secs(1);
         targets.add_known_peers(later, &mut book, |_| false, |_| false);
         assert_eq!(dialled(&mut targets, &book, later).len(), 3);
+    }
+
+    /// Goal: replacing useless peers leads through the whole address book, with a bounded number of
+    /// connections, and never drops a static peer.
+    #[test]
+    fn replaced_peers_make_room_for_all_others() {
+        let peers: [PeerId; 40] = peers();
+        let mut book = book_of(&peers);
+        let mut targets = static_target(address(1).with_p2p(peers[0]).unwrap());
+        let (mut connected, mut tried) = (BTreeSet::new(), BTreeSet::new());
+        for second in 0..6 {
+            let now = Duration::from_secs(second);
+            let is_connected = |peer: &PeerId| connected.contains(peer);
+            targets.add_known_peers(now, &mut book, is_connected, is_connected);
+            let dials = targets.take_due_dials(now, &book, is_connected);
+            connected.extend(dials.into_iter().filter_map(|dial| dial.peer));
+            assert!(connected.len() <= CONNECTED_MIN + REPLACED_MAX, "{}", connected.len());
+            tried.extend(connected.clone());
+            for peer in connected.clone() {
+                if let Some(surplus) = targets.replace(peer, now, &mut book) {
+                    targets.on_disconnected(surplus, Role::Full, now, &mut book);
+                    connected.remove(&surplus);
+                }
+            }
+            assert!(connected.contains(&peers[0]));
+        }
+        assert_eq!(tried, BTreeSet::from(peers));
     }
 
     /// A peer has moved, and another node now has its configured address.

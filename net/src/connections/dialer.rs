@@ -11,11 +11,12 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::{Multiaddr, PeerId};
+use protocol::units::Height;
 
 use super::dial_targets::{Dial, DialTargets};
 use super::dns;
 use super::peers::{Direction, Peers};
-use crate::discovery::address_book::{AddressBook, KnownPeer};
+use crate::discovery::address_book::{AddressBook, KnownPeer, Sender};
 use crate::discovery::peer_record::PeerRecord;
 use crate::environment::Environment;
 use crate::identity::role::Role;
@@ -39,6 +40,8 @@ pub(crate) struct Dialer {
     address_book_changed: bool,
     /// Whether addresses were learned from peers that are not stored yet.
     has_unsaved_addresses: bool,
+    /// The height of this node, and when it was reached or the node last counted as stalled.
+    progress: (Height, Duration),
     /// Limits [`Self::dial_on_demand`]. Only peers of the address book get a bucket.
     pub(super) on_demand: TokenBuckets<PeerId>,
 }
@@ -51,6 +54,7 @@ impl Dialer {
             resolving: FuturesUnordered::new(),
             address_book_changed: false,
             has_unsaved_addresses: false,
+            progress: (Height::ZERO, env.now()),
             on_demand: TokenBuckets::new(ON_DEMAND_DIALS, &env.config.clock),
             env,
         }
@@ -73,10 +77,14 @@ impl Dialer {
     }
 
     /// Adds a record to the address book. Returns whether it has new addresses.
-    pub(crate) fn add_record(&mut self, record: PeerRecord) -> Result<bool, WireError> {
+    pub(crate) fn add_record(
+        &mut self,
+        record: PeerRecord,
+        sender: Sender,
+    ) -> Result<bool, WireError> {
         let has_moved = self
             .address_book
-            .add_record(record, &self.env.config.chain, self.env.now_ms())
+            .add_record(record, sender, &self.env.config.chain, self.env.now_ms())
             .map_err(|_| WireError::Value("signature of an address record"))?;
         self.has_unsaved_addresses |= has_moved;
         Ok(has_moved)
@@ -91,6 +99,24 @@ impl Dialer {
 
     pub(super) fn on_disconnected(&mut self, peer: PeerId, role: Role) {
         self.targets.on_disconnected(peer, role, self.env.now(), &mut self.address_book);
+    }
+
+    /// See [`DialTargets::replace`].
+    pub(super) fn replace(&mut self, peer: PeerId) -> Option<PeerId> {
+        self.targets.replace(peer, self.env.now(), &mut self.address_book)
+    }
+
+    /// Returns `true` once for each [`crate::Config::stall_limit`] that passes without a new block.
+    pub(super) fn take_has_stalled(&mut self, now: Duration) -> bool {
+        let Some(limit) = self.env.config.stall_limit else {
+            return false;
+        };
+        let (height, (last_height, since)) = (self.env.node.chain.tip().height, self.progress);
+        let has_stalled = height == last_height && now.saturating_sub(since) >= limit;
+        if has_stalled || height != last_height {
+            self.progress = (height, now);
+        }
+        has_stalled
     }
 
     pub(super) fn on_closed_before_handshake(&mut self, peer: PeerId) {

@@ -241,11 +241,12 @@ impl Peers {
         self.connected.get(peer).is_some_and(|peer| peer.handshake.is_some())
     }
 
-    /// Peers whose handshake is complete, those that belong to validators first.
+    /// Peers whose handshake is complete, those that belong to validators first. Otherwise they have
+    /// the order of the hash map, which a peer cannot influence by its choice of an id.
     pub(crate) fn handshaked(&self) -> Vec<PeerId> {
         let mut peers: Vec<(&PeerId, &Peer)> =
             self.connected.iter().filter(|(_, peer)| peer.handshake.is_some()).collect();
-        peers.sort_by_key(|(id, peer)| (peer.validator().is_none(), **id));
+        peers.sort_by_key(|(_, peer)| peer.validator().is_none());
         peers.into_iter().map(|(id, _)| *id).collect()
     }
 

@@ -2,10 +2,13 @@
 //! connections. Discovery fills the book, and [`crate::connections::dial_targets`] chooses peers from it. The
 //! caller passes the current time.
 //!
-//! An attacker can create any number of peer ids. When the book is full, a new peer therefore
-//! replaces one that this node has never reached, if there is any. Nodes that belong to validators
-//! are never replaced.
+//! An attacker can create any number of peer ids. So each peer counts against its
+//! [source](super::source), which has a limited share of the book, of each response and of the dials.
+//! The source is the peer's own IP address once it has been connected, and until then the address
+//! of the node that passed on its record. Nodes that belong to validators are exempt from these
+//! limits, and are never replaced.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
@@ -19,6 +22,8 @@ use protocol::keys::BadSignature;
 use crate::connections::ip_guard::{host_prefix, ip_address};
 use crate::discovery::node_address::{NODE_ADDRESSES_MAX, NodeAddress};
 use crate::discovery::peer_record::PeerRecord;
+use crate::discovery::source::{NETWORK, RANGES, share_fairly};
+use crate::requests::messages::RECORDS_MAX;
 
 /// Maximum number of known peers.
 const KNOWN_PEERS_MAX: usize = 1_000;
@@ -34,12 +39,22 @@ pub struct KnownPeer {
     pub addresses: Vec<Multiaddr>,
     /// Its latest address record.
     pub record: Option<PeerRecord>,
+    /// The IP address from which this node has learned of it.
+    pub source: IpAddr,
     /// Whether it is one of the first peers to dial after a restart.
     pub is_anchor: bool,
 }
 
-#[derive(Clone, Debug, Default)]
+/// The connected peer from which a record came.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender {
+    pub(crate) peer: PeerId,
+    pub(crate) ip: IpAddr,
+}
+
+#[derive(Clone, Debug)]
 struct Entry {
+    source: IpAddr,
     /// Addresses at which this node has reached the peer, newest first.
     reached: Vec<Multiaddr>,
     record: Option<PeerRecord>,
@@ -50,6 +65,14 @@ struct Entry {
 }
 
 impl Entry {
+    const fn new(source: IpAddr) -> Self {
+        Self { source, reached: Vec::new(), record: None, failures: 0, retry_at: Duration::ZERO }
+    }
+
+    fn valid_record(&self, now_ms: u64) -> Option<&PeerRecord> {
+        self.record.as_ref().filter(|record| record.is_valid_at(now_ms))
+    }
+
     /// The addresses of the record that may be dialled, then the other addresses at which the peer was reached.
     fn addresses(&self, allow_private: bool) -> Vec<Multiaddr> {
         let mut addresses: Vec<Multiaddr> = self
@@ -85,7 +108,7 @@ impl AddressBook {
             let entry = Entry {
                 reached: known.addresses.into_iter().take(NODE_ADDRESSES_MAX).collect(),
                 record: known.record.filter(|record| record.peer() == known.peer),
-                ..Entry::default()
+                ..Entry::new(known.source)
             };
             let is_usable = !entry.addresses(allow_private).is_empty();
             is_usable.then_some((known.peer, entry))
@@ -116,10 +139,10 @@ impl AddressBook {
     /// Records a successful dial. Returns whether the known addresses of the peer have changed.
     pub(crate) fn on_connected(&mut self, peer: PeerId, address: &Multiaddr, now_ms: u64) -> bool {
         let address = without_peer_id(address);
-        if !self.make_room_for(&peer, now_ms) {
+        let Some(entry) = ip_address(&address).and_then(|ip| self.entry_from(peer, ip, now_ms))
+        else {
             return false;
-        }
-        let entry = self.known.entry(peer).or_default();
+        };
         entry.failures = 0;
         if entry.reached.first() == Some(&address) {
             return false;
@@ -135,7 +158,7 @@ impl AddressBook {
     pub(crate) fn on_failure(&mut self, peer: &PeerId, retry_at: Duration) {
         if let Some(entry) = self.known.get_mut(peer) {
             entry.failures = entry.failures.saturating_add(1);
-            entry.retry_at = retry_at;
+            entry.retry_at = entry.retry_at.max(retry_at);
         }
     }
 
@@ -143,19 +166,24 @@ impl AddressBook {
         self.known.get(peer).map_or(0, |entry| entry.failures)
     }
 
-    /// Stores a record if it is valid now, newer than the stored one, and has an address that may
-    /// be dialled. Returns whether the addresses of the peer have changed; if so, its failures and
-    /// backoff are reset.
+    /// Stores a record if it is valid now, newer than the stored one, has an address that may be
+    /// dialled, and its source has room. Returns whether the addresses of the peer have changed; if
+    /// so, its failures and backoff are reset.
     ///
     /// # Errors
-    /// If the signature is invalid. It is verified only for records that would be stored.
+    /// If the signature is invalid. It is verified only for records that are new and usable.
     pub(crate) fn add_record(
         &mut self,
         record: PeerRecord,
+        sender: Sender,
         chain: &ChainId,
         now_ms: u64,
     ) -> Result<bool, BadSignature> {
         let peer = record.peer();
+        // Otherwise an attacker could keep a peer within its own share, by passing its record on first.
+        if peer == sender.peer && self.known.contains_key(&peer) {
+            self.entry_from(peer, sender.ip, now_ms);
+        }
         let stored = self.known.get(&peer).and_then(|entry| entry.record.as_ref());
         let is_newer = stored.is_none_or(|stored| record.issued_ms() > stored.issued_ms());
         let has_moved = stored.is_none_or(|stored| record.addresses() != stored.addresses());
@@ -165,10 +193,10 @@ impl AddressBook {
             return Ok(false);
         }
         record.verify(chain)?;
-        if !self.make_room_for(&peer, now_ms) {
+        let source = self.known.get(&peer).map_or(sender.ip, |entry| entry.source);
+        let Some(entry) = self.entry_from(peer, source, now_ms) else {
             return Ok(false);
-        }
-        let entry = self.known.entry(peer).or_default();
+        };
         entry.record = Some(record);
         if has_moved {
             entry.failures = 0;
@@ -177,44 +205,95 @@ impl AddressBook {
         Ok(has_moved)
     }
 
-    /// Removes another peer if the book is full. Returns `false` if none may be removed. Nodes of
-    /// validators always stay. A peer that was reached and has a valid record is replaced only by
-    /// the node of a validator. Validators need that exception because an attacker can fill the
-    /// book with such peers from a single address.
-    fn make_room_for(&mut self, peer: &PeerId, now_ms: u64) -> bool {
+    /// The entry of a peer, which counts against `source` from now on. If there is no room for
+    /// that, a known peer keeps its old source, and a new one gets no entry.
+    fn entry_from(&mut self, peer: PeerId, source: IpAddr, now_ms: u64) -> Option<&mut Entry> {
+        let is_new_source = self.known.get(&peer).is_none_or(|entry| entry.source != source);
+        if is_new_source
+            && self.make_room_in_source(&peer, source, now_ms)
+            && self.make_room_in_book(&peer, now_ms)
+        {
+            self.known.entry(peer).or_insert_with(|| Entry::new(source)).source = source;
+        }
+        self.known.get_mut(&peer)
+    }
+
+    /// If a range around `source` is full, removes one of its peers that has failed or has no valid
+    /// record. Returns `false` if there is none.
+    fn make_room_in_source(&mut self, peer: &PeerId, source: IpAddr, now_ms: u64) -> bool {
+        if self.is_validator(peer) {
+            return true;
+        }
+        for range in RANGES {
+            let members = self.known.iter().filter(|&(other, entry)| {
+                range.of(entry.source) == range.of(source)
+                    && other != peer
+                    && !self.is_validator(other)
+            });
+            if members.clone().count() >= range.stored_max {
+                let stale = members
+                    .filter(|(_, entry)| entry.failures > 0 || entry.valid_record(now_ms).is_none())
+                    .max_by_key(|(_, entry)| entry.failures)
+                    .map(|(other, _)| *other);
+                // That makes room in the wider ranges too.
+                return stale.is_some_and(|stale| self.known.remove(&stale).is_some());
+            }
+        }
+        true
+    }
+
+    /// If the book is full, removes a peer from the network that has supplied the most, preferably
+    /// one that this node has never reached. Returns `false` if none may be removed: a peer that was
+    /// reached and has a valid record is replaced only by the node of a validator.
+    fn make_room_in_book(&mut self, peer: &PeerId, now_ms: u64) -> bool {
         if self.known.len() < KNOWN_PEERS_MAX || self.known.contains_key(peer) {
             return true;
         }
-        let is_validator = self.validators.contains(peer);
+        let mut supplied: HashMap<IpAddr, usize> = HashMap::new();
+        for entry in self.known.values() {
+            *supplied.entry(NETWORK.of(entry.source)).or_default() += 1;
+        }
+        let is_validator = self.is_validator(peer);
         let random = RandomState::new();
-        // `(was reached, has a valid record)`: the peer with the lowest rank is evicted.
-        let rank = |entry: &Entry| {
-            let record = entry.record.as_ref();
-            let is_valid = record.is_some_and(|record| record.is_valid_at(now_ms));
-            (!entry.reached.is_empty(), is_valid)
-        };
+        let rank =
+            |entry: &Entry| (!entry.reached.is_empty(), entry.valid_record(now_ms).is_some());
         let evicted = self
             .known
             .iter()
             .filter(|&(peer, entry)| {
-                !self.validators.contains(peer) && (is_validator || rank(entry) != (true, true))
+                !self.is_validator(peer) && (is_validator || rank(entry) != (true, true))
             })
-            .min_by_key(|&(peer, entry)| (rank(entry), random.hash_one(peer)))
+            .min_by_key(|&(peer, entry)| {
+                let supplied = supplied.get(&NETWORK.of(entry.source));
+                (Reverse(supplied), rank(entry), random.hash_one(peer))
+            })
             .map(|(peer, _)| *peer);
         evicted.is_some_and(|evicted| self.known.remove(&evicted).is_some())
     }
 
-    /// The valid records in the order of peer ids, starting at `first` and wrapping around.
-    pub(crate) fn records_from(
+    /// Valid records for a response to `requester`: that of `wanted`, then a random sample. Half of
+    /// a response is reserved for validators, and the sources of the other records take turns.
+    pub(crate) fn records_to_share(
         &self,
-        first: PeerId,
+        requester: PeerId,
+        wanted: PeerId,
         now_ms: u64,
     ) -> impl Iterator<Item = &PeerRecord> {
-        self.known
-            .range(first..)
-            .chain(self.known.range(..first))
-            .filter_map(|(_, entry)| entry.record.as_ref())
-            .filter(move |record| record.is_valid_at(now_ms))
+        let (mut first, mut validators, mut others) = (None, Vec::new(), Vec::new());
+        let mut entries: Vec<_> =
+            self.known.iter().filter(|(peer, _)| **peer != requester).collect();
+        let random = RandomState::new();
+        entries.sort_by_cached_key(|(peer, _)| random.hash_one(peer));
+        for (peer, entry) in entries {
+            match entry.valid_record(now_ms) {
+                Some(record) if *peer == wanted => first = Some(record),
+                Some(record) if self.is_validator(peer) => validators.push(record),
+                Some(record) => others.push((entry.source, record)),
+                None => {}
+            }
+        }
+        let further_validators = validators.split_off(validators.len().min(RECORDS_MAX / 2));
+        first.into_iter().chain(validators).chain(share_fairly(others)).chain(further_validators)
     }
 
     /// All addresses that may be dialled, those of the latest record first.
@@ -249,8 +328,9 @@ impl AddressBook {
     /// of a validator, if one is available. At most [`PEERS_PER_NETWORK_MAX`] peers are in the same
     /// network; validators are counted separately, so that other peers cannot crowd them out.
     ///
-    /// Within these rules, peers with fewer failures come first, then peers that this node has
-    /// reached before. Ties are broken at random.
+    /// Within these rules, peers whose source has supplied the fewest of `chosen` come first, then
+    /// those with fewer failures, then those that this node has reached before. Ties are broken at
+    /// random.
     pub(crate) fn choose(
         &self,
         chosen: &[PeerId],
@@ -271,6 +351,15 @@ impl AddressBook {
         };
         let validators = chosen.iter().filter(|peer| self.is_validator(peer));
         let prefers_validators = validators.count() * 2 <= chosen.len();
+        let sources: Vec<IpAddr> =
+            chosen.iter().filter_map(|peer| Some(self.known.get(peer)?.source)).collect();
+        let chosen_from = |source: IpAddr| {
+            let mut counts = RANGES.map(|range| {
+                sources.iter().filter(|other| range.of(**other) == range.of(source)).count()
+            });
+            counts.reverse();
+            counts
+        };
         let random = RandomState::new();
         self.known
             .iter()
@@ -280,6 +369,7 @@ impl AddressBook {
             .min_by_key(|&(peer, entry)| {
                 (
                     prefers_validators && !self.is_validator(peer),
+                    chosen_from(entry.source),
                     entry.failures,
                     entry.reached.is_empty(),
                     random.hash_one(peer),
@@ -296,6 +386,7 @@ impl AddressBook {
                 peer: *peer,
                 addresses: entry.reached.clone(),
                 record: entry.record.clone(),
+                source: entry.source,
                 is_anchor: anchors.contains(peer),
             })
             .collect()
@@ -345,16 +436,37 @@ mod tests {
         record_at(number, NOW_MS, &format!("/ip4/11.{b}.{a}.1/tcp/1"))
     }
 
+    /// Adds a record that its own node has sent, from the address that the record names.
+    fn announce(book: &mut AddressBook, record: PeerRecord) -> Result<bool, BadSignature> {
+        let ip = ip_address(&record.addresses()[0].into()).unwrap();
+        let sender = Sender { peer: record.peer(), ip };
+        book.add_record(record, sender, &chain(), NOW_MS)
+    }
+
+    /// Adds a record that another node at `ip` has passed on. Returns whether it was stored.
+    fn relay(book: &mut AddressBook, ip: &str, record: PeerRecord) -> bool {
+        let sender = Sender { peer: PeerId::random(), ip: ip.parse().unwrap() };
+        book.add_record(record, sender, &chain(), NOW_MS).unwrap()
+    }
+
+    /// The peers whose records are in a response.
+    fn shared(book: &AddressBook, wanted: PeerId) -> Vec<PeerId> {
+        let records = book.records_to_share(PeerId::random(), wanted, NOW_MS);
+        records.map(PeerRecord::peer).take(RECORDS_MAX).collect()
+    }
+
     fn book_with(records: impl IntoIterator<Item = PeerRecord>) -> AddressBook {
         let mut book = AddressBook::default();
         for record in records {
-            assert_eq!(book.add_record(record, &chain(), NOW_MS), Ok(true));
+            assert_eq!(announce(&mut book, record), Ok(true));
         }
         book
     }
 
-    fn dialled_address(port: u16) -> Multiaddr {
-        format!("/ip4/12.0.0.1/tcp/{port}").parse().unwrap()
+    /// The addresses 0 to 255 are in different /16 networks.
+    fn dialled_address(number: u16) -> Multiaddr {
+        let [a, b] = number.to_be_bytes();
+        format!("/ip4/12.{b}.{a}.1/tcp/1").parse().unwrap()
     }
 
     /// `add_record` returns whether the addresses of the peer have changed.
@@ -362,7 +474,7 @@ mod tests {
     fn only_newer_valid_records_are_stored() {
         let public = "/ip4/11.0.0.2/tcp/1";
         let mut book = book_with([record(1)]);
-        let mut add = |record| book.add_record(record, &chain(), NOW_MS);
+        let mut add = |record| announce(&mut book, record);
         let replayed = record_at(1, NOW_MS - 1, public);
         assert_eq!(add(replayed), Ok(false));
         let same_time = record_at(1, NOW_MS, public);
@@ -395,7 +507,7 @@ mod tests {
             let address = format!("/ip4/192.168.{a}.{b}/tcp/1").parse().unwrap();
             let address = NodeAddress::from_multiaddr(&address).unwrap();
             let record = PeerRecord::sign(&key(number), &other_chain, NOW_MS, vec![address]);
-            assert_eq!(book.add_record(record, &chain(), NOW_MS), Ok(false));
+            assert_eq!(announce(&mut book, record), Ok(false));
         }
         assert!(book.known.is_empty());
         assert_eq!(book.choose(&[], LATER, |_| false), None);
@@ -405,7 +517,7 @@ mod tests {
     fn private_addresses_are_dialled_if_allowed() {
         let local = record_at(1, NOW_MS, "/ip4/127.0.0.1/tcp/1");
         let mut book = AddressBook::new(Vec::new(), true);
-        assert_eq!(book.add_record(local, &chain(), NOW_MS), Ok(true));
+        assert_eq!(announce(&mut book, local), Ok(true));
         let stored = book.known_peers(&[]);
         let peer = key(1).peer_id();
         let allowed = AddressBook::new(stored.clone(), true);
@@ -423,7 +535,7 @@ mod tests {
         assert!(book.on_connected(honest, &dialled_address(1), NOW_MS));
         book.set_validators(BTreeSet::from([validator]));
         for number in 1_000..2_000 {
-            assert_eq!(book.add_record(record(number), &chain(), NOW_MS), Ok(true));
+            assert_eq!(announce(&mut book, record(number)), Ok(true));
             assert_eq!(book.known.len(), KNOWN_PEERS_MAX);
         }
         assert!(book.known.contains_key(&honest));
@@ -439,10 +551,10 @@ mod tests {
             book.on_connected(key(number).peer_id(), &dialled_address(number), NOW_MS);
         }
         let newcomer = record(1_000);
-        let added = book.add_record(newcomer.clone(), &chain(), NOW_MS);
+        let added = announce(&mut book, newcomer.clone());
         assert_eq!(added, Ok(false));
         book.set_validators(BTreeSet::from([newcomer.peer()]));
-        let added = book.add_record(newcomer, &chain(), NOW_MS);
+        let added = announce(&mut book, newcomer);
         assert_eq!(added, Ok(true));
         assert_eq!(book.known.len(), KNOWN_PEERS_MAX);
     }
@@ -450,23 +562,85 @@ mod tests {
     #[test]
     fn number_of_reached_peers_is_bounded() {
         let mut book = AddressBook::default();
-        for port in 1..3_000 {
-            book.on_connected(PeerId::random(), &dialled_address(port), NOW_MS);
+        for number in 1..3_000 {
+            book.on_connected(PeerId::random(), &dialled_address(number), NOW_MS);
         }
         assert_eq!(book.known_peers(&[]).len(), KNOWN_PEERS_MAX);
     }
 
+    /// Goal: a source has a small share of the book and of each response, however many records it
+    /// sends. Method: four honest nodes announce themselves after 990 records from one address, one
+    /// subnet or one network.
     #[test]
-    fn shared_records_start_at_the_requested_peer_and_wrap_around() {
-        let book = book_with((0..5).map(record));
-        let ids: Vec<PeerId> = book.known.keys().copied().collect();
-        let answer = |first| -> Vec<PeerId> {
-            book.records_from(first, NOW_MS).map(PeerRecord::peer).collect()
-        };
-        assert_eq!(answer(ids[0]), ids);
-        assert_eq!(answer(ids[3]), [ids[3], ids[4], ids[0], ids[1], ids[2]]);
-        let later = NOW_MS + RECORD_LIFETIME_MS;
-        assert_eq!(book.records_from(ids[0], later).count(), 0);
+    fn records_are_limited_by_their_source() {
+        type Source = fn(u16) -> String;
+        let rows: [(Source, usize, usize); 5] = [
+            (|_| "13.0.0.1".to_owned(), 32, 2),
+            (|number| format!("2001:db8::{number:x}"), 32, 2),
+            (|number| format!("13.0.0.{}", number % 250), 64, 4),
+            (|number| format!("2001:db8:0:{number:x}::1"), 64, 4),
+            (|number| format!("13.0.{}.1", number % 250), 128, 8),
+        ];
+        let fakes: Vec<PeerRecord> = (10..1_000).map(record).collect();
+        for (source, stored, in_response) in rows {
+            let mut book = AddressBook::default();
+            for (number, fake) in (0..).zip(&fakes) {
+                relay(&mut book, &source(number), fake.clone());
+            }
+            assert_eq!(book.known.len(), stored);
+            (0..4).for_each(|number| assert_eq!(announce(&mut book, record(number)), Ok(true)));
+            let response = shared(&book, PeerId::random());
+            assert_eq!(response.len(), 4 + in_response);
+            assert!((0..4).all(|number| response[..5].contains(&key(number).peer_id())));
+        }
+    }
+
+    /// The sources are so many that they fill the book. The honest nodes were never reached, as
+    /// at a seed.
+    #[test]
+    fn a_full_book_evicts_from_the_largest_source() {
+        let mut book = book_with((0..20).map(record));
+        for number in 100..3_000_u16 {
+            relay(&mut book, &format!("13.{}.{}.1", number % 10, number % 251), record(number));
+        }
+        assert_eq!(book.known.len(), KNOWN_PEERS_MAX);
+        assert!((0..20).all(|number| book.known.contains_key(&key(number).peer_id())));
+    }
+
+    #[test]
+    fn a_full_source_gets_room_from_peers_that_fail_or_connect() {
+        let mut book = AddressBook::default();
+        assert!((0..32).all(|number| relay(&mut book, "13.0.0.1", record(number))));
+        assert!(!relay(&mut book, "13.0.0.1", record(32)));
+        book.on_failure(&key(0).peer_id(), LATER);
+        book.on_connected(key(1).peer_id(), &dialled_address(1), NOW_MS);
+        assert_eq!(announce(&mut book, record(2)), Ok(false));
+        book.set_validators(BTreeSet::from([key(40).peer_id()]));
+        let stored = (32..=40).filter(|number| relay(&mut book, "13.0.0.1", record(*number)));
+        assert_eq!(stored.collect::<Vec<_>>(), [32, 33, 34, 40]);
+        assert!(!book.known.contains_key(&key(0).peer_id()));
+    }
+
+    #[test]
+    fn a_response_has_the_wanted_peer_the_validators_and_a_random_sample() {
+        let mut book = book_with((0..200).map(record));
+        let validators: BTreeSet<PeerId> = (0..4).map(|number| key(number).peer_id()).collect();
+        book.set_validators(validators.clone());
+        let wanted = key(100).peer_id();
+        let response = shared(&book, wanted);
+        assert_eq!(response[0], wanted);
+        assert_eq!(BTreeSet::from_iter(response[1..5].iter().copied()), validators);
+        assert_ne!(response, shared(&book, wanted));
+        assert_eq!(book.records_to_share(wanted, wanted, NOW_MS + RECORD_LIFETIME_MS).count(), 0);
+    }
+
+    /// An attacker has passed on thirty records, each with an address in another network.
+    #[test]
+    fn sources_take_turns_in_the_choice_of_peers() {
+        let mut book = book_with((0..3).map(record));
+        assert!((10..40).all(|number| relay(&mut book, "13.0.0.1", record(number))));
+        let chosen = choose_all(&book);
+        assert!((0..3).all(|number| chosen[..4].contains(&key(number).peer_id())));
     }
 
     /// Chooses peers until none is left.
@@ -532,8 +706,8 @@ mod tests {
     fn peers_that_failed_are_chosen_last() {
         let mut book = book_with((0..3).map(record));
         let [failed, reached, untried] = [0, 1, 2].map(|number| key(number).peer_id());
-        for peer in [failed, reached] {
-            assert!(book.on_connected(peer, &dialled_address(1), NOW_MS));
+        for (number, peer) in [(1, failed), (2, reached)] {
+            assert!(book.on_connected(peer, &dialled_address(number), NOW_MS));
         }
         book.on_failure(&failed, LATER);
         assert_eq!(choose_all(&book), [reached, untried, failed]);

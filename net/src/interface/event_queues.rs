@@ -29,9 +29,8 @@ const VALIDATOR_TX_EVENTS_MAX: usize = 512;
 const TX_EVENTS_MAX: usize = 2_048;
 /// Four responses of each peer fit, so strangers that respond together displace no validator.
 const BULK_EVENTS_MAX: usize = 1_024;
-/// This queue is short because a snapshot offer can be 4 MiB long, and a joining node requests only
-/// one at a time.
-const SNAPSHOT_EVENTS_MAX: usize = 4;
+/// A joining node requests one offer from each of its peers, of which it has about twenty at most.
+const SNAPSHOT_EVENTS_MAX: usize = 64;
 /// A batch of inputs has up to 256 KiB, and an honest peer waits for at most two.
 const VALIDATOR_INPUT_EVENTS_MAX: usize = 128;
 const INPUT_EVENTS_MAX: usize = 32;

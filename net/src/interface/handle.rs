@@ -255,6 +255,12 @@ impl NetHandle {
         self.send_bulk(BulkCommand::Connect(peer))
     }
 
+    /// Dials another known peer in place of one that has been of no use. That one stays connected
+    /// until its connection is needed. Has no effect on static peers.
+    pub fn replace(&self, peer: PeerId) -> Result<(), CommandError> {
+        self.send_bulk(BulkCommand::Replace(peer))
+    }
+
     /// Dials an address once.
     pub fn dial(&self, address: Multiaddr) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::Dial(address))

@@ -51,6 +51,7 @@ struct StoredPeer {
     /// [`PeerRecord`] in hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     record: Option<String>,
+    source: IpAddr,
     /// Whether the peer is among the first to dial after a restart.
     #[serde(default)]
     anchor: bool,
@@ -68,6 +69,7 @@ impl StoredPeer {
             peer: self.peer.parse().ok()?,
             addresses: addresses.collect::<Option<_>>()?,
             record,
+            source: self.source,
             is_anchor: self.anchor,
         })
     }
@@ -188,6 +190,7 @@ impl PeerStore for JsonPeerStore {
                 peer: known.peer.to_string(),
                 addresses: known.addresses.iter().map(ToString::to_string).collect(),
                 record: known.record.as_ref().map(|record| hex::encode(record.to_bytes())),
+                source: known.source,
                 anchor: known.is_anchor,
             })
             .collect();
@@ -225,12 +228,14 @@ mod tests {
                 peer: PeerId::random(),
                 addresses: vec!["/ip4/127.0.0.1/udp/1/quic-v1".parse().unwrap()],
                 record: None,
+                source: IpAddr::from([127, 0, 0, 1]),
                 is_anchor: true,
             },
             KnownPeer {
                 peer: key.peer_id(),
                 addresses: Vec::new(),
                 record: Some(record),
+                source: "2001:db8::1".parse().unwrap(),
                 is_anchor: false,
             },
         ];
@@ -247,8 +252,8 @@ mod tests {
             &b""[..],
             b"\0\0\0",
             b"[{\"peer\":1}]",
-            b"[{\"peer\":\"nobody\",\"addresses\":[]}]",
-            b"[{\"peer\":\"11\",\"addresses\":[],\"record\":\"01\"}]",
+            b"[{\"peer\":\"nobody\",\"addresses\":[],\"source\":\"::1\"}]",
+            b"[{\"peer\":\"11\",\"addresses\":[],\"record\":\"01\",\"source\":\"::1\"}]",
             b"[{\"peer\":\"nobody\",\"level\":0,\"reason\":\"\",\"since_ms\":0,\"until_ms\":0}]",
         ] {
             for name in ["bans.json", "peers.json"] {

@@ -347,7 +347,7 @@ mod tests {
         let address = NodeAddress::from_multiaddr(&address).unwrap();
         let record = PeerRecord::sign(&key, &ChainId::of_genesis(b""), 1, vec![address; 4]);
         for own in [None, Some(record.clone())] {
-            let request = PeersRequest { first: key.peer_id(), own };
+            let request = PeersRequest { wanted: key.peer_id(), own };
             let bytes = request.encode();
             assert!(bytes.len() <= RequestProtocol::Peers.request_bytes_max());
             assert_eq!(PeersRequest::decode(&bytes), Ok(request));

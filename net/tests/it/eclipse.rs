@@ -1,6 +1,8 @@
 //! Eclipse attack. Goal: an attacker with many peer ids at a few IP addresses cannot take all
 //! connections of a node, the victim.
 
+use std::time::Duration;
+
 use libp2p::multiaddr::Protocol;
 use net::{
     Clock, Config, Direction, KnownPeer, Multiaddr, NetworkView, RequestProtocol, Role,
@@ -10,8 +12,8 @@ use protocol::keys::SecretKey;
 use protocol::units::Height;
 use tokio::runtime::Runtime;
 
-use crate::poisoned_records::{fake_record, known_peer, record};
-use crate::raw::{Raw, Reply, frame, hello, protocol_name};
+use crate::poisoned_records::{fake_record, known_peer};
+use crate::raw::{Raw, Reply, frame, hello, protocol_name, record};
 use crate::support::{Node, Transport, chain, config, member, node_secret, vote};
 use crate::world::World;
 
@@ -122,4 +124,33 @@ fn a_node_among_hostile_peers_reaches_a_validator() {
     honest.broadcast_vote(&vote(HONEST, 5, 0, b"block"));
     assert_eq!(victim.next_vote().height, Height(5));
     assert!(has_dialled_validator(&victim.handle.view()));
+}
+
+/// The victim has dialled eight hostile peers, which give it no blocks and never disconnect. It
+/// knows no validator, and learns of an honest full node only afterwards.
+#[test]
+fn a_node_that_gets_no_blocks_replaces_its_peers() {
+    let runtime = Runtime::new().unwrap();
+    let hostile = (0..8).map(|number| {
+        let protocol = protocol_name(RequestProtocol::Peers);
+        let peer = runtime.block_on(Raw::start(hostile_address(number), protocol));
+        let address = peer.address();
+        let known = known_peer(&record_of(&peer.node_key(), &address));
+        drop(runtime.spawn(peer.serve(frame(&[0, 0]))));
+        known
+    });
+    let mut victim = without_proof(1, Role::Full);
+    victim.stall_limit = Some(Duration::from_secs(1));
+    let victim = Node::start_in(victim, World::that_knows(hostile));
+    victim.wait("hostile peers are dialled", |view| count(view, Direction::Outbound) == 8);
+
+    let honest = Node::start(without_proof(20, Role::Full));
+    let record = record_of(&node_secret(20), &honest.address());
+    let mut seed = without_proof(21, Role::Seed);
+    (seed.static_peers, seed.announce) = (vec![victim.address()], Some(Vec::new()));
+    let _seed = Node::start_in(seed, World::that_knows([known_peer(&record)]));
+    victim.wait("the honest node is dialled", |view| {
+        let mut peers = view.peers.iter();
+        peers.any(|row| row.peer == honest.handle.peer_id())
+    });
 }

@@ -5,33 +5,14 @@
 use std::net::Ipv4Addr;
 
 use net::{Clock, KnownPeer, PeerRecord, RequestProtocol};
-use protocol::digest::{ChainId, Tag, sha256, tagged_hash};
+use protocol::digest::{ChainId, sha256};
 use protocol::keys::{PublicKey, SecretKey};
 
-use crate::raw::{Raw, Reply, frame};
+use crate::raw::{Raw, Reply, frame, record};
 use crate::support::{Node, Transport, block_on, chain, config};
 use crate::world::{World, lock};
 
 const HOUR_MS: u64 = 3_600_000;
-
-/// The record of a node that listens on a QUIC port, encoded by hand.
-pub(crate) fn record(
-    key: &SecretKey,
-    chain: &ChainId,
-    issued_ms: u64,
-    (ip, port): (Ipv4Addr, u16),
-) -> Vec<u8> {
-    let (version, address_count, quic) = (1, 1, 0);
-    let mut out = vec![version];
-    out.extend_from_slice(key.public().as_bytes());
-    out.extend_from_slice(&issued_ms.to_be_bytes());
-    out.extend_from_slice(&[address_count, quic]);
-    out.extend_from_slice(&ip.to_ipv6_mapped().octets());
-    out.extend_from_slice(&port.to_be_bytes());
-    let digest = tagged_hash(Tag::PeerRecord, &[chain.as_ref(), &out]);
-    out.extend_from_slice(&key.sign(&digest).0);
-    out
-}
 
 /// The record of a node that does not exist.
 pub(crate) fn fake_record(chain: &ChainId, port: u16) -> Vec<u8> {
@@ -43,16 +24,17 @@ pub(crate) fn fake_record(chain: &ChainId, port: u16) -> Vec<u8> {
 /// The address book entry of a peer that is known only from this record.
 pub(crate) fn known_peer(record: &[u8]) -> KnownPeer {
     let record = PeerRecord::from_bytes(record).unwrap();
-    KnownPeer { peer: record.peer(), addresses: Vec::new(), record: Some(record), is_anchor: false }
+    let (peer, source) = (record.peer(), Ipv4Addr::LOCALHOST.into());
+    KnownPeer { peer, addresses: Vec::new(), record: Some(record), source, is_anchor: false }
 }
 
-/// A `peers` request for the records that start at the peer with key `first`. `own` is the record
+/// A `peers` request for the record of the peer with key `wanted`. `own` is the record
 /// that the requester announces for itself.
-fn request(first: &PublicKey, own: Option<&[u8]>) -> Vec<u8> {
+fn request(wanted: &PublicKey, own: Option<&[u8]>) -> Vec<u8> {
     // The length of the peer id (39), the header of its identity multihash (0, 37), and the
     // protobuf header of a secp256k1 key of 33 bytes.
     let mut out = vec![39, 0, 37, 8, 2, 18, 33];
-    out.extend_from_slice(first.as_bytes());
+    out.extend_from_slice(wanted.as_bytes());
     out.push(u8::from(own.is_some()));
     out.extend_from_slice(own.unwrap_or_default());
     frame(&out)

@@ -3,6 +3,7 @@
 //! `cli/tests/cluster/hostile` use it too.
 
 use std::io;
+use std::net::Ipv4Addr;
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, StreamExt};
 use libp2p::identity::Keypair;
@@ -10,6 +11,7 @@ use libp2p::request_response::{self, Codec, Message, ProtocolSupport};
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, StreamProtocol, Swarm, SwarmBuilder, noise, tls, yamux};
 use net::RequestProtocol;
+use protocol::digest::{ChainId, Tag, tagged_hash};
 use protocol::keys::SecretKey;
 
 use crate::support::{WAIT_TIMEOUT, chain};
@@ -132,6 +134,25 @@ pub(crate) fn hello() -> Vec<u8> {
         &no_proofs,
     ]
     .concat()
+}
+
+/// The record of a node that listens on a QUIC port, encoded by hand.
+pub(crate) fn record(
+    key: &SecretKey,
+    chain: &ChainId,
+    issued_ms: u64,
+    (ip, port): (Ipv4Addr, u16),
+) -> Vec<u8> {
+    let (version, address_count, quic) = (1, 1, 0);
+    let mut out = vec![version];
+    out.extend_from_slice(key.public().as_bytes());
+    out.extend_from_slice(&issued_ms.to_be_bytes());
+    out.extend_from_slice(&[address_count, quic]);
+    out.extend_from_slice(&ip.to_ipv6_mapped().octets());
+    out.extend_from_slice(&port.to_be_bytes());
+    let digest = tagged_hash(Tag::PeerRecord, &[chain.as_ref(), &out]);
+    out.extend_from_slice(&key.sign(&digest).0);
+    out
 }
 
 impl Raw {

@@ -2,6 +2,7 @@
 //! configuration and the chain's genesis.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use actors::node::StartError;
 use actors::supervisor::{Fatal, HaltReason};
@@ -11,6 +12,9 @@ use protocol::units::TimeMs;
 
 use crate::config::{Config, LimitsSection, NodeRole};
 use crate::home::Chain;
+
+/// Shortest time without a new block after which a node looks for other peers.
+const STALL_LIMIT_MIN: Duration = Duration::from_secs(5);
 
 /// Builds the network settings. `peer_key` is the node's libp2p identity.
 pub(super) fn net_config(
@@ -61,6 +65,8 @@ pub(super) fn net_config(
         .collect();
     settings.ip_exempt = exempt?;
     settings.uplink_bytes_per_second = u32::try_from(config.net.uplink.0).unwrap_or(u32::MAX);
+    let idle = Duration::from_millis(chain.genesis.params.idle_block_interval_ms.0);
+    settings.stall_limit = Some(STALL_LIMIT_MIN.max(idle.saturating_mul(3)));
     let interval = chain.genesis.params.block_interval_ms;
     settings.limits = net_limits(&config.limits, chain.genesis.is_local(), interval);
     Ok(settings)

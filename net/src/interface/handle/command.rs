@@ -89,4 +89,5 @@ pub(crate) enum BulkCommand {
     FetchOutput { peer: PeerId, request: OutputRequest, reply: OutputReply },
     Dial(Multiaddr),
     Connect(PeerId),
+    Replace(PeerId),
 }

@@ -11,7 +11,7 @@ use crate::requests::wire::{COUNT_BYTES, Reader, WireError, put_count, put_peer_
 /// Maximal number of records in a response.
 pub(crate) const RECORDS_MAX: usize = 32;
 
-/// Maximal length of an encoded request: `first` with its length byte, and `own` with its flag.
+/// Maximal length of an encoded request: `wanted` with its length byte, and `own` with its flag.
 const REQUEST_BYTES_MAX: usize = (1 + PEER_ID_BYTES_MAX) + (1 + RECORD_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX <= RequestProtocol::Peers.request_bytes_max());
 const _: () = assert!(
@@ -21,9 +21,8 @@ const _: () = assert!(
 /// Request for address records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeersRequest {
-    /// After the responder's own record, the response lists records in the order of peer ids, from
-    /// this id on and wrapping around. A node can thus look up one peer, or page through them all.
-    pub(crate) first: PeerId,
+    /// The response has the record of this peer, if the responder knows it, and a sample of others.
+    pub(crate) wanted: PeerId,
     /// The record of the requesting node, if it announces addresses.
     pub(crate) own: Option<PeerRecord>,
 }
@@ -31,7 +30,7 @@ pub(crate) struct PeersRequest {
 impl PeersRequest {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        put_peer_id(&mut out, &self.first);
+        put_peer_id(&mut out, &self.wanted);
         match &self.own {
             None => out.push(0),
             Some(record) => {
@@ -44,13 +43,13 @@ impl PeersRequest {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut reader = Reader::new(bytes);
-        let first = reader.peer_id()?;
+        let wanted = reader.peer_id()?;
         let own = match reader.flag("record flag")? {
             false => None,
             true => Some(PeerRecord::decode(&mut reader)?),
         };
         reader.end()?;
-        Ok(Self { first, own })
+        Ok(Self { wanted, own })
     }
 }
 
