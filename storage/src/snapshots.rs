@@ -12,7 +12,9 @@
 //! complete or absent. A running node works without snapshots, so a failure here can end the
 //! process only at startup, when the state must be loaded from one.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod download;
+
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,8 +24,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use protocol::codec::{decode_canonical, encode};
 use protocol::digest::{ChainId, Digest, sha256};
 use protocol::snapshot::{
-    ChunkReader, Leaf, SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_MAX, SNAPSHOT_VERSION,
-    SnapshotError, SnapshotManifest, split_into_chunks,
+    ChunkReader, Leaf, SNAPSHOT_CHUNKS_MAX, SNAPSHOT_VERSION, SnapshotError, SnapshotManifest,
+    split_into_chunks,
 };
 use protocol::units::{ByteLen, Height};
 
@@ -31,6 +33,7 @@ use crate::disk;
 use crate::durable_file;
 use crate::set_changes::SetChangeError;
 use crate::state::StateMeta;
+pub use download::SnapshotDownload;
 
 /// Number of snapshots that are kept.
 pub const SNAPSHOTS_KEPT: usize = 3;
@@ -184,7 +187,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// When too little disk space is free, or the directory cannot be created.
-    pub fn begin(&self) -> Result<SnapshotWriter<'_>, SnapshotStoreError> {
+    fn begin(&self) -> Result<SnapshotWriter<'_>, SnapshotStoreError> {
         let dir = self.0.dir.join(UNFINISHED);
         if dir.exists() {
             remove_dir(&dir);
@@ -192,37 +195,6 @@ impl SnapshotStore {
         fs::create_dir_all(&dir).map_err(io_error("create"))?;
         self.check_space(&dir, ByteLen::ZERO)?;
         Ok(SnapshotWriter { store: self, dir })
-    }
-
-    /// As [`Self::begin`], for a snapshot whose chunks come from peers. Keeps the chunks that an
-    /// earlier attempt has stored, and returns their hashes.
-    ///
-    /// # Errors
-    /// When the disk has too little space for the missing chunks and the state, or the directory
-    /// cannot be used.
-    pub fn resume(
-        &self,
-        manifest: &SnapshotManifest,
-    ) -> Result<(SnapshotWriter<'_>, BTreeSet<Digest>), SnapshotStoreError> {
-        let dir = self.0.dir.join(UNFINISHED);
-        fs::create_dir_all(&dir).map_err(io_error("create"))?;
-        let mut missing: BTreeSet<Digest> = manifest.chunks.iter().copied().collect();
-        let mut stored = BTreeSet::new();
-        for entry in fs::read_dir(&dir).map_err(io_error("list"))?.flatten() {
-            let path = entry.path();
-            let hash = sha256(&fs::read(&path).map_err(io_error("read"))?);
-            // A file whose hash differs from its name was truncated by a crash.
-            if path.ends_with(hash.to_string()) && missing.remove(&hash) {
-                stored.insert(hash);
-            } else {
-                fs::remove_file(&path).map_err(io_error("remove a chunk of"))?;
-            }
-        }
-        // Also require space for the state database, which is about as large as the snapshot. If
-        // loading filled the disk, every restart would leave another partial database behind.
-        let bytes = (missing.len() + manifest.chunks.len()) * SNAPSHOT_CHUNK_BYTES_MAX;
-        self.check_space(&dir, ByteLen(bytes as u64))?;
-        Ok((SnapshotWriter { store: self, dir }, stored))
     }
 
     /// Removes a snapshot.
@@ -290,12 +262,6 @@ impl SnapshotStore {
         Ok(manifest)
     }
 
-    /// The disk space that snapshots leave free.
-    #[must_use]
-    pub fn reserve(&self) -> ByteLen {
-        self.0.reserve
-    }
-
     /// Checks that the reserve stays free after writing `bytes`.
     fn check_space(&self, dir: &Path, bytes: ByteLen) -> Result<(), SnapshotStoreError> {
         let free = (self.0.free_space)(dir).map_err(io_error("find space for"))?;
@@ -309,7 +275,7 @@ impl SnapshotStore {
 
 /// A snapshot that is being written.
 #[derive(Debug)]
-pub struct SnapshotWriter<'a> {
+struct SnapshotWriter<'a> {
     store: &'a SnapshotStore,
     dir: PathBuf,
 }
@@ -320,20 +286,11 @@ impl SnapshotWriter<'_> {
     ///
     /// # Errors
     /// When writing fails.
-    pub fn add_chunk(&self, bytes: &[u8]) -> Result<Digest, SnapshotStoreError> {
+    fn add_chunk(&self, bytes: &[u8]) -> Result<Digest, SnapshotStoreError> {
         let hash = sha256(bytes);
         let path = self.dir.join(hash.to_string());
         durable_file::write_synced(&path, bytes).map_err(io_error("write"))?;
         Ok(hash)
-    }
-
-    /// Reads the leaves of the unfinished snapshot, like [`SnapshotStore::leaves`]. Yields an error
-    /// for a chunk of `manifest` that is not stored yet.
-    pub fn leaves(
-        &self,
-        manifest: &SnapshotManifest,
-    ) -> impl Iterator<Item = Result<Leaf, SnapshotStoreError>> {
-        read_leaves(self.dir.clone(), manifest)
     }
 
     /// Adds the manifest and moves the snapshot to its final directory. Removes all but the newest
@@ -341,7 +298,7 @@ impl SnapshotWriter<'_> {
     ///
     /// # Errors
     /// When writing or renaming fails.
-    pub fn finish(self, manifest: SnapshotManifest) -> Result<(), SnapshotStoreError> {
+    fn finish(self, manifest: SnapshotManifest) -> Result<(), SnapshotStoreError> {
         let Self { store, dir } = self;
         durable_file::write_synced(&dir.join(MANIFEST), &encode(&manifest))
             .and_then(|()| durable_file::sync_dir(&dir))
@@ -398,6 +355,7 @@ mod tests {
     use std::sync::atomic::AtomicU32;
 
     use protocol::digest::BlockId;
+    use protocol::snapshot::SNAPSHOT_CHUNK_BYTES_MAX;
 
     use super::*;
 
@@ -444,27 +402,28 @@ mod tests {
         assert!(matches!(result, Err(SnapshotStoreError::DiskFull { .. })));
     }
 
+    /// A disk that has the reserve and eight chunks free while `dir` is empty.
+    fn small_disk(dir: &Path) -> io::Result<ByteLen> {
+        let chunks_free = 8 - fs::read_dir(dir)?.count();
+        Ok(RESERVE.saturating_add(ByteLen((chunks_free * SNAPSHOT_CHUNK_BYTES_MAX) as u64)))
+    }
+
     /// Fetching a snapshot needs twice its size: once for the chunks, and once for the state database
-    /// that is built from them. With space for eight chunks, a snapshot of four fits but not of five.
+    /// that is built from them. Chunks of other lists do not count, because they can be removed.
     #[test]
-    fn a_fetched_snapshot_leaves_space_for_its_state() {
+    fn fetched_chunks_leave_space_for_the_state_and_the_reserve() {
         let dir = tempfile::tempdir().unwrap();
-        let store = store_with(dir.path(), |_| {
-            let bytes = 8 * SNAPSHOT_CHUNK_BYTES_MAX as u64;
-            Ok(RESERVE.saturating_add(ByteLen(bytes)))
-        });
-        let mut manifest = SnapshotManifest {
-            version: SNAPSHOT_VERSION,
-            chain: ChainId::of_genesis(b"storage-tests"),
-            height: Height(1),
-            block: BlockId::ZERO,
-            root: Digest::ZERO,
-            leaves: 5,
-            chunks: (0..5).map(|number| Digest([number; 32])).collect(),
-        };
-        let result = store.resume(&manifest);
+        let store = store_with(dir.path(), small_disk);
+        let (mut download, _) = SnapshotDownload::resume(&store).unwrap();
+        let chunk = |number| vec![number; SNAPSHOT_CHUNK_BYTES_MAX];
+        for number in 0..8 {
+            download.add_chunk(&chunk(number)).unwrap();
+            assert_eq!(download.chunks_max().unwrap(), 4);
+        }
+        let result = download.add_chunk(&chunk(8));
         assert!(matches!(result, Err(SnapshotStoreError::DiskFull { .. })));
-        manifest.chunks.truncate(4);
-        assert!(store.resume(&manifest).is_ok());
+        download.remove_chunk(&sha256(&chunk(0))).unwrap();
+        assert_eq!(download.chunks_max().unwrap(), 4);
+        download.add_chunk(&chunk(8)).unwrap();
     }
 }

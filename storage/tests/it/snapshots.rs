@@ -12,7 +12,9 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use protocol::snapshot::{Leaf, SnapshotManifest};
 use protocol::units::{ByteLen, Height};
 use storage::request::SnapshotOutcome;
-use storage::snapshots::{LeafSource, SNAPSHOTS_KEPT, SnapshotStore, SnapshotStoreError};
+use storage::snapshots::{
+    LeafSource, SNAPSHOTS_KEPT, SnapshotDownload, SnapshotStore, SnapshotStoreError,
+};
 
 use crate::setup::{chain, commit, home, noise, open, open_with_snapshot_outcomes, state};
 
@@ -123,7 +125,7 @@ fn chunks_of_an_interrupted_join_are_kept() {
     write(&peer_store, 10).unwrap();
     let manifest = peer_store.manifests()[0].clone();
     let store = SnapshotStore::open(to.path(), chain(), ByteLen::ZERO);
-    let (writer, stored) = store.resume(&manifest).unwrap();
+    let (mut writer, stored) = SnapshotDownload::resume(&store).unwrap();
     assert!(stored.is_empty());
     for hash in &manifest.chunks[..2] {
         writer.add_chunk(&peer_store.chunk(hash).unwrap()).unwrap();
@@ -132,7 +134,7 @@ fn chunks_of_an_interrupted_join_are_kept() {
     fs::write(unfinished.join(manifest.chunks[1].to_string()), b"half").unwrap();
 
     let store = SnapshotStore::open(to.path(), chain(), ByteLen::ZERO);
-    let (writer, stored) = store.resume(&manifest).unwrap();
+    let (mut writer, stored) = SnapshotDownload::resume(&store).unwrap();
     assert_eq!(stored, BTreeSet::from([manifest.chunks[0]]));
     assert!(writer.leaves(&manifest).any(|leaf| leaf.is_err()));
     for hash in &manifest.chunks[1..] {
@@ -140,7 +142,9 @@ fn chunks_of_an_interrupted_join_are_kept() {
     }
     let fetched: Result<Vec<Leaf>, _> = writer.leaves(&manifest).collect();
     assert_eq!(fetched.unwrap(), leaves(10));
+    writer.add_chunk(b"of another list").unwrap();
     writer.finish((*manifest).clone()).unwrap();
+    assert_eq!(files(&to.path().join("10")).len(), manifest.chunks.len() + 1);
     assert_eq!(heights(&store), [10]);
     assert_eq!(read(&store, &manifest).unwrap(), leaves(10));
 }

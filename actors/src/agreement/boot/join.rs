@@ -4,33 +4,37 @@
 //! it runs a temporary network instance, which serves no blocks. The pure `snapshot_fetch` module
 //! chooses the requests and checks the responses; this module does the I/O.
 
+mod offer;
+mod root_check;
 mod snapshot_fetch;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use net::{
     BlobRequest, ChunkEvent, ConsensusEvent, EventQueues, FetchFailure, NetHandle, NodeInterface,
-    Offence, PeerId, PeerStore, SnapshotEvent,
+    Offence, PeerId, PeerStore, Role, SnapshotEvent, ValidatorIdentity,
 };
 use palisade_metrics::Registry;
-use protocol::genesis::Genesis;
+use protocol::digest::ValidatorId;
+use protocol::genesis::{Genesis, GenesisValidator};
 use protocol::light_client::{Checkpoint, TrustedSet};
 use protocol::snapshot::SnapshotManifest;
-use protocol::units::{ByteLen, Height, TimeMs};
+use protocol::units::{Height, TimeMs};
 use storage::handle::StorageHandle;
-use storage::snapshots::{SnapshotStoreError, SnapshotWriter};
-use tokio::runtime::{Builder, Runtime};
+use storage::snapshots::{SnapshotDownload, SnapshotStoreError};
+use tokio::runtime::Builder;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::storage_error;
 use crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 use crate::clock::wall;
 use crate::supervisor::{Fatal, HaltReason};
-use snapshot_fetch::{Received, Request, SnapshotFetch};
+use offer::Trust;
+use root_check::RootCheck;
+use snapshot_fetch::{Action, Download, Received, SnapshotFetch, TICK};
 
-/// After this time, peers that had nothing to offer are asked again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit for the shutdown of this network, which usually takes less than a second.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
@@ -87,19 +91,35 @@ impl JoinSettings<'_> {
     }
 }
 
-/// A join in progress. Its methods block on the asynchronous download.
-pub(super) struct Joining {
-    runtime: Runtime,
-    downloader: Downloader,
+/// Fetches a snapshot from peers, and stores it once its root was verified. Waits until a peer has one.
+pub(super) fn fetch_snapshot(
+    genesis: &Genesis,
+    storage: &StorageHandle,
+    settings: &JoinSettings<'_>,
+) -> Result<SnapshotManifest, Fatal> {
+    let runtime = Builder::new_current_thread().enable_time().build().map_err(join_error)?;
+    let mut downloader = Downloader::start(genesis, storage, settings)?;
+    let Download { manifest, path_from_genesis, .. } = runtime.block_on(downloader.run())?;
+    runtime.block_on(downloader.stop_network());
+    // Record that the block log starts at this height before the snapshot is marked complete,
+    // so that a node that is interrupted here does not request earlier blocks.
+    storage.blocks().keep_from(manifest.height).map_err(storage_error)?;
+    // With these headers, this node can create job receipts that clients verify against genesis.
+    if !path_from_genesis.is_empty() {
+        storage.set_changes().replace(&path_from_genesis).map_err(storage_error)?;
+    }
+    downloader.files.finish(manifest.clone()).map_err(storage_error)?;
+    Ok(manifest)
 }
 
 /// Connects [`SnapshotFetch`] to the network and to storage.
 struct Downloader {
     net: NetHandle,
     queues: EventQueues,
+    files: SnapshotDownload,
     fetch: SnapshotFetch,
-    /// Free bytes that the disk needs for the last snapshot that did not fit. Only used for the log.
-    space_needed: Option<ByteLen>,
+    /// The nodes that genesis names. Unlike a peer's proof, they outlast a rotation of the session key.
+    founders: HashMap<PeerId, ValidatorId>,
 }
 
 /// Time of the oldest header that is trusted: the signers of earlier ones may have withdrawn their stake.
@@ -116,73 +136,6 @@ fn join_error(detail: impl std::fmt::Display) -> Fatal {
     Fatal::new(HaltReason::Stuck, detail.to_string())
 }
 
-impl Joining {
-    /// Starts a network that connects to the known peers.
-    pub(super) fn start(
-        settings: &JoinSettings<'_>,
-        storage: &StorageHandle,
-        genesis: &Genesis,
-    ) -> Result<Self, Fatal> {
-        let checkpoint = settings.trusted_block(storage)?;
-        tracing::info!(%checkpoint, "join_started");
-        let mut config = settings.net.clone();
-        config.listen.clear();
-        config.announce = None;
-        let interface = NodeInterface::without_chain(settings.peer_store.clone());
-        let metrics = net::Metrics::new(&Registry::new()).map_err(join_error)?;
-        let (net, queues) = net::start(config, interface, metrics).map_err(join_error)?;
-        let sentries = settings.net.sentries.iter().copied().collect();
-        let (genesis_set, since) = (TrustedSet::of_genesis(genesis), trusted_since(genesis));
-        let runtime = Builder::new_current_thread().enable_time().build();
-        Ok(Self {
-            runtime: runtime.map_err(join_error)?,
-            downloader: Downloader {
-                net,
-                queues,
-                fetch: SnapshotFetch::new(genesis_set, checkpoint, since, sentries),
-                space_needed: None,
-            },
-        })
-    }
-
-    /// Fetches and stores the chunks of a snapshot whose state root is certified. Waits until a peer has one. The
-    /// caller checks that the chunks have this root.
-    pub(super) fn fetch_snapshot<'a>(
-        &mut self,
-        storage: &'a StorageHandle,
-    ) -> Result<(SnapshotManifest, SnapshotWriter<'a>), Fatal> {
-        self.runtime.block_on(self.downloader.fetch_snapshot(storage))
-    }
-
-    /// Stores the headers that lead from genesis to the snapshot, so that this node can create job
-    /// receipts that clients verify against genesis.
-    pub(super) fn store_path_from_genesis(&self, storage: &StorageHandle) -> Result<(), Fatal> {
-        match self.downloader.fetch.path_from_genesis() {
-            [] => Ok(()),
-            path => storage.set_changes().replace(path).map_err(storage_error),
-        }
-    }
-
-    /// Drops a snapshot whose chunks do not match the certified state root, and reports its peer.
-    pub(super) fn reject_snapshot(&mut self, detail: &str) {
-        if let Some(peer) = self.downloader.fetch.reject_snapshot() {
-            self.downloader.report(peer, detail);
-        }
-    }
-
-    /// Ends the network, so that the node can start its own with the same identity.
-    pub(super) fn stop(self) {
-        let net = self.downloader.net;
-        let mut ended = net.ended();
-        net.shutdown();
-        self.runtime.block_on(async {
-            if timeout(SHUTDOWN_MAX, ended.wait_for(|ended| *ended)).await.is_err() {
-                tracing::warn!("join_network_still_runs");
-            }
-        });
-    }
-}
-
 /// Creates a timer whose ticks are at least `period` apart. Writing a chunk delays ticks; if the missed ones fired
 /// afterwards, that time would count as silence of the peers.
 fn ticks(period: Duration) -> Interval {
@@ -192,113 +145,153 @@ fn ticks(period: Duration) -> Interval {
 }
 
 impl Downloader {
-    async fn fetch_snapshot<'a>(
-        &mut self,
-        storage: &'a StorageHandle,
-    ) -> Result<(SnapshotManifest, SnapshotWriter<'a>), Fatal> {
-        let (mut retries, mut logs) = (ticks(RETRY_INTERVAL), ticks(LOG_INTERVAL));
+    /// Starts a network that connects to the known peers.
+    fn start(
+        genesis: &Genesis,
+        storage: &StorageHandle,
+        settings: &JoinSettings<'_>,
+    ) -> Result<Self, Fatal> {
+        let checkpoint = settings.trusted_block(storage)?;
+        tracing::info!(%checkpoint, "join_started");
+        let (files, stored) =
+            SnapshotDownload::resume(storage.snapshots()).map_err(storage_error)?;
+        let config = net::Config {
+            role: Role::Client,
+            listen: Vec::new(),
+            // No block arrives before the end. `SnapshotFetch` decides which peers are of use.
+            stall_limit: None,
+            ..settings.net.clone()
+        };
+        let interface = NodeInterface::without_chain(settings.peer_store.clone());
+        let metrics = net::Metrics::new(&Registry::new()).map_err(join_error)?;
+        let (net, queues) = net::start(config, interface, metrics).map_err(join_error)?;
+        // Headers name no peers, so these are the only validators that this node can look for.
+        let identity = |validator: &GenesisValidator| ValidatorIdentity {
+            validator: validator.id(&genesis.chain_id),
+            session_key: validator.session_pk,
+            peer: validator.peer_id.parse().ok(),
+        };
+        let validators: Vec<_> = genesis.validators.iter().map(identity).collect();
+        let founders =
+            validators.iter().filter_map(|row| Some((row.peer?, row.validator))).collect();
+        net.set_validators(validators).map_err(join_error)?;
+        let (genesis_set, since) = (TrustedSet::of_genesis(genesis), trusted_since(genesis));
+        let sentries = settings.net.sentries.iter().copied().collect();
+        let fetch = SnapshotFetch::new(Trust { genesis_set, checkpoint, since }, sentries, stored);
+        Ok(Self { net, queues, files, fetch, founders })
+    }
+
+    /// Ends the network, so that the node can start its own with the same identity.
+    async fn stop_network(&self) {
         let mut ended = self.net.ended();
-        let mut writer = None;
+        self.net.shutdown();
+        if timeout(SHUTDOWN_MAX, ended.wait_for(|ended| *ended)).await.is_err() {
+            tracing::warn!("join_network_still_runs");
+        }
+    }
+
+    /// Runs until the stored chunks of a download have its certified state root.
+    async fn run(&mut self) -> Result<Download, Fatal> {
+        let (mut fetch_ticks, mut logs) = (ticks(TICK), ticks(LOG_INTERVAL));
+        let mut ended = self.net.ended();
+        let mut check: Option<RootCheck> = None;
         loop {
-            self.send_requests();
+            self.perform_actions()?;
+            // One check runs at a time, because each can take 64 MiB.
+            let due = self.fetch.download_to_check();
+            if due.map(|(id, _)| id) != check.as_ref().map(|check| check.download) {
+                check = due.map(|(id, download)| {
+                    RootCheck::start(id, self.files.clone(), download.manifest.clone())
+                });
+            }
+            let checked = async {
+                let check = check.as_mut()?;
+                Some((check.download, check.outcome().await))
+            };
             tokio::select! {
                 Some(event) = self.queues.consensus.recv() => self.on_peer_event(&event),
-                Some(event) = self.queues.snapshot.recv() => {
-                    if let Some(snapshot) = self.on_offer(&event) {
-                        tracing::info!(%snapshot, peer = %event.peer, "snapshot_found");
-                        writer = self.resume(storage)?;
+                Some(event) = self.queues.snapshot.recv() => self.on_offer(&event)?,
+                Some(event) = self.queues.bulk.recv() => self.on_chunk(event)?,
+                Some((id, outcome)) = checked => {
+                    if let Err(detail) = outcome? {
+                        self.fetch.reject(id).into_iter().for_each(|peer| self.report(peer, &detail));
+                    } else if let Some(download) = self.fetch.accept(id) {
+                        return Ok(download);
                     }
                 }
-                Some(event) = self.queues.bulk.recv() => {
-                    if let (Some(chunk), Some(writer)) = (self.on_chunk(event), &writer) {
-                        writer.add_chunk(&chunk).map_err(storage_error)?;
-                    }
-                }
-                _ = retries.tick() => self.fetch.tick(),
+                _ = fetch_ticks.tick() => self.fetch.tick(),
                 _ = logs.tick() => self.log_progress(),
                 _ = ended.wait_for(|ended| *ended) => {
                     return Err(join_error("the network has ended"));
                 }
             }
-            if let Some(Checkpoint { height, .. }) = self.fetch.outdated_checkpoint() {
-                let text = format!(
-                    "node.checkpoint: set it to a newer block; block {height} is older than the unbonding time"
-                );
-                return Err(Fatal::new(HaltReason::Configuration, text));
-            }
-            if self.fetch.chunks_left() == Some(0)
-                && let (Some(manifest), Some(writer)) = (self.fetch.manifest(), writer.take())
-            {
-                return Ok((manifest.clone(), writer));
-            }
         }
     }
 
-    /// Starts to store the snapshot that was found, or continues an interrupted attempt. `None` if
-    /// the disk is too full for it. That is not fatal, because the list of chunks is not verified
-    /// yet: a peer may have inflated it, and another may offer a snapshot that fits.
-    fn resume<'a>(
-        &mut self,
-        storage: &'a StorageHandle,
-    ) -> Result<Option<SnapshotWriter<'a>>, Fatal> {
-        let Some(manifest) = self.fetch.manifest() else {
-            return Ok(None);
-        };
-        match storage.snapshots().resume(manifest) {
-            Ok((writer, stored)) => {
-                self.fetch.skip_chunks(&stored);
-                Ok(Some(writer))
-            }
-            // With less than the reserve, the disk is too full for any snapshot.
-            Err(SnapshotStoreError::DiskFull { free, needed })
-                if free >= storage.snapshots().reserve() =>
-            {
-                self.space_needed = Some(needed);
-                self.fetch.postpone_snapshot();
-                Ok(None)
-            }
-            Err(error) => Err(storage_error(error)),
-        }
-    }
-
-    fn send_requests(&mut self) {
-        for request in self.fetch.next_requests() {
-            match request {
-                Request::Offer { peer, from } => {
+    fn perform_actions(&mut self) -> Result<(), Fatal> {
+        for action in self.fetch.take_actions() {
+            match action {
+                Action::RequestOffer { peer, from } => {
                     if self.net.fetch_snapshot_offer(peer, from).is_err() {
-                        self.fetch.offer_received(peer, None);
+                        self.on_offer(&SnapshotEvent { peer, from, offer: None })?;
                     }
                 }
-                Request::Chunk { peer, hash } => {
+                Action::RequestChunk { peer, hash } => {
                     let request = BlobRequest { key: hash, offset: 0 };
                     if self.net.fetch_chunk(peer, request).is_err() {
-                        let failure = Err(FetchFailure::NoAnswer);
-                        self.fetch.chunk_received(peer, hash, failure);
+                        let outcome = Err(FetchFailure::NoAnswer);
+                        self.on_chunk(ChunkEvent { peer, request, outcome })?;
                     }
+                }
+                Action::Replace(peer) => {
+                    if let Err(error) = self.net.replace(peer) {
+                        tracing::debug!(%error, "peer_not_replaced");
+                    }
+                }
+                Action::RemoveChunk(hash) => {
+                    self.files.remove_chunk(&hash).map_err(storage_error)?
                 }
             }
         }
+        Ok(())
     }
 
     fn on_peer_event(&mut self, event: &ConsensusEvent) {
         match event {
-            ConsensusEvent::PeerUp { peer, .. } => self.fetch.add_peer(*peer),
+            ConsensusEvent::PeerUp { peer, validator, .. } => {
+                self.fetch.add_peer(*peer, validator.or_else(|| self.founders.get(peer).copied()));
+            }
             ConsensusEvent::PeerDown { peer } => self.fetch.remove_peer(peer),
             _ => {}
         }
     }
 
-    /// Returns the height of a new snapshot to fetch.
-    fn on_offer(&mut self, event: &SnapshotEvent) -> Option<Height> {
-        let received = self.fetch.offer_received(event.peer, event.offer.as_deref());
-        self.accept_or_report(event.peer, received)
+    fn on_offer(&mut self, event: &SnapshotEvent) -> Result<(), Fatal> {
+        let SnapshotEvent { peer, from, offer } = event;
+        let chunks_max = self.files.chunks_max().map_err(storage_error)?;
+        let received = self.fetch.offer_received(*peer, *from, offer.as_deref(), chunks_max);
+        if let Some(snapshot) = self.accept_or_report(*peer, received) {
+            tracing::info!(%snapshot, %peer, "snapshot_found");
+        }
+        if let Some(Checkpoint { height, .. }) = self.fetch.outdated_checkpoint() {
+            let text = format!(
+                "node.checkpoint: set it to a newer block; block {height} is older than the unbonding time"
+            );
+            return Err(Fatal::new(HaltReason::Configuration, text));
+        }
+        Ok(())
     }
 
-    /// Returns a chunk to store.
-    fn on_chunk(&mut self, event: ChunkEvent) -> Option<Vec<u8>> {
+    fn on_chunk(&mut self, event: ChunkEvent) -> Result<(), Fatal> {
         let ChunkEvent { peer, request, outcome } = event;
         let received = self.fetch.chunk_received(peer, request.key, outcome);
-        self.accept_or_report(peer, received)
+        match self.accept_or_report(peer, received).map(|bytes| self.files.add_chunk(&bytes)) {
+            None => {}
+            Some(Ok(())) => self.fetch.chunk_stored(request.key),
+            Some(Err(SnapshotStoreError::DiskFull { .. })) => self.fetch.make_room(),
+            Some(Err(error)) => return Err(storage_error(error)),
+        }
+        Ok(())
     }
 
     /// Returns the contents of a valid response, and reports the sender of an invalid one.
@@ -322,10 +315,13 @@ impl Downloader {
 
     fn log_progress(&mut self) {
         let peers = self.fetch.peer_count();
-        match (self.fetch.chunks_left(), self.space_needed.take()) {
-            (Some(chunks), _) => tracing::info!(peers, chunks, "snapshot_loading"),
-            (None, Some(needed)) => tracing::warn!(peers, %needed, "snapshot_too_large"),
-            (None, None) => tracing::info!(peers, "snapshot_awaited"),
+        if let Some(chunks) = self.fetch.take_too_long() {
+            let needed = self.files.space_needed(chunks);
+            tracing::warn!(peers, %needed, "snapshot_too_large");
+        }
+        match self.fetch.chunks_left() {
+            Some(chunks) => tracing::info!(peers, chunks, "snapshot_loading"),
+            None => tracing::info!(peers, "snapshot_awaited"),
         }
     }
 }
@@ -339,7 +335,7 @@ mod tests {
     fn missed_ticks_do_not_fire_in_a_burst() {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
-            let behavior = ticks(RETRY_INTERVAL).missed_tick_behavior();
+            let behavior = ticks(TICK).missed_tick_behavior();
             assert_eq!(behavior, MissedTickBehavior::Delay);
         });
     }

@@ -2,15 +2,13 @@
 //! blocks, fetches a snapshot from peers.
 
 use ledger::State;
-use ledger::root::root_by_parts;
 use protocol::genesis::Genesis;
-use protocol::snapshot::{Leaf, SnapshotError, SnapshotManifest};
+use protocol::snapshot::{Leaf, SnapshotManifest};
 use protocol::units::Height;
 use storage::handle::StorageHandle;
-use storage::snapshots::{SnapshotStoreError, SnapshotWriter};
 use storage::state::{EVENT_HEIGHTS, StateMeta};
 
-use super::join::{JoinSettings, Joining};
+use super::join::{JoinSettings, fetch_snapshot};
 use super::{diverged, matches_block_log, replay_blocks, request_state, state_of, storage_error};
 use crate::database_rows;
 use crate::supervisor::{Fatal, HaltReason};
@@ -71,50 +69,6 @@ pub(super) fn rebuild(
     let manifest = fetch_snapshot(genesis, storage, join)?;
     let state = load_snapshot(genesis, storage, &manifest)?;
     restore_state(storage, state, &mut database)
-}
-
-/// Fetches a snapshot from peers, and stores it once its root was verified.
-fn fetch_snapshot(
-    genesis: &Genesis,
-    storage: &StorageHandle,
-    join: &JoinSettings<'_>,
-) -> Result<SnapshotManifest, Fatal> {
-    let mut joining = Joining::start(join, storage, genesis)?;
-    loop {
-        let (manifest, writer) = joining.fetch_snapshot(storage)?;
-        if let Err(detail) = verify_root(&writer, &manifest)? {
-            joining.reject_snapshot(&detail);
-            continue;
-        }
-        // Record that the block log starts at this height before the snapshot is marked complete,
-        // so that a node that is interrupted here does not request earlier blocks.
-        let blocks = storage.blocks();
-        blocks.keep_from(manifest.height).map_err(storage_error)?;
-        joining.store_path_from_genesis(storage)?;
-        writer.finish(manifest.clone()).map_err(storage_error)?;
-        joining.stop();
-        return Ok(manifest);
-    }
-}
-
-/// Checks that the chunks from peers have the certified root; the inner error describes what is wrong with them. The
-/// state is not loaded for this, because a false snapshot can be larger than the available memory.
-///
-/// # Errors
-/// If this node cannot read its own files. No peer is penalized for that.
-fn verify_root(
-    writer: &SnapshotWriter<'_>,
-    manifest: &SnapshotManifest,
-) -> Result<Result<(), String>, Fatal> {
-    match root_by_parts(|| writer.leaves(manifest)) {
-        Ok(root) if root == manifest.root => Ok(Ok(())),
-        Ok(root) => Ok(Err(format!("the chunks have the root {root}"))),
-        // Each chunk had the right hash when it was stored, so a wrong one now is a fault of this node's disk.
-        Err(SnapshotStoreError::Damaged(error)) if !matches!(error, SnapshotError::Hash { .. }) => {
-            Ok(Err(error.to_string()))
-        }
-        Err(error) => Err(storage_error(format!("snapshot from peers: {error}"))),
-    }
 }
 
 /// Loads the state of a stored snapshot, and checks its root and its last block. Deletes a snapshot
@@ -186,58 +140,4 @@ fn store_genesis(genesis: &Genesis, storage: &StorageHandle) -> Result<State, Fa
     let commit = database_rows::from_genesis(&state);
     request_state(|reply| storage.commit_state(commit, reply))?;
     Ok(state)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use protocol::codec::encode;
-    use protocol::digest::{BlockId, ChainId, Digest, sha256};
-    use protocol::snapshot::{SNAPSHOT_VERSION, SnapshotChunk};
-    use storage::snapshots::SnapshotStore;
-
-    use super::*;
-
-    /// Goal: a wrong manifest counts against the peer that offered it, while a damaged or missing
-    /// local file does not.
-    #[test]
-    fn own_files_do_not_count_against_peers() {
-        let dir = tempfile::tempdir().unwrap();
-        let chain = ChainId::of_genesis(b"palisade-local");
-        let store = SnapshotStore::open(dir.path(), chain, protocol::units::ByteLen::ZERO);
-        let leaf: Leaf = (vec![1], vec![2]);
-        let chunk = encode(&SnapshotChunk(vec![leaf.clone()]));
-        let hash = sha256(&chunk);
-        let manifest = SnapshotManifest {
-            version: SNAPSHOT_VERSION,
-            chain,
-            height: Height(10),
-            block: BlockId::ZERO,
-            root: root_by_parts(|| [Ok::<_, ()>(leaf.clone())].into_iter()).unwrap(),
-            leaves: 1,
-            chunks: vec![hash],
-        };
-        let (writer, _) = store.resume(&manifest).unwrap();
-        writer.add_chunk(&chunk).unwrap();
-        assert_eq!(verify_root(&writer, &manifest), Ok(Ok(())));
-
-        let (mut other_root, mut other_count) = (manifest.clone(), manifest.clone());
-        other_root.root = Digest::ZERO;
-        other_count.leaves = 2;
-        for manifest in [other_root, other_count] {
-            let verified = verify_root(&writer, &manifest);
-            assert!(matches!(verified, Ok(Err(_))), "{verified:?}");
-        }
-
-        let file = dir.path().join("unfinished").join(hash.to_string());
-        let is_own_fault = || {
-            let verified = verify_root(&writer, &manifest);
-            verified.is_err_and(|error| error.reason == HaltReason::Durability)
-        };
-        fs::write(&file, b"damaged").unwrap();
-        assert!(is_own_fault());
-        fs::remove_file(&file).unwrap();
-        assert!(is_own_fault());
-    }
 }

@@ -19,8 +19,9 @@ use protocol::units::Height;
 use protocol::vote::CommitCertificate;
 use storage::blocks::{BlockReader, CommittedBlock, Gap, Tip};
 
-/// Maximum number of peers that are asked in turn.
-const PEERS_MAX: usize = 32;
+/// Maximum number of peers that are asked in turn. It is above the limit on connections without
+/// stake, so that the peers that connect first cannot keep others out.
+const PEERS_MAX: usize = 256;
 /// Maximum number of blocks taken from one response, so that checking them does not delay
 /// consensus.
 const SPAN_MAX: u64 = 16;
@@ -346,7 +347,7 @@ mod tests {
     fn peers_are_asked_in_turn() {
         let chain = chain(3);
         let (mut missing, _reader, _dir) = missing(&chain, &[]);
-        (1..=40).for_each(|seed| missing.add_peer(peer(seed)));
+        (0..2 * PEERS_MAX).for_each(|_| missing.add_peer(PeerId::random()));
         assert_eq!(missing.peers.len(), PEERS_MAX);
         let first = missing.next_request().unwrap().0;
         let second = missing.next_request().unwrap().0;

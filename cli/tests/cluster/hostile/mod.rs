@@ -47,6 +47,7 @@ mod api_exhaustion;
 mod clients;
 mod control;
 mod cut_audit_log;
+mod delayed_join;
 mod files;
 mod gossip;
 mod honest;
