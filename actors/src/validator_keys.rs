@@ -18,6 +18,10 @@ use protocol::vrf::{VrfPublicKey, VrfSecretKey};
 use crate::byzantine::{ByzantineContext, ByzantineSender};
 use crate::snapshot::ChainSnapshot;
 
+/// Number of blocks for which a retired key stays in memory, for actors that still work on an earlier
+/// state.
+const RETIRED_KEY_BLOCKS: u64 = 64;
+
 /// The validator's private keys that are on this host.
 #[derive(Debug, Default)]
 pub struct NodeKeys {
@@ -111,6 +115,27 @@ impl ValidatorKeys {
     pub(crate) fn add_vrf(&self, keys: impl IntoIterator<Item = VrfSecretKey>) {
         let keys = keys.into_iter().map(|key| (key.public(), Arc::new(key)));
         self.secrets_mut().vrf.extend(keys);
+    }
+
+    /// Drops the keys that rotations have replaced at least [`RETIRED_KEY_BLOCKS`] ago.
+    pub(crate) fn drop_retired(&self, state: &State) {
+        let since = state.height().minus(RETIRED_KEY_BLOCKS);
+        let Some((id, oldest)) =
+            self.validator(state).and_then(|id| Some((id, state.keys_at(&id, since)?)))
+        else {
+            return;
+        };
+        let later = state.keys_since(id, since).map(|(_, keys)| keys);
+        let needed: Vec<_> = std::iter::once(&oldest).chain(later).collect();
+        let mut secrets = self.secrets_mut();
+        // A key that is not registered waits for the transaction of its rotation.
+        secrets.signing.retain(|key, _| {
+            state.key_holder(key).is_none()
+                || needed.iter().any(|keys| keys.consensus_pk == *key || keys.session_pk == *key)
+        });
+        secrets.vrf.retain(|key, _| {
+            !state.is_vrf_key_taken(key) || needed.iter().any(|keys| keys.vrf_pk == *key)
+        });
     }
 
     fn secrets(&self) -> RwLockReadGuard<'_, SecretKeys> {
@@ -211,10 +236,13 @@ impl ValidatorKeys {
 
 #[cfg(test)]
 mod tests {
+    use protocol::block::Body;
     use protocol::digest::ChainId;
-    use protocol::genesis::{Genesis, GenesisValidator};
+    use protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
     use protocol::params::Params;
-    use protocol::units::{Amount, TimeMs};
+    use protocol::signed::Signed;
+    use protocol::tx::{KeyKind, Registrant, RotateKey, TX_VERSION, Tx, TxBody};
+    use protocol::units::{Amount, Height, Round, TimeMs};
 
     use super::*;
 
@@ -222,9 +250,8 @@ mod tests {
         SecretKey::from_bytes(&[seed; 32]).unwrap()
     }
 
-    /// Goal: a copy of the host that lacks one of the current keys does not serve seats.
-    #[test]
-    fn seats_are_served_by_the_host_with_both_keys() {
+    /// The genesis state of a chain with one validator.
+    fn chain_of_one() -> (State, ValidatorId) {
         let chain_id = ChainId::of_genesis(b"");
         let validator = GenesisValidator {
             moniker: "alice".to_owned(),
@@ -242,10 +269,60 @@ mod tests {
             time_ms: TimeMs(1),
             params: Params::local(),
             conformance: protocol::engine::CONFORMANCE_DIGEST,
-            accounts: Vec::new(),
+            accounts: vec![GenesisAccount { address: validator.operator, balance: Amount::pal(1) }],
             validators: vec![validator],
         };
-        let state = State::genesis(&genesis).unwrap();
+        (State::genesis(&genesis).unwrap(), id)
+    }
+
+    /// Goal: keys are dropped only after their rotation, and keys of a later one are kept.
+    #[test]
+    fn retired_keys_leave_the_memory() {
+        let (mut state, _) = chain_of_one();
+        let (chain, vrf) = (state.chain_id(), |seed| VrfSecretKey::from_bytes(&[seed; 32]));
+        let keys = ValidatorKeys::new(NodeKeys {
+            consensus: Some(secret(1)),
+            session: Some(secret(2)),
+            vrf: Some(vrf(3)),
+            next: [5, 6, 8].map(secret).into(),
+            next_vrf: Some(vrf(7)),
+        });
+        let registrant = Registrant { chain, operator: secret(4).public().address(), nonce: 0 };
+        let mut tx = Tx {
+            version: TX_VERSION,
+            key_kind: KeyKind::Wallet,
+            signer: secret(4).public(),
+            nonce: 0,
+            fee: Amount::ZERO,
+            valid_until: Height(9),
+            anchor: None,
+            body: TxBody::RotateKey(RotateKey {
+                serial: 1,
+                consensus: Some(registrant.prove(&secret(5))),
+                session: Some(registrant.prove(&secret(6))),
+                vrf: Some(registrant.prove_vrf(&vrf(7))),
+            }),
+        };
+        tx.fee = tx.fee_min();
+        let mut txs = vec![Signed::sign(tx, &secret(4), &chain).to_bytes()];
+        let from = ledger::staking::new_keys_valid_from(Height(1), state.params());
+        while state.height() < from.plus(RETIRED_KEY_BLOCKS) {
+            assert_eq!(keys.secrets().signing.len(), 5, "{}", state.height());
+            let (body, builder) = (Body(std::mem::take(&mut txs)), keys.builder(&state).unwrap());
+            let header = state.header_for(&body, (builder.keys(), Round::ZERO), TimeMs(1));
+            let verified = ledger::verify_body(&state, &body).unwrap();
+            state = state.apply(&header, &verified).unwrap().state;
+            keys.drop_retired(&state);
+        }
+        let is_held = |seed| keys.secret(&secret(seed).public()).is_some();
+        assert_eq!([1, 2, 5, 6, 8].map(is_held), [false, false, true, true, true]);
+        assert!(keys.secrets().vrf.keys().eq([&vrf(7).public()]));
+    }
+
+    /// Goal: a copy of the host that lacks one of the current keys does not serve seats.
+    #[test]
+    fn seats_are_served_by_the_host_with_both_keys() {
+        let (state, id) = chain_of_one();
         let serving = |consensus, session| {
             let keys = NodeKeys {
                 consensus: Some(secret(consensus)),

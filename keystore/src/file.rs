@@ -19,6 +19,9 @@ use protocol::keys::{PublicKey, SecretKey};
 use super::KeyRole;
 use crate::format::{KEY_FILE_BYTES_MAX, KeyLabel, Keystore};
 
+/// Ends the name of a file that is being erased.
+const ERASED_EXTENSION: &str = "erased";
+
 /// A key file that was read but not decrypted.
 #[derive(Clone, Debug)]
 pub struct KeyFile {
@@ -167,6 +170,61 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Problem> {
     })
 }
 
+/// Erases a key file, and the copies that an interrupted [`write_private`] has left of it.
+///
+/// The files are renamed first, so that a crash leaves no half-overwritten key behind. After a crash,
+/// [`finish_erasing`] does the rest.
+pub fn erase(path: &Path) -> Result<(), Problem> {
+    let dir = parent_dir(path);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut paths = paths_in(dir)?;
+    let copy_prefix = format!(".{name}.tmp-");
+    paths.retain(|path| {
+        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&copy_prefix))
+    });
+    paths.push(path.to_owned());
+    for path in paths {
+        let mut marked = path.clone().into_os_string();
+        marked.push(format!(".{ERASED_EXTENSION}"));
+        fs::rename(&path, marked).map_err(|error| io_problem("erase", &path, &error))?;
+    }
+    sync_dir(dir)?;
+    finish_erasing(dir)
+}
+
+/// Overwrites and removes the files of a directory that [`erase`] has renamed.
+pub fn finish_erasing(dir: &Path) -> Result<(), Problem> {
+    let is_marked = |path: &PathBuf| path.extension().is_some_and(|ext| ext == ERASED_EXTENSION);
+    for path in paths_in(dir)?.into_iter().filter(is_marked) {
+        let overwrite = || -> io::Result<()> {
+            let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
+            let mut file = OpenOptions::new().write(true).custom_flags(flags).open(&path)?;
+            let length = file.metadata()?.len().min(KEY_FILE_BYTES_MAX);
+            io::copy(&mut io::repeat(0).take(length), &mut file)?;
+            file.sync_all()
+        };
+        // A symlink or a read-only file cannot be overwritten, and is only removed.
+        drop(overwrite());
+        fs::remove_file(&path).map_err(|error| io_problem("erase", &path, &error))?;
+        sync_dir(dir)?;
+    }
+    Ok(())
+}
+
+fn sync_dir(dir: &Path) -> Result<(), Problem> {
+    let synced = File::open(dir).and_then(|dir| dir.sync_all());
+    synced.map_err(|error| io_problem("sync", dir, &error))
+}
+
+/// The entries of a directory; none if it does not exist.
+fn paths_in(dir: &Path) -> Result<Vec<PathBuf>, Problem> {
+    match fs::read_dir(dir) {
+        Ok(entries) => Ok(entries.flatten().map(|entry| entry.path()).collect()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(io_problem("list", dir, &error)),
+    }
+}
+
 /// Checks the name of a key, which becomes part of a file name.
 pub fn check_name(name: &str) -> Result<(), Problem> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
@@ -234,15 +292,8 @@ pub fn load(path: &Path) -> Result<KeyFile, Problem> {
 /// Loads all key files of a directory, sorted by file name. Fails if [`load`] rejects any of its
 /// `.json` files.
 pub fn list(keys: &Path) -> Result<Vec<KeyFile>, Problem> {
-    let entries = match fs::read_dir(keys) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(io_problem("list", keys, &error)),
-    };
-    let mut paths: Vec<PathBuf> = entries
-        .filter_map(|entry| entry.ok().map(|entry| entry.path()))
-        .filter(|path| path.extension().is_some_and(|ext| ext == "json"))
-        .collect();
+    let mut paths = paths_in(keys)?;
+    paths.retain(|path| path.extension().is_some_and(|ext| ext == "json"));
     paths.sort();
     paths.iter().map(|path| load(path)).collect()
 }
@@ -332,6 +383,24 @@ mod tests {
         write_private(&path, b"key").unwrap();
         let [other, key] = [other, path].map(|path| fs::read_to_string(path).unwrap());
         assert_eq!((other.as_str(), key.as_str()), ("other", "key"));
+    }
+
+    /// Method: a hard link shows what becomes of the file's bytes.
+    #[test]
+    fn a_key_is_overwritten_and_removed_with_its_copies() {
+        let [home, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let key = SecretKey::from_bytes(&[3; 32]).unwrap();
+        let [path, kept] =
+            ["a", "b"].map(|name| create(home.path(), name, &key, b"", label(&key)).unwrap());
+        let kept_bytes = fs::read(&kept).unwrap();
+        fs::hard_link(&path, other.path().join("bytes")).unwrap();
+        fs::copy(&path, home.path().join(".wallet-a.json.tmp-1")).unwrap();
+        std::os::unix::fs::symlink(&kept, home.path().join(".wallet-a.json.tmp-2")).unwrap();
+        erase(&path).unwrap();
+        let bytes = fs::read(other.path().join("bytes")).unwrap();
+        assert!(!bytes.is_empty() && bytes.iter().all(|byte| *byte == 0));
+        assert_eq!(fs::read(&kept).unwrap(), kept_bytes);
+        assert_eq!(paths_in(home.path()).unwrap(), [kept]);
     }
 
     /// Goal: a user cannot make root copy a key by placing a symlink to it in their own home.

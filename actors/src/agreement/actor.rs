@@ -297,6 +297,7 @@ impl ConsensusActor {
         self.parts.publisher.send_events(&snapshot, &applied.events);
         self.parts.publisher.notify_byzantine_profile(&self.parts.byzantine, &snapshot, own);
         self.parts.keys.update_signer(&mut self.machine, &applied.state);
+        self.parts.keys.drop_retired(&applied.state);
         // The state after height h determines the roster (validators and proposer order) of h + 2.
         match applied.state.roster(height.plus(2)) {
             Some(roster) => self.drive([Input::Committed { height, roster }]),

@@ -3,7 +3,6 @@
 //! block needs all three signatures, and the chain stops if the rotating validator does not sign.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt as _;
 
 use protocol::keys::SecretKey;
 use testnet::home::{KeySource, NodeKeys};
@@ -84,16 +83,17 @@ fn assert_signed_throughout(net: &Cluster, from: u64) -> u64 {
     rounds.sum()
 }
 
-/// Waits until the old keys are archived, and checks that nobody else can read them.
-fn assert_old_keys_are_archived(net: &Cluster, before: &BTreeMap<String, String>) {
+/// Waits until the old keys are replaced, and checks that no file of them is left.
+fn assert_old_keys_are_erased(net: &Cluster, before: &BTreeMap<String, String>) {
     let folder = home(net).join("keys");
-    net.wait_until("archived keys", || !folder.join("next").exists());
+    net.wait_until("replaced keys", || !folder.join("next").exists());
     let (now, registered) = (keys(net), net.validators("alice")[ROTATING].clone());
     for role in ["consensus", "session", "vrf"] {
         assert_ne!(now[role], before[role], "{role}");
-        let old = folder.join(format!("retired/{role}-{}.json", before[role]));
-        let mode = std::fs::metadata(&old).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600, "{role}");
+        for entry in std::fs::read_dir(&folder).unwrap() {
+            let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
+            assert!(!text.contains(&before[role]), "{role}");
+        }
         assert_eq!(registered[format!("{role}_pk")], now[role]);
     }
 }
@@ -134,7 +134,7 @@ fn rotation_misses_no_block_and_old_key_stays_slashable() {
     for job in &jobs {
         assert_eq!(net.wait_for_job(&job.id)["state"], "settled", "{}", job.id);
     }
-    assert_old_keys_are_archived(&net, &before);
+    assert_old_keys_are_erased(&net, &before);
     restart(&net);
     assert_receipt_verifies(&net, &jobs[1].id);
     net.testnet("fault", &["resume", OFFLINE]);

@@ -75,7 +75,8 @@ fn expired_rotation_is_abandoned() {
     std::fs::write(keys.join("next/until"), "0").unwrap();
     let abandoned = poll(Duration::from_secs(60), || (!keys.join("next").exists()).then_some(()));
     assert!(abandoned.is_some());
-    assert_eq!(std::fs::read_dir(keys.join("retired")).unwrap().count(), 2);
+    let mut left = std::fs::read_dir(keys).unwrap().map(|entry| entry.unwrap().path());
+    assert!(left.all(|path| path.extension().is_some_and(|extension| extension == "json")));
 }
 
 #[test]

@@ -236,8 +236,10 @@ fn a_rotated_key_returns_to_a_host_that_it_left() {
     assert_eq!(expect_json(&move_back("9"))["sign_state"]["height"], 9);
     let found = consensus_key(old.path());
     assert_eq!((&found["public_key"], &found["moved"]), (&key, &false.into()));
-    let archived = format!("keys/retired/consensus-{}.json", old_key.as_str().unwrap());
-    assert!(home(old.path()).join(archived).exists());
+    for entry in std::fs::read_dir(home(old.path()).join("keys")).unwrap() {
+        let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
+        assert!(!text.contains(old_key.as_str().unwrap()), "the old key is not erased");
+    }
     let shown = expect_json(&run_in_home(old.path(), &["sign-state", "show"]));
     assert_eq!(shown["public_key"], key);
 }

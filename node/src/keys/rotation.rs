@@ -5,12 +5,12 @@
 //! keys/ROLE-NAME.json            current key
 //! keys/next/ROLE-NAME.json       next key, which signs from a height that the chain sets
 //! keys/next/until                last height at which a block may include the rotation transaction
-//! keys/retired/ROLE-PUBKEY.json  archived key, which is never read again
 //! ```
 //! `palisade validator rotate` makes the node create the next key. Once the current key is no
-//! longer needed, `run::finish_rotation` archives it and moves the next key into its place. The
+//! longer needed, `run::finish_rotation` erases it and moves the next key into its place. The
 //! node loads both keys and signs with the one that is valid on the chain, so a rotation can be
-//! interrupted between any two steps.
+//! interrupted between any two steps. No copy is kept, because retired keys can forge receipts for
+//! clients that have not seen the rotation.
 //!
 //! The parameter `keys` of the functions in this module is the path of the folder `keys/`.
 
@@ -75,7 +75,7 @@ pub fn check_finished(keys: &Path) -> Result<(), Problem> {
         if let Some(next) = find_next(keys, role)? {
             let (path, until) = (next.path.display(), included_until(keys)?);
             let text = format!(
-                "{path} is not in use yet; if the chain has refused it, the node archives it at height {until}"
+                "{path} is not in use yet; if the chain has refused it, the node erases it at height {until}"
             );
             return Err(Problem::new(ErrorCode::KeyRotating, text));
         }
@@ -88,7 +88,7 @@ pub(crate) fn is_unfinished(keys: &Path) -> bool {
     next_dir(keys).exists()
 }
 
-/// Archives the current key of a role and moves the next key into its place. Calling it again after
+/// Erases the current key of a role and moves the next key into its place. Calling it again after
 /// an interruption completes the move.
 pub fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
     let _guard = lock_next_keys();
@@ -96,34 +96,26 @@ pub fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
         return Ok(());
     };
     if let Some(current) = find(keys, role)? {
-        archive(keys, &current)?;
+        file::erase(&current.path)?;
     }
     let name = next.path.file_name().unwrap_or_default();
     move_file(&next.path, &keys.join(name))?;
     remove_empty_next_dir(keys)
 }
 
-/// Abandons a rotation by archiving the next key, unless a block after `height` may still include
+/// Abandons a rotation by erasing the next key, unless a block after `height` may still include
 /// the rotation transaction. The caller must have checked that the key is not registered on the
-/// chain at `height`. Returns whether the key was archived.
+/// chain at `height`. Returns whether the key was erased.
 pub(crate) fn give_up(keys: &Path, role: KeyRole, height: Height) -> Result<bool, Problem> {
     let _guard = lock_next_keys();
     match find_next(keys, role)? {
         Some(next) if height >= included_until(keys)? => {
-            archive(keys, &next)?;
+            file::erase(&next.path)?;
             remove_empty_next_dir(keys)?;
             Ok(true)
         }
         _ => Ok(false),
     }
-}
-
-/// Moves a key to `keys/retired`.
-pub(crate) fn archive(keys: &Path, key: &KeyFile) -> Result<(), Problem> {
-    let retired = keys.join("retired");
-    file::private_dir(&retired)?;
-    let name = format!("{}-{}.json", key.label.role, key.label.public_key);
-    move_file(&key.path, &retired.join(name))
 }
 
 /// Removes `keys/next`, including the file `until`, if it contains no key.
@@ -135,9 +127,11 @@ fn remove_empty_next_dir(keys: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Completes each [`replace`] that was interrupted after it had archived the current key. The node
-/// calls this at startup.
+/// Completes each [`replace`] that was interrupted after it had begun to erase the current key. The
+/// node calls this at startup.
 pub fn resume(keys: &Path) -> Result<(), Problem> {
+    file::finish_erasing(keys)?;
+    file::finish_erasing(&next_dir(keys))?;
     for role in ROTATED_ROLES {
         if is_unfinished(keys) && find(keys, role)?.is_none() {
             replace(keys, role)?;
@@ -231,8 +225,6 @@ impl KeyFolder {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
 
     const ROLE: KeyRole = KeyRole::Consensus;
@@ -283,7 +275,7 @@ mod tests {
         assert!(!is_unfinished(home.path()));
     }
 
-    /// Goal: a rotation can be continued after an interruption at any step, and the old key is archived.
+    /// Goal: a rotation can be continued after an interruption at any step, and the old key is erased.
     #[test]
     fn interrupted_rotation_can_be_resumed() {
         for interrupted in [false, true] {
@@ -297,9 +289,8 @@ mod tests {
             resume(keys).unwrap();
             assert!(is_unfinished(keys), "the old key may still sign");
             if interrupted {
-                fs::create_dir(keys.join("retired")).unwrap();
-                let retired = keys.join("retired/consensus-old.json");
-                fs::rename(keys.join("consensus-main.json"), retired).unwrap();
+                let marked = keys.join("consensus-main.json.erased");
+                fs::rename(keys.join("consensus-main.json"), marked).unwrap();
                 resume(keys).unwrap();
             } else {
                 replace(keys, ROLE).unwrap();
@@ -309,21 +300,18 @@ mod tests {
             assert_eq!(present.len(), 1);
             assert_eq!(present[0].public().unwrap(), next.public());
             assert_eq!(present[0].name, "main");
-            let retired = file::list(&keys.join("retired")).unwrap();
-            assert_eq!(retired[0].public().unwrap(), old.public());
-            let mode = fs::metadata(&retired[0].path).unwrap().permissions();
-            assert_eq!(mode.mode() & 0o777, 0o600);
+            assert_eq!(fs::read_dir(keys).unwrap().count(), 1);
         }
     }
 
     /// Goal: a rotation that the chain has refused does not block other key commands forever, and a
-    /// key is not archived while a block may still register it.
+    /// key is not erased while a block may still register it.
     #[test]
     fn next_keys_are_given_up_when_no_block_can_include_them() {
         let home = tempfile::tempdir().unwrap();
         let (folder, old) = folder(home.path());
         let keys = folder.path.as_path();
-        let next = folder.next_key(ROLE, UNTIL).unwrap().public();
+        folder.next_key(ROLE, UNTIL).unwrap();
         folder.next_key(ROLE, UNTIL.next()).unwrap();
         let refused = check_finished(keys).unwrap_err();
         assert_eq!(refused.code, ErrorCode::KeyRotating);
@@ -333,7 +321,6 @@ mod tests {
         assert!(!is_unfinished(keys));
         check_finished(keys).unwrap();
         assert_eq!(find(keys, ROLE).unwrap().unwrap().public().unwrap(), old.public());
-        let retired = file::list(&keys.join("retired")).unwrap();
-        assert_eq!(retired[0].public().unwrap(), next);
+        assert_eq!(fs::read_dir(keys).unwrap().count(), 1);
     }
 }

@@ -122,7 +122,7 @@ pub fn import(
     }
     let merged = state.import(sign_state).map_err(from_sign_state_error)?;
     if let Some(other_key) = other_key {
-        rotation::archive(&folder, other_key)?;
+        file::erase(&other_key.path)?;
     }
     match same_key {
         Some(key) => key.set_moved(false)?,

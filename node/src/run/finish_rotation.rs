@@ -2,7 +2,7 @@
 //!
 //! The thread checks each new state of the chain. Once an old key is no longer needed, the new key
 //! file replaces it. For the consensus key, the thread first assigns the sign-state (the protection
-//! against double signing) to the new key. New keys that the chain has refused are archived.
+//! against double signing) to the new key. New keys that the chain has refused are erased.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
@@ -69,7 +69,7 @@ fn progress(state: &State, old: &KeyFile, new: &KeyFile) -> Result<Progress> {
     })
 }
 
-/// Replaces each key that is no longer needed and has a successor, and archives successors that the
+/// Replaces each key that is no longer needed and has a successor, and erases successors that the
 /// chain has refused.
 fn finish(keys_dir: &Path, node: &NodeHandle, state: &State) -> Result<()> {
     for role in rotation::ROTATED_ROLES {
@@ -104,7 +104,7 @@ fn finish(keys_dir: &Path, node: &NodeHandle, state: &State) -> Result<()> {
 /// Assigns the sign-state to `key` and waits until the change is durable.
 ///
 /// This must precede the replacement of the key file. A node starts only if its sign-state belongs
-/// to its current or its next key, and the replacement archives the old key.
+/// to its current or its next key, and the replacement erases the old key.
 fn change_sign_state(node: &NodeHandle, key: PublicKey) -> Result<()> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome: Result<(), JournalError>| {
