@@ -189,7 +189,8 @@ endpoints! {
     /// at the height before. The header names the hash of the block's transactions.
     GetCertifiedHeader = GET "/v1/blocks/{height}/proof" -> CertifiedHeader in Chain
         .parameter(height())
-        .errors(&[BlockUnknown, BlockPruned, ReceiptNoPath, CheckSync]);
+        .parameter(number("via", "The path leads through the validator set after this height."))
+        .errors(&[ApiBadRequest, BlockUnknown, BlockPruned, ReceiptNoPath, CheckSync]);
 
     /// All validators.
     ListValidators = GET "/v1/validators" -> ValidatorList in Validators;

@@ -200,6 +200,7 @@ registry! {
         ReceiptMalformed "receipt.malformed" 422 CheckFailed "Malformed receipt" "Fetch it again: palisade receipt fetch JOB.";
         ReceiptNoPath "receipt.no_path" 404 NotFound "This node cannot prove the validator set from genesis" "Ask another node: palisade receipt fetch JOB --api URL.";
         ReceiptNotEnded "receipt.not_ended" 409 Unavailable "The job is not final yet" "palisade job watch JOB";
+        ReceiptOutdated "receipt.outdated" 422 CheckFailed "The receipt's signers have been replaced, so it may be forged" "It is genuine if somebody you trust confirms the height and hash of its block, or if you have had it since before the change. Then add --ignore-remembered to palisade verify receipt or palisade receipt fetch.";
         SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
         SandboxFile "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";
         SandboxMissing "sandbox.missing" 404 NotFound "Program not found" "Give its path: palisade sandbox run ./PROGRAM.";

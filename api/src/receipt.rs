@@ -26,7 +26,7 @@ use crate::problem::Problem;
 use crate::wire;
 
 pub use certified_header::{
-    CertifiedHeader, TrustLink, decode_hex, follow_trust_path, verify_certificate,
+    CertifiedHeader, ProvenHeader, TrustLink, decode_hex, follow_trust_path, verify_certificate,
 };
 
 const SCHEMA: &str = "palisade.receipt/1";
@@ -57,7 +57,8 @@ pub struct Receipt {
     pub header: String,
     #[schema(value_type = wire::Hex)]
     pub certificate: String,
-    /// Leads from the validators of genesis to those that signed the certificate.
+    /// Leads from the validators of genesis to those that signed the certificate. It ends with the
+    /// last change of the validator set, from which clients learn the newest set.
     pub trust_path: Vec<TrustLink>,
 }
 

@@ -186,16 +186,41 @@ pub fn trust_path(
     start: &ValidatorSet,
     certificate: &CommitCertificate,
 ) -> Result<Option<TrustPath>, SetChangeError> {
+    trust_path_via(storage, start, Height::ZERO, certificate)
+}
+
+/// As [`trust_path`], but the path includes the last change at or below the height `via`, if this
+/// node can prove it. A client that knows the set of that change can follow the rest of the path.
+///
+/// # Errors
+/// When the block log or the chain index lacks data.
+pub fn trust_path_via(
+    storage: &StorageHandle,
+    start: &ValidatorSet,
+    via: Height,
+    certificate: &CommitCertificate,
+) -> Result<Option<TrustPath>, SetChangeError> {
     let (changes, blocks, index) = (storage.set_changes(), storage.blocks(), storage.index());
     let before = certificate.height.previous();
     let mut heights = changes.recorded();
     let newer = unrecorded(&heights, before, blocks, index)?;
     heights.retain(|height| *height <= before);
     heights.extend(newer);
-    TrustPath::find(start, &heights, certificate, |height| {
+    let read = |height: Height| {
         let recorded = changes.between(height.previous(), height, 1)?.pop();
         recorded.map_or_else(|| certified_set(height, blocks, index), Ok)
-    })
+    };
+    let (passed, later) = heights.split_at(heights.partition_point(|height| *height <= via));
+    if let Some((height, earlier)) = passed.split_last() {
+        let change = read(*height)?;
+        let to_change = TrustPath::find(start, earlier, &change.certificate, read)?;
+        let from_change = TrustPath::find(&change.next_set, later, certificate, read)?;
+        if let Some((to_change, TrustPath { links, certificate })) = to_change.zip(from_change) {
+            let links = [to_change.through(change), links].concat();
+            return Ok(Some(TrustPath { links, certificate }));
+        }
+    }
+    TrustPath::find(start, &heights, certificate, read)
 }
 
 /// The header of a height with its certificate and the validator set of the next height.

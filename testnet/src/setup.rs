@@ -130,6 +130,8 @@ impl<'a> Setup<'a> {
             self.dir.write("plan.json", &plan)
         };
         write().map_err(error::from_io)?;
+        // An earlier testnet with the same genesis may have replaced its validators.
+        palisade_sdk::Trust::forget(&chain_id);
         Ok(plan)
     }
 

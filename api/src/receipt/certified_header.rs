@@ -76,6 +76,15 @@ pub struct CertifiedHeader {
     trust_path: Vec<TrustLink>,
 }
 
+/// A header with a path from the genesis, in which all signatures are valid. That does not exclude a
+/// forgery with the keys of a past validator set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProvenHeader {
+    pub links: Vec<CertifiedSet>,
+    pub header: Header,
+    pub certificate: CommitCertificate,
+}
+
 fn schema_member() -> RefOr<Schema> {
     wire::one_of(&[SCHEMA], "")
 }
@@ -96,9 +105,10 @@ impl CertifiedHeader {
         }
     }
 
-    /// Verifies the proof against a genesis, and returns the header.
-    pub fn verify(&self, genesis: &Genesis) -> Result<Header, String> {
-        let trusted = follow_trust_path(&self.chain_id, &self.trust_path, &self.header, genesis)?;
+    /// Verifies the proof against a genesis.
+    pub fn verify(&self, genesis: &Genesis) -> Result<ProvenHeader, String> {
+        let (trusted, links) =
+            follow_trust_path(&self.chain_id, &self.trust_path, &self.header, genesis)?;
         let header = decode_hex::<Header>(&self.header, "header")?;
         // Only the validator set of the header's own height decides which block is committed. The
         // parent header commits to that set, so the path must end at the parent.
@@ -108,8 +118,12 @@ impl CertifiedHeader {
                 "the path ends at height {end}, not at the parent of height {height}"
             ));
         }
-        verify_certificate(&header, &self.certificate, &trusted)?;
-        Ok(header)
+        // Otherwise retired keys could name another set for a block that was not committed.
+        if links.last().is_some_and(|parent| parent.header.id().0 != header.parent) {
+            return Err("the path ends at another block than the header's parent".to_owned());
+        }
+        let certificate = verify_certificate(&header, &self.certificate, &trusted)?;
+        Ok(ProvenHeader { links, header, certificate })
     }
 }
 
@@ -119,13 +133,14 @@ pub fn decode_hex<T: Canonical>(text: &str, name: &str) -> Result<T, String> {
     decode_canonical(&bytes).map_err(|error| format!("{name}: {error}"))
 }
 
-/// Follows the trust path from the genesis set to the set that certifies `header`.
+/// Follows the trust path from the genesis set to the set that certifies `header`. Returns that
+/// set and the decoded path.
 pub fn follow_trust_path(
     chain: &str,
     trust_path: &[TrustLink],
     header: &str,
     genesis: &Genesis,
-) -> Result<TrustedSet, String> {
+) -> Result<(TrustedSet, Vec<CertifiedSet>), String> {
     if chain != genesis.chain_id.to_string() {
         return Err(format!(
             "the receipt is for chain {chain}, the genesis for {}",
@@ -133,16 +148,18 @@ pub fn follow_trust_path(
         ));
     }
     let mut trusted = TrustedSet::of_genesis(genesis);
+    let mut links = Vec::new();
     for link in trust_path {
         let link = link.decode()?;
         trusted.follow(&link).map_err(|error| error.to_string())?;
+        links.push(link);
     }
     let height = decode_hex::<Header>(header, "header")?.height;
     if height <= trusted.height() {
         let end = trusted.height();
         return Err(format!("the path ends at {end}, the header is at {height}"));
     }
-    Ok(trusted)
+    Ok((trusted, links))
 }
 
 /// Verifies that the hexadecimal `certificate` is for `header` and has a quorum of `trusted`.
@@ -150,7 +167,8 @@ pub fn verify_certificate(
     header: &Header,
     certificate: &str,
     trusted: &TrustedSet,
-) -> Result<(), String> {
+) -> Result<CommitCertificate, String> {
     let certificate = decode_hex::<CommitCertificate>(certificate, "certificate")?;
-    trusted.verify(header, &certificate).map_err(|error| error.to_string())
+    trusted.verify(header, &certificate).map_err(|error| error.to_string())?;
+    Ok(certificate)
 }

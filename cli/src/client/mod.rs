@@ -5,3 +5,4 @@ pub(crate) mod discovery;
 pub(crate) mod node_client;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trust;

@@ -2,8 +2,9 @@
 //! use [`key_value_lines`] and [`list_lines`] to print API responses as text.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use api::amount::format_pal;
 use api::blocks::Block;
 use api::validators::{Validator, ValidatorState};
@@ -11,7 +12,7 @@ use api::{ErrorCode, Exit, printable, refuse};
 use clap::Subcommand;
 use node::home::Chain;
 use node::problem::from_error;
-use palisade_sdk::faulty_node;
+use palisade_sdk::{Client, Trust, faulty_node};
 use protocol::digest::ChainId;
 use protocol::units::Height;
 use serde::Serialize;
@@ -31,6 +32,15 @@ pub(crate) enum ChainCommand {
         /// Height of the block, or at least the first 8 digits of its id. A decimal number is read
         /// as a height.
         block: Option<String>,
+    },
+    /// Verify and remember the newest validator set, and print its checkpoint.
+    Checkpoint {
+        /// A recent block from somebody you trust, whose validators must lead to the newest ones.
+        #[arg(value_name = "HEIGHT:HASH|FILE")]
+        trusted: Option<String>,
+        /// File to write the checkpoint with its validator set to, for offline verification.
+        #[arg(long, value_name = "FILE")]
+        to: Option<PathBuf>,
     },
     /// List all validators with state and stake.
     Validators,
@@ -56,12 +66,43 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
             let block = checked_block(context, &node, block.as_deref())?;
             output.document(&block, || key_value_lines(&block));
         }
+        ChainCommand::Checkpoint { trusted, to } => {
+            checkpoint(context, &node, trusted.as_deref(), to.as_deref())?;
+        }
         ChainCommand::Validators => {
             let list = node.transport.validators()?;
             output.document(&list, || list_lines(&list.validators, validator_line));
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The output of `chain checkpoint`.
+#[derive(Serialize)]
+struct CheckpointDocument {
+    schema: &'static str,
+    checkpoint: String,
+}
+
+fn checkpoint(
+    context: &Context,
+    node: &NodeClient,
+    trusted: Option<&str>,
+    to: Option<&Path>,
+) -> Result<()> {
+    let trust = Trust::of_user(node.chain()?.genesis);
+    if let Some(trusted) = trusted {
+        crate::client::trust::pin(context, &trust, trusted)?;
+    }
+    let known = Client::trusting(node.transport.clone(), trust).catch_up()?;
+    if let Some(to) = to {
+        std::fs::write(to, known.to_bytes())
+            .with_context(|| format!("cannot write {}", to.display()))?;
+    }
+    let checkpoint = known.checkpoint().to_string();
+    let document = CheckpointDocument { schema: "palisade.chain-checkpoint/1", checkpoint };
+    context.output.document(&document, || document.checkpoint.clone());
+    Ok(())
 }
 
 /// The chain of the home or the testnet, which must be the one that the node says it is on. `None`

@@ -17,16 +17,19 @@ use clap::Subcommand;
 use keystore::file::read_user_file;
 use node::home::Chain;
 use palisade_sdk::{
-    CheckResult, Demand, LICENCE_UNKNOWN, Model, ReceiptChecks, VerifiedReceipt, is_withheld,
+    CheckResult, Client, Demand, LICENCE_UNKNOWN, Model, ReceiptChecks, VerifiedReceipt,
+    is_withheld,
 };
 use protocol::digest::{Digest, JobId, ValidatorId};
 use protocol::job::JobSecret;
+use protocol::light_client::Checkpoint;
 use protocol::limits::INPUT_BYTES_MAX;
 use serde::Serialize;
 
 use super::Context;
 use super::job::{JobArg, inputs, not_the_client, outputs, stake_share};
 use crate::client::discovery::local_chain;
+use crate::client::trust::TrustArgs;
 
 pub(crate) use save::{save, write_input};
 
@@ -42,12 +45,14 @@ pub(crate) enum ReceiptCommand {
         /// File to write the result to; next to the receipt by default.
         #[arg(long, value_name = "FILE")]
         result: Option<PathBuf>,
+        #[command(flatten)]
+        trust: TrustArgs,
     },
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum VerifyCommand {
-    /// Verify a receipt offline against the genesis of its chain.
+    /// Verify a receipt offline against the genesis and the newest known validators.
     Receipt(VerifyArgs),
 }
 
@@ -58,6 +63,8 @@ pub(crate) struct VerifyArgs {
     /// Genesis file of the chain; the home's or the testnet's by default.
     #[arg(long, value_name = "FILE")]
     genesis: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
     /// File with the outputs and their salt (*-result.bin), which the receipt must prove.
     #[arg(long, value_name = "FILE")]
     result: Option<PathBuf>,
@@ -95,11 +102,11 @@ struct FetchDocument {
 /// Runs `palisade receipt fetch`. Jobs without a result have a receipt too, and the receipt is
 /// public even if the result is not. So the result is required only if `--result` is given.
 pub(crate) fn run(context: &Context, command: &ReceiptCommand) -> Result<Exit> {
-    let ReceiptCommand::Fetch { job, to, result: result_path } = command;
+    let ReceiptCommand::Fetch { job, to, result: result_path, trust } = command;
     let node = context.node_client()?;
     let job = job.full_id(&node.transport)?;
     let chain = node.chain()?;
-    let client = node.client(&chain);
+    let client = Client::trusting(node.transport.clone(), trust.trust(context, &chain)?);
     let receipt = client.receipt(&job)?;
     let is_required = result_path.is_some();
     let wants_result = is_required || receipt.has_outputs();
@@ -143,6 +150,9 @@ struct Verdict<'a> {
 struct Checks {
     trust: bool,
     certificate: bool,
+    validators: bool,
+    /// The block that names the newest known validators; `None` if only the genesis was known.
+    checkpoint: Option<String>,
     inclusion: bool,
     attestations: bool,
     bundle: Option<bool>,
@@ -184,9 +194,14 @@ pub(crate) fn verify(context: &Context, command: &VerifyCommand) -> Result<Exit>
     let (bundle, result) = (bundle.as_deref(), blob.as_deref());
     let (model, input) = demanded_roots(args, bundle.and_then(JobSecret::of_bundle))?;
     let demand = Demand { job: args.job, model, input, bundle, result };
-    let checks = ReceiptChecks::of(&receipt, &chain.genesis, &demand);
-    context.output.document(&verdict(&checks), || match checks.verified() {
-        Ok(receipt) => format_proven(receipt, &chain, &demand),
+    let trust = args.trust.trust(context, &chain)?;
+    let known = trust.newest()?.map(|known| known.checkpoint());
+    let checks = ReceiptChecks::of(&receipt, &trust, &demand)?;
+    context.output.document(&verdict(&checks, known), || match checks.verified() {
+        Ok(receipt) => format_proven(receipt, &chain, &demand, known),
+        Err(problem) if problem.code == ErrorCode::ReceiptOutdated => {
+            format!("unproven: {}", problem.detail)
+        }
         Err(problem) => format!("false: {}", problem.detail),
     });
     checks.verified().map_err(|problem| match mismatch_hint(&checks) {
@@ -244,13 +259,15 @@ fn read_file(path: &Path) -> Result<Vec<u8>, Problem> {
     read_user_file(path, RECEIPT_BYTES_MAX, ErrorCode::ReceiptMalformed)
 }
 
-fn verdict(checks: &ReceiptChecks) -> Verdict<'_> {
+fn verdict(checks: &ReceiptChecks, known: Option<Checkpoint>) -> Verdict<'_> {
     let (cause, detail) = checks.first_failed().unzip();
     let proven = checks.verified().ok();
     let answer = proven.and_then(|receipt| receipt.record().answer);
     let checks = Checks {
         trust: checks.trust.is_ok(),
         certificate: checks.certificate.is_ok(),
+        validators: checks.validators.is_ok(),
+        checkpoint: known.map(|known| known.to_string()),
         inclusion: checks.inclusion.is_ok(),
         attestations: checks.attestations.is_ok(),
         bundle: checks.bundle.as_ref().map(CheckResult::is_ok),
@@ -270,10 +287,20 @@ fn verdict(checks: &ReceiptChecks) -> Verdict<'_> {
     Verdict { schema: VERDICT_SCHEMA, ok: proven.is_some(), cause, detail, checks: Some(checks) }
 }
 
-fn format_proven(receipt: &VerifiedReceipt, chain: &Chain, demand: &Demand<'_>) -> String {
+fn format_proven(
+    receipt: &VerifiedReceipt,
+    chain: &Chain,
+    demand: &Demand<'_>,
+    known: Option<Checkpoint>,
+) -> String {
+    let trusted = known.map_or_else(
+        || "the genesis alone: without --checkpoint, retired keys could have signed".to_owned(),
+        |known| format!("the genesis, and the validators after block {known}"),
+    );
     let state = receipt.record().phase.name();
     let mut lines = vec![
         format!("true: all checks of the receipt passed; job state: {state}"),
+        format!("trusts {trusted}"),
         format!("job    {}", receipt.job()),
         format!("model  {}", receipt.spec().model_root()),
         format!("input  {}", receipt.spec().input_root()),

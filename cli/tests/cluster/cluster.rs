@@ -346,7 +346,7 @@ impl Cluster {
     /// The SDK's client for all nodes.
     pub(crate) fn sdk(&self) -> palisade_sdk::Client {
         let client = palisade_sdk::Client::testnet_at(&self.file("")).unwrap();
-        client.with_sent_dir(&self.cli.path("sent"))
+        client.with_state_dir(&self.cli.path("state"))
     }
 
     /// Polls a path of alice's API until `find` returns a value for its response.

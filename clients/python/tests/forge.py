@@ -37,6 +37,11 @@ def signature(key: SecretKey, digest: bytes) -> bytes:
 
 CONSENSUS = {(key := dev_key(name, "consensus")).public: key for name in NAMES}
 SESSION = {(key := dev_key(name, "session")).public: key for name in NAMES}
+OTHER = {
+    (key := dev_key(name, role)).public: key
+    for name in NAMES
+    for role in ("rotated", "rotated again", "stranger")
+}
 IDS = {name: identifier for identifier, name in CHAIN.names.items()}
 
 
@@ -72,9 +77,19 @@ class Link:
 
     height: int
     members: list[tuple[bytes, bytes, int]]
+    voters: list[bytes] | None = None
+    """Who signs it; by default those who sign the receipt."""
 
     def encode(self) -> bytes:
         return items(identifier + key + u64(power) for identifier, key, power in self.members)
+
+    def header(self) -> bytes:
+        return _header(self.height, bytes(96) + tagged("set", self.encode()))
+
+
+def _header(height: int, hashes: bytes) -> bytes:
+    """`hashes` are those of the parent, the state, the body and the next set."""
+    return u8(1) + u64(height) + u64(0) + hashes + bytes(32 + 4 + 80 + 64)
 
 
 @dataclass
@@ -96,11 +111,12 @@ class Draft:
     voters: list[bytes] = field(default_factory=lambda: sorted(CONSENSUS))
     links: list[Link] = field(default_factory=list)
     chain: bytes = CHAIN.id
+    next_set: bytes = bytes(32)
 
     def receipt(self) -> dict[str, object]:
         """The members of the file, every part signed by those who should sign it."""
         record = self._record()
-        header = self.header(self.height, self._root(record), bytes(32))
+        header = self.header(self.height, self._root(record), self.next_set)
         leaf = sha256(job_key(self.job)) + sha256(record)
         return {
             "schema": "palisade.receipt/1",
@@ -117,9 +133,8 @@ class Draft:
     def trust_path(self) -> list[dict[str, str]]:
         path = []
         for link in self.links:
-            encoded = link.encode()
-            header = self.header(link.height, bytes(32), tagged("set", encoded))
-            certificate = self.certificate(header, link.height)
+            encoded, header = link.encode(), link.header()
+            certificate = self.certificate(header, link.height, link.voters)
             path.append(
                 {"header": header.hex(), "certificate": certificate.hex(), "set": encoded.hex()}
             )
@@ -128,14 +143,14 @@ class Draft:
     def header(
         self, height: int, state_root: bytes, next_set: bytes, body: bytes = bytes(32)
     ) -> bytes:
-        head = u8(1) + u64(height) + u64(0) + bytes(32) + state_root + body + next_set
-        return head + bytes(32 + 4 + 80 + 64)
+        parent = tagged("block", self.links[-1].header()) if self.links else bytes(32)
+        return _header(height, parent + state_root + body + next_set)
 
-    def certificate(self, header: bytes, height: int) -> bytes:
+    def certificate(self, header: bytes, height: int, voters: list[bytes] | None = None) -> bytes:
         vote = Certificate(height, self.round, Header.read(Reader(header)).id, ())
         parts = []
-        for key in self.voters:
-            signer = CONSENSUS.get(key) or SESSION[key]
+        for key in voters or self.voters:
+            signer = (CONSENSUS | SESSION | OTHER)[key]
             parts.append(key + signature(signer, vote.vote_digest(self.chain, key)))
         return u64(height) + u32(self.round) + vote.block + items(parts)
 

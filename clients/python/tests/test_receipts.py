@@ -155,9 +155,12 @@ def test_a_block_is_proved_by_the_validators_of_its_height() -> None:
         draft = forge.Draft(b"", bytes(32), [], links=[forge.Link(last, members(1))])
         return forge.to_bytes(draft.receipt())
 
-    assert verify_header(proof(299), forge.CHAIN).height == 300
+    assert verify_header(proof(299), forge.CHAIN).header.height == 300
     with pytest.raises(FalseReceiptError, match="height 298, not at the parent of height 300"):
         verify_header(proof(298), forge.CHAIN)
+    other = forge.Draft(b"", bytes(32), [], links=[forge.Link(299, members(2))]).trust_path()
+    with pytest.raises(FalseReceiptError, match="another block than the header's parent"):
+        verify_header(forge.to_bytes(json.loads(proof(299)) | {"trust_path": other}), forge.CHAIN)
 
 
 def verdict(data: bytes, result: bytes | None) -> dict[str, object]:
@@ -192,7 +195,7 @@ def test_two_implementations_agree(palisade: Path, tmp_path: Path) -> None:
         file = tmp_path / f"{number}.json"
         file.write_bytes(data)
         command = [str(palisade), "--output", "json", "verify", "receipt", str(file)]
-        command += ["--genesis", str(genesis)]
+        command += ["--genesis", str(genesis), "--ignore-remembered"]
         command += ["--result", str(forge.DATA / "result.bin")] if has_result else []
         run = subprocess.run(command, capture_output=True, check=False)
         theirs, ours = json.loads(run.stdout), verdict(data, RESULT if has_result else None)

@@ -1,11 +1,11 @@
-//! [`Client`]: nodes together with the genesis against which their answers are verified.
+//! [`Client`]: nodes together with the [`Trust`] against which their answers are verified.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::Status;
-use api::{ErrorCode, Problem, refuse};
+use api::{ErrorCode, refuse};
 use protocol::block::Block;
 use protocol::genesis::Genesis;
 use protocol::units::Height;
@@ -13,7 +13,10 @@ use protocol::units::Height;
 use crate::jobs::{Notices, Preparations};
 use crate::payments::SentDir;
 use crate::receipt::VerifiedHeaders;
-use crate::{Result, Transport};
+use crate::{Result, Transport, Trust};
+
+/// Name of the record of sent transactions in the state directory.
+const SENT_DIR: &str = "sent";
 
 /// Sends payments and jobs to a chain, and verifies their results.
 ///
@@ -26,6 +29,7 @@ use crate::{Result, Transport};
 pub struct Client {
     pub(crate) transport: Transport,
     pub(crate) genesis: Genesis,
+    pub(crate) trust: Trust,
     /// This user's record of sent transactions that may not be in a block yet.
     pub(crate) sent: SentDir,
     pub(crate) notices: Arc<Notices>,
@@ -34,24 +38,36 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client for the chain with this genesis. The genesis is all that the client trusts, so it
-    /// must not come from the nodes that `transport` talks to.
+    /// A client for the chain with this genesis. The client's trust begins there, so the genesis
+    /// must not come from the nodes that `transport` talks to. See [`Trust::of_user`].
     #[must_use]
     pub fn new(transport: Transport, genesis: Genesis) -> Self {
+        Self::trusting(transport, Trust::of_user(genesis))
+    }
+
+    /// A client that verifies receipts and blocks against `trust`.
+    #[must_use]
+    pub fn trusting(transport: Transport, trust: Trust) -> Self {
         Self {
             transport,
-            genesis,
-            sent: SentDir::of_user(),
+            genesis: trust.genesis().clone(),
+            trust,
+            sent: SentDir::at(&user_state_dir().join(SENT_DIR)),
             notices: Arc::default(),
             preparations: Arc::default(),
             headers: Arc::default(),
         }
     }
 
-    /// Keeps the record of sent transactions in `dir` instead of `$XDG_STATE_HOME/palisade/sent`.
+    /// Keeps the record of sent transactions and the newest verified validator set in `dir` instead
+    /// of `$XDG_STATE_HOME/palisade`.
     #[must_use]
-    pub fn with_sent_dir(self, dir: &Path) -> Self {
-        Self { sent: SentDir::at(dir), ..self }
+    pub fn with_state_dir(self, dir: &Path) -> Self {
+        Self {
+            sent: SentDir::at(&dir.join(SENT_DIR)),
+            trust: self.trust.with_state_dir(dir),
+            ..self
+        }
     }
 
     /// The transport, for single requests whose answers are not verified.
@@ -93,16 +109,22 @@ impl Client {
     /// Verifies that the chain's validators have committed a block.
     ///
     /// # Errors
-    /// `receipt.false` if the node's proof does not show that.
+    /// `receipt.false` if the node's proof does not show that, and `receipt.outdated` if those
+    /// validators have been replaced since.
     pub fn check_certified(&self, block: &Block) -> Result<()> {
         let height = block.header.height;
-        let header =
-            self.transport.block_proof(height)?.verify(&self.genesis).map_err(|error| {
-                Problem::new(ErrorCode::ReceiptFalse, format!("block {height}: {error}"))
-            })?;
-        if header.id() != block.id() {
+        let proven = self.proven_header(&self.transport, height, None)?;
+        if proven.header.id() != block.id() {
             refuse!(ErrorCode::ReceiptFalse, "block {height}: the proof is for another block");
         }
-        Ok(())
+        self.check_signers(&self.transport, &proven, None)
     }
+}
+
+/// The directory for the state of this user's clients, which does not depend on the home of a node.
+pub(crate) fn user_state_dir() -> PathBuf {
+    let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
+    let base = variable("XDG_STATE_HOME").map(PathBuf::from);
+    let base = base.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
+    base.unwrap_or_else(|| PathBuf::from(".")).join("palisade")
 }

@@ -24,8 +24,8 @@ use crate::clock::{self, Deadline};
 use crate::payments::is_retryable;
 use crate::transport::POLL_INTERVAL;
 use crate::{
-    Client, Inclusion, Input, JobResult, Model, Result, SignedTx, Transport, VerifiedReceipt,
-    Wallet, optional,
+    Client, Inclusion, Input, JobResult, KnownSet, Model, Result, SignedTx, Transport,
+    VerifiedReceipt, Wallet, optional,
 };
 
 /// Default expiry in blocks if no other job waits. A job usually starts in the block that includes
@@ -177,8 +177,8 @@ impl Client {
         })
     }
 
-    /// Verifies a node's description of a decided job. Returns `None` if the job is not decided or
-    /// the node sends no receipt; the description is then only the node's word.
+    /// Verifies a node's description of a decided job. Returns `None` if the job is not decided, or
+    /// the node sends no receipt or an outdated one; the description is then only the node's word.
     ///
     /// # Errors
     /// `receipt.false` or `receipt.malformed`, as [`Self::wait`].
@@ -187,22 +187,25 @@ impl Client {
         let Some(Ok(file)) = file else {
             return Ok(None);
         };
-        EndedJob::new(self.headers.verify(file, &self.genesis, job.id)?, job.clone()).map(Some)
+        match self.verify_receipt(&self.transport, file, job.id, None) {
+            Err(problem) if problem.code == ErrorCode::ReceiptOutdated => Ok(None),
+            receipt => EndedJob::new(receipt?, job.clone()).map(Some),
+        }
     }
 
     /// Downloads and verifies the receipt of a job. A node may have it even after the chain has
     /// deleted the job's record.
     ///
     /// # Errors
-    /// `receipt.not_ended` if the job is still running, and `receipt.false` if the receipt is not
-    /// valid or is for another job.
+    /// `receipt.not_ended` if the job is still running, `receipt.false` if the receipt is not valid
+    /// or is for another job, and `receipt.outdated` if its signers have been replaced.
     pub fn receipt(&self, id: &JobId) -> Result<VerifiedReceipt> {
-        let ask = || self.ask_each(|node| self.receipt_at(node, id)).map_err(most_telling);
+        let ask = || self.ask_each(|node| self.receipt_at(node, id, None)).map_err(most_telling);
         match ask() {
             Err(problem) if problem.code == ErrorCode::ReceiptNotEnded => {
                 let job = optional(self.transport.job(&id.to_string()))?;
                 if job.is_some_and(|job| job.state.is_decided()) {
-                    self.wait_for_receipt(id)
+                    self.wait_for_receipt(id, None)
                 } else {
                     Err(problem)
                 }
@@ -213,12 +216,21 @@ impl Client {
 
     /// Waits for the receipt of a decided job. A node has it with the next block, whose header
     /// contains the state root that proves the result.
-    fn wait_for_receipt(&self, id: &JobId) -> Result<VerifiedReceipt> {
-        self.ask_in_turn(|node| self.receipt_at(node, id))
+    fn wait_for_receipt(
+        &self,
+        id: &JobId,
+        at_start: Option<&[KnownSet]>,
+    ) -> Result<VerifiedReceipt> {
+        self.ask_in_turn(|node| self.receipt_at(node, id, at_start))
     }
 
-    fn receipt_at(&self, node: &Transport, id: &JobId) -> Result<VerifiedReceipt> {
-        self.headers.verify(node.job_receipt(id)?, &self.genesis, *id)
+    fn receipt_at(
+        &self,
+        node: &Transport,
+        id: &JobId,
+        at_start: Option<&[KnownSet]>,
+    ) -> Result<VerifiedReceipt> {
+        self.verify_receipt(node, node.job_receipt(id)?, *id, at_start)
     }
 
     /// Downloads the outputs that a receipt proves, from the first known node that has the right

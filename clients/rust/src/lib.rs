@@ -11,6 +11,7 @@ mod payments;
 mod receipt;
 pub mod testnet;
 mod transport;
+mod trust;
 mod wallet;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,6 +30,7 @@ pub use self::transport::{
     Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,
     parse_response,
 };
+pub use self::trust::{KnownSet, Trust};
 pub use self::wallet::Wallet;
 
 /// The result of an operation of this crate. Every error has a stable code and a hint.

@@ -1,7 +1,7 @@
 //! Verified receipts, and the results that they prove.
 //!
 //! ```text
-//! receipt file + genesis + Demand -> ReceiptChecks -> VerifiedReceipt
+//!   receipt file + Trust + Demand -> ReceiptChecks -> VerifiedReceipt
 //!                    VerifiedReceipt + output blob -> JobResult
 //! ```
 //! These are the only ways to construct the last two types. `verify` has the single checks.
@@ -10,10 +10,10 @@ mod verify;
 
 use std::collections::VecDeque;
 use std::fmt::Display;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use api::jobs::{Job, JobState};
-use api::receipt::Receipt;
+use api::receipt::{ProvenHeader, Receipt};
 use api::{ErrorCode, Problem, refuse};
 use ledger::jobs::{JobHead, Phase};
 use protocol::attestation::{Answer, Support};
@@ -26,7 +26,8 @@ use protocol::units::Amount;
 use self::verify::{
     ProvenJob, verify_attestations, verify_bundle, verify_header, verify_record, verify_result,
 };
-use crate::{Result, lock};
+use crate::trust::Bypass;
+use crate::{Client, KnownSet, Result, Transport, Trust, lock};
 
 /// Number of verified headers that a client remembers. Its receipts come in the order of their
 /// blocks, roughly.
@@ -71,6 +72,8 @@ pub struct ReceiptChecks {
     pub trust: CheckResult,
     /// Validators with more than two thirds of the voting power signed the header.
     pub certificate: CheckResult,
+    /// The newest known validators signed it too, so it is not forged with retired keys.
+    pub validators: CheckResult,
     /// The Merkle proof links record and specification to the header, and the job is decided.
     pub inclusion: CheckResult,
     /// The attesters of the answer, if there is one, hold enough of the stake.
@@ -80,20 +83,33 @@ pub struct ReceiptChecks {
     pub input: Option<CheckResult>,
     pub bundle: Option<CheckResult>,
     pub result: Option<CheckResult>,
+    /// Why `validators` failed, if the checks before it passed.
+    bypass: Option<Bypass>,
     /// Set only if all checks passed.
     verified: Option<VerifiedReceipt>,
 }
 
 impl ReceiptChecks {
-    /// Checks a receipt offline, trusting only the genesis.
-    #[must_use]
-    pub fn of(receipt: &Receipt, genesis: &Genesis, demand: &Demand<'_>) -> Self {
-        Self::with_header(verify_header(receipt, genesis), receipt, receipt.to_bytes(), demand)
+    /// Checks a receipt offline. `trust` learns from it if the validator set has changed.
+    ///
+    /// # Errors
+    /// `storage.failed` if the remembered validator set cannot be read or written.
+    pub fn of(receipt: &Receipt, trust: &Trust, demand: &Demand<'_>) -> Result<Self> {
+        let (path, proven) = verify_header(receipt, trust.genesis());
+        let (validators, bypass) = match &proven {
+            Ok(proven) => {
+                let bypass = trust.follow(proven)?;
+                (bypass.as_ref().map_or(Ok(()), |bypass| Err(bypass.reason())), bypass)
+            }
+            Err(_) => (Err("no certificate to check it with".to_owned()), None),
+        };
+        let header = [path, proven.map(drop), validators];
+        Ok(Self { bypass, ..Self::with_header(header, receipt, receipt.to_bytes(), demand) })
     }
 
     /// The checks that follow those of the header. `bytes` is the file of `receipt`.
     fn with_header(
-        [trust, certificate]: [CheckResult; 2],
+        [trust, certificate, validators]: [CheckResult; 3],
         receipt: &Receipt,
         bytes: Vec<u8>,
         demand: &Demand<'_>,
@@ -103,6 +119,7 @@ impl ReceiptChecks {
         let mut checks = Self {
             trust,
             certificate,
+            validators,
             inclusion: included.as_ref().map(drop).map_err(Clone::clone),
             attestations: proven().and_then(|job| verify_attestations(&job.record)),
             job: demand.job.map(|id| is_for(proven()?.id, id)),
@@ -110,6 +127,7 @@ impl ReceiptChecks {
             input: demand.input.map(|root| is_for(proven()?.spec.input_root(), root)),
             bundle: demand.bundle.map(|bundle| verify_bundle(proven()?, bundle)),
             result: demand.result.map(|blob| verify_result(&proven()?.record, blob)),
+            bypass: None,
             verified: None,
         };
         if let (None, Ok(ProvenJob { id, spec, record })) = (checks.first_failed(), included) {
@@ -124,6 +142,7 @@ impl ReceiptChecks {
         let checks = [
             ("trust", Some(&self.trust)),
             ("certificate", Some(&self.certificate)),
+            ("validators", Some(&self.validators)),
             ("inclusion", Some(&self.inclusion)),
             ("attestations", Some(&self.attestations)),
             ("job", self.job.as_ref()),
@@ -138,11 +157,11 @@ impl ReceiptChecks {
     /// The receipt, if all checks passed.
     ///
     /// # Errors
-    /// `receipt.false`, with the name of the first failed check.
+    /// `receipt.false` or `receipt.outdated`, with the name of the first failed check.
     pub fn verified(&self) -> Result<&VerifiedReceipt> {
         self.verified.as_ref().ok_or_else(|| {
             let (check, reason) = self.first_failed().unwrap_or_default();
-            Problem::new(ErrorCode::ReceiptFalse, format!("{check}: {reason}"))
+            self.bypass.as_ref().map_or_else(|| false_receipt(check, reason), Bypass::problem)
         })
     }
 }
@@ -150,22 +169,11 @@ impl ReceiptChecks {
 /// Verifies the receipts of one chain. Those of one block share their header, whose signatures take
 /// most of the time, so these are checked only once.
 #[derive(Debug, Default)]
-pub(crate) struct VerifiedHeaders(Mutex<VecDeque<Receipt>>);
+pub(crate) struct VerifiedHeaders(Mutex<VecDeque<(Receipt, Arc<ProvenHeader>)>>);
 
 impl VerifiedHeaders {
-    /// As [`VerifiedReceipt::verify`], for this job. `genesis` must always be the same.
-    pub(crate) fn verify(
-        &self,
-        file: Vec<u8>,
-        genesis: &Genesis,
-        job: JobId,
-    ) -> Result<VerifiedReceipt> {
-        let receipt = Receipt::parse(&file)?;
-        let header = self.verify_header(&receipt, genesis);
-        ReceiptChecks::with_header(header, &receipt, file, &Demand::job(job)).verified().cloned()
-    }
-
-    fn verify_header(&self, receipt: &Receipt, genesis: &Genesis) -> [CheckResult; 2] {
+    /// `genesis` must always be the same.
+    fn verify(&self, receipt: &Receipt, genesis: &Genesis) -> Result<Arc<ProvenHeader>> {
         // The whole proof must be the same, or the file could fail with somebody else.
         let has_same_proof = |known: &Receipt| {
             (&known.header, &known.certificate, &known.trust_path, &known.chain_id)
@@ -173,16 +181,38 @@ impl VerifiedHeaders {
         };
         // The lock is held, so that threads with the same new header wait for the first.
         let mut verified = lock(&self.0);
-        if verified.iter().any(has_same_proof) {
-            return [Ok(()), Ok(())];
+        if let Some((_, proven)) = verified.iter().find(|(known, _)| has_same_proof(known)) {
+            return Ok(proven.clone());
         }
-        let checks = verify_header(receipt, genesis);
-        if checks.iter().all(Result::is_ok) {
-            verified.truncate(HEADERS_KEPT - 1);
-            verified.push_front(receipt.clone());
-        }
-        checks
+        let (path, proven) = verify_header(receipt, genesis);
+        path.map_err(|reason| false_receipt("trust", &reason))?;
+        let proven = Arc::new(proven.map_err(|reason| false_receipt("certificate", &reason))?);
+        verified.truncate(HEADERS_KEPT - 1);
+        verified.push_front((receipt.clone(), proven.clone()));
+        Ok(proven)
     }
+}
+
+impl Client {
+    /// As [`VerifiedReceipt::verify`], for the receipt of this job that `node` has sent. See
+    /// [`Self::check_signers`] for `at_start`.
+    pub(crate) fn verify_receipt(
+        &self,
+        node: &Transport,
+        file: Vec<u8>,
+        job: JobId,
+        at_start: Option<&[KnownSet]>,
+    ) -> Result<VerifiedReceipt> {
+        let receipt = Receipt::parse(&file)?;
+        let proven = self.headers.verify(&receipt, &self.genesis)?;
+        self.check_signers(node, &proven, at_start)?;
+        let header = [Ok(()), Ok(()), Ok(())];
+        ReceiptChecks::with_header(header, &receipt, file, &Demand::job(job)).verified().cloned()
+    }
+}
+
+fn false_receipt(check: &str, reason: &str) -> Problem {
+    Problem::new(ErrorCode::ReceiptFalse, format!("{check}: {reason}"))
 }
 
 fn is_for<T: PartialEq + Display>(proven: T, demanded: T) -> CheckResult {
@@ -210,12 +240,12 @@ pub struct VerifiedReceipt {
 }
 
 impl VerifiedReceipt {
-    /// Verifies a receipt file offline, against the genesis and against what is demanded.
+    /// Verifies a receipt file offline, against what is trusted and what is demanded.
     ///
     /// # Errors
-    /// `receipt.malformed` or `receipt.false`.
-    pub fn verify(file: &[u8], genesis: &Genesis, demand: &Demand<'_>) -> Result<Self> {
-        ReceiptChecks::of(&Receipt::parse(file)?, genesis, demand).verified().cloned()
+    /// `receipt.malformed`, `receipt.false`, or `receipt.outdated` if its signers have been replaced.
+    pub fn verify(file: &[u8], trust: &Trust, demand: &Demand<'_>) -> Result<Self> {
+        ReceiptChecks::of(&Receipt::parse(file)?, trust, demand)?.verified().cloned()
     }
 
     /// The receipt file, with which anybody who has the genesis can verify the result.

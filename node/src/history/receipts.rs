@@ -16,7 +16,7 @@ use protocol::digest::JobId;
 use protocol::light_client::TrustPath;
 use protocol::units::Height;
 use protocol::vote::CommitCertificate;
-use storage::set_changes::{SetChangeError, certified_set, trust_path};
+use storage::set_changes::{SetChangeError, certified_set, trust_path_via};
 use tokio::sync::Semaphore;
 
 use super::{History, index_problem};
@@ -116,8 +116,9 @@ impl History {
         }
         let stored = self.block(height).ok_or_else(|| self.no_block(height))?;
         // A receipt needs only a correct state root, so unlike in `certified_header` the path need
-        // not end with the parent. See `protocol::light_client`.
-        let found = Arc::new((stored.block.header, self.trust_path(&stored.certificate)?));
+        // not end with the parent. See `protocol::light_client`. It ends with the last change, so that
+        // clients learn the newest validator set, and the certificate keeps all its signatures.
+        let found = Arc::new((stored.block.header, self.trust_path(height, &stored.certificate)?));
         let mut headers = headers();
         if headers.len() >= HEADERS_CACHED {
             headers.pop_first();
@@ -126,8 +127,13 @@ impl History {
         Ok(found)
     }
 
-    /// The header of a block, with the proof that the chain's validators have committed it.
-    pub(crate) fn certified_header(&self, height: Height) -> Result<CertifiedHeader, Problem> {
+    /// The header of a block, with the proof that the chain's validators have committed it. The
+    /// path leads through the validator set after the height `via`.
+    pub(crate) fn certified_header(
+        &self,
+        height: Height,
+        via: Height,
+    ) -> Result<CertifiedHeader, Problem> {
         let stored = self.block(height).ok_or_else(|| self.no_block(height))?;
         self.check_indexed()?;
         // Only the validator set of `height` can prove that this block was committed. The parent
@@ -137,7 +143,7 @@ impl History {
             parent_height => {
                 let parent = certified_set(parent_height, self.storage.blocks(), self.index());
                 let parent = parent.map_err(|error| self.set_change_problem(error))?;
-                self.trust_path(&parent.certificate)?.through(parent)
+                self.trust_path(via, &parent.certificate)?.through(parent)
             }
         };
         Ok(CertifiedHeader::new(
@@ -148,9 +154,13 @@ impl History {
         ))
     }
 
-    /// The headers that lead from genesis to a certificate.
-    fn trust_path(&self, certificate: &CommitCertificate) -> Result<TrustPath, Problem> {
-        let found = trust_path(&self.storage, self.genesis_set.set(), certificate);
+    /// The headers that lead from genesis to a certificate, through the set after the height `via`.
+    fn trust_path(
+        &self,
+        via: Height,
+        certificate: &CommitCertificate,
+    ) -> Result<TrustPath, Problem> {
+        let found = trust_path_via(&self.storage, self.genesis_set.set(), via, certificate);
         let found = found.map_err(|error| self.set_change_problem(error))?;
         found.ok_or_else(|| {
             let first = self.first_height();

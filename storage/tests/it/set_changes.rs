@@ -16,7 +16,7 @@ use protocol::vote::{CertificateSignature, CommitCertificate};
 use storage::StorageHandle;
 use storage::blocks::CommittedBlock;
 use storage::request::SnapshotOutcome;
-use storage::set_changes::{SetChangeError, certified_set, trust_path};
+use storage::set_changes::{SetChangeError, certified_set, trust_path, trust_path_via};
 use storage::snapshots::LeafSource;
 
 use crate::setup::{ask, home, open_with_snapshot_outcomes, state};
@@ -149,6 +149,14 @@ fn headers_lead_from_genesis_to_a_block() {
     assert_eq!(links(13).as_ref(), Some(&changes));
     assert_eq!(links(5).unwrap(), changes[..1]);
     assert!(links(4).unwrap().is_empty());
+
+    // The path to this block needs no change if the first validator has signed it too.
+    let mut certificate = certified(13).certificate;
+    certificate.signatures.extend(certified(1).certificate.signatures);
+    for (via, count) in [(3, 0), (4, 3), (10, 3), (13, 3)] {
+        let path = trust_path_via(&handle, &set(1), Height(via), &certificate);
+        assert_eq!(path.unwrap().unwrap().links, changes[..count], "via {via}");
+    }
 
     // A node that joined from a snapshot lacks the early blocks. It finds the path only if it has
     // stored the headers with which it verified that snapshot.

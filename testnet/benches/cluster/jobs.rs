@@ -57,7 +57,7 @@ impl Customer {
         let (file, inputs) = digits.write(&net.file("models"))?;
         let model = Model::read(file)?;
         let input = Input::read(&model, &inputs[0])?;
-        let client = Client::testnet_at(&net.file(""))?.with_sent_dir(&net.file("sent"));
+        let client = Client::testnet_at(&net.file(""))?.with_state_dir(&net.file("state"));
         let customer = Self { client, wallet: Wallet::dev("client-0")?, model, input, net };
         customer.run_while(|sent| sent < 20)?;
         Ok(customer)

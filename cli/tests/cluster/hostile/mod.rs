@@ -52,6 +52,7 @@ mod files;
 mod gossip;
 mod honest;
 mod honest_jobs;
+mod retired_keys;
 mod sockets;
 mod stakeless_peers;
 mod streams;

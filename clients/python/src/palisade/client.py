@@ -35,6 +35,10 @@ class Client:
     it. The default is the genesis in palisade's home, then that of the testnet below the working
     directory, as on the command line; that of a local chain only for a node on this machine.
 
+    `checkpoint` is a recent block from somebody you trust, as `HEIGHT:HASH` or as a file of
+    `palisade chain checkpoint --to`. Its validators must sign every receipt, as must the newest
+    ones that this user has verified. That protects against keys that were retired before.
+
     `ca` is a PEM file with the authorities to trust for `https`, by default the system's.
 
     A node that does not answer is an error at once here. Later, what is safe to repeat is repeated
@@ -47,6 +51,7 @@ class Client:
         wallet: Wallet | str | os.PathLike[str] | None = None,
         *,
         chain: str | os.PathLike[str] | None = None,
+        checkpoint: str | os.PathLike[str] | None = None,
         password: str | None = None,
         ca: str | os.PathLike[str] | None = None,
     ) -> None:
@@ -56,6 +61,8 @@ class Client:
             wallet = Wallet.open(wallet, password)
         self._node = Node(transports, genesis, wallet)
         self._node.reach()
+        if checkpoint is not None:
+            self._node.repeat(lambda: self._node.trust.pin(checkpoint, self._node.transport))
 
     @classmethod
     def testnet(
@@ -135,7 +142,7 @@ class Client:
         if not re.fullmatch("[0-9a-fA-F]{64}", identifier):
             detail = f"{identifier!r}: an id has 64 hexadecimal digits"
             raise PalisadeError("job.unknown", detail, "palisade job list")
-        return Job(self._node, identifier.lower())
+        return Job(self._node, identifier.lower(), self._node.trust.known())
 
     def balance(self, address: str | None = None) -> Amount:
         """Returns the balance of an account, by default the wallet's. The answer has no proof."""

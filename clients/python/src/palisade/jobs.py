@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from html import escape
 
@@ -21,6 +21,7 @@ from palisade.node import JobTransaction, Node
 from palisade.notices import Notices
 from palisade.payments import ReplacedError, is_included, send_next, wait_until
 from palisade.progress import Progress
+from palisade.protocol.known_set import KnownSet
 from palisade.protocol.manifests import SECRET_BYTES
 from palisade.protocol.receipt import RECEIPT_BYTES_MAX
 from palisade.protocol.state import DECIDED
@@ -99,11 +100,13 @@ class Job:
         self,
         node: Node,
         identifier: str,
+        known: Sequence[KnownSet],
         sent: JobTransaction | None = None,
         send: Callable[[], JobTransaction] | None = None,
         notices: Notices | None = None,
     ) -> None:
         self._node, self._send, self._notices = node, send, notices
+        self._known = known
         self._next_check = time.monotonic() + _CHECK_SECONDS
         self._height, self._last_block = 0, time.monotonic()
         self._until = math.inf
@@ -248,7 +251,7 @@ class Job:
             if error.code == "receipt.not_ended":
                 return None
             raise
-        receipt = Receipt(data, self._node.genesis)
+        receipt = Receipt(data, self._node.trust, None, self._node.transport, self._known)
         if receipt.job != self.id:
             raise UnprovenError("receipt.false", "the node sent a receipt of another job")
         if receipt.outcome != "ok":

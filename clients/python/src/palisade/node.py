@@ -22,6 +22,7 @@ from palisade.protocol.manifests import chunks
 from palisade.protocol.transactions import SignedTransaction
 from palisade.retry import Backoff, Clock
 from palisade.transport import Signer, Transport
+from palisade.trust import Trust
 from palisade.wallet import Wallet
 
 U64_MAX = (1 << 64) - 1
@@ -91,6 +92,7 @@ class Node:
         self._current = 0
         self._seen = 0
         self.genesis = genesis
+        self.trust = Trust(genesis)
         self.optional_wallet = wallet
         self.clock = Clock()
         self.known = Known()

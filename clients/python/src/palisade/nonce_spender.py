@@ -38,8 +38,10 @@ def find_spender(node: Node, sent: SignedTransaction, blocks: range) -> bytes | 
             for found in _transactions(node.genesis.id, encoded):
                 if (found.signer, found.nonce) == (sent.signer, sent.nonce):
                     proof = node.transport.exchange("GET", f"{path}/proof", limit=RECEIPT_BYTES_MAX)
-                    if verify_header(proof, node.genesis) != header:
+                    proven = verify_header(proof, node.genesis)
+                    if proven.header != header:
                         raise MalformedError("the proof is for another block")
+                    node.trust.check(proven, node.transport)
                     return found.id
         except MalformedError as error:
             raise UnprovenError("receipt.false", f"block {height}: {error}") from None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass
 from html import escape
 from pathlib import Path
@@ -13,9 +14,12 @@ from palisade.models import Inputs, Model, ModelSource
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.genesis import GENESIS_BYTES_MAX, Genesis
 from palisade.protocol.identifiers import validator_text
+from palisade.protocol.known_set import KnownSet
 from palisade.protocol.receipt import RECEIPT_BYTES_MAX, FalseReceiptError, Proven, verify
 from palisade.protocol.tensors import RESULT_BYTES_MAX, Array, read_agreed
 from palisade.protocol.transactions import fee_min, submit_job
+from palisade.transport import Transport
+from palisade.trust import Trust
 
 PathOrBytes = str | os.PathLike[str] | bytes
 
@@ -34,9 +38,25 @@ class Validator:
 class Receipt:
     """The verified receipt of a job."""
 
-    def __init__(self, data: bytes, genesis: Genesis, result: bytes | None = None) -> None:
+    def __init__(
+        self,
+        data: bytes,
+        trust: Trust,
+        result: bytes | None = None,
+        transport: Transport | None = None,
+        at_start: Sequence[KnownSet] | None = None,
+    ) -> None:
+        genesis = trust.genesis
+        newest = max(trust.known(), key=lambda known: known.header.height, default=None)
+        self.checkpoint = None if newest is None else newest.header.checkpoint
+        """The block that names the newest validators that were known, as `HEIGHT:HASH`.
+
+        With `None`, only the genesis was trusted, and retired keys could have signed.
+        """
         try:
-            self.proven: Proven = verify(data, genesis, result)
+            self.proven: Proven = verify(
+                data, genesis, result, lambda header: trust.check(header, transport, at_start)
+            )
         except FalseReceiptError as error:
             code = "receipt.malformed" if error.part == "malformed" else "receipt.false"
             hint = "Do not believe the result. Another node may have a true receipt."
@@ -115,14 +135,29 @@ def _validator(identifier: bytes, genesis: Genesis) -> Validator:
 
 
 def verify_receipt(
-    receipt: PathOrBytes, genesis: PathOrBytes, result: PathOrBytes | None = None
+    receipt: PathOrBytes,
+    genesis: PathOrBytes,
+    result: PathOrBytes | None = None,
+    *,
+    checkpoint: str | os.PathLike[str] | None = None,
+    url: str | None = None,
+    ignore_remembered: bool = False,
 ) -> Receipt:
     """Verifies a receipt offline, and that `result` is its output blob.
 
-    Each argument is a path or the file's bytes. Raises `UnprovenError` for a false receipt.
+    The first three arguments are paths or the files' bytes. Raises `UnprovenError` for a false
+    receipt, and for one that the newest validators that this user has verified have not signed.
+    `ignore_remembered` omits that check, and so accepts old receipts and those of retired keys.
+
+    `checkpoint` is a recent block from somebody you trust, whose validators must have signed too:
+    a file of `palisade chain checkpoint --to`, or `HEIGHT:HASH` with the `url` of any node.
     """
+    trust = Trust(load_genesis(genesis), remembers=not ignore_remembered)
+    transport = None if url is None else Transport(url, None)
+    if checkpoint is not None:
+        trust.pin(checkpoint, transport)
     blob = None if result is None else _bytes(result, RESULT_BYTES_MAX)
-    return Receipt(_bytes(receipt, RECEIPT_BYTES_MAX), load_genesis(genesis), blob)
+    return Receipt(_bytes(receipt, RECEIPT_BYTES_MAX), trust, blob, transport)
 
 
 def load_genesis(source: PathOrBytes) -> Genesis:

@@ -180,10 +180,15 @@ def find(chain: bytes, identifier: str) -> SignedTransaction | None:
     return None
 
 
-def _folder() -> Path:
+def state_folder() -> Path:
+    """Returns the folder for the state of this user's clients."""
     given = os.environ.get("XDG_STATE_HOME")
     state = Path(given) if given else Path.home() / ".local" / "state"
-    return state / "palisade" / "sent"
+    return state / "palisade"
+
+
+def _folder() -> Path:
+    return state_folder() / "sent"
 
 
 def _ending(chain: bytes) -> str:

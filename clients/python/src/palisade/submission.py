@@ -58,8 +58,9 @@ def submit(node: Node, model: Model, file: File, fuel_limit: int | None) -> Job:
 
     # The stream must be open before the job can be decided.
     notices = node.notices()
+    known = node.trust.known()
     sent = send()
-    return Job(node, sent.job, sent, send, notices)
+    return Job(node, sent.job, known, sent, send, notices)
 
 
 def _price(node: Node, terms: JobSpec) -> int:

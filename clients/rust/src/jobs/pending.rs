@@ -16,7 +16,7 @@ use super::notices::Subscription;
 use crate::clock::Deadline;
 use crate::payments::{Follower, Payment, TxOutcome, expired, is_retryable, require_applied};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Result, Transport, VerifiedReceipt};
+use crate::{Client, KnownSet, Result, Transport, VerifiedReceipt};
 
 /// Time between the checks of a job whose notice is expected: this many blocks, in which a short job
 /// is final, and at least [`CHECK_INTERVAL_MIN`].
@@ -37,6 +37,8 @@ pub(super) enum JobEnd {
 #[derive(Debug)]
 pub(super) struct PendingJob<'a> {
     pub(super) id: JobId,
+    /// The validator sets that were known when the wait began; `None` if they could not be read.
+    known: Option<Vec<KnownSet>>,
     subscription: Subscription,
     is_notice_used: bool,
     /// The job's client, once it is known.
@@ -63,6 +65,7 @@ impl<'a> PendingJob<'a> {
     ) -> Self {
         let mut job = Self {
             id,
+            known: client.trust.known().ok(),
             subscription: client.notices.subscribe(id, wake),
             is_notice_used: false,
             account: payment.as_ref().map(|payment| payment.tx.signer.address()),
@@ -134,7 +137,7 @@ impl<'a> PendingJob<'a> {
         let node = client.transport.pinned();
         let has_notice = self.has_notice();
         self.is_notice_used |= has_notice;
-        let end = match has_notice.then(|| client.receipt_at(&node, &self.id)) {
+        let end = match has_notice.then(|| self.receipt_at(client, &node)) {
             Some(Ok(receipt)) => Some(JobEnd::Proven(Box::new(receipt))),
             _ => self.check(client, &node, on_report)?,
         };
@@ -145,6 +148,10 @@ impl<'a> PendingJob<'a> {
             _ => self.schedule_check(client),
         }
         Ok(end)
+    }
+
+    fn receipt_at(&self, client: &Client, node: &Transport) -> Result<VerifiedReceipt> {
+        client.receipt_at(node, &self.id, self.known.as_deref())
     }
 
     fn check(
@@ -160,7 +167,7 @@ impl<'a> PendingJob<'a> {
         };
         (self.is_included, self.give_up_at) = (true, None);
         if job.state.is_decided() {
-            return client.wait_for_receipt(&self.id).map(proven).map(Some);
+            return client.wait_for_receipt(&self.id, self.known.as_deref()).map(proven).map(Some);
         }
         client.notices.listen(node, *self.account.get_or_insert(job.client), job.height);
         on_report(&job);
@@ -177,7 +184,7 @@ impl<'a> PendingJob<'a> {
         self.second_opinions += 1;
         self.second_opinion_at = Self::next_opinion(client);
         match (other.job(&self.id.to_string()), &self.payment) {
-            (Ok(job), _) if job.state.is_decided() => client.receipt_at(&other, &self.id).ok(),
+            (Ok(job), _) if job.state.is_decided() => self.receipt_at(client, &other).ok(),
             (Err(problem), Some(payment)) if problem.code == ErrorCode::JobUnknown => {
                 drop(client.send_to(&other, payment));
                 None
@@ -205,7 +212,7 @@ impl<'a> PendingJob<'a> {
         }
         let is_unknown = problem.code == ErrorCode::JobUnknown;
         // A receipt outlives the job's record.
-        if is_unknown && let Ok(receipt) = client.receipt_at(node, &self.id) {
+        if is_unknown && let Ok(receipt) = self.receipt_at(client, node) {
             return Ok(Some(JobEnd::Proven(Box::new(receipt))));
         }
         let retry = client.transport.timeouts().retry;

@@ -104,15 +104,6 @@ fn open_to_append(path: &Path) -> Option<(File, u64)> {
 }
 
 impl SentDir {
-    /// The directory of this user, which does not depend on the home of a node.
-    pub(crate) fn of_user() -> Self {
-        let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-        let base = variable("XDG_STATE_HOME").map(PathBuf::from);
-        let base = base.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
-        let base = base.unwrap_or_else(|| PathBuf::from("."));
-        Self::at(&base.join("palisade/sent"))
-    }
-
     pub(crate) fn at(path: &Path) -> Self {
         Self { path: path.to_owned(), known: Arc::default() }
     }

@@ -1,13 +1,12 @@
-//! The single checks of a job's [`Receipt`], which trust only the genesis file.
+//! The single checks of a job's [`Receipt`], beginning at the genesis file.
 //!
 //! The trust path (the signed changes of the validator set since genesis) yields a validator set,
 //! whose certificate proves a header. The header's state root proves the job's record, which lists
 //! the attesters with their stakes, and holds the hash of the job's specification.
 //!
-//! The age of a validator set is not checked. Whoever holds the keys of more than two thirds of any
-//! past set can forge a receipt, even after the stake was withdrawn (a long-range attack).
+//! The keys of any past set can pass these checks, so [`crate::Trust`] checks the signers as well.
 
-use api::receipt::{Receipt, decode_hex, follow_trust_path, verify_certificate};
+use api::receipt::{ProvenHeader, Receipt, decode_hex, follow_trust_path, verify_certificate};
 use ledger::jobs::JobHead;
 use ledger::receipt::verify_job_record;
 use ledger::root::Proof;
@@ -28,14 +27,20 @@ pub(super) struct ProvenJob {
 }
 
 /// Verifies the trust path, and then the certificate of the header.
-pub(super) fn verify_header(receipt: &Receipt, genesis: &Genesis) -> [CheckResult; 2] {
-    let trusted =
-        follow_trust_path(&receipt.chain_id, &receipt.trust_path, &receipt.header, genesis);
-    let certificate = decode_hex::<Header>(&receipt.header, "header").and_then(|header| {
-        let trusted = trusted.as_ref().map_err(|_| "no trusted set to check it with")?;
-        verify_certificate(&header, &receipt.certificate, trusted)
+pub(super) fn verify_header(
+    receipt: &Receipt,
+    genesis: &Genesis,
+) -> (CheckResult, Result<ProvenHeader, String>) {
+    let path = follow_trust_path(&receipt.chain_id, &receipt.trust_path, &receipt.header, genesis);
+    let (trusted, links) = match path {
+        Ok(path) => path,
+        Err(error) => return (Err(error), Err("no trusted set to check it with".to_owned())),
+    };
+    let proven = decode_hex::<Header>(&receipt.header, "header").and_then(|header| {
+        let certificate = verify_certificate(&header, &receipt.certificate, &trusted)?;
+        Ok(ProvenHeader { links, header, certificate })
     });
-    [trusted.map(drop), certificate]
+    (Ok(()), proven)
 }
 
 /// Verifies the Merkle proof of the job's record, that the job is decided, and its specification.

@@ -136,8 +136,13 @@ impl Transport {
         Ok(block)
     }
 
-    pub(crate) fn block_proof(&self, height: Height) -> Result<CertifiedHeader> {
-        self.read::<GetCertifiedHeader>(height, "")
+    pub(crate) fn block_proof(
+        &self,
+        height: Height,
+        via: Option<Height>,
+    ) -> Result<CertifiedHeader> {
+        let query = via.map(|via| format!("?via={via}")).unwrap_or_default();
+        self.read::<GetCertifiedHeader>(height, &query)
     }
 
     /// `GET /v1/validators`.

@@ -53,7 +53,7 @@ fn patient_client(net: &Net) -> Client {
     let mut genesis: Genesis = genesis();
     genesis.params.block_interval_ms.0 = 60_000;
     let transport = Transport::new(&[&net.nodes[0].url], Default::default()).unwrap();
-    Client::new(transport, genesis).with_sent_dir(&net.sent_dir())
+    Client::new(transport, genesis).with_state_dir(net.state_dir())
 }
 
 #[test]

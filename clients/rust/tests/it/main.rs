@@ -8,3 +8,4 @@ mod payments;
 mod receipts;
 mod recorded;
 mod recording;
+mod retired_keys;

@@ -29,8 +29,8 @@ impl Net {
         Self { dir, chain, nodes }
     }
 
-    pub(crate) fn sent_dir(&self) -> std::path::PathBuf {
-        self.dir.path().join("sent")
+    pub(crate) fn state_dir(&self) -> &std::path::Path {
+        self.dir.path()
     }
 
     /// Creates a client for these nodes, as a new command would. All clients share the record of
@@ -47,7 +47,7 @@ impl Net {
     pub(crate) fn client_with(&self, nodes: &[&FakeNode], timeouts: Timeouts) -> Client {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
         let transport = Transport::new(&urls, Options { timeouts, ..Options::default() }).unwrap();
-        Client::new(transport, genesis()).with_sent_dir(&self.sent_dir())
+        Client::new(transport, genesis()).with_state_dir(self.state_dir())
     }
 
     /// Transfers 5 upal and waits until a block includes the transaction.

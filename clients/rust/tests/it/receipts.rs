@@ -2,7 +2,7 @@
 
 use api::ErrorCode;
 use api::receipt::{CertifiedHeader, Receipt, decode_hex};
-use palisade_sdk::{Demand, ReceiptChecks, VerifiedReceipt};
+use palisade_sdk::{Demand, ReceiptChecks, Trust, VerifiedReceipt};
 use proptest::prelude::*;
 use protocol::block::Header;
 use protocol::codec::encode;
@@ -17,36 +17,39 @@ use crate::recorded::{
 };
 
 fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>) -> ReceiptChecks {
-    ReceiptChecks::of(receipt, genesis, &Demand { result, ..Demand::ANY_JOB })
+    let trust = Trust::without_memory(genesis.clone());
+    ReceiptChecks::of(receipt, &trust, &Demand { result, ..Demand::ANY_JOB }).unwrap()
 }
 
 fn is_valid(receipt: &[u8], genesis: &Genesis, result: Option<&[u8]>) -> bool {
-    VerifiedReceipt::verify(receipt, genesis, &Demand { result, ..Demand::ANY_JOB }).is_ok()
+    let trust = Trust::without_memory(genesis.clone());
+    VerifiedReceipt::verify(receipt, &trust, &Demand { result, ..Demand::ANY_JOB }).is_ok()
 }
 
 #[test]
 fn a_receipt_must_be_for_the_demanded_job_model_and_input() {
     let (receipt, other_job) = (verified(AGREED), verified(CONTESTED).job());
     let (model, input) = (receipt.spec().model_root(), receipt.spec().input_root());
+    let trust = Trust::without_memory(genesis());
     let all = Demand {
         model: Some(model),
         input: Some(input),
         bundle: Some(BUNDLE),
         ..Demand::job(receipt.job())
     };
-    assert!(VerifiedReceipt::verify(AGREED, &genesis(), &all).is_ok());
+    assert!(VerifiedReceipt::verify(AGREED, &trust, &all).is_ok());
     for (demand, cause) in [
         (Demand { job: Some(other_job), ..all }, "job"),
         (Demand { model: Some(Digest::ZERO), ..all }, "model"),
         (Demand { input: Some(Digest::ZERO), ..all }, "input"),
     ] {
-        let problem = VerifiedReceipt::verify(AGREED, &genesis(), &demand).unwrap_err();
+        let problem = VerifiedReceipt::verify(AGREED, &trust, &demand).unwrap_err();
         assert_eq!(problem.code, ErrorCode::ReceiptFalse);
         assert!(problem.detail.starts_with(&format!("{cause}: the receipt is for ")), "{problem}");
     }
     let other_secret = [&[0], &BUNDLE[1..]].concat();
     let demand = Demand { bundle: Some(&other_secret), ..all };
-    let problem = VerifiedReceipt::verify(AGREED, &genesis(), &demand).unwrap_err();
+    let problem = VerifiedReceipt::verify(AGREED, &trust, &demand).unwrap_err();
     assert!(problem.detail.starts_with("bundle: "), "{problem}");
 }
 
@@ -163,21 +166,26 @@ fn failed_check_is_named() {
 fn a_header_is_proved_by_the_header_before_it() {
     let genesis = genesis();
     let settled = Receipt::parse(AGREED).unwrap();
+    let header: Header = decode_hex(&settled.header, "header").unwrap();
+    let parent = certify(&genesis, Header { height: Height(8), ..header }, &VALIDATORS);
     let certified = |height, voters: &[&str]| {
-        let mut header: Header = decode_hex(&settled.header, "header").unwrap();
-        header.height = Height(height);
-        certify(&genesis, header, voters)
+        let parent = if height == 9 { parent.header.id().0 } else { header.parent };
+        certify(&genesis, Header { height: Height(height), parent, ..header }, voters)
     };
     let verify_header = |path: &[CertifiedSet], last: &CertifiedSet| {
         let (header, certificate) = (&last.header, &last.certificate);
-        CertifiedHeader::new(&genesis.chain_id, header, certificate, path).verify(&genesis)
+        CertifiedHeader::new(&genesis.chain_id, header, certificate, path)
+            .verify(&genesis)
+            .map(|proven| proven.header)
     };
-    let (parent, last) = (certified(8, &VALIDATORS), certified(9, &VALIDATORS));
+    let last = certified(9, &VALIDATORS);
+    let other_parent = Header { state_root: Digest::ZERO, ..parent.header };
     let path = std::slice::from_ref(&parent);
     assert_eq!(verify_header(path, &last).as_ref(), Ok(&last.header));
     assert!(verify_header(&[], &certified(1, &VALIDATORS)).is_ok());
     for (path, last) in [
         (vec![], &last),
+        (vec![certify(&genesis, other_parent, &VALIDATORS)], &last),
         (vec![certified(7, &VALIDATORS)], &last),
         (vec![parent.clone(); 2], &last),
         (vec![certified(8, &VALIDATORS[2..])], &last),

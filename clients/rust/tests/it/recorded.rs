@@ -1,6 +1,6 @@
 //! Data that the test `recording` has produced with the ledger, and the keys of its chain.
 
-use palisade_sdk::{Demand, VerifiedReceipt};
+use palisade_sdk::{Demand, Trust, VerifiedReceipt};
 use protocol::block::Header;
 use protocol::digest::{Tag, tagged_hash};
 use protocol::genesis::Genesis;
@@ -37,7 +37,7 @@ pub(crate) fn validator_key(name: &str, role: &str) -> SecretKey {
 
 /// Verifies `AGREED` or `CONTESTED`.
 pub(crate) fn verified(receipt: &[u8]) -> VerifiedReceipt {
-    VerifiedReceipt::verify(receipt, &genesis(), &Demand::ANY_JOB).unwrap()
+    VerifiedReceipt::verify(receipt, &Trust::without_memory(genesis()), &Demand::ANY_JOB).unwrap()
 }
 
 /// Creates a commit certificate for `header`, signed by the validators named in `voters`. The

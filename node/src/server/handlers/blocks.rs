@@ -115,11 +115,12 @@ pub(crate) async fn proof(
     request: ApiRequest,
 ) -> Result<CertifiedHeader, Problem> {
     let height = find_height(&shared, &request)?;
+    let via = Height(request.query_number("via", 0)?);
     // The index lags slightly behind the chain, so wait for it, but only up to the newest block.
     let committed = height.min(shared.snapshot().height);
     shared.history.wait_until_indexed(committed).await;
     let history = shared.history.clone();
-    run_blocking(move || history.certified_header(height)).await
+    run_blocking(move || history.certified_header(height, via)).await
 }
 
 fn describe(shared: &ApiState, stored: &StoredBlock) -> Block {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from palisade.protocol.digests import tagged
 from palisade.protocol.encoding import MalformedError, Reader, decode, items, u8, u16, u32, u64
@@ -27,14 +27,21 @@ class Header:
     """Digest of the validator set of the next height."""
     body: bytes
     """Hash of the block's transactions."""
+    parent: bytes
+    encoded: bytes = field(repr=False)
+
+    @property
+    def checkpoint(self) -> str:
+        """The block as `HEIGHT:HASH`."""
+        return f"{self.height}:{self.id.hex()}"
 
     @classmethod
     def read(cls, reader: Reader) -> Header:
         encoded = reader.take(HEADER_BYTES)
         fields = Reader(encoded[1:])
-        height, _time, _parent = fields.u64(), fields.u64(), fields.take(32)
+        height, _time, parent = fields.u64(), fields.u64(), fields.take(32)
         state_root, body, next_set = fields.take(32), fields.take(32), fields.take(32)
-        return cls(tagged("block", encoded), height, state_root, next_set, body)
+        return cls(tagged("block", encoded), height, state_root, next_set, body, parent, encoded)
 
 
 def read_block(data: bytes) -> tuple[Header, list[bytes]]:
@@ -68,8 +75,11 @@ class ValidatorSet:
 
         return cls(tuple(reader.items(member)))
 
+    def encode(self) -> bytes:
+        return items(m.id + m.key + u64(m.power) for m in self.members)
+
     def digest(self) -> bytes:
-        return tagged("set", items(m.id + m.key + u64(m.power) for m in self.members))
+        return tagged("set", self.encode())
 
     def total_power(self) -> int:
         return min(sum(member.power for member in self.members), _U64_MAX)

@@ -60,17 +60,41 @@ class Proven:
     spec: JobSpec
 
 
-def verify(data: bytes, genesis: Genesis, result: bytes | None = None) -> Proven:
+@dataclass(frozen=True)
+class Link:
+    """A header of a trust path, with the validator set of the height after it."""
+
+    header: Header
+    certificate: Certificate
+    voters: ValidatorSet
+
+
+@dataclass(frozen=True)
+class ProvenHeader:
+    """A header whose path from the genesis has valid signatures. They may be of retired keys."""
+
+    links: tuple[Link, ...]
+    header: Header
+    certificate: Certificate
+
+
+def verify(
+    data: bytes,
+    genesis: Genesis,
+    result: bytes | None = None,
+    check_signers: Callable[[ProvenHeader], object] | None = None,
+) -> Proven:
     """Verifies a receipt against a genesis, and an output blob against the receipt.
 
     Raises `FalseReceiptError` naming the first part that does not hold: `malformed`, `trust`,
-    `certificate`, `inclusion`, `attestations` or `result`.
+    `certificate`, `inclusion`, `attestations` or `result`. `check_signers` is called after the
+    first three, and may raise.
     """
     receipt = _parse(data)
-    header, voters = _part("trust", lambda: _trusted(receipt, genesis))
-    certificate = receipt["certificate"]
-    _part("certificate", lambda: _certify(header, certificate, voters, genesis.id))
-    proven = _part("inclusion", lambda: _included(receipt, header))
+    certified = _certified(receipt, genesis, is_block=False)
+    if check_signers is not None:
+        check_signers(certified)
+    proven = _part("inclusion", lambda: _included(receipt, certified.header))
     if not proven.record.is_supported():
         reason = "the attestations in the record do not support its answer"
         raise FalseReceiptError("attestations", reason)
@@ -79,7 +103,7 @@ def verify(data: bytes, genesis: Genesis, result: bytes | None = None) -> Proven
     return proven
 
 
-def verify_header(data: bytes, genesis: Genesis) -> Header:
+def verify_header(data: bytes, genesis: Genesis) -> ProvenHeader:
     """Verifies the proof of a block's header, whose parts are those of a receipt.
 
     Raises `FalseReceiptError`.
@@ -90,9 +114,14 @@ def verify_header(data: bytes, genesis: Genesis) -> Header:
         raise FalseReceiptError("malformed", error) from error
     if not _has_texts(proof, ("chain_id", "header", "certificate")) or not _has_path(proof):
         raise FalseReceiptError("malformed", "the members are not those of a proof")
-    header, voters = _part("trust", lambda: _trusted(proof, genesis, is_block=True))
-    _part("certificate", lambda: _certify(header, proof["certificate"], voters, genesis.id))
-    return header
+    return _certified(proof, genesis, is_block=True)
+
+
+def _certified(proof: dict[str, Any], genesis: Genesis, *, is_block: bool) -> ProvenHeader:
+    header, links = _part("trust", lambda: _trusted(proof, genesis, is_block=is_block))
+    voters, text = links[-1].voters if links else genesis.voters, proof["certificate"]
+    certificate = _part("certificate", lambda: _certify(header, text, voters, genesis.id))
+    return ProvenHeader(links, header, certificate)
 
 
 def _part(name: str, check: Callable[[], T]) -> T:
@@ -141,8 +170,8 @@ def _has_path(value: dict[str, Any]) -> bool:
 
 
 def _trusted(
-    receipt: dict[str, Any], genesis: Genesis, *, is_block: bool = False
-) -> tuple[Header, ValidatorSet]:
+    receipt: dict[str, Any], genesis: Genesis, *, is_block: bool
+) -> tuple[Header, tuple[Link, ...]]:
     """Follows the trust path from the genesis to the set that certifies the header.
 
     Validators of an earlier height may have signed several blocks of this one. All have the true
@@ -152,18 +181,19 @@ def _trusted(
         raise MalformedError(
             f"the receipt is for chain {receipt['chain_id']}, the genesis for {genesis.id.hex()}"
         )
-    voters, height = genesis.voters, 0
+    voters, height, links = genesis.voters, 0, []
     for link in receipt["trust_path"]:
         header = _decode("header of the path", link["header"], Header.read, HEADER_BYTES)
         if header.height <= height:
             raise MalformedError(
                 f"the header of height {header.height} does not follow height {height}"
             )
-        _certify(header, link["certificate"], voters, genesis.id)
+        certificate = _certify(header, link["certificate"], voters, genesis.id)
         following = _decode("set of the path", link["set"], ValidatorSet.read, SET_BYTES_MAX)
         if following.digest() != header.next_set:
             raise MalformedError("a set of the path is not the one its header names")
         voters, height = following, header.height
+        links.append(Link(header, certificate, voters))
     last = _decode("header", receipt["header"], Header.read, HEADER_BYTES)
     if last.height <= height:
         raise MalformedError(f"the path ends at {height}, the header is at {last.height}")
@@ -171,7 +201,9 @@ def _trusted(
         raise MalformedError(
             f"the path ends at height {height}, not at the parent of height {last.height}"
         )
-    return last, voters
+    if is_block and links and links[-1].header.id != last.parent:
+        raise MalformedError("the path ends at another block than the header's parent")
+    return last, tuple(links)
 
 
 def _bytes(text: str) -> bytes:
@@ -189,9 +221,10 @@ def _decode(name: str, text: str, read: Callable[[Reader], T], limit: int) -> T:
         raise MalformedError(f"{name}: {error}") from error
 
 
-def _certify(header: Header, certificate: str, voters: ValidatorSet, chain: bytes) -> None:
+def _certify(header: Header, certificate: str, voters: ValidatorSet, chain: bytes) -> Certificate:
     parsed = _decode("certificate", certificate, Certificate.read, CERTIFICATE_BYTES_MAX)
     parsed.check(header, voters, chain)
+    return parsed
 
 
 def _included(receipt: dict[str, Any], header: Header) -> Proven:
