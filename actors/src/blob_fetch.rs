@@ -16,6 +16,7 @@ pub(crate) mod saved_inputs;
 mod workflow;
 
 use protocol::digest::{Digest, JobId};
+use storage::blobs::BlobClass;
 
 pub use inputs::{InputError, Inputs};
 
@@ -36,6 +37,13 @@ impl Artifact {
     pub const fn root(&self) -> Digest {
         match self {
             Self::Model(root) | Self::Input { root, .. } => *root,
+        }
+    }
+
+    const fn class(&self) -> BlobClass {
+        match self {
+            Self::Model(_) => BlobClass::Model,
+            Self::Input { .. } => BlobClass::Input,
         }
     }
 }

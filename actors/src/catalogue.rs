@@ -131,16 +131,12 @@ messages! {
         /// Cancels the fetch of an artifact that no seat needs.
         /// jobs -> blob_fetch; Shed
         Shed LeaveBlob(Artifact),
+        /// The chunks that a manifest lacks: none if it is stored now, `None` if it is false.
         /// storage -> blob_fetch; Vital
-        Vital ManifestRead { artifact: Artifact, bytes: Option<Vec<u8>> },
-        /// storage -> blob_fetch; Vital
-        Vital MissingListed { artifact: Artifact, missing: Option<Vec<Digest>> },
-        /// The write of a chunk or a manifest has ended; `stored` is false if it is invalid.
+        Vital ManifestPut { artifact: Artifact, missing: Option<Vec<Digest>> },
+        /// The write of a chunk has ended; `stored` is false if it is invalid.
         /// storage -> blob_fetch; Vital
         Vital ChunkStored { artifact: Artifact, stored: bool },
-        /// `whole` is true if the complete file was assembled from its chunks.
-        /// storage -> blob_fetch; Vital
-        Vital Assembled { artifact: Artifact, whole: bool },
         /// The disk is full or has failed, which is not the fault of the job.
         /// storage -> blob_fetch; Vital
         Vital StorageFailed(Artifact),

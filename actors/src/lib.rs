@@ -43,7 +43,6 @@ pub mod agreement;
 mod anchors;
 pub mod audit;
 pub mod blob_fetch;
-pub mod blobs;
 pub mod byzantine;
 mod catalogue;
 pub mod clock;

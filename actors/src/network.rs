@@ -5,10 +5,7 @@ pub(crate) mod admitted;
 pub(crate) mod ban_audit;
 pub(crate) mod outputs;
 pub(crate) mod peer_proof;
-pub(crate) mod public_blobs;
 pub(crate) mod routes;
 pub(crate) mod sender;
 pub(crate) mod served_data;
 mod snapshot_offer;
-
-pub use public_blobs::PublicBlobs;

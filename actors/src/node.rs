@@ -10,13 +10,11 @@ mod metrics;
 mod parts;
 mod short_downtime;
 mod threads;
-mod uploads;
 
 pub use build::{NodeParts, StartError, start};
 pub use delivery::SubmitJobError;
 pub use handle::{NodeHandle, SubmitError};
 pub use metrics::register_metrics;
-pub use uploads::{BlobAccessError, ManifestPut};
 
 pub use crate::mailbox::AskError;
 pub use crate::network::outputs::{FoundOutput, OutputError};

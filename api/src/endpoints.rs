@@ -329,31 +329,29 @@ endpoints! {
         .errors(&[ApiBadRequest, AuthRole, BlobDigest, BlobQuota, StorageFailed, Internal])
         .errors(&[BlobNoRoom]);
 
-    /// Download a chunk of a file.
+    /// Download a chunk of a model.
     ///
-    /// Models are public. `GET /v1/models/{root}` has the size and
-    /// SHA-256 of a model; after a restart of the node, it also makes the file readable again.
-    /// Other files are only for the accounts that have uploaded them, in signed requests and for
-    /// about an hour.
+    /// `GET /v1/models/{root}` has the size and SHA-256 of a model. No other file is served by its
+    /// hash, not even to the account that has uploaded it.
     GetChunk = GET "/v1/blobs/{sha256}" in Files
-        .may_be_signed()
         .parameter(in_path::<wire::Hash>("sha256"))
         .parameter(chunk_offset())
         .bytes()
         .status(200, "At most 256 KiB.")
-        .errors(UNAUTHORIZED)
-        .errors(&[ApiBadRequest, AuthRole, BlobMissing]);
+        .errors(&[ApiBadRequest, BlobMissing]);
 
     /// Upload a manifest, and assemble its file from the uploaded chunks.
     ///
     /// Send the manifest, upload the chunks that are missing, and send the manifest again.
+    /// A chunk that occurs several times is listed, and has to be uploaded, as often. Chunks are kept
+    /// for an hour, but not across a restart of the node.
     PutManifest = POST "/v1/blobs/manifests" -> ManifestResult in Files
         .see("transactions.md#manifests", "Encoding of manifests")
         .must_be_signed()
         .bytes_body("The manifest of a model or an input, at most 96 KiB.")
         .errors(UNAUTHORIZED)
         .errors(&[AuthRole, BlobMissing, ApiBodyTooLarge, ModelRefused, BlobQuota, StorageFailed])
-        .errors(&[Internal, BlobNoRoom]);
+        .errors(&[Internal, BlobNoRoom, ApiOverloaded]);
 
     /// Models that this node stores.
     ListModels = GET "/v1/models" -> ModelList in Files

@@ -122,7 +122,7 @@ registry! {
         AuthRole "auth.role" 403 Refused "The key that signed has no access" "Sign with a wallet key that has an account, or with a validator's session key.";
         BlobDigest "blob.digest" 422 Rejected "The content does not match its SHA-256 digest" "Hash what you send: PUT /v1/blobs/<sha256 of the body>, as palisade model put FILE does.";
         BlobMissing "blob.missing" 404 NotFound "This node does not store the blob" "Ask another node, or upload it first with `palisade model put`.";
-        BlobNoRoom "blob.no_room" 507 Unavailable "The node has no space for the blob" "Use another node (palisade --api URL), or ask the operator to raise `storage.blobs` in node.toml.";
+        BlobNoRoom "blob.no_room" 507 Unavailable "The node has no space for the blob" "Use another node (palisade --api URL), or ask the operator to free disk space or raise `storage.blobs` in node.toml.";
         BlobQuota "blob.quota" 429 Unavailable "This account has uploaded too many bytes that no job uses" "Submit the jobs that need them with `palisade job submit`, or wait an hour.";
         BlockPruned "block.pruned" 404 NotFound "The block was pruned on this node" "Ask a node that keeps older blocks: palisade --api URL.";
         BlockUnknown "block.unknown" 404 NotFound "Unknown block" "palisade status shows the height of the node.";

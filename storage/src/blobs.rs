@@ -1,39 +1,60 @@
-//! Content-addressed storage of the models and large inputs of jobs.
+//! Storage of the models and large inputs of jobs.
 //!
-//! A *blob* is a file, a chunk of a file, or a manifest. A *manifest* describes a model or input
-//! file and lists the hashes of its chunks. The key of a file or chunk is its SHA-256. The key of a
-//! manifest is its *root*, the domain-separated hash by which jobs refer to it.
+//! A *manifest* describes a file and lists the hashes of its chunks. Jobs name it by its *root*.
+//! The store has a manifest only together with its file, and only if it describes that correctly.
 //!
-//! A file can be stored whole, or assembled from chunks. A manifest is stored after its file, and
-//! only if it describes the file correctly. Reads check the hash and delete a damaged blob, so that
-//! it is fetched again. The module `references` decides which blobs may be removed, and
-//! `retention` deletes inputs on time.
+//! ```text
+//!  put_chunk --> chunks of one sender --put_manifest--> models/   public: by root, or by hash
+//!                                                   `-> inputs/   private: only by root
+//! ```
+//! Invariants:
+//! - A file is made only of chunks that its sender has sent. Knowing a hash therefore gives no
+//!   right to a file, and no input ever becomes a model.
+//! - A chunk that was sent once is used once, so the work for a file is in proportion to the bytes
+//!   that were sent for it.
+//! - Reads never wait for a write. They check hashes, and delete a damaged file, so that it is
+//!   fetched again.
+//! - No write takes the reserve of the disk.
+//!
+//! Reading order: `catalog`, `store` (reads), `assembly` (writes), `eviction`, `retention`.
 
 mod assembly;
+mod catalog;
+mod eviction;
 mod files;
-mod index;
-mod manifests;
-mod references;
-mod removal;
 mod retention;
 mod store;
-mod uploads;
 
 use std::io;
 
-use protocol::digest::{Digest, Tag, sha256};
+use protocol::digest::{Address, Digest, Tag, sha256};
 use protocol::manifest::verify_manifest;
 
 pub use retention::{DisputedInput, Retention, UPLOAD_RETENTION};
-pub use store::{BlobConfig, BlobStore};
-pub use uploads::Requester;
+pub use store::{BlobConfig, BlobStore, FileChunk};
 
-/// Size of the chunks in which blobs are transferred and verified.
+/// Size of the chunks in which files are transferred and verified.
 pub const CHUNK_BYTES: usize = protocol::manifest::CHUNK_BYTES;
-/// Maximum length of a blob.
-pub(crate) const BLOB_BYTES_MAX: u64 = 512 << 20;
 /// The domain-separation tags with which manifests are hashed.
 const MANIFEST_TAGS: [Tag; 2] = [Tag::Model, Tag::Input];
+
+/// Who may read a file. It follows from the type of its manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BlobClass {
+    /// Public.
+    Model,
+    /// Private to the seats of its jobs.
+    Input,
+}
+
+/// Where chunks come from. The chunks of different senders are kept apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Sender {
+    /// An account that uploads through the API.
+    Client(Address),
+    /// The peers from which this node fetches the file of the manifest with this root.
+    Peers(Digest),
+}
 
 /// Why a blob cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
@@ -43,35 +64,42 @@ pub enum BlobError {
     Missing { key: Digest },
     #[error("content does not match blob hash {key}")]
     WrongHash { key: Digest },
-    /// The stored bytes were damaged; they are deleted and must be fetched again.
-    #[error("blob {key} was damaged and has been deleted")]
-    Corrupt { key: Digest },
-    #[error("blob or chunk of {found} bytes, limit {limit}")]
-    TooLong { found: u64, limit: u64 },
-    /// The list of chunks does not fit the file's size.
-    #[error("wrong number of chunks ({chunks}) for a file of {size} bytes")]
-    WrongChunkCount { chunks: usize, size: u64 },
-    /// The file does not match its manifest.
-    #[error("size or chunk hashes do not match file {key}")]
-    ManifestMismatch { key: Digest },
+    /// The stored bytes were damaged; they are deleted and must be sent again.
+    #[error("blob {root} was damaged and has been deleted")]
+    Corrupt { root: Digest },
+    #[error("chunk of {found} bytes, at most {CHUNK_BYTES} allowed")]
+    TooLong { found: usize },
+    #[error("manifest: {0}")]
+    InvalidManifest(String),
+    #[error("size or chunk hashes of manifest {root} do not match its file")]
+    ManifestMismatch { root: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
     Offset { key: Digest, offset: u64 },
-    /// The blob does not fit the quota, and no other blob may be evicted.
-    #[error("blob quota is full: {needed} bytes needed, {used} of {quota} in use")]
-    QuotaFull { needed: u64, used: u64, quota: u64 },
+    /// Another call of the same sender is assembling this file.
+    #[error("the file of manifest {root} is being assembled")]
+    Assembling { root: Digest },
+    #[error("{held} bytes not used by a job; the quota is {quota}")]
+    UploadQuota { held: u64, quota: u64 },
+    /// The blob fits neither the quota nor the disk beside its reserve, and nothing may be evicted.
+    #[error("no room for {needed} bytes: {used} of {room} in use")]
+    NoRoom { needed: u64, used: u64, room: u64 },
     /// Reading or writing a file failed.
     #[error("{action} blob: {source}")]
     Io { action: &'static str, source: io::Error },
 }
 
-/// Whether `bytes` may be stored as a file under `key`, which must be their SHA-256. Bytes that
+fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> BlobError {
+    move |source| BlobError::Io { action, source }
+}
+
+/// Whether `bytes` may be stored as a chunk under `key`, which must be their SHA-256. Bytes that
 /// begin with a manifest tag are refused, because their SHA-256 could be the root of a manifest.
-fn is_file_with_key(key: &Digest, bytes: &[u8]) -> bool {
+fn is_chunk_with_key(key: &Digest, bytes: &[u8]) -> bool {
     sha256(bytes) == *key && !MANIFEST_TAGS.into_iter().any(|tag| tag.is_prefix_of(bytes))
 }
 
 /// Whether `key` is the key of `bytes`: their SHA-256, or their root if they are a manifest.
 #[must_use]
 pub fn is_blob_with_key(key: &Digest, bytes: &[u8]) -> bool {
-    is_file_with_key(key, bytes) || verify_manifest(key, bytes).is_some()
+    is_chunk_with_key(key, bytes) || verify_manifest(key, bytes).is_some()
 }

@@ -2,10 +2,8 @@
 //!
 //! The store has five threads (see the crate doc), each with a bounded queue. A request is queued
 //! without blocking, or fails if the queue is full. Its reply callback is called on the thread that
-//! handled it. This file has the requests to the journal, attestation and snapshot threads; the submodules have
-//! the requests to the blob and state threads.
+//! handled it. This file has the requests to all threads but the state thread.
 
-mod blob_requests;
 mod state_requests;
 
 use std::io;
@@ -40,7 +38,7 @@ use crate::wal::WalEntry;
 
 /// Capacity of the journal thread's queue.
 pub(crate) const JOURNAL_QUEUE: usize = 1_024;
-/// Capacity of the blob thread's queue. Each request may carry a whole chunk or file.
+/// Capacity of the blob thread's queue. Each request may carry a whole chunk.
 pub const BLOB_QUEUE: usize = 64;
 /// Capacity of the snapshot thread's queue. Each request keeps a whole state in memory.
 const SNAPSHOT_QUEUE: usize = 1;
@@ -51,7 +49,8 @@ const SNAPSHOT_QUEUE: usize = 1;
 pub struct StorageHandle {
     journal: SyncSender<JournalRequest>,
     state: SyncSender<StateRequest>,
-    blobs: SyncSender<BlobRequest>,
+    blob_requests: SyncSender<BlobRequest>,
+    blobs: BlobStore,
     snapshot_requests: SyncSender<SnapshotRequest>,
     attestation_requests: SyncSender<AttestationRequest>,
     attestations: AttestationReader,
@@ -130,7 +129,8 @@ impl Storage {
                 .map_or_else(AttestationReader::empty, |thread| thread.store.reader()),
             journal: journal_sender,
             state: journal.state.clone(),
-            blobs: blob_sender,
+            blob_requests: blob_sender,
+            blobs: blobs.clone(),
             snapshot_requests: snapshot_sender,
             snapshots,
             set_changes,
@@ -140,7 +140,8 @@ impl Storage {
         };
         let builder = |thread: StorageThread| Builder::new().name(thread.to_string());
         let threads = [
-            builder(StorageThread::Blobs).spawn(move || blob_thread::run(blobs, &blob_requests))?,
+            builder(StorageThread::Blobs)
+                .spawn(move || blob_thread::run(&blobs, &blob_requests))?,
             builder(StorageThread::Journal).spawn(move || journal.run(&journal_requests))?,
             builder(StorageThread::State).spawn(move || state.run(&state_requests))?,
             builder(StorageThread::Snapshots)
@@ -187,7 +188,7 @@ impl Storage {
         self.is_stopping.store(true, Ordering::Relaxed);
         // A send fails only if the thread has ended already, so the errors are ignored.
         drop(self.handle.snapshot_requests.send(SnapshotRequest::Stop));
-        drop(self.handle.blobs.send(BlobRequest::Stop));
+        drop(self.handle.blob_requests.send(BlobRequest::Stop));
         drop(self.handle.attestation_requests.send(AttestationRequest::Stop));
         // That thread writes audit records, so it ends before the journal.
         let attestations_ok = self.attestation_thread.take().is_none_or(|it| it.join().is_ok());
@@ -210,6 +211,20 @@ impl Drop for Storage {
 }
 
 impl StorageHandle {
+    /// The models and large inputs, for threads that may block.
+    #[must_use]
+    pub const fn blobs(&self) -> &BlobStore {
+        &self.blobs
+    }
+
+    /// Runs `work` on the blob thread, after all that was requested before.
+    pub fn with_blobs(
+        &self,
+        work: impl FnOnce(&BlobStore) + Send + 'static,
+    ) -> Result<(), QueueError> {
+        enqueue(&self.blob_requests, StorageThread::Blobs, BlobRequest::Run(Box::new(work)))
+    }
+
     fn enqueue_journal(&self, request: JournalRequest) -> Result<(), QueueError> {
         enqueue(&self.journal, StorageThread::Journal, request)
     }

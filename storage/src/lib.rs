@@ -2,7 +2,7 @@
 //! attestations.
 //!
 //! ```text
-//!  requests   append_wal  commit_block  append_audit ..     events ..        put_chunk ..  write_snapshot
+//!  requests   append_wal  commit_block  append_audit ..     events ..        with_blobs    write_snapshot
 //!                               |                              |                 |              |
 //!  threads                   journal -- state changes -----> state             blobs        snapshots
 //!                               |       (at most 8 queued)     |                 |              |

@@ -60,7 +60,9 @@ pub struct StorageConfig {
     pub segments: SegmentSizes,
     /// Maximum total length of all blobs.
     pub blob_quota_bytes: u64,
-    /// Disk space that snapshots leave free.
+    /// See [`BlobConfig::upload_quota_bytes`].
+    pub upload_quota_bytes: u64,
+    /// Disk space that snapshots and blobs leave free.
     pub disk_reserve: ByteLen,
     /// Minimum number of recent blocks to keep. `None` keeps all.
     pub blocks_kept: Option<u64>,
@@ -171,8 +173,12 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     records.retain(|record| tip.is_none_or(|tip| record.entry.height() > tip.height));
     let evidence =
         EvidenceLog::open(Arc::clone(fs), &data.join(EVIDENCE), *chain, SMALL_SEGMENT_BYTES)?;
-    let quota_bytes = config.blob_quota_bytes;
-    let blobs = BlobStore::open(BlobConfig { dir: data.join(BLOBS), quota_bytes })?;
+    let blobs = BlobStore::open(BlobConfig {
+        dir: data.join(BLOBS),
+        quota_bytes: config.blob_quota_bytes,
+        upload_quota_bytes: config.upload_quota_bytes,
+        reserve: config.disk_reserve,
+    })?;
     let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain, config.disk_reserve);
     let set_changes = SetChanges::open(&data.join(HEADERS));
     let input_files = InputFiles::new(data.join(INPUTS));

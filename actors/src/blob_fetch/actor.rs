@@ -94,6 +94,9 @@ impl BlobFetchActor {
     }
 
     fn fetch(&mut self, artifact: Artifact) {
+        if self.effects.is_stored(&artifact) {
+            return self.effects.report(artifact, true);
+        }
         if let Artifact::Input { job, root } = artifact {
             if self.inputs.holds(&job) {
                 return self.effects.report(artifact, true);
@@ -160,7 +163,7 @@ impl BlobFetchActor {
             }
         }
         self.connect_to_seats(state);
-        new_models.retain(|root| !self.effects.public.contains(root));
+        new_models.retain(|root| !self.effects.is_stored(&Artifact::Model(*root)));
         if self.workflow.is_prefetching() {
             self.workflow.keep_prefetches_of(&self.files.models());
         }
@@ -226,17 +229,11 @@ impl Receive for BlobFetchActor {
                 self.is_about_to_ask = false;
                 self.ask_for_inputs();
             }
-            BlobFetchMessage::ManifestRead { artifact, bytes } => {
-                self.step(|fetcher| fetcher.manifest_read(artifact, bytes));
-            }
-            BlobFetchMessage::MissingListed { artifact, missing } => {
-                self.step(|fetcher| fetcher.missing_listed(artifact, missing));
+            BlobFetchMessage::ManifestPut { artifact, missing } => {
+                self.step(|fetcher| fetcher.manifest_put(artifact, missing));
             }
             BlobFetchMessage::ChunkStored { artifact, stored } => {
-                self.step(|fetcher| fetcher.piece_stored(artifact, stored));
-            }
-            BlobFetchMessage::Assembled { artifact, whole } => {
-                self.step(|fetcher| fetcher.assembled(artifact, whole));
+                self.step(|fetcher| fetcher.chunk_stored(artifact, stored));
             }
             BlobFetchMessage::StorageFailed(artifact) => {
                 if self.workflow.is_needed(&artifact) {

@@ -4,11 +4,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use net::{BlobRequest, Offence, PeerId, PeerInfo, Role};
-use protocol::digest::Digest;
-use protocol::manifest::FileDigest;
-use storage::blobs::{BlobError, Retention};
+use storage::blobs::{BlobError, BlobStore, Retention, Sender};
 use storage::handle::StorageHandle;
-use storage::request::Reply;
 
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Artifact;
@@ -16,7 +13,6 @@ use crate::blob_fetch::workflow::{Fetcher, Intent};
 use crate::catalogue::{BlobFetchMessage, JobsMessage};
 use crate::clock::{TimerKey, Timers};
 use crate::mailbox::Outbox;
-use crate::network::PublicBlobs;
 use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
 
@@ -32,8 +28,6 @@ pub(crate) struct BlobFetchEffects {
     pub(crate) own: Outbox<BlobFetchMessage>,
     pub(crate) jobs: Outbox<JobsMessage>,
     pub(crate) timers: Timers<TimerKey>,
-    /// Fetched models are added to this list of blobs that any peer may request.
-    pub(crate) public: PublicBlobs,
     /// Requests that storage was too busy to accept.
     pub(crate) deferred: Vec<Intent>,
     /// Whether the timer is set.
@@ -93,20 +87,25 @@ impl BlobFetchEffects {
                     .fetch_piece(peer, request, hash)
                     .map_err(|_| (peer, request));
             }
-            Intent::ReadManifest(artifact) => self.read_manifest(artifact),
-            Intent::ListMissing(artifact, file) => self.list_missing(artifact, file),
-            Intent::Store(artifact, key, bytes) => self.put(artifact, key, bytes),
-            Intent::PutManifest(artifact, bytes) => self.put_manifest(artifact, bytes),
-            Intent::Assemble(artifact, file) => self.assemble(artifact, file),
+            Intent::Store(artifact, key, ref bytes) => {
+                let (sender, bytes) = (Sender::Peers(artifact.root()), bytes.clone());
+                let put = move |blobs: &BlobStore| blobs.put_chunk(sender, key, &bytes);
+                let message = move |put: Option<()>| BlobFetchMessage::ChunkStored {
+                    artifact,
+                    stored: put.is_some(),
+                };
+                self.write(artifact, intent, put, message);
+            }
+            Intent::PutManifest(artifact, ref bytes) => {
+                let (sender, bytes) = (Sender::Peers(artifact.root()), bytes.clone());
+                let put = move |blobs: &BlobStore| Ok(blobs.put_manifest(sender, &bytes)?.1);
+                let message = move |missing| BlobFetchMessage::ManifestPut { artifact, missing };
+                self.write(artifact, intent, put, message);
+            }
             Intent::Report(peer) => {
                 self.network.send(|net| net.report_offence(peer, Offence::InvalidChunk));
             }
-            Intent::Finished(artifact, held) => {
-                if held && let Artifact::Model(root) = artifact {
-                    self.public.add_model(&self.storage, root);
-                }
-                self.report(artifact, held);
-            }
+            Intent::Finished(artifact, held) => self.report(artifact, held),
         }
         Ok(())
     }
@@ -119,75 +118,36 @@ impl BlobFetchEffects {
     /// Tells storage what to keep, and audits what it deletes. Returns false if storage is busy.
     pub(crate) fn retain(&self, retention: Retention) -> bool {
         let audit = self.audit.clone();
-        let reply = Box::new(move |deleted: Result<Vec<String>, _>| {
-            audit.inputs_deleted(deleted.unwrap_or_default());
-        });
-        self.storage.retain_blobs(retention, reply).is_ok()
+        self.storage.with_blobs(move |blobs| audit.inputs_deleted(blobs.retain(retention))).is_ok()
     }
 
-    /// A reply that becomes a message. It is given `None` if storage refuses the data. A failure of
-    /// this host is not the job's fault, so it is reported differently.
-    fn reply<T>(
-        &self,
+    pub(crate) fn is_stored(&self, artifact: &Artifact) -> bool {
+        self.storage.blobs().contains(artifact.class(), artifact.root())
+    }
+
+    /// Runs `put` on the blob thread, or defers `intent`. `message` is given `None` if storage refuses
+    /// the data. A failure of this host is not the job's fault, so it is reported differently.
+    fn write<T>(
+        &mut self,
         artifact: Artifact,
+        intent: Intent,
+        put: impl FnOnce(&BlobStore) -> Result<T, BlobError> + Send + 'static,
         message: impl FnOnce(Option<T>) -> BlobFetchMessage + Send + 'static,
-    ) -> Reply<T, BlobError> {
+    ) {
         let own = self.own.clone();
-        Box::new(move |outcome| match outcome {
+        let work = move |blobs: &BlobStore| match put(blobs) {
             Err(
                 error @ (BlobError::Io { .. }
-                | BlobError::QuotaFull { .. }
+                | BlobError::NoRoom { .. }
                 | BlobError::Corrupt { .. }),
             ) => {
                 tracing::warn!(%error, "fetch_not_stored");
                 own.tell(BlobFetchMessage::StorageFailed(artifact));
             }
             outcome => own.tell(message(outcome.ok())),
-        })
-    }
-
-    fn read_manifest(&mut self, artifact: Artifact) {
-        let reply =
-            self.reply(artifact, move |bytes| BlobFetchMessage::ManifestRead { artifact, bytes });
-        if self.storage.get_manifest(artifact.root(), reply).is_err() {
-            self.deferred.push(Intent::ReadManifest(artifact));
-        }
-    }
-
-    fn list_missing(&mut self, artifact: Artifact, file: FileDigest) {
-        let message = move |missing| BlobFetchMessage::MissingListed { artifact, missing };
-        if self.storage.missing_chunks(file.clone(), self.reply(artifact, message)).is_err() {
-            self.deferred.push(Intent::ListMissing(artifact, file));
-        }
-    }
-
-    fn put(&mut self, artifact: Artifact, key: Digest, bytes: Vec<u8>) {
-        if self.storage.put_chunk(key, bytes.clone(), self.stored_reply(artifact)).is_err() {
-            self.deferred.push(Intent::Store(artifact, key, bytes));
-        }
-    }
-
-    fn put_manifest(&mut self, artifact: Artifact, bytes: Vec<u8>) {
-        let (root, reply) = (artifact.root(), self.stored_reply(artifact));
-        if self.storage.put_manifest(root, bytes.clone(), reply).is_err() {
-            self.deferred.push(Intent::PutManifest(artifact, bytes));
-        }
-    }
-
-    fn stored_reply(&self, artifact: Artifact) -> Reply<(), BlobError> {
-        self.reply(artifact, move |stored| BlobFetchMessage::ChunkStored {
-            artifact,
-            stored: stored.is_some(),
-        })
-    }
-
-    fn assemble(&mut self, artifact: Artifact, file: FileDigest) {
-        let reply = self.reply(artifact, move |missing: Option<Vec<Digest>>| {
-            let whole = missing.is_some_and(|missing| missing.is_empty());
-            BlobFetchMessage::Assembled { artifact, whole }
-        });
-        if self.storage.assemble(file.clone(), reply).is_err() {
-            self.deferred.push(Intent::Assemble(artifact, file));
+        };
+        if self.storage.with_blobs(work).is_err() {
+            self.deferred.push(intent);
         }
     }
 }

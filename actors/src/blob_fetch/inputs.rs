@@ -8,16 +8,16 @@ use ledger::State;
 use ledger::jobs::Phase;
 use net::Chunk;
 use protocol::codec::decode_canonical;
-use protocol::digest::{Address, Digest, JobId, ValidatorId};
+use protocol::digest::{Address, JobId, ValidatorId};
 use protocol::job::JobSpec;
 use protocol::limits::SMALL_INPUT_BYTES_MAX;
 use protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest};
+use storage::blobs::{BlobClass, FileChunk};
 use storage::handle::StorageHandle;
 use storage::input_files::Submission;
 use thiserror::Error;
 
 use super::held_inputs::{HeldInputs, JobStatus};
-use crate::blobs;
 
 const _: () = assert!(SMALL_INPUT_BYTES_MAX <= CHUNK_BYTES);
 
@@ -90,21 +90,8 @@ pub struct Inputs {
     held: Arc<Mutex<HeldInputs>>,
     /// Jobs of this node's clients that the thread which saves inputs has not seen yet.
     accepted: Arc<Mutex<Vec<(JobId, Submission)>>>,
-    /// Running jobs whose input was loaded and compared with their proof of possession: key and
-    /// length of the bundle, or `None` if the proof is wrong.
-    proven: Arc<Mutex<BTreeMap<JobId, Option<StoredBundle>>>>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct StoredBundle {
-    key: Digest,
-    size: u64,
-}
-
-impl StoredBundle {
-    const fn of(manifest: &InputManifest) -> Self {
-        Self { key: manifest.bundle.sha256, size: manifest.bundle.size }
-    }
+    /// For running jobs whose input was loaded, whether it matches their proof of possession.
+    proven: Arc<Mutex<BTreeMap<JobId, bool>>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -129,23 +116,19 @@ impl Inputs {
         if let Some(input) = self.small(job) {
             return Some((decode_canonical(&input.manifest).ok()?, input.bundle.clone()));
         }
-        let manifest = blobs::manifest(storage, spec.input_root())?;
-        let manifest: InputManifest = decode_canonical(&manifest).ok()?;
-        if manifest.reference() != spec.input {
-            return None;
-        }
-        let bundle = blobs::read(storage, manifest.bundle.sha256)?;
-        Some((manifest, bundle))
+        let (blobs, root) = (storage.blobs(), spec.input_root());
+        let manifest = decode_canonical(&blobs.manifest(BlobClass::Input, root).ok()?).ok()?;
+        Some((manifest, blobs.file(BlobClass::Input, root).ok()?))
     }
 
     /// Records whether a job's proof of possession matches the input that [`Self::load`] returned.
-    pub(crate) fn note_proof(&self, job: JobId, manifest: &InputManifest, is_proven: bool) {
-        lock(&self.proven).insert(job, is_proven.then_some(StoredBundle::of(manifest)));
+    pub(crate) fn note_proof(&self, job: JobId, is_proven: bool) {
+        lock(&self.proven).insert(job, is_proven);
     }
 
     /// Whether this node has verified a job's proof of possession.
     pub(crate) fn is_proven(&self, job: &JobId) -> bool {
-        self.holds(job) || lock(&self.proven).get(job).is_some_and(Option::is_some)
+        self.holds(job) || lock(&self.proven).get(job) == Some(&true)
     }
 
     pub(crate) fn small(&self, job: &JobId) -> Option<Arc<SmallInput>> {
@@ -191,19 +174,20 @@ impl Inputs {
         }
         let (client, spec) = (state.jobs.get(job)?.client, &state.requests.get(job)?.spec);
         let checked = lock(&self.proven).get(job).copied();
-        let bundle = match checked {
-            Some(bundle) => bundle?,
-            None => {
-                let (manifest, bytes) = self.load(storage, job, spec)?;
-                let is_proven = spec.proves_input(&client, &bytes);
-                self.note_proof(*job, &manifest, is_proven);
-                is_proven.then_some(StoredBundle::of(&manifest))?
-            }
-        };
+        let is_proven = checked.or_else(|| {
+            let is_proven = spec.proves_input(&client, &self.load(storage, job, spec)?.1);
+            self.note_proof(*job, is_proven);
+            Some(is_proven)
+        });
+        if is_proven != Some(true) {
+            return None;
+        }
+        let (blobs, root) = (storage.blobs(), spec.input_root());
         let Some(chunk) = piece.checked_sub(1) else {
-            return whole(blobs::manifest(storage, spec.input_root())?);
+            return whole(blobs.manifest(BlobClass::Input, root).ok()?);
         };
-        let bytes = blobs::chunk(storage, bundle.key, chunk.checked_mul(CHUNK_BYTES as u64)?)?;
-        Some(Chunk { size: bundle.size, bytes })
+        let offset = chunk.checked_mul(CHUNK_BYTES as u64)?;
+        let FileChunk { size, bytes } = blobs.chunk(BlobClass::Input, root, offset).ok()?;
+        Some(Chunk { size, bytes })
     }
 }

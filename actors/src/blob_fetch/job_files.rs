@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ledger::State;
-use protocol::digest::{Digest, JobId, ValidatorId};
+use protocol::digest::{Address, Digest, JobId, ValidatorId};
 use protocol::events::Event;
 use protocol::job::JobSpec;
 use protocol::units::{Height, TimeMs};
@@ -14,28 +14,30 @@ use super::inputs::Inputs;
 /// Interval at which storage looks for old uploads.
 const SWEEP_INTERVAL: TimeMs = TimeMs(60_000);
 
-/// The roots of a job's model and input.
+/// The roots of a job's model and input, and the client that has named them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JobRoots {
     pub(crate) model: Digest,
     pub(crate) input: Digest,
+    pub(crate) client: Address,
 }
 
 impl JobRoots {
-    pub(crate) fn of(spec: &JobSpec) -> Self {
-        Self { model: spec.model_root(), input: spec.input_root() }
+    pub(crate) fn of(spec: &JobSpec, client: Address) -> Self {
+        Self { model: spec.model_root(), input: spec.input_root(), client }
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct JobFiles {
-    /// The queued and running jobs.
-    open: BTreeMap<JobId, JobRoots>,
+    /// The queued and running jobs, and when each was first seen.
+    open: BTreeMap<JobId, (JobRoots, TimeMs)>,
     /// Jobs that were submitted through this node, and the expiry of their transactions. Their
     /// files are kept from the submission on, even if another job with the same input ends.
     submitted: BTreeMap<JobId, (JobRoots, Height)>,
-    /// Inputs that are to be deleted as soon as no job names them.
-    ended: BTreeSet<Digest>,
+    /// Inputs that are to be deleted as soon as no job of their client names them. Anybody can name
+    /// a root, so the jobs of others do not keep an input.
+    ended: BTreeSet<(Digest, Address)>,
     /// What storage has not been told yet.
     untold: Retention,
     has_changed: bool,
@@ -47,15 +49,15 @@ impl JobFiles {
         let mut files = Self::default();
         for job in state.live_jobs() {
             if state.jobs.get(&job).is_some_and(|head| !head.phase.is_decided()) {
-                files.add(state, job);
+                files.add(state, job, TimeMs(0));
             }
         }
         files
     }
 
-    fn add(&mut self, state: &State, job: JobId) {
-        if let Some(request) = state.requests.get(&job) {
-            self.open.insert(job, JobRoots::of(&request.spec));
+    fn add(&mut self, state: &State, job: JobId, seen: TimeMs) {
+        if let (Some(head), Some(request)) = (state.jobs.get(&job), state.requests.get(&job)) {
+            self.open.insert(job, (JobRoots::of(&request.spec, head.client), seen));
             self.has_changed = true;
         }
     }
@@ -70,12 +72,12 @@ impl JobFiles {
     }
 
     pub(crate) fn model_of(&self, job: &JobId) -> Option<Digest> {
-        self.open.get(job).map(|roots| roots.model)
+        self.open.get(job).map(|(roots, _)| roots.model)
     }
 
     /// The models of the queued and running jobs.
     pub(crate) fn models(&self) -> BTreeSet<Digest> {
-        self.open.values().map(|roots| roots.model).collect()
+        self.open.values().map(|(roots, _)| roots.model).collect()
     }
 
     /// Follows a block. `inputs` must still hold the inputs of the jobs that it has decided.
@@ -88,7 +90,7 @@ impl JobFiles {
     ) {
         for event in events {
             match event {
-                Event::Queued { job, .. } => self.add(state, *job),
+                Event::Queued { job, .. } => self.add(state, *job, state.head().time_ms),
                 Event::Final { job, answer, .. } => {
                     let seat = own.and_then(|own| state.jobs.get(job)?.seat(&own));
                     // The attesters of a result have verified the proof.
@@ -123,9 +125,9 @@ impl JobFiles {
     /// another client's upload, so the input of a job without proof of possession is left to the sweep.
     fn decided(&mut self, job: &JobId, is_proven: bool) -> Option<Digest> {
         self.submitted.remove(job);
-        let roots = self.open.remove(job)?;
+        let (roots, _) = self.open.remove(job)?;
         if is_proven {
-            self.ended.insert(roots.input);
+            self.ended.insert((roots.input, roots.client));
         }
         self.has_changed = true;
         Some(roots.input)
@@ -138,10 +140,16 @@ impl JobFiles {
         if !self.has_changed && sweep_at.is_none() {
             return;
         }
-        let jobs = self.open.values().chain(self.submitted.values().map(|(roots, _)| roots));
-        let pinned: BTreeSet<_> = jobs.flat_map(|roots| [roots.model, roots.input]).collect();
-        let ended = self.ended.difference(&pinned).copied().collect();
-        let still_named = &self.ended & &pinned;
+        let submitted = self.submitted.values().map(|(roots, _)| (*roots, now));
+        let (mut pinned, mut still_named) = (BTreeMap::new(), BTreeSet::new());
+        for (roots, seen) in self.open.values().copied().chain(submitted) {
+            for root in [roots.model, roots.input] {
+                let oldest = pinned.entry(root).or_insert(seen);
+                *oldest = seen.min(*oldest);
+            }
+            still_named.extend(self.ended.get(&(roots.input, roots.client)).copied());
+        }
+        let ended = self.ended.difference(&still_named).map(|(root, _)| *root).collect();
         if tell(Retention { pinned, ended, sweep_at, ..self.untold.clone() }) {
             self.ended = still_named;
             self.untold.disputed.clear();
@@ -159,20 +167,27 @@ mod tests {
 
     #[test]
     fn only_a_job_with_proof_of_possession_ends_an_input() {
-        let roots = JobRoots { model: Digest::ZERO, input: Digest([9; 32]) };
+        let input = Digest([9; 32]);
+        let job = |client| {
+            (JobRoots { model: Digest::ZERO, input, client: Address([client; 20]) }, TimeMs(0))
+        };
         let mut files = JobFiles::default();
-        let [first, owner, last] = [1, 2, 3].map(|byte| JobId(Digest([byte; 32])));
+        let [first, own, last_own, other] = [1, 2, 3, 4].map(|byte| JobId(Digest([byte; 32])));
         let end = |files: &mut JobFiles, job, is_proven| {
             files.decided(&job, is_proven);
             let mut ended = None;
             files.tell_storage(TimeMs(0), |retention| ended.replace(retention.ended).is_none());
             ended.unwrap()
         };
-        files.open.insert(first, roots);
+        files.open.insert(first, job(2));
         assert_eq!(end(&mut files, first, false), []);
-        files.open.extend([(owner, roots), (last, roots)]);
-        assert_eq!(end(&mut files, owner, true), []);
-        assert_eq!(end(&mut files, last, false), [roots.input]);
+        files.open.extend([(own, job(1)), (last_own, job(1)), (other, job(2))]);
+        assert_eq!(end(&mut files, own, true), []);
+        assert_eq!(
+            end(&mut files, last_own, false),
+            [input],
+            "the job of another client keeps nothing"
+        );
         assert!(files.ended.is_empty());
     }
 }

@@ -1,9 +1,9 @@
 //! Downloads models and inputs in pieces from several peers. Pure.
 //!
 //! ```text
-//!  ReadManifest --stored--------------------> ListMissing --> request chunks --> Assemble --> PutManifest
-//!      |                                          ^                                         (if it was new)
-//!      `--not stored--> request the manifest -----`
+//!  request the manifest --> PutManifest --stored or false--> Finished
+//!                             ^      `--chunks are missing--> request and store them
+//!                             `---------------------------------------'
 //! ```
 //! A piece is the unit of one request: a manifest or a chunk of a file. [`Fetcher`] takes events and
 //! returns [`Intent`]s, which the actor performs.
@@ -45,7 +45,6 @@ use net::{BlobRequest, PeerId};
 use protocol::digest::Digest;
 use protocol::manifest::{CHUNK_BYTES, FileDigest};
 
-use self::manifests::file_in_manifest;
 use self::peer_backoff::{Failure, PeerBackoff};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
@@ -77,18 +76,11 @@ impl Moment {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Intent {
-    /// Read the manifest from storage; the result goes to
-    /// [`Fetcher::manifest_read`].
-    ReadManifest(Artifact),
-    /// List the missing chunks of a file; the result goes to [`Fetcher::missing_listed`].
-    ListMissing(Artifact, FileDigest),
     /// Send a request to a peer; the response goes to [`Fetcher::received`].
     Request(PeerId, BlobRequest),
-    /// Store a chunk under its hash; the result goes to [`Fetcher::piece_stored`].
+    /// Store a chunk under its hash; the result goes to [`Fetcher::chunk_stored`].
     Store(Artifact, Digest, Vec<u8>),
-    /// Assemble the file from its chunks; the result goes to [`Fetcher::assembled`].
-    Assemble(Artifact, FileDigest),
-    /// Store the manifest of a complete file; the result goes to [`Fetcher::piece_stored`].
+    /// Store the manifest with its file; the result goes to [`Fetcher::manifest_put`].
     PutManifest(Artifact, Vec<u8>),
     /// Report a peer whose data do not match the requested key or the size stated in its response.
     Report(PeerId),
@@ -101,11 +93,7 @@ impl Intent {
     /// The artifact of a request to storage; `None` for other intents.
     pub(crate) const fn artifact(&self) -> Option<Artifact> {
         match self {
-            Self::ReadManifest(artifact)
-            | Self::ListMissing(artifact, _)
-            | Self::Store(artifact, _, _)
-            | Self::PutManifest(artifact, _)
-            | Self::Assemble(artifact, _) => Some(*artifact),
+            Self::Store(artifact, ..) | Self::PutManifest(artifact, _) => Some(*artifact),
             Self::Request(..) | Self::Report(_) | Self::Finished(..) => None,
         }
     }
@@ -113,16 +101,12 @@ impl Intent {
 
 #[derive(Clone, Debug)]
 enum Stage {
-    ReadingManifest,
     FetchingManifest,
-    CheckingFile(FileDigest),
+    Storing,
     FetchingChunks {
-        file: FileDigest,
         /// Number of chunks that are not stored yet.
         unstored: usize,
     },
-    Assembling,
-    StoringManifest,
 }
 
 /// Identifies a piece: artifact, key of the blob, offset in bytes. The artifact is part of the key
@@ -156,8 +140,8 @@ pub(crate) struct Fetcher {
     /// Missing pieces with their expected hashes; `None` for manifests, which are verified as a
     /// whole.
     pieces: BTreeMap<PieceKey, Option<Digest>>,
-    /// Received manifests, which are stored after their files.
-    manifests: BTreeMap<Artifact, Vec<u8>>,
+    /// Received manifests, and the files that they describe.
+    manifests: BTreeMap<Artifact, (Vec<u8>, FileDigest)>,
     requests: PendingRequests,
     ranking: PeerRanking,
     backoff: PeerBackoff,
@@ -202,7 +186,7 @@ impl Fetcher {
         !self.pieces.is_empty()
     }
 
-    /// Starts to fetch an artifact. If it is being prefetched, it gets normal priority instead.
+    /// Starts to fetch an artifact that is not stored. If it is being prefetched, it gets normal priority instead.
     pub(crate) fn fetch(&mut self, artifact: Artifact) -> Vec<Intent> {
         if self.prefetches.remove(&artifact) {
             self.progress.insert(artifact, self.now);
@@ -242,47 +226,27 @@ impl Fetcher {
         if self.transfers.contains_key(&artifact) {
             return Vec::new();
         }
-        self.transfers.insert(artifact, Stage::ReadingManifest);
+        self.transfers.insert(artifact, Stage::FetchingManifest);
+        self.pieces.insert((artifact, artifact.root(), 0), None);
         self.strangers.wait_for_validators(artifact, self.now.time);
-        vec![Intent::ReadManifest(artifact)]
+        self.request_new_pieces(artifact)
     }
 
-    /// Called with the manifest from storage; `None` if it is not stored.
-    pub(crate) fn manifest_read(
-        &mut self,
-        artifact: Artifact,
-        bytes: Option<Vec<u8>>,
-    ) -> Vec<Intent> {
-        if !matches!(self.transfers.get(&artifact), Some(Stage::ReadingManifest)) {
-            return Vec::new();
-        }
-        match bytes.and_then(|bytes| file_in_manifest(&artifact, &bytes)) {
-            Some(file) => self.list_missing(artifact, file),
-            None => {
-                self.transfers.insert(artifact, Stage::FetchingManifest);
-                self.pieces.insert((artifact, artifact.root(), 0), None);
-                self.request_new_pieces(artifact)
-            }
-        }
-    }
-
-    /// Called with the missing chunks of a file; `None` if the manifest contradicts a stored file.
-    pub(crate) fn missing_listed(
+    /// Called with the chunks that a manifest lacks: none if it is stored now, `None` if it is false.
+    pub(crate) fn manifest_put(
         &mut self,
         artifact: Artifact,
         missing: Option<Vec<Digest>>,
     ) -> Vec<Intent> {
-        let Some(Stage::CheckingFile(file)) = self.transfers.get(&artifact) else {
+        let (Some(Stage::Storing), Some((_, file))) =
+            (self.transfers.get(&artifact), self.manifests.get(&artifact))
+        else {
             return Vec::new();
         };
-        let file = file.clone();
-        let Some(missing) = missing else {
-            return self.finish(artifact, false);
+        let missing = match missing {
+            Some(missing) if !missing.is_empty() => missing,
+            stored => return self.finish(artifact, stored.is_some()),
         };
-        if missing.is_empty() {
-            self.transfers.insert(artifact, Stage::Assembling);
-            return vec![Intent::Assemble(artifact, file)];
-        }
         let missing: BTreeSet<Digest> = missing.into_iter().collect();
         let mut offset: u64 = 0;
         let mut unstored: usize = 0;
@@ -293,7 +257,7 @@ impl Fetcher {
             }
             offset = offset.saturating_add(CHUNK_LEN);
         }
-        self.transfers.insert(artifact, Stage::FetchingChunks { file, unstored });
+        self.transfers.insert(artifact, Stage::FetchingChunks { unstored });
         self.request_new_pieces(artifact)
     }
 
@@ -310,39 +274,16 @@ impl Fetcher {
         self.strangers.requests.remove(&peer, &request, self.now.time);
     }
 
-    /// Called when storage has written a piece, or could not.
-    pub(crate) fn piece_stored(&mut self, artifact: Artifact, stored: bool) -> Vec<Intent> {
-        if matches!(self.transfers.get(&artifact), Some(Stage::StoringManifest)) {
-            return self.finish(artifact, stored);
-        }
-        let Some(Stage::FetchingChunks { file, unstored }) = self.transfers.get_mut(&artifact)
-        else {
+    /// Called when storage has written a chunk, or has refused it.
+    pub(crate) fn chunk_stored(&mut self, artifact: Artifact, stored: bool) -> Vec<Intent> {
+        let Some(Stage::FetchingChunks { unstored }) = self.transfers.get_mut(&artifact) else {
             return Vec::new();
         };
         if !stored {
             return self.finish(artifact, false);
         }
         *unstored = unstored.saturating_sub(1);
-        if *unstored > 0 {
-            return Vec::new();
-        }
-        let file = file.clone();
-        self.transfers.insert(artifact, Stage::Assembling);
-        vec![Intent::Assemble(artifact, file)]
-    }
-
-    /// Called when storage has assembled a file, or could not.
-    pub(crate) fn assembled(&mut self, artifact: Artifact, whole: bool) -> Vec<Intent> {
-        if !matches!(self.transfers.get(&artifact), Some(Stage::Assembling)) {
-            return Vec::new();
-        }
-        match self.manifests.remove(&artifact) {
-            Some(manifest) if whole => {
-                self.transfers.insert(artifact, Stage::StoringManifest);
-                vec![Intent::PutManifest(artifact, manifest)]
-            }
-            _ => self.finish(artifact, whole),
-        }
+        if *unstored > 0 { Vec::new() } else { self.put_manifest(artifact) }
     }
 
     /// Handles timeouts: late requests are sent to other peers, peers that failed may be asked
@@ -380,9 +321,13 @@ impl Fetcher {
         pieces.take_while(move |(owner, ..)| *owner == artifact)
     }
 
-    fn list_missing(&mut self, artifact: Artifact, file: FileDigest) -> Vec<Intent> {
-        self.transfers.insert(artifact, Stage::CheckingFile(file.clone()));
-        vec![Intent::ListMissing(artifact, file)]
+    fn put_manifest(&mut self, artifact: Artifact) -> Vec<Intent> {
+        self.transfers.insert(artifact, Stage::Storing);
+        let manifest = self.manifests.get(&artifact);
+        manifest
+            .map(|(bytes, _)| Intent::PutManifest(artifact, bytes.clone()))
+            .into_iter()
+            .collect()
     }
 
     /// Ends the fetch. `held` says whether the artifact is complete and stored.

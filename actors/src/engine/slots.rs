@@ -16,10 +16,10 @@ use protocol::digest::JobId;
 use protocol::job::DeclineReason;
 use protocol::manifest::ModelManifest;
 use sandbox::CancelToken;
+use storage::blobs::BlobClass;
 use storage::handle::StorageHandle;
 
 use crate::blob_fetch::Inputs;
-use crate::blobs;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
 use crate::execution::workflow::RunOrder;
 
@@ -167,7 +167,7 @@ impl SlotThread {
         match self.load(order) {
             Ok(work) => {
                 let is_proven = work.order.spec.proves_input(&work.order.client, &work.bundle);
-                self.inputs.note_proof(job, &work.input, is_proven);
+                self.inputs.note_proof(job, is_proven);
                 if is_proven { slot.run(&work, cancel) } else { RunEnd::input_not_shown(&work) }
             }
             Err(missing) => {
@@ -188,16 +188,17 @@ impl SlotThread {
         slot.as_mut()
     }
 
-    /// Reads manifests and files. Storage verifies their hashes; the roots of the manifests are
-    /// verified here. The error names the missing item.
+    /// Reads manifests and files. Storage verifies their hashes. The error names the missing item.
     fn load(&self, order: RunOrder) -> Result<SeatWork, &'static str> {
-        let model = blobs::manifest(&self.storage, order.spec.model_root())
+        let (blobs, root) = (self.storage.blobs(), order.spec.model_root());
+        let model = blobs
+            .manifest(BlobClass::Model, root)
+            .ok()
             .and_then(|bytes| decode_canonical::<ModelManifest>(&bytes).ok())
-            .filter(|model| model.reference() == order.spec.model)
             .ok_or("model manifest")?;
         let (input, bundle) =
             self.inputs.load(&self.storage, &order.job, &order.spec).ok_or("input")?;
-        let model_file = blobs::read(&self.storage, model.file.sha256).ok_or("model file")?;
+        let model_file = blobs.file(BlobClass::Model, root).or(Err("model file"))?;
         Ok(SeatWork { order, model, input, model_file, bundle })
     }
 }

@@ -9,14 +9,14 @@ use protocol::genesis::Genesis;
 use protocol::light_client::TrustedSet;
 use protocol::snapshot::SnapshotOffer;
 use protocol::units::{Height, Round};
+use storage::blobs::FileChunk;
 use storage::handle::StorageHandle;
 
 use crate::blob_fetch::Inputs;
 use crate::blob_fetch::inputs::has_open_seat;
-use crate::blobs;
 use crate::byzantine::{ByzantineProfile, ByzantineSwitch};
 use crate::network::admission::{AdmissionPolicy, ChainViews};
-use crate::network::{PublicBlobs, snapshot_offer};
+use crate::network::snapshot_offer;
 
 /// No further block is read for a sync request after this many bytes. It is the size limit of a
 /// response; `net` leaves out a last block that does not fit.
@@ -29,7 +29,6 @@ pub(crate) struct ServedData {
     /// The current consensus messages and in-memory chain state, not the state-sync snapshots in `storage`.
     views: ChainViews,
     storage: StorageHandle,
-    public: PublicBlobs,
     inputs: Inputs,
     /// Fault injection that makes this node misbehave. Set after the network has started, because
     /// it uses the network.
@@ -41,14 +40,12 @@ impl ServedData {
         genesis: &Genesis,
         views: &ChainViews,
         storage: &StorageHandle,
-        public: &PublicBlobs,
         inputs: &Inputs,
     ) -> Arc<Self> {
         Arc::new(Self {
             genesis_set: TrustedSet::of_genesis(genesis),
             views: views.clone(),
             storage: storage.clone(),
-            public: public.clone(),
             inputs: inputs.clone(),
             byzantine: OnceLock::new(),
         })
@@ -128,7 +125,7 @@ impl net::Blobs for ServedData {
         }
         let input = request.input_piece();
         let is_allowed = match (input, access) {
-            (None, _) => self.public.contains(&request.key),
+            (None, _) => true,
             (Some((job, _)), BlobAccess::Peer(validators)) => self.has_seat(&job, &validators),
             (Some(_), BlobAccess::OwnSentry) => true,
         };
@@ -146,8 +143,8 @@ impl net::Blobs for ServedData {
             let snapshot = self.views.snapshots.borrow().clone();
             return self.inputs.piece(&self.storage, &snapshot.state, &job, piece);
         }
-        let size = blobs::length(&self.storage, request.key)?;
-        let bytes = blobs::chunk(&self.storage, request.key, request.offset)?;
+        let FileChunk { size, bytes } =
+            self.storage.blobs().public_chunk(request.key, request.offset).ok()?;
         Some(Chunk { size, bytes })
     }
 

@@ -40,14 +40,12 @@ use crate::feed::EventFeed;
 use crate::jobs::host::Host;
 use crate::mailbox::inbound_queue;
 use crate::mempool::actor::MempoolActor;
-use crate::network::PublicBlobs;
 use crate::network::ban_audit::LoggedBans;
 use crate::network::outputs::Outputs;
 use crate::network::peer_proof::ProofSigner;
 use crate::network::routes::{Routes, Topology};
 use crate::network::sender::NetworkSender;
 use crate::network::served_data::ServedData;
-use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::ValidatorStatus;
 use crate::supervisor::{Fatal, Supervisor};
 use crate::unlimited_sender::UnlimitedSender;
@@ -128,12 +126,12 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let (actors, mailboxes) = mailboxes::create(registry, &supervisor)?;
     let (status_sender, validator_status) =
         watch::channel(ValidatorStatus::of(&snapshot.state, keys.validator(&snapshot.state)));
-    let (public_blobs, inputs) = (PublicBlobs::default(), Inputs::default());
+    let inputs = Inputs::default();
 
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
     // With the proofs in the first handshake, peers recognise a restarted validator at once.
     proofs.add_to(&mut parts.net, &snapshot);
-    let served = ServedData::new(&parts.genesis, &views, &storage, &public_blobs, &inputs);
+    let served = ServedData::new(&parts.genesis, &views, &storage, &inputs);
     let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
     let interface = served.node_interface(parts.peer_store);
     let topology = Topology::of(&parts.net);
@@ -173,7 +171,6 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         storage,
         net,
         network,
-        public_blobs,
         supervisor,
     };
     let files = startup.recovered.input_files.clone();
@@ -219,7 +216,6 @@ fn start_actors(
     status_sender: watch::Sender<ValidatorStatus>,
 ) -> Result<ActorSystem, StartError> {
     node.audit.record("node", "start", node.chain.to_string(), node.chain.0);
-    publish_models(node, &startup.snapshot);
     let staking = domain_actors::staking(node, startup, status_sender);
     let escrow = domain_actors::escrow(node, startup);
     let jobs = domain_actors::jobs(node, startup);
@@ -250,13 +246,4 @@ fn start_actors(
     let messages = inbound_queue(queues.consensus, ConsensusActor::inbound);
     mailboxes.consensus.start(&arbiters.consensus, consensus, vec![messages]);
     Ok(system)
-}
-
-/// Makes the models of open jobs public again after a restart.
-fn publish_models(node: &Node, snapshot: &ChainSnapshot) {
-    let requests = &snapshot.state.requests;
-    let jobs = snapshot.state.live_jobs();
-    for request in jobs.filter_map(|job| requests.get(&job)) {
-        node.public_blobs.add_model(&node.storage, request.spec.model_root());
-    }
 }

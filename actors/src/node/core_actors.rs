@@ -101,7 +101,6 @@ pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
         own: node.actors.blob_fetch.clone(),
         jobs: node.actors.jobs.clone(),
         timers: startup.timers.clone(),
-        public: node.public_blobs.clone(),
         deferred: Vec::new(),
         ticking: false,
         peer_order: RandomState::new(),

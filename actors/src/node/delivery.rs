@@ -38,7 +38,7 @@ pub(super) fn job_submitted(chain: &ChainId, tx: &Tx) -> Option<BlobFetchMessage
     let TxBody::SubmitJob(submit) = &tx.body else { return None };
     Some(BlobFetchMessage::JobSubmitted {
         job: submit.spec.job_id(chain, &tx.signer.address(), tx.nonce),
-        roots: JobRoots::of(&submit.spec),
+        roots: JobRoots::of(&submit.spec, tx.signer.address()),
         valid_until: tx.valid_until,
     })
 }

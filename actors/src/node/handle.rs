@@ -30,7 +30,6 @@ use crate::feed::EventFeed;
 use crate::jobs::view::ChainView;
 use crate::mailbox::AskError;
 use crate::mempool::AdmissionResult;
-use crate::network::PublicBlobs;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::ValidatorStatus;
 use crate::supervisor::Fatal;
@@ -276,12 +275,6 @@ impl NodeHandle {
         let keys = HostKeys { consensus: &consensus, session: &session, vrf: &vrf };
         let peer_id = self.node.net.peer_id().to_string();
         Some(registrant.register(moniker, peer_id, Amount::ZERO, keys))
-    }
-
-    /// The blobs that every peer may download.
-    #[must_use]
-    pub fn public_blobs(&self) -> &PublicBlobs {
-        &self.node.public_blobs
     }
 
     /// How often the audit log lacked anchored records, including a gap that is not on the chain yet.

@@ -20,7 +20,6 @@ use crate::engine::Engine;
 use crate::feed::EventFeed;
 use crate::jobs::host::Host;
 use crate::mempool::MutedAccounts;
-use crate::network::PublicBlobs;
 use crate::network::outputs::Outputs;
 use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
@@ -45,7 +44,6 @@ pub(super) struct Node {
     pub(super) net: NetHandle,
     /// Sends commands through `net`, and halts the node if the queue of urgent ones is full.
     pub(super) network: NetworkSender,
-    pub(super) public_blobs: PublicBlobs,
     pub(super) inputs: Inputs,
     pub(super) outputs: Outputs,
     pub(super) routes: Routes,

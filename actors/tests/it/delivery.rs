@@ -16,7 +16,7 @@ use net::{
     NodeInterface, OutputChunk, OutputRequest, PeerProof, Role,
 };
 use protocol::codec::encode;
-use protocol::digest::{Digest, JobId, sha256};
+use protocol::digest::{Digest, JobId};
 use protocol::engine::ENGINE_ONNX;
 use protocol::events::{Event, FailCode};
 use protocol::genesis::Genesis;
@@ -28,6 +28,7 @@ use protocol::result::root_of_blob;
 use protocol::signed::Signed;
 use protocol::tx::{SubmitJob, Tx, TxBody};
 use protocol::units::{Amount, Fuel, TimeMs};
+use storage::blobs::BlobClass;
 
 use crate::cluster::{Cluster, TIMEOUT, wallet};
 use crate::fake::LONG_OUTPUT_BYTE;
@@ -133,8 +134,7 @@ fn output(cluster: &Cluster, index: usize, grant: OutputGrant) -> Result<Digest,
 }
 
 fn is_on_disk(cluster: &Cluster, index: usize, job: &Job) -> bool {
-    let is_stored = |key| actors::blobs::length(cluster.node(index).storage(), key).is_some();
-    is_stored(job.manifest.root()) || is_stored(sha256(&job.bundle))
+    cluster.node(index).storage().blobs().contains(BlobClass::Input, job.manifest.root())
 }
 
 /// Waits until node `index` has verified proofs of this many validators.
@@ -320,7 +320,8 @@ fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
     job.wait_final(&cluster, OBSERVER);
     for seat in seats {
         assert!(
-            !is_on_disk(&cluster, seat, &job) && cluster.node(seat).public_blobs().contains(&model)
+            !is_on_disk(&cluster, seat, &job)
+                && cluster.node(seat).storage().blobs().contains(BlobClass::Model, model)
         );
     }
 }

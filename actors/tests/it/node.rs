@@ -108,6 +108,7 @@ pub(crate) fn start_node(
         checkpoint_signer: Some(Box::new(key(seed, "peer"))),
         segments: SegmentSizes::local(),
         blob_quota_bytes: 64 << 20,
+        upload_quota_bytes: 64 << 20,
         disk_reserve: protocol::units::ByteLen::ZERO,
         blocks_kept: None,
         output_retention: Duration::from_secs(3_600),

@@ -3,6 +3,7 @@
 //! helpers of this file to submit jobs.
 
 use protocol::codec::encode;
+use protocol::digest::Address;
 use protocol::engine::ENGINE_ONNX;
 use protocol::events::Event;
 use protocol::job::{JobParams, JobSpec, Outcome, input_proof};
@@ -13,6 +14,7 @@ use protocol::manifest::{
 use protocol::result::{Dtype, root_of_blob};
 use protocol::tx::{SubmitJob, TxBody};
 use protocol::units::{Amount, Fuel};
+use storage::blobs::Sender;
 
 use crate::cluster::{Cluster, wallet};
 
@@ -49,15 +51,12 @@ pub(crate) fn input(bundle: &[u8]) -> InputManifest {
 
 /// Uploads a file and its encoded manifest to a node.
 pub(crate) fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
-    let node = cluster.node(index);
-    cluster.runtime.block_on(async {
-        for chunk in file.chunks(protocol::manifest::CHUNK_BYTES) {
-            let claimed = protocol::digest::sha256(chunk);
-            node.put_chunk(claimed, chunk.to_vec()).await.unwrap();
-        }
-        let put = node.put_manifest(manifest).await.unwrap();
-        assert_eq!(put.missing, []);
-    });
+    let (blobs, sender) =
+        (cluster.node(index).storage().blobs().clone(), Sender::Client(Address([7; 20])));
+    for chunk in file.chunks(protocol::manifest::CHUNK_BYTES) {
+        blobs.put_chunk(sender, protocol::digest::sha256(chunk), chunk).unwrap();
+    }
+    assert_eq!(blobs.put_manifest(sender, &manifest).unwrap().1, []);
 }
 
 /// Submits a job to the first node. Returns the amount that it locks in escrow.

@@ -36,7 +36,6 @@ mod model_run;
 mod node;
 mod output_directory;
 mod pages;
-mod private_objects;
 mod request_signatures;
 mod roles;
 mod route_table;

@@ -68,41 +68,15 @@ fn only_models_are_public_after_a_restart() {
 }
 
 #[test]
-fn quota_counts_the_file_size_despite_repeated_chunks() {
+fn a_repeated_chunk_has_to_be_sent_each_time() {
     let client = client("client-2");
     let chunk = vec![5; CHUNK_BYTES];
     upload_chunk(&client, &chunk);
-    post_manifest(&client, &model_manifest(FileDigest::of(&chunk.repeat(290))), &[]);
-    // The quota is checked before the file is assembled; otherwise the error would be about the
-    // wrong hash.
-    let large = FileDigest {
-        sha256: sha256(b"never assembled"),
-        size: 2_048 * CHUNK_BYTES as u64,
-        chunks: vec![sha256(&chunk); 2_048],
-    };
-    let (status, text) = client.request("POST", "/v1/blobs/manifests", &model_manifest(large));
-    assert!(status == 429 && text.contains("blob.quota"), "{text}");
-}
-
-/// Goal: a client cannot erase the charge for a false manifest by a failed upload to its root.
-#[test]
-fn a_failed_upload_refunds_no_other_charge() {
-    let client = client("client-1");
-    let chunk = vec![6; CHUNK_BYTES];
+    let file = FileDigest::of(&chunk.repeat(3));
+    post_manifest(&client, &model_manifest(file.clone()), &file.chunks[1..]);
     upload_chunk(&client, &chunk);
-    let false_file = |chunks: usize| FileDigest {
-        sha256: sha256(b"not the content"),
-        size: (chunks * CHUNK_BYTES) as u64,
-        chunks: vec![sha256(&chunk); chunks],
-    };
-    let post = |manifest: &[u8]| client.request("POST", "/v1/blobs/manifests", manifest).1;
-    let manifest = manifests::model("claimed", ModelKind::Probe, false_file(150));
-    assert!(post(&encode(&manifest)).contains("model.refused"));
-    let (_, text) = client.request("PUT", &format!("/v1/blobs/{}", manifest.root()), b"other");
-    assert!(text.contains("blob.digest"), "{text}");
-    // The largest model fits the quota only if the false manifest is no longer counted.
-    let text = post(&model_manifest(false_file(2_048)));
-    assert!(text.contains("blob.quota"), "{text}");
+    upload_chunk(&client, &chunk);
+    post_manifest(&client, &model_manifest(file), &[]);
 }
 
 /// Any file can be stored with a model manifest, but the search finds it as a model only if it

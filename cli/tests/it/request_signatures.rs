@@ -165,7 +165,7 @@ fn only_one_concurrent_copy_is_accepted() {
     assert_eq!(accepted, 1);
 }
 
-/// Goal: a private upload looks to other accounts as if it did not exist.
+/// Goal: a private upload looks to everybody as if it did not exist.
 #[test]
 fn private_blobs_are_reported_missing() {
     let (owner, other) = (Signer::new("client-2"), Signer::new("client-3"));
@@ -173,7 +173,7 @@ fn private_blobs_are_reported_missing() {
     assert_eq!(owner.send_with(&owner.signing(body), body, |text| text).0, 201);
     let stored = format!("/v1/blobs/{}", sha256(body));
     let absent = format!("/v1/blobs/{}", sha256(b"absent"));
-    assert_eq!(owner.request("GET", &stored, b"").0, 200);
+    assert_error(owner.request("GET", &stored, b""), 404, "blob.missing", &stored);
     for target in [&stored, &absent] {
         let signed = other.request("GET", target, b"");
         assert_error(signed, 404, "blob.missing", target);

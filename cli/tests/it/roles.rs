@@ -1,14 +1,13 @@
 //! Goal: a caller has exactly the access that the route table gives its roles. Method: request
-//! every route from every listener with all kinds of credentials, for objects of the caller and of
-//! others, and compare the outcomes with the table. To test the comparison itself, each row of the
-//! table is then mutated, which must cause a mismatch.
+//! every route from every listener with all kinds of credentials, and compare the outcomes with the
+//! table. To test the comparison itself, each row of the table is then mutated, which must cause a
+//! mismatch.
 
 use std::collections::BTreeMap;
 
 use protocol::keys::SecretKey;
 use testnet::home::{KeySource, NodeKeys};
 
-use crate::private_objects::{Objects, create_objects};
 use crate::route_table::{Row, rows};
 use crate::secure_node::{Caller, SecureNode};
 
@@ -19,7 +18,7 @@ const SEED: u64 = 42;
 enum Outcome {
     /// The request reached the handler, which may still have rejected its content.
     Allowed,
-    /// The caller lacks a role, or the object is not its own.
+    /// The caller lacks a role.
     Refused,
     /// The listener has no such route.
     NoRoute,
@@ -33,11 +32,10 @@ struct Observation {
     path: String,
     listener: &'static str,
     roles: &'static [&'static str],
-    is_own: bool,
     outcome: Outcome,
 }
 
-/// The access decision that a response shows. Private blobs are reported as missing.
+/// The access decision that a response shows.
 fn outcome_of(path: &str, description: &str, (status, text): &(u16, String)) -> Outcome {
     assert!(![0, 429, 500].contains(status), "{description}: {text}");
     let has_code = |code: &str| text.contains(&format!("\"code\":\"{code}\""));
@@ -45,7 +43,6 @@ fn outcome_of(path: &str, description: &str, (status, text): &(u16, String)) -> 
         // No role gives access to an output. The handler asks every caller for a grant.
         401 if path == "/v1/jobs/{}/output" && has_code("auth.required") => Outcome::Allowed,
         401 | 403 => Outcome::Refused,
-        404 if path == "/v1/blobs/{}" && has_code("blob.missing") => Outcome::Refused,
         404 if has_code("api.not_found") => Outcome::NoRoute,
         405 => Outcome::NoRoute,
         _ => Outcome::Allowed,
@@ -60,12 +57,7 @@ fn expected_outcome(table: &[Row], observed: &Observation) -> Outcome {
         return Outcome::NoRoute;
     };
     let has_role = row.is_for("Anyone") || observed.roles.iter().any(|role| row.is_for(role));
-    let sees_all = ["Auditor", "Operator"].iter().any(|role| observed.roles.contains(role));
-    if has_role && (row.scope != "Own" || observed.is_own || sees_all) {
-        Outcome::Allowed
-    } else {
-        Outcome::Refused
-    }
+    if has_role { Outcome::Allowed } else { Outcome::Refused }
 }
 
 fn mismatches(table: &[Row], observations: &[Observation]) -> Vec<String> {
@@ -75,34 +67,26 @@ fn mismatches(table: &[Row], observations: &[Observation]) -> Vec<String> {
     wrong.map(|observed| format!("{}: {:?}", observed.description, observed.outcome)).collect()
 }
 
-/// Sends a request for each route and each object.
-fn request_every_route(
-    node: &SecureNode,
-    table: &[Row],
-    caller: &Caller<'_>,
-    objects: &Objects,
-) -> Vec<Observation> {
+/// Sends a request for each route.
+fn request_every_route(node: &SecureNode, table: &[Row], caller: &Caller<'_>) -> Vec<Observation> {
     // Several listeners can have the same route.
     let rows = table.iter().map(|row| ((&row.path, row.method), row));
     let rows: BTreeMap<(&String, &str), &Row> = rows.collect();
     let mut observations = Vec::new();
     for row in rows.into_values() {
-        for (id, is_own) in objects.for_route(row.method, &row.path, caller.name) {
-            let target = row.path_to(&id);
-            let body: &[u8] = if row.takes_body { b"{}" } else { b"" };
-            let response = node.request(caller, row.method, &target, body);
-            let Caller { name, listener, .. } = *caller;
-            let description = format!("{name} on {listener}: {} {target}", row.method);
-            observations.push(Observation {
-                outcome: outcome_of(&row.path, &description, &response),
-                description,
-                method: row.method,
-                path: row.path.clone(),
-                listener,
-                roles: if row.method == "GET" { caller.read_roles } else { caller.write_roles },
-                is_own,
-            });
-        }
+        let target = row.path_to(&"0".repeat(64));
+        let body: &[u8] = if row.takes_body { b"{}" } else { b"" };
+        let response = node.request(caller, row.method, &target, body);
+        let Caller { name, listener, .. } = *caller;
+        let description = format!("{name} on {listener}: {} {target}", row.method);
+        observations.push(Observation {
+            outcome: outcome_of(&row.path, &description, &response),
+            description,
+            method: row.method,
+            path: row.path.clone(),
+            listener,
+            roles: if row.method == "GET" { caller.read_roles } else { caller.write_roles },
+        });
     }
     observations
 }
@@ -130,10 +114,6 @@ fn mutated_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
             add("not for auditors", Some(roles(&["Operator"])));
         } else {
             add("for everybody", Some(roles(&["Anyone", "Auditor"])));
-        }
-        if row.scope == "Own" {
-            let scope = "All".to_owned();
-            add("for all objects", Some(Row { scope, ..row.clone() }));
         }
     }
     wrong
@@ -195,14 +175,12 @@ fn every_route_is_for_the_roles_in_its_row() {
         Caller::public("a validator", Some(&keys.session), &["Validator"]),
         Caller::public("the auditor", Some(&auditor), &["Auditor"]),
     ];
-    let objects = create_objects(&node, &public[1], &public[2]);
     let metrics = public.map(|caller| Caller { listener: "Metrics", ..caller });
     let admin = administrators(&auditor, &operator);
 
     let table = rows();
     let callers = public.iter().chain(&metrics).chain(&admin);
-    let observations =
-        callers.flat_map(|caller| request_every_route(&node, &table, caller, &objects));
+    let observations = callers.flat_map(|caller| request_every_route(&node, &table, caller));
     let observations: Vec<Observation> = observations.collect();
     let found = mismatches(&table, &observations);
     assert!(found.is_empty(), "{} mismatches:\n{}", found.len(), found.join("\n"));

@@ -11,8 +11,6 @@ pub(crate) struct Row {
     pub path: String,
     pub listener: String,
     pub roles: Vec<String>,
-    /// `Own` if callers may access only their own objects, otherwise `All`.
-    pub scope: String,
     pub takes_body: bool,
     /// Whether it is a page of the explorer.
     pub is_page: bool,
@@ -30,13 +28,12 @@ impl Row {
         let method = METHODS.into_iter().find(|method| *method == first)?;
         let (path, listener) = (target.next()?, target.next()?);
         let mut rest = rest.split_whitespace();
-        let (scope, _class, body) = (rest.next()?, rest.next()?, rest.next()?);
+        let (_scope, _class, body) = (rest.next()?, rest.next()?, rest.next()?);
         Some(Self {
             method,
             path: path.trim_matches('"').to_owned(),
             listener: listener.to_owned(),
             roles: roles.split_whitespace().map(str::to_owned).collect(),
-            scope: scope.to_owned(),
             takes_body: body != "0",
             is_page: rest.nth(1) == Some("page"),
         })

@@ -28,6 +28,8 @@ const ROOT_PREFIX_MIN: usize = 4;
 const NPY_BYTES_MAX: u64 = INPUT_BYTES_MAX + (64 << 10);
 /// Bytes between two progress messages of an upload; must be a multiple of `CHUNK_BYTES`.
 const PROGRESS_BYTES: usize = 32 << 20;
+/// How often the missing chunks of a file are sent.
+const UPLOAD_ATTEMPTS: usize = 3;
 
 /// A model with its file.
 #[derive(Clone, Debug)]
@@ -256,25 +258,30 @@ fn fetch_manifest(transport: &Transport, root: &Digest) -> Result<ModelManifest>
 }
 
 /// Uploads a file and its manifest. The node stores a manifest only if it has all chunks, so the
-/// manifest is sent again after the missing ones.
+/// manifest is sent again after the missing ones. A node loses them if it restarts or is full.
 fn upload(transport: &Transport, root: &Digest, manifest: &[u8], file: &[u8]) -> Result<()> {
-    let missing = transport.post_manifest(root, manifest)?;
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let mut sent = 0_usize;
-    for chunk in file.chunks(CHUNK_BYTES) {
-        let digest = sha256(chunk);
-        if missing.contains(&digest) {
-            transport.put_chunk(&digest, chunk)?;
+    let mut missing = transport.post_manifest(root, manifest)?;
+    for _ in 0..UPLOAD_ATTEMPTS {
+        if missing.is_empty() {
+            break;
         }
-        sent += chunk.len();
-        if sent.is_multiple_of(PROGRESS_BYTES) {
-            transport.progress(&format!("{} of {} MiB sent", sent >> 20, file.len() >> 20));
+        let (count, mut sent) = (missing.len(), 0_usize);
+        for chunk in file.chunks(CHUNK_BYTES) {
+            let digest = sha256(chunk);
+            // A chunk is listed as often as it has to be sent.
+            if let Some(index) = missing.iter().position(|listed| *listed == digest) {
+                missing.swap_remove(index);
+                transport.put_chunk(&digest, chunk)?;
+            }
+            sent += chunk.len();
+            if sent.is_multiple_of(PROGRESS_BYTES) {
+                transport.progress(&format!("{} of {} MiB sent", sent >> 20, file.len() >> 20));
+            }
         }
+        transport.progress(&format!("{count} chunks sent to {}", transport.url()));
+        missing = transport.post_manifest(root, manifest)?;
     }
-    transport.progress(&format!("{} chunks sent to {}", missing.len(), transport.url()));
-    match transport.post_manifest(root, manifest)?.len() {
+    match missing.len() {
         0 => Ok(()),
         left => {
             refuse!(ErrorCode::BlobMissing, "{left} chunks are still missing after sending them")

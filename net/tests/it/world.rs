@@ -11,6 +11,7 @@ use net::{
 };
 use protocol::digest::{BlockId, Digest, JobId, ValidatorId, sha256};
 use protocol::envelope::EnvelopeHeader;
+use protocol::manifest::verify_manifest;
 use protocol::snapshot::SnapshotOffer;
 use protocol::tx::Tx;
 use protocol::units::{Height, Round};
@@ -95,7 +96,7 @@ impl Blobs for World {
         if request.input_piece().is_some() && !blob.is_empty() {
             return Some(Chunk { size: blob.len() as u64, bytes: blob.clone() });
         }
-        if sha256(&blob) != request.key {
+        if sha256(&blob) != request.key && verify_manifest(&request.key, &blob).is_none() {
             return None;
         }
         let from = usize::try_from(request.offset).unwrap();

@@ -278,7 +278,9 @@ fn comment_of(line: &str) -> Option<&'static str> {
         "archive" => "keep all blocks, not only those of the last 36 days",
         "blobs" => "maximum size of all models and uploaded inputs together",
         "output_retention" => "how long outputs of jobs are served before they are deleted",
-        "reserve" => "disk space to keep free; with less, the node takes no jobs",
+        "reserve" => {
+            "disk space that no upload or download takes; with less, the node takes no jobs"
+        }
         "format" => "auto, text or json",
         "filter" => "log filter, as in info,net=debug; PALISADE_LOG overrides it",
         _ => return None,

@@ -33,7 +33,8 @@ use crate::home::{Chain, Home};
 use crate::keys::rotation::KeyFolder;
 use crate::peer_id;
 use crate::server::{
-    self, ApiMetrics, ApiState, Budgets, FrameCache, HostInfo, Listeners, ModelList, RateLimits,
+    self, ApiMetrics, ApiState, Budgets, FrameCache, HostInfo, Listeners, ModelSummaries,
+    RateLimits,
 };
 use crate::tls::Certificate;
 
@@ -230,9 +231,9 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
     Ok(Arc::new(ApiState {
         certificate: Certificate::open(home, &config.api)?,
         rate_limits: RateLimits::new(chain.genesis.is_local(), config.limits.tx_factor),
-        budgets: Budgets::new(&chain.genesis.params),
+        budgets: Budgets::default(),
         plaintext_exposed: sockets.plaintext_exposed(&config),
-        model_list: ModelList::open(home.data_dir().join("models.list"), &node),
+        models: ModelSummaries::default(),
         metrics: ApiMetrics::new(&parts.registry)?,
         node,
         chain,

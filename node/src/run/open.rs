@@ -14,6 +14,7 @@ use keystore::file::KeyFile;
 use keystore::{KeyRole, file, password};
 use palisade_metrics::Registry;
 use protocol::keys::SecretKey;
+use protocol::params::Params;
 use protocol::units::ByteLen;
 use protocol::vrf::VrfSecretKey;
 use sandbox::{Degradation, Sandbox, SandboxConfig};
@@ -178,6 +179,7 @@ pub(super) fn open_store(
         checkpoint_signer: Some(Box::new(checkpoint_key)),
         segments: if is_local { SegmentSizes::local() } else { SegmentSizes::default() },
         blob_quota_bytes: config.storage.blobs.0,
+        upload_quota_bytes: upload_quota_bytes(&chain.genesis.params),
         disk_reserve: ByteLen(config.storage.reserve.0),
         blocks_kept: config.storage.blocks_kept(&chain.genesis.params),
         output_retention: config.storage.output_retention.0,
@@ -186,6 +188,12 @@ pub(super) fn open_store(
         observer: Arc::new(StorageObserver::new(supervisor.clone(), registry)?),
     };
     storage::open(settings, lock).map_err(|error| store_problem(&error))
+}
+
+/// What one account may upload before a job names it: the largest model and input, and 4 MiB for
+/// manifests and small files.
+const fn upload_quota_bytes(params: &Params) -> u64 {
+    params.model_bytes_max.saturating_add(params.input_bytes_max).saturating_add(4 << 20)
 }
 
 /// Converts a failure to open the storage to a [`Problem`], keeping the failure's exit code.

@@ -8,14 +8,12 @@ use actors::snapshot::ChainSnapshot;
 use api::auth::UsedNonces;
 use palisade_metrics::Registry;
 use protocol::digest::ValidatorId;
-use protocol::params::Params;
 
 use super::handlers::events::FrameCache;
-use super::handlers::models::ModelList;
+use super::handlers::models::ModelSummaries;
 use super::health::checks::HostInfo;
 use super::limits::concurrency_limits::ConcurrencyLimits;
 use super::limits::rate_limits::RateLimits;
-use super::limits::upload_quotas::UploadQuotas;
 use super::metrics::ApiMetrics;
 use super::transport::connections::Connections;
 use crate::config::Config;
@@ -41,7 +39,7 @@ pub(crate) struct ApiState {
     pub(crate) node_id: String,
     /// Stored blocks, and the index of their transactions, jobs and events.
     pub(crate) history: History,
-    pub(crate) model_list: ModelList,
+    pub(crate) models: ModelSummaries,
     pub(crate) frames: FrameCache,
     pub(crate) host: HostInfo,
     /// The metrics of the whole node, which `GET /metrics` exports.
@@ -60,23 +58,17 @@ pub(crate) struct ApiState {
     pub(crate) halted: AtomicBool,
 }
 
-/// Limits on connections, requests, memory and storage that all clients share.
+/// Limits on connections, requests and memory that all clients share.
 #[derive(Debug)]
 pub(crate) struct Budgets {
     /// Connections of the public listener, with the memory for their bodies.
     pub(crate) connections: Connections,
     pub(crate) handlers: ConcurrencyLimits,
-    pub(crate) uploads: Mutex<UploadQuotas>,
 }
 
-impl Budgets {
-    /// Creates the budgets. The upload quotas depend on the size limits in `params`.
-    pub(crate) fn new(params: &Params) -> Self {
-        Self {
-            connections: Connections::public(),
-            handlers: ConcurrencyLimits::default(),
-            uploads: Mutex::new(UploadQuotas::new(params)),
-        }
+impl Default for Budgets {
+    fn default() -> Self {
+        Self { connections: Connections::public(), handlers: ConcurrencyLimits::default() }
     }
 }
 

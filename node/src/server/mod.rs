@@ -25,7 +25,7 @@ mod transport;
 
 pub(crate) use api_state::{ApiState, Budgets};
 pub(crate) use handlers::events::FrameCache;
-pub(crate) use handlers::models::ModelList;
+pub(crate) use handlers::models::ModelSummaries;
 pub(crate) use health::checks::HostInfo;
 pub(crate) use limits::rate_limits::RateLimits;
 pub(crate) use metrics::ApiMetrics;

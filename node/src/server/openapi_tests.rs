@@ -88,9 +88,6 @@ fn operations_agree_with_their_routes() {
         assert_eq!(described, in_path, "{route:?}");
         let is_signed = operation["security"] == json!([{"requestSignature": []}]);
         assert_eq!(is_signed, !route.roles.contains(&Role::Anyone), "{route:?}");
-        let takes_signature = operation["security"].is_array();
-        let needs_signature = is_signed || route.scope == Scope::Own;
-        assert!(takes_signature || !needs_signature, "{route:?}");
         let has_body = operation["requestBody"].is_object();
         assert_eq!(has_body, route.body_max > 0, "{route:?}");
     }

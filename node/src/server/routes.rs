@@ -146,7 +146,7 @@ routes! {
     GET "/v1/jobs/{}/receipt" Public [Anyone] All Job 0 => async jobs::receipt as GetReceipt;
     GET "/v1/jobs/{}/output" Public [Anyone] All Job 0 => async job_output::output as GetOutput;
     PUT "/v1/blobs/{}" Public [Client Validator] All Blob CHUNK_BYTES => async blobs::put as PutChunk;
-    GET "/v1/blobs/{}" Public [Anyone] Own Blob 0 => async blobs::get as GetChunk;
+    GET "/v1/blobs/{}" Public [Anyone] All Blob 0 => async blobs::get as GetChunk;
     POST "/v1/blobs/manifests" Public [Client Validator] All Blob MANIFEST_BYTES_MAX => async blobs::manifest as PutManifest;
     GET "/v1/models" Public [Anyone] All Heavy 0 => async models::list as ListModels;
     GET "/v1/models/{}" Public [Anyone] All Read 0 => async models::show as GetModel;
@@ -192,7 +192,6 @@ routes! {
     GET "/healthz" Metrics [Anyone] All Health 0 => async health::live;
     GET "/readyz" Metrics [Anyone] All Health 0 => sync health::ready;
     GET "/v1/peers" Admin [Auditor Operator] All Read 0 => sync network::peers;
-    GET "/v1/blobs/{}" Admin [Auditor Operator] All Blob 0 => async blobs::get;
     GET "/v1/admin/bans" Admin [Auditor Operator] All Read 0 => sync admin::bans;
     GET "/v1/admin/config" Admin [Auditor Operator] All Read 0 => sync admin::config;
     GET "/v1/admin/keys" Admin [Auditor Operator] All Read 0 => async admin::keys;

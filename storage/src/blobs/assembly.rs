@@ -1,151 +1,302 @@
-//! Assembles files from chunks that were stored one by one.
+//! The writes of [`BlobStore`]: chunks, and the manifests that make files of them.
 //!
-//! An upload or download has three steps: [`BlobStore::missing`] lists the chunks to transfer,
-//! [`BlobStore::put_chunk`] stores each of them, and [`BlobStore::assemble`] joins them and checks
-//! the hash of the file.
+//! An upload or download has three steps: [`BlobStore::put_manifest`] lists the chunks to send,
+//! [`BlobStore::put_chunk`] stores each of them, and `put_manifest` again assembles the file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::sync::Arc;
 
+use protocol::codec::decode_canonical;
 use protocol::digest::{Digest, sha256};
-use protocol::manifest::FileDigest;
+use protocol::manifest::{FileDigest, InputManifest, ManifestError, ModelManifest};
 use sha2::{Digest as _, Sha256};
 
+use super::catalog::{Catalog, Chunk, Key, Manifest, counted_bytes};
 use super::files::TemporaryFile;
-use super::references::BlobKind;
-use super::store::io_error;
-use super::uploads::Requester;
-use super::{BLOB_BYTES_MAX, BlobError, BlobStore, CHUNK_BYTES, is_blob_with_key};
+use super::store::chunk_length;
+use super::{BlobClass, BlobError, BlobStore, CHUNK_BYTES, Sender, io_error, is_chunk_with_key};
+use crate::clock;
 
-/// Checks the size limit and the number of chunks, and that a single chunk has the file's hash.
-fn check_chunk_list(file: &FileDigest) -> Result<(), BlobError> {
-    let (size, chunks) = (file.size, file.chunks.len());
-    if size > BLOB_BYTES_MAX {
-        return Err(BlobError::TooLong { found: size, limit: BLOB_BYTES_MAX });
+/// Number of chunks in all [`Announcements`]: those of eight of the largest models.
+const ANNOUNCED_CHUNKS_MAX: usize = 16_384;
+
+/// A manifest that follows the rules of its type.
+#[derive(Debug)]
+pub(super) struct CheckedManifest {
+    pub(super) class: BlobClass,
+    pub(super) root: Digest,
+    pub(super) file: Arc<FileDigest>,
+    pub(super) length: usize,
+}
+
+impl CheckedManifest {
+    /// If the bytes decode as neither type, the intended one is unknown, so the error gives both
+    /// reasons.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, BlobError> {
+        let broken_rule = |error: ManifestError| BlobError::InvalidManifest(error.to_string());
+        let checked =
+            |class, root, file| Self { class, root, file: Arc::new(file), length: bytes.len() };
+        let not_a_model = match decode_canonical::<ModelManifest>(bytes) {
+            Ok(model) => {
+                model.check().map_err(broken_rule)?;
+                return Ok(checked(BlobClass::Model, model.root(), model.file));
+            }
+            Err(error) => error,
+        };
+        let input = decode_canonical::<InputManifest>(bytes).map_err(|not_an_input| {
+            BlobError::InvalidManifest(format!(
+                "invalid for a model ({not_a_model}) and for an input ({not_an_input})"
+            ))
+        })?;
+        input.check().map_err(broken_rule)?;
+        Ok(checked(BlobClass::Input, input.root(), input.bundle))
     }
-    if size.div_ceil(CHUNK_BYTES as u64) != chunks as u64 {
-        return Err(BlobError::WrongChunkCount { chunks, size });
-    }
-    match file.chunks.as_slice() {
-        [only] if *only != file.sha256 => Err(mismatch(file)),
-        _ => Ok(()),
+
+    const fn mismatch(&self) -> BlobError {
+        BlobError::ManifestMismatch { root: self.root }
     }
 }
 
-const fn mismatch(file: &FileDigest) -> BlobError {
-    BlobError::ManifestMismatch { key: file.sha256 }
+/// The files for which senders were told to send chunks, oldest first.
+///
+/// Files that one client uploads side by side often have equal chunks. Without this list, a new
+/// file would count on the copy that was sent for another. If an entry is dropped, that can happen,
+/// and the other file is then told to send the chunk again.
+#[derive(Debug, Default)]
+pub(super) struct Announcements {
+    files: VecDeque<(Sender, Digest, Arc<FileDigest>)>,
+    chunks: usize,
 }
 
-/// Length of the chunk with this index.
-fn chunk_bytes(file: &FileDigest, index: usize) -> u64 {
-    let start = index as u64 * CHUNK_BYTES as u64;
-    file.size.saturating_sub(start).min(CHUNK_BYTES as u64)
+impl Announcements {
+    fn contains(&self, sender: Sender, root: Digest) -> bool {
+        self.files.iter().any(|file| (file.0, file.1) == (sender, root))
+    }
+
+    fn add(&mut self, sender: Sender, manifest: &CheckedManifest) {
+        self.remove(sender, manifest.root);
+        self.files.push_back((sender, manifest.root, manifest.file.clone()));
+        self.chunks += manifest.file.chunks.len();
+        while self.chunks > ANNOUNCED_CHUNKS_MAX
+            && let Some((.., oldest)) = self.files.pop_front()
+        {
+            self.chunks -= oldest.chunks.len();
+        }
+    }
+
+    fn remove(&mut self, sender: Sender, root: Digest) {
+        let place = self.files.iter().position(|file| (file.0, file.1) == (sender, root));
+        if let Some((.., file)) = place.and_then(|place| self.files.remove(place)) {
+            self.chunks -= file.chunks.len();
+        }
+    }
+}
+
+impl Catalog {
+    /// Splits the chunks of a file into those that the sender has sent for it, and the rest.
+    fn sent_and_missing(
+        &self,
+        sender: Sender,
+        manifest: &CheckedManifest,
+    ) -> (Vec<Digest>, Vec<Digest>) {
+        let chunks = &manifest.file.chunks;
+        let copies_of = |key: &Digest| Some((*key, self.chunks.get(&(sender, *key))?.copies));
+        let mut copies: BTreeMap<Digest, usize> = chunks.iter().filter_map(copies_of).collect();
+        let is_new = !copies.is_empty() && !self.announcements.contains(sender, manifest.root);
+        let mut take = |key: &Digest| {
+            copies.get_mut(key).filter(|left| **left > 0).map(|left| *left -= 1).is_some()
+        };
+        let others = self.announcements.files.iter().filter(|file| is_new && file.0 == sender);
+        for key in others.flat_map(|(.., file)| &file.chunks) {
+            take(key);
+        }
+        chunks.iter().partition(|key| take(key))
+    }
+
+    /// Whether the sender need not send the file: it is public, or this sender has sent it before.
+    fn has_file_for(&self, sender: Sender, manifest: &CheckedManifest) -> Result<bool, BlobError> {
+        let stored = |class, root| self.manifests.get(&(class, root));
+        match manifest.class {
+            BlobClass::Input => Ok(stored(BlobClass::Input, manifest.root)
+                .is_some_and(|stored| stored.sender == Some(sender) || sender.account().is_none())),
+            BlobClass::Model => {
+                let root = self.root_of_file(BlobClass::Model, manifest.file.sha256);
+                match root.and_then(|root| stored(BlobClass::Model, root)) {
+                    Some(other) if other.file != manifest.file => Err(manifest.mismatch()),
+                    other => Ok(other.is_some()),
+                }
+            }
+        }
+    }
+
+    /// Notes that a stored manifest was sent again. Returns false if it is not stored.
+    fn renew(
+        &mut self,
+        sender: Sender,
+        &CheckedManifest { class, root, .. }: &CheckedManifest,
+    ) -> bool {
+        let Some(stored) = self.manifests.get_mut(&(class, root)) else { return false };
+        if class == BlobClass::Input && sender.account().is_some() {
+            (stored.sender, stored.written) = (Some(sender), clock::wall());
+        }
+        self.order.touch(Key::Manifest(class, root));
+        true
+    }
 }
 
 impl BlobStore {
-    /// Lists the chunks that are missing or have the wrong length, and records an upload for them.
-    /// If the file is stored already, checks instead that it consists of the listed chunks, because
-    /// `file` comes from an untrusted manifest.
+    /// Stores a chunk for [`Self::put_manifest`]. It does not survive a restart.
     ///
     /// # Errors
-    /// When the chunk list does not fit the file's size, or differs from that of the stored file.
-    pub fn missing(
-        &mut self,
-        file: &FileDigest,
-        requester: Requester,
-    ) -> Result<Vec<Digest>, BlobError> {
-        check_chunk_list(file)?;
-        if self.has_file(&file.sha256) {
-            match self.check_stored(file) {
-                // The file was damaged or has vanished, so it has to be sent again.
-                Err(BlobError::Corrupt { .. } | BlobError::Missing { .. }) => {}
-                checked => return checked.map(|()| Vec::new()),
-            }
+    /// When it is too long, there is no room, or writing fails. [`BlobError::WrongHash`] when the key
+    /// is not its hash, and also when it begins with the tag of a manifest's root.
+    pub fn put_chunk(&self, sender: Sender, key: Digest, bytes: &[u8]) -> Result<(), BlobError> {
+        let (length, counted) = (bytes.len(), counted_bytes(bytes.len()));
+        if length > CHUNK_BYTES {
+            return Err(BlobError::TooLong { found: length });
         }
-        let absent: Vec<Digest> = file
-            .chunks
-            .iter()
-            .enumerate()
-            .filter(|(index, chunk)| self.length_of(chunk) != Some(chunk_bytes(file, *index)))
-            .map(|(_, chunk)| *chunk)
-            .collect();
-        if !absent.is_empty() {
-            self.references.start_upload(file, &absent, requester);
+        if !is_chunk_with_key(&key, bytes) {
+            return Err(BlobError::WrongHash { key });
         }
-        Ok(absent)
-    }
-
-    /// Assembles a file from its chunks, verifies it, and removes the chunks that were sent for it
-    /// and that nothing else needs. If chunks are missing, acts only as [`Self::missing`] does.
-    ///
-    /// # Errors
-    /// When the chunks do not form the file, the quota is full, or writing fails.
-    pub fn assemble(&mut self, file: &FileDigest) -> Result<Vec<Digest>, BlobError> {
-        // The caller may also be this node, fetching for a job. `Requester::Client` suits both: it
-        // neither links the upload to a job nor removes a link that an earlier `missing` made.
-        let missing = self.missing(file, Requester::Client)?;
-        let key = file.sha256;
-        if !missing.is_empty() {
-            return Ok(missing);
+        let mut catalog = self.catalog();
+        if let Some(known) = catalog.chunks.get_mut(&(sender, key)) {
+            known.copies += 1;
+            return Ok(());
         }
-        let outcome = if self.has_file(&key) {
-            Ok(())
-        } else if file.chunks == [key] {
-            self.promote_chunk(&key)
-        } else {
-            self.join_chunks(file)
-        };
-        let leftovers = match &outcome {
-            Ok(()) => self.references.finish_uploads(&key),
-            Err(BlobError::ManifestMismatch { .. }) => self.references.abandon_upload(file),
-            Err(_) => BTreeSet::new(),
-        };
-        for chunk in leftovers {
-            self.remove_leftover(&chunk);
-        }
-        outcome.map(|()| missing)
-    }
-
-    /// Checks that a stored file consists of these chunks.
-    fn check_stored(&mut self, file: &FileDigest) -> Result<(), BlobError> {
-        let is_same = self.length_of(&file.sha256) == Some(file.size)
-            && *self.chunks_of(&file.sha256)? == file.chunks;
-        is_same.then_some(()).ok_or_else(|| mismatch(file))
-    }
-
-    fn join_chunks(&mut self, file: &FileDigest) -> Result<(), BlobError> {
-        let key = file.sha256;
-        // Mark the chunks as recently used, so that making room for the file evicts them last.
-        for chunk in &file.chunks {
-            self.index.touch(chunk);
-        }
-        self.evict_for(file.size, BlobKind::Whole)?;
-        let mut output =
-            TemporaryFile::create(&self.config.dir, &key).map_err(io_error("create"))?;
-        self.write_chunks(file, &mut output)?;
-        output.finish(&self.config.dir, &key, BlobKind::Whole).map_err(io_error("store"))?;
-        self.index.insert(key, file.size, BlobKind::Whole);
-        self.verified.insert(key, file.chunks.clone());
+        self.make_room(&mut catalog, counted, sender.account())?;
+        catalog.promised_bytes += counted;
+        drop(catalog);
+        let written = self.0.layout.temporary(bytes);
+        let mut catalog = self.catalog();
+        catalog.promised_bytes -= counted;
+        let file = Arc::new(written.map_err(io_error("write"))?.0);
+        catalog.add_chunk(sender, key, Chunk { file, length, copies: 1, written: clock::wall() });
         Ok(())
     }
 
-    /// Copies the chunks to `output`, and checks the hash of each chunk and of the whole file.
-    fn write_chunks(
-        &mut self,
-        file: &FileDigest,
-        output: &mut TemporaryFile,
-    ) -> Result<(), BlobError> {
-        let mut hasher = Sha256::new();
-        for chunk in &file.chunks {
-            let bytes = self.read(chunk, CHUNK_BYTES as u64)?;
-            if sha256(&bytes) != *chunk {
-                // The list may name a stored manifest, whose key is not its plain SHA-256. Then the
-                // list is wrong, and the blob is intact and must not be deleted.
-                let is_manifest = is_blob_with_key(chunk, &bytes);
-                return Err(if is_manifest { mismatch(file) } else { self.delete_damaged(chunk) });
-            }
-            hasher.update(&bytes);
-            output.write(&bytes).map_err(io_error("write"))?;
+    /// Stores a manifest with its file, and returns its root when both are durable. If the sender has
+    /// not sent all chunks, also returns the missing ones, each as often as it has to be sent, and
+    /// stores nothing.
+    ///
+    /// # Errors
+    /// When the manifest is invalid or does not match its file, there is no room, or writing fails.
+    /// If the file was to be assembled, its chunks are used up all the same.
+    pub fn put_manifest(
+        &self,
+        sender: Sender,
+        bytes: &[u8],
+    ) -> Result<(Digest, Vec<Digest>), BlobError> {
+        let manifest = CheckedManifest::decode(bytes)?;
+        let root = manifest.root;
+        let mut catalog = self.catalog();
+        if catalog.assembling.contains(&(sender, root)) {
+            return Err(BlobError::Assembling { root });
         }
-        if Digest(hasher.finalize().into()) == file.sha256 { Ok(()) } else { Err(mismatch(file)) }
+        let has_file = catalog.has_file_for(sender, &manifest)?;
+        let (sent, missing) = catalog.sent_and_missing(sender, &manifest);
+        if !has_file && !missing.is_empty() {
+            catalog.announcements.add(sender, &manifest);
+            return Ok((root, missing));
+        }
+        catalog.announcements.remove(sender, root);
+        let chunks: Vec<Chunk> =
+            sent.into_iter().filter_map(|key| catalog.take_chunk(sender, key)).collect();
+        if sender.account().is_none() {
+            catalog.remove_chunks_of(sender);
+        }
+        if has_file && catalog.renew(sender, &manifest) {
+            drop(catalog);
+            return Ok((root, Vec::new()));
+        }
+        let needed = counted_bytes(bytes.len()) + if has_file { 0 } else { manifest.file.size };
+        let mut outcome =
+            self.make_room(&mut catalog, needed, sender.account()).map(|()| Vec::new());
+        if outcome.is_ok() {
+            catalog.promised_bytes += needed;
+            catalog.assembling.insert((sender, root));
+            drop(catalog);
+            outcome = self.write(sender, &manifest, bytes, (!has_file).then_some(&chunks));
+            catalog = self.catalog();
+            catalog.promised_bytes -= needed;
+            catalog.assembling.remove(&(sender, root));
+        }
+        if outcome.is_err() {
+            catalog.deleted_chunks += chunks.len();
+        }
+        // The files of the chunks are deleted after this, without the lock.
+        drop(catalog);
+        Ok((root, outcome?))
+    }
+
+    /// Writes a manifest and, from `chunks`, its file. Without them, the file is that of another
+    /// manifest; if it has been evicted meanwhile, all its chunks are returned as missing.
+    fn write(
+        &self,
+        sender: Sender,
+        manifest: &CheckedManifest,
+        bytes: &[u8],
+        chunks: Option<&[Chunk]>,
+    ) -> Result<Vec<Digest>, BlobError> {
+        let (layout, &CheckedManifest { class, root, ref file, length }) =
+            (&self.0.layout, manifest);
+        let assembled = chunks.map(|chunks| self.join(manifest, chunks)).transpose()?;
+        let (written, opened) = layout.temporary(bytes).map_err(io_error("write"))?;
+        opened.sync_all().map_err(io_error("write"))?;
+        let mut catalog = self.catalog();
+        if !catalog.renew(sender, manifest) {
+            if catalog.root_of_file(class, file.sha256).is_none() {
+                let Some(assembled) = &assembled else { return Ok(file.chunks.clone()) };
+                fs::rename(&assembled.0, layout.file(class, &file.sha256))
+                    .map_err(io_error("store"))?;
+            }
+            let renamed = fs::rename(&written.0, layout.manifest(class, &root));
+            let (file, sender) = (file.clone(), Some(sender));
+            catalog.add_manifest(
+                class,
+                root,
+                Manifest { file, length, sender, written: clock::wall() },
+            );
+            renamed
+                .inspect_err(|_| catalog.remove(Key::Manifest(class, root)))
+                .map_err(io_error("store"))?;
+        }
+        drop(catalog);
+        File::open(layout.folder(class))
+            .and_then(|folder| folder.sync_all())
+            .map_err(io_error("store"))?;
+        Ok(Vec::new())
+    }
+
+    /// Joins chunks to a synced file, and checks its hash.
+    fn join(
+        &self,
+        manifest: &CheckedManifest,
+        chunks: &[Chunk],
+    ) -> Result<TemporaryFile, BlobError> {
+        let file = &manifest.file;
+        if chunks.iter().enumerate().any(|(index, chunk)| chunk.length != chunk_length(file, index))
+        {
+            return Err(manifest.mismatch());
+        }
+        let (temporary, mut output) = self.0.layout.temporary(&[]).map_err(io_error("create"))?;
+        let mut hasher = Sha256::new();
+        for (chunk, hash) in chunks.iter().zip(&file.chunks) {
+            let bytes = match fs::read(&chunk.file.0) {
+                Ok(bytes) if sha256(&bytes) == *hash => bytes,
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(io_error("read")(error));
+                }
+                _ => return Err(BlobError::Corrupt { root: manifest.root }),
+            };
+            hasher.update(&bytes);
+            output.write_all(&bytes).map_err(io_error("write"))?;
+        }
+        if Digest(hasher.finalize().into()) != file.sha256 {
+            return Err(manifest.mismatch());
+        }
+        output.sync_all().map_err(io_error("write"))?;
+        Ok(temporary)
     }
 }

@@ -1,24 +1,24 @@
-//! Deletes the private data of clients on time. Only models stay until the quota evicts them.
+//! Deletes the private data of clients on time. Only models stay until they are evicted.
 //!
 //! | data | deleted |
 //! |---|---|
 //! | an input | when a job that has proved its possession has ended |
-//! | an input or a chunk that no open job needs | an hour after it was written |
+//! | an input or chunks that this node has fetched | when no open job names them |
+//! | an uploaded input | after an hour, or when the jobs that have named it within that hour have ended |
+//! | an uploaded chunk | after an hour |
 //! | the copy in `disputed/` of an input whose job contradicted this validator | when the hold of its slash has ended |
 
-use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use protocol::digest::{Digest, JobId};
 use protocol::units::TimeMs;
 
-use super::files::path_of;
-use super::references::{BlobKind, RemovalReason};
-use super::store::io_error;
-use super::{BlobError, BlobStore};
+use super::catalog::{Catalog, Key};
+use super::files::create_private;
+use super::{BlobClass, BlobError, BlobStore, Sender, io_error};
 
 /// Time for which an upload waits for a job that names it.
 pub const UPLOAD_RETENTION: Duration = Duration::from_secs(3_600);
@@ -43,9 +43,10 @@ impl std::fmt::Debug for DisputedInput {
 /// What the committed blocks mean for the stored blobs.
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
-    /// Roots of the manifests that open jobs name (see [`BlobStore::pin`]).
-    pub pinned: BTreeSet<Digest>,
-    /// Roots of the inputs of jobs that have ended. Keys of anything else are ignored.
+    /// The roots that open jobs name, each with the time at which the oldest of these jobs was
+    /// seen. They are never evicted.
+    pub pinned: BTreeMap<Digest, TimeMs>,
+    /// Roots of inputs to delete now, even if they are pinned.
     pub ended: Vec<Digest>,
     pub disputed: Vec<DisputedInput>,
     /// Whether this validator has a held slash, so that disputed inputs are kept.
@@ -54,78 +55,101 @@ pub struct Retention {
     pub sweep_at: Option<TimeMs>,
 }
 
+fn has_expired(written: TimeMs, now: TimeMs) -> bool {
+    Duration::from_millis(now.0.saturating_sub(written.0)) >= UPLOAD_RETENTION
+}
+
+impl Catalog {
+    fn set_pinned(&mut self, pinned: BTreeMap<Digest, TimeMs>) {
+        let before = self.pinned.take().unwrap_or_default();
+        for root in pinned.keys().filter(|root| !before.contains_key(root)) {
+            for key in [BlobClass::Model, BlobClass::Input].map(|class| Key::Manifest(class, *root))
+            {
+                if self.order.is_upload(&key) {
+                    self.order.add_cached(key);
+                }
+            }
+        }
+        for root in before.into_keys().filter(|root| !pinned.contains_key(root)) {
+            self.remove_chunks_of(Sender::Peers(root));
+            let input = self.manifests.get(&(BlobClass::Input, root));
+            if input.is_some_and(|input| input.sender == Some(Sender::Peers(root))) {
+                self.remove(Key::Manifest(BlobClass::Input, root));
+            }
+        }
+        self.pinned = Some(pinned);
+    }
+
+    fn sweep(&mut self, now: TimeMs) {
+        let (mut expired, mut cached) = (Vec::new(), Vec::new());
+        for (&(class, root), manifest) in &self.manifests {
+            let key = Key::Manifest(class, root);
+            // Anybody can name a root, so a job that comes after the hour does not keep an input.
+            let named_at = self.pinned.as_ref().and_then(|pinned| pinned.get(&root).copied());
+            let is_left_over = named_at.is_none() && manifest.sender == Some(Sender::Peers(root));
+            match class {
+                BlobClass::Input => {
+                    let is_old = has_expired(manifest.written, named_at.unwrap_or(now));
+                    expired.extend((is_old || is_left_over).then_some(key));
+                }
+                BlobClass::Model => {
+                    let is_old = has_expired(manifest.written, now) && self.order.is_upload(&key);
+                    cached.extend(is_old.then_some(key));
+                }
+            }
+        }
+        let chunks = self.chunks.iter().filter(|((sender, _), chunk)| match sender {
+            Sender::Client(_) => has_expired(chunk.written, now),
+            Sender::Peers(root) => !self.is_pinned(root),
+        });
+        expired.extend(chunks.map(|(&(sender, key), _)| Key::Chunk(sender, key)));
+        expired.into_iter().for_each(|key| self.remove(key));
+        cached.into_iter().for_each(|key| self.order.add_cached(key));
+    }
+}
+
 impl BlobStore {
-    /// Applies a [`Retention`], and returns the names of what it deleted: the roots of inputs, and
-    /// the file names of disputed inputs. Failures are logged, and the next sweep tries again.
-    pub fn retain(&mut self, retention: Retention) -> Vec<String> {
-        self.pin(retention.pinned);
+    /// Applies a [`Retention`]. Until the first call, no stored file is evicted. Returns names for
+    /// the private data that were deleted since the last call, for any reason.
+    pub fn retain(&self, retention: Retention) -> Vec<String> {
         for input in retention.disputed {
             let job = input.job;
             if let Err(error) = self.keep_disputed(input) {
                 tracing::warn!(%job, %error, "blobs.disputed_not_kept");
             }
         }
-        let mut expired = retention.ended;
-        expired.retain(|root| self.manifest_files.contains_key(root));
-        let mut deleted = Vec::new();
+        let is_hold_over = retention.sweep_at.is_some() && !retention.is_slash_held;
+        let mut deleted = if is_hold_over { self.delete_disputed() } else { Vec::new() };
+        let mut catalog = self.catalog();
+        catalog.set_pinned(retention.pinned);
+        for root in retention.ended {
+            catalog.remove(Key::Manifest(BlobClass::Input, root));
+            catalog.remove_chunks_of(Sender::Peers(root));
+        }
         if let Some(now) = retention.sweep_at {
-            let old =
-                self.index.keys().filter(|key| self.is_expendable(key) && self.is_old(key, now));
-            expired.extend(old);
-            if !retention.is_slash_held {
-                deleted = self.delete_disputed();
+            catalog.sweep(now);
+            // Other files have grown meanwhile.
+            if let Err(error) = self.make_room(&mut catalog, 0, None) {
+                tracing::debug!(%error, "blobs.over_room");
             }
         }
-        // A file is expendable only after its manifests are gone.
-        let (roots, mut files): (Vec<_>, Vec<_>) =
-            expired.into_iter().partition(|key| self.manifest_files.contains_key(key));
-        for root in roots {
-            let file = self.manifest_files.get(&root).copied();
-            if self.delete_expendable(&root) {
-                files.extend(file);
-                deleted.push(root.to_string());
-            }
-        }
-        let named: BTreeSet<Digest> = self.manifest_files.values().copied().collect();
-        for file in files.iter().filter(|file| !named.contains(file)) {
-            self.delete_expendable(file);
-        }
+        deleted.extend(catalog.take_deleted());
         deleted
     }
 
-    /// Whether a blob is stored, is not the manifest of a model, and no open job needs it.
-    fn is_expendable(&self, key: &Digest) -> bool {
-        let is_unused = |kind| self.references.may_remove(key, kind, RemovalReason::QuotaFull);
-        !self.models.contains(key) && self.kind_of(key).is_some_and(is_unused)
-    }
-
-    fn delete_expendable(&mut self, key: &Digest) -> bool {
-        let warn = |error: &BlobError| tracing::warn!(%error, "blobs.input_kept");
-        self.is_expendable(key) && self.delete(key).inspect_err(warn).is_ok()
-    }
-
-    fn is_old(&self, key: &Digest, now: TimeMs) -> bool {
-        let path = path_of(&self.config.dir, key, self.kind_of(key).unwrap_or(BlobKind::Whole));
-        let written = fs::metadata(path).and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
-        written + UPLOAD_RETENTION <= UNIX_EPOCH + Duration::from_millis(now.0)
-    }
-
-    fn keep_disputed(&mut self, input: DisputedInput) -> Result<(), BlobError> {
-        let (manifest, bundle) = match input.bytes {
+    fn keep_disputed(
+        &self,
+        DisputedInput { job, root, bytes }: DisputedInput,
+    ) -> Result<(), BlobError> {
+        let (manifest, bundle) = match bytes {
             Some(bytes) => bytes,
-            None => {
-                let file = self.manifest_files.get(&input.root).copied();
-                let file = file.ok_or(BlobError::Missing { key: input.root })?;
-                (self.get(&input.root)?, self.get(&file)?)
-            }
+            None => (self.manifest(BlobClass::Input, root)?, self.file(BlobClass::Input, root)?),
         };
-        let dir = self.config.dir.join(DISPUTED_DIR);
+        let dir = self.0.layout.dir.join(DISPUTED_DIR);
         let write = || -> io::Result<()> {
             fs::create_dir_all(&dir)?;
             for (extension, bytes) in [("manifest", manifest), ("input", bundle)] {
-                let mut options = OpenOptions::new();
-                options.write(true).create(true).truncate(true).mode(0o600);
-                let mut file = options.open(dir.join(format!("{}.{extension}", input.job)))?;
+                let mut file = create_private(&dir.join(format!("{job}.{extension}")))?;
                 file.write_all(&bytes)?;
                 file.sync_all()?;
             }
@@ -136,7 +160,7 @@ impl BlobStore {
 
     fn delete_disputed(&self) -> Vec<String> {
         // The directory exists only after a dispute.
-        let files = fs::read_dir(self.config.dir.join(DISPUTED_DIR)).into_iter().flatten();
+        let files = fs::read_dir(self.0.layout.dir.join(DISPUTED_DIR)).into_iter().flatten();
         let deleted = files.flatten().filter(|file| {
             let warn = |error: &io::Error| tracing::warn!(%error, "blobs.input_kept");
             fs::remove_file(file.path()).inspect_err(warn).is_ok()

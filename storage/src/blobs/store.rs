@@ -1,261 +1,238 @@
-//! [`BlobStore`] with its basic writes and hash-checked reads. The modules `assembly`, `manifests`
-//! and `removal` add its other methods.
+//! [`BlobStore`]: opening it, and its reads.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::ops::Bound;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::UNIX_EPOCH;
 
 use protocol::digest::{Digest, sha256};
-use sha2::{Digest as _, Sha256};
+use protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX, verify_manifest};
+use protocol::units::{ByteLen, TimeMs};
 
-use super::files::{TemporaryFile, open_dir, path_of, promote};
-use super::index::BlobIndex;
-use super::references::{BlobKind, References};
-use super::{BLOB_BYTES_MAX, BlobError, CHUNK_BYTES, is_blob_with_key, is_file_with_key};
+use super::assembly::CheckedManifest;
+use super::catalog::{Catalog, Key, Manifest};
+use super::files::Layout;
+use super::{BlobClass, BlobError, CHUNK_BYTES, io_error};
+use crate::disk;
 
-/// Directory and quota of the blobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlobConfig {
     pub dir: PathBuf,
     /// Maximum total length of all blobs.
     pub quota_bytes: u64,
+    /// Maximum length of the uploads of one account that no job has named.
+    pub upload_quota_bytes: u64,
+    /// Disk space that stays free.
+    pub reserve: ByteLen,
 }
 
-/// Content-addressed store of a node's files, chunks and manifests. The blob thread owns it.
-#[derive(Debug)]
-pub struct BlobStore {
-    pub(super) config: BlobConfig,
-    pub(super) index: BlobIndex,
-    pub(super) references: References,
-    /// Chunk hashes of the blobs that were verified since the store was opened.
-    pub(super) verified: BTreeMap<Digest, Vec<Digest>>,
-    /// For the root of each stored manifest, the key of the file that it describes.
-    pub(super) manifest_files: BTreeMap<Digest, Digest>,
-    /// The roots among them that are those of models.
-    pub(super) models: BTreeSet<Digest>,
-}
+/// The models and large inputs of a node. Clones share them.
+///
+/// Methods that read or write a file block the calling thread, and only that.
+#[derive(Clone)]
+pub struct BlobStore(pub(super) Arc<Shared>);
 
-pub(super) fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> BlobError {
-    move |source| BlobError::Io { action, source }
-}
-
-fn check_length(limit: u64, found: u64) -> Result<(), BlobError> {
-    if found > limit {
-        return Err(BlobError::TooLong { found, limit });
+/// Omits the catalog, which has the hashes of private files.
+impl std::fmt::Debug for BlobStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BlobStore").field("config", &self.0.config).finish_non_exhaustive()
     }
-    Ok(())
+}
+
+pub(super) struct Shared {
+    pub(super) config: BlobConfig,
+    pub(super) layout: Arc<Layout>,
+    /// Measures the free space of a directory in bytes. Tests replace it.
+    pub(super) free_space: fn(&Path) -> io::Result<u64>,
+    catalog: Mutex<Catalog>,
+}
+
+/// A chunk of a file, or a whole manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileChunk {
+    /// Length of the whole file or manifest.
+    pub size: u64,
+    pub bytes: Vec<u8>,
 }
 
 impl BlobStore {
-    /// Opens the directory, deletes unfinished writes, and lists the blobs. Verifies only manifests.
+    /// Opens the directory, and deletes what is incomplete. Verifies only the manifests.
     ///
     /// # Errors
     /// When the directory cannot be read or created.
     pub fn open(config: BlobConfig) -> Result<Self, BlobError> {
-        let mut store = Self {
-            index: BlobIndex::default(),
-            references: References::default(),
-            verified: BTreeMap::new(),
-            manifest_files: BTreeMap::new(),
-            models: BTreeSet::new(),
-            config,
-        };
-        for found in open_dir(&store.config.dir).map_err(io_error("list"))? {
-            store.index.insert(found.key, found.bytes, found.kind);
-            store.note_if_manifest(found.key);
-        }
-        Ok(store)
+        Self::open_with(config, |dir| Ok(disk::space(dir)?.free.0))
     }
 
+    pub(super) fn open_with(
+        config: BlobConfig,
+        free_space: fn(&Path) -> io::Result<u64>,
+    ) -> Result<Self, BlobError> {
+        let (layout, deleted) = Layout::open(config.dir.clone()).map_err(io_error("list"))?;
+        let layout = Arc::new(layout);
+        let mut catalog = Catalog::new(layout.clone());
+        catalog.deleted_chunks = deleted;
+        for class in [BlobClass::Model, BlobClass::Input] {
+            load(&layout, class, &mut catalog).map_err(io_error("list"))?;
+        }
+        Ok(Self(Arc::new(Shared { config, layout, free_space, catalog: Mutex::new(catalog) })))
+    }
+
+    pub(super) fn catalog(&self) -> MutexGuard<'_, Catalog> {
+        self.0.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The size of all blobs, as the quota counts it.
     #[must_use]
-    pub const fn used_bytes(&self) -> u64 {
-        self.index.bytes
+    pub fn used_bytes(&self) -> u64 {
+        self.catalog().bytes
     }
 
-    /// Length of a blob in bytes; `None` if it is not stored.
+    /// Whether a manifest and its file are stored.
     #[must_use]
-    pub fn length_of(&self, key: &Digest) -> Option<u64> {
-        self.index.get(key).map(|blob| blob.bytes)
+    pub fn contains(&self, class: BlobClass, root: Digest) -> bool {
+        self.catalog().manifests.contains_key(&(class, root))
     }
 
-    pub(super) fn kind_of(&self, key: &Digest) -> Option<BlobKind> {
-        self.index.get(key).map(|blob| blob.kind)
+    /// The first `limit` roots of models from `start` on, in ascending order.
+    #[must_use]
+    pub fn models(&self, start: Bound<Digest>, limit: usize) -> Vec<Digest> {
+        let range = (start.map(|root| (BlobClass::Model, root)), Bound::Unbounded);
+        let catalog = self.catalog();
+        let keys = catalog.manifests.range(range).map(|(key, _)| *key);
+        keys.take_while(|(class, _)| *class == BlobClass::Model)
+            .take(limit)
+            .map(|key| key.1)
+            .collect()
     }
 
-    /// Whether a blob is stored as a file of its own, not only as a chunk.
-    pub(super) fn has_file(&self, key: &Digest) -> bool {
-        self.kind_of(key) == Some(BlobKind::Whole)
-    }
-
-    /// Stores a file under its SHA-256, and returns when it is durable.
-    ///
-    /// # Errors
-    /// When it is too long, the quota is full, or writing fails. [`BlobError::WrongHash`] when the
-    /// key is not its hash, and also when it begins with a manifest tag (see `is_file_with_key`).
-    pub fn put(&mut self, key: Digest, bytes: &[u8]) -> Result<(), BlobError> {
-        check_length(BLOB_BYTES_MAX, bytes.len() as u64)?;
-        if !is_file_with_key(&key, bytes) {
-            return Err(BlobError::WrongHash { key });
-        }
-        self.store(key, bytes, BlobKind::Whole)
-    }
-
-    /// Stores a chunk of a file, for [`Self::assemble`].
-    ///
-    /// # Errors
-    /// As [`Self::put`], or when it is longer than a chunk.
-    pub fn put_chunk(&mut self, key: Digest, bytes: &[u8]) -> Result<(), BlobError> {
-        check_length(CHUNK_BYTES as u64, bytes.len() as u64)?;
-        if !is_file_with_key(&key, bytes) {
-            return Err(BlobError::WrongHash { key });
-        }
-        self.store(key, bytes, BlobKind::Chunk)
-    }
-
-    /// Writes a blob whose key the caller has checked, evicting others if the quota requires it.
-    pub(super) fn store(
-        &mut self,
-        key: Digest,
-        bytes: &[u8],
-        kind: BlobKind,
-    ) -> Result<(), BlobError> {
-        match (self.kind_of(&key), kind) {
-            (Some(BlobKind::Chunk), BlobKind::Whole) => return self.promote_chunk(&key),
-            (Some(_), _) => {
-                self.index.touch(&key);
-                return Ok(());
-            }
-            (None, _) => {}
-        }
-        let length = bytes.len() as u64;
-        self.evict_for(length, kind)?;
-        let dir = &self.config.dir;
-        let mut file = TemporaryFile::create(dir, &key).map_err(io_error("create"))?;
-        file.write(bytes).map_err(io_error("write"))?;
-        file.finish(dir, &key, kind).map_err(io_error("store"))?;
-        self.index.insert(key, length, kind);
-        Ok(())
-    }
-
-    /// Turns a stored chunk into a whole file. A file that fits one chunk has that chunk's key.
-    pub(super) fn promote_chunk(&mut self, key: &Digest) -> Result<(), BlobError> {
-        promote(&self.config.dir, key).map_err(io_error("store"))?;
-        let bytes = self.length_of(key).unwrap_or_default();
-        self.index.insert(*key, bytes, BlobKind::Whole);
-        Ok(())
-    }
-
-    /// Reads a whole blob and checks its hash.
+    /// Reads a manifest.
     ///
     /// # Errors
     /// When it is not stored, damaged, or cannot be read.
-    pub fn get(&mut self, key: &Digest) -> Result<Vec<u8>, BlobError> {
-        self.get_within(key, BLOB_BYTES_MAX)
+    pub fn manifest(&self, class: BlobClass, root: Digest) -> Result<Vec<u8>, BlobError> {
+        let file = self.file_of(class, root)?;
+        let bytes = fs::read(self.0.layout.manifest(class, &root));
+        self.verified((class, root, &file), bytes, |bytes| verify_manifest(&root, bytes).is_some())
     }
 
-    /// Reads a whole blob of at most `limit` bytes and checks its hash.
+    /// Reads the whole file of a manifest.
     ///
     /// # Errors
-    /// When it is not stored, longer than `limit`, damaged, or cannot be read.
-    pub(crate) fn get_within(&mut self, key: &Digest, limit: u64) -> Result<Vec<u8>, BlobError> {
-        let bytes = self.read(key, limit)?;
-        if is_blob_with_key(key, &bytes) { Ok(bytes) } else { Err(self.delete_damaged(key)) }
+    /// As [`Self::manifest`].
+    pub fn file(&self, class: BlobClass, root: Digest) -> Result<Vec<u8>, BlobError> {
+        let file = self.file_of(class, root)?;
+        let bytes = fs::read(self.0.layout.file(class, &file.sha256));
+        self.verified((class, root, &file), bytes, |bytes| file.matches(bytes))
     }
 
-    /// Reads the bytes of a blob without checking their hash.
-    pub(super) fn read(&mut self, key: &Digest, limit: u64) -> Result<Vec<u8>, BlobError> {
-        check_length(limit, self.length_of(key).unwrap_or_default())?;
-        let mut bytes = Vec::new();
-        let mut file = self.file(key)?.take(limit);
-        file.read_to_end(&mut bytes).map_err(io_error("read"))?;
-        Ok(bytes)
-    }
-
-    /// Reads one chunk of a blob and checks its hash. The first call for a blob verifies the whole blob.
+    /// Reads the chunk of a manifest's file that starts at this offset in bytes.
     ///
     /// # Errors
-    /// When the blob is not stored, damaged or unreadable, or the offset is not the start of a chunk.
-    pub fn chunk(&mut self, key: &Digest, offset: u64) -> Result<Vec<u8>, BlobError> {
-        let bad_offset = BlobError::Offset { key: *key, offset };
-        let aligned = offset.is_multiple_of(CHUNK_BYTES as u64);
+    /// As [`Self::manifest`], or when no chunk starts there.
+    pub fn chunk(
+        &self,
+        class: BlobClass,
+        root: Digest,
+        offset: u64,
+    ) -> Result<FileChunk, BlobError> {
+        let file = self.file_of(class, root)?;
         let index = usize::try_from(offset / CHUNK_BYTES as u64).unwrap_or(usize::MAX);
-        let expected = self.chunks_of(key)?.get(index).copied();
-        let (true, Some(expected)) = (aligned, expected) else {
-            return Err(bad_offset);
-        };
-        let file = self.file(key)?;
-        let remaining = self.length_of(key).unwrap_or_default().saturating_sub(offset);
-        let length = usize::try_from(remaining).unwrap_or(CHUNK_BYTES);
-        let mut bytes = vec![0; length.min(CHUNK_BYTES)];
-        match file.read_exact_at(&mut bytes, offset) {
-            Ok(()) if sha256(&bytes) == expected => Ok(bytes),
-            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                Err(io_error("read")(error))
-            }
-            // The file was changed or truncated after it was verified.
-            _ => Err(self.delete_damaged(key)),
-        }
+        let hash = file.chunks.get(index).filter(|_| offset.is_multiple_of(CHUNK_BYTES as u64));
+        let hash = hash.ok_or(BlobError::Offset { key: root, offset })?;
+        let mut bytes = vec![0; chunk_length(&file, index)];
+        let read = File::open(self.0.layout.file(class, &file.sha256))
+            .and_then(|opened| opened.read_exact_at(&mut bytes, offset))
+            .map(|()| bytes);
+        let bytes = self.verified((class, root, &file), read, |bytes| sha256(bytes) == *hash)?;
+        Ok(FileChunk { size: file.size, bytes })
     }
 
-    /// Opens the file of a blob, without checking its hash, and marks the blob as recently used.
-    /// A blob whose file has vanished is dropped from the index.
+    /// Reads what anybody may ask for: the manifest of a model by its root, or a chunk of a model
+    /// by the hash of its file.
     ///
     /// # Errors
-    /// When the blob is not stored, or the file cannot be opened.
-    pub fn file(&mut self, key: &Digest) -> Result<File, BlobError> {
-        let kind = self.kind_of(key).ok_or(BlobError::Missing { key: *key })?;
-        self.index.touch(key);
-        match File::open(path_of(&self.config.dir, key, kind)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.forget(key);
-                Err(BlobError::Missing { key: *key })
+    /// As [`Self::chunk`].
+    pub fn public_chunk(&self, key: Digest, offset: u64) -> Result<FileChunk, BlobError> {
+        let root = self.catalog().root_of_file(BlobClass::Model, key);
+        match (root, offset) {
+            (Some(root), _) => self.chunk(BlobClass::Model, root, offset),
+            (None, 0) => {
+                let bytes = self.manifest(BlobClass::Model, key)?;
+                Ok(FileChunk { size: bytes.len() as u64, bytes })
             }
-            other => other.map_err(io_error("open")),
+            (None, _) => Err(BlobError::Missing { key }),
         }
     }
 
-    /// The hashes of a blob's chunks. The first call for a blob verifies it, one chunk at a time, so that a
-    /// request of a peer cannot cause an allocation of 512 MiB.
-    pub(super) fn chunks_of(&mut self, key: &Digest) -> Result<&Vec<Digest>, BlobError> {
-        if !self.verified.contains_key(key) {
-            let (whole, chunks) = self.hash_blob_and_chunks(key)?;
-            // A blob whose SHA-256 differs from its key is damaged, unless it is a manifest. A
-            // manifest fits one chunk, and `get` checks its root.
-            if whole != *key && chunks.len() > 1 {
-                return Err(self.delete_damaged(key));
-            }
-            if whole != *key {
-                self.get(key)?;
-            }
-            self.verified.insert(*key, chunks);
-        }
-        self.verified.get(key).ok_or(BlobError::Missing { key: *key })
+    fn file_of(&self, class: BlobClass, root: Digest) -> Result<Arc<FileDigest>, BlobError> {
+        let mut catalog = self.catalog();
+        let manifest = catalog.manifests.get(&(class, root));
+        let file = manifest.ok_or(BlobError::Missing { key: root })?.file.clone();
+        catalog.order.touch(Key::Manifest(class, root));
+        Ok(file)
     }
 
-    /// Hashes a whole blob and each of its chunks.
-    fn hash_blob_and_chunks(&mut self, key: &Digest) -> Result<(Digest, Vec<Digest>), BlobError> {
-        let mut file = self.file(key)?;
-        let (mut whole, mut chunks) = (Sha256::new(), Vec::new());
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-        loop {
-            chunk.clear();
-            let mut next = (&mut file).take(CHUNK_BYTES as u64);
-            next.read_to_end(&mut chunk).map_err(io_error("read"))?;
-            if chunk.is_empty() {
-                return Ok((Digest(whole.finalize().into()), chunks));
+    /// Returns bytes that were read if they are intact, and otherwise deletes their file.
+    fn verified(
+        &self,
+        (class, root, file): (BlobClass, Digest, &Arc<FileDigest>),
+        read: io::Result<Vec<u8>>,
+        is_intact: impl FnOnce(&[u8]) -> bool,
+    ) -> Result<Vec<u8>, BlobError> {
+        use io::ErrorKind::{NotFound, UnexpectedEof};
+        match read {
+            Ok(bytes) if is_intact(&bytes) => return Ok(bytes),
+            Err(error) if !matches!(error.kind(), NotFound | UnexpectedEof) => {
+                return Err(io_error("read")(error));
             }
-            whole.update(&chunk);
-            chunks.push(sha256(&chunk));
+            _ => {}
+        }
+        let mut catalog = self.catalog();
+        // It may have been evicted during the read, and even stored again.
+        if !catalog.manifests.get(&(class, root)).is_some_and(|now| Arc::ptr_eq(&now.file, file)) {
+            return Err(BlobError::Missing { key: root });
+        }
+        tracing::warn!(%root, "blobs.damaged");
+        catalog.remove_file(class, file.sha256);
+        Err(BlobError::Corrupt { root })
+    }
+}
+
+/// Length of the chunk with this index.
+pub(super) fn chunk_length(file: &FileDigest, index: usize) -> usize {
+    let rest = file.size.saturating_sub(index as u64 * CHUNK_BYTES as u64);
+    usize::try_from(rest).map_or(CHUNK_BYTES, |rest| rest.min(CHUNK_BYTES))
+}
+
+/// Adds the complete manifests of a class to the catalog, oldest first, and deletes all other files.
+fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<()> {
+    let entries = fs::read_dir(layout.folder(class))?.map(|entry| Ok(entry?.path()));
+    let mut unused = entries.collect::<io::Result<BTreeSet<PathBuf>>>()?;
+    let mut found = Vec::new();
+    for path in unused.iter().filter(|path| path.extension().is_some()) {
+        let metadata = path.metadata()?;
+        if metadata.len() <= MANIFEST_BYTES_MAX as u64
+            && let Ok(manifest) = CheckedManifest::decode(&fs::read(path)?)
+            && *path == layout.manifest(manifest.class, &manifest.root)
+            && layout.file(class, &manifest.file.sha256).exists()
+        {
+            let age = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+            found.push((TimeMs(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)), manifest));
         }
     }
-
-    /// Removes a blob from the index, and returns how it was stored.
-    pub(super) fn forget(&mut self, key: &Digest) -> Option<BlobKind> {
-        self.verified.remove(key);
-        self.manifest_files.remove(key);
-        self.models.remove(key);
-        self.index.remove(key).map(|blob| blob.kind)
+    found.sort_by_key(|(written, _)| *written);
+    for (written, CheckedManifest { root, file, length, .. }) in found {
+        unused.remove(&layout.manifest(class, &root));
+        unused.remove(&layout.file(class, &file.sha256));
+        catalog.add_manifest(class, root, Manifest { file, length, sender: None, written });
     }
+    if class == BlobClass::Input {
+        catalog.deleted_chunks += unused.len();
+    }
+    unused.iter().try_for_each(fs::remove_file)
 }

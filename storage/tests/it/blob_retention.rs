@@ -3,38 +3,16 @@
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use protocol::codec::encode;
-use protocol::digest::{Digest, JobId, sha256};
-use protocol::manifest::{FileDigest, InputManifest, MANIFEST_VERSION, ModelKind, ModelManifest};
+use protocol::digest::{Digest, JobId};
+use protocol::manifest::FileDigest;
 use protocol::units::TimeMs;
-use storage::blobs::{BlobConfig, BlobStore, DisputedInput, Retention, UPLOAD_RETENTION};
+use storage::blobs::BlobClass::{Input, Model};
+use storage::blobs::{DisputedInput, Retention, Sender, UPLOAD_RETENTION};
 
-fn open(dir: &Path) -> BlobStore {
-    BlobStore::open(BlobConfig { dir: dir.to_path_buf(), quota_bytes: 8 << 20 }).unwrap()
-}
-
-fn put_input(store: &mut BlobStore, bytes: &[u8]) -> Digest {
-    let bundle = FileDigest::of(bytes);
-    let input = InputManifest { version: MANIFEST_VERSION, inputs: Vec::new(), bundle };
-    store.put(sha256(bytes), bytes).unwrap();
-    store.put_manifest(input.root(), &encode(&input)).unwrap();
-    input.root()
-}
-
-fn put_model(store: &mut BlobStore, bytes: &[u8]) -> Digest {
-    let model = ModelManifest {
-        version: MANIFEST_VERSION,
-        kind: ModelKind::Probe,
-        name: String::new(),
-        licence: String::new(),
-        file: FileDigest::of(bytes),
-        inputs: Vec::new(),
-        outputs: Vec::new(),
-    };
-    store.put(sha256(bytes), bytes).unwrap();
-    store.put_manifest(model.root(), &encode(&model)).unwrap();
-    model.root()
-}
+use crate::blobs::{
+    client, count_files, input, open, pinning, send_chunks, upload_input, upload_model,
+};
+use crate::setup::noise;
 
 /// The time at which `dir` was last written, plus [`UPLOAD_RETENTION`] and this many minutes.
 fn after_retention(dir: &Path, minutes: i64) -> Option<TimeMs> {
@@ -44,48 +22,62 @@ fn after_retention(dir: &Path, minutes: i64) -> Option<TimeMs> {
 }
 
 #[test]
-fn an_input_is_deleted_when_its_last_job_has_ended() {
+fn an_input_is_deleted_when_its_job_has_ended() {
     let dir = tempfile::tempdir().unwrap();
-    let mut store = open(dir.path());
-    let (input, model) = (put_input(&mut store, b"input"), put_model(&mut store, b"model"));
-    let same_as_model = put_input(&mut store, b"model");
-    let chunk = sha256(b"chunk");
-    store.put_chunk(chunk, b"chunk").unwrap();
-    let ended =
-        Retention { ended: vec![input, same_as_model, model, chunk], ..Retention::default() };
-    let deleted = store.retain(Retention { pinned: [input].into(), ..ended.clone() });
-    assert_eq!(deleted, [same_as_model.to_string()]);
-    assert!(store.has_file_of(&input));
-    assert_eq!(store.retain(ended), [input.to_string()]);
-    let store = open(dir.path());
-    assert_eq!((store.length_of(&input), store.length_of(&sha256(b"input"))), (None, None));
-    assert!(store.has_file_of(&model) && store.length_of(&chunk).is_some());
+    let (store, bytes) = (open(dir.path()), noise(1, 100));
+    let (input, model) =
+        (upload_input(&store, client(1), &bytes), upload_model(&store, client(1), &bytes));
+    // Only a job with proof of possession ends an upload.
+    store.retain(pinning(&[input]));
+    assert!(store.retain(pinning(&[])).is_empty());
+    let deleted = store.retain(Retention { ended: vec![input, model], ..pinning(&[input]) });
+    assert_eq!((deleted, count_files(dir.path(), "inputs")), (vec![input.to_string()], 0));
+    assert_eq!(store.file(Model, model).unwrap(), bytes);
+}
+
+#[test]
+fn what_was_fetched_is_deleted_however_its_job_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, bundles) = (open(dir.path()), [1, 2].map(|seed| noise(seed, 100)));
+    let root_of =
+        |bundle: &Vec<u8>| store.put_manifest(client(1), &input(FileDigest::of(bundle))).unwrap().0;
+    let roots = bundles.each_ref().map(root_of);
+    store.retain(pinning(&roots));
+    upload_input(&store, Sender::Peers(roots[0]), &bundles[0]);
+    send_chunks(&store, Sender::Peers(roots[1]), &bundles[1]).unwrap();
+    assert_eq!(store.retain(pinning(&[])), [roots[0].to_string(), "1 chunks".to_owned()]);
+    assert_eq!((count_files(dir.path(), "inputs"), count_files(dir.path(), "tmp")), (0, 0));
 }
 
 #[test]
 fn uploads_that_no_job_names_are_deleted_after_an_hour_even_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let mut store = open(dir.path());
-    let (unused, used) = (put_input(&mut store, b"unused"), put_input(&mut store, b"used"));
-    let model = put_model(&mut store, b"model");
-    store.put_chunk(sha256(b"chunk"), b"chunk").unwrap();
-    let (before, mut store) = (store.used_bytes(), open(dir.path()));
-    let sweep = |minutes| Retention {
-        pinned: [used].into(),
-        sweep_at: after_retention(dir.path(), minutes),
-        ..Retention::default()
+    let store = open(dir.path());
+    let [unused, used, named_late] =
+        [1, 2, 3].map(|seed| upload_input(&store, client(1), &noise(seed, 100)));
+    let model = upload_model(&store, client(1), b"model");
+    let store = open(dir.path());
+    send_chunks(&store, client(1), b"chunk").unwrap();
+    let sweep = |minutes| {
+        let sweep_at = after_retention(dir.path(), minutes);
+        let pinned = [(used, TimeMs(0)), (named_late, sweep_at.unwrap())].into();
+        let mut deleted = store.retain(Retention { pinned, sweep_at, ..Retention::default() });
+        deleted.sort();
+        deleted
     };
-    assert_eq!((store.retain(sweep(-1)), store.used_bytes()), (Vec::new(), before));
-    assert_eq!(store.retain(sweep(10)), [unused.to_string()]);
-    assert_eq!([&b"unused"[..], b"chunk"].map(|gone| store.length_of(&sha256(gone))), [None; 2]);
-    assert!(store.has_file_of(&used) && store.has_file_of(&model));
+    assert!(sweep(-1).is_empty());
+    let mut expected = [unused.to_string(), named_late.to_string(), "1 chunks".to_owned()];
+    expected.sort();
+    assert_eq!(sweep(10), expected);
+    assert!(store.contains(Input, used) && store.contains(Model, model));
+    assert_eq!((count_files(dir.path(), "inputs"), count_files(dir.path(), "tmp")), (2, 0));
 }
 
 #[test]
 fn a_disputed_input_is_kept_while_the_slash_is_held() {
     let dir = tempfile::tempdir().unwrap();
-    let mut store = open(dir.path());
-    let root = put_input(&mut store, b"large");
+    let (store, large) = (open(dir.path()), noise(1, 100));
+    let root = upload_input(&store, client(1), &large);
     let small = Some((b"manifest".to_vec(), b"small".to_vec()));
     let jobs = [1, 2].map(|byte| JobId(Digest([byte; 32])));
     let disputed = vec![
@@ -96,7 +88,7 @@ fn a_disputed_input_is_kept_while_the_slash_is_held() {
     store.retain(Retention { ended: vec![root], disputed, is_slash_held: true, ..sweep.clone() });
     let kept =
         || jobs.map(|job| std::fs::read(dir.path().join(format!("disputed/{job}.input"))).ok());
-    assert_eq!(kept(), [Some(b"large".to_vec()), Some(b"small".to_vec())]);
+    assert_eq!(kept(), [Some(large), Some(b"small".to_vec())]);
     assert_eq!(open(dir.path()).retain(sweep).len(), 4);
     assert_eq!(kept(), [None, None]);
 }

@@ -108,6 +108,7 @@ pub(crate) fn config(home: &Path) -> StorageConfig {
             attestations: ATTESTATION_SEGMENT_BYTES,
         },
         blob_quota_bytes: 64 << 20,
+        upload_quota_bytes: 64 << 20,
         disk_reserve: protocol::units::ByteLen::ZERO,
         blocks_kept: None,
         output_retention: Duration::from_secs(3_600),

@@ -4,6 +4,7 @@
 use std::sync::mpsc::{TryRecvError, channel};
 
 use protocol::units::Height;
+use storage::blobs::BlobError;
 use storage::blocks::BlockError;
 use storage::journal::STATE_LAG_MAX;
 use storage::request::StorageThread;
@@ -58,13 +59,15 @@ fn a_full_queue_refuses_at_once() {
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
     let (release, released) = channel::<()>();
-    handle.get_blob(digest("none"), Box::new(move |_| released.recv().unwrap())).unwrap();
-    let refused = (0..storage::handle::BLOB_QUEUE + 2)
-        .find_map(|_| handle.get_blob(digest("none"), Box::new(|_| {})).err());
+    handle.with_blobs(move |_| released.recv().unwrap()).unwrap();
+    let refused =
+        (0..storage::handle::BLOB_QUEUE + 2).find_map(|_| handle.with_blobs(|_| {}).err());
     assert_eq!(refused, Some(QueueError::Full(StorageThread::Blobs)));
+    let read = handle.blobs().public_chunk(digest("none"), 0);
+    assert!(matches!(read, Err(BlobError::Missing { .. })), "a read does not wait for the thread");
     release.send(()).unwrap();
     storage.close().unwrap();
-    let ended = handle.get_blob(digest("none"), Box::new(|_| {})).unwrap_err();
+    let ended = handle.with_blobs(|_| {}).unwrap_err();
     assert_eq!(ended, QueueError::Ended(StorageThread::Blobs));
 }
 

@@ -105,8 +105,8 @@ impl Fetcher {
             && let Some(file) = file_in_manifest(&artifact, &response.bytes)
         {
             self.piece_received(piece, sender);
-            self.manifests.insert(artifact, response.bytes);
-            return self.list_missing(artifact, file);
+            self.manifests.insert(artifact, (response.bytes, file));
+            return self.put_manifest(artifact);
         }
         let check = check_response(&BlobRequest { key, offset }, &response);
         if expected.is_none() && check == ResponseCheck::WholeBlob {
@@ -176,8 +176,7 @@ mod tests {
             let mut fetcher = Fetcher::new(PATIENCE);
             fetcher.set_peers(vec![peer]);
             fetcher.set_sentries(sentries);
-            fetcher.fetch(artifact);
-            assert_eq!(fetcher.manifest_read(artifact, None), asked);
+            assert_eq!(fetcher.fetch(artifact), asked);
             let wrong = Chunk { size: 1, bytes: vec![1] };
             let reported = fetcher.received(peer, request, Ok(wrong));
             assert_eq!(reported, [Intent::Report(peer)]);

@@ -74,15 +74,16 @@ fn fetcher(peers: &[PeerId]) -> Fetcher {
 /// Starts to fetch an artifact that is not stored. Returns the fetcher and its first intents.
 fn start_fetch(artifact: Artifact, peers: &[PeerId]) -> (Fetcher, Vec<Intent>) {
     let mut fetcher = fetcher(peers);
-    fetcher.fetch(artifact);
-    let intents = fetcher.manifest_read(artifact, None);
+    let intents = fetcher.fetch(artifact);
     (fetcher, intents)
 }
 
-/// Tells the fetcher that all chunks of the file are missing, and returns its requests.
+/// Puts the fetcher into the state in which it has the manifest and lacks all chunks of the file.
+/// Returns its requests.
 fn request_chunks(fetcher: &mut Fetcher, artifact: Artifact, file: &FileDigest) -> Vec<Intent> {
-    fetcher.list_missing(artifact, file.clone());
-    fetcher.missing_listed(artifact, Some(file.chunks.clone()))
+    fetcher.manifests.insert(artifact, (Vec::new(), file.clone()));
+    fetcher.put_manifest(artifact);
+    fetcher.manifest_put(artifact, Some(file.chunks.clone()))
 }
 
 fn ms(ms: u64) -> Duration {
@@ -97,19 +98,14 @@ fn advance(fetcher: &mut Fetcher, time: Duration) -> Vec<Intent> {
 }
 
 #[test]
-fn stored_artifacts_are_not_fetched() {
-    let (artifact, manifest, _) = model();
-    let mut fetcher = Fetcher::new(PATIENCE);
-    assert_eq!(fetcher.fetch(artifact), [Intent::ReadManifest(artifact)]);
+fn a_file_that_is_stored_under_another_name_is_not_fetched() {
+    let ((artifact, manifest, _), holder) = (model(), peer());
+    let (mut fetcher, _) = start_fetch(artifact, &[holder]);
     assert_eq!(fetcher.fetch(artifact), []);
-    let file = manifest.file.clone();
-    let check = Intent::ListMissing(artifact, file.clone());
-    let read = fetcher.manifest_read(artifact, Some(encode(&manifest)));
-    assert_eq!(read, [check]);
-    let listed = fetcher.missing_listed(artifact, Some(vec![]));
-    assert_eq!(listed, [Intent::Assemble(artifact, file)]);
-    let assembled = fetcher.assembled(artifact, true);
-    assert_eq!(assembled, [Intent::Finished(artifact, true)]);
+    fetcher.received(holder, root(artifact), answer(&encode(&manifest), 0));
+    let mut contradicted = fetcher.clone();
+    assert_eq!(fetcher.manifest_put(artifact, Some(vec![])), [Intent::Finished(artifact, true)]);
+    assert_eq!(contradicted.manifest_put(artifact, None), [Intent::Finished(artifact, false)]);
 }
 
 #[test]
@@ -130,12 +126,12 @@ fn pieces_are_fetched_and_verified() {
     );
     assert_eq!(
         fetcher.received(other, root, answer(&encoded, 0)),
-        [Intent::ListMissing(artifact, manifest.file.clone())]
+        [Intent::PutManifest(artifact, encoded.clone())]
     );
     let file = manifest.file;
     let missing = vec![file.chunks[0], file.chunks[2]];
     assert_eq!(
-        fetcher.missing_listed(artifact, Some(missing)),
+        fetcher.manifest_put(artifact, Some(missing)),
         [
             Intent::Request(other, request(file.sha256, 0)),
             Intent::Request(other, request(file.sha256, 2))
@@ -152,15 +148,10 @@ fn pieces_are_fetched_and_verified() {
         fetcher.received(good, request(file.sha256, 2), answer(&bytes, 2)),
         [Intent::Store(artifact, file.chunks[2], chunk(&bytes, 2))]
     );
-    assert_eq!(fetcher.piece_stored(artifact, true), []);
+    assert_eq!(fetcher.chunk_stored(artifact, true), []);
     fetcher.received(other, request(file.sha256, 0), answer(&bytes, 0));
-    assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Assemble(artifact, file)]);
-    assert_eq!(
-        fetcher.assembled(artifact, true),
-        [Intent::PutManifest(artifact, encoded)],
-        "the manifest is stored after its file"
-    );
-    assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Finished(artifact, true)]);
+    assert_eq!(fetcher.chunk_stored(artifact, true), [Intent::PutManifest(artifact, encoded)]);
+    assert_eq!(fetcher.manifest_put(artifact, Some(vec![])), [Intent::Finished(artifact, true)]);
 }
 
 /// Denies every request for this long. Returns the intents that are not requests, and when they came.
@@ -197,7 +188,7 @@ fn a_fetch_fails_after_the_wait_and_finds_a_file_until_then() {
 
     assert_eq!(advance(&mut late, ROUND_PAUSE), [Intent::Request(peers[0], root(artifact))]);
     late.received(peers[0], root(artifact), answer(&encode(&manifest), 0));
-    let intents = late.missing_listed(artifact, Some(manifest.file.chunks));
+    let intents = late.manifest_put(artifact, Some(manifest.file.chunks));
     let failed = deny_all(&mut late, intents, ms(9_000));
     assert_eq!(failed, [(ms(4_500) + PATIENCE.time, Intent::Finished(artifact, false))]);
 }
@@ -244,7 +235,7 @@ fn the_requests_for_an_input_name_only_its_job() {
     let (mut fetcher, intents) = start_fetch(artifact, &[holder]);
     assert_eq!(intents, [Intent::Request(holder, piece(0))]);
     fetcher.received(holder, piece(0), answer(&encode(&manifest), 0));
-    let intents = fetcher.missing_listed(artifact, Some(manifest.bundle.chunks.clone()));
+    let intents = fetcher.manifest_put(artifact, Some(manifest.bundle.chunks.clone()));
     assert_eq!(intents, [1, 2].map(|index| Intent::Request(holder, piece(index))));
     let stored = Intent::Store(artifact, manifest.bundle.chunks[1], chunk(&bytes, 1));
     assert_eq!(fetcher.received(holder, piece(2), answer(&bytes, 1)), [stored]);
@@ -259,7 +250,6 @@ fn huge_files_that_do_not_exist_do_not_delay_others() {
     for number in 0..50 {
         let (artifact, key) = (Artifact::Model(sha256(&[number])), sha256(&[number, 0]));
         let chunks = (0..2_048_u32).map(|n| sha256(&n.to_be_bytes())).collect();
-        fetcher.fetch(artifact);
         let file = FileDigest { sha256: key, size: 512 << 20, chunks };
         intents.extend(request_chunks(&mut fetcher, artifact, &file));
     }
@@ -267,7 +257,6 @@ fn huge_files_that_do_not_exist_do_not_delay_others() {
     let mut stored = 0;
     for tick in 0..=20 {
         if tick == 20 {
-            fetcher.fetch(artifact);
             intents.extend(request_chunks(&mut fetcher, artifact, &manifest.file));
         }
         let mut sent_to_holder = 0;
@@ -297,7 +286,6 @@ fn a_second_attempt_gets_its_turn_beside_a_long_download() {
     let ((denied, ..), (long, file), holder) = (model(), long_model(20), peer());
     let (mut fetcher, _) = start_fetch(denied, &[holder]);
     fetcher.received(holder, root(denied), Err(NotHeld));
-    fetcher.fetch(long);
     assert_eq!(request_chunks(&mut fetcher, long, &file).len(), PER_PEER_MAX);
     assert_eq!(advance(&mut fetcher, FIRST_PAUSE), []);
     let chunk = Chunk { size: file.size, bytes: vec![20; CHUNK_BYTES] };
@@ -332,7 +320,7 @@ fn no_peer_is_reported_for_a_false_manifest() {
     let (mut fetcher, _) = start_fetch(artifact, &[first, honest]);
     fetcher.received(first, root(artifact), answer(&encode(&manifest), 0));
     let file = manifest.file.clone();
-    let mut intents = fetcher.missing_listed(artifact, Some(file.chunks));
+    let mut intents = fetcher.manifest_put(artifact, Some(file.chunks));
     let mut rounds = 0;
     while intents != [Intent::Finished(artifact, false)] {
         intents = match intents.pop() {
@@ -359,7 +347,6 @@ fn a_large_file_is_fetched_from_its_only_holder() {
     let (artifact, manifest) = model_of(&bytes);
     let holder = peer();
     let mut fetcher = fetcher(&[peer(), peer(), holder]);
-    fetcher.fetch(artifact);
     let mut intents = request_chunks(&mut fetcher, artifact, &manifest.file);
     let (mut denials, mut stored) = (0, 0);
     while let Some(intent) = intents.pop() {
@@ -382,9 +369,9 @@ fn a_large_file_is_fetched_from_its_only_holder() {
             }
             Intent::Store(..) => {
                 stored += 1;
-                intents.extend(fetcher.piece_stored(artifact, true));
+                intents.extend(fetcher.chunk_stored(artifact, true));
             }
-            Intent::Assemble(..) => intents.extend(fetcher.assembled(artifact, true)),
+            Intent::PutManifest(..) => intents.extend(fetcher.manifest_put(artifact, Some(vec![]))),
             other => assert_eq!(other, Intent::Finished(artifact, true)),
         }
     }
@@ -461,8 +448,8 @@ fn artifacts_that_share_a_file_do_not_starve_each_other() {
     let file = manifest.file.clone();
     for (artifact, manifest) in [(artifact, &manifest), (other, &renamed)] {
         fetcher.fetch(artifact);
-        fetcher.manifest_read(artifact, Some(encode(manifest)));
-        fetcher.missing_listed(artifact, Some(vec![file.chunks[0]]));
+        fetcher.received(from, root(artifact), answer(&encode(manifest), 0));
+        fetcher.manifest_put(artifact, Some(vec![file.chunks[0]]));
     }
     let first = request(file.sha256, 0);
     let mut stored = Vec::new();
@@ -499,11 +486,10 @@ fn seats_have_priority_over_prefetches() {
     let ((prefetched, prefetched_file), (needed, needed_file)) = (long_model(40), long_model(60));
     let peers: Vec<_> = (0..8).map(|_| peer()).collect();
     let mut fetcher = fetcher(&peers);
-    assert_ne!(fetcher.prefetch(prefetched.root()), []);
+    fetcher.prefetches.insert(prefetched);
     let first = request_chunks(&mut fetcher, prefetched, &prefetched_file);
     let prefetches = count_requests(&first, prefetched_file.sha256);
     assert_eq!(prefetches, BACKGROUND_IN_FLIGHT_MAX);
-    assert_ne!(fetcher.fetch(needed), []);
     let second = request_chunks(&mut fetcher, needed, &needed_file);
     let remaining = IN_FLIGHT_MAX - BACKGROUND_IN_FLIGHT_MAX;
     assert_eq!(count_requests(&second, needed_file.sha256), remaining);
@@ -521,16 +507,16 @@ fn a_prefetch_can_be_cancelled() {
     let (artifact, file) = long_model(5);
     let only = peer();
     let mut fetcher = fetcher(&[only]);
-    fetcher.prefetch(artifact.root());
+    fetcher.prefetches.insert(artifact);
     let intents = request_chunks(&mut fetcher, artifact, &file);
     let Some(Intent::Request(_, request)) = intents.first() else { panic!("{intents:?}") };
     fetcher.forget(&artifact);
     let late = answer(&[5; CHUNK_BYTES], 0);
     assert_eq!(fetcher.received(only, *request, late), []);
-    assert_eq!(fetcher.piece_stored(artifact, true), []);
+    assert_eq!(fetcher.chunk_stored(artifact, true), []);
     assert_eq!(
         fetcher.fetch(artifact),
-        [Intent::ReadManifest(artifact)],
+        [Intent::Request(only, root(artifact))],
         "a new fetch starts from the beginning"
     );
 }
@@ -548,7 +534,7 @@ fn download_time(
     let (mut fetcher, mut intents) = start_fetch(artifact, peers);
     // Pending responses: arrival time, peer, request, and whether the peer has the chunk.
     let mut pending: Vec<(Duration, PeerId, BlobRequest, bool)> = Vec::new();
-    let step = Duration::from_millis(50);
+    let (step, mut missing) = (Duration::from_millis(50), manifest.file.chunks.clone());
     loop {
         while let Some(intent) = intents.pop() {
             match intent {
@@ -556,16 +542,13 @@ fn download_time(
                     let (delay, held) = answers(peer, index(request));
                     pending.push((fetcher.now.time + delay, peer, request, held));
                 }
-                Intent::ListMissing(..) => {
-                    let missing = Some(manifest.file.chunks.clone());
-                    intents.extend(fetcher.missing_listed(artifact, missing));
+                Intent::PutManifest(..) => {
+                    intents
+                        .extend(fetcher.manifest_put(artifact, Some(std::mem::take(&mut missing))));
                 }
-                Intent::Store(..) | Intent::PutManifest(..) => {
-                    intents.extend(fetcher.piece_stored(artifact, true));
-                }
-                Intent::Assemble(..) => intents.extend(fetcher.assembled(artifact, true)),
+                Intent::Store(..) => intents.extend(fetcher.chunk_stored(artifact, true)),
                 Intent::Finished(_, held) => return held.then_some(fetcher.now.time),
-                Intent::ReadManifest(_) | Intent::Report(_) => panic!("{intent:?}"),
+                Intent::Report(_) => panic!("{intent:?}"),
             }
         }
         let due = pending.iter().position(|(at, ..)| *at <= fetcher.now.time);
@@ -633,9 +616,8 @@ fn slow_peers_are_ranked_lower() {
     let (mut fetcher, intents) = start_fetch(first, &[slow, good]);
     assert_eq!(intents, [Intent::Request(slow, root(first))]);
     assert_eq!(advance(&mut fetcher, LATE_AFTER), [Intent::Request(good, root(first))]);
-    fetcher.fetch(second);
     let request_to = |peer| [Intent::Request(peer, root(second))];
-    assert_eq!(fetcher.manifest_read(second, None), request_to(good));
+    assert_eq!(fetcher.fetch(second), request_to(good));
     fetcher.set_peers(vec![slow, good]);
     assert_eq!(fetcher.received(good, root(second), Err(NotHeld)), request_to(slow));
 }
@@ -648,8 +630,7 @@ fn a_slow_denial_counts_as_a_slow_response() {
     let (mut fetcher, _) = start_fetch(first, &[slow, good]);
     advance(&mut fetcher, ms(450));
     fetcher.received(slow, root(first), Err(NotHeld));
-    fetcher.fetch(second);
-    assert_eq!(fetcher.manifest_read(second, None), [Intent::Request(good, root(second))]);
+    assert_eq!(fetcher.fetch(second), [Intent::Request(good, root(second))]);
 }
 
 /// Goal: requests to a stalled peer do not block requests to other peers. Method: the stalled peer
@@ -661,8 +642,7 @@ fn one_stalled_peer_does_not_delay_many_transfers() {
     let mut intents = Vec::new();
     for n in 0..40_u8 {
         let artifact = Artifact::Model(sha256(&[n]));
-        fetcher.fetch(artifact);
-        intents.extend(fetcher.manifest_read(artifact, None));
+        intents.extend(fetcher.fetch(artifact));
     }
     let mut answered = BTreeSet::new();
     for _ in 0..20 {

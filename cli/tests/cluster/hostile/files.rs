@@ -1,20 +1,25 @@
 //! Attacks of API clients on the blob store: reading or deleting the files of other clients,
 //! exhausting the storage, and getting honest peers penalized.
 
+use net::Topic;
 use protocol::codec::encode;
 use protocol::digest::{Digest, sha256};
+use protocol::envelope::{EnvelopeKind, seal_tx};
 use protocol::job::input_proof;
-use protocol::manifest::{CHUNK_BYTES, ManifestRef};
+use protocol::manifest::{CHUNK_BYTES, FileDigest, ManifestRef, ModelKind};
+use protocol::signed::{Message as _, Signed};
 use protocol::units::Fuel;
 use testnet::clock::poll;
 
 use super::clients::upload_public_file;
 use super::honest::{honest_net, timed_net};
+use super::honest_jobs::settle_during;
 use super::witness::{get, head, run_attack};
 use crate::cli::{list, number};
 use crate::client::{Client, DIGITS_FUEL, JobFiles};
-use crate::cluster::WAIT_TIMEOUT;
+use crate::cluster::{NAMES, WAIT_TIMEOUT};
 use crate::http::{connect_from, http_exchange};
+use crate::manifests;
 
 /// Unsigned uploads are rejected before their body is sent, so they use no memory.
 #[test]
@@ -115,16 +120,65 @@ fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
     net.check_unharmed();
 }
 
-/// Assembling a file whose last chunk equals another client's whole file does not remove that file.
+/// The thief knows all hashes of an uploaded input. It names them in the manifest of a model, at the
+/// API and in a job that it gossips, and alice takes that manifest from its node.
 #[test]
-fn assembling_a_file_does_not_delete_another_file() {
+fn manifests_publish_no_input_and_harm_only_their_senders() {
     let net = honest_net();
-    let victim_file = vec![9; 100];
-    let path = format!("/v1/blobs/{}", upload_public_file(&net, "client-2", &victim_file));
-    let longer = [vec![8; CHUNK_BYTES], victim_file].concat();
-    upload_public_file(&net, "client-3", &longer);
-    let api = net.api("alice");
-    let (status, text) = http_exchange(connect_from("127.4.12.1", &api), &get(&api, &path));
-    assert_eq!(status, 200, "{text}");
+    let cluster = &net.cluster;
+    let digits = JobFiles::digits(cluster);
+    let (owner, thief) = (Client::new(cluster, "client-2"), Client::new(cluster, "client-1"));
+    owner.upload_files(&digits).unwrap();
+    let post = |client: &Client, file: &FileDigest| {
+        let manifest = manifests::model("claimed", ModelKind::Probe, file.clone());
+        client.post("/v1/blobs/manifests", &encode(&manifest)).body
+    };
+    settle_during(cluster, || {
+        let input = &digits.input.bundle;
+        assert_eq!(list(&post(&thief, input)["missing"]).len(), 1);
+        let claimed = digits.with_model_file(digits.bundle.clone());
+        let spec = thief.spec(claimed.references(), Digest::ZERO, DIGITS_FUEL);
+        let (job, tx) = thief.job_tx(&spec);
+        let (bytes, until) = (encode(&tx), tx.valid_until);
+        let signed = Signed::sign(tx, &thief.key, &thief.chain);
+        let signer = signed.message.signer();
+        let envelope = seal_tx(EnvelopeKind::Tx, &bytes, signer, until, &signed.signature);
+        let peer = net.connect_peer(90, "127.4.12.2");
+        *peer.world.blob.lock().unwrap() = encode(&claimed.model);
+        // A message is lost if it is published before the node has announced its topics.
+        cluster.wait_until("alice has the manifest, and asks for its file", || {
+            let _is_queued = peer.handle.publish(Topic::Tx, envelope.clone()).is_ok();
+            peer.world.accesses.lock().unwrap().len() >= 2
+        });
+
+        // Every account of the testnet sends one chunk, and claims a file of 2,048 copies of it.
+        let chunk = vec![5; CHUNK_BYTES];
+        let repeated = FileDigest {
+            sha256: sha256(b"not the content"),
+            size: 2_048 * CHUNK_BYTES as u64,
+            chunks: vec![sha256(&chunk); 2_048],
+        };
+        let false_file = FileDigest { sha256: repeated.sha256, ..FileDigest::of(&chunk) };
+        let operators = NAMES.map(|name| format!("operator-{name}"));
+        for account in
+            operators.iter().map(String::as_str).chain(["client-1", "client-3", "faucet"])
+        {
+            let client = Client::new(cluster, account);
+            assert_eq!(client.upload(&chunk).status, 201);
+            assert_eq!(list(&post(&client, &repeated)["missing"]).len(), 2_047);
+            assert_eq!(client.upload(&chunk).status, 201);
+            assert_eq!(post(&client, &false_file)["code"], "model.refused");
+        }
+        let large: Vec<u8> = (0..40).flat_map(|byte| vec![byte; CHUNK_BYTES]).collect();
+        upload_public_file(&net, "client-2", &large);
+
+        assert_eq!(cluster.wait_for_job(&job)["reason"], "file_missing");
+        for name in NAMES {
+            let (api, path) = (net.api(name), format!("/v1/blobs/{}", input.sha256));
+            let (status, text) = http_exchange(connect_from("127.4.12.1", &api), &get(&api, &path));
+            assert_eq!(status, 404, "{name}: {text}");
+        }
+    });
+    cluster.wait_until_settled(&[owner.submit_uploaded(&digits, DIGITS_FUEL).unwrap()]);
     net.check_unharmed();
 }

@@ -6,6 +6,7 @@ import json
 import threading
 import time
 import weakref
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -285,14 +286,15 @@ class Node:
 
         Begins anew if another node had to be asked meanwhile, which lacks others.
         """
-        for _ in range(len(self._transports) + 1):
+        for _ in range(len(self._transports) + 2):
             missing = self._missing(file)
             if not missing:
                 return
             sent = 0
             for chunk in chunks(file.data):
                 name = sha256(chunk).hex()
-                if name in missing:
+                if missing[name]:
+                    missing[name] -= 1
                     self.repeat(partial(self._put_chunk, name, chunk))
                 sent += len(chunk)
                 progress.show(f"sending {sent >> 20} of {len(file.data) >> 20} MiB")
@@ -302,7 +304,8 @@ class Node:
     def _put_chunk(self, name: str, chunk: bytes) -> None:
         self.transport.exchange("PUT", f"/v1/blobs/{name}", chunk, signer=self.signer)
 
-    def _missing(self, file: File) -> set[str]:
+    def _missing(self, file: File) -> Counter[str]:
+        """How often each chunk has to be sent."""
         answer = self.repeat(
             lambda: self.transport.post("/v1/blobs/manifests", file.manifest, self.signer)
         )
@@ -311,7 +314,7 @@ class Node:
             raise UnprovenError(
                 "api.bad_request", "the node's answer has no list of missing chunks"
             )
-        return set(map(str, missing))
+        return Counter(map(str, missing))
 
 
 def _is_small(source: File) -> bool:

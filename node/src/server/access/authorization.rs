@@ -63,7 +63,7 @@ pub(crate) fn check_scope(route: &Route, shared: &ApiState) -> Result<(), Proble
         Scope::Local if !shared.chain.genesis.is_local() => {
             Err(Problem::new(ErrorCode::FaucetLocalOnly, "not a local chain"))
         }
-        Scope::All | Scope::Own | Scope::Local => Ok(()),
+        Scope::All | Scope::Local => Ok(()),
     }
 }
 

@@ -50,13 +50,10 @@ impl From<ClientRole> for Role {
     }
 }
 
-/// Objects or chains to which a route is restricted, in addition to its roles.
+/// Chains to which a route is restricted, in addition to its roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     All,
-    /// The caller may read public objects and its own; auditors and operators may read all objects.
-    /// The handler checks this.
-    Own,
     /// The route exists only on local (development) chains.
     Local,
 }

@@ -75,7 +75,7 @@ fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<SearchResult>, P
     let evidence = evidence.iter().filter(|row| range.contains(&row.id.0));
     let evidence = evidence.map(|row| SearchResult::new(SearchKind::Evidence, row.id));
     found.extend(evidence.take(LISTED_MAX));
-    let models = shared.model_list.stored_in(range, shared.node.storage());
+    let models = shared.models.stored_in(range, shared.node.storage().blobs());
     found.extend(models.iter().map(|root| SearchResult::new(SearchKind::Model, root)));
     Ok(found)
 }

@@ -16,9 +16,9 @@ use api::{ErrorCode, Problem};
 use protocol::digest::{Address, ChainId, Digest, JobId, TxId};
 use protocol::signed::{Signed, Verified};
 use protocol::tx::{Tx, TxBody};
+use storage::blobs::BlobClass;
 use storage::chain_index::IndexedTx;
 
-use super::blobs;
 use crate::history::index_problem;
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
@@ -47,7 +47,8 @@ pub(crate) async fn submit(
     if let TxBody::SubmitJob(submit) = &signed.message.body
         && is_new_and_valid(&shared, &signed).await?
     {
-        check_files_stored(&shared, [submit.spec.model_root(), submit.spec.input_root()]).await?;
+        check_stored(&shared, BlobClass::Model, submit.spec.model_root())?;
+        check_stored(&shared, BlobClass::Input, submit.spec.input_root())?;
     }
     submit_to_mempool(&shared, signed).await
 }
@@ -61,14 +62,10 @@ pub(crate) async fn submit_job(
     let signed = decode_tx(&tx)?;
     if let TxBody::SubmitJob(submit) = &signed.message.body {
         let model = submit.spec.model_root();
-        let is_stored = match shared.node.has_manifest(model).await {
-            Ok(is_stored) => is_stored,
-            Err(_) if shared.node.public_blobs().contains(&model) => true,
-            Err(busy) => return Err(Problem::new(ErrorCode::ApiOverloaded, busy)),
-        };
-        if !is_stored && is_new_and_valid(&shared, &signed).await? {
-            let text = format!("{model} is missing or incomplete");
-            return Err(Problem::new(ErrorCode::JobBlobMissing, text));
+        if let Err(missing) = check_stored(&shared, BlobClass::Model, model)
+            && is_new_and_valid(&shared, &signed).await?
+        {
+            return Err(missing);
         }
     }
     let (id, account) = (signed.tx_id(&shared.chain.id), signed.message.signer.address());
@@ -117,14 +114,11 @@ async fn is_pending(shared: &ApiState, signed: &Signed<Tx>) -> bool {
     pending.await.is_ok_and(|tx| tx.is_some())
 }
 
-async fn check_files_stored(shared: &Arc<ApiState>, roots: [Digest; 2]) -> Result<(), Problem> {
-    for root in roots {
-        if !blobs::is_stored(shared, root).await {
-            let text = format!("{root} is missing or incomplete");
-            return Err(Problem::new(ErrorCode::JobBlobMissing, text));
-        }
+fn check_stored(shared: &ApiState, class: BlobClass, root: Digest) -> Result<(), Problem> {
+    if shared.node.storage().blobs().contains(class, root) {
+        return Ok(());
     }
-    Ok(())
+    Err(Problem::new(ErrorCode::JobBlobMissing, format!("{root} is missing or incomplete")))
 }
 
 /// Hands a transaction to the mempool. A transaction that is already pending or included counts as

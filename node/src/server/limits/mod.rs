@@ -3,4 +3,3 @@
 pub(super) mod body;
 pub(super) mod concurrency_limits;
 pub(super) mod rate_limits;
-pub(super) mod upload_quotas;

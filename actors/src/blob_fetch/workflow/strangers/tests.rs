@@ -54,8 +54,7 @@ fn search(validators: &[Conduct], strangers: &[Conduct]) -> (Duration, bool) {
             Chunk { size: manifest.file.size, bytes: chunk.to_vec() }
         }
     };
-    fetcher.fetch(artifact);
-    let mut intents = fetcher.manifest_read(artifact, None);
+    let mut intents = fetcher.fetch(artifact);
     let (mut pending, mut stored) = (Vec::<(Duration, PeerId, BlobRequest)>::new(), 0);
     for step in 0..6_000 {
         let now = ms(10 * step);
@@ -76,9 +75,9 @@ fn search(validators: &[Conduct], strangers: &[Conduct]) -> (Duration, bool) {
                     let start = earlier.map(|(at, ..)| *at).max().unwrap_or(now);
                     pending.push((start + delay, peer, request));
                 }
-                Intent::ListMissing(..) => {
+                Intent::PutManifest(..) => {
                     let missing = Some(manifest.file.chunks.clone());
-                    intents.extend(fetcher.missing_listed(artifact, missing));
+                    intents.extend(fetcher.manifest_put(artifact, missing));
                 }
                 Intent::Store(..) => stored += 1,
                 Intent::Finished(_, held) => return (now, held),

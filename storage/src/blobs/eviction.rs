@@ -1,0 +1,197 @@
+//! Decides what fits into the blob store, and what is evicted for it.
+//!
+//! An *upload* is what a client has sent and no job has named yet. Uploads cost no fee, so those of
+//! one account have a quota, and all together get half of the room. Beyond that, the oldest uploads
+//! of other accounts are evicted: accounts cost little, and refusing the newest would let a few of
+//! them keep everybody out. Everything else is the *cache*, which is evicted least recently used
+//! first. What an open job names is never evicted.
+
+use std::collections::BTreeMap;
+
+use protocol::digest::Address;
+
+use super::catalog::{Catalog, Key};
+use super::{BlobError, BlobStore, Sender, io_error};
+
+#[derive(Clone, Copy, Debug)]
+struct Upload {
+    key: Key,
+    account: Address,
+    bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct EvictionOrder {
+    clock: u64,
+    /// The place of each entry in `uploads` or in `cache`.
+    places: BTreeMap<Key, u64>,
+    uploads: BTreeMap<u64, Upload>,
+    cache: BTreeMap<u64, Key>,
+    accounts: BTreeMap<Address, u64>,
+    upload_bytes: u64,
+}
+
+impl EvictionOrder {
+    fn last_place(&mut self, key: Key) -> u64 {
+        self.remove(&key);
+        self.clock += 1;
+        self.places.insert(key, self.clock);
+        self.clock
+    }
+
+    pub(super) fn add_upload(&mut self, key: Key, account: Address, bytes: u64) {
+        let place = self.last_place(key);
+        self.uploads.insert(place, Upload { key, account, bytes });
+        *self.accounts.entry(account).or_default() += bytes;
+        self.upload_bytes += bytes;
+    }
+
+    /// Adds an entry to the cache. If it was an upload, it no longer counts against its account.
+    pub(super) fn add_cached(&mut self, key: Key) {
+        let place = self.last_place(key);
+        self.cache.insert(place, key);
+    }
+
+    pub(super) fn is_upload(&self, key: &Key) -> bool {
+        self.places.get(key).is_some_and(|place| self.uploads.contains_key(place))
+    }
+
+    /// Notes a use of a stored entry. Reading an upload does not keep it longer.
+    pub(super) fn touch(&mut self, key: Key) {
+        if !self.is_upload(&key) {
+            self.add_cached(key);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) {
+        let Some(place) = self.places.remove(key) else { return };
+        self.cache.remove(&place);
+        if let Some(Upload { account, bytes, .. }) = self.uploads.remove(&place) {
+            self.upload_bytes -= bytes;
+            match self.held_by(&account) - bytes {
+                0 => self.accounts.remove(&account),
+                left => self.accounts.insert(account, left),
+            };
+        }
+    }
+
+    fn held_by(&self, account: &Address) -> u64 {
+        self.accounts.get(account).copied().unwrap_or(0)
+    }
+
+    /// The oldest upload of another account than `own`.
+    fn upload_to_evict(&self, own: Option<Address>) -> Option<Key> {
+        self.uploads.values().find(|upload| Some(upload.account) != own).map(|upload| upload.key)
+    }
+}
+
+impl Catalog {
+    fn cached_to_evict(&self) -> Option<Key> {
+        self.order.cache.values().copied().find(|key| match key {
+            Key::Manifest(_, root) | Key::Chunk(Sender::Peers(root), _) => !self.is_pinned(root),
+            Key::Chunk(Sender::Client(_), _) => true,
+        })
+    }
+}
+
+impl BlobStore {
+    /// The most that the store may hold now. It leaves an eighth of the space beyond the reserve to
+    /// the blocks, because a node with less than the reserve takes no jobs.
+    fn room(&self, catalog: &Catalog) -> Result<u64, BlobError> {
+        let free = (self.0.free_space)(&self.0.layout.dir).map_err(io_error("measure"))?;
+        let usable = free.saturating_add(catalog.bytes).saturating_sub(self.0.config.reserve.0);
+        Ok(self.0.config.quota_bytes.min(usable / 8 * 7))
+    }
+
+    /// Evicts until `needed` more bytes fit. `account` is the client that uploads them.
+    pub(super) fn make_room(
+        &self,
+        catalog: &mut Catalog,
+        needed: u64,
+        account: Option<Address>,
+    ) -> Result<(), BlobError> {
+        let held = account.map(|account| catalog.order.held_by(&account));
+        let quota = self.0.config.upload_quota_bytes;
+        if let Some(held) = held.filter(|held| held + needed > quota) {
+            return Err(BlobError::UploadQuota { held, quota });
+        }
+        loop {
+            let room = self.room(catalog)?;
+            let no_room = |used, room| BlobError::NoRoom { needed, used, room };
+            let uploads = catalog.order.upload_bytes;
+            let used = catalog.bytes + catalog.promised_bytes;
+            let key = match held {
+                // Evicting would not help.
+                Some(held) if held + needed > room / 2 => return Err(no_room(held, room / 2)),
+                Some(_) if uploads + needed > room / 2 => {
+                    catalog.order.upload_to_evict(account).ok_or(no_room(uploads, room / 2))?
+                }
+                _ if used + needed > room => catalog
+                    .cached_to_evict()
+                    .or_else(|| catalog.order.upload_to_evict(account))
+                    .ok_or(no_room(used, room))?,
+                _ => return Ok(()),
+            };
+            catalog.remove(key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use protocol::digest::{Digest, sha256};
+    use protocol::units::{ByteLen, TimeMs};
+
+    use super::super::{BlobConfig, CHUNK_BYTES, Retention};
+    use super::*;
+
+    const RESERVE: u64 = 32 << 20;
+
+    /// A disk of 48 MiB, on which the file `blocks` lies beside the chunks.
+    fn free_space(dir: &Path) -> std::io::Result<u64> {
+        let chunks = std::fs::read_dir(dir.join("tmp"))?.count() * CHUNK_BYTES;
+        let blocks = dir.join("blocks").metadata().map_or(0, |file| file.len());
+        Ok((48 << 20) - chunks as u64 - blocks)
+    }
+
+    #[test]
+    fn neither_uploads_nor_downloads_take_the_reserve() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = BlobConfig {
+            dir: dir.path().to_path_buf(),
+            quota_bytes: u64::MAX,
+            upload_quota_bytes: u64::MAX,
+            reserve: ByteLen(RESERVE),
+        };
+        let store = BlobStore::open_with(config, free_space).unwrap();
+        let pinned = [(Digest::ZERO, TimeMs(0))].into();
+        store.retain(Retention { pinned, ..Retention::default() });
+        let stored_mib = |sender| {
+            let fits = |byte: &u8| {
+                let chunk = vec![*byte; CHUNK_BYTES];
+                match store.put_chunk(sender, sha256(&chunk), &chunk) {
+                    Err(BlobError::NoRoom { .. }) => false,
+                    outcome => outcome.map(|()| true).unwrap(),
+                }
+            };
+            (0..=u8::MAX).take_while(fits).count() / 4
+        };
+        assert_eq!(stored_mib(Sender::Client(Address([1; 20]))), 7);
+        assert_eq!(stored_mib(Sender::Client(Address([2; 20]))), 7);
+
+        // The store gives way to the blocks, too.
+        let blocks = std::fs::File::create(dir.path().join("blocks")).unwrap();
+        blocks.set_len(12 << 20).unwrap();
+        assert!(free_space(dir.path()).unwrap() < RESERVE);
+        let pinned = [(Digest::ZERO, TimeMs(0))].into();
+        store.retain(Retention { pinned, sweep_at: Some(TimeMs(0)), ..Retention::default() });
+        assert!(free_space(dir.path()).unwrap() > RESERVE);
+
+        blocks.set_len(0).unwrap();
+        assert_eq!(stored_mib(Sender::Peers(Digest::ZERO)), 14);
+        assert_eq!(stored_mib(Sender::Client(Address([3; 20]))), 0);
+        assert_eq!(free_space(dir.path()).unwrap(), RESERVE + (2 << 20));
+    }
+}

@@ -1,0 +1,85 @@
+//! Goal: uploads, which cost nothing, take no room from jobs and keep no other client out. Method:
+//! fill the store from many accounts.
+
+use protocol::manifest::FileDigest;
+use storage::blobs::BlobClass::{Input, Model};
+use storage::blobs::{BlobError, BlobStore, CHUNK_BYTES, Sender};
+
+use crate::blobs::{MIB, client, model, open, pinning, send_chunks, upload_input, upload_model};
+use crate::setup::noise;
+
+/// A file of different chunks.
+fn file(seed: u8, mib: u8) -> Vec<u8> {
+    (0..4 * mib).flat_map(|index| [seed, index].repeat(CHUNK_BYTES / 2)).collect()
+}
+
+/// Uploads three times the room for uploads, as chunks and as complete models.
+fn flood(store: &BlobStore) {
+    for account in 100..112 {
+        send_chunks(store, client(account), &file(account, 1)).unwrap();
+        upload_model(store, client(account + 100), &file(account, 1));
+        assert!(store.used_bytes() <= 16 * MIB);
+    }
+}
+
+#[test]
+fn a_flood_of_uploads_evicts_only_other_uploads() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let (cached, unused) = (
+        upload_model(&store, client(1), &file(1, 2)),
+        upload_input(&store, client(1), &file(2, 1)),
+    );
+    let (needed, fetched) = (upload_input(&store, client(1), &file(3, 1)), file(4, 1));
+    let manifest = model("m", FileDigest::of(&fetched));
+    let root = store.put_manifest(client(1), &manifest).unwrap().0;
+    store.retain(pinning(&[cached]));
+    store.retain(pinning(&[needed, root]));
+    send_chunks(&store, Sender::Peers(root), &fetched).unwrap();
+    flood(&store);
+    assert!(store.contains(Model, cached) && store.contains(Input, needed));
+    assert_eq!(store.put_manifest(Sender::Peers(root), &manifest).unwrap().1, []);
+    let deleted = store.retain(pinning(&[needed, root]));
+    assert_eq!(deleted[0], unused.to_string(), "an eviction is audited");
+    // A newcomer is not refused.
+    assert!(store.contains(Model, upload_model(&store, client(2), &file(5, 5))));
+}
+
+#[test]
+fn the_quota_of_an_account_is_freed_by_its_jobs() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let root = upload_model(&store, client(1), &file(1, 5));
+    let refused = send_chunks(&store, client(1), &file(2, 2));
+    assert!(matches!(refused, Err(BlobError::UploadQuota { .. })), "{refused:?}");
+    store.retain(pinning(&[root]));
+    send_chunks(&store, client(1), &file(2, 2)).unwrap();
+}
+
+#[test]
+fn a_file_counts_with_its_size_however_few_chunks_it_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, zeros) = (open(dir.path()), vec![0; 7 << 20]);
+    send_chunks(&store, client(1), &zeros).unwrap();
+    let refused = store.put_manifest(client(1), &model("m", FileDigest::of(&zeros)));
+    assert!(matches!(refused, Err(BlobError::UploadQuota { .. })), "{refused:?}");
+    upload_model(&store, client(1), &noise(1, 100));
+}
+
+#[test]
+fn the_least_recently_used_model_that_no_job_names_is_evicted() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let roots = [1, 2, 3].map(|seed| {
+        let root = upload_model(&store, client(1), &file(seed, 5));
+        store.retain(pinning(&[root]));
+        root
+    });
+    store.retain(pinning(&roots));
+    let refused = send_chunks(&store, client(1), &file(4, 2));
+    assert!(matches!(refused, Err(BlobError::NoRoom { .. })), "{refused:?}");
+    store.retain(pinning(&roots[..1]));
+    store.chunk(Model, roots[1], 0).unwrap();
+    upload_model(&store, client(1), &file(4, 2));
+    assert_eq!(roots.map(|root| store.contains(Model, root)), [true, true, false]);
+}

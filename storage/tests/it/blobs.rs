@@ -1,0 +1,74 @@
+//! Files and uploads for the tests of the blob store.
+
+use std::path::Path;
+
+use protocol::codec::encode;
+use protocol::digest::{Address, Digest, sha256};
+use protocol::manifest::{
+    FileDigest, InputManifest, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
+};
+use protocol::result::Dtype;
+use protocol::units::{ByteLen, TimeMs};
+use storage::blobs::{BlobConfig, BlobError, BlobStore, CHUNK_BYTES, Retention, Sender};
+
+pub(crate) const MIB: u64 = 1 << 20;
+
+/// A store of 16 MiB, in which an account may upload 6 MiB.
+pub(crate) fn open(dir: &Path) -> BlobStore {
+    let (dir, reserve) = (dir.to_path_buf(), ByteLen::ZERO);
+    BlobStore::open(BlobConfig { dir, quota_bytes: 16 * MIB, upload_quota_bytes: 6 * MIB, reserve })
+        .unwrap()
+}
+
+pub(crate) const fn client(number: u8) -> Sender {
+    Sender::Client(Address([number; 20]))
+}
+
+pub(crate) fn model(name: &str, file: FileDigest) -> Vec<u8> {
+    encode(&ModelManifest {
+        version: MANIFEST_VERSION,
+        kind: ModelKind::Probe,
+        name: name.to_owned(),
+        licence: String::new(),
+        file,
+        inputs: Vec::new(),
+        outputs: vec![OutputSpec { name: "y".to_owned(), dtype: None, rank: None }],
+    })
+}
+
+pub(crate) fn input(bundle: FileDigest) -> Vec<u8> {
+    let dims = vec![bundle.size - 32];
+    let x = InputTensor { name: "x".to_owned(), dtype: Dtype::U8, dims, offset: 32 };
+    encode(&InputManifest { version: MANIFEST_VERSION, inputs: vec![x], bundle })
+}
+
+pub(crate) fn send_chunks(store: &BlobStore, sender: Sender, file: &[u8]) -> Result<(), BlobError> {
+    file.chunks(CHUNK_BYTES).try_for_each(|chunk| store.put_chunk(sender, sha256(chunk), chunk))
+}
+
+fn upload(store: &BlobStore, sender: Sender, manifest: &[u8], file: &[u8]) -> Digest {
+    send_chunks(store, sender, file).unwrap();
+    let (root, missing) = store.put_manifest(sender, manifest).unwrap();
+    assert_eq!(missing, []);
+    root
+}
+
+pub(crate) fn upload_model(store: &BlobStore, sender: Sender, file: &[u8]) -> Digest {
+    upload(store, sender, &model("m", FileDigest::of(file)), file)
+}
+
+pub(crate) fn upload_input(store: &BlobStore, sender: Sender, bundle: &[u8]) -> Digest {
+    upload(store, sender, &input(FileDigest::of(bundle)), bundle)
+}
+
+/// Open jobs name these roots, since before they were uploaded.
+pub(crate) fn pinning(roots: &[Digest]) -> Retention {
+    Retention {
+        pinned: roots.iter().map(|root| (*root, TimeMs(0))).collect(),
+        ..Retention::default()
+    }
+}
+
+pub(crate) fn count_files(dir: &Path, folder: &str) -> usize {
+    std::fs::read_dir(dir.join(folder)).unwrap().count()
+}
