@@ -26,6 +26,12 @@ pub fn space(path: &Path) -> io::Result<DiskSpace> {
     })
 }
 
+/// Whether `reserve` stays free after `bytes` are written to `path`. An unknown free space counts as
+/// enough.
+pub(crate) fn leaves_reserve(path: &Path, bytes: u64, reserve: ByteLen) -> bool {
+    space(path).ok().is_none_or(|space| space.free >= reserve.saturating_add(ByteLen(bytes)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,7 +15,7 @@ use std::thread::{Builder, JoinHandle};
 use protocol::audit::Anchor;
 use protocol::digest::{Digest, JobId};
 use protocol::keys::PublicKey;
-use protocol::units::Height;
+use protocol::units::{ByteLen, Height};
 
 use crate::attestations::thread::{ATTESTATION_QUEUE, AttestationRequest, AttestationThread};
 use crate::attestations::{Attestation, AttestationReader, AttestationStore};
@@ -89,7 +89,7 @@ impl Storage {
         (store, state_requests): (StateStore, Receiver<StateRequest>),
         (snapshots, set_changes, blocks_kept): (SnapshotStore, SetChanges, Option<u64>),
         blobs: BlobStore,
-        attestations: Option<AttestationStore>,
+        (attestations, reserve): (Option<AttestationStore>, ByteLen),
         reader: BlockReader,
         lock: HomeLock,
     ) -> io::Result<Self> {
@@ -118,6 +118,7 @@ impl Storage {
         };
         let attestations = attestations.map(|store| AttestationThread {
             store,
+            reserve,
             journal: journal_sender.clone(),
             status: Arc::clone(&journal.status),
             observer: Arc::clone(&journal.observer),
@@ -268,7 +269,8 @@ impl StorageHandle {
     }
 
     /// Stores an attestation with its output, unless the job has one already. The reply carries the
-    /// job's attestation, which is durable then. No other may be sent.
+    /// job's attestation, which is durable then. No other may be sent. It has none if the output would
+    /// take the disk reserve.
     pub fn store_attestation(
         &self,
         attestation: Attestation,

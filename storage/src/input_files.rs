@@ -1,24 +1,32 @@
 //! Files with the small inputs of jobs that wait, so that these survive a restart.
 //!
-//! A file is named by a number, never changes, and holds `SHA-256(list) ‖ list`, where `list` is the
-//! canonical encoding of its inputs. All methods block.
+//! A file is named by a number, and holds a record for each input:
+//!
+//! ```text
+//! [length u32][SHA-256 of the input][input, in the canonical encoding]
+//! ```
+//! An input is erased by overwriting all but its length with zeroes, so it need not wait for the other
+//! inputs of its file. All methods block.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::PathBuf;
 
 use protocol::codec::{Canonical, decode_canonical, encode};
 use protocol::digest::{Address, sha256};
 use protocol::job::JobSpec;
 use protocol::limits::SMALL_INPUT_BYTES_MAX;
-use protocol::units::Height;
+use protocol::units::{ByteLen, Height};
 
+use crate::disk;
 use crate::durable_file::{sync_dir, write_synced};
+use crate::record::format::take_array;
 
 /// A file takes no further input once it has this size.
 const FULL_BYTES: usize = 16 << 20;
 const CHECKSUM_BYTES: usize = 32;
+const FILE_BYTES_MAX: usize = FULL_BYTES + 4 + CHECKSUM_BYTES + SavedInput::BYTES_MAX;
 
 /// What identifies the job of an input, and lets the input be verified.
 #[derive(Clone, Debug, bincode::Encode, bincode::Decode)]
@@ -39,30 +47,29 @@ pub struct SavedInput {
     pub bundle: Vec<u8>,
 }
 
-impl SavedInput {
-    /// Length in a file.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        encode(&self.submission).len() + self.manifest.len() + self.bundle.len() + 16
-    }
+impl Canonical for SavedInput {
+    const BYTES_MAX: usize = SMALL_INPUT_BYTES_MAX + JobSpec::BYTES_MAX + 128;
 }
 
-#[derive(Default, bincode::Encode, bincode::Decode)]
-struct List(Vec<SavedInput>);
-
-impl Canonical for List {
-    const BYTES_MAX: usize = FULL_BYTES + SMALL_INPUT_BYTES_MAX + JobSpec::BYTES_MAX + 128;
+/// The bytes of a file that hold an input and its checksum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extent {
+    offset: usize,
+    pub bytes: usize,
 }
 
 /// The directory of the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InputFiles {
     dir: PathBuf,
+    reserve: ByteLen,
 }
 
 impl InputFiles {
-    pub(crate) const fn new(dir: PathBuf) -> Self {
-        Self { dir }
+    /// Files are written only while `reserve` bytes of the disk stay free.
+    #[must_use]
+    pub const fn new(dir: PathBuf, reserve: ByteLen) -> Self {
+        Self { dir, reserve }
     }
 
     fn path(&self, number: u64) -> PathBuf {
@@ -79,39 +86,68 @@ impl InputFiles {
         numbers
     }
 
-    /// The inputs in a file; `None` if it is damaged.
-    #[must_use]
-    pub fn read(&self, number: u64) -> Option<Vec<SavedInput>> {
-        let (mut bytes, limit) = (Vec::new(), CHECKSUM_BYTES + List::BYTES_MAX);
-        File::open(self.path(number)).ok()?.take(limit as u64).read_to_end(&mut bytes).ok()?;
-        let (checksum, list) = bytes.split_first_chunk::<CHECKSUM_BYTES>()?;
-        (sha256(list).0 == *checksum).then_some(())?;
-        decode_canonical(list).ok().map(|List(inputs)| inputs)
-    }
-
-    /// Writes as many of `inputs` as one file takes, durably.
+    /// The records of a file, with `None` for an input that is erased or damaged.
     ///
     /// # Errors
-    /// If the file cannot be written or synced. It may then exist in part.
+    /// If the file cannot be read.
+    pub fn read(&self, number: u64) -> io::Result<Vec<(Extent, Option<SavedInput>)>> {
+        let mut file = Vec::new();
+        File::open(self.path(number))?.take(FILE_BYTES_MAX as u64).read_to_end(&mut file)?;
+        let decode = |record: &[u8]| {
+            let (checksum, input) = record.split_first_chunk::<CHECKSUM_BYTES>()?;
+            (sha256(input).0 == *checksum).then(|| decode_canonical(input).ok())?
+        };
+        let (mut rest, mut records) = (file.as_slice(), Vec::new());
+        while let Some(length) = take_array(&mut rest).map(u32::from_be_bytes) {
+            let offset = file.len() - rest.len();
+            // No record is shorter than its checksum, so the rest of the file is damaged.
+            let record = Some(length as usize).filter(|length| *length > CHECKSUM_BYTES);
+            let record = record.and_then(|length| rest.split_off(..length));
+            let record = record.unwrap_or_else(|| std::mem::take(&mut rest));
+            records.push((Extent { offset, bytes: record.len() }, decode(record)));
+        }
+        Ok(records)
+    }
+
+    /// Writes as many of `inputs` as one file takes, durably, and returns their extents.
+    ///
+    /// # Errors
+    /// If the file would take the reserve, or cannot be written or synced. It may then exist in part.
     pub fn write(
         &self,
         number: u64,
         mut inputs: impl Iterator<Item = SavedInput>,
-    ) -> io::Result<()> {
-        let (mut list, mut bytes) = (List::default(), 0);
-        while bytes < FULL_BYTES
+    ) -> io::Result<Vec<Extent>> {
+        let (mut file, mut extents) = (Vec::new(), Vec::new());
+        while file.len() < FULL_BYTES
             && let Some(input) = inputs.next()
         {
-            bytes += input.bytes();
-            list.0.push(input);
+            let input = encode(&input);
+            let bytes = CHECKSUM_BYTES + input.len();
+            file.extend(u32::try_from(bytes).map_err(io::Error::other)?.to_be_bytes());
+            extents.push(Extent { offset: file.len(), bytes });
+            file.extend(sha256(&input).0);
+            file.extend(input);
         }
         if !self.dir.exists() {
             DirBuilder::new().mode(0o700).create(&self.dir)?;
             self.dir.parent().map_or(Ok(()), sync_dir)?;
         }
-        let encoded = encode(&list);
-        write_synced(&self.path(number), &[&sha256(&encoded).0[..], &encoded].concat())?;
-        sync_dir(&self.dir)
+        if !disk::leaves_reserve(&self.dir, file.len() as u64, self.reserve) {
+            let text = "less than storage.reserve would stay free";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+        }
+        write_synced(&self.path(number), &file)?;
+        sync_dir(&self.dir).map(|()| extents)
+    }
+
+    /// Overwrites inputs with zeroes. Returns whether they are gone.
+    #[must_use]
+    pub fn erase(&self, number: u64, extents: impl IntoIterator<Item = Extent>) -> bool {
+        extents.into_iter().all(|Extent { offset, bytes }| {
+            let file = File::options().write(true).open(self.path(number));
+            file.and_then(|file| file.write_all_at(&vec![0; bytes], offset as u64)).is_ok()
+        })
     }
 
     /// Deletes a file. Returns whether it is gone.

@@ -181,7 +181,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     })?;
     let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain, config.disk_reserve);
     let set_changes = SetChanges::open(&data.join(HEADERS));
-    let input_files = InputFiles::new(data.join(INPUTS));
+    let input_files = InputFiles::new(data.join(INPUTS), config.disk_reserve);
     let audit_dir = data.join(AUDIT);
     let (audit, audit_intact) = AuditLog::open(
         Arc::clone(fs),
@@ -226,7 +226,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         (state_store, state_requests),
         (snapshots, set_changes, config.blocks_kept),
         blobs,
-        attestations,
+        (attestations, config.disk_reserve),
         reader,
         lock,
     )?;

@@ -1,7 +1,7 @@
 //! The thread that saves the small inputs of this node's clients if their jobs take long, so that a
 //! restart does not lose them. A job that ends within a second never causes a write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ledger::State;
 use protocol::digest::JobId;
-use storage::input_files::{InputFiles, SavedInput, Submission};
+use storage::input_files::{Extent, InputFiles, SavedInput, Submission};
 
 use super::held_inputs::{InputSource, JobStatus};
 use super::inputs::{Inputs, SmallInput, job_status};
@@ -34,15 +34,15 @@ impl InputSaver {
         audit: AuditTrail,
         state: &State,
     ) -> io::Result<Self> {
-        let (jobs, files) = Default::default();
-        let mut saved = Saved { disk, inputs, audit, jobs, files, next_file: 0 };
+        let mut saved = Saved::new(disk, inputs);
         saved.load(state);
         let (stop, stopped) = sync_channel(1);
         let thread = Builder::new().name("saved-inputs".into()).spawn(move || {
             while stopped.recv_timeout(ROUND) == Err(RecvTimeoutError::Timeout) {
-                saved.round(false);
+                audit.inputs_deleted(saved.round());
             }
-            saved.round(true);
+            saved.add_accepted();
+            audit.inputs_deleted(saved.round());
         })?;
         Ok(Self { stop, thread: Some(thread) })
     }
@@ -57,37 +57,57 @@ impl Drop for InputSaver {
 
 struct Job {
     submission: Submission,
-    /// The file that has its input, and the length of the input there.
-    place: Option<(u64, usize)>,
+    /// The file that has its input.
+    file: Option<u64>,
+}
+
+#[derive(Default)]
+struct File {
+    /// Length of all inputs that it ever had.
+    bytes: usize,
+    /// The inputs that are not erased yet.
+    copies: Vec<(JobId, Extent)>,
+}
+
+impl File {
+    fn is_sparse(&self) -> bool {
+        self.copies.iter().map(|(_, extent)| extent.bytes).sum::<usize>() * 4 < self.bytes
+    }
 }
 
 struct Saved {
     disk: InputFiles,
     inputs: Inputs,
-    audit: AuditTrail,
     /// The jobs whose input was held in the last round.
     jobs: BTreeMap<JobId, Job>,
-    /// The inputs in each file with their lengths, whether they are still held or not.
-    files: BTreeMap<u64, Vec<(JobId, usize)>>,
+    files: BTreeMap<u64, File>,
     next_file: u64,
+    /// Whether the last round could not save its inputs.
+    has_failed: bool,
 }
 
 impl Saved {
+    fn new(disk: InputFiles, inputs: Inputs) -> Self {
+        let (jobs, files) = Default::default();
+        Self { disk, inputs, jobs, files, next_file: 0, has_failed: false }
+    }
+
     /// A node that starts behind does not know the job yet, but is then also below `valid_until`.
     /// Only heights end an input, so it is kept however long the node takes to catch up.
     fn load(&mut self, state: &State) {
         for number in self.disk.list() {
             self.next_file = number.saturating_add(1);
-            let saved = self.disk.read(number).unwrap_or_else(|| {
-                tracing::warn!(number, "saved_inputs_damaged");
+            let records = self.disk.read(number).unwrap_or_else(|error| {
+                tracing::warn!(number, %error, "saved_inputs_not_read");
                 Vec::new()
             });
             let file = self.files.entry(number).or_default();
-            for input in saved {
-                let (bytes, SavedInput { submission, manifest, bundle }) = (input.bytes(), input);
+            for (extent, input) in records {
+                file.bytes += extent.bytes;
+                let Some(SavedInput { submission, manifest, bundle }) = input else { continue };
                 let Submission { client, nonce, ref spec, valid_until } = submission;
                 let job = spec.job_id(&state.chain_id(), &client, nonce);
-                file.push((job, bytes));
+                file.copies.push((job, extent));
                 let is_needed = match job_status(state, &job, None) {
                     JobStatus::Unknown => state.height() < valid_until,
                     status => status != JobStatus::Decided,
@@ -98,27 +118,23 @@ impl Saved {
                     && input.check(&client, spec).is_ok()
                     && self.inputs.held().insert(job, input, source, valid_until).is_ok()
                 {
-                    self.jobs.insert(job, Job { submission, place: Some((number, bytes)) });
+                    self.jobs.insert(job, Job { submission, file: Some(number) });
                 }
             }
         }
     }
 
-    fn round(&mut self, is_last: bool) {
-        if is_last {
-            self.add_accepted();
-        }
+    /// Returns the jobs whose inputs it has deleted.
+    fn round(&mut self) -> Vec<String> {
         self.jobs.retain(|job, _| self.inputs.holds(job));
-        if let Err(error) = self.save() {
+        let outcome = self.save();
+        if let (Err(error), false) = (&outcome, self.has_failed) {
             tracing::warn!(%error, "inputs_not_saved");
         }
-        let in_use = self.bytes_in_use();
-        let unused = |number: &u64| !in_use.contains_key(number) && self.disk.delete(*number);
-        let deleted = self.files.extract_if(.., |number, _| unused(number));
-        let jobs = deleted.flat_map(|(_, file)| file).map(|(job, _)| job);
-        let gone = jobs.filter(|job| !self.jobs.contains_key(job));
-        self.audit.inputs_deleted(gone.map(|job| job.to_string()).collect());
+        self.has_failed = outcome.is_err();
+        let deleted = self.remove_obsolete();
         self.add_accepted();
+        deleted
     }
 
     /// A job that was signed again with a later expiry is saved again.
@@ -126,29 +142,43 @@ impl Saved {
         for (job, submission) in self.inputs.take_accepted() {
             let known = self.jobs.get(&job).map(|known| known.submission.valid_until);
             if known < Some(submission.valid_until) {
-                self.jobs.insert(job, Job { submission, place: None });
+                self.jobs.insert(job, Job { submission, file: None });
             }
         }
     }
 
-    fn bytes_in_use(&self) -> BTreeMap<u64, usize> {
-        let mut in_use = BTreeMap::new();
-        for (number, bytes) in self.jobs.values().filter_map(|job| job.place) {
-            *in_use.entry(number).or_default() += bytes;
-        }
-        in_use
+    /// Removes the inputs that are no longer held, and the older copies of the others. Returns the
+    /// jobs of the former.
+    fn remove_obsolete(&mut self) -> Vec<String> {
+        let (jobs, mut deleted) = (&self.jobs, Vec::new());
+        self.files.retain(|number, file| {
+            let is_needed = |(job, _): &(JobId, Extent)| {
+                jobs.get(job).is_some_and(|job| job.file.is_none_or(|newest| newest == *number))
+            };
+            let (needed, obsolete): (Vec<_>, Vec<_>) =
+                file.copies.iter().copied().partition(is_needed);
+            let is_removed = if needed.is_empty() {
+                self.disk.delete(*number)
+            } else {
+                self.disk.erase(*number, obsolete.iter().map(|(_, extent)| *extent))
+            };
+            if is_removed {
+                let gone = obsolete.iter().filter(|(job, _)| !jobs.contains_key(job));
+                deleted.extend(gone.map(|(job, _)| job.to_string()));
+                file.copies = needed;
+            }
+            !is_removed || !file.copies.is_empty()
+        });
+        deleted
     }
 
     /// Writes the unsaved inputs, and those in files that are less than a quarter in use: otherwise
-    /// a few jobs that wait long could keep any amount of data on the disk.
+    /// a few jobs that wait long could keep any amount of the disk in use.
     fn save(&mut self) -> io::Result<()> {
-        let mut sparse = self.bytes_in_use();
-        sparse.retain(|number, in_use| {
-            let file = self.files.get(number).into_iter().flatten();
-            *in_use * 4 < file.map(|(_, bytes)| bytes).sum()
-        });
+        let sparse = self.files.iter().filter(|(_, file)| file.is_sparse());
+        let sparse: BTreeSet<u64> = sparse.map(|(number, _)| *number).collect();
         let mut due = (self.jobs.iter_mut())
-            .filter(|(_, job)| job.place.is_none_or(|(number, _)| sparse.contains_key(&number)))
+            .filter(|(_, job)| job.file.is_none_or(|number| sparse.contains(&number)))
             .filter_map(|(id, job)| Some((*id, job, self.inputs.small(id)?)))
             .peekable();
         while due.peek().is_some() {
@@ -159,15 +189,98 @@ impl Saved {
             let inputs = due.by_ref().map(|(id, job, input)| {
                 let (manifest, bundle) = (input.manifest.clone(), input.bundle.clone());
                 let input = SavedInput { submission: job.submission.clone(), manifest, bundle };
-                written.push((id, job, input.bytes()));
+                written.push((id, job));
                 input
             });
-            self.disk.write(number, inputs)?;
-            for (id, job, bytes) in written {
-                job.place = Some((number, bytes));
-                file.push((id, bytes));
+            let extents = self.disk.write(number, inputs)?;
+            for ((id, job), extent) in written.into_iter().zip(extents) {
+                job.file = Some(number);
+                file.bytes += extent.bytes;
+                file.copies.push((id, extent));
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use protocol::digest::{Address, Digest};
+    use protocol::job::{JobParams, JobSpec};
+    use protocol::manifest::ManifestRef;
+    use protocol::units::{Amount, ByteLen, Fuel, Height};
+
+    use super::*;
+
+    fn job(number: u8) -> JobId {
+        JobId(Digest([number; 32]))
+    }
+
+    /// Holds the inputs of jobs 1 to 5. Each consists of the number of its job.
+    fn five_inputs(dir: &Path, reserve: ByteLen) -> Saved {
+        let mut saved = Saved::new(InputFiles::new(dir.to_owned(), reserve), Inputs::default());
+        let (client, file) = (Address([0; 20]), ManifestRef::new(1, Digest::ZERO));
+        let spec = JobSpec {
+            model: file,
+            engine: 1,
+            input: file,
+            input_proof: Digest::ZERO,
+            params: JobParams::default(),
+            fuel_limit: Fuel(1),
+            max_price: Amount(1),
+            expiry: Height(9),
+        };
+        let submission = Submission { client, nonce: 0, spec, valid_until: Height(9) };
+        for number in 1..=5 {
+            let input = Arc::new(SmallInput { manifest: Vec::new(), bundle: vec![number; 16] });
+            let source = InputSource::Client(client);
+            saved.inputs.held().insert(job(number), input, source, Height(9)).unwrap();
+            saved.inputs.note_accepted(job(number), submission.clone());
+        }
+        saved.add_accepted();
+        saved
+    }
+
+    /// The inputs whose bytes are in a file.
+    fn on_disk(dir: &Path) -> Vec<u8> {
+        let read = |entry: io::Result<std::fs::DirEntry>| std::fs::read(entry?.path());
+        let files = std::fs::read_dir(dir).unwrap().flat_map(|entry| read(entry).unwrap());
+        let bytes: Vec<u8> = files.collect();
+        (1..=5).filter(|number| bytes.windows(16).any(|part| part == [*number; 16])).collect()
+    }
+
+    #[test]
+    fn a_saved_input_is_erased_without_waiting_for_the_others_in_its_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut saved = five_inputs(dir.path(), ByteLen::ZERO);
+        assert!(saved.round().is_empty());
+        let mut held = vec![1, 2, 3, 4, 5];
+        for (ended, files) in [(2, &[0][..]), (5, &[0]), (1, &[0]), (3, &[1]), (4, &[])] {
+            let status =
+                |id: &JobId| if *id == job(ended) { JobStatus::Decided } else { JobStatus::Queued };
+            saved.inputs.held().retain(Height(1), status);
+            held.retain(|number| *number != ended);
+            assert_eq!(saved.round(), [job(ended).to_string()]);
+            assert_eq!(on_disk(dir.path()), held);
+            // This round moves the last input of a sparse file, which is no deletion.
+            assert!(saved.round().is_empty());
+            assert_eq!(saved.disk.list(), files);
+            let records = files.iter().flat_map(|number| saved.disk.read(*number).unwrap());
+            let readable = records.filter_map(|(_, input)| Some(input?.bundle[0]));
+            assert_eq!(readable.collect::<Vec<_>>(), held);
+        }
+    }
+
+    #[test]
+    fn saved_inputs_do_not_take_the_disk_reserve() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut saved = five_inputs(dir.path(), storage::disk::space(dir.path()).unwrap().size);
+        assert!(saved.round().is_empty());
+        assert!(saved.disk.list().is_empty() && saved.inputs.holds(&job(1)));
+        saved.disk = InputFiles::new(dir.path().to_owned(), ByteLen::ZERO);
+        saved.round();
+        assert_eq!(on_disk(dir.path()), [1, 2, 3, 4, 5]);
     }
 }

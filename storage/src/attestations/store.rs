@@ -8,13 +8,14 @@ use std::time::Duration;
 use protocol::codec::{decode_canonical, encode};
 use protocol::digest::{ChainId, JobId};
 use protocol::manifest::CHUNK_BYTES;
-use protocol::units::{Height, TimeMs};
+use protocol::units::{ByteLen, Height, TimeMs};
 
 use super::index::Index;
 use super::record::{
     Age, AttestationRecord, ChunkRecord, KIND_ATTESTATION, KIND_CHUNK, Place, log_config,
 };
 use super::{Attestation, AttestationReader};
+use crate::disk;
 use crate::file_system::FileSystem;
 use crate::record::format::Record;
 use crate::record::log::{LogError, RecordLog};
@@ -28,6 +29,7 @@ pub(super) const SEGMENTS_PER_RETENTION: u32 = 24;
 #[derive(Debug)]
 pub struct AttestationStore {
     log: RecordLog,
+    segment_bytes: u64,
     reader: AttestationReader,
     /// Records that the next sync makes durable and adds to the index.
     unsynced: Vec<(Place, Age, Option<JobId>)>,
@@ -53,7 +55,7 @@ impl AttestationStore {
         let (log, index, _) = RecordLog::open_folding(fs, config, Index::default)?;
         let reader = AttestationReader::new(dir, index, retention);
         let (unsynced, unsynced_jobs) = (Vec::new(), BTreeMap::new());
-        Ok(Self { log, reader, unsynced, unsynced_jobs, summarised_below: 0 })
+        Ok(Self { log, segment_bytes, reader, unsynced, unsynced_jobs, summarised_below: 0 })
     }
 
     /// A reader of what is durable.
@@ -85,6 +87,11 @@ impl AttestationStore {
             source,
         })?;
         Ok(record.map(|record| (record.attestation, !record.last_chunk.is_empty())))
+    }
+
+    /// Whether `reserve` bytes of the disk stay free with this output, which may begin a segment.
+    pub(super) fn has_room(&self, output: &[u8], reserve: ByteLen) -> bool {
+        disk::leaves_reserve(self.log.dir(), output.len() as u64 + self.segment_bytes, reserve)
     }
 
     /// Appends an attestation with its output, unless the job has one already. Returns the job's

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 use protocol::digest::JobId;
-use protocol::units::Height;
+use protocol::units::{ByteLen, Height};
 
 use super::store::SEGMENTS_PER_RETENTION;
 use super::{Attestation, AttestationStore};
@@ -47,6 +47,8 @@ impl fmt::Debug for AttestationRequest {
 
 pub(crate) struct AttestationThread {
     pub(crate) store: AttestationStore,
+    /// Disk space that outputs leave free.
+    pub(crate) reserve: ByteLen,
     /// For the audit records of deletions.
     pub(crate) journal: SyncSender<JournalRequest>,
     pub(crate) status: Arc<SharedStatus>,
@@ -82,6 +84,12 @@ impl AttestationThread {
         let (mut replies, mut goes_on) = (PendingReplies::new(), true);
         for request in group {
             let (outcome, reply) = match request {
+                AttestationRequest::Insert { attestation, output, reply }
+                    if !self.store.has_room(&output, self.reserve) =>
+                {
+                    tracing::warn!(job = %attestation.job, "storage.no_room_for_output");
+                    (self.store.get(&attestation.job, attestation.started), reply)
+                }
                 AttestationRequest::Insert { attestation, output, reply } => {
                     (self.store.insert(*attestation, &output, clock::wall()).map(Some), reply)
                 }

@@ -204,6 +204,27 @@ fn a_running_store_deletes_expired_outputs_and_audits_that() {
 }
 
 #[test]
+fn an_output_does_not_take_the_disk_reserve() {
+    let home = home();
+    let (storage, _) = open_with(config(home.path()), home.path()).unwrap();
+    let earlier = attest(&storage.handle(), 1, b"earlier output");
+    storage.close().unwrap();
+
+    let disk_reserve = storage::disk::space(home.path()).unwrap().size;
+    let config = StorageConfig { disk_reserve, ..config(home.path()) };
+    let (storage, _) = open_with(config, home.path()).unwrap();
+    let store = |number, output: &[u8]| {
+        let attestation = attestation(number, output);
+        ask(|reply| storage.handle().store_attestation(attestation, output.to_vec(), reply))
+            .unwrap()
+    };
+    assert_eq!(store(2, b"private output"), None);
+    assert!(!is_on_disk(&home.path().join("data/attestations"), b"private output"));
+    // A seat that has attested must not decline after a restart.
+    assert_eq!(store(1, b"earlier output"), Some(earlier));
+}
+
+#[test]
 fn records_and_summaries_have_stable_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open_store(dir.path(), DAY);
