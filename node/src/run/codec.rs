@@ -15,6 +15,11 @@ pub(crate) fn own_runner(sandbox: Sandbox) -> std::io::Result<Runner> {
     Ok(Runner { sandbox, program, mode, codec: Box::new(CanonicalCodec) })
 }
 
+/// The remark of a declined run, unless it is the text of a panic, which can quote the input.
+fn loggable(reason: DeclineReason, remark: &str) -> Option<&str> {
+    (reason != DeclineReason::EnginePanic).then_some(remark)
+}
+
 /// The [`RunnerCodec`] of a real node, which uses the canonical encoding of `protocol`.
 #[derive(Clone, Copy, Debug)]
 struct CanonicalCodec;
@@ -44,7 +49,8 @@ impl RunnerCodec for CanonicalCodec {
             return Err(DeclineReason::SandboxKilled);
         }
         if let RunnerResult::Declined { reason } = report.result {
-            tracing::info!(reason = reason.name(), remark = %report.remark, "run_declined");
+            let remark = loggable(reason, &report.remark);
+            tracing::info!(reason = reason.name(), remark, "run_declined");
             return Err(reason);
         }
         let (answer, trace) =
@@ -89,8 +95,21 @@ mod tests {
         assert_eq!(codec.report(1, &[7; 300]).unwrap_err(), DeclineReason::SandboxKilled);
         let declined = RunnerResult::Declined { reason: DeclineReason::OutOfMemory };
         let bytes = encode(&RunnerReport::new(1, declined, ""));
-        assert_eq!(codec.report(1, &bytes).unwrap_err(), DeclineReason::OutOfMemory);
         assert_eq!(codec.report(2, &bytes).unwrap_err(), DeclineReason::SandboxKilled);
+    }
+
+    #[test]
+    fn the_text_of_a_panic_is_not_logged() {
+        let logged = |reason| {
+            let log = tempfile::NamedTempFile::new().unwrap();
+            let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
+            let report = RunnerReport::new(1, RunnerResult::Declined { reason }, "index is 4711");
+            let decode = || CanonicalCodec.report(1, &encode(&report));
+            assert_eq!(tracing::subscriber::with_default(subscriber, decode), Err(reason));
+            std::fs::read_to_string(log.path()).unwrap()
+        };
+        assert!(logged(DeclineReason::Unavailable).contains("index is 4711"));
+        assert!(!logged(DeclineReason::EnginePanic).contains("index is"));
     }
 
     #[test]
