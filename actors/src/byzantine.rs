@@ -154,7 +154,7 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
     }
 
     /// Replaces a chunk of an output that answers a peer's request, and delays it.
-    fn output_chunk(&self, chunk: net::OutputChunk) -> (net::OutputChunk, Duration) {
+    fn output_chunk(&self, chunk: Vec<u8>) -> (Vec<u8>, Duration) {
         (chunk, Duration::ZERO)
     }
 

@@ -3,6 +3,7 @@
 pub(crate) mod admission;
 pub(crate) mod admitted;
 pub(crate) mod ban_audit;
+pub mod output_channel;
 pub(crate) mod outputs;
 pub(crate) mod peer_proof;
 pub(crate) mod routes;

@@ -50,8 +50,8 @@ use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmissi
 use crate::requests::input_batches::InputBatches;
 use crate::requests::messages::{
     BlobRequest, Hello, OutputRequest, PeersRequest, VotesetRequest, decode_block_request,
-    decode_height_request, decode_input_batch, decode_output_response, decode_records, decode_tip,
-    decode_voteset_response, encode_tip,
+    decode_height_request, decode_input_batch, decode_records, decode_tip, decode_voteset_response,
+    encode_tip,
 };
 use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::requests::request_protocol::RequestProtocol;
@@ -570,10 +570,7 @@ impl EventLoop {
                 relay.on_response(&mut links, peer, request, bytes)?;
             }
             RequestKind::Inputs => {}
-            RequestKind::Output { reply_id } => {
-                let chunk = decode_output_response(bytes)?;
-                outbound.end_output(reply_id, chunk.ok_or(FetchFailure::NotHeld));
-            }
+            RequestKind::Output { reply_id } => outbound.end_output(reply_id, Ok(bytes.to_vec())),
         }
         Ok(())
     }

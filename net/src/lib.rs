@@ -72,7 +72,7 @@ pub use penalties::bans::{Ban, banned_addresses};
 pub use penalties::peer_score::Offence;
 pub use rate_limits::{Rate, RateLimits, RequestLimits, TopicLimits};
 pub use requests::messages::{
-    BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, InputMessage, InputPush, InputWant, OutputChunk,
+    BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, InputMessage, InputPush, InputWant,
     OutputRequest, SYNC_BLOCKS_MAX, Tip,
 };
 pub use requests::request_protocol::RequestProtocol;

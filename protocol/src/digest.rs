@@ -265,6 +265,8 @@ tags! {
     OutputSalt = "palisade/output-salt/v1";
     /// A client's permission to hand out the output of its job.
     OutputGrant = "palisade/output-grant/v1";
+    /// Derives the key that encrypts one request for an output and its response.
+    OutputChannel = "palisade/output-channel/v1";
     /// Result root of a failed run: the hash of its outcome and detail code.
     Outcome = "palisade/outcome/v1";
     /// Result root of a successful run: the hash that identifies its outputs.

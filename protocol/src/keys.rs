@@ -9,12 +9,14 @@
 //! The feature `simulated` adds fake keys for the simulator, in the module of that name.
 
 use std::fmt;
+use std::ops::Mul as _;
 
 use bincode::de::{BorrowDecoder, Decoder};
 use bincode::error::DecodeError;
 use bincode::{BorrowDecode, Decode, Encode};
 use k256::ecdsa::signature::hazmat::PrehashSigner;
 use k256::ecdsa::{Signature as RawSignature, SigningKey};
+use k256::elliptic_curve::point::AffineCoordinates as _;
 use secp256k1::{Message, SECP256K1};
 use thiserror::Error;
 
@@ -235,6 +237,21 @@ impl SecretKey {
             Secret::Simulated(public) => simulated::sign(public, digest),
         }
     }
+
+    /// Diffie-Hellman (SEC 1, section 3.3.1): the x coordinate that the holder of `other` gets from
+    /// this key's public key. Hash it before use. `None` if a key is simulated.
+    #[must_use]
+    pub fn shared_secret(&self, other: &PublicKey) -> Option<zeroize::Zeroizing<[u8; 32]>> {
+        match &self.0 {
+            Secret::Curve(key) => {
+                let point = k256::PublicKey::from_sec1_bytes(&other.0).ok()?.to_projective();
+                let shared = point.mul(**key.as_nonzero_scalar()).to_affine();
+                Some(zeroize::Zeroizing::new(shared.x().into()))
+            }
+            #[cfg(feature = "simulated")]
+            Secret::Simulated(_) => None,
+        }
+    }
 }
 
 fn public_key_of(key: &SigningKey) -> PublicKey {
@@ -262,6 +279,17 @@ mod tests {
 
     fn key() -> SecretKey {
         SecretKey::from_bytes(&[1; 32]).unwrap()
+    }
+
+    #[test]
+    fn the_shared_secret_is_that_of_libsecp256k1() {
+        let other = SecretKey::from_bytes(&[2; 32]).unwrap();
+        let point = secp256k1::ecdh::shared_secret_point(
+            &secp256k1::PublicKey::from_byte_array_compressed(other.public().0).unwrap(),
+            &secp256k1::SecretKey::from_byte_array([1; 32]).unwrap(),
+        );
+        assert_eq!(key().shared_secret(&other.public()).unwrap()[..], point[..32]);
+        assert_eq!(other.shared_secret(&key().public()).unwrap()[..], point[..32]);
     }
 
     /// The form `(r, n - s)` of a signature, which textbook ECDSA accepts, too.

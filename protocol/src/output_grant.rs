@@ -2,7 +2,7 @@
 //! passes it on to the validators that have the output, so it works through any node.
 //!
 //! Whoever holds a grant can get that output until the grant expires. A client therefore shows it
-//! only to nodes that may see the output anyway.
+//! only to nodes that may see the output anyway, and a node encrypts it for each attester.
 
 use bincode::{Decode, Encode};
 use thiserror::Error;

@@ -2,29 +2,32 @@
 //!
 //! Only attesters store an output. Another node passes the grant to them, and keeps nothing. An
 //! output has no hashes of its chunks, so all come from one attester and are verified together.
+//!
+//! Any peer may relay a request, so requests and replies are encrypted ([`super::output_channel`]).
+//! A grant is encrypted only for attesters, whom the job's record names.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use ledger::jobs::{JobHead, Phase};
-use net::{FetchFailure, OutputChunk, OutputEvent, OutputRequest, PeerId};
-use protocol::codec::{decode_canonical, encode};
-use protocol::digest::{Address, Digest, ValidatorId};
-use protocol::limits::OUTPUT_BYTES_MAX;
+use net::{FetchFailure, OutputEvent, OutputRequest, PeerId};
+use protocol::attestation::Answer;
+use protocol::codec::decode_canonical;
+use protocol::digest::{Address, JobId, ValidatorId};
 use protocol::manifest::CHUNK_BYTES;
 use protocol::output_grant::{GrantError, OutputGrant};
 use protocol::result::root_of_blob;
-use storage::attestations::AttestationReader;
 use storage::handle::StorageHandle;
 use thiserror::Error;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::byzantine::ByzantineSwitch;
+use crate::byzantine::{ByzantineProfile, ByzantineSwitch};
 use crate::clock::wall;
+use crate::network::output_channel::{Holders, OutputChannel, Question, Reply};
 use crate::network::routes::Routes;
 use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
@@ -65,40 +68,29 @@ pub enum OutputError {
     Unreachable,
 }
 
-/// Root and length of an output.
-type Claim = (Digest, u64);
-
 #[derive(Clone, Debug)]
 pub(crate) struct Outputs {
     routes: Routes,
-    store: AttestationReader,
+    storage: StorageHandle,
     keys: ValidatorKeys,
     snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     chunks: Arc<Semaphore>,
     surveys: Arc<Semaphore>,
 }
 
-/// A grant with its signer.
-#[derive(Clone, Copy, Debug)]
-struct Authorised {
-    grant: OutputGrant,
-    signer: Address,
-}
-
 /// An output that the holder of a grant may have, and the validators to ask for it.
-#[derive(Debug)]
+#[expect(missing_debug_implementations, reason = "the grant is private")]
 pub struct FoundOutput<'a> {
     outputs: &'a Outputs,
-    grant: Authorised,
-    claim: Claim,
-    holders: Vec<ValidatorId>,
+    grant: OutputGrant,
+    holders: Holders,
 }
 
 impl FoundOutput<'_> {
     /// Length of the output.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
-        self.claim.1
+        self.holders.output_bytes as u64
     }
 
     /// Reads the output from this node's store or from an attester, and verifies it.
@@ -106,7 +98,7 @@ impl FoundOutput<'_> {
     /// # Errors
     /// [`OutputError`] if no attester sends it.
     pub async fn download(self) -> Result<Vec<u8>, OutputError> {
-        self.outputs.download_from_any(&self.grant, self.claim, self.holders).await
+        self.outputs.download_from_any(self.grant, &self.holders).await
     }
 }
 
@@ -119,7 +111,7 @@ impl Outputs {
     ) -> Self {
         Self {
             routes: routes.clone(),
-            store: storage.attestations().clone(),
+            storage: storage.clone(),
             keys: keys.clone(),
             snapshots: snapshots.clone(),
             chunks: Arc::new(Semaphore::new(CHUNKS_MAX)),
@@ -131,9 +123,18 @@ impl Outputs {
         self.snapshots.borrow().clone()
     }
 
-    fn verify(&self, grant: OutputGrant) -> Result<Authorised, GrantError> {
-        let signer = grant.verify(&self.snapshot().state.chain_id(), wall())?;
-        Ok(Authorised { grant, signer })
+    /// Returns the signer of a valid grant.
+    fn verify(&self, grant: &OutputGrant) -> Result<Address, GrantError> {
+        grant.verify(&self.snapshot().state.chain_id(), wall())
+    }
+
+    /// Keeps disk reads and signatures off the threads of the network and the API.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
+        let this = self.clone();
+        spawn_blocking(move || work(&this)).await.ok()?
     }
 
     /// Answers the requests of peers until the network ends.
@@ -150,42 +151,17 @@ impl Outputs {
             let profile = byzantine.at(self.snapshot().height.next()).map(|(profile, _)| profile);
             let this = self.clone();
             tokio::spawn(async move {
-                let chunk = match (this.answer(event.peer, event.request).await, profile) {
-                    (Ok(chunk), None) => Some(chunk),
-                    (Ok(chunk), Some(profile)) => {
-                        let (chunk, delay) = profile.output_chunk(chunk);
-                        tokio::time::sleep(delay).await;
-                        Some(chunk)
-                    }
-                    (Err(FetchFailure::NotHeld), _) => None,
-                    (Err(_), _) => return,
+                let OutputEvent { peer, request, reply, .. } = event;
+                let response = if this.is_own(&request.validator) {
+                    this.respond(request, profile).await
+                } else {
+                    this.relay(peer, request).await
                 };
-                let _peer_has_left = event.reply.send(chunk);
+                if let Some(response) = response {
+                    let _peer_has_left = reply.send(response);
+                }
                 drop(permit);
             });
-        }
-    }
-
-    async fn answer(
-        &self,
-        peer: PeerId,
-        request: OutputRequest,
-    ) -> Result<OutputChunk, FetchFailure> {
-        let OutputRequest { grant, validator, hops, index } = request;
-        let this = self.clone();
-        // The threads of the network must not spend their time on signatures.
-        let checked = spawn_blocking(move || {
-            let grant = decode_canonical(&grant).map_err(|_| FetchFailure::NotHeld)?;
-            let grant = this.verify(grant).map_err(|_| FetchFailure::NotHeld)?;
-            let own = this.is_own(&validator).then(|| this.read(&grant, index));
-            Ok((grant, own))
-        });
-        match checked.await.unwrap_or(Err(FetchFailure::NoAnswer))? {
-            (_, Some(own)) => own,
-            (grant, None) => {
-                let hops = hops.min(HOPS_MAX).checked_sub(1).ok_or(FetchFailure::NoAnswer)?;
-                self.request(&grant, validator, index, (hops, Some(peer))).await
-            }
         }
     }
 
@@ -193,135 +169,155 @@ impl Outputs {
         self.keys.validator(&self.snapshot().state) == Some(*validator)
     }
 
-    /// Reads a chunk of this node's copy, if that is for the signer of the grant. Blocks.
-    fn read(&self, grant: &Authorised, index: u16) -> Result<OutputChunk, FetchFailure> {
-        let failed = |error: std::io::Error| {
-            tracing::warn!(job = %grant.grant.job, %error, "output_not_read");
-            FetchFailure::NoAnswer
+    /// The encrypted reply to a request for this node's validator.
+    async fn respond(
+        &self,
+        request: OutputRequest,
+        profile: Option<Arc<dyn ByzantineProfile>>,
+    ) -> Option<Vec<u8>> {
+        let respond = move |this: &Self| {
+            let key = this.keys.session(&this.snapshot().state)?;
+            let (channel, question) = OutputChannel::accept(&request.job, &key, &request.question)?;
+            let (reply, delay) = match (this.answer(&request.job, &question)?, profile) {
+                (Reply::Chunk(chunk), Some(profile)) => {
+                    let (chunk, delay) = profile.output_chunk(chunk);
+                    (Reply::Chunk(chunk), Some(delay))
+                }
+                (reply, _) => (reply, None),
+            };
+            Some((channel.reply(&reply)?, delay))
         };
-        let output = self.store.find(&grant.grant.job).map_err(failed)?;
-        let output = output
-            .filter(|output| {
-                output.client == grant.signer && u64::from(index) < chunks(output.bytes)
-            })
-            .ok_or(FetchFailure::NotHeld)?;
-        let bytes = output.chunk(index.into()).map_err(failed)?;
-        Ok(OutputChunk { result_root: output.result_root, size: output.bytes, bytes })
-    }
-
-    /// Sends a request towards a validator, but not back to the peer that it came from.
-    async fn request(
-        &self,
-        grant: &Authorised,
-        validator: ValidatorId,
-        index: u16,
-        (hops, from): (u8, Option<PeerId>),
-    ) -> Result<OutputChunk, FetchFailure> {
-        let job = &grant.grant.job;
-        let peer = self.routes.reach(&self.snapshot().state, &validator, job);
-        let peer = peer.filter(|peer| Some(*peer) != from);
-        let peer = peer.or_else(|| self.routes.detour(&validator, job, from));
-        let request = OutputRequest { grant: encode(&grant.grant), validator, hops, index };
-        self.routes.net.fetch_output(peer.ok_or(FetchFailure::NoAnswer)?, request).await
-    }
-
-    async fn chunk_of(
-        &self,
-        grant: &Authorised,
-        validator: ValidatorId,
-        index: u16,
-    ) -> Result<OutputChunk, FetchFailure> {
-        if !self.is_own(&validator) {
-            return self.request(grant, validator, index, (HOPS_MAX, None)).await;
+        let (response, delay) = self.blocking(respond).await?;
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
         }
-        let (this, grant) = (self.clone(), *grant);
-        spawn_blocking(move || this.read(&grant, index))
-            .await
-            .unwrap_or(Err(FetchFailure::NoAnswer))
+        Some(response)
+    }
+
+    /// Answers from this node's disk; `None` if that fails. Blocks.
+    fn answer(&self, job: &JobId, question: &Question) -> Option<Reply> {
+        let reply = match question {
+            Question::Holders => {
+                self.record(job).and_then(|head| holders_of(&head).ok()).map(Reply::Holders)
+            }
+            Question::Chunk { grant, index } => (self.read(grant, *index))
+                .inspect_err(|error| tracing::warn!(%job, %error, "output_not_read"))
+                .ok()?
+                .map(Reply::Chunk),
+        };
+        Some(reply.unwrap_or(Reply::NotHeld))
+    }
+
+    /// Reads a chunk of this node's copy, if that is for the signer of the grant. Blocks.
+    fn read(&self, grant: &OutputGrant, index: u16) -> std::io::Result<Option<Vec<u8>>> {
+        let Ok(signer) = self.verify(grant) else { return Ok(None) };
+        (self.storage.attestations().find(&grant.job)?)
+            .filter(|output| output.client == signer && u64::from(index) < chunks(output.bytes))
+            .map(|output| output.chunk(index.into()))
+            .transpose()
+    }
+
+    /// The record of a job, from the state or else from the chain index. Blocks.
+    fn record(&self, job: &JobId) -> Option<JobHead> {
+        self.snapshot().state.jobs.get(job).cloned().or_else(|| {
+            let (_, record) = self.storage.index().job(job).ok()?.record?;
+            decode_canonical(&record).ok()
+        })
+    }
+
+    async fn relay(&self, from: PeerId, request: OutputRequest) -> Option<Vec<u8>> {
+        let hops = request.hops.min(HOPS_MAX).checked_sub(1)?;
+        self.send(OutputRequest { hops, ..request }, Some(from)).await
+    }
+
+    /// Sends a request towards its validator, but not back to the peer that it came from.
+    async fn send(&self, request: OutputRequest, from: Option<PeerId>) -> Option<Vec<u8>> {
+        let OutputRequest { job, validator, .. } = &request;
+        let peer = self.routes.reach(&self.snapshot().state, validator, job);
+        let peer = peer.filter(|peer| Some(*peer) != from);
+        let peer = peer.or_else(|| self.routes.detour(validator, job, from))?;
+        self.routes.net.fetch_output(peer, request).await.ok()
+    }
+
+    /// Returns the reply of a validator, which may be this node's; `None` if none arrives.
+    async fn ask(&self, job: JobId, validator: ValidatorId, question: Question) -> Option<Reply> {
+        if self.is_own(&validator) {
+            return self.blocking(move |this| this.answer(&job, &question)).await;
+        }
+        let session = self.snapshot().state.validators.get(&validator)?.session_pk;
+        let (channel, question) = OutputChannel::ask(&job, &session, &question)?;
+        let request = OutputRequest { job, validator, hops: HOPS_MAX, question };
+        channel.read_reply(self.send(request, None).await?)
     }
 
     /// See [`crate::node::NodeHandle::find_output`].
-    pub(crate) async fn find(
-        &self,
-        grant: OutputGrant,
-        record: Option<JobHead>,
-    ) -> Result<FoundOutput<'_>, OutputError> {
-        let (job, grant) = (grant.job, self.verify(grant)?);
+    pub(crate) async fn find(&self, grant: OutputGrant) -> Result<FoundOutput<'_>, OutputError> {
+        let (job, signer) = (grant.job, self.verify(&grant)?);
         let mut snapshots = self.snapshots.clone();
         let is_worth_waiting =
-            |head: &JobHead| head.phase == Phase::Running && head.client == grant.signer;
+            |head: &JobHead| head.phase == Phase::Running && head.client == signer;
         let decided = snapshots
             .wait_for(|snapshot| !snapshot.state.jobs.get(&job).is_some_and(is_worth_waiting));
         drop(timeout(FINAL_WAIT, decided).await);
-        let Some(head) = self.snapshot().state.jobs.get(&job).cloned().or(record) else {
-            let (claim, holders) = self.survey(&grant).await?;
-            return Ok(FoundOutput { outputs: self, grant, claim, holders });
+        let holders = match self.blocking(move |this| this.record(&job)).await {
+            Some(head) if head.client != signer => return Err(OutputError::NotClient),
+            Some(head) => holders_of(&head)?,
+            None => self.survey(job).await?,
         };
-        if head.client != grant.signer {
+        if holders.client != signer {
             return Err(OutputError::NotClient);
         }
-        if !head.phase.is_decided() {
-            return Err(OutputError::NotFinal);
-        }
-        let answer = head.answer.filter(|answer| answer.output_bytes > 0);
-        let answer = answer.ok_or(OutputError::NoOutput)?;
-        let holders = head.attesters().map(|seat| seat.validator).collect();
-        let claim = (answer.result_root, answer.output_bytes.into());
-        Ok(FoundOutput { outputs: self, grant, claim, holders })
+        Ok(FoundOutput { outputs: self, grant, holders })
     }
 
-    /// Asks all validators about a job of which this node has no record. Returns the output with the
-    /// most stake behind it, and its holders. The client compares it with its receipt.
-    async fn survey(&self, grant: &Authorised) -> Result<(Claim, Vec<ValidatorId>), OutputError> {
+    /// Asks all validators about a job of which this node has no record. An answer counts only with
+    /// more than a third of the stake, or a validator could get the grant by claiming to be an attester.
+    async fn survey(&self, job: JobId) -> Result<Holders, OutputError> {
         let _permit = self.surveys.acquire().await;
         let snapshot = self.snapshot();
         let set = snapshot.next_validator_set();
-        // An attester may have left the set since.
-        let mut validators: BTreeSet<_> = set.members().iter().map(|member| member.id).collect();
-        validators.extend(self.routes.net.view().peers.iter().filter_map(|row| row.validator));
-        validators.extend(self.keys.validator(&snapshot.state));
-        let ask = |id| async move { (id, self.chunk_of(grant, id, 0).await) };
-        let mut responses: FuturesUnordered<_> = validators.into_iter().map(ask).collect();
-        let mut claims = BTreeMap::<Claim, (u64, Vec<ValidatorId>)>::new();
-        let mut failure = OutputError::Unreachable;
+        let ask = |id, power| async move { (power, self.ask(job, id, Question::Holders).await) };
+        let mut replies: FuturesUnordered<_> =
+            set.members().iter().map(|member| ask(member.id, member.power)).collect();
+        let (mut votes, mut unknown) = (BTreeMap::<Holders, u64>::new(), 0);
+        let third = set.total_power() / 3;
         let count = async {
-            while let Some((id, response)) = responses.next().await {
-                match response {
-                    Ok(chunk) if (1..=OUTPUT_BYTES_MAX).contains(&chunk.size) => {
-                        let (stake, holders) =
-                            claims.entry((chunk.result_root, chunk.size)).or_default();
-                        *stake += set.get(&id).map_or(0, |member| member.power);
-                        holders.push(id);
-                        if *stake > set.total_power() / 3 {
-                            break;
+            while let Some((power, reply)) = replies.next().await {
+                match reply {
+                    Some(Reply::Holders(holders)) => {
+                        let stake = votes.entry(holders.clone()).or_default();
+                        *stake += power;
+                        if *stake > third {
+                            return Some(holders);
                         }
                     }
-                    Err(FetchFailure::NotHeld) => failure = OutputError::Missing,
-                    _ => {}
+                    Some(Reply::NotHeld) => unknown += power,
+                    Some(Reply::Chunk(_)) | None => {}
                 }
             }
+            None
         };
-        let _some_are_silent = timeout(SURVEY_WAIT, count).await;
-        let best = claims.into_iter().max_by_key(|(_, (stake, _))| *stake);
-        best.map(|(claim, (_, holders))| (claim, holders)).ok_or(failure)
+        let agreed = timeout(SURVEY_WAIT, count).await.ok().flatten();
+        agreed.ok_or(if unknown > third { OutputError::Missing } else { OutputError::Unreachable })
     }
 
-    /// Tries the nearest holder first, and the next one as soon as that fails or is slow.
+    /// Tries the nearest attester first, and the next one as soon as that fails or is slow.
     async fn download_from_any(
         &self,
-        grant: &Authorised,
-        claim: Claim,
-        mut holders: Vec<ValidatorId>,
+        grant: OutputGrant,
+        holders: &Holders,
     ) -> Result<Vec<u8>, OutputError> {
-        holders.sort_by_cached_key(|id| {
-            (!self.is_own(id), self.routes.towards(id, &grant.grant.job).is_none())
+        let mut attesters = holders.attesters.clone();
+        attesters.sort_by_cached_key(|id| {
+            (!self.is_own(id), self.routes.towards(id, &grant.job).is_none())
         });
-        let count = u16::try_from(chunks(claim.1)).map_err(|_| OutputError::Missing)?;
+        let count = chunks(holders.output_bytes.into());
+        let count = u16::try_from(count).map_err(|_| OutputError::Missing)?;
         let hedge_after = HEDGE_AFTER + HEDGE_PER_CHUNK * count.into();
-        let (mut holders, mut downloads) = (holders.into_iter(), FuturesUnordered::new());
+        let (mut attesters, mut downloads) = (attesters.into_iter(), FuturesUnordered::new());
         let mut failure = OutputError::Missing;
         loop {
-            downloads.extend(holders.next().map(|id| self.download(grant, id, claim, count)));
+            downloads.extend(attesters.next().map(|id| self.download(grant, id, holders, count)));
             match timeout(hedge_after, downloads.next()).await {
                 Ok(Some(Ok(blob))) => return Ok(blob),
                 Ok(Some(Err(FetchFailure::NotHeld))) | Err(_) => {}
@@ -333,30 +329,44 @@ impl Outputs {
 
     async fn download(
         &self,
-        grant: &Authorised,
-        holder: ValidatorId,
-        (root, size): Claim,
+        grant: OutputGrant,
+        attester: ValidatorId,
+        holders: &Holders,
         count: u16,
     ) -> Result<Vec<u8>, FetchFailure> {
+        let (root, size) = (holders.result_root, holders.output_bytes as usize);
         // An output of one chunk never waits behind long ones.
         let _memory = match count {
             0 | 1 => None,
             _ => self.chunks.acquire_many(count.into()).await.ok(),
         };
-        let requests = stream::iter(0..count).map(|index| self.chunk_of(grant, holder, index));
-        let (mut responses, mut blob) = (requests.buffered(WINDOW), Vec::new());
-        while let Some(chunk) = responses.next().await.transpose()? {
-            let expected = (size - blob.len() as u64).min(CHUNK_BYTES as u64);
-            if (chunk.result_root, chunk.size, chunk.bytes.len() as u64) != (root, size, expected) {
-                return Err(FetchFailure::Malformed);
+        let ask = |index| self.ask(grant.job, attester, Question::Chunk { grant, index });
+        let mut replies = stream::iter(0..count).map(ask).buffered(WINDOW);
+        let mut blob = Vec::new();
+        while let Some(reply) = replies.next().await {
+            match reply.ok_or(FetchFailure::NoAnswer)? {
+                Reply::Chunk(chunk) if chunk.len() == (size - blob.len()).min(CHUNK_BYTES) => {
+                    blob.extend_from_slice(&chunk);
+                }
+                Reply::NotHeld => return Err(FetchFailure::NotHeld),
+                _ => return Err(FetchFailure::Malformed),
             }
-            blob.extend_from_slice(&chunk.bytes);
         }
         let verify = move || (root_of_blob(&blob) == Ok(root)).then_some(blob);
         let verified =
             if count > 1 { spawn_blocking(verify).await.ok().flatten() } else { verify() };
         verified.ok_or(FetchFailure::Malformed)
     }
+}
+
+fn holders_of(head: &JobHead) -> Result<Holders, OutputError> {
+    if !head.phase.is_decided() {
+        return Err(OutputError::NotFinal);
+    }
+    let answer = head.answer.filter(|answer| answer.output_bytes > 0);
+    let Answer { result_root, output_bytes, .. } = answer.ok_or(OutputError::NoOutput)?;
+    let attesters = head.attesters().map(|seat| seat.validator).collect();
+    Ok(Holders { client: head.client, result_root, output_bytes, attesters })
 }
 
 const fn chunks(bytes: u64) -> u64 {

@@ -95,6 +95,7 @@ impl Routes {
     }
 
     /// For a node outside the validators' mesh: a peer that is closer to it, other than `except`.
+    /// It may be anybody, so it must get nothing private that is not encrypted.
     pub(crate) fn detour(
         &self,
         validator: &ValidatorId,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ledger::jobs::{JobHead, Phase};
+use ledger::jobs::Phase;
 use protocol::digest::{ChainId, JobId};
 use protocol::output_grant::OutputGrant;
 use protocol::signed::Signed;
@@ -114,28 +114,19 @@ impl NodeHandle {
         self.node.inputs.holds(job)
     }
 
-    /// Gets the output of the grant's job, from this node's store or from the attesters. `record` is
-    /// the job's last record, if that has left the state and the caller knows it.
+    /// Gets the output of the grant's job, from this node's store or from the attesters.
     ///
     /// # Errors
     /// [`OutputError`] if the grant is not valid or not the client's, or no attester sends the output.
-    pub async fn output(
-        &self,
-        grant: OutputGrant,
-        record: Option<JobHead>,
-    ) -> Result<Vec<u8>, OutputError> {
-        self.find_output(grant, record).await?.download().await
+    pub async fn output(&self, grant: OutputGrant) -> Result<Vec<u8>, OutputError> {
+        self.find_output(grant).await?.download().await
     }
 
     /// The first half of [`Self::output`], for a caller that makes room before the download.
     ///
     /// # Errors
     /// [`OutputError`] if the grant is not valid or not the client's, or the job has no output.
-    pub async fn find_output(
-        &self,
-        grant: OutputGrant,
-        record: Option<JobHead>,
-    ) -> Result<FoundOutput<'_>, OutputError> {
-        self.node.outputs.find(grant, record).await
+    pub async fn find_output(&self, grant: OutputGrant) -> Result<FoundOutput<'_>, OutputError> {
+        self.node.outputs.find(grant).await
     }
 }

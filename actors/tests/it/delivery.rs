@@ -9,11 +9,12 @@ use actors::blob_fetch::InputError;
 use actors::byzantine::ByzantineProfile;
 use actors::clock::wall;
 use actors::mempool::AdmissionResult;
+use actors::network::output_channel::{Holders, OutputChannel, Question, Reply};
 use actors::node::{OutputError, SubmitJobError};
 use ledger::jobs::{JobHead, Phase, SeatState};
 use net::{
     BlobRequest, EventQueues, FetchFailure, InputMessage, InputPush, JsonPeerStore, NetHandle,
-    NodeInterface, OutputChunk, OutputRequest, PeerProof, Role,
+    NodeInterface, OutputRequest, PeerProof, Role,
 };
 use protocol::codec::encode;
 use protocol::digest::{Digest, JobId};
@@ -129,8 +130,12 @@ fn seats(cluster: &Cluster, head: &JobHead) -> Vec<usize> {
 }
 
 fn output(cluster: &Cluster, index: usize, grant: OutputGrant) -> Result<Digest, OutputError> {
-    let blob = cluster.runtime.block_on(cluster.node(index).output(grant, None))?;
+    let blob = cluster.runtime.block_on(cluster.node(index).output(grant))?;
     Ok(root_of_blob(&blob).unwrap())
+}
+
+fn session_key(index: usize) -> SecretKey {
+    key(u8::try_from(index + 1).unwrap(), "session")
 }
 
 fn is_on_disk(cluster: &Cluster, index: usize, job: &Job) -> bool {
@@ -176,12 +181,22 @@ struct Intruder {
 impl Intruder {
     /// With `validator`, it proves to be a sentry of that validator.
     fn connect(cluster: &Cluster, seed: u8, host: usize, validator: Option<usize>) -> Self {
-        let (chain, peer) = (cluster.genesis.chain_id, node_key(seed).peer_id());
         // A seed dials only its static peers.
-        let mut config = net::Config::new(chain, node_key(seed), Role::Seed);
+        Self::connect_as(Role::Seed, cluster, seed, host, validator)
+    }
+
+    fn connect_as(
+        role: Role,
+        cluster: &Cluster,
+        seed: u8,
+        host: usize,
+        validator: Option<usize>,
+    ) -> Self {
+        let (chain, peer) = (cluster.genesis.chain_id, node_key(seed).peer_id());
+        let mut config = net::Config::new(chain, node_key(seed), role);
         config.static_peers = vec![cluster.nodes[host].as_ref().unwrap().address()];
         config.proof = validator.map(|index| {
-            let session = key(u8::try_from(index + 1).unwrap(), "session");
+            let session = session_key(index);
             PeerProof::sign(
                 &session,
                 &chain,
@@ -287,12 +302,15 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
     let of_other_job = OutputGrant { job: job.id, ..unproven.grant(&cluster, 1) };
     let ask_attester = |grant: &OutputGrant| {
         let validator = cluster.validator(seats[0]);
-        let request = OutputRequest { grant: encode(grant), validator, hops: 0, index: 0 };
+        let session = session_key(seats[0]).public();
+        let question = Question::Chunk { grant: *grant, index: 0 };
+        let (channel, question) = OutputChannel::ask(&job.id, &session, &question).unwrap();
+        let request = OutputRequest { job: job.id, validator, hops: 0, question };
         let attester = cluster.node(seats[0]).net().peer_id();
         let response = cluster.node(OBSERVER).net().fetch_output(attester, request);
-        cluster.runtime.block_on(response).map(|chunk| chunk.result_root)
+        channel.read_reply(cluster.runtime.block_on(response).unwrap()).unwrap()
     };
-    assert_eq!(ask_attester(&valid), Ok(root));
+    assert!(matches!(ask_attester(&valid), Reply::Chunk(_)));
     for (grant, error) in [
         (job.grant(&cluster, 2), OutputError::NotClient),
         (expired, GrantError::Time.into()),
@@ -300,8 +318,83 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
         (of_other_job, GrantError::Signature.into()),
     ] {
         assert_eq!(output(&cluster, OBSERVER, grant), Err(error));
-        assert_eq!(ask_attester(&grant), Err(FetchFailure::NotHeld), "{error}");
+        assert!(matches!(ask_attester(&grant), Reply::NotHeld), "{error}");
     }
+}
+
+/// Method: the only peer of a full node is a stranger, who relays its requests and records them. The
+/// node gets no blocks, so it has no record of the job and asks all validators. One of them, which has
+/// no seat, works with the stranger and claims to be the attester.
+#[test]
+fn neither_a_relay_nor_a_validator_without_a_seat_sees_grant_or_output() {
+    let mut cluster = Cluster::start(4);
+    cluster.wait_height(2);
+    upload_model(&cluster, 0);
+    let job = Job::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
+    job.post(&cluster, 0).unwrap();
+    let [head, ..] = [0, 1, 2, 3].map(|index| job.wait_final(&cluster, index));
+    let (seats, answer) = (seats(&cluster, &head), head.answer.unwrap());
+    let impostor = (0..4).find(|index| !seats.contains(index)).unwrap();
+    let false_claim = Reply::Holders(Holders {
+        client: head.client,
+        result_root: answer.result_root,
+        output_bytes: answer.output_bytes,
+        attesters: vec![cluster.validator(impostor)],
+    });
+    cluster.configure = |_, config| (config.role, config.static_peers) = (Role::Full, Vec::new());
+    cluster.start_node(OBSERVER);
+    let mut stranger = Intruder::connect_as(Role::Full, &cluster, 50, OBSERVER, None);
+    wait_for_peers(&cluster, OBSERVER, 1);
+    let exits: Vec<_> =
+        (0..4).map(|index| Intruder::connect(&cluster, 51 + index, index.into(), None)).collect();
+
+    let (mut seen, mut granted) = (Vec::new(), HashSet::new());
+    let relay = async {
+        while let Some(event) = stranger.events.output.recv().await {
+            let request = event.request;
+            let index =
+                (0..4).find(|index| cluster.validator(*index) == request.validator).unwrap();
+            let (channel, question) =
+                OutputChannel::accept(&job.id, &session_key(index), &request.question).unwrap();
+            if matches!(question, Question::Chunk { .. }) {
+                granted.insert(index);
+            }
+            seen.extend_from_slice(&request.question);
+            let response = match index == impostor {
+                true => channel.reply(&false_claim),
+                false => exits[index].net.fetch_output(exits[index].host, request).await.ok(),
+            };
+            if let Some(response) = response {
+                seen.extend_from_slice(&response);
+                let _is_no_longer_awaited = event.reply.send(response);
+            }
+        }
+    };
+    let grant = job.grant(&cluster, 1);
+    // A client repeats its request if validators are slow.
+    let fetch = async {
+        loop {
+            match cluster.node(OBSERVER).output(grant).await {
+                Err(OutputError::Unreachable) => tokio::time::sleep(TIMEOUT / 1_000).await,
+                outcome => return outcome.unwrap(),
+            }
+        }
+    };
+    let blob = cluster.runtime.block_on(async {
+        tokio::select! {
+            blob = tokio::time::timeout(TIMEOUT, fetch) => blob.unwrap(),
+            () = relay => unreachable!("the stranger's network has ended"),
+        }
+    });
+    assert_eq!(root_of_blob(&blob), Ok(answer.result_root));
+    assert!(seen.len() > blob.len(), "the output did not pass the stranger");
+    for private in [&grant.signature.0[..16], &blob[..16], &blob[blob.len() - 16..]] {
+        assert!(!seen.windows(16).any(|part| part == private));
+    }
+    assert!(
+        !granted.is_empty() && granted.iter().all(|index| seats.contains(index)),
+        "{granted:?}"
+    );
 }
 
 /// Method: both seats are down when the job is accepted, so that only the full node has the input.
@@ -481,9 +574,8 @@ impl ByzantineProfile for BadOutputs {
         "bad-outputs"
     }
 
-    fn output_chunk(&self, mut chunk: OutputChunk) -> (OutputChunk, Duration) {
-        chunk.bytes[0] ^= 1;
-        chunk.result_root = root_of_blob(&chunk.bytes).unwrap_or(chunk.result_root);
+    fn output_chunk(&self, mut chunk: Vec<u8>) -> (Vec<u8>, Duration) {
+        chunk[0] ^= 1;
         (chunk, if self.is_silent { TIMEOUT } else { Duration::ZERO })
     }
 }
@@ -536,6 +628,6 @@ fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() 
             !snapshot.state.jobs.contains(&job.id)
         });
         assert_eq!(output(&cluster, index, job.grant(&cluster, 1)), Ok(answer.result_root));
-        assert_eq!(output(&cluster, index, job.grant(&cluster, 2)), Err(OutputError::Missing));
+        assert_eq!(output(&cluster, index, job.grant(&cluster, 2)), Err(OutputError::NotClient));
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::identity::role::Role;
 use crate::requests::messages::{
-    BlobRequest, Chunk, DecidedBlock, InputMessage, OutputChunk, OutputRequest, Tip,
+    BlobRequest, Chunk, DecidedBlock, InputMessage, OutputRequest, Tip,
 };
 
 /// Receivers of all queues. Events for a full or closed queue are dropped and counted.
@@ -45,14 +45,14 @@ pub struct InputEvent {
     pub handled: oneshot::Sender<()>,
 }
 
-/// A request for a chunk of an output. Its grant is not verified.
+/// A request about an output.
 #[derive(Debug)]
 pub struct OutputEvent {
     pub peer: PeerId,
     pub is_from_validator: bool,
     pub request: OutputRequest,
-    /// `None` says that the output is missing or not for this grant. Dropping it refuses the request.
-    pub reply: oneshot::Sender<Option<OutputChunk>>,
+    /// Takes the encrypted response. Dropping it refuses the request.
+    pub reply: oneshot::Sender<Vec<u8>>,
 }
 
 /// An event for consensus.

@@ -28,7 +28,7 @@ use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::FetchFailure;
 use crate::penalties::bans::Ban;
 use crate::penalties::peer_score::Offence;
-use crate::requests::messages::{BlobRequest, InputMessage, OutputChunk, OutputRequest};
+use crate::requests::messages::{BlobRequest, InputMessage, OutputRequest};
 
 /// Peers, bans and listen addresses of this node, updated at least once a second.
 #[derive(Clone, Debug, Default)]
@@ -235,7 +235,7 @@ impl NetHandle {
         self.send_bulk(BulkCommand::SendInputs { peer, messages })
     }
 
-    /// Requests a chunk of an output, and waits for it.
+    /// Sends a request about an output, and waits for the encrypted response.
     ///
     /// # Errors
     /// [`FetchFailure`] if the peer does not send it.
@@ -243,7 +243,7 @@ impl NetHandle {
         &self,
         peer: PeerId,
         request: OutputRequest,
-    ) -> Result<OutputChunk, FetchFailure> {
+    ) -> Result<Vec<u8>, FetchFailure> {
         let (reply, response) = oneshot::channel();
         let sent = self.bulk.send(BulkCommand::FetchOutput { peer, request, reply }).await;
         sent.map_err(|_| FetchFailure::NoAnswer)?;

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::frame::Request;
 use super::messages::{
     BlobRequest, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, encode_blob_response,
-    encode_block_response, encode_output_response, encode_sync_response, tokens_of_batch,
+    encode_block_response, encode_sync_response, tokens_of_batch,
 };
 use super::request_protocol::RequestProtocol;
 use super::stranger_queue::StrangerQueue;
@@ -261,10 +261,7 @@ impl InboundRequests {
         let is_from_validator = peers.is_validator(&peer);
         let event = OutputEvent { peer, is_from_validator, request, reply };
         if self.env.events.output(event) == SendResult::Queued {
-            self.awaited.push(Box::pin(async move {
-                let chunk = replied.await.ok();
-                (responder, chunk.map(|chunk| encode_output_response(chunk.as_ref())))
-            }));
+            self.awaited.push(Box::pin(async move { (responder, replied.await.ok()) }));
         }
     }
 

@@ -13,11 +13,8 @@ use protocol::digest::{BlockId, Digest, JobId};
 use protocol::snapshot::SnapshotOffer;
 use protocol::units::Height;
 
-pub(crate) use delivery::{
-    BATCH_MESSAGES_MAX, batch_tokens, decode_input_batch, decode_output_response,
-    encode_output_response, tokens_of_batch,
-};
-pub use delivery::{InputMessage, InputPush, InputWant, OutputChunk, OutputRequest};
+pub(crate) use delivery::{BATCH_MESSAGES_MAX, batch_tokens, decode_input_batch, tokens_of_batch};
+pub use delivery::{InputMessage, InputPush, InputWant, OutputRequest};
 pub(crate) use hello::{FURTHER_PROOFS_MAX, Hello, InstanceId};
 pub(crate) use peers::{PeersRequest, RECORDS_MAX, decode_records, encode_records};
 pub(crate) use voteset::{

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::fetch::Fetch;
 use super::frame::Request;
-use super::messages::{BlobRequest, OutputChunk, OutputRequest, encode_tip};
+use super::messages::{BlobRequest, OutputRequest, encode_tip};
 use super::request_protocol::RequestProtocol;
 use crate::connections::Connections;
 use crate::environment::Environment;
@@ -35,7 +35,7 @@ const PACED_PROTOCOLS: [RequestProtocol; 4] = [
 ];
 
 /// Where the response to a request for an output goes.
-pub(crate) type OutputReply = oneshot::Sender<Result<OutputChunk, FetchFailure>>;
+pub(crate) type OutputReply = oneshot::Sender<Result<Vec<u8>, FetchFailure>>;
 
 /// The kind of a request, with the arguments that the handler of its response or failure needs.
 #[derive(Clone, Copy, Debug)]
@@ -146,7 +146,7 @@ impl OutboundRequests {
         }
     }
 
-    pub(crate) fn end_output(&mut self, reply_id: u64, outcome: Result<OutputChunk, FetchFailure>) {
+    pub(crate) fn end_output(&mut self, reply_id: u64, outcome: Result<Vec<u8>, FetchFailure>) {
         if let Some(reply) = self.output_replies.remove(&reply_id) {
             // Sending fails only if the caller has stopped waiting.
             let _gone = reply.send(outcome);

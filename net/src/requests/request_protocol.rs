@@ -71,7 +71,8 @@ impl RequestProtocol {
             Self::Status | Self::Snapshot => 64,
             Self::Voteset => 16 * KIB,
             Self::Block | Self::Blob => 128,
-            Self::Sync | Self::Peers | Self::Output => 256,
+            Self::Sync | Self::Peers => 256,
+            Self::Output => 512,
             Self::Input => 256 * KIB,
         }
     }

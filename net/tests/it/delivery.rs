@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use net::{
-    Config, FetchFailure, InputMessage, InputPush, OutputChunk, OutputRequest, Rate, RateLimits,
-    RequestProtocol,
+    Config, FetchFailure, InputMessage, InputPush, OutputRequest, Rate, RateLimits, RequestProtocol,
 };
 use protocol::digest::{Digest, JobId, sha256};
 
@@ -72,13 +71,11 @@ fn each_message_of_a_stranger_counts_against_its_limit() {
 fn the_node_answers_or_refuses_requests_for_outputs() {
     let mut nodes = cluster(2, Transport::Quic);
     let (guest, mut host) = (nodes.pop().unwrap(), nodes.pop().unwrap());
-    let request = OutputRequest { grant: vec![7; 137], validator: validator(1), hops: 0, index: 3 };
-    let chunk = OutputChunk { result_root: Digest([1; 32]), size: 9, bytes: vec![2; 9] };
-    for (reply, expected) in [
-        (Some(Some(chunk.clone())), Ok(chunk)),
-        (Some(None), Err(FetchFailure::NotHeld)),
-        (None, Err(FetchFailure::NoAnswer)),
-    ] {
+    let (job, question) = (JobId(Digest([1; 32])), vec![7; 204]);
+    let request = OutputRequest { job, validator: validator(1), hops: 0, question };
+    for (reply, expected) in
+        [(Some(vec![2; 9]), Ok(vec![2; 9])), (None, Err(FetchFailure::NoAnswer))]
+    {
         let fetch = guest.handle.fetch_output(host.handle.peer_id(), request.clone());
         let serve = async {
             let event = host.events.output.recv().await.unwrap();

@@ -19,7 +19,7 @@ fn request(protocol: RequestProtocol) -> Vec<u8> {
         RequestProtocol::Sync | RequestProtocol::Snapshot => vec![0; 8],
         RequestProtocol::Blob => vec![0; 40],
         RequestProtocol::Input => vec![0; 2],
-        RequestProtocol::Output => vec![0; 39],
+        RequestProtocol::Output => vec![0; 69],
         // The length of a peer id (34), its identity multihash of 32 zeros, and a zero for "no
         // record".
         RequestProtocol::Peers => [vec![34, 0, 32], vec![0; 33]].concat(),

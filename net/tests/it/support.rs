@@ -229,7 +229,7 @@ impl Node {
         self.handle.spawn(async move { while inputs.recv().await.is_some() {} });
         self.handle.spawn(async move {
             while let Some(event) = outputs.recv().await {
-                event.reply.send(None).unwrap();
+                event.reply.send(Vec::new()).unwrap();
             }
         });
     }

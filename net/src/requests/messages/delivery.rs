@@ -3,10 +3,9 @@
 
 use std::fmt;
 
-use protocol::digest::{Digest, JobId, ValidatorId};
+use protocol::digest::{JobId, ValidatorId};
 use protocol::limits::{SIGNED_TX_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
 
-use super::CHUNK_BYTES;
 use crate::requests::request_protocol::RequestProtocol;
 use crate::requests::wire::{COUNT_BYTES, Reader, WireError, put_var_bytes};
 
@@ -14,7 +13,7 @@ use crate::requests::wire::{COUNT_BYTES, Reader, WireError, put_var_bytes};
 pub(crate) const BATCH_MESSAGES_MAX: usize = 128;
 /// A batch costs one more token of the rate limit for each so many bytes.
 const BYTES_PER_TOKEN: usize = 16 << 10;
-const GRANT_BYTES_MAX: usize = 192;
+const QUESTION_BYTES_MAX: usize = 256;
 const _: () = assert!(
     128 + SIGNED_TX_BYTES_MAX + SMALL_INPUT_BYTES_MAX <= RequestProtocol::Input.request_bytes_max()
 );
@@ -110,81 +109,38 @@ pub(crate) fn tokens_of_batch(bytes: &[u8]) -> u32 {
     batch_tokens(count.into(), bytes.len())
 }
 
-/// Request for one chunk of a job's output.
-#[derive(Clone, PartialEq, Eq)]
+/// A request about a job's output. The node encrypts its content and that of the response.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutputRequest {
-    /// The encoded `protocol::output_grant::OutputGrant`, which names the job.
-    pub grant: Vec<u8>,
-    /// The validator whose copy is requested.
+    pub job: JobId,
+    /// The validator that is asked.
     pub validator: ValidatorId,
     /// How many more times the request may be passed on towards that validator.
     pub hops: u8,
-    /// Number of the chunk.
-    pub index: u16,
-}
-
-/// Omits the grant, with which anybody could read the output.
-impl fmt::Debug for OutputRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OutputRequest").field("index", &self.index).finish_non_exhaustive()
-    }
+    /// Only that validator can read it.
+    pub question: Vec<u8>,
 }
 
 impl OutputRequest {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = [self.validator.as_ref(), &[self.hops], &self.index.to_be_bytes()].concat();
-        put_var_bytes(&mut out, &self.grant);
+        let mut out = [self.job.as_ref(), self.validator.as_ref(), &[self.hops]].concat();
+        put_var_bytes(&mut out, &self.question);
         out
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut reader = Reader::new(bytes);
-        let (validator, hops, index) = (ValidatorId(reader.digest()?), reader.u8()?, reader.u16()?);
-        let grant = reader.var_bytes(GRANT_BYTES_MAX)?;
+        let (job, validator) = (JobId(reader.digest()?), ValidatorId(reader.digest()?));
+        let (hops, question) = (reader.u8()?, reader.var_bytes(QUESTION_BYTES_MAX)?);
         reader.end()?;
-        Ok(Self { grant, validator, hops, index })
+        Ok(Self { job, validator, hops, question })
     }
-}
-
-/// A chunk of an output, with what the sender claims about the whole.
-#[derive(Clone, PartialEq, Eq)]
-pub struct OutputChunk {
-    pub result_root: Digest,
-    /// Length of the whole output.
-    pub size: u64,
-    pub bytes: Vec<u8>,
-}
-
-/// Omits the output, which is private.
-impl fmt::Debug for OutputChunk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OutputChunk").field("size", &self.size).finish_non_exhaustive()
-    }
-}
-
-pub(crate) fn encode_output_response(chunk: Option<&OutputChunk>) -> Vec<u8> {
-    let Some(chunk) = chunk else { return vec![0] };
-    let mut out = [&[1], chunk.result_root.as_ref(), &chunk.size.to_be_bytes()].concat();
-    put_var_bytes(&mut out, &chunk.bytes);
-    out
-}
-
-pub(crate) fn decode_output_response(bytes: &[u8]) -> Result<Option<OutputChunk>, WireError> {
-    let mut reader = Reader::new(bytes);
-    let chunk = match reader.flag("output flag")? {
-        false => None,
-        true => Some(OutputChunk {
-            result_root: reader.digest()?,
-            size: reader.u64()?,
-            bytes: reader.var_bytes(CHUNK_BYTES)?,
-        }),
-    };
-    reader.end()?;
-    Ok(chunk)
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::digest::Digest;
+
     use super::*;
 
     fn push(manifest: usize, bundle: usize) -> InputMessage {
@@ -212,14 +168,10 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_output_messages_fit_their_limits() {
-        let grant = vec![1; GRANT_BYTES_MAX];
-        let request = OutputRequest { grant, validator: ValidatorId::ZERO, hops: 3, index: 63 };
+    fn the_largest_output_request_fits_its_limit() {
+        let (job, question) = (JobId(Digest([1; 32])), vec![1; QUESTION_BYTES_MAX]);
+        let request = OutputRequest { job, validator: ValidatorId::ZERO, hops: 3, question };
         assert!(request.encode().len() <= RequestProtocol::Output.request_bytes_max());
         assert_eq!(OutputRequest::decode(&request.encode()), Ok(request));
-        let chunk = OutputChunk { result_root: Digest::ZERO, size: 9, bytes: vec![7; CHUNK_BYTES] };
-        let response = encode_output_response(Some(&chunk));
-        assert!(response.len() <= RequestProtocol::Output.response_bytes_max());
-        assert_eq!(decode_output_response(&response), Ok(Some(chunk)));
     }
 }

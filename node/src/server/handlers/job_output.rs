@@ -5,12 +5,10 @@ use std::sync::Arc;
 use actors::node::OutputError;
 use api::delivery::OUTPUT_GRANT_HEADER;
 use api::{ErrorCode, Problem};
-use ledger::jobs::JobHead;
 use protocol::codec::decode_canonical;
 use protocol::digest::JobId;
 use protocol::output_grant::{GrantError, OutputGrant};
 
-use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
@@ -23,11 +21,7 @@ const GRANT_HINT: &str = "Send the header Palisade-Output-Grant with a grant for
 pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let id: JobId = request.parse_param(0, ErrorCode::JobUnknown)?;
     let grant = parse_grant(request.output_grant.as_deref(), &id)?;
-    let record = match shared.snapshot().state.jobs.contains(&id) {
-        true => None,
-        false => last_record(&shared, id).await,
-    };
-    let output = shared.node.find_output(grant, record).await.map_err(output_problem)?;
+    let output = shared.node.find_output(grant).await.map_err(output_problem)?;
     if let Some(connection) = &request.connection {
         let bytes = usize::try_from(output.bytes()).unwrap_or(usize::MAX);
         connection.reserve(Budget::Outputs, bytes).await?;
@@ -46,13 +40,6 @@ fn parse_grant(header: Option<&str>, job: &JobId) -> Result<OutputGrant, Problem
         return Err(problem(ErrorCode::AuthRole, "is for another job"));
     }
     Ok(grant)
-}
-
-/// The record of a job that has left the state, if the chain index still has it.
-async fn last_record(shared: &ApiState, id: JobId) -> Option<JobHead> {
-    let history = shared.history.clone();
-    let (_, record) = run_blocking(move || history.job(&id)).await.ok()?.record?;
-    decode_canonical(&record).ok()
 }
 
 fn output_problem(error: OutputError) -> Problem {
