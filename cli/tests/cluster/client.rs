@@ -255,8 +255,12 @@ impl Client {
 
     /// Submits a job together with its input, under a new secret. The model must be on the node.
     pub(crate) fn submit_small(&self, files: &JobFiles, fuel_limit: Fuel) -> String {
-        let files = files.clone().with_new_secret();
-        let (id, tx) = self.job_tx(&self.spec_of(&files, fuel_limit));
+        self.submit_with_input(&files.clone().with_new_secret(), fuel_limit)
+    }
+
+    /// As [`Self::submit_small`], under the secret that the input has.
+    pub(crate) fn submit_with_input(&self, files: &JobFiles, fuel_limit: Fuel) -> String {
+        let (id, tx) = self.job_tx(&self.spec_of(files, fuel_limit));
         let body = json!({
             "tx": hex::encode(self.sign(tx)),
             "manifest": hex::encode(encode(&files.input)),

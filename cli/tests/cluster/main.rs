@@ -48,10 +48,14 @@ mod metrics;
 mod name_server;
 mod parallel_payments;
 mod preserved_files;
+mod private_data;
 mod queries;
 mod recovery;
 mod rejected_jobs;
 mod rotation;
+#[expect(dead_code, reason = "shared with the tests of single nodes")]
+#[path = "../it/route_table.rs"]
+mod route_table;
 mod scenarios;
 #[path = "../shared/signing.rs"]
 mod signing;

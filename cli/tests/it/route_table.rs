@@ -1,8 +1,6 @@
 //! Parses the route table of the HTTP API from its source file, so that tests can cover every
 //! route.
 
-use crate::read_repo_file;
-
 /// One row of `node/src/server/routes.rs`.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
@@ -50,7 +48,7 @@ impl Row {
 }
 
 pub(crate) fn rows() -> Vec<Row> {
-    let table = read_repo_file("node/src/server/routes.rs");
+    let table = include_str!("../../../node/src/server/routes.rs");
     let lines = table.lines().filter(|line| line.contains("=>"));
     let rows: Vec<Row> = lines.filter_map(Row::parse).collect();
     assert!(rows.len() > 50, "the format of the route table has changed");

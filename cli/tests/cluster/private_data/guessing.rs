@@ -1,0 +1,86 @@
+//! Goal: an input of four small numbers cannot be found by trying. Method: run every candidate as a
+//! seat would, and look for each hash that follows from it anywhere in the blocks.
+
+use std::collections::{BTreeSet, HashSet};
+
+use palisade_sdk::{Input, JobOrder, Model, Wallet, npy};
+use protocol::digest::{Digest, ValidatorId};
+use protocol::job::{JobSecret, input_proof};
+use protocol::result::Dtype;
+use runner::{ENGINE_ONNX, RunRequest};
+
+use super::requests::blocks;
+use crate::cli::example;
+use crate::client::DIGITS_FUEL;
+use crate::cluster::Cluster;
+
+const PRIVATE: [u8; 4] = [3, 0, 2, 1];
+/// Each number of a candidate is below this.
+const BASE: u8 = 4;
+
+#[test]
+fn four_small_numbers_cannot_be_found_by_trying() {
+    let net = Cluster::with_jobs("guessing");
+    let (sdk, wallet) = (net.sdk(), Wallet::dev("client-0").unwrap());
+    let model = Model::read(example("demo/echo.onnx")).unwrap();
+    let input_of = |numbers: [u8; 4]| {
+        let elements = numbers.into_iter().flat_map(|x| f32::from(x).to_le_bytes()).collect();
+        let array = npy::Array { dtype: Dtype::F32, dims: vec![4], elements };
+        Input::new(&model.manifest, vec![(None, array)]).unwrap()
+    };
+    let input = input_of(PRIVATE);
+    let job = sdk.submit(&wallet, &JobOrder::new(&model, &input, DIGITS_FUEL)).unwrap();
+    // A job is settled only after its trace was revealed.
+    net.wait_until_settled(&[job.id.to_string()]);
+    let receipt = sdk.receipt(&job.id).unwrap();
+    let (spec, attester): (_, ValidatorId) = (receipt.spec(), receipt.attesters()[0]);
+    let blocks = blocks(&net, "alice");
+    let public: HashSet<&[u8]> = blocks.windows(32).collect();
+
+    let engine = runner::prepare(ENGINE_ONNX).unwrap();
+    let hashes_of = |input: Input| -> [(&str, Digest); 8] {
+        let request = RunRequest {
+            job: job.id,
+            model: model.manifest.clone(),
+            input: input.manifest.clone(),
+            outputs: Vec::new(),
+            fuel_limit: spec.fuel_limit,
+            out_bytes: spec.params.out_bytes,
+            mem_bytes: spec.params.mem_bytes,
+        };
+        let report = engine.run(&request, model.file.clone(), &input.bundle);
+        let (answer, trace) = (report.answer().unwrap(), report.trace.unwrap());
+        [
+            ("file", input.manifest.bundle.sha256),
+            ("input proof", input_proof(&wallet.address(), &input.bundle)),
+            ("input root", input.root()),
+            ("manifest", input.manifest.reference().manifest),
+            ("result root", answer.result_root),
+            ("seal", trace.seal(&attester)),
+            ("trace", trace.0),
+            ("trace hash", answer.trace_hash),
+        ]
+    };
+    // Blocks have the hash of the manifest, from which anybody computes the root.
+    let is_public = |hash: &Digest| public.contains(&hash.0[..]) || *hash == spec.input_root();
+    let search = |secret: JobSecret| -> BTreeSet<([u8; 4], &str)> {
+        let candidate = |number: u8| [0, 1, 2, 3].map(|place| number / BASE.pow(place) % BASE);
+        let hits = |numbers: [u8; 4]| {
+            let hashes = hashes_of(input_of(numbers).with_secret(&secret)).into_iter();
+            hashes.filter(|(_, hash)| is_public(hash)).map(move |(name, _)| (numbers, name))
+        };
+        (0..=u8::MAX).map(candidate).flat_map(hits).collect()
+    };
+
+    let secret = job.input.secret().unwrap();
+    let control =
+        ["input proof", "input root", "manifest", "result root", "seal", "trace", "trace hash"];
+    assert_eq!(search(secret), control.map(|name| (PRIVATE, name)).into());
+    assert!(!public.contains(&secret.0[..]));
+    // No secret, that of another job of the same input, and the salt, which a client shows to others.
+    let others =
+        [JobSecret([0; 32]), input.secret().unwrap(), JobSecret(secret.output_salt(&job.id).0)];
+    for guess in others {
+        assert_eq!(search(guess), BTreeSet::new());
+    }
+}

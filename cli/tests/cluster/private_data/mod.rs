@@ -1,0 +1,330 @@
+//! Goal: the data of a job is only where `docs/security/privacy.md` says, and nowhere after its
+//! retention.
+//!
+//! Method: jobs of the model `echo`, with a random mark in each input and so in each output, go to a
+//! full node. The seats withhold their reports at first, so that the inputs stay while the test searches
+//! for them. The search must find them where they belong, which shows that it works.
+
+mod guessing;
+mod network;
+mod requests;
+mod search;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use palisade_sdk::npy;
+use protocol::digest::{Digest, JobId};
+use protocol::job::JobSecret;
+use protocol::output_grant::OutputGrant;
+use protocol::result::Dtype;
+use serde_json::Value;
+use testnet::clock::Stopwatch;
+
+use self::network::{AUDITOR, FULL, HIDDEN, VALIDATORS, nodes};
+use self::requests::{Caller, fetch, grant, grant_header};
+use self::search::Search;
+use crate::cli::{arg, example, list, text};
+use crate::client::{Client, DIGITS_FUEL, JobFiles, get};
+use crate::cluster::{Cluster, WAIT_TIMEOUT, poll};
+use crate::route_table;
+
+const ECHO: &str = "demo/echo.onnx";
+const SMALL_BYTES: usize = 256;
+/// With the secret, this input has two chunks.
+const UPLOADED_BYTES: usize = 256 << 10;
+
+const SAVED_INPUTS: &str = "data/inputs";
+const BLOBS: &str = "data/blobs";
+const OUTPUTS: &str = "data/attestations";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Private {
+    /// In input and output.
+    Mark,
+    /// Only in the input.
+    Secret,
+    /// Of the input's file or of one of its chunks.
+    Hash,
+    /// Only in the output.
+    Salt,
+    Grant,
+}
+
+const OF_INPUT: [Private; 3] = [Private::Mark, Private::Secret, Private::Hash];
+const OF_OUTPUT: [Private; 2] = [Private::Mark, Private::Salt];
+
+/// A private value of a job.
+type Label = (JobId, Private);
+/// Private values, each with the node and the directory or file that has it.
+type Findings = BTreeSet<(String, String, Label)>;
+
+struct MarkedJob {
+    id: JobId,
+    files: JobFiles,
+    grant: OutputGrant,
+    /// The job as the API showed it after its start.
+    started: Value,
+}
+
+impl MarkedJob {
+    fn submit(net: &Cluster, client: &Client, bytes: usize) -> Self {
+        // No four of these bytes are a NaN, whose bits a run would change.
+        let mark = keystore::format::random::<32>().unwrap().map(|byte| byte % 0x7f);
+        let (dims, elements) = (vec![bytes as u64 / 4], mark.repeat(bytes / mark.len()));
+        let files = JobFiles::read(ECHO, npy::Array { dtype: Dtype::F32, dims, elements });
+        let id = match bytes {
+            SMALL_BYTES => client.submit_with_input(&files, DIGITS_FUEL),
+            _ => client.upload_and_submit(&files, DIGITS_FUEL).unwrap(),
+        };
+        let (started, id) = (net.wait_for_start(&id), id.parse().unwrap());
+        // The client's next nonce and the API's answers come from this node.
+        net.wait_until("the full node has the job", || {
+            client.get(&format!("/v1/jobs/{id}")).status == 200
+        });
+        Self { id, files, grant: grant(client, id), started }
+    }
+
+    fn seats(&self) -> impl Iterator<Item = &str> {
+        list(&self.started["seats"]).iter().map(|seat| text(&seat["moniker"]))
+    }
+
+    fn hashes(&self) -> impl Iterator<Item = Digest> {
+        let file = &self.files.input.bundle;
+        file.chunks.iter().copied().chain([file.sha256])
+    }
+
+    fn private_values(&self) -> impl Iterator<Item = (Label, Vec<u8>)> {
+        let secret = JobSecret::of_bundle(&self.files.bundle).unwrap();
+        let values = [
+            (Private::Mark, self.files.bundle[JobSecret::LEN..][..32].to_vec()),
+            (Private::Secret, secret.0.to_vec()),
+            (Private::Salt, secret.output_salt(&self.id).0.to_vec()),
+            (Private::Grant, self.grant.signature.0.to_vec()),
+        ];
+        let hashes = self.hashes().map(|hash| (Private::Hash, hash.0.to_vec()));
+        values.into_iter().chain(hashes).map(|(kind, value)| ((self.id, kind), value))
+    }
+
+    fn at<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a str>,
+        place: &str,
+        kinds: &[Private],
+    ) -> Findings {
+        let at_node = |node: &'a str| {
+            kinds.iter().map(move |kind| (node.to_owned(), place.to_owned(), (self.id, *kind)))
+        };
+        nodes.into_iter().flat_map(at_node).collect()
+    }
+
+    fn outputs(&self) -> Findings {
+        self.at(self.seats(), OUTPUTS, &OF_OUTPUT)
+    }
+
+    /// Where the input must be while the job runs. Seats keep a small one in memory.
+    fn inputs(&self) -> Findings {
+        if self.files.bundle.len() > UPLOADED_BYTES {
+            self.at(self.seats().chain([FULL]), BLOBS, &OF_INPUT)
+        } else {
+            self.at([FULL], SAVED_INPUTS, &OF_INPUT)
+        }
+    }
+
+    /// Where the input may be as well: a seat downloads a small one if no push arrives in time.
+    fn downloads(&self) -> Findings {
+        self.at(self.seats(), BLOBS, &OF_INPUT)
+    }
+}
+
+#[test]
+fn marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention() {
+    let (clock, mut net) = (Stopwatch::start(), network::start());
+    let step = |name: &str| println!("{:5.1} s  {name}", clock.seconds());
+    step("started");
+    let client = Client::at(&net, "client-0", FULL);
+    net.ask(FULL, &["model", "put", arg(&example(ECHO))]);
+    set_profile(&net, "silent-seat");
+    let mut jobs = Vec::new();
+    for bytes in [SMALL_BYTES, UPLOADED_BYTES] {
+        // Until an input of this kind has passed the sentry.
+        loop {
+            jobs.push(MarkedJob::submit(&net, &client, bytes));
+            if jobs[jobs.len() - 1].seats().any(|seat| seat == HIDDEN) {
+                break;
+            }
+        }
+    }
+    let search = Search::new(jobs.iter().flat_map(MarkedJob::private_values));
+    let all =
+        |places: fn(&MarkedJob) -> Findings| jobs.iter().flat_map(places).collect::<Findings>();
+    let (inputs, outputs) = (all(MarkedJob::inputs), all(MarkedJob::outputs));
+    let stored = &inputs | &outputs;
+    let allowed = &stored | &all(MarkedJob::downloads);
+    wait_for_disks(&net, &search, &allowed, |found| found.is_superset(&stored));
+    step(&format!("{} jobs run, and their data is on the disks of their seats", jobs.len()));
+    search_responses(&net, &jobs, &search);
+    step("searched the API");
+
+    set_profile(&net, "off");
+    net.wait_until_settled(&jobs.iter().map(|job| job.id.to_string()).collect::<Vec<_>>());
+    for (node, job) in nodes().flat_map(|node| jobs.iter().map(move |job| (node, job))) {
+        net.wait_until("the output arrives", || {
+            let (status, response) = fetch_output(&net, node, job);
+            let expected = OF_OUTPUT.map(|kind| (job.id, kind)).into();
+            // The start suffices, and a debug build searches slowly.
+            let found = search.in_bytes(&response[..response.len().min(4_096)]);
+            assert!(status != 200 || found == expected, "{node}: {found:?}");
+            status == 200
+        });
+    }
+    step("settled, and each node has delivered each output");
+    search_responses(&net, &jobs, &search);
+    search_chain(&net, &jobs, &search);
+    wait_for_disks(&net, &search, &allowed, |found| *found == outputs);
+    step("searched the API and the chain; the inputs are deleted");
+
+    // Set only now, so that no step above races against the retention.
+    net.testnet("down", &[]);
+    network::configure(&net, |_, config| {
+        config.storage.output_retention.0 = Duration::from_secs(1)
+    });
+    net.start_again(&[]);
+    wait_for_disks(&net, &search, &outputs, Findings::is_empty);
+    assert_eq!(fetch_output(&net, FULL, &jobs[0]).0, 404);
+    wait_for_audit_records(&net, &inputs, &outputs);
+    step("the outputs are deleted, and all deletions audited");
+}
+
+fn set_profile(net: &Cluster, profile: &str) {
+    for node in VALIDATORS {
+        net.testnet("byzantine", &[node, profile]);
+    }
+}
+
+fn fetch_output(net: &Cluster, node: &str, job: &MarkedJob) -> (u16, Vec<u8>) {
+    let path = format!("/v1/jobs/{}/output", job.id);
+    fetch(net, node, Caller::Stranger, &path, &grant_header(&job.grant))
+}
+
+/// Searches the whole testnet, with the homes and logs of all nodes, until `is_done`. Each search must
+/// find only what is `allowed`.
+fn wait_for_disks(
+    net: &Cluster,
+    search: &Search<Label>,
+    allowed: &Findings,
+    is_done: impl Fn(&Findings) -> bool,
+) {
+    let place = |(path, label): (std::path::PathBuf, Label)| {
+        let mut parts = path.strip_prefix("nodes").unwrap_or(Path::new("")).iter();
+        let node = parts.next().unwrap_or_default().to_string_lossy().into_owned();
+        let mut known = [SAVED_INPUTS, BLOBS, OUTPUTS].into_iter();
+        let directory = known.find(|directory| parts.as_path().starts_with(directory));
+        (node, directory.unwrap_or(arg(&path)).to_owned(), label)
+    };
+    let mut found = Findings::new();
+    let done = poll(WAIT_TIMEOUT, || {
+        found = search.in_directory(&net.file("")).into_iter().map(place).collect();
+        assert!(found.is_subset(allowed), "not allowed: {:?}", &found - allowed);
+        is_done(&found).then_some(())
+    });
+    assert!(done.is_some(), "timed out; found: {found:?}\nnot found: {:?}", allowed - &found);
+}
+
+/// Requests every route and page that can be read, from the accepting node and from a seat.
+fn search_responses(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
+    // One job of each kind in which that seat takes part.
+    let jobs: Vec<_> = jobs.iter().filter(|job| job.seats().any(|seat| seat == HIDDEN)).collect();
+    let [other, auditor] = ["client-1", AUDITOR].map(|account| Client::new(net, account));
+    let accounts = [&other, &auditor].map(Caller::Account);
+    let rows = route_table::rows();
+    for caller in [Caller::Stranger, Caller::Operator, Caller::Monitor].into_iter().chain(accounts)
+    {
+        let rows =
+            rows.iter().filter(|row| row.method == "GET" && row.listener == caller.listener());
+        for row in rows.filter(|row| row.path != "/v1/events") {
+            let (pattern, values) = requests_to(net, &row.path, &jobs);
+            for (node, value) in values.iter().flat_map(|value| [(FULL, value), (HIDDEN, value)]) {
+                let lines = match (caller, value.parse()) {
+                    (Caller::Account(client), Ok(job)) => grant_header(&grant(client, job)),
+                    _ => String::new(),
+                };
+                let path = pattern.replace("{}", value);
+                let (status, response) = fetch(net, node, caller, &path, &lines);
+                let is_refused = !path.contains("/output") && [401, 403].contains(&status);
+                assert!(!is_refused, "{node} {path}: {}", String::from_utf8_lossy(&response));
+                // An error may repeat a hash that the request has, but must not confirm it.
+                let asked = search.in_bytes(path.as_bytes());
+                assert!(
+                    asked.is_empty() || status == 404 || path.contains("search"),
+                    "{node} {path}"
+                );
+                let found = search.in_bytes(&response);
+                assert!(found.is_subset(&asked), "{node} {path}: {found:?}");
+            }
+        }
+    }
+}
+
+/// The target of a request to a route, and the values for its `{}` that lead towards these jobs.
+fn requests_to(net: &Cluster, route: &str, jobs: &[&MarkedJob]) -> (String, Vec<String>) {
+    let of_each = |field: &str| -> Vec<String> {
+        jobs.iter().map(|job| job.started[field].to_string().replace('"', "")).collect()
+    };
+    let hashes = || jobs.iter().flat_map(|job| job.hashes()).map(|hash| hash.to_string());
+    let files = || hashes().chain(of_each("input")).collect::<BTreeSet<_>>().into_iter();
+    let tx_of =
+        |job: &&MarkedJob| text(&net.wait_for_event(&job.started, "Queued")["tx"]).to_owned();
+    let values = match route.trim_start_matches("/v1").split('/').nth(1).unwrap() {
+        "search" => return (format!("{route}?q={{}}"), files().chain(of_each("id")).collect()),
+        "audit" if route.ends_with("proof") => {
+            return (format!("{route}?record={{}}"), vec!["0".to_owned()]);
+        }
+        _ if !route.contains("{}") => vec![String::new()],
+        "jobs" => of_each("id"),
+        "blobs" | "models" => files().chain(of_each("model_root").pop()).collect(),
+        "blocks" => of_each("inclusion_height"),
+        "tx" => jobs.iter().map(tx_of).collect(),
+        "accounts" => of_each("client").split_off(1),
+        "validators" => vec![net.validator_id(HIDDEN)],
+        _ => vec!["0".repeat(64)],
+    };
+    (route.to_owned(), values)
+}
+
+/// Searches all blocks and events.
+fn search_chain(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
+    let manifests =
+        jobs.iter().map(|job| (job.id, job.files.input.reference().manifest.0.to_vec()));
+    let ids = jobs.iter().map(|job| (job.id, job.id.as_bytes().to_vec()));
+    let (public, auditor) = (Search::new(manifests.chain(ids)), Client::new(net, AUDITOR));
+    let mut sources = vec![requests::blocks(net, "alice")];
+    for (node, caller) in [(FULL, Caller::Stranger), (HIDDEN, Caller::Account(&auditor))] {
+        sources.push(requests::events(net, node, caller, jobs.len()));
+    }
+    for bytes in sources {
+        assert_eq!(public.in_bytes(&bytes).len(), jobs.len(), "a job is missing");
+        assert_eq!(search.in_bytes(&bytes), BTreeSet::new());
+    }
+}
+
+/// Waits until the audit log of each node counts the inputs that were found on its disk, and has a
+/// record for its outputs.
+fn wait_for_audit_records(net: &Cluster, inputs: &Findings, outputs: &Findings) {
+    let mut expected = BTreeMap::<(&str, &str), u64>::new();
+    for (node, ..) in inputs.iter().filter(|(.., (_, kind))| *kind == Private::Secret) {
+        *expected.entry((node, "inputs_deleted")).or_default() += 1;
+    }
+    expected.extend(outputs.iter().map(|(node, ..)| ((node.as_str(), "outputs_deleted"), 1)));
+    for ((node, action), count) in expected {
+        net.wait_until(&format!("{count} {action} in the audit log of {node}"), || {
+            let log = get(&net.api(node), "/v1/audit/records?limit=100").body;
+            let records = list(&log["records"]).iter().filter(|record| record["action"] == action);
+            let count_of = |record: &Value| {
+                text(&record["subject"]).strip_suffix(" deleted")?.parse::<u64>().ok()
+            };
+            records.filter_map(count_of).sum::<u64>() >= count
+        });
+    }
+}

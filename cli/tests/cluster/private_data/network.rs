@@ -1,0 +1,104 @@
+//! A testnet of seven validators, a sentry in front of one of them, and a full node.
+
+use keystore::KeyRole;
+use node::config::{Config, NodeRole};
+use node::home::Home;
+use testnet::address_slot::SLOTS;
+use testnet::files::NetDir;
+use testnet::home::{KeySource, NodeKeys};
+use testnet::manifest::Manifest;
+use testnet::plan::{Plan, PlannedNode};
+use testnet::setup::Setup;
+
+use crate::cli::list;
+use crate::client::get;
+use crate::cluster::Cluster;
+use crate::machine::alone;
+
+const NET_NAME: &str = "private";
+pub(super) const VALIDATORS: [&str; 7] = ["alice", "bob", "carol", "dave", "erin", "frank", HIDDEN];
+/// The validator behind the sentry.
+pub(super) const HIDDEN: &str = "hidden";
+const SENTRY: &str = "sentry";
+pub(super) const FULL: &str = "full";
+/// The account whose key all nodes accept as that of an auditor.
+pub(super) const AUDITOR: &str = "client-3";
+/// Seats have much time, because the test keeps their jobs open.
+const GENESIS: &str = "block_time = \"500ms\"\nseat_slack_blocks = 2_000\nfile_wait_blocks = 200\n";
+
+pub(super) fn nodes() -> impl Iterator<Item = &'static str> {
+    VALIDATORS.into_iter().chain([SENTRY, FULL])
+}
+
+pub(super) fn start() -> Cluster {
+    let mut net = Cluster::planned(NET_NAME, alone());
+    let sections = VALIDATORS.map(|name| format!("[node.{name}]\n")).concat();
+    let manifest = format!("chain_name = \"palisade-local-1\"\n[genesis]\n{GENESIS}{sections}");
+    let (dir, manifest) = (NetDir::at(net.file("")), Manifest::parse(&manifest).unwrap());
+    let mut plan = Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
+    for name in [SENTRY, FULL] {
+        add_node(&dir, &mut plan, name);
+    }
+    dir.write("plan.json", &plan).unwrap();
+    let auditor = crate::signing::key(crate::cli::text(&net.account(AUDITOR)["private_key"]));
+    configure(&net, |name, config| {
+        let planned = |name: &str| plan.node(name).unwrap().clone();
+        let public = nodes().filter(|other| ![name, HIDDEN].contains(other));
+        config.net.persistent = public.map(|other| planned(other).p2p).collect();
+        config.net.listen = vec![planned(name).p2p.split("/p2p/").next().unwrap().to_owned()];
+        match name {
+            HIDDEN => {
+                config.net.persistent.clear();
+                config.net.sentries = vec![planned(SENTRY).p2p];
+            }
+            SENTRY => {
+                config.node.role = NodeRole::Sentry;
+                config.net.private_peer_ids = vec![planned(HIDDEN).peer_id];
+            }
+            FULL => config.node.role = NodeRole::Full,
+            _ => {}
+        }
+        config.node.moniker = name.to_owned();
+        config.api.auditors = vec![auditor.public().to_string()];
+        config.log.filter = config.log.filter.replacen("info", "debug", 1);
+    });
+    net.start_again(&[]);
+    net.wait_until("the full node knows a peer of each validator", || {
+        let peers = get(&net.api(FULL), "/v1/peers").body;
+        let of_validators =
+            list(&peers["peers"]).iter().filter(|peer| !peer["validator"].is_null());
+        of_validators.count() == VALIDATORS.len()
+    });
+    net
+}
+
+/// Changes the configuration of each node, for its next start.
+pub(super) fn configure(net: &Cluster, change: impl Fn(&str, &mut Config)) {
+    for name in nodes() {
+        let file = net.file(&format!("nodes/{name}/node.toml"));
+        let mut config = toml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        change(name, &mut config);
+        std::fs::write(file, toml::to_string(&config).unwrap()).unwrap();
+    }
+}
+
+/// Adds a node that is no validator, with a copy of alice's configuration.
+fn add_node(dir: &NetDir, plan: &mut Plan, name: &str) {
+    let home = Home::at(dir.home(name));
+    home.create(&std::fs::read(dir.file("genesis.toml")).unwrap()).unwrap();
+    std::fs::copy(Home::at(dir.home("alice")).config_file(), home.config_file()).unwrap();
+    let operator = keystore::format::random_key().unwrap();
+    let key = NodeKeys::make(KeySource::Dev(1), name, operator).unwrap().peer;
+    let mut label = node::keys::new_label(KeyRole::Peer, &key);
+    label.dev = true;
+    keystore::file::create(&home.keys_dir(), name, &key, b"", label).unwrap();
+    let (peer_id, host) = (node::peer_id::of(&key.public()), plan.nodes.len() + 1);
+    plan.nodes.push(PlannedNode {
+        name: name.to_owned(),
+        validator: String::new(),
+        p2p: format!("/ip4/127.{}.{host}.1/udp/8640/quic-v1/p2p/{peer_id}", plan.slot),
+        peer_id,
+        start_at: None,
+        byzantine: None,
+    });
+}
