@@ -233,8 +233,13 @@ impl Outputs {
     /// Sends a request towards its validator, but not back to the peer that it came from.
     async fn send(&self, request: OutputRequest, from: Option<PeerId>) -> Option<Vec<u8>> {
         let OutputRequest { job, validator, .. } = &request;
-        let peer = self.routes.reach(&self.snapshot().state, validator, job);
+        let snapshot = self.snapshot();
+        let peer = self.routes.reach(&snapshot.state, validator, job);
+        // Only for this node's own requests: a peer could name any record, whose node never responds.
+        let registered = || self.routes.registered_node(&snapshot.state, validator);
+        let peer = peer.or_else(|| from.is_none().then(registered)?);
         let peer = peer.filter(|peer| Some(*peer) != from);
+        drop(snapshot);
         let peer = peer.or_else(|| self.routes.detour(validator, job, from))?;
         self.routes.net.fetch_output(peer, request).await.ok()
     }

@@ -7,8 +7,6 @@ use ledger::State;
 use net::{NetHandle, PeerId, PeerInfo, Role};
 use protocol::digest::{JobId, ValidatorId};
 
-use super::admitted::is_admitted;
-
 #[derive(Clone, Debug)]
 pub(crate) struct Routes {
     pub(crate) net: NetHandle,
@@ -71,8 +69,7 @@ impl Routes {
             .or_else(|| choose(&view.peers, turn, |row| self.is_own_sentry(&row.peer)))
     }
 
-    /// As [`Self::towards`]. If there is no such peer, dials the validator for the next time. One that
-    /// has left the set proves nothing, but still has outputs: it is reached at its registered node.
+    /// As [`Self::towards`]. If there is no such peer, dials the validator for the next time.
     pub(crate) fn reach(
         &self,
         state: &State,
@@ -84,14 +81,16 @@ impl Routes {
             && let Some(node) = state.validators.get(validator)
             && let Ok(node) = node.peer_id.parse()
         {
-            if !is_admitted(state, validator)
-                && self.net.view().peers.iter().any(|row| row.peer == node)
-            {
-                return Some(node);
-            }
             let _tried_again_later = self.net.connect(node);
         }
         peer
+    }
+
+    /// The node that a validator has registered, if it is connected. A validator that has left the set
+    /// proves nothing, but still has outputs.
+    pub(crate) fn registered_node(&self, state: &State, validator: &ValidatorId) -> Option<PeerId> {
+        let node = state.validators.get(validator)?.peer_id.parse().ok()?;
+        self.net.view().peers.iter().any(|row| row.peer == node).then_some(node)
     }
 
     /// For a node outside the validators' mesh: a peer that is closer to it, other than `except`.

@@ -33,7 +33,7 @@ use storage::blobs::BlobClass;
 
 use crate::cluster::{Cluster, TIMEOUT, wallet};
 use crate::fake::LONG_OUTPUT_BYTE;
-use crate::node::{OBSERVER, key, node_key};
+use crate::node::{JOINER, OBSERVER, key, node_key};
 use crate::paid_job::{input, model, model_file, upload};
 
 /// A signed job with its input.
@@ -520,21 +520,24 @@ fn a_large_input_goes_only_to_the_seats_of_its_job_and_is_deleted() {
     }
 }
 
+/// Puts the first two validators behind the observer.
+fn behind_a_shared_sentry(index: usize, config: &mut net::Config) {
+    let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
+    if index == OBSERVER {
+        (config.role, config.private_peers) = (Role::Sentry, HashSet::from([peer(0), peer(1)]));
+    } else if index < 2 {
+        config.sentries = HashSet::from([peer(OBSERVER)]);
+        config
+            .static_peers
+            .retain(|address| address.to_string().ends_with(&peer(OBSERVER).to_string()));
+    }
+}
+
 /// Method: two validators share a sentry. Small and large inputs cross it in each direction.
 #[test]
 fn inputs_and_outputs_pass_a_shared_sentry() {
     let mut cluster = Cluster::new(4);
-    cluster.configure = |index, config| {
-        let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
-        if index == OBSERVER {
-            (config.role, config.private_peers) = (Role::Sentry, HashSet::from([peer(0), peer(1)]));
-        } else if index < 2 {
-            config.sentries = HashSet::from([peer(OBSERVER)]);
-            config
-                .static_peers
-                .retain(|address| address.to_string().ends_with(&peer(OBSERVER).to_string()));
-        }
-    };
+    cluster.configure = behind_a_shared_sentry;
     for index in [2, 3, OBSERVER, 0, 1] {
         cluster.start_node(index);
     }
@@ -561,6 +564,29 @@ fn inputs_and_outputs_pass_a_shared_sentry() {
             assert_eq!(output(&cluster, index, job.grant(&cluster, client)), Ok(root), "{index}");
         }
     }
+}
+
+/// Method: both seats are behind a sentry, to which the only holder of the files is a stranger.
+#[test]
+fn a_large_input_comes_from_a_full_node_through_a_sentry() {
+    let mut cluster = Cluster::new(4);
+    cluster.configure = |index, config| {
+        behind_a_shared_sentry(index, config);
+        config.role = if index == JOINER { Role::Full } else { config.role };
+    };
+    for index in [2, 3, OBSERVER, JOINER, 0, 1] {
+        cluster.start_node(index);
+    }
+    cluster.wait_height(2);
+    wait_for_validators(&cluster, JOINER, 4);
+    upload_model(&cluster, JOINER);
+    let state = cluster.node(0).snapshot().state.clone();
+    let is_hidden = |seat: &_| [cluster.validator(0), cluster.validator(1)].contains(seat);
+    let mut jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, 1, &vec![byte; 4 << 20]));
+    let job = jobs.find(|job| state.likely_seats(&job.id).iter().all(is_hidden)).unwrap();
+    upload(&cluster, JOINER, &job.bundle, encode(&job.manifest));
+    job.submit(&cluster, JOINER);
+    assert_eq!(job.wait_final(&cluster, JOINER).answer.unwrap().failure_code(), None);
 }
 
 /// Byzantine profile that falsifies outputs, or answers only after the request has timed out.

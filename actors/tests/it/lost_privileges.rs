@@ -3,7 +3,9 @@
 
 use std::collections::HashSet;
 
+use actors::clock::wall;
 use net::{PeerInfo, Role};
+use protocol::output_grant::OutputGrant;
 use protocol::tx::{Bond, TxBody, Unbond};
 use protocol::units::Amount;
 
@@ -63,7 +65,7 @@ fn a_validator_and_its_sentry_are_strangers_while_it_lacks_the_minimum_bond() {
 /// Method: a validator leaves the set while its run is blocked.
 #[test]
 fn a_validator_that_has_left_the_set_finishes_its_seat_and_then_is_a_stranger() {
-    let cluster = Cluster::start(4);
+    let mut cluster = Cluster::start(4);
     cluster.wait_height(2);
     cluster.gates.iter().for_each(|gate| gate.close());
     submit(&cluster);
@@ -76,9 +78,19 @@ fn a_validator_that_has_left_the_set_finishes_its_seat_and_then_is_a_stranger() 
     cluster.gates.iter().for_each(|gate| gate.open());
     cluster.wait_settled(0, 1);
     let state = cluster.node(0).snapshot().state.clone();
-    let (_, job) = state.jobs.iter().next().unwrap();
+    let (job_id, job) = state.jobs.iter().next().unwrap();
     assert!(job.seat(&id).unwrap().answer().is_some(), "{job:?}");
     cluster.wait(0, "the end of its privileges", |_| {
         row(&cluster, 0, leaving).is_some_and(|row| row.validator.is_none())
     });
+
+    // Its output can still be fetched when the other attester is down.
+    let other = first_call(&cluster).into_iter().min().unwrap();
+    let asked = (0..4).find(|index| ![leaving, other].contains(index)).unwrap();
+    cluster.wait(asked, "the end of its privileges", |_| {
+        row(&cluster, asked, leaving).is_some_and(|row| row.validator.is_none())
+    });
+    cluster.stop_node(other);
+    let grant = OutputGrant::sign(&cluster.genesis.chain_id, *job_id, wall(), &wallet(1));
+    cluster.runtime.block_on(cluster.node(asked).output(grant)).unwrap();
 }
