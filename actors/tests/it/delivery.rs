@@ -13,8 +13,8 @@ use actors::network::output_channel::{Holders, OutputChannel, Question, Reply};
 use actors::node::{OutputError, SubmitJobError};
 use ledger::jobs::{JobHead, Phase, SeatState};
 use net::{
-    BlobRequest, EventQueues, FetchFailure, InputMessage, InputPush, JsonPeerStore, NetHandle,
-    NodeInterface, OutputRequest, PeerProof, Role,
+    BlobRequest, EventQueues, FetchFailure, InputMessage, InputPush, InputWant, JsonPeerStore,
+    NetHandle, NodeInterface, OutputRequest, PeerProof, Role,
 };
 use protocol::codec::encode;
 use protocol::digest::{Digest, JobId};
@@ -416,6 +416,45 @@ fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
             !is_on_disk(&cluster, seat, &job)
                 && cluster.node(seat).storage().blobs().contains(BlobClass::Model, model)
         );
+    }
+}
+
+/// Method: the nodes of a seat and of another validator are down, and their sentries ask the accepting
+/// node for the input. The sentry of the other validator and a stranger also ask in the seat's name.
+#[test]
+fn a_request_for_a_small_input_is_answered_only_to_a_seat() {
+    let mut cluster = with_full_node();
+    let job = Job::new(&cluster, 1, &[1; 4]);
+    let likely = cluster.node(0).snapshot().state.likely_seats(&job.id);
+    let [seat, other] = [true, false].map(|has_seat| {
+        (0..4).find(|index| likely.contains(&cluster.validator(*index)) == has_seat).unwrap()
+    });
+    cluster.stop_node(seat);
+    wait_for_peers(&cluster, OBSERVER, 3);
+    job.post(&cluster, OBSERVER).unwrap();
+    job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    cluster.stop_node(other);
+    wait_for_peers(&cluster, OBSERVER, 2);
+
+    let mut peers = [(50, None), (51, Some(other)), (52, Some(seat))]
+        .map(|(seed, validator)| Intruder::connect(&cluster, seed, OBSERVER, validator));
+    wait_for_peers(&cluster, OBSERVER, 5);
+    for peer in &peers {
+        let want =
+            |index| InputWant { job: job.id, validator: cluster.validator(index), holder: None };
+        let wants = [other, seat].map(|index| InputMessage::Want(want(index)));
+        peer.net.send_inputs(peer.host, wants.into()).unwrap();
+    }
+    let pushed = async { tokio::time::timeout(TIMEOUT, peers[2].events.input.recv()).await };
+    let pushed = cluster.runtime.block_on(pushed).unwrap().unwrap().messages;
+    assert_eq!(
+        pushed,
+        [InputMessage::Push(InputPush { tx: Vec::new(), ..job.push(&cluster, seat) })]
+    );
+    // A push to the others would have left before the response to this request.
+    for peer in &mut peers[..2] {
+        assert_eq!(peer.fetch(BlobRequest::input(job.id, 1)), Err(FetchFailure::NotHeld));
+        assert!(peer.events.input.is_empty());
     }
 }
 
