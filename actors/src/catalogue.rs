@@ -143,6 +143,9 @@ messages! {
         /// Periodic tick, which handles late requests and repeats deferred ones.
         /// clock -> blob_fetch; Vital
         Vital RetryBlobs,
+        /// Periodic tick, so that uploads are deleted on time even while the chain stands still.
+        /// clock -> blob_fetch; Vital
+        Vital SweepBlobs,
     }
 }
 

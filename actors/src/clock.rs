@@ -39,6 +39,8 @@ pub(crate) enum TimerKey {
     /// Fires periodically while the blob fetch actor has pending requests. The actor then sends
     /// overdue requests to other peers, and repeats those that storage was too busy for.
     RetryBlobs,
+    /// The blob fetch actor has storage look for old uploads.
+    SweepBlobs,
     /// Fires when a report has waited long enough for seats that are about to finish.
     ReportDue,
 }

@@ -54,6 +54,7 @@ impl BlobFetchActor {
         snapshots: watch::Receiver<Arc<ChainSnapshot>>,
         keys: ValidatorKeys,
     ) -> Self {
+        effects.set_sweep_timer();
         let snapshot = snapshots.borrow().clone();
         let params = snapshot.state.params();
         let blocks = params.file_wait_blocks;
@@ -139,12 +140,16 @@ impl BlobFetchActor {
         });
     }
 
+    fn apply_retention(&mut self) {
+        self.files.tell_storage(wall(), |retention| self.effects.retain(retention));
+        self.effects.audit.record_due_deletions();
+    }
+
     fn committed(&mut self, committed: &DomainEvents) {
         let state = &committed.snapshot.state;
         self.own = self.keys.serving_validator(state);
         self.files.committed(state, &committed.events, self.own, &self.inputs);
-        self.files.tell_storage(wall(), |retention| self.effects.retain(retention));
-        self.effects.audit.record_due_deletions();
+        self.apply_retention();
         self.inputs.retain(state, self.own);
         self.exchange.committed(state);
         let mut new_models = BTreeSet::new();
@@ -240,6 +245,10 @@ impl Receive for BlobFetchActor {
                     self.interrupted.insert(artifact);
                 }
                 self.workflow.forget(&artifact);
+            }
+            BlobFetchMessage::SweepBlobs => {
+                self.apply_retention();
+                self.effects.set_sweep_timer();
             }
             BlobFetchMessage::RetryBlobs => {
                 let mut intents = self.effects.take_deferred();

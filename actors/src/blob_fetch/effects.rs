@@ -9,6 +9,7 @@ use storage::handle::StorageHandle;
 
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Artifact;
+use crate::blob_fetch::job_files::SWEEP_INTERVAL;
 use crate::blob_fetch::workflow::{Fetcher, Intent};
 use crate::catalogue::{BlobFetchMessage, JobsMessage};
 use crate::clock::{TimerKey, Timers};
@@ -56,6 +57,10 @@ impl BlobFetchEffects {
             self.ticking = true;
             self.timers.set(TimerKey::RetryBlobs, TICK_INTERVAL);
         }
+    }
+
+    pub(crate) fn set_sweep_timer(&self) {
+        self.timers.set(TimerKey::SweepBlobs, Duration::from_millis(SWEEP_INTERVAL.0));
     }
 
     /// Called when the timer has fired. Returns the deferred requests to storage.

@@ -12,7 +12,7 @@ use storage::blobs::{DisputedInput, Retention};
 use super::inputs::Inputs;
 
 /// Interval at which storage looks for old uploads.
-const SWEEP_INTERVAL: TimeMs = TimeMs(60_000);
+pub(super) const SWEEP_INTERVAL: TimeMs = TimeMs(60_000);
 
 /// The roots of a job's model and input, and the client that has named them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

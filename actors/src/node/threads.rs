@@ -74,5 +74,6 @@ pub(super) fn start_clock(
         TimerKey::Consensus(id) => consensus.tell(ConsensusMessage::Timeout(id)),
         TimerKey::ReportDue => jobs.tell(JobsMessage::ReportDue),
         TimerKey::RetryBlobs => blob_fetch.tell(BlobFetchMessage::RetryBlobs),
+        TimerKey::SweepBlobs => blob_fetch.tell(BlobFetchMessage::SweepBlobs),
     })
 }
