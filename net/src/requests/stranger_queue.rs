@@ -4,8 +4,9 @@
 //! a fixed share of the uplink. A request is charged before any work is done for it, with the size
 //! of its largest response, and the excess is refunded when the response is known.
 //!
-//! Full nodes and validators that are catching up are strangers too. The peer that has used the
-//! least lately goes first, so a flood slows them down to an equal share, but does not stop them.
+//! Full nodes and validators that are catching up are strangers too. Waiting peers earn equal
+//! credit, and the one with the most left after its request goes first (fair queueing). So a flood
+//! slows them down to an equal share, but does not stop them.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -18,17 +19,19 @@ use super::request_protocol::RequestProtocol;
 const BURST: Duration = Duration::from_millis(250);
 /// Maximal number of waiting requests of one peer. An honest one has streams for fewer.
 const WAITING_PER_PEER_MAX: usize = 24;
-/// The usage with which a peer starts, so that new identities do not overtake modest peers.
-const FIRST_USAGE: u64 = 256 << 10;
 /// A request costs at least its largest response divided by this, for the work that it causes.
-const LEAST_COST_DIVISOR: u64 = 16;
-/// Each tick forgets this fraction of a peer's usage, which halves it in about a second.
-const DECAY_DIVISOR: u64 = 16;
+const LEAST_COST_DIVISOR: i64 = 16;
+/// Bound of a peer's credit, and of its debt: the cost of the most expensive request.
+const CREDIT_MAX: i64 = cost(RequestProtocol::Sync);
+
+const fn cost(protocol: RequestProtocol) -> i64 {
+    protocol.response_bytes_max() as i64
+}
 
 #[derive(Debug)]
 struct Stranger<T> {
-    /// The bytes that it was charged lately.
-    usage: u64,
+    /// In bytes. It is negative if the peer has got more than its share.
+    credit: i64,
     waiting: VecDeque<(RequestProtocol, T)>,
 }
 
@@ -37,6 +40,8 @@ pub(super) struct StrangerQueue<T> {
     bytes_per_second: u64,
     /// When all that was charged so far has been sent at that rate.
     busy_until: Duration,
+    /// The bytes that were charged since the last tick, less the refunds.
+    charged: i64,
     strangers: HashMap<PeerId, Stranger<T>>,
 }
 
@@ -45,13 +50,14 @@ impl<T> StrangerQueue<T> {
         Self {
             bytes_per_second: bytes_per_second.max(1).into(),
             busy_until: Duration::ZERO,
+            charged: 0,
             strangers: HashMap::new(),
         }
     }
 
     /// Adds a request. Returns `false`, and drops it, if too many of this peer wait.
     pub(super) fn push(&mut self, peer: PeerId, protocol: RequestProtocol, request: T) -> bool {
-        let new = || Stranger { usage: FIRST_USAGE, waiting: VecDeque::new() };
+        let new = || Stranger { credit: 0, waiting: VecDeque::new() };
         let waiting = &mut self.strangers.entry(peer).or_insert_with(new).waiting;
         let has_room = waiting.len() < WAITING_PER_PEER_MAX;
         if has_room {
@@ -70,43 +76,54 @@ impl<T> StrangerQueue<T> {
         if self.busy_until > now + BURST {
             return None;
         }
-        let is_ready = |stranger: &&mut Stranger<T>| {
-            stranger.waiting.front().is_some_and(|(protocol, _)| may_start(*protocol))
-        };
-        let ready = self.strangers.values_mut().filter(is_ready);
-        let stranger = ready.min_by_key(|stranger| stranger.usage)?;
+        let ready = self.strangers.values_mut().filter_map(|stranger| {
+            let (protocol, _) = stranger.waiting.front().filter(|(next, _)| may_start(*next))?;
+            Some((stranger.credit - cost(*protocol), stranger))
+        });
+        let (credit_left, stranger) = ready.max_by_key(|(credit_left, _)| *credit_left)?;
         let (protocol, request) = stranger.waiting.pop_front()?;
-        let cost = protocol.response_bytes_max() as u64;
-        stranger.usage += cost;
-        self.busy_until = self.busy_until.max(now) + self.time_of(cost);
+        stranger.credit = credit_left;
+        self.charged += cost(protocol);
+        self.busy_until = self.busy_until.max(now) + self.time_of(cost(protocol));
         Some(request)
     }
 
     /// Refunds what [`Self::pop`] has charged beyond a response of this length.
     pub(super) fn refund(&mut self, peer: &PeerId, protocol: RequestProtocol, length: usize) {
-        let charged = protocol.response_bytes_max() as u64;
-        let excess = charged.saturating_sub((length as u64).max(charged / LEAST_COST_DIVISOR));
+        let (charged, length) = (cost(protocol), i64::try_from(length).unwrap_or(i64::MAX));
+        let excess = charged - length.clamp(charged / LEAST_COST_DIVISOR, charged);
+        self.charged -= excess;
         self.busy_until = self.busy_until.saturating_sub(self.time_of(excess));
         if let Some(stranger) = self.strangers.get_mut(peer) {
-            stranger.usage = stranger.usage.saturating_sub(excess);
+            stranger.credit += excess;
         }
     }
 
-    /// Lets the usage decay, and drops the peers and requests for which nobody waits any more.
+    /// Drops the peers and requests for which nobody waits any more. Credits the peers that still wait
+    /// with equal parts of what was served. A peer keeps its credit if its request times out.
     pub(super) fn on_tick(
         &mut self,
         is_connected: impl Fn(&PeerId) -> bool,
         is_awaited: impl Fn(&T) -> bool,
     ) {
-        self.strangers.retain(|peer, stranger| {
-            stranger.usage -= stranger.usage / DECAY_DIVISOR;
+        self.strangers.retain(|peer, _| is_connected(peer));
+        let mut waiting = 0;
+        for stranger in self.strangers.values_mut() {
             stranger.waiting.retain(|(_, request)| is_awaited(request));
-            is_connected(peer)
-        });
+            waiting += i64::from(!stranger.waiting.is_empty());
+        }
+        let Some(part) = std::mem::take(&mut self.charged).checked_div(waiting) else {
+            return self.strangers.clear();
+        };
+        for stranger in self.strangers.values_mut() {
+            // A peer that does not wait only pays off its debt.
+            let max = if stranger.waiting.is_empty() { stranger.credit.max(0) } else { CREDIT_MAX };
+            stranger.credit = (stranger.credit + part).clamp(-CREDIT_MAX, max);
+        }
     }
 
-    fn time_of(&self, bytes: u64) -> Duration {
-        Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / self.bytes_per_second)
+    fn time_of(&self, bytes: i64) -> Duration {
+        Duration::from_nanos(bytes.unsigned_abs() * 1_000_000_000 / self.bytes_per_second)
     }
 }
 
@@ -152,7 +169,9 @@ mod tests {
     fn a_hundred_strangers_share_one_rate_and_starve_nobody() {
         let peers: Vec<_> = (0..100).map(|_| PeerId::random()).collect();
         for protocol in [Blob, Sync, Output] {
-            for (honest, served_min) in [((Output, 100), 100), ((Sync, 4 << 20), 1)] {
+            for (honest, served_min) in
+                [((Output, 100), 100), ((Sync, 100), 5), ((Sync, 4 << 20), 1)]
+            {
                 let lasting = flood(protocol, honest, |index| peers[index]);
                 let renamed = flood(protocol, honest, |_| PeerId::random());
                 for (flooded, served) in [lasting, renamed] {
