@@ -263,15 +263,12 @@ fn only_a_log_that_has_grown_matches_its_anchor() {
     }
 }
 
-/// Opening reads only the summaries of closed segments, so it does not notice this.
+/// Opening takes the tree from the summaries of the later segments, so it does not notice this.
 #[test]
-fn reading_the_whole_log_finds_a_change_in_a_closed_segment() {
+fn reading_the_whole_log_finds_that_its_beginning_is_gone() {
     let dir = tempfile::tempdir().unwrap();
     let anchor = extend(dir.path(), key(), 0..300);
-    let mut bytes = segment(dir.path());
-    let offset = records(&bytes)[1].offset + 40;
-    bytes[offset] ^= 1;
-    fs::write(dir.path().join("0000000001.plsr"), bytes).unwrap();
+    fs::remove_file(dir.path().join("0000000001.plsr")).unwrap();
     let newer = extend(dir.path(), key(), 300..301);
     let prove = |reading| prove_prefix(dir.path(), chain(), (anchor, newer), reading).unwrap();
     assert!(prove(Reading::Tail).is_some());
