@@ -2,7 +2,6 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
-use crate::http::http_exchange;
 use crate::node::{HOST, Node};
 
 fn send(node: &Node, method: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
@@ -202,8 +201,14 @@ fn early_errors_are_rate_limited() {
     for (source, path) in [("127.5.0.6", "/x"), ("127.5.0.7", "//")] {
         let mut stream = node.connect(source);
         let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", node.api);
-        let mut statuses = (0..20_000).map(|_| http_exchange(&mut stream, request.as_bytes()).0);
-        assert!(statuses.any(|status| status == 429), "{path}");
+        let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map(Result::unwrap);
+        // The requests are pipelined, so that they exceed the limit on a busy machine too.
+        let is_limited = (0..100).any(|_| {
+            stream.write_all(request.repeat(200).as_bytes()).unwrap();
+            let statuses = lines.by_ref().filter(|line| line.contains("HTTP/1.1 "));
+            statuses.take(200).any(|line| line.contains("HTTP/1.1 429"))
+        });
+        assert!(is_limited, "{path}");
     }
 }
 
