@@ -85,6 +85,7 @@ fn attacks(net: &HonestNet) -> Vec<Attack> {
     let node = node_id(&api);
     let uploads = (0..416).map(|_| {
         let signing = Signing::for_node(&node, "POST", &api, "/v1/jobs");
+        let signing = Signing { expires: signing.created + 60, ..signing };
         unfinished(signed(&client, &client.key, &signing, &vec![0; 190_000]), 190_000)
     });
     let mut uploads: Vec<_> = uploads.collect();
@@ -137,7 +138,8 @@ fn response_times_during(net: &HonestNet, attack: &Attack, subnet: &str) -> [Dur
 }
 
 fn memory_is_bounded(net: &HonestNet, attacks: &[Attack]) {
-    let memory = MemoryPeak::watch(number(&net.cluster.process("alice")["pid"]));
+    let endpoints = net.cluster.testnet("endpoints", &[]);
+    let memory = MemoryPeak::watch(number(&endpoints["nodes"][0]["pid"]));
     for (index, attack) in attacks.iter().enumerate() {
         let [attacked, other] =
             response_times_during(net, attack, &format!("127.4.{}", 21 + index));
@@ -169,12 +171,14 @@ fn funded_keys(net: &HonestNet, payer: &Client) -> Vec<SecretKey> {
 /// A hundred accounts crowd the table of nonces, and then go on until each must forget some.
 fn a_flood_of_nonces_refuses_nobody_else(api: &str, honest: &Client, keys: &[SecretKey]) {
     let node = node_id(api);
-    let request = |key: &SecretKey| {
-        signed(honest, key, &Signing::for_node(&node, "GET", api, "/v1/problems/usage"), b"")
+    let request = |key: &SecretKey, age: u64| {
+        let signing = Signing::for_node(&node, "GET", api, "/v1/problems/usage");
+        signed(honest, key, &Signing { created: signing.created - age, ..signing }, b"")
     };
     let send = |request: &str| http_exchange(connect_from(WITNESS, api), request.as_bytes());
     let flood = |(number, key): (usize, &SecretKey)| {
-        let requests: Vec<String> = (0..110).map(|_| request(key)).collect();
+        // They are spread over five seconds, so that all stay within the key's own share.
+        let requests: Vec<String> = (0..110).rev().map(|left| request(key, left / 22)).collect();
         let mut stream = connect_from(&format!("127.4.40.{}", 1 + number), api);
         stream.write_all(&[requests.concat().as_bytes(), &get(api, "/x")].concat()).unwrap();
         let mut responses = String::new();
@@ -183,9 +187,9 @@ fn a_flood_of_nonces_refuses_nobody_else(api: &str, honest: &Client, keys: &[Sec
     };
     let (accepted, firsts): (Vec<usize>, Vec<String>) = keys.iter().enumerate().map(flood).unzip();
     let accepted: usize = accepted.iter().sum();
-    assert!(accepted > 10_000, "{accepted}");
+    assert_eq!(accepted, 11_000);
     for _ in 0..50 {
-        assert_eq!(send(&request(&honest.key)).0, 200);
+        assert_eq!(send(&request(&honest.key, 0)).0, 200);
     }
     // The nonce of the first is still known, that of the last was forgotten.
     let replays = [&firsts[0], &firsts[99]].map(|request| send(request).0);
@@ -219,7 +223,7 @@ fn clients_cannot_exhaust_memory_or_nonces() {
     let client = Client::new(&net.cluster, "client-2");
     a_signed_request_is_accepted_by_one_node(&net, &client);
     let keys = funded_keys(&net, &client);
-    // The signatures of the first attack are valid for half a minute.
+    // The signatures of the first attack are valid for a minute.
     let attacks = attacks(&net);
     settle_during(&net.cluster, || {
         memory_is_bounded(&net, &attacks);
