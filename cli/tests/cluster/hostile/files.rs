@@ -12,7 +12,7 @@ use protocol::units::Fuel;
 use testnet::clock::poll;
 
 use super::clients::upload_public_file;
-use super::honest::{honest_net, timed_net};
+use super::honest::{busy_net, honest_net, timed_net};
 use super::honest_jobs::settle_during;
 use super::witness::{get, head, run_attack};
 use crate::cli::{list, number};
@@ -124,7 +124,7 @@ fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
 /// API and in a job that it gossips, and alice takes that manifest from its node.
 #[test]
 fn manifests_publish_no_input_and_harm_only_their_senders() {
-    let net = honest_net();
+    let net = busy_net();
     let cluster = &net.cluster;
     let digits = JobFiles::digits(cluster);
     let (owner, thief) = (Client::new(cluster, "client-2"), Client::new(cluster, "client-1"));
@@ -151,7 +151,7 @@ fn manifests_publish_no_input_and_harm_only_their_senders() {
             peer.world.accesses.lock().unwrap().len() >= 2
         });
 
-        // Every account of the testnet sends one chunk, and claims a file of 2,048 copies of it.
+        // Seven accounts claim that one chunk is another file, and then a file of 2,048 copies.
         let chunk = vec![5; CHUNK_BYTES];
         let repeated = FileDigest {
             sha256: sha256(b"not the content"),
@@ -165,9 +165,9 @@ fn manifests_publish_no_input_and_harm_only_their_senders() {
         {
             let client = Client::new(cluster, account);
             assert_eq!(client.upload(&chunk).status, 201);
-            assert_eq!(list(&post(&client, &repeated)["missing"]).len(), 2_047);
-            assert_eq!(client.upload(&chunk).status, 201);
             assert_eq!(post(&client, &false_file)["code"], "model.refused");
+            assert_eq!(client.upload(&chunk).status, 201);
+            assert_eq!(list(&post(&client, &repeated)["missing"]).len(), 2_047);
         }
         let large: Vec<u8> = (0..40).flat_map(|byte| vec![byte; CHUNK_BYTES]).collect();
         upload_public_file(&net, "client-2", &large);
