@@ -3,7 +3,7 @@
 //! A `peers` request does both: it carries this node's record, and the response carries those of
 //! other nodes. This node sends the request:
 //! - to each peer that it has dialled;
-//! - to all peers when it has signed a new record;
+//! - to all peers when it has signed a new record, or is replacing peers that are of no use;
 //! - to a random peer, at intervals that double from 2 s to 5 min. The interval is reset when a new
 //!   address is learned or a peer disconnects.
 //!
@@ -44,6 +44,8 @@ pub(crate) struct Discovery {
     /// The delay that follows the next request to a random peer. It doubles each time.
     interval: Duration,
     next_request_at: Duration,
+    /// Earliest time at which all peers are asked again.
+    next_round_at: Duration,
 }
 
 impl Discovery {
@@ -52,6 +54,7 @@ impl Discovery {
             own_record: None,
             interval: REQUEST_INTERVAL_MIN,
             next_request_at: Duration::ZERO,
+            next_round_at: Duration::ZERO,
             env,
         }
     }
@@ -71,6 +74,14 @@ impl Discovery {
         now: Duration,
     ) {
         self.update_own_record(connections, outbound);
+        // A random peer would probably be one of the useless ones.
+        if now >= self.next_round_at && std::mem::take(&mut connections.dialer_mut().needs_records)
+        {
+            self.next_round_at = now.saturating_add(REQUEST_INTERVAL_MIN);
+            for peer in connections.peers().handshaked() {
+                self.request_records(connections, outbound, peer);
+            }
+        }
         if now < self.next_request_at {
             return;
         }

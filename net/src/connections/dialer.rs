@@ -42,6 +42,8 @@ pub(crate) struct Dialer {
     has_unsaved_addresses: bool,
     /// The height of this node, and when it was reached or the node last counted as stalled.
     progress: (Height, Duration),
+    /// Whether a peer was of no use since discovery last asked all peers for records.
+    pub(crate) needs_records: bool,
     /// Limits [`Self::dial_on_demand`]. Only peers of the address book get a bucket.
     pub(super) on_demand: TokenBuckets<PeerId>,
 }
@@ -54,6 +56,7 @@ impl Dialer {
             resolving: FuturesUnordered::new(),
             address_book_changed: false,
             has_unsaved_addresses: false,
+            needs_records: false,
             progress: (Height::ZERO, env.now()),
             on_demand: TokenBuckets::new(ON_DEMAND_DIALS, &env.config.clock),
             env,
@@ -103,12 +106,15 @@ impl Dialer {
 
     /// See [`DialTargets::replace`].
     pub(super) fn replace(&mut self, peer: PeerId) -> Option<PeerId> {
+        self.needs_records = true;
         self.targets.replace(peer, self.env.now(), &mut self.address_book)
     }
 
     /// Returns `true` once for each [`crate::Config::stall_limit`] that passes without a new block.
     pub(super) fn take_has_stalled(&mut self, now: Duration) -> bool {
-        let Some(limit) = self.env.config.stall_limit else {
+        let config = &self.env.config;
+        // A seed does not follow the chain.
+        let Some(limit) = config.stall_limit.filter(|_| config.role != Role::Seed) else {
             return false;
         };
         let (height, (last_height, since)) = (self.env.node.chain.tip().height, self.progress);

@@ -55,6 +55,8 @@ pub(crate) struct Sender {
 #[derive(Clone, Debug)]
 struct Entry {
     source: IpAddr,
+    /// Whether the peer itself has sent its record since this node started.
+    has_announced: bool,
     /// Addresses at which this node has reached the peer, newest first.
     reached: Vec<Multiaddr>,
     record: Option<PeerRecord>,
@@ -66,7 +68,14 @@ struct Entry {
 
 impl Entry {
     const fn new(source: IpAddr) -> Self {
-        Self { source, reached: Vec::new(), record: None, failures: 0, retry_at: Duration::ZERO }
+        Self {
+            source,
+            has_announced: false,
+            reached: Vec::new(),
+            record: None,
+            failures: 0,
+            retry_at: Duration::ZERO,
+        }
     }
 
     fn valid_record(&self, now_ms: u64) -> Option<&PeerRecord> {
@@ -181,8 +190,12 @@ impl AddressBook {
     ) -> Result<bool, BadSignature> {
         let peer = record.peer();
         // Otherwise an attacker could keep a peer within its own share, by passing its record on first.
-        if peer == sender.peer && self.known.contains_key(&peer) {
-            self.entry_from(peer, sender.ip, now_ms);
+        let is_own = peer == sender.peer;
+        if is_own
+            && self.known.contains_key(&peer)
+            && let Some(entry) = self.entry_from(peer, sender.ip, now_ms)
+        {
+            entry.has_announced = true;
         }
         let stored = self.known.get(&peer).and_then(|entry| entry.record.as_ref());
         let is_newer = stored.is_none_or(|stored| record.issued_ms() > stored.issued_ms());
@@ -198,6 +211,7 @@ impl AddressBook {
             return Ok(false);
         };
         entry.record = Some(record);
+        entry.has_announced |= is_own;
         if has_moved {
             entry.failures = 0;
             entry.retry_at = Duration::ZERO;
@@ -283,7 +297,10 @@ impl AddressBook {
         let mut entries: Vec<_> =
             self.known.iter().filter(|(peer, _)| **peer != requester).collect();
         let random = RandomState::new();
-        entries.sort_by_cached_key(|(peer, _)| random.hash_one(peer));
+        // An honest node passes on invented records too, which must not displace its own.
+        entries.sort_by_cached_key(|(peer, entry)| {
+            (!entry.has_announced && entry.reached.is_empty(), random.hash_one(peer))
+        });
         for (peer, entry) in entries {
             match entry.valid_record(now_ms) {
                 Some(record) if *peer == wanted => first = Some(record),
@@ -593,6 +610,13 @@ mod tests {
             assert_eq!(response.len(), 4 + in_response);
             assert!((0..4).all(|number| response[..5].contains(&key(number).peer_id())));
         }
+    }
+
+    #[test]
+    fn a_node_is_not_displaced_by_the_records_that_it_passes_on() {
+        let mut book = book_with([record(1)]);
+        assert!((10..40).all(|number| relay(&mut book, "11.1.0.1", record(number))));
+        assert!((0..20).all(|_| shared(&book, PeerId::random())[0] == key(1).peer_id()));
     }
 
     /// The sources are so many that they fill the book. The honest nodes were never reached, as

@@ -256,7 +256,8 @@ impl NetHandle {
     }
 
     /// Dials another known peer in place of one that has been of no use. That one stays connected
-    /// until its connection is needed. Has no effect on static peers.
+    /// until its connection is needed. A static peer keeps its place. In any case, all peers are
+    /// asked for further addresses.
     pub fn replace(&self, peer: PeerId) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::Replace(peer))
     }
