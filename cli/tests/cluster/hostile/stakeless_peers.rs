@@ -77,7 +77,7 @@ fn register_entries(net: &Cluster) {
     }
     net.wait_until("the stake is withdrawn", || {
         let rows = net.validators("alice").into_values();
-        rows.filter(|row| row["state"] == "below_min_bond").count() == ENTRIES.len() - 1
+        rows.filter(|row| row["detail"] == "below_min_bond").count() == ENTRIES.len() - 1
     });
 }
 
