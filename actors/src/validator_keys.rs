@@ -287,12 +287,12 @@ mod tests {
             next: [5, 6, 8].map(secret).into(),
             next_vrf: Some(vrf(7)),
         });
-        let registrant = Registrant { chain, operator: secret(4).public().address(), nonce: 0 };
+        let registrant = Registrant { chain, operator: secret(4).public().address(), nonce: 1 };
         let mut tx = Tx {
             version: TX_VERSION,
             key_kind: KeyKind::Wallet,
             signer: secret(4).public(),
-            nonce: 0,
+            nonce: 1,
             fee: Amount::ZERO,
             valid_until: Height(9),
             anchor: None,
