@@ -137,17 +137,21 @@ fn response_times_during(net: &HonestNet, attack: &Attack, subnet: &str) -> [Dur
     })
 }
 
-fn memory_is_bounded(net: &HonestNet, attacks: &[Attack]) {
+/// Returns the names of the attacks during which the witness has waited too long.
+fn memory_is_bounded(net: &HonestNet, attacks: &[Attack]) -> Vec<&'static str> {
     let endpoints = net.cluster.testnet("endpoints", &[]);
     let memory = MemoryPeak::watch(number(&endpoints["nodes"][0]["pid"]));
+    let mut too_slow = Vec::new();
     for (index, attack) in attacks.iter().enumerate() {
         let [attacked, other] =
             response_times_during(net, attack, &format!("127.4.{}", 21 + index));
         let (name, grown) = (attack.name, memory.growth_mib());
         println!("{name}: peak +{grown} MiB, p95 {attacked:?}, of another node {other:?}");
         assert!(grown < GROWTH_MIB_MAX, "{name}: {grown} MiB");
-        assert!(attacked < RESPONSE_TIME_MAX.max(3 * other), "{name}: {attacked:?}");
+        // As in `witness`, the limit grows on a machine on which all nodes are slow.
+        too_slow.extend((attacked >= RESPONSE_TIME_MAX.max(3 * other)).then_some(name));
     }
+    too_slow
 }
 
 /// A hundred keys with an account.
@@ -225,9 +229,11 @@ fn clients_cannot_exhaust_memory_or_nonces() {
     let keys = funded_keys(&net, &client);
     // The signatures of the first attack are valid for a minute.
     let attacks = attacks(&net);
-    settle_during(&net.cluster, || {
-        memory_is_bounded(&net, &attacks);
+    let too_slow = settle_during(&net.cluster, || {
+        let too_slow = memory_is_bounded(&net, &attacks);
         a_flood_of_nonces_refuses_nobody_else(&net.api("alice"), &client, &keys);
+        too_slow
     });
+    assert!(too_slow.is_empty(), "{too_slow:?}");
     net.check_unharmed();
 }

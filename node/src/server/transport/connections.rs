@@ -26,10 +26,10 @@ pub(crate) use table::{Budget, CONNECTIONS_PER_NETWORK};
 /// Maximum number of connections of the public listener, and of each other one.
 const PUBLIC_CONNECTIONS_MAX: usize = 384;
 const PRIVATE_CONNECTIONS_MAX: usize = 32;
-/// How long [`ConnectionHandle::reserve`] tries, and its first and longest pause.
+/// How long [`ConnectionHandle::reserve`] tries.
 const RESERVE_WAIT_MAX: Duration = Duration::from_secs(5);
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
+/// Its pause for each open connection, so that all together try at most a thousand times a second.
+const RETRY_PAUSE: Duration = Duration::from_millis(1);
 
 /// The open connections of a listener, with their tasks and duplicates of their sockets by id.
 #[derive(Debug)]
@@ -198,13 +198,13 @@ impl ConnectionHandle {
 
     /// As [`Self::try_reserve`], but waits for some seconds. The caller must not have the bytes yet.
     pub(crate) async fn reserve(&self, budget: Budget, bytes: usize) -> Result<(), Problem> {
-        let (start, mut pause) = (clock::instant(), RETRY_PAUSE_MIN);
+        let start = clock::instant();
         while !self.try_reserve(budget, bytes) {
             if start.elapsed() > RESERVE_WAIT_MAX {
                 return Err(budget.exhausted());
             }
-            tokio::time::sleep(pause).await;
-            pause = RETRY_PAUSE_MAX.min(2 * pause);
+            let open = u32::try_from(self.connections.lock().sockets.len()).unwrap_or(u32::MAX);
+            tokio::time::sleep(RETRY_PAUSE * open).await;
         }
         Ok(())
     }
