@@ -155,9 +155,9 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
         matches!(raw.send_hello(frame(&hello())).await, Reply::Answered(_)).then_some(raw)
     };
     let silent = settle_during_with(net, submit, || {
-        let silent: Vec<Raw> = (NAMES.repeat(4).into_iter())
-            .map(|name| runtime.block_on(connect(address(name), RequestProtocol::Blob)).unwrap())
-            .collect();
+        let targets = NAMES.repeat(4).into_iter().map(address);
+        let silent = join_all(targets.map(|target| connect(target, RequestProtocol::Blob)));
+        let silent: Vec<Raw> = runtime.block_on(silent).into_iter().map(Option::unwrap).collect();
         // A whole job goes through each node during the flood, unless one fails.
         let (end, clock) = (submitted.load(Ordering::SeqCst) + 3, net::Clock::system());
         let is_over = || submitted.load(Ordering::SeqCst) >= end || clock.now().as_secs() > 60;
@@ -173,6 +173,7 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
             }
         };
         block_on(join_all((0..32).map(flood)));
+        println!("the flood lasted {:?}", clock.now());
         silent
     });
     let served = requests(net, "blob", "served");
