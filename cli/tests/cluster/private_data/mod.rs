@@ -140,9 +140,9 @@ impl MarkedJob {
 
 #[test]
 fn marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention() {
-    let (clock, mut net) = (Stopwatch::start(), network::start());
+    let (mut net, clock) = (network::start(), Stopwatch::start());
     let step = |name: &str| println!("{:5.1} s  {name}", clock.seconds());
-    step("started");
+    step(&format!("the testnet took {:.1?} to start", net.started_in));
     let client = Client::at(&net, "client-0", FULL);
     net.ask(FULL, &["model", "put", arg(&example(ECHO))]);
     set_profile(&net, "silent-seat");
