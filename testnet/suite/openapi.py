@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 from urllib.parse import urlsplit
+from urllib.request import urlopen
 
 import schemathesis
 from palisade.request_signature import signature_headers
@@ -27,7 +28,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCUMENT = ROOT / "docs/reference/openapi.json"
 # As in property tests, what fails is what changed. Search with other seeds.
 SEED = 27592086009721293890420229516373696996
-SIGNED_OPERATIONS = ["getChunk", "putChunk", "putManifest"]
+SIGNED_OPERATIONS = ["putChunk", "putManifest"]
 
 
 def read_with_generated_client(api):
@@ -57,14 +58,16 @@ def read_with_generated_client(api):
 class RequestSignature(AuthBase):
     """Signs requests with the key of a development account."""
 
-    def __init__(self, wallet, chain):
+    def __init__(self, wallet, chain, api):
         self.wallet, self.chain = wallet, bytes.fromhex(chain)
+        with urlopen(f"{api}/v1/status") as response:
+            self.node = response.headers["Palisade-Node"]
 
     def __call__(self, request):
         body = request.body or b""
         body = body.encode() if isinstance(body, str) else body
         authority, target = urlsplit(request.url).netloc, request.path_url
-        signed = signature_headers(self.wallet.key, self.chain, request.method, authority, target, body)
+        signed = signature_headers(self.wallet.key, self.chain, request.method, authority, self.node, target, body)
         request.headers.update(signed)
         return request
 
@@ -100,7 +103,7 @@ def main():
             palisade("byzantine", "mallory", "double-vote")
             palisade("wait", "tombstoned(mallory)")
             read_with_generated_client(net["api"])
-            signature = RequestSignature(Testnet("default", work).wallet("client-0"), net["chain_id"])
+            signature = RequestSignature(Testnet("default", work).wallet("client-0"), net["chain_id"], net["api"])
             schemathesis.auth.set_from_requests(signature).apply_to(operation_id=SIGNED_OPERATIONS)
             extent = ["--max-time", str(round(given.minutes * 60)), "--seed", str(given.seed)]
             settings = ["--config-file", str(ROOT / "schemathesis.toml")]
