@@ -23,6 +23,7 @@ from palisade import Amount, Client, JobError, Wallet, verify_receipt
 from palisade.payments import send_next
 from palisade.protocol.identifiers import address_text
 from palisade.protocol.transactions import transfer
+from palisade.testnet import Testnet as NetFiles
 from palisade.transport import Transport
 
 pytestmark = pytest.mark.binary
@@ -92,6 +93,22 @@ def test_the_cost_is_what_is_gone(net: Testnet, client: Client) -> None:
     result.receipt.save(net.directory / "receipt.json")
     told = net.run("verify", "receipt", "receipt.json")
     assert (told["ok"], told["state"]) == (True, "final")
+
+
+def test_a_checkpoint_is_fetched_from_a_node(net: Testnet, client: Client) -> None:
+    job = client.submit(DIGITS / "digits.onnx", np.load(DIGITS / "samples" / "digit-01.npy"))
+    checkpoint = str(net.run("chain", "checkpoint")["checkpoint"])
+    files = NetFiles("default", net.directory)
+    wallet, label = files.wallet("client-0"), job.result().outputs["label"]
+    for forgets in (False, True):
+        pinned = Client(
+            files.urls,
+            wallet,
+            chain=files.genesis,
+            checkpoint=checkpoint,
+            ignore_remembered=forgets,
+        )
+        assert pinned.job(job.id).result().outputs["label"] == label
 
 
 def test_manifests_are_those_of_the_command_line(net: Testnet, client: Client) -> None:

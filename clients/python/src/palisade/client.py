@@ -23,6 +23,7 @@ from palisade.rows import groups
 from palisade.submission import submit
 from palisade.testnet import Testnet
 from palisade.transport import Transport
+from palisade.trust import Trust
 from palisade.wallet import Wallet
 
 
@@ -38,6 +39,8 @@ class Client:
     `checkpoint` is a recent block from somebody you trust, as `HEIGHT:HASH` or as a file of
     `palisade chain checkpoint --to`. Its validators must sign every receipt, as must the newest
     ones that this user has verified. That protects against keys that were retired before.
+    `ignore_remembered` does without those, to fetch the result of a job whose signers have been
+    replaced since; ask only a node that you trust then.
 
     `ca` is a PEM file with the authorities to trust for `https`, by default the system's.
 
@@ -52,6 +55,7 @@ class Client:
         *,
         chain: str | os.PathLike[str] | None = None,
         checkpoint: str | os.PathLike[str] | None = None,
+        ignore_remembered: bool = False,
         password: str | None = None,
         ca: str | os.PathLike[str] | None = None,
     ) -> None:
@@ -59,7 +63,7 @@ class Client:
         genesis = pinned_genesis(transports, chain)
         if wallet is not None and not isinstance(wallet, Wallet):
             wallet = Wallet.open(wallet, password)
-        self._node = Node(transports, genesis, wallet)
+        self._node = Node(transports, Trust(genesis, remembers=not ignore_remembered), wallet)
         self._node.reach()
         if checkpoint is not None:
             self._node.repeat(lambda: self._node.trust.pin(checkpoint, self._node.transport))

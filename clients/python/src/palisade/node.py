@@ -18,7 +18,6 @@ from palisade.models import File
 from palisade.notices import Notices
 from palisade.progress import Progress
 from palisade.protocol.digests import sha256
-from palisade.protocol.genesis import Genesis
 from palisade.protocol.manifests import chunks
 from palisade.protocol.transactions import SignedTransaction
 from palisade.retry import Backoff, Clock
@@ -87,13 +86,13 @@ class Node:
     """
 
     def __init__(
-        self, transports: Sequence[Transport], genesis: Genesis, wallet: Wallet | None
+        self, transports: Sequence[Transport], trust: Trust, wallet: Wallet | None
     ) -> None:
         self._transports = transports
         self._current = 0
         self._seen = 0
-        self.genesis = genesis
-        self.trust = Trust(genesis)
+        self.genesis = trust.genesis
+        self.trust = trust
         self.optional_wallet = wallet
         self.clock = Clock()
         self.known = Known()

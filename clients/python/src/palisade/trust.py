@@ -46,7 +46,7 @@ _STORAGE_HINT = (
 )
 _OUTDATED_HINT = (
     "It is genuine if somebody you trust confirms the height and hash of its block, or if you have "
-    "had it since before the change. Then use verify_receipt(..., ignore_remembered=True)."
+    "had it since before the change. Then give Client or verify_receipt ignore_remembered=True."
 )
 _FALSE_HINT = (
     "Do not believe it. With the url of a node, the changes of the validators are followed. If "

@@ -153,8 +153,11 @@ def _parse(data: bytes) -> dict[str, Any]:
 
 
 def _has_shape(receipt: dict[str, Any]) -> bool:
-    is_ordered = tuple(receipt) == (*_TEXTS, "trust_path")
-    return is_ordered and _has_texts(receipt, _TEXTS) and _has_path(receipt)
+    """The members of a receipt have one order, unlike those of the API's responses."""
+    if tuple(receipt) != (*_TEXTS, "trust_path") or not _has_path(receipt):
+        return False
+    is_ordered = all(tuple(link) == _LINK for link in receipt["trust_path"])
+    return is_ordered and _has_texts(receipt, _TEXTS)
 
 
 def _has_texts(value: dict[str, Any], names: tuple[str, ...]) -> bool:
@@ -165,7 +168,7 @@ def _has_path(value: dict[str, Any]) -> bool:
     """Returns whether a document has a trust path."""
     path = value.get("trust_path")
     return isinstance(path, list) and all(
-        isinstance(link, dict) and tuple(link) == _LINK and _has_texts(link, _LINK) for link in path
+        isinstance(link, dict) and _has_texts(link, _LINK) for link in path
     )
 
 
