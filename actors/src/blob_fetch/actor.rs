@@ -12,6 +12,7 @@ use ledger::State;
 use net::{ChunkEvent, InputEvent};
 use protocol::digest::{JobId, ValidatorId};
 use protocol::events::Event;
+use protocol::job::DeclineReason;
 use protocol::limits::SMALL_INPUT_BYTES_MAX;
 use tokio::sync::watch;
 
@@ -163,6 +164,13 @@ impl BlobFetchActor {
                         || self.inputs.held().is_from_client(job) =>
                 {
                     self.accepted.insert(*job);
+                }
+                Event::Declined { job, validator, reason: DeclineReason::FileMissing }
+                    if self.accepted.contains(job)
+                        && self.effects.routes.towards(validator, job).is_none() =>
+                {
+                    let hint = "this node has accepted the job, and must be able to dial its seats: see net.allow_private and net.persistent";
+                    tracing::warn!(%job, %validator, hint, "seat_not_reached");
                 }
                 _ => {}
             }

@@ -54,6 +54,13 @@ impl Config {
                  node.toml, or use palisade init --listen and --peer",
             );
         }
+        if !is_client && cannot_find_peers(&self.net) && genesis.is_some_and(has_other_hosts) {
+            warnings.push(
+                "all peers of this node have private addresses, but it dials no others of that kind, so the \
+                 jobs that it accepts can fail at their clients' cost: if the chain runs in a private \
+                 network, set net.allow_private = true on all its nodes",
+            );
+        }
         let is_exposed = self.net.listen.iter().any(|text| is_public(text));
         if self.node.role == NodeRole::Validator && is_exposed {
             warnings.push(match self.net.sentries.is_empty() {
@@ -126,6 +133,12 @@ fn cannot_reach_peers(net: &NetSection) -> bool {
     let mut peers = net.persistent.iter().chain(&net.sentries);
     let is_loopback_only = net.listen.iter().all(|text| is_loopback(text));
     !net.listen.is_empty() && is_loopback_only && peers.any(|text| !is_loopback(text))
+}
+
+/// Whether the node seems to be in a private network, whose addresses it would neither learn nor dial.
+fn cannot_find_peers(net: &NetSection) -> bool {
+    let is_private = |text: &String| parse_multiaddr(text).is_some() && !is_public(text);
+    !net.allow_private && !net.persistent.is_empty() && net.persistent.iter().all(is_private)
 }
 
 /// Whether the node has no configured peers and accepts no connections from other hosts.
@@ -234,7 +247,9 @@ mod tests {
         assert!(warnings("", &public).contains("net.persistent"));
         assert!(parse("client", "").warnings(Some(&public)).is_empty());
         assert_eq!(warnings("listen = [\"/ip4/0.0.0.0/tcp/1\"]", &public), "");
-        assert_eq!(warnings("listen = []\npersistent = [PEER]", &public), "");
+        let private = "listen = []\npersistent = [PEER]\n";
+        assert!(warnings(private, &public).contains("net.allow_private"));
+        assert_eq!(warnings(&format!("{private}allow_private = true"), &public), "");
         public.validators.truncate(1);
         assert_eq!(warnings("", &public), "");
     }
