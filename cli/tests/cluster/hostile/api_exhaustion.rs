@@ -27,8 +27,6 @@ use crate::signing::{Signing, node_id_in};
 /// Responses that the witness measures during each attack, and the pause between them.
 const SAMPLES: usize = 40;
 const SAMPLE_PAUSE: Duration = Duration::from_millis(25);
-/// Three slow samples decide a percentile, and one stall of the machine can cause them.
-const TRIES: usize = 3;
 /// Pause of the attackers, who share the processor with the nodes.
 const STEP_PAUSE: Duration = Duration::from_millis(50);
 const WITNESS: &str = "127.4.20.1";
@@ -145,16 +143,13 @@ fn memory_is_bounded(net: &HonestNet, attacks: &[Attack]) -> Vec<&'static str> {
     let memory = MemoryPeak::watch(number(&endpoints["nodes"][0]["pid"]));
     let mut too_slow = Vec::new();
     for (index, attack) in attacks.iter().enumerate() {
-        let is_in_time = |_| {
-            let [attacked, other] =
-                response_times_during(net, attack, &format!("127.4.{}", 21 + index));
-            let (name, grown) = (attack.name, memory.growth_mib());
-            println!("{name}: peak +{grown} MiB, p95 {attacked:?}, of another node {other:?}");
-            assert!(grown < GROWTH_MIB_MAX, "{name}: {grown} MiB");
-            // As in `witness`, the limit grows on a machine on which all nodes are slow.
-            attacked < RESPONSE_TIME_MAX.max(3 * other)
-        };
-        too_slow.extend((!(0..TRIES).any(is_in_time)).then_some(attack.name));
+        let [attacked, other] =
+            response_times_during(net, attack, &format!("127.4.{}", 21 + index));
+        let (name, grown) = (attack.name, memory.growth_mib());
+        println!("{name}: peak +{grown} MiB, p95 {attacked:?}, of another node {other:?}");
+        assert!(grown < GROWTH_MIB_MAX, "{name}: {grown} MiB");
+        // As in `witness`, the limit grows on a machine on which all nodes are slow.
+        too_slow.extend((attacked >= RESPONSE_TIME_MAX.max(3 * other)).then_some(name));
     }
     too_slow
 }
