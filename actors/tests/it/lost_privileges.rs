@@ -59,6 +59,13 @@ fn a_validator_and_its_sentry_are_strangers_while_it_lacks_the_minimum_bond() {
     cluster.wait(0, "the transfer", |snapshot| snapshot.state.balance(&to) > amount);
     cluster.submit(0, &operator(4), TxBody::Bond(Bond { amount }));
     wait_for_role(Role::Sentry);
+
+    // A certificate has the first votes that form a quorum. This one takes two hops, so it is only
+    // sure to be among them if it is needed.
+    let id = cluster.validator(3);
+    let back = cluster.wait(0, "its return", |now| now.next_validator_set().get(&id).is_some());
+    cluster.wait_height(back.height.0);
+    cluster.stop_node(1);
     cluster.wait(0, "its vote", |snapshot| is_signed_by(snapshot, key(4, "consensus").public()));
 }
 
