@@ -109,6 +109,14 @@ impl Job {
         head
     }
 
+    /// Waits until the job is settled, and returns how many blocks that took.
+    fn blocks_to_settle(&self, cluster: &Cluster) -> u64 {
+        let is_settled =
+            |event: &Event| matches!(event, Event::Settled { job, .. } if *job == self.id);
+        let (settled, _) = cluster.wait_event(0, "the settlement", is_settled);
+        settled.0 - self.wait_final(cluster, 0).submitted.0
+    }
+
     fn push(&self, cluster: &Cluster, to: usize) -> InputPush {
         InputPush {
             job: self.id,
@@ -324,7 +332,7 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
 
 /// Method: the only peer of a full node is a stranger, who relays its requests and records them. The
 /// node gets no blocks, so it has no record of the job and asks all validators. One of them, which has
-/// no seat, works with the stranger and claims to be the attester.
+/// no seat, works with the stranger and claims to be the attester. Another client's job runs meanwhile.
 #[test]
 fn neither_a_relay_nor_a_validator_without_a_seat_sees_grant_or_output() {
     let mut cluster = Cluster::start(4);
@@ -333,6 +341,7 @@ fn neither_a_relay_nor_a_validator_without_a_seat_sees_grant_or_output() {
     let job = Job::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
     job.post(&cluster, 0).unwrap();
     let [head, ..] = [0, 1, 2, 3].map(|index| job.wait_final(&cluster, index));
+    let usual_blocks = job.blocks_to_settle(&cluster);
     let (seats, answer) = (seats(&cluster, &head), head.answer.unwrap());
     let impostor = (0..4).find(|index| !seats.contains(index)).unwrap();
     let false_claim = Reply::Holders(Holders {
@@ -380,6 +389,8 @@ fn neither_a_relay_nor_a_validator_without_a_seat_sees_grant_or_output() {
             }
         }
     };
+    let other_job = Job::new(&cluster, 2, &[1; 4]);
+    other_job.post(&cluster, 0).unwrap();
     let blob = cluster.runtime.block_on(async {
         tokio::select! {
             blob = tokio::time::timeout(TIMEOUT, fetch) => blob.unwrap(),
@@ -395,6 +406,9 @@ fn neither_a_relay_nor_a_validator_without_a_seat_sees_grant_or_output() {
         !granted.is_empty() && granted.iter().all(|index| seats.contains(index)),
         "{granted:?}"
     );
+    let blocks = other_job.blocks_to_settle(&cluster);
+    println!("usual: {usual_blocks} blocks; a job during the attack: {blocks}");
+    assert!(blocks <= usual_blocks + 10);
 }
 
 /// Method: both seats are down when the job is accepted, so that only the full node has the input.

@@ -8,15 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use protocol::digest::sha256;
-use protocol::manifest::CHUNK_BYTES;
 use serde_json::Value;
 use testnet::clock::poll;
 
 use crate::assert_contains;
-use crate::http::{connect_from, http_exchange};
-use crate::node::{HOST, account, client, home, make_home};
-use crate::signing::Signing;
+use crate::node::{client, home, make_home};
 
 /// Size of the data disk. The log segments of a local chain take half of it.
 const DISK_MIB: u32 = 64;
@@ -243,42 +239,4 @@ fn halt_on_a_full_disk_is_reported_on_stderr() {
     let problem = last_problem(&disk.log());
     assert_eq!(problem["code"], "storage.failed", "{problem}");
     assert_contains(&problem, "detail", "run/lock: No space left on device");
-}
-
-#[test]
-fn uploads_leave_the_reserve_of_a_small_disk_free() {
-    const RESERVE_KIB: u64 = 16 << 10;
-    let dir = tempfile::tempdir().unwrap();
-    let Some(mut disk) = MountShell::mount(dir.path(), &[("data", DISK_MIB)]) else {
-        return;
-    };
-    let settings = home(dir.path()).join("node.toml");
-    let mut table: toml::Table = std::fs::read_to_string(&settings).unwrap().parse().unwrap();
-    let storage = table.entry("storage").or_insert_with(|| toml::Table::new().into());
-    storage.as_table_mut().unwrap().insert("reserve".into(), format!("{RESERVE_KIB}KiB").into());
-    std::fs::write(&settings, table.to_string()).unwrap();
-    disk.start_node();
-    let api = disk.wait_for_api();
-    let host = api.strip_prefix("http://").unwrap();
-    let upload = |name: &str, number: u32| {
-        let bytes = format!("{number:08}").repeat(CHUNK_BYTES / 8);
-        let target = format!("/v1/blobs/{}", sha256(bytes.as_bytes()));
-        let (key, chain) = account(&dir.path().join("net"), name);
-        let signed = Signing::new("PUT", host, &target).headers(&key, &chain, bytes.as_bytes());
-        let signed = signed.map(|(name, value)| format!("{name}: {value}\r\n"));
-        let request = format!(
-            "PUT {target} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{}\
-             Content-Type: application/octet-stream\r\nContent-Length: {}\r\n\r\n{bytes}",
-            signed.concat(),
-            bytes.len()
-        );
-        http_exchange(connect_from(HOST, host), request.as_bytes())
-    };
-    for name in ["client-0", "client-1", "client-2"] {
-        let mut responses = (0..DISK_MIB * 4).map(|number| upload(name, number)).enumerate();
-        let (stored, (status, text)) = responses.find(|(_, (status, _))| *status != 201).unwrap();
-        assert!(stored > 0 && status == 507 && text.contains("blob.no_room"), "{stored}: {text}");
-        let free = disk.exec("df --output=avail -k data | tail -1").unwrap();
-        assert!(free.trim().parse::<u64>().unwrap() > RESERVE_KIB, "{free} KiB free");
-    }
 }

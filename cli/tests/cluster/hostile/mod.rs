@@ -9,8 +9,8 @@
 //! Attackers use loopback addresses outside `127.77` to `127.99`, which belong to testnets.
 //!
 //! The table lists the attacks on the peer-to-peer layer and their tests. A prefix such as `net:`
-//! names the crate of a test outside this suite. `clients` and `files` have the attacks on the HTTP
-//! API. Attacks by validators are tested in `byzantine*.rs` beside this folder.
+//! names the crate of a test outside this suite. `clients`, `files` and `small_disk` have the attacks
+//! on the HTTP API. Attacks by validators are tested in `byzantine*.rs` beside this folder.
 //!
 //! | # | attack | test |
 //! |---|---|---|
@@ -53,6 +53,7 @@ mod gossip;
 mod honest;
 mod honest_jobs;
 mod retired_keys;
+mod small_disk;
 mod sockets;
 mod stakeless_peers;
 mod streams;
