@@ -3,7 +3,7 @@
 //! With one database row per entry, a commit would touch as many database pages as its block has
 //! entries. Instead, each kind of entry has a log-structured merge tree. The entries of a commit
 //! form one run of level 0, sorted by key, and the oldest runs of a level are merged into one run
-//! of the next level. A run is stored as rows of about 4 KiB:
+//! of the next level. A run is stored as rows of about 1 KiB:
 //!
 //! ```text
 //! [0xF3][kind][level][run u64][last key]   sorted entries, of which the last has `last key`
@@ -29,12 +29,13 @@ use super::rows::key_of;
 use crate::kv::{Batch, Flow, Kv, StoreError};
 use crate::record::format::array_at;
 
-/// Approximate size of a row.
-const ROW_BYTES: usize = 4 << 10;
+/// Approximate size of a row. Smaller rows cost more writes, and larger ones more memory: sled keeps
+/// some thousand rows in its cache.
+const ROW_BYTES: usize = 1 << 10;
 /// Number of runs of a level that are merged into one run of the next level.
 const MERGED_RUNS: u32 = 16;
 /// Maximum number of rows that one step of pruning deletes.
-const PRUNED_ROWS_MAX: usize = 256;
+const PRUNED_ROWS_MAX: usize = 1_024;
 
 const DAMAGED: StoreError = StoreError::Content("a sorted run of the chain index");
 

@@ -14,8 +14,9 @@ use super::guard::guarded;
 use super::{Batch, Flow, Kv, StoreError};
 
 /// Size of sled's cache (the default is 1 GiB). It can be small, because the node keeps the state
-/// in memory and reads only the chain index from the database after startup.
-const CACHE_BYTES: u64 = 4 << 20;
+/// in memory and reads only the chain index from the database after startup. Whatever this says,
+/// sled keeps a page of up to 16 rows for each of its 256 shards.
+const CACHE_BYTES: u64 = 512 << 10;
 /// Maximum number of times that `drop` polls the lock on sled's file (two seconds in total).
 const CLOSE_POLLS_MAX: u32 = 1_000;
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(2);
