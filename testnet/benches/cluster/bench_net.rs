@@ -212,7 +212,17 @@ impl BenchNet {
     /// # Errors
     /// If a node has ended.
     pub(crate) fn rss_mib(&self) -> Result<Vec<f64>> {
-        self.pids()?.into_iter().map(rss_mib).collect()
+        self.pids()?.into_iter().map(|pid| status_mib(pid, "VmRSS:")).collect()
+    }
+
+    /// The mean over all nodes of a field of `/proc/PID/status`, such as `RssAnon:`, in MiB.
+    ///
+    /// # Errors
+    /// If a node has ended.
+    pub(crate) fn mean_mib(&self, field: &str) -> Result<f64> {
+        let pids = self.pids()?;
+        let sum = pids.iter().map(|pid| status_mib(*pid, field)).sum::<Result<f64>>()?;
+        Ok(sum / f64::from(u32::try_from(pids.len())?))
     }
 }
 
@@ -266,9 +276,9 @@ fn read_stat(pid: u64) -> Option<(u64, u64, f64)> {
     Some((pid, from_third.get(1)?.parse().ok()?, ticks.sum::<Option<f64>>()? * 10.0))
 }
 
-fn rss_mib(pid: u64) -> Result<f64> {
+fn status_mib(pid: u64, field: &str) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).context("no such field")?;
     let kib: f64 = line.trim_end_matches("kB").trim().parse()?;
     Ok(kib / 1024.0)
 }

@@ -37,6 +37,8 @@ pub(crate) struct Growth {
     pub jobs: [u64; 2],
     /// Mean resident memory of a node at each of these counts, in MiB.
     pub rss_mib: [f64; 2],
+    /// The part of it that is not the program's code.
+    pub anonymous_mib: [f64; 2],
     /// Growth of each entry of the first node's folder `data` for one job, in bytes.
     pub bytes_each: BTreeMap<String, f64>,
 }
@@ -134,18 +136,21 @@ pub(crate) fn growth(binary: &Path, scale: Scale) -> Result<Growth> {
     let data = customer.net.file("nodes/alice/data");
     let before = entry_sizes(&data)?;
     let jobs = scale.choose([25, 100], [5_000, 20_000]);
-    let (mut done, mut rss_mib) = (0, [0.0; 2]);
-    for (total, mean) in jobs.into_iter().zip(&mut rss_mib) {
+    let (mut done, mut anonymous_mib, mut code_mib) = (0, [0.0; 2], 0.0_f64);
+    let mut rss_mib = [0.0; 2];
+    for (sample, total) in jobs.into_iter().enumerate() {
         done += customer.run_while(|sent| done + sent < total)?;
         customer.wait_for_blocks(customer.client.genesis().params.job_record_blocks + 20)?;
-        let nodes = customer.net.rss_mib()?;
-        *mean = nodes.iter().sum::<f64>() / as_float(u64::try_from(nodes.len())?);
+        // The kernel may evict pages of code at any time, which would hide growth.
+        code_mib = code_mib.max(customer.net.mean_mib("RssFile:")?);
+        anonymous_mib[sample] = customer.net.mean_mib("RssAnon:")?;
+        rss_mib[sample] = anonymous_mib[sample] + code_mib;
     }
     let grown = entry_sizes(&data)?.into_iter().map(|(name, bytes)| {
         let growth = bytes.saturating_sub(before.get(&name).copied().unwrap_or(0));
         (name, as_float(growth) / as_float(done))
     });
-    Ok(Growth { jobs, rss_mib, bytes_each: grown.collect() })
+    Ok(Growth { jobs, rss_mib, anonymous_mib, bytes_each: grown.collect() })
 }
 
 fn entry_sizes(folder: &Path) -> Result<BTreeMap<String, u64>> {

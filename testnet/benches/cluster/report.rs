@@ -225,8 +225,11 @@ impl Report {
         let ([few, many], [before, after]) = (growth.jobs, growth.rss_mib);
         self.row(
             &format!("memory of a node after {few} and after {many} jobs"),
-            format!("{before:.0} and {after:.0} MiB, {:+.0} %", 100.0 * (after / before - 1.0)),
-            "VmRSS, mean of four, once the records of the jobs have left the state",
+            format!("{before:.1} and {after:.1} MiB, {:+.0} %", 100.0 * (after / before - 1.0)),
+            &format!(
+                "resident, mean of four, once the records of the jobs have left the state; without the program's code {:.1} and {:.1} MiB",
+                growth.anonymous_mib[0], growth.anonymous_mib[1]
+            ),
         );
         let entries = growth.bytes_each.iter().filter(|(_, bytes)| **bytes >= 1.0);
         let all: Vec<String> =
