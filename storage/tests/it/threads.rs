@@ -38,8 +38,11 @@ fn a_commit_waits_once_the_state_lags_by_eight() {
     for outcome in outcomes {
         outcome.recv().unwrap().unwrap();
     }
-    let entry = WalEntry::Input { height: Height(10), bytes: b"vote".to_vec() };
-    ask(|answer| handle.append_wal(vec![entry], Durability::Now, answer)).unwrap();
+    // The first append may be in one group with the ninth block, and is then acknowledged before it.
+    for _ in 0..2 {
+        let entry = WalEntry::Input { height: Height(10), bytes: b"vote".to_vec() };
+        ask(|answer| handle.append_wal(vec![entry], Durability::Now, answer)).unwrap();
+    }
     assert_eq!(last.try_recv().unwrap_err(), TryRecvError::Empty, "the lag is not bounded");
     assert_eq!(
         handle.blocks().tip().unwrap().height,
