@@ -58,6 +58,7 @@ fn upload_until_refused(client: &Client) -> usize {
         });
         let response = response.unwrap();
         if response.status != 201 {
+            assert_eq!(response.status, 507, "{response:?}");
             assert_eq!(response.body["code"], "blob.no_room", "{response:?}");
             return number;
         }
