@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use consensus::TimerId;
 use protocol::units::TimeMs;
@@ -25,11 +25,14 @@ pub fn monotonic() -> Instant {
 }
 
 /// Wall-clock time in milliseconds since the Unix epoch.
-#[expect(clippy::disallowed_methods, reason = "the clock of this crate")]
 #[must_use]
 pub fn wall() -> TimeMs {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    TimeMs(palisade_clock::unix_ms())
+}
+
+/// As [`wall`], without the clock's brief steps. Storage dates its files by it.
+pub(crate) fn steady_wall() -> TimeMs {
+    TimeMs(palisade_clock::steady_unix_ms())
 }
 
 /// The timers of a node. Each belongs to one actor.

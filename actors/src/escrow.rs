@@ -6,7 +6,7 @@
 pub mod workflow;
 
 use palisade_metrics::{IntCounter, IntCounterVec, Registry};
-use protocol::digest::Address;
+use protocol::digest::{Address, ValidatorId};
 use protocol::events::Event;
 use protocol::units::Amount;
 
@@ -24,7 +24,7 @@ pub(crate) struct EscrowActor {
 
 impl EscrowActor {
     fn committed(&mut self, committed: DomainEvents) {
-        self.workflow.set_operator(self.effects.operator(&committed.snapshot));
+        self.workflow.set_own(self.effects.own(&committed.snapshot));
         self.effects.measure(&committed);
         let input = Committed { height: committed.height, events: committed.events };
         for intent in self.workflow.step(&input) {
@@ -80,10 +80,10 @@ pub(crate) struct EscrowEffects {
 }
 
 impl EscrowEffects {
-    /// Returns the operator of this node's validator, who receives its payments.
-    pub(crate) fn operator(&self, snapshot: &ChainSnapshot) -> Option<Address> {
+    /// Returns this node's validator and its operator.
+    pub(crate) fn own(&self, snapshot: &ChainSnapshot) -> Option<(ValidatorId, Address)> {
         let own = self.keys.validator(&snapshot.state)?;
-        snapshot.state.validators.get(&own).map(|row| row.operator)
+        snapshot.state.validators.get(&own).map(|row| (own, row.operator))
     }
 
     /// Adds the escrow events of a height to the `flow` metric.

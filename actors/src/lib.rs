@@ -59,6 +59,7 @@ pub mod network;
 pub mod node;
 pub mod observer;
 pub mod seat;
+pub mod seen_votes;
 pub mod snapshot;
 pub mod staking;
 mod submitter;

@@ -7,6 +7,7 @@ pub mod admission;
 mod deferred;
 mod error;
 pub mod pool;
+mod repeats;
 mod strikes;
 
 use std::collections::BTreeSet;

@@ -13,6 +13,7 @@ use ledger::{BuilderKeys, State};
 use protocol::digest::ValidatorId;
 use protocol::keys::{KeyError, PublicKey, SecretKey};
 use protocol::tx::Heartbeat;
+use protocol::units::Height;
 use protocol::vrf::{VrfPublicKey, VrfSecretKey};
 
 use crate::byzantine::{ByzantineContext, ByzantineSender};
@@ -153,6 +154,19 @@ impl ValidatorKeys {
     /// The validator that has registered this host's consensus key.
     pub(crate) fn validator(&self, state: &State) -> Option<ValidatorId> {
         state.key_holder(&self.consensus?)
+    }
+
+    /// Like [`Self::validator`], but only while this host's consensus key has yet to take effect.
+    pub(crate) fn validator_taken_over(&self, state: &State) -> Option<ValidatorId> {
+        let id = self.validator(state)?;
+        let mut scheduled = state.keys_since(id, state.height().plus(2));
+        scheduled.any(|(_, keys)| Some(keys.consensus_pk) == self.consensus).then_some(id)
+    }
+
+    /// Whether this host lacks the newest consensus key of its validator.
+    pub(crate) fn is_replaced(&self, state: &State) -> bool {
+        let newest = self.validator(state).and_then(|id| state.keys_at(&id, Height::MAX));
+        newest.is_some_and(|keys| self.secret(&keys.consensus_pk).is_none())
     }
 
     /// Like [`Self::validator`], but returns `None` unless this host has the consensus and session

@@ -138,6 +138,10 @@ pub struct RotationRequest {
     pub nonce: u64,
     /// Any of `consensus`, `session` and `vrf`.
     pub roles: Vec<KeyRole>,
+    /// The last height that may include the transaction, after which the node erases keys that no block
+    /// has registered. By default 1,000 blocks from now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_until: Option<u64>,
 }
 
 /// The new keys of a validator. Only the requested roles are present.

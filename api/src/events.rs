@@ -159,6 +159,7 @@ events! {
         KeysRotated { validator: ValidatorId, serial: u32 } = KeysRotated { validator, serial };
         PeerChanged { validator: ValidatorId, peer_id: String } = PeerChanged { validator, peer_id };
         AuditGap { validator: ValidatorId, records: u64 } = AuditGap { validator, records };
+        PayoutChanged { validator: ValidatorId, to: Address } = PayoutChanged { validator, to };
     }
     Escrow(EscrowEvent) {
         Locked { job: JobId, payer: Address, amount: Amount } = Locked { job, payer, amount };

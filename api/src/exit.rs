@@ -113,8 +113,7 @@ exits! {
     ///
     /// Also used if consensus has no validator set to start with, which has no code of its own.
     SignState = 75, Never;
-    /// A durable write failed, files of the home are not accessible, or stored data is damaged or
-    /// cannot be replayed.
+    /// The disk is full or fails, or files of the home are not accessible.
     Storage = 76, Never;
     /// Two different blocks have commit certificates for the same height.
     Fork = 77, Never;

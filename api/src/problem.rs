@@ -50,14 +50,15 @@ impl Problem {
     pub fn new(code: ErrorCode, detail: impl fmt::Display) -> Self {
         // The detail can quote untrusted files or responses.
         let lines: Vec<String> = detail.to_string().lines().map(printable).collect();
-        let info = code.info();
+        let (detail, info) = (lines.join("\n"), code.info());
+        let hint = (code == ErrorCode::StorageFailed).then(|| storage_hint(&detail)).flatten();
         Self {
             kind: format!("/v1/problems/{code}"),
             title: info.title.to_owned(),
             status: info.status,
             code,
-            detail: lines.join("\n"),
-            hint: info.hint.to_owned(),
+            detail,
+            hint: hint.unwrap_or(info.hint).to_owned(),
             exit_code: info.exit.code(),
         }
     }
@@ -92,6 +93,24 @@ impl Problem {
     pub fn to_json_line(&self) -> String {
         serde_json::to_string(self).unwrap_or_else(|_| self.code.to_string())
     }
+}
+
+/// The hint for the error of the operating system that `detail` quotes. Such errors arrive as text,
+/// from sled and across threads.
+fn storage_hint(detail: &str) -> Option<&'static str> {
+    const HINTS: [(&[&str], &str); 3] = [
+        (
+            &["No space left", "quota exceeded", "File too large", "of disk space are free"],
+            "Free space on the volume, then repeat the command; nothing was lost. palisade doctor shows the free space.",
+        ),
+        (
+            &["Input/output error", "Read-only file system", "Structure needs cleaning"],
+            "The disk or its file system is failing: read the kernel's log (dmesg). To replace it, follow docs/operations/host-died.md.",
+        ),
+        (&["Too many open files"], "Raise the limit of open files; palisade doctor shows it."),
+    ];
+    let found = HINTS.iter().find(|(causes, _)| causes.iter().any(|cause| detail.contains(cause)));
+    found.map(|(_, hint)| *hint)
 }
 
 impl fmt::Display for Problem {
@@ -136,5 +155,21 @@ mod tests {
     fn unknown_codes_are_treated_as_ledger_rejections() {
         let problem = Problem::new(ErrorCode::parse("ledger.new_rule"), "x");
         assert_eq!((problem.status, problem.exit_code), (422, 5));
+    }
+
+    #[test]
+    fn the_hint_of_a_storage_error_follows_its_cause() {
+        let (eio, enospc, edquot, erofs, enoent) = (5, 28, 122, 30, 2);
+        let table = [
+            (enospc, "Free space"),
+            (edquot, "Free space"),
+            (eio, "is failing"),
+            (erofs, "is failing"),
+            (enoent, "palisade node reset"),
+        ];
+        for (errno, expected) in table {
+            let problem = Problem::from_storage_error(&std::io::Error::from_raw_os_error(errno));
+            assert!(problem.hint.contains(expected), "{problem}: {}", problem.hint);
+        }
     }
 }

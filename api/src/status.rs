@@ -33,7 +33,7 @@ pub struct Status {
     pub chain_name: String,
     /// Name of the node in its configuration.
     pub moniker: String,
-    /// The validator that has this node's session key.
+    /// The validator that has this node's session key, or takes it over at a later height.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::ValidatorId>)]
     pub validator: Option<ValidatorId>,
@@ -43,7 +43,7 @@ pub struct Status {
     pub standing: Option<Standing>,
     /// libp2p peer id.
     pub peer_id: String,
-    /// Whether one of the last 20 blocks has this node's signature.
+    /// Whether the node signs, and one of the last 20 blocks has its signature.
     pub signing: bool,
     pub sync: SyncStatus,
     /// Whether all checks pass.

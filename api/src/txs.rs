@@ -48,11 +48,27 @@ pub struct Transaction {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
     pub job: Option<JobId>,
+    /// If the status is `unknown`: the heights at which no block has the transaction, by this node's
+    /// word. The answer says nothing about other heights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub covers: Option<Heights>,
+}
+
+/// A range of heights. It is empty if `from` is above `through`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Heights {
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub from: Height,
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub through: Height,
 }
 
 names! {
-    /// `unknown`: neither in a block nor in this node's mempool. It may have been dropped, or never
-    /// sent.
+    /// `unknown`: neither in this node's mempool nor in the blocks that it covers. It may be in an older
+    /// block, or wait at another node.
     pub enum TransactionStatus {
         Included = "included",
         Pending = "pending",

@@ -23,6 +23,10 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Address)]
     pub operator: Address,
+    /// The account that receives its earnings.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Address)]
+    pub payout: Address,
     pub state: ValidatorState,
     pub detail: ValidatorStateDetail,
     /// All bonded stake.
@@ -68,6 +72,12 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub next_keys_from: Option<Height>,
+    /// Number of its key rotations, including one that has not taken effect yet.
+    pub rotations: u32,
+    /// Height of its newest vote that this node has seen within the last 1,000 blocks.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<u64>)]
+    pub last_vote: Option<Height>,
 }
 
 names! {

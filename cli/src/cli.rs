@@ -24,10 +24,10 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Create the home directory of a node.
     Init(cmd::init::InitArgs),
-    /// Create the genesis of a new chain: new, entry, build, check, hash.
+    /// Create the genesis of a new chain: new, entry, build, check, hash; or of a successor: export, adopt.
     #[command(subcommand)]
     Genesis(cmd::genesis::GenesisCommand),
-    /// Run a node in the foreground.
+    /// A node and its data: run, backup, restore, checkpoint, reset.
     #[command(subcommand)]
     Node(cmd::node::NodeCommand),
     /// Show sync, validator and sandbox status.
@@ -39,13 +39,13 @@ pub(crate) enum Command {
     /// Configuration: default, check, show.
     #[command(subcommand)]
     Config(cmd::config::ConfigCommand),
-    /// Keys: new, import, list, show, passwd, export.
+    /// Keys: init, new, import, list, show, passwd, export.
     #[command(subcommand)]
     Keys(cmd::keys::KeysCommand),
     /// Double-signing protection of the consensus key: show, init.
     #[command(subcommand)]
     SignState(cmd::sign_state::SignStateCommand),
-    /// This node's validator: join, status, bond, unbond, unjail, rotate.
+    /// This node's validator: join, status, bond, unbond, unjail, rotate, takeover, payout.
     #[command(subcommand)]
     Validator(cmd::validator::ValidatorCommand),
     /// Jobs: estimate, submit, watch, show, list, explain, cancel.
@@ -59,7 +59,7 @@ pub(crate) enum Command {
     Account(cmd::account::AccountCommand),
     /// Request funds from the faucet of a local chain.
     Faucet(cmd::account::FaucetArgs),
-    /// Transactions: show, simulate, send.
+    /// Transactions: show, sign, simulate, send.
     #[command(subcommand)]
     Tx(cmd::tx::TxCommand),
     /// Evidence: list, show, submit.

@@ -49,6 +49,11 @@ impl Output {
         }
     }
 
+    /// Prints on stderr what the user has to read before confirming, even with `--quiet`.
+    pub(crate) fn notice(&self, text: &str) {
+        print_stderr(text);
+    }
+
     /// Prints the problem of a failed command on stderr and returns its exit code. In every format,
     /// the last line is the problem as JSON, for scripts.
     pub(crate) fn problem(&self, problem: &Problem) -> Exit {

@@ -9,47 +9,37 @@
 //! height. It also restarts when the first peer reports its height, because a node without peers
 //! cannot see commits.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::digest::Digest;
 use protocol::signed::Message as _;
-use protocol::signing::{SignMark, SignPoint};
-use protocol::units::{Height, Round};
+use protocol::signing::SignMark;
+use protocol::units::Round;
 use protocol::vote::CommitCertificate;
 
 use crate::block_interval::StartReason;
-use crate::context::{CoreInput, CoreProposal, CoreVote};
 use crate::effect::Halt;
-use crate::host::{Host, Mode};
+use crate::host::Host;
 use crate::limits::DOPPELGANGER_QUIET_MS;
 use crate::machine::Machine;
 use crate::message_pool::PoolMessage;
 use crate::timers::TimerKind;
-use crate::wal::Record;
 
 /// Number of heights that others must decide before this node signs.
 const HEIGHTS_OBSERVED: u32 = 10;
 
-/// A running check, and the state with which the node starts to sign once it ends.
+/// A running check.
 #[derive(Debug)]
 pub(crate) struct DoppelgangerCheck {
     heights_left: u32,
-    /// The height at boot. The validator may be locked on a block there, so `log` is replayed if
-    /// the check ends at this height.
-    height: Height,
-    /// The write-ahead log as it was at boot.
-    log: Vec<Record>,
-    /// Height, round and step of each message of this node in `log`.
-    own: BTreeSet<SignPoint>,
     /// Sequence number of the current quiet-minute timer. It is stored in the `round` field of the
     /// timer's id, so that a replaced timer is ignored.
     timer_number: Round,
 }
 
 impl DoppelgangerCheck {
-    pub(crate) const fn new(height: Height, log: Vec<Record>, own: BTreeSet<SignPoint>) -> Self {
-        Self { heights_left: HEIGHTS_OBSERVED, height, log, own, timer_number: Round::ZERO }
+    pub(crate) const fn new() -> Self {
+        Self { heights_left: HEIGHTS_OBSERVED, timer_number: Round::ZERO }
     }
 }
 
@@ -80,30 +70,13 @@ impl Machine {
         if !self.host.sync.has_peers() && !self.host.is_quorum_alone() {
             return self.host.restart_quiet_minute();
         }
-        let Some(check) = self.host.doppelganger_check.take() else {
-            return;
-        };
-        let height = self.host.height;
-        // The height is decided, or the sign-state forbids signing there, so it is not restarted.
-        if self.host.is_decided() || self.host.is_silent() {
+        if self.host.doppelganger_check.take().is_none() || self.host.is_decided() {
             return;
         }
-        let (log, own) = if check.height == height {
-            (check.log, check.own)
-        } else {
-            (Vec::new(), BTreeSet::new())
-        };
-        self.host.blocks.reset_validation(height);
-        self.host.mode = Mode::Replay { own, build: None };
-        let received = self.host.pool.height_messages(height);
-        self.replay(&log);
-        for message in received {
-            match message {
-                PoolMessage::Vote(vote) => self.feed(CoreInput::Vote(CoreVote::signed(&vote))),
-                PoolMessage::Proposal(proposal) => {
-                    self.feed(CoreInput::Proposal(CoreProposal::signed(&proposal)));
-                }
-            }
+        let log = self.host.take_postponed_log();
+        // The sign-state may still forbid signing at this height.
+        if !self.host.is_silent() {
+            self.restart_height(log.unwrap_or_default());
         }
     }
 

@@ -21,6 +21,7 @@ use crate::input::Load;
 use crate::limits::POOL_HEIGHTS;
 use crate::message_pool::{AddResult, MessagePool, PoolMessage};
 use crate::pending_blocks::PendingBlocks;
+use crate::replay::PostponedLog;
 use crate::schedule::ValidatorSchedule;
 use crate::signer::Signer;
 use crate::sync::BlockSync;
@@ -65,6 +66,7 @@ pub(crate) struct Host {
     /// signature that the write-ahead log lacks.
     pub(crate) silent_through: Height,
     pub(crate) doppelganger_check: Option<DoppelgangerCheck>,
+    pub(crate) postponed_log: Option<PostponedLog>,
     pub(crate) verifier: CachedVerifier,
     pub(crate) wal: WalQueue,
     pub(crate) timers: Timers,

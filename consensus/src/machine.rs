@@ -191,6 +191,7 @@ impl Machine {
             } else if let Some(reason) = self.next_height_due() {
                 self.count_for_doppelganger_check(reason);
                 self.start_height(self.host.height.next());
+                self.resume_postponed_log();
             } else {
                 break;
             }

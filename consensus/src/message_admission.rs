@@ -53,6 +53,7 @@ pub struct AdmissionWindow {
     pool: MessagePool,
     blocks: BTreeMap<BlockId, Arc<[u8]>>,
     is_checking_for_doppelganger: bool,
+    silent_through: Height,
 }
 
 impl AdmissionWindow {
@@ -64,6 +65,7 @@ impl AdmissionWindow {
             pool: host.pool.clone(),
             blocks: host.blocks.available(),
             is_checking_for_doppelganger: host.doppelganger_check.is_some(),
+            silent_through: host.silent_through,
         }
     }
 
@@ -71,6 +73,12 @@ impl AdmissionWindow {
     #[must_use]
     pub const fn is_checking_for_doppelganger(&self) -> bool {
         self.is_checking_for_doppelganger
+    }
+
+    /// As [`Machine::silent_through`].
+    #[must_use]
+    pub fn silent_through(&self) -> Option<Height> {
+        (self.height <= self.silent_through).then_some(self.silent_through)
     }
 
     /// The height of the machine, as [`Machine::height`].

@@ -16,7 +16,7 @@ use protocol::signing::{LastSigned, SignPoint, Step};
 use protocol::units::{Height, Round};
 
 use crate::block_interval::BlockInterval;
-use crate::context::{CoreInput, our_proposal, our_vote};
+use crate::context::{CoreInput, CoreProposal, CoreVote, our_proposal, our_vote};
 use crate::core_record::from_bytes;
 use crate::doppelganger::DoppelgangerCheck;
 use crate::effect::{Effect, Halt};
@@ -39,8 +39,17 @@ pub(crate) enum SigningStart {
     AfterDoppelgangerCheck,
 }
 
-/// Builds the machine from `boot` and replays its log. A doppelganger check postpones the replay
-/// until the check ends, and drops the log if the node has reached a later height by then.
+/// The log of a height at which the node cannot sign yet when it starts: a doppelganger check is
+/// running, or the blocks below that height are missing, as on a host to which a validator has moved.
+#[derive(Debug, Default)]
+pub(crate) struct PostponedLog {
+    height: Height,
+    records: Vec<Record>,
+    /// Height, round and step of each message of this node in `records`.
+    own: BTreeSet<SignPoint>,
+}
+
+/// Builds the machine from `boot`, and replays or postpones its log.
 pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effect>), Halt> {
     let boot = if InjectedFault::LostWal.is_active() {
         Boot { log: Vec::new(), last_signed: None, ..boot }
@@ -62,6 +71,7 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
         signatures_known_from: boot.last_signed.map_or(height.next(), |_| height),
         silent_through: Height::ZERO,
         doppelganger_check: None,
+        postponed_log: None,
         verifier: CachedVerifier::new(boot.chain),
         wal: WalQueue::new(Logging::Off),
         timers: Timers::new(boot.epoch),
@@ -84,13 +94,21 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
         out: Vec::new(),
     };
     let own = host.recover_last_signed(boot.last_signed.map(|last| last.point), &boot.log);
-    host.silent_through = silent_through(host.last_signed.point, height, &own);
-    let mut log = boot.log;
+    let last = host.last_signed.point;
+    host.silent_through = silent_through(last, height, &own);
     if start == SigningStart::AfterDoppelgangerCheck && host.signer.is_some() {
-        host.doppelganger_check =
-            Some(DoppelgangerCheck::new(height, std::mem::take(&mut log), own));
-    } else {
+        host.doppelganger_check = Some(DoppelgangerCheck::new());
+    }
+    let mut log = boot.log;
+    if last.height > height && own.contains(&last) {
+        let mut records = std::mem::take(&mut log);
+        records.retain(|record| record.height() == last.height);
+        host.postponed_log = Some(PostponedLog { height: last.height, records, own });
+    } else if host.doppelganger_check.is_none() {
         host.mode = Mode::Replay { own, build: None };
+    } else {
+        let postponed = PostponedLog { height, records: std::mem::take(&mut log), own };
+        host.postponed_log = (host.silent_through < height).then_some(postponed);
     }
     let mut machine = Machine::new(host)?;
     machine.replay(&log);
@@ -100,9 +118,10 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
 
 /// Returns the height up to which the node must not sign.
 ///
-/// The log may lack the last signed message, after an import of the sign-state or when the block
-/// log lost its end. The node then does not know on which block it is locked. A vote in a later
-/// round of that height could break agreement, so the node does not sign there.
+/// The log may lack the last signed message, after it was lost or damaged. The node then does not
+/// know on which block it is locked. A vote in a later round of that height could break agreement, so
+/// the node does not sign there. If that height is a later one and the log has the message,
+/// [`Host::take_postponed_log`] ends the silence there.
 fn silent_through(last: SignPoint, height: Height, own: &BTreeSet<SignPoint>) -> Height {
     let is_logged = last.height == height && own.contains(&last);
     if last.height < height || is_logged { Height::ZERO } else { last.height }
@@ -119,6 +138,17 @@ fn own_value(input: &CoreInput, key: Option<PublicKey>) -> Option<(CoreRound, Bl
 }
 
 impl Host {
+    /// Takes the postponed log if it is of the current height. The node may sign after replaying it.
+    pub(crate) fn take_postponed_log(&mut self) -> Option<PostponedLog> {
+        let height = self.height;
+        let log = self.postponed_log.take_if(|log| log.height <= height)?;
+        if log.height < height {
+            return None;
+        }
+        self.silent_through = Height::ZERO;
+        Some(log)
+    }
+
     /// Raises the watermark to the last message of this node in the log, and returns the points of
     /// all such messages.
     ///
@@ -155,6 +185,36 @@ struct LoggedHeight {
 }
 
 impl Machine {
+    /// Replays a postponed log at the start of its height, unless others have decided that height.
+    pub(crate) fn resume_postponed_log(&mut self) {
+        let host = &mut self.host;
+        if host.doppelganger_check.is_none()
+            && host.certified.is_none()
+            && !host.is_decided()
+            && let Some(log) = host.take_postponed_log()
+        {
+            self.restart_height(log);
+        }
+    }
+
+    /// Starts to sign at the current height, which the node has followed silently so far. The height
+    /// restarts as after a boot, and the core then gets the messages that have arrived.
+    pub(crate) fn restart_height(&mut self, PostponedLog { records, own, .. }: PostponedLog) {
+        let height = self.host.height;
+        self.host.blocks.reset_validation(height);
+        self.host.mode = Mode::Replay { own, build: None };
+        let received = self.host.pool.height_messages(height);
+        self.replay(&records);
+        for message in received {
+            match message {
+                PoolMessage::Vote(vote) => self.feed(CoreInput::Vote(CoreVote::signed(&vote))),
+                PoolMessage::Proposal(proposal) => {
+                    self.feed(CoreInput::Proposal(CoreProposal::signed(&proposal)));
+                }
+            }
+        }
+    }
+
     /// Passes the logged inputs of the current height to the core, in order. The core compares each message
     /// that it would sign with the one in the log, and does not sign it again.
     pub(crate) fn replay(&mut self, log: &[Record]) {

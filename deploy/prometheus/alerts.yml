@@ -32,13 +32,21 @@ groups:
           impact: "Somebody may have removed their traces from this host."
           runbook_url: docs/operations/runbooks.md#audit-gap
       - alert: PalisadeConsensusStalled
-        expr: time() - palisade_consensus_last_commit_timestamp_seconds > clamp_min(20 * palisade_chain_block_time_seconds, 60)
+        expr: palisade_consensus_commit_age_seconds > clamp_min(20 * palisade_chain_block_time_seconds, 60)
         for: 1m
         labels: { incident_level: INC-2, severity: page }
         annotations:
           summary: "No block for twenty block times"
           impact: "No payment settles, no job starts."
           runbook_url: docs/operations/runbooks.md#consensus-stalled
+      - alert: PalisadeChainTimeAhead
+        expr: palisade_chain_time_ahead_seconds > 5
+        for: 1m
+        labels: { incident_level: INC-2, severity: page }
+        annotations:
+          summary: "The chain's time is ahead of this clock"
+          impact: "No period of the chain ends until the clocks have caught up."
+          runbook_url: docs/operations/runbooks.md#chain-time-ahead
       - alert: PalisadeNodeDown
         expr: 'up{job="palisade"} == 0'
         for: 3m

@@ -57,7 +57,7 @@ tests:
   - name: ConsensusStalled
     interval: 1m
     input_series:
-      - { series: 'palisade_consensus_last_commit_timestamp_seconds{job="palisade",instance="alice"}', values: '0x20' }
+      - { series: 'palisade_consensus_commit_age_seconds{job="palisade",instance="alice"}', values: '0+60x20' }
       - { series: 'palisade_chain_block_time_seconds{job="palisade",instance="alice"}', values: '0.5x20' }
     alert_rule_test:
       - eval_time: 5m
@@ -68,6 +68,19 @@ tests:
               summary: "No block for twenty block times"
               impact: "No payment settles, no job starts."
               runbook_url: "docs/operations/runbooks.md#consensus-stalled"
+  - name: ChainTimeAhead
+    interval: 1m
+    input_series:
+      - { series: 'palisade_chain_time_ahead_seconds{job="palisade",instance="alice"}', values: '600-60x9' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: PalisadeChainTimeAhead
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "The chain's time is ahead of this clock"
+              impact: "No period of the chain ends until the clocks have caught up."
+              runbook_url: "docs/operations/runbooks.md#chain-time-ahead"
   - name: NodeDown
     interval: 1m
     input_series:
@@ -450,7 +463,8 @@ tests:
       - { series: 'palisade_economy_supply_invariant_ok{job="palisade",instance="alice"}', values: '1x60' }
       - { series: 'palisade_audit_write_failures_total{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_audit_gaps{job="palisade",instance="alice"}', values: '1x60' }
-      - { series: 'palisade_consensus_last_commit_timestamp_seconds{job="palisade",instance="alice"}', values: '0+60x60' }
+      - { series: 'palisade_consensus_commit_age_seconds{job="palisade",instance="alice"}', values: '2x60' }
+      - { series: 'palisade_chain_time_ahead_seconds{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_chain_block_time_seconds{job="palisade",instance="alice"}', values: '0.5x60' }
       - { series: 'palisade_slashing_slashes_total{job="palisade",instance="alice",offence="wrong_result",self="true"}', values: '0x60' }
       - { series: 'palisade_slashing_slashes_total{job="palisade",instance="alice",offence="wrong_result",self="false"}', values: '3x60' }

@@ -33,8 +33,8 @@ impl Record for Account {
 }
 
 /// Executes a `Transfer`. The sender pays a storage fee if the recipient has no account yet. Other
-/// payments have no such fee, because they go to existing accounts or to operators of validators,
-/// who are listed in genesis or have paid a storage fee to register.
+/// payments have no such fee, because they go to existing accounts or to validators,
+/// which are listed in genesis or have paid a storage fee to register or to name the account.
 pub(crate) fn transfer(
     ctx: &mut Context,
     from: Address,

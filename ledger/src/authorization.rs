@@ -17,13 +17,12 @@ pub enum TxSender {
     /// A validator that signed with its session key.
     Session {
         validator: ValidatorId,
-        /// The account that receives its rewards.
         operator: Address,
     },
 }
 
 impl TxSender {
-    /// The account that receives rewards and, for wallets, pays fees.
+    /// The account of a wallet, which pays fees, or that of a validator's operator.
     #[must_use]
     pub const fn account(&self) -> Address {
         match self {

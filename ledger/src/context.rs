@@ -111,6 +111,13 @@ impl Context {
             .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))
     }
 
+    /// The account that receives the earnings of a validator.
+    pub(crate) fn payout_of(&self, id: &ValidatorId) -> Result<Address, InvariantBroken> {
+        self.state
+            .payout_of(id)
+            .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))
+    }
+
     /// Allocates the number of a new unbonding row.
     pub(crate) fn next_unbonding_number(&mut self) -> Result<u64, InvariantBroken> {
         let mut head = self.state.head();

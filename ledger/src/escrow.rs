@@ -69,7 +69,7 @@ pub(crate) fn lock(
     Ok(())
 }
 
-/// Pays the operator of a seat's holder.
+/// Pays the holder of a seat.
 pub(crate) fn pay_seat(
     ctx: &mut Context,
     job: JobId,
@@ -79,7 +79,7 @@ pub(crate) fn pay_seat(
     if amount == Amount::ZERO {
         return Ok(());
     }
-    let to = ctx.operator_of(&validator)?;
+    let to = ctx.payout_of(&validator)?;
     ctx.move_money(Compartment::Escrow(job), Compartment::Balance(to), amount, Reason::SeatPay)?;
     ctx.emit(Event::Released { job, to, amount, validator });
     ctx.update_job(job, |head| {

@@ -90,7 +90,10 @@ fn punish(
         EvidenceKind::DoubleVote => Offence::DoubleVote,
         EvidenceKind::DoubleProposal => Offence::DoubleProposal,
     };
-    let reporter = sender.account();
+    let reporter = match sender {
+        TxSender::Wallet(address) => address,
+        TxSender::Session { validator, .. } => ctx.payout_of(&validator)?,
+    };
     let mut slashed = slash(ctx, validator, slashing::for_double_signing(stake));
     let amount = slashed.total();
     slashed.pay(

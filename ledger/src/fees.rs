@@ -2,8 +2,8 @@
 //!
 //! |fee|amount|receiver|
 //! |---|---|---|
-//! |transaction|at least [`fee_min`](protocol::signed::Signed::fee_min)|half is burned, half goes to the operator of the block's builder|
-//! |storage, for rows that are never deleted|[`ACCOUNT_FEE`](protocol::tx::ACCOUNT_FEE) for a new account, [`VALIDATOR_FEE`](protocol::tx::VALIDATOR_FEE) for a registration or a rotation of keys|burned|
+//! |transaction|at least [`fee_min`](protocol::signed::Signed::fee_min)|half is burned, half goes to the block's builder|
+//! |storage, for rows that are never deleted|[`ACCOUNT_FEE`](protocol::tx::ACCOUNT_FEE) for a new account, [`VALIDATOR_FEE`](protocol::tx::VALIDATOR_FEE) for a registration, a rotation of keys or a payout address|burned|
 //! |protocol, out of what a job pays|2 % ([`crate::escrow`])|fee pool|
 //!
 //! Transactions signed with a session key are free, and so is evidence that is accepted.
@@ -36,7 +36,7 @@ pub(crate) fn charge(
         return Ok(());
     }
     let remainder = fee.saturating_sub(half).saturating_sub(half);
-    let builder = ctx.state.validators.get(&ctx.block.builder).map(|row| row.operator);
+    let builder = ctx.state.payout_of(&ctx.block.builder);
     // The builder is unknown during mempool admission.
     let to = builder.map_or(Compartment::FeePool, Compartment::Balance);
     ctx.move_money(from, Compartment::Burned, half, Reason::Fee)?;

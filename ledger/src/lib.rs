@@ -54,6 +54,7 @@ pub mod root;
 mod selection;
 pub mod staking;
 mod state;
+mod successor;
 mod table;
 mod transaction;
 

@@ -15,7 +15,7 @@
 //! raise its share by omitting transactions, or with a bug of the engine.
 //!
 //! Reading order: `registration`, `activation`, `bonding`, `validator_set`, `rotation`, `availability`,
-//! `slashing`, `held_slash`, `jail`, `anchors`.
+//! `slashing`, `held_slash`, `jail`, `payout`, `anchors`.
 
 mod activation;
 mod anchors;
@@ -23,6 +23,7 @@ mod availability;
 mod bonding;
 mod held_slash;
 mod jail;
+mod payout;
 mod registration;
 mod rotation;
 pub(crate) mod slashing;
@@ -48,6 +49,8 @@ pub use held_slash::HeldSlash;
 pub(crate) use held_slash::{add_claim, execute_held_slashes, hold_slash};
 pub use jail::{Exit, Jail};
 pub(crate) use jail::{expel, unjail};
+pub use payout::Payout;
+pub(crate) use payout::set_payout;
 pub(crate) use registration::{change_peer, register};
 pub use rotation::{SigningKeys, new_keys_valid_from};
 pub(crate) use rotation::{apply_rotations, rotate};
@@ -61,7 +64,7 @@ use crate::table::Record;
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Validator {
     pub version: u8,
-    /// The account that bonds the stake and receives the rewards.
+    /// The account that bonds the stake. It receives the earnings unless there is a [`Payout`].
     pub operator: Address,
     /// Name for display, not unique.
     pub moniker: String,

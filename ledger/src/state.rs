@@ -26,7 +26,7 @@ use crate::jobs::{JobHead, JobRequest};
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::root::{Proof, Tree};
-use crate::staking::{HeldSlash, Power, SigningKeys, Unbonding, Validator};
+use crate::staking::{HeldSlash, Payout, Power, SigningKeys, Unbonding, Validator};
 use crate::table::{LeafChange, Record, Table, leaf_key};
 use index::Index;
 
@@ -56,6 +56,8 @@ pub struct State {
     pub signing_keys: Table<SigningKeys>,
     /// Slashes for wrong results whose hold has not ended, by validator and height of the verdict.
     pub held_slashes: Table<HeldSlash>,
+    /// Payout addresses of the validators that have set one.
+    pub payouts: Table<Payout>,
     /// Table with a single row: supply, fee pool and burned money.
     pub(crate) pools: Table<Pools>,
     /// The part of each job that changes, such as its phase and seats.
@@ -88,6 +90,7 @@ impl State {
             jobs: Table::default(),
             requests: Table::default(),
             held_slashes: Table::default(),
+            payouts: Table::default(),
             evidence: Table::default(),
             index: Index::default(),
             tree: Tree::default(),
@@ -271,6 +274,7 @@ impl State {
         self.powers.drain_changes(&mut changes)?;
         self.signing_keys.drain_changes(&mut changes)?;
         self.held_slashes.drain_changes(&mut changes)?;
+        self.payouts.drain_changes(&mut changes)?;
         self.pools.drain_changes(&mut changes)?;
         self.jobs.drain_changes(&mut changes)?;
         self.requests.drain_changes(&mut changes)?;

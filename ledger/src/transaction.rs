@@ -187,5 +187,6 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::Activate(body) => staking::activate(ctx, validator?, body),
         TxBody::RotateKey(body) => staking::rotate(ctx, account, (tx.nonce, id), body),
         TxBody::ChangePeer(body) => staking::change_peer(ctx, account, body),
+        TxBody::SetPayout(body) => staking::set_payout(ctx, account, body, id),
     }
 }

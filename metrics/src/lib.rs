@@ -18,7 +18,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use prometheus::core::{Collector, MetricVec, MetricVecBuilder};
+use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
+use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::MetricFamily;
 use prometheus::{HistogramOpts, Opts};
 
@@ -75,6 +76,16 @@ impl Registry {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Adds Prometheus' standard `process_*` metrics of this process.
+    pub fn add_process_metrics(&self) -> Result<(), Error> {
+        let process = ProcessCollector::for_self();
+        for description in process.desc() {
+            let is_counter = description.fq_name.ends_with("_total");
+            self.describe(if is_counter { Kind::Counter } else { Kind::Gauge }, description);
+        }
+        self.collectors.register(Box::new(process))
     }
 
     /// Creates a counter.
@@ -157,16 +168,18 @@ impl Registry {
 
     fn register<M: Collector + Clone + 'static>(&self, kind: Kind, metric: M) -> Result<M, Error> {
         self.collectors.register(Box::new(metric.clone()))?;
-        for description in metric.desc() {
-            let family = Family {
-                name: description.fq_name.clone(),
-                kind,
-                labels: description.variable_labels.clone(),
-                help: description.help.clone(),
-            };
-            self.lock_families().insert(family.name.clone(), family);
-        }
+        metric.desc().into_iter().for_each(|description| self.describe(kind, description));
         Ok(metric)
+    }
+
+    fn describe(&self, kind: Kind, description: &Desc) {
+        let family = Family {
+            name: description.fq_name.clone(),
+            kind,
+            labels: description.variable_labels.clone(),
+            help: description.help.clone(),
+        };
+        self.lock_families().insert(family.name.clone(), family);
     }
 
     fn register_series<B: MetricVecBuilder + 'static>(

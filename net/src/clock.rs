@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// The clock of the system, or a manual one for tests. Clones share it.
 #[derive(Clone, Debug)]
@@ -52,12 +52,9 @@ impl Clock {
 
     /// Wall-clock time in milliseconds since 1970.
     #[must_use]
-    #[allow(clippy::disallowed_methods, reason = "this file is where the crate reads the clock")]
     pub fn unix_ms(&self) -> u64 {
         match &*self.0 {
-            TimeSource::System { .. } => SystemTime::now()
-                .duration_since(SystemTime::UNIX_EPOCH)
-                .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX)),
+            TimeSource::System { .. } => palisade_clock::unix_ms(),
             TimeSource::Manual { .. } => MANUAL_EPOCH_MS
                 .saturating_add(u64::try_from(self.now().as_millis()).unwrap_or(u64::MAX)),
         }

@@ -199,6 +199,7 @@ impl EventLoop {
         let Self { connections, outbound, gossip, .. } = self;
         match command {
             UrgentCommand::Publish { topic, bytes } => gossip.publish(connections, topic, bytes),
+            UrgentCommand::PublishAgain(envelopes) => gossip.publish_again(connections, &envelopes),
             #[cfg(feature = "hostile")]
             UrgentCommand::PublishRaw { topic, bytes } => {
                 gossip.publish_raw(connections, topic, bytes)

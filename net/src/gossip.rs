@@ -130,6 +130,11 @@ impl Gossip {
         self.publisher.publish(connections, &mut self.history.seen, topic, bytes);
     }
 
+    /// Publishes wallet transactions of this node once more.
+    pub(crate) fn publish_again(&self, connections: &mut Connections, envelopes: &[Vec<u8>]) {
+        self.publisher.publish_again(connections, envelopes);
+    }
+
     /// Publishes any bytes, regardless of rate limits.
     #[cfg(feature = "hostile")]
     pub(crate) fn publish_raw(&self, connections: &mut Connections, topic: Topic, bytes: Vec<u8>) {

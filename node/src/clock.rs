@@ -2,28 +2,24 @@
 //! `Instant::now` and `SystemTime::now`.
 #![expect(clippy::disallowed_methods, reason = "the clock of this crate")]
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// Seconds since the Unix epoch.
 pub fn unix_seconds() -> u64 {
-    since_epoch().as_secs()
+    unix_millis() / 1_000
 }
 
 /// Milliseconds since the Unix epoch.
 pub fn unix_millis() -> u64 {
-    u64::try_from(since_epoch().as_millis()).unwrap_or(u64::MAX)
+    palisade_clock::unix_ms()
 }
 
 /// The monotonic clock, for measuring durations.
 pub(crate) fn instant() -> Instant {
     Instant::now()
-}
-
-fn since_epoch() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Formats a time according to RFC 3339, in UTC with seconds. That format ends with the year

@@ -68,6 +68,11 @@ impl Home {
         })
     }
 
+    /// Whether a process holds the lock, and has no API yet.
+    pub fn is_starting(&self) -> bool {
+        !self.api_file().exists() && HomeLock::is_held(&self.root)
+    }
+
     pub fn config_file(&self) -> PathBuf {
         self.root.join("node.toml")
     }

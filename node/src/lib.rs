@@ -29,6 +29,7 @@ pub mod port_holder;
 pub mod problem;
 pub mod run;
 mod server;
+pub mod successor;
 pub mod tls;
 
 pub use server::metric_families;

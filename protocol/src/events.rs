@@ -226,6 +226,8 @@ events! {
         PeerChanged { validator: ValidatorId, peer_id: String }
         /// The validator's audit log no longer begins with the `records` records that it had anchored.
         AuditGap { validator: ValidatorId, records: u64 }
+        /// The validator's earnings go to this account from now on.
+        PayoutChanged { validator: ValidatorId, to: Address }
     }
 }
 

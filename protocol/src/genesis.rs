@@ -73,7 +73,7 @@ pub struct GenesisAccount {
 pub struct GenesisValidator {
     /// Name for display, at most 32 bytes.
     pub moniker: String,
-    /// The account that bonds the stake and receives the rewards.
+    /// The account that bonds the stake.
     pub operator: Address,
     /// Key that signs votes and proposals.
     pub consensus_pk: PublicKey,

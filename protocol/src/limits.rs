@@ -38,8 +38,8 @@ const _: () = assert!(VOTE_ENVELOPE_BYTES == 154);
 // An envelope must fit a gossip message, which has at most 48 KiB (`PAYLOAD_BYTES_MAX` in `net`).
 const _: () = assert!(PAYLOAD_BYTES_MAX + ENVELOPE_HEADER_BYTES + 64 <= 48 << 10);
 
-/// Length of a genesis file.
-pub const GENESIS_BYTES_MAX: usize = 1 << 20;
+/// Length of a genesis file. That of a successor chain lists all accounts, in about 90 bytes each.
+pub const GENESIS_BYTES_MAX: usize = 64 << 20;
 /// Length of a chain's name.
 pub const CHAIN_NAME_BYTES_MAX: usize = 64;
 /// Exclusive bound of the total supply, in upal. Voting power equals stake, and three times the
@@ -60,8 +60,9 @@ pub const MONIKER_BYTES_MAX: usize = 32;
 /// Length of a libp2p peer id in text form; those of secp256k1 keys have 53 characters.
 pub const PEER_ID_BYTES_MAX: usize = 64;
 
-/// Number of blocks for which a transaction may be valid; mempools drop it afterwards.
-pub const VALID_UNTIL_BLOCKS_MAX: u64 = 1_000;
+/// Number of blocks for which a transaction may be valid; mempools drop it afterwards. With the
+/// network preset these are at least five days, in which a key that is kept offline can sign it.
+pub const VALID_UNTIL_BLOCKS_MAX: u64 = 1_000_000;
 /// How far a nonce in the mempool may be ahead of its account's next one.
 pub const NONCE_AHEAD_MAX: u64 = 1_024;
 /// Number of blocks that a job may wait for its start.

@@ -136,6 +136,10 @@ impl Canonical for Tx {
     const BYTES_MAX: usize = SIGNED_TX_BYTES_MAX - Signature::LEN;
 }
 
+impl Canonical for TxBody {
+    const BYTES_MAX: usize = Tx::BYTES_MAX;
+}
+
 impl Canonical for RegisterValidator {
     const BYTES_MAX: usize = Tx::BYTES_MAX;
 }
@@ -236,9 +240,9 @@ impl Signed<Tx> {
 /// burned, and deters the creation of accounts, which nodes store for ever. It is about ten times
 /// the fee of a transfer.
 pub const ACCOUNT_FEE: Amount = Amount(10_000);
-/// Storage fee for a registration and for each rotation of keys, burned like [`ACCOUNT_FEE`]. It is
-/// higher because a validator's record is about seven times as long as an account's; a rotation
-/// adds at most as many bytes.
+/// Storage fee for a registration, a rotation of keys or a payout address, burned like [`ACCOUNT_FEE`].
+/// It is higher because a validator's record is about seven times as long as an account's; the others
+/// add at most as many bytes.
 pub const VALIDATOR_FEE: Amount = Amount(ACCOUNT_FEE.0 * 10);
 
 /// The transaction fee for this many bytes of `Signed<Tx>` and signature checks.

@@ -224,7 +224,7 @@ impl App for LedgerApp {
         };
         match self.executor.validate(header.id(), block) {
             Ok(_) => BlockValidity::Valid {
-                early_by_ms: header.time_ms.0.saturating_sub(cx.local_time_ms()),
+                early_by_ms: self.executor.state().early_by(&header, TimeMs(cx.local_time_ms())).0,
             },
             Err(error) => {
                 if let InvalidBlock::Rules(BlockInvalid::InvariantBroken(broken)) = &error {

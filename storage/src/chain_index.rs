@@ -3,18 +3,18 @@
 //! ```text
 //!  [0xF3][0]                        header: indexed heights, the sorted runs, the end of the history log
 //!  [0xF3][1][level][run][last key]  jobs with the heights at which they have events
-//!  [0xF3][2][height]                the block's id, and its events and job records or their location
+//!  [0xF3][2][height]                the block's events and job records or their location
 //!  [0xF3][3][segment]               the highest height in a full segment of the history log
 //!  [0xF3][4][!height]               nothing; marks a block that queued jobs
 //!  [0xF3][5][height][index]         accepted evidence
 //!  [0xF3][6][height][index]         a slash
 //!  [0xF3][7][!height]               the validator set in force from this height on
 //!  [0xF3][8][level][run][last id]   transactions with their heights and failures
-//!  [0xF3][9][block id]              the height of a block
+//!  [0xF3][9][level][run][last id]   blocks with their heights
 //!  [0xF3][10][level][run][last key] accounts with the positions of transactions that concern them
 //! ```
 //! The table shows the database key and the value of each kind of row. `index` is the position of
-//! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 1, 8 and
+//! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 1 and 8 to
 //! 10 are stored in sorted runs, as in a log-structured merge tree (module `runs`). Events and job
 //! records are in files (module `history_log`), so a job adds no row of its own to the database.
 //!
@@ -24,6 +24,7 @@
 
 mod accounts;
 mod block_history;
+mod block_ids;
 mod history_log;
 mod jobs;
 mod pruning;
@@ -164,6 +165,7 @@ struct IndexRuns {
     txs: Runs,
     accounts: Runs,
     jobs: Runs,
+    blocks: Runs,
 }
 
 /// The first row of the index.

@@ -1,8 +1,8 @@
-//! Access to the monotonic clock and the wall clock. A lint forbids reading them anywhere else in
-//! this crate.
+//! The clocks of this crate. A lint forbids reading them anywhere else in it.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
+use nix::time::{ClockId, clock_gettime};
 use protocol::units::TimeMs;
 
 /// Reads the monotonic clock, for measuring durations.
@@ -11,9 +11,12 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Reads the wall clock, for timestamps that are written to disk.
-#[expect(clippy::disallowed_methods, reason = "this file is where the crate reads clocks")]
+/// Reads the wall clock without its brief steps, for timestamps by which data expires.
 pub(crate) fn wall() -> TimeMs {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    TimeMs(palisade_clock::steady_unix_ms())
+}
+
+/// Time since the machine was booted, including the time for which it was suspended.
+pub(crate) fn since_boot() -> std::io::Result<Duration> {
+    Ok(clock_gettime(ClockId::CLOCK_BOOTTIME)?.into())
 }

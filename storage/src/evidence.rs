@@ -32,10 +32,10 @@ pub struct EvidenceLog {
 }
 
 impl EvidenceLog {
-    /// Opens the log.
+    /// Opens the log. A damaged segment is set aside: its pairs were gossiped, so peers have them.
     ///
     /// # Errors
-    /// When acknowledged records are damaged, or the files cannot be used.
+    /// When the files cannot be used.
     pub fn open(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -50,7 +50,7 @@ impl EvidenceLog {
             },
             dir: dir.to_path_buf(),
             segment_bytes,
-            on_damage: OnDamage::Refuse,
+            on_damage: OnDamage::SetAside,
         };
         let (log, report) = RecordLog::open(fs, config, |_, payload| payload.to_vec())?;
         let mut open = BTreeMap::new();

@@ -24,7 +24,6 @@ use crate::blob_thread::{self, BlobRequest};
 use crate::blobs::BlobStore;
 use crate::blocks::{BlockReader, CommittedBlock};
 use crate::chain_index::ChainIndex;
-use crate::clock;
 use crate::home::HomeLock;
 use crate::journal::{Durability, Journal, JournalRequest};
 use crate::request::{JournalError, QueueError, Reply, StorageThread};
@@ -61,8 +60,8 @@ pub struct StorageHandle {
     status: Arc<SharedStatus>,
 }
 
-/// The open store. [`Storage::close`] stops it and records a clean shutdown; a drop stops it without
-/// that record. In both cases the lock is released only after all threads have ended.
+/// The open store. [`Storage::close`] or a drop stops it. The lock is released only after all threads
+/// have ended.
 #[derive(Debug)]
 pub struct Storage {
     handle: StorageHandle,
@@ -72,7 +71,7 @@ pub struct Storage {
     attestation_thread: Option<JoinHandle<()>>,
     /// Set when the store is closed, so that the snapshot thread does not finish its snapshot.
     is_stopping: Arc<AtomicBool>,
-    lock: Option<HomeLock>,
+    _lock: HomeLock,
 }
 
 fn enqueue<T>(queue: &SyncSender<T>, thread: StorageThread, request: T) -> Result<(), QueueError> {
@@ -152,13 +151,7 @@ impl Storage {
             builder(StorageThread::Attestations).spawn(move || thread.run(&attestation_requests))
         });
         let attestation_thread = attestation_thread.transpose()?;
-        Ok(Self {
-            handle,
-            threads: Some(threads),
-            attestation_thread,
-            is_stopping,
-            lock: Some(lock),
-        })
+        Ok(Self { handle, threads: Some(threads), attestation_thread, is_stopping, _lock: lock })
     }
 
     /// A handle for sending requests.
@@ -167,18 +160,13 @@ impl Storage {
         self.handle.clone()
     }
 
-    /// Stops the threads and records a clean shutdown in the lock file. Queued requests are
-    /// finished first, except that a snapshot in progress is abandoned.
+    /// Stops the threads. Queued requests are finished first, except that a snapshot in progress is
+    /// abandoned.
     ///
     /// # Errors
-    /// When a thread panicked, or the lock file cannot be written. In the second case all other
-    /// data is durable.
+    /// When a thread panicked.
     pub fn close(mut self) -> io::Result<()> {
-        if !self.stop() {
-            return Err(io::Error::other("a store thread panicked"));
-        }
-        let signed = self.handle.status.has_signed();
-        self.lock.take().map_or(Ok(()), |lock| lock.release(clock::wall(), signed))
+        if self.stop() { Ok(()) } else { Err(io::Error::other("a store thread panicked")) }
     }
 
     /// Stops all threads; false if one of them panicked.
@@ -242,6 +230,15 @@ impl StorageHandle {
     ) -> Result<(), QueueError> {
         let request = JournalRequest::Wal { entries, durability, reply };
         self.enqueue_journal(request)
+    }
+
+    /// Notes that the node has passed the doppelganger check, or had no need of it. From now on the
+    /// store keeps the record of [`crate::sign::presence`].
+    pub fn set_sole_signer(&self) {
+        if !self.status.set_sole_signer() {
+            // If the queue is full, the record is written within seconds anyway.
+            let _full = self.enqueue_journal(JournalRequest::SoleSigner);
+        }
     }
 
     /// Commits a block with its certificate and its state changes. The reply comes once the block

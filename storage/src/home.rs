@@ -1,16 +1,14 @@
 //! Two files that guard a node's home directory. Both consist of `name=value` lines.
 //!
-//! `run/lock` keeps a second process out ([`HomeLock`]), and records how the last process ended.
-//! `STORE` names the layout version and the chain of the data directory ([`check_store`]).
+//! `run/lock` keeps a second process out ([`HomeLock`]). `STORE` names the layout version and the
+//! chain of the data directory ([`check_store`]).
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use protocol::digest::{ChainId, Digest};
-use protocol::units::TimeMs;
 
 use crate::durable_file;
 use crate::exit::ExitKind;
@@ -39,9 +37,6 @@ pub enum HomeError {
     /// The directory belongs to another chain.
     #[error("{path} belongs to chain {found}, not {expected}")]
     OtherGenesis { path: PathBuf, expected: ChainId, found: ChainId },
-    /// The STORE file cannot be parsed.
-    #[error("{path} is damaged")]
-    Damaged { path: PathBuf },
     /// Reading or writing failed.
     #[error("{action} {path}: {source}")]
     Io { action: &'static str, path: PathBuf, source: io::Error },
@@ -60,41 +55,27 @@ impl HomeError {
             Self::Locked { .. } => ExitKind::SignState,
             Self::NewerLayout { .. } => ExitKind::NewerLayout,
             Self::OtherGenesis { .. } => ExitKind::Configuration,
-            Self::Damaged { .. } | Self::Io { .. } => ExitKind::Durability,
+            Self::Io { .. } => ExitKind::Durability,
         }
     }
 }
 
-fn io_error<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> HomeError + 'a {
+pub(crate) fn io_error<'a>(
+    action: &'static str,
+    path: &'a Path,
+) -> impl FnOnce(io::Error) -> HomeError + 'a {
     move |source| HomeError::Io { action, path: path.to_path_buf(), source }
-}
-
-/// What the lock file says about the last process that used the directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PreviousRun {
-    /// Id of the machine's boot in which it ran.
-    pub boot_id: String,
-    /// When it shut down cleanly; `None` after a crash.
-    pub stopped: Option<TimeMs>,
-    /// Whether it signed any consensus message, which implies that it had passed the doppelganger
-    /// check. Always `false` after a crash, because only a clean shutdown records this.
-    pub signed: bool,
-    /// Device and inode of the lock file, which differ in a copy of the directory.
-    file_id: String,
 }
 
 /// The exclusive lock on a home, held until dropped or until the process ends.
 #[derive(Debug)]
 pub struct HomeLock {
     file: File,
-    boot_id: String,
-    previous: Option<PreviousRun>,
+    path: PathBuf,
 }
 
 impl HomeLock {
-    /// Locks the file `run/lock` under `home`, and erases its record of the last clean shutdown, so
-    /// that a crash is recognized. After any holder that does not call [`Self::release`], the
-    /// next start does not skip the doppelganger check.
+    /// Locks the file `run/lock` under `home`, and writes the id of this process into it.
     ///
     /// # Errors
     /// When another process holds the lock, or the file cannot be created, read or written.
@@ -105,11 +86,10 @@ impl HomeLock {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let mut file = options.open(&path).map_err(io_error("open", &path))?;
-        let locked = file.try_lock();
-        let text = read_text(&mut file).unwrap_or_default();
-        match locked {
+        match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
+                let text = read_text(&mut file).unwrap_or_default();
                 let pid = field(&text, "pid").and_then(|pid| pid.parse().ok());
                 return Err(HomeError::Locked { path, pid });
             }
@@ -117,70 +97,30 @@ impl HomeLock {
                 return Err(HomeError::Io { action: "lock", path, source });
             }
         }
-        let previous = field(&text, "boot").map(|boot| PreviousRun {
-            boot_id: boot.to_owned(),
-            stopped: field(&text, "stopped").and_then(|time| time.parse().ok()).map(TimeMs),
-            signed: field(&text, "signed") == Some("true"),
-            file_id: field(&text, "file").unwrap_or_default().to_owned(),
-        });
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")
-            .unwrap_or_default()
-            .trim()
-            .to_owned();
-        let mut lock = Self { file, boot_id, previous };
-        lock.write("").map_err(io_error("write", &path))?;
-        Ok(lock)
-    }
-
-    /// The last process that used the directory; `None` in a new one.
-    #[must_use]
-    pub const fn previous(&self) -> Option<&PreviousRun> {
-        self.previous.as_ref()
-    }
-
-    /// Time since the clean shutdown of the last process. The node skips the doppelganger check if
-    /// this time is short.
-    ///
-    /// Returns `None` if that process signed nothing or crashed, if the directory is a copy, or if
-    /// the machine was rebooted. In these cases the key may be in use elsewhere.
-    #[must_use]
-    pub fn stopped_ago(&self, now: TimeMs) -> Option<Duration> {
-        let previous = self.previous.as_ref()?;
-        let ran_here = previous.boot_id == self.boot_id && previous.file_id == self.file_id();
-        let stopped = previous.stopped.filter(|_| ran_here && previous.signed)?;
-        now.0.checked_sub(stopped.0).map(Duration::from_millis)
-    }
-
-    /// Device and inode of the lock file; empty if they cannot be read.
-    fn file_id(&self) -> String {
-        let id = |metadata: fs::Metadata| format!("{}:{}", metadata.dev(), metadata.ino());
-        self.file.metadata().map(id).unwrap_or_default()
-    }
-
-    /// Id of the machine's current boot; empty if `/proc` lacks it, and reboots then go unnoticed.
-    #[must_use]
-    pub fn boot_id(&self) -> &str {
-        &self.boot_id
-    }
-
-    /// Records a clean shutdown and whether this process signed messages, then unlocks.
-    ///
-    /// # Errors
-    /// When the lock file cannot be written.
-    pub fn release(mut self, now: TimeMs, signed: bool) -> io::Result<()> {
-        let file = self.file_id();
-        self.write(&format!("stopped={now}\nsigned={signed}\nfile={file}\n"))
-    }
-
-    /// Rewrites the lock file with the process id and the boot id, followed by `extra_lines`.
-    fn write(&mut self, extra_lines: &str) -> io::Result<()> {
-        let (pid, boot) = (std::process::id(), &self.boot_id);
-        let text = format!("pid={pid}\nboot={boot}\n{extra_lines}");
+        let text = format!("pid={}\n", std::process::id());
         // The file is overwritten before it is truncated, so that a concurrent reader sees whole lines.
-        self.file.rewind()?;
-        self.file.write_all(text.as_bytes())?;
-        self.file.set_len(text.len() as u64)?;
-        self.file.sync_data()
+        let written =
+            file.write_all(text.as_bytes()).and_then(|()| file.set_len(text.len() as u64));
+        written.map_err(io_error("write", &path))?;
+        Ok(Self { file, path })
+    }
+
+    /// Whether the process that has locked `home` last still has the file open. Trying the lock instead
+    /// could keep a node from starting.
+    #[must_use]
+    pub fn is_held(home: &Path) -> bool {
+        let holder = || {
+            let path = home.join("run/lock");
+            let pid: u32 = field(&fs::read_to_string(&path).ok()?, "pid")?.parse().ok()?;
+            let (lock, open) = (file_id(&path)?, fs::read_dir(format!("/proc/{pid}/fd")).ok()?);
+            open.flatten().find(|file| file_id(&file.path()).as_ref() == Some(&lock))
+        };
+        holder().is_some()
+    }
+
+    /// Path of the lock file.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 }
 
@@ -194,20 +134,26 @@ impl Drop for HomeLock {
     }
 }
 
+/// Device and inode of a file, which differ in a copy.
+pub(crate) fn file_id(path: &Path) -> Option<String> {
+    let metadata = fs::metadata(path).ok()?;
+    Some(format!("{}:{}", metadata.dev(), metadata.ino()))
+}
+
 fn read_text(file: &mut File) -> io::Result<String> {
-    let mut text = String::new();
-    file.rewind()?;
-    file.take(TEXT_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    let mut bytes = Vec::new();
+    file.take(TEXT_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The value of the line `name=value` in `text`.
-fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Checks the STORE file of the data directory, or creates it in a new directory. `release` is the
-/// version of this binary, which a new file records.
+/// Checks the STORE file of the data directory, or writes it if it is missing or damaged: the
+/// segments of the logs name their chain and format too. `release` is the version of this binary,
+/// which a new file records.
 ///
 /// # Errors
 /// When the directory is of another layout or chain, or cannot be read or written.
@@ -216,11 +162,7 @@ pub fn check_store(data: &Path, chain: ChainId, release: &str) -> Result<(), Hom
     fs::create_dir_all(data).map_err(io_error("create", data))?;
     let text = match File::open(&path) {
         Ok(mut file) => read_text(&mut file).map_err(io_error("read", &path))?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let text = format!("layout={LAYOUT}\ngenesis={chain}\ncreated_by={release}\n");
-            return durable_file::replace(data, STORE, text.as_bytes())
-                .map_err(io_error("write", &path));
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(source) => {
             return Err(HomeError::Io { action: "open", path, source });
         }
@@ -229,10 +171,18 @@ pub fn check_store(data: &Path, chain: ChainId, release: &str) -> Result<(), Hom
     let genesis = field(&text, "genesis").and_then(|hash| hash.parse::<Digest>().ok());
     match (layout, genesis.map(ChainId)) {
         (Some(found), _) if found > LAYOUT => Err(HomeError::NewerLayout { path, found }),
-        (Some(_), Some(found)) if found != chain => {
+        (Some(_), Some(found)) if !is_similar(&found, &chain) => {
             Err(HomeError::OtherGenesis { path, expected: chain, found })
         }
-        (Some(LAYOUT), Some(_)) => Ok(()),
-        _ => Err(HomeError::Damaged { path }),
+        (Some(LAYOUT), Some(found)) if found == chain => Ok(()),
+        _ => {
+            let text = format!("layout={LAYOUT}\ngenesis={chain}\ncreated_by={release}\n");
+            durable_file::replace(data, STORE, text.as_bytes()).map_err(io_error("write", &path))
+        }
     }
+}
+
+/// The ids of two chains never agree in half of their bytes, so such a difference is damage.
+fn is_similar(found: &ChainId, expected: &ChainId) -> bool {
+    found.as_bytes().iter().zip(expected.as_bytes()).filter(|(a, b)| a == b).count() >= 16
 }

@@ -29,6 +29,7 @@ use crate::clock;
 use crate::evidence::EvidenceLog;
 use crate::request::{JournalError, Observer, StorePart};
 use crate::shared_status::SharedStatus;
+use crate::sign::presence::Presence;
 use crate::sign::state::SignState;
 use crate::state::StateCommit;
 use crate::state_thread::StateRequest;
@@ -50,6 +51,7 @@ pub(crate) struct Journal {
     pub(crate) wal: Wal,
     /// `None` on a node without a consensus key.
     pub(crate) sign_state: Option<SignState>,
+    pub(crate) presence: Option<Presence>,
     pub(crate) blocks: BlockLog,
     pub(crate) evidence: EvidenceLog,
     pub(crate) audit: AuditLog,
@@ -97,6 +99,7 @@ impl Journal {
             };
             if checkpoint_due <= clock::now() {
                 self.checkpoint_audit_log();
+                self.record_presence();
                 checkpoint_due = clock::now() + CHECKPOINT_INTERVAL;
             }
             let drained = first.into_iter().chain(requests.try_iter().take(GROUP_REQUESTS_MAX - 1));
@@ -165,6 +168,7 @@ impl Journal {
                 Ok(index) => group.audit.push(reply, index),
                 Err(error) => self.reject(reply, error.into()),
             },
+            JournalRequest::SoleSigner => self.record_presence(),
             // `StateAdvanced` only wakes the thread, and `handle_group` handles `Stop`.
             JournalRequest::StateAdvanced | JournalRequest::Stop => {}
         }
@@ -215,7 +219,6 @@ impl Journal {
         }
         let sign_state = self.sign_state.as_mut().ok_or(JournalError::NoSigner)?;
         sign_state.advance_all(&marks)?;
-        self.status.set_signed();
         Ok(true)
     }
 
@@ -315,6 +318,15 @@ impl Journal {
         }
     }
 
+    fn record_presence(&self) {
+        if let (Some(presence), Some(sign_state)) = (&self.presence, &self.sign_state)
+            && self.status.is_sole_signer()
+            && let Err(error) = presence.record(sign_state)
+        {
+            tracing::warn!(%error, "storage.presence_not_recorded");
+        }
+    }
+
     fn checkpoint_audit_log(&mut self) {
         let outcome = self.audit.checkpoint().and_then(|()| self.audit.sync());
         self.report_fatal(outcome.map_err(JournalError::from).err().as_ref());
@@ -350,6 +362,7 @@ impl Journal {
     /// changes.
     fn stop(mut self) {
         self.checkpoint_audit_log();
+        self.record_presence();
         for QueuedCommit { state, reply } in self.queued_commits.drain(..) {
             self.state_lag.fetch_add(1, Ordering::AcqRel);
             let sent = self.state.send(StateRequest::Commit { commit: state, reply: None });

@@ -63,16 +63,19 @@ impl StoreError {
         matches!(self, Self::Io { source, .. } if [StorageFull, QuotaExceeded].contains(&source.kind()))
     }
 
-    /// The exit code that this error requires. A full disk does not lead to a rebuild, because a
-    /// rebuild needs disk space.
+    /// The exit code that this error requires. A disk that is full or fails does not lead to a
+    /// rebuild, which needs the disk.
     ///
     /// `None` if the database is intact and only rejected a key or value; the caller then decides.
     /// The state thread exits anyway, because later blocks would build on an incomplete state.
     #[must_use]
     pub fn exit(&self) -> Option<ExitKind> {
+        use io::ErrorKind::{NotFound, UnexpectedEof};
         match self {
             Self::ValueTooLong { .. } | Self::KeyLength { .. } => None,
-            _ if self.is_full() => Some(ExitKind::Durability),
+            Self::Io { source, .. } if ![NotFound, UnexpectedEof].contains(&source.kind()) => {
+                Some(ExitKind::Durability)
+            }
             _ => Some(ExitKind::Rebuild),
         }
     }
@@ -179,16 +182,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_database_failure_but_a_full_disk_leads_to_a_rebuild() {
+    fn damage_leads_to_a_rebuild_and_a_full_or_failing_disk_does_not() {
         let io_error = |kind: io::ErrorKind| StoreError::Io {
             action: "use",
             path: "db".into(),
             source: kind.into(),
         };
-        for full in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
-            assert_eq!(io_error(full).exit(), Some(ExitKind::Durability), "{full}");
+        let eio = io::Error::from_raw_os_error(5).kind();
+        for kind in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded, eio] {
+            assert_eq!(io_error(kind).exit(), Some(ExitKind::Durability), "{kind}");
         }
-        assert_eq!(io_error(io::ErrorKind::Other).exit(), Some(ExitKind::Rebuild));
+        assert_eq!(io_error(io::ErrorKind::UnexpectedEof).exit(), Some(ExitKind::Rebuild));
         let panicked = StoreError::Panicked("corrupt".into());
         assert_eq!(panicked.exit(), Some(ExitKind::Rebuild));
     }

@@ -27,9 +27,8 @@
 //! Invariants:
 //! - nothing is acknowledged before it is durable, except a batch for the write-ahead log with
 //!   [`Durability::Later`], and no failed sync is ever retried;
-//! - recovery never silently drops a record that was provably acknowledged. A damaged segment of
-//!   the block log is moved away and its blocks are fetched from peers again; a damaged audit log
-//!   is moved away and a new one begins; any other damaged log prevents the node from starting;
+//! - recovery never silently drops a record that was provably acknowledged: what is damaged is logged
+//!   and moved away. Only a lost sign-state prevents the node from starting;
 //! - a signed message is durable in the write-ahead log, then in the sign-state, before the reply;
 //! - the state is ahead of the block log only after it was loaded from a snapshot, or the log has
 //!   lost its last blocks to damage.
@@ -54,10 +53,12 @@ pub mod home;
 pub mod input_files;
 pub mod journal;
 pub mod kv;
+pub mod maintenance;
 pub mod open;
 pub mod paths;
 pub mod record;
 pub mod request;
+mod set_aside;
 pub mod set_changes;
 mod shared_status;
 pub mod sign;

@@ -26,10 +26,11 @@ use crate::evidence::EvidenceLog;
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::handle::Storage;
-use crate::home::{HomeError, HomeLock, PreviousRun, check_store};
+use crate::home::{HomeError, HomeLock, check_store};
 use crate::input_files::InputFiles;
 use crate::journal::Journal;
 use crate::kv::StoreError;
+use crate::maintenance;
 use crate::paths::{
     ATTESTATIONS, AUDIT, BLOBS, BLOCKS, EVIDENCE, HEADERS, INPUTS, SIGN_STATE, SMALL_SEGMENT_BYTES,
     SNAPSHOTS, STATE, SegmentSizes, WAL,
@@ -38,11 +39,12 @@ use crate::record::log::LogError;
 use crate::request::Observer;
 use crate::set_changes::SetChanges;
 use crate::shared_status::SharedStatus;
+use crate::sign::presence::Presence;
 use crate::sign::slot::SignerIdentity;
 use crate::sign::state::{SignState, SignStateError};
 use crate::snapshots::SnapshotStore;
 use crate::state::{Backend, RebuildCause, StateImage, StateStore};
-use crate::wal::{Wal, WalRecord, last_signed};
+use crate::wal::{Wal, WalRecord, complete_from, last_signed};
 
 /// Settings of the store.
 pub struct StorageConfig {
@@ -108,10 +110,9 @@ pub struct Recovered {
     pub audit_intact: bool,
     /// Directory of the audit log, for [`crate::audit::read`].
     pub audit_dir: PathBuf,
-    /// The last process that used the directory.
-    pub previous: Option<PreviousRun>,
-    /// Time since the clean shutdown of that process; see [`HomeLock::stopped_ago`].
-    pub stopped_ago: Option<Duration>,
+    /// How long ago this host was known to be the only signer with its key; see
+    /// [`crate::sign::presence`].
+    pub sole_signer_ago: Option<Duration>,
 }
 
 /// Why the store cannot be opened.
@@ -154,23 +155,33 @@ impl OpenError {
 /// Opens the store in the home directory that `lock` holds, and starts its threads.
 ///
 /// # Errors
-/// When acknowledged data is lost or damaged, or files cannot be used. Damaged blocks, state and
-/// audit records are no error: they are set aside, which [`Recovered`] reports.
+/// When the sign-state is lost, or files cannot be used. Other files that are lost or damaged are no
+/// error: they are set aside.
 pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered), OpenError> {
     let StorageConfig { data, chain, segments, fs, .. } = &config;
     check_store(data, *chain, &config.release)?;
     let (blocks, block_report) =
         BlockLog::open(Arc::clone(fs), &data.join(BLOCKS), *chain, segments.blocks)?;
+    let blocks = blocks.closing_segments_at(segments.blocks_max);
     let tip = blocks.reader().tip();
+    let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain, config.disk_reserve);
+    maintenance::discard_diverged(data, &blocks.reader(), &snapshots)?;
     let (wal, mut records, wal_tail_zeroed) =
-        Wal::open(Arc::clone(fs), &data.join(WAL), *chain, segments.wal)?;
+        Wal::open_or_repair(fs, &data.join(WAL), *chain, segments.wal)?;
     let (state_store, state, rebuilt) = StateStore::open(&data.join(STATE), config.backend)?;
     let committed = tip.map(|tip| tip.height).max(state.meta.map(|meta| meta.height));
     let logged = [last_signed(&records), committed.map(LastSigned::end_of)];
     let logged = logged.into_iter().flatten().reduce(LastSigned::max);
     let sign_state = open_sign_state(&config, logged, wal.durable_seq())?;
     let attestations = open_attestations(&config)?;
-    records.retain(|record| tip.is_none_or(|tip| record.entry.height() > tip.height));
+    let presence = sign_state.as_ref().and_then(|sign_state| Presence::of(&lock, sign_state));
+    // Only committed heights are deleted from the WAL, so it has all of the next one. If blocks were
+    // lost, it may have only a part of a later height.
+    let (next, complete_from) = (committed.unwrap_or_default().next(), complete_from(&records));
+    records.retain(|record| {
+        let height = record.entry.height();
+        tip.is_none_or(|tip| height > tip.height) && (height <= next || height >= complete_from)
+    });
     let evidence =
         EvidenceLog::open(Arc::clone(fs), &data.join(EVIDENCE), *chain, SMALL_SEGMENT_BYTES)?;
     let blobs = BlobStore::open(BlobConfig {
@@ -179,7 +190,6 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         upload_quota_bytes: config.upload_quota_bytes,
         reserve: config.disk_reserve,
     })?;
-    let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain, config.disk_reserve);
     let set_changes = SetChanges::open(&data.join(HEADERS));
     let input_files = InputFiles::new(data.join(INPUTS), config.disk_reserve);
     let audit_dir = data.join(AUDIT);
@@ -203,8 +213,10 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         blocks: block_report,
         audit_intact,
         audit_dir,
-        previous: lock.previous().cloned(),
-        stopped_ago: lock.stopped_ago(clock::wall()),
+        sole_signer_ago: presence
+            .as_ref()
+            .zip(sign_state.as_ref())
+            .and_then(|(it, state)| it.age(state)),
     };
     let status = Arc::new(SharedStatus::new(&audit));
     let reader = blocks.reader();
@@ -212,6 +224,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let journal = Journal {
         wal,
         sign_state,
+        presence,
         blocks,
         evidence,
         audit,

@@ -14,9 +14,11 @@ pub mod format;
 pub mod log;
 mod readback;
 pub mod recovery;
+mod salvage;
 mod segments;
 pub(crate) mod summary;
 
 pub(crate) use fold::RecordFold;
 pub(crate) use readback::{read_records, read_with};
+pub(crate) use salvage::last_intact_records;
 pub(crate) use segments::{read_record, segment_ordinal, segment_path};

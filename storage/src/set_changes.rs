@@ -5,7 +5,7 @@
 //! state root of a snapshot. The headers have files of their own, so they outlive pruned blocks:
 //!
 //! ```text
-//! headers/<height>     header, certificate, and the validator set of the next height
+//! headers/<height>     header, certificate, the validator set of the next height, and their CRC-32C
 //! ```
 //! All changes up to the height of a snapshot are recorded before the snapshot is written. A node
 //! that joined the chain from a snapshot lacks the earlier blocks, so it stores the headers that
@@ -67,13 +67,19 @@ struct RecordedChanges {
 pub struct SetChanges(Arc<RecordedChanges>);
 
 impl SetChanges {
-    /// Lists the changes in a directory, which need not exist.
+    /// Lists the changes in a directory, which need not exist. Damaged ones are left out: a client would
+    /// take them for a forgery, and a trust path can skip most changes.
     pub(crate) fn open(dir: &Path) -> Self {
         let names = fs::read_dir(dir).into_iter().flatten().flatten();
         let height = |entry: fs::DirEntry| entry.file_name().to_str()?.parse().ok().map(Height);
+        let is_intact = |height: &Height| {
+            read_checked(dir, *height)
+                .inspect_err(|error| tracing::warn!(%error, "storage.header_damaged"))
+                .is_ok()
+        };
         Self(Arc::new(RecordedChanges {
             dir: dir.to_path_buf(),
-            heights: RwLock::new(names.filter_map(height).collect()),
+            heights: RwLock::new(names.filter_map(height).filter(is_intact).collect()),
         }))
     }
 
@@ -98,8 +104,7 @@ impl SetChanges {
         limit: usize,
     ) -> Result<Vec<CertifiedSet>, SetChangeError> {
         let read = |height: Height| {
-            let bytes = fs::read(self.0.dir.join(height.to_string()))
-                .map_err(|source| SetChangeError::Io { height, source })?;
+            let bytes = read_checked(&self.0.dir, height)?;
             decode_canonical(&bytes).map_err(|error| SetChangeError::Codec { height, error })
         };
         let heights = self.heights_between(after, through, limit);
@@ -149,14 +154,25 @@ impl SetChanges {
     }
 
     fn store(&self, height: Height, change: &CertifiedSet) -> Result<(), SetChangeError> {
-        let dir = &self.0.dir;
+        let (dir, mut bytes) = (&self.0.dir, encode(change));
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
         fs::create_dir_all(dir)
-            .and_then(|()| durable_file::replace(dir, &height.to_string(), &encode(change)))
+            .and_then(|()| durable_file::replace(dir, &height.to_string(), &bytes))
             .map_err(|source| SetChangeError::Io { height, source })?;
         let mut heights = self.0.heights.write().unwrap_or_else(PoisonError::into_inner);
         heights.insert(height);
         Ok(())
     }
+}
+
+/// The content of a file, without its checksum.
+fn read_checked(dir: &Path, height: Height) -> Result<Vec<u8>, SetChangeError> {
+    let checked =
+        fs::read(dir.join(height.to_string())).and_then(|file| match file.split_last_chunk() {
+            Some((bytes, crc)) if crc32c::crc32c(bytes).to_be_bytes() == *crc => Ok(bytes.to_vec()),
+            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the file is damaged")),
+        });
+    checked.map_err(|source| SetChangeError::Io { height, source })
 }
 
 /// Finds the headers that change the validator set and come after the `recorded` ones. Returns

@@ -12,9 +12,8 @@ use crate::audit::log::AuditLog;
 pub(crate) struct SharedStatus {
     /// The durable records of the audit log.
     anchor: Mutex<Anchor>,
-    /// Whether a vote or proposal was signed since the store was opened. A clean shutdown saves it
-    /// as `PreviousRun::signed`, for the doppelganger check of the next start.
-    signed: AtomicBool,
+    /// See `StorageHandle::set_sole_signer`.
+    is_sole_signer: AtomicBool,
     /// See `StorageHandle::keep_attestations_from`. Zero keeps all.
     oldest_open_job: AtomicU64,
 }
@@ -23,7 +22,7 @@ impl SharedStatus {
     pub(crate) fn new(audit: &AuditLog) -> Self {
         Self {
             anchor: Mutex::new(audit.anchor()),
-            signed: AtomicBool::new(false),
+            is_sole_signer: AtomicBool::new(false),
             oldest_open_job: AtomicU64::new(0),
         }
     }
@@ -41,12 +40,13 @@ impl SharedStatus {
         Height(self.oldest_open_job.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn set_signed(&self) {
-        self.signed.store(true, Ordering::Relaxed);
+    /// Returns the previous value.
+    pub(crate) fn set_sole_signer(&self) -> bool {
+        self.is_sole_signer.swap(true, Ordering::Relaxed)
     }
 
-    pub(crate) fn has_signed(&self) -> bool {
-        self.signed.load(Ordering::Relaxed)
+    pub(crate) fn is_sole_signer(&self) -> bool {
+        self.is_sole_signer.load(Ordering::Relaxed)
     }
 
     pub(crate) fn audit_anchor(&self) -> Anchor {

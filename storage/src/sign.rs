@@ -15,5 +15,6 @@
 //! moves a key to another host.
 
 pub mod export;
+pub mod presence;
 pub mod slot;
 pub mod state;

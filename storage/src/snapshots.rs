@@ -97,6 +97,23 @@ struct StoredSnapshots {
 #[derive(Clone, Debug)]
 pub struct SnapshotStore(Arc<StoredSnapshots>);
 
+/// The manifests in `dir`, oldest first. Changes nothing, so the node may be running.
+#[must_use]
+pub fn list(dir: &Path, chain: &ChainId) -> Vec<SnapshotManifest> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut found: Vec<_> =
+        entries.filter_map(|entry| read_manifest(&entry.path(), chain)).collect();
+    found.sort_by_key(|manifest| manifest.height);
+    found
+}
+
+/// The manifest of the complete snapshot in `dir`.
+fn read_manifest(dir: &Path, chain: &ChainId) -> Option<SnapshotManifest> {
+    let height = Height(dir.file_name()?.to_str()?.parse().ok()?);
+    let manifest: SnapshotManifest = decode_canonical(&fs::read(dir.join(MANIFEST)).ok()?).ok()?;
+    (manifest.height == height && manifest.check(chain).is_ok()).then_some(manifest)
+}
+
 impl SnapshotStore {
     /// Lists the snapshots in a directory, which need not exist. Removes those whose manifest is
     /// unreadable, or is for another height, chain or format version. A snapshot is written only
@@ -125,16 +142,11 @@ impl SnapshotStore {
             // The next snapshot reuses or removes its chunks.
             return;
         }
-        let height = name.and_then(|name| name.parse().ok()).map(Height);
-        let bytes = fs::read(dir.join(MANIFEST)).ok();
-        let manifest = bytes.and_then(|bytes| decode_canonical::<SnapshotManifest>(&bytes).ok());
-        match manifest {
-            Some(manifest)
-                if height == Some(manifest.height) && manifest.check(&self.0.chain).is_ok() =>
-            {
+        match read_manifest(dir, &self.0.chain) {
+            Some(manifest) => {
                 self.insert(manifest);
             }
-            _ => remove_dir(dir),
+            None => remove_dir(dir),
         }
     }
 

@@ -15,7 +15,6 @@
 
 mod image;
 mod job_leaves;
-mod set_aside;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -33,7 +32,6 @@ use crate::kv::sled::SledKv;
 use crate::kv::{Batch, Kv, StoreError};
 use image::{encode_meta, read_image};
 use job_leaves::JobLeaves;
-use set_aside::set_aside;
 
 /// First module byte that is reserved for the store. The ledger uses the lower ones.
 pub(crate) const MODULE_RESERVED: u8 = 0xF0;
@@ -276,6 +274,12 @@ impl StateStore {
         Ok(true)
     }
 
+    /// Makes the next start rebuild the state. Damage to rows of the chain index is not found at a
+    /// start, which does not read them.
+    pub(crate) fn mark_damaged(&self) {
+        self.log.mark_damaged();
+    }
+
     /// A reader of the chain index.
     #[must_use]
     pub fn index(&self) -> ChainIndex {
@@ -304,6 +308,11 @@ impl Drop for StateStore {
     fn drop(&mut self) {
         self.kv.close();
     }
+}
+
+fn set_aside(dir: &Path) -> Result<(), StoreError> {
+    let failed = |source| StoreError::Io { action: "set aside", path: dir.to_path_buf(), source };
+    crate::set_aside::set_aside(dir).map_err(failed)
 }
 
 fn open_kv(dir: &Path, backend: Backend) -> Result<Box<dyn Kv>, StoreError> {

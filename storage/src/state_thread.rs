@@ -197,6 +197,9 @@ impl StateThread {
             // A leaf that the database rejects is fatal as well: later blocks would be applied to a
             // state without it.
             let exit = error.exit().unwrap_or(crate::exit::ExitKind::Rebuild);
+            if error.exit() == Some(crate::exit::ExitKind::Rebuild) {
+                self.store.mark_damaged();
+            }
             self.observer.fatal(exit, &error.to_string());
         }
         for reply in replies {

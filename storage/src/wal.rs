@@ -5,6 +5,9 @@
 //! encodes their content, which is opaque here. This module reads only the height, to delete old
 //! segments, and the [`SignMark`] of own messages, to restore the last-signed watermark at start
 //! (see [`crate::sign`]).
+//!
+//! Consensus gets all entries of a height or none, because a part might lack the block on which the
+//! node is locked. Without them it signs nothing more at that height.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,6 +21,8 @@ use protocol::units::{Height, Round};
 use crate::file_system::FileSystem;
 use crate::record::format::{FileKind, Identity, array_at, take_array};
 use crate::record::log::{FoundRecord, LogConfig, LogError, LogReport, OnDamage, RecordLog};
+use crate::record::{last_intact_records, read_records};
+use crate::set_aside::set_aside;
 
 /// Maximum size of an input or a signed message.
 pub const ENTRY_BYTES_MAX: usize = 64 << 10;
@@ -184,7 +189,7 @@ pub(crate) fn last_signed(records: &[WalRecord]) -> Option<LastSigned> {
 /// Decodes the records. One with an unknown kind or a malformed entry header is skipped without an
 /// error, so consensus does not replay it. This code never writes such a record, and damage on disk
 /// is detected earlier, by the checksums of the [`RecordLog`].
-pub(crate) fn decode_all(found: &[FoundRecord]) -> Vec<WalRecord> {
+fn decode_all(found: &[FoundRecord]) -> Vec<WalRecord> {
     let decode = |found: &FoundRecord| {
         let entry = WalEntry::decode(found.kind, &found.payload)?;
         Some(WalRecord { seq: found.seq, entry })
@@ -192,7 +197,66 @@ pub(crate) fn decode_all(found: &[FoundRecord]) -> Vec<WalRecord> {
     found.iter().filter_map(decode).collect()
 }
 
+/// Reads the log without changing it. Of a damaged one, only the records after the damage are read.
+pub(crate) fn read(fs: &dyn FileSystem, config: &LogConfig) -> Result<Vec<WalRecord>, LogError> {
+    let found = match read_records(fs, config, |_, payload| payload.to_vec()) {
+        Err(error) if error.is_damage() => last_intact_records(fs, config)?,
+        other => other?,
+    };
+    Ok(decode_all(&found))
+}
+
+/// The lowest height from which on `records` lack nothing, although earlier records may be deleted or
+/// damaged. A node signs only at its current height, so it had not begun the next one at its first
+/// signature in `records`.
+pub(crate) fn complete_from(records: &[WalRecord]) -> Height {
+    if records.first().is_none_or(|first| first.seq == 1) {
+        return Height::ZERO;
+    }
+    let first_mark = records.iter().find_map(|record| record.entry.mark());
+    first_mark.map_or(Height::MAX, |mark| mark.point.height.next())
+}
+
 impl Wal {
+    /// Replaces the log by one with these entries, and sets the old one aside.
+    ///
+    /// # Errors
+    /// When the files cannot be used.
+    pub(crate) fn replace<'a>(
+        fs: &Arc<dyn FileSystem>,
+        dir: &Path,
+        (chain, segment_bytes): (ChainId, u64),
+        entries: impl Iterator<Item = &'a WalEntry>,
+    ) -> Result<(), LogError> {
+        let failed = |source| LogError::Io { action: "set aside", path: dir.to_path_buf(), source };
+        set_aside(dir).map_err(failed)?;
+        let (mut wal, ..) = Self::open(Arc::clone(fs), dir, chain, segment_bytes)?;
+        for entry in entries {
+            wal.append(entry)?;
+        }
+        wal.sync().map(drop)
+    }
+
+    /// As [`Self::open`], but replaces a damaged log by one with the heights that are complete.
+    pub(crate) fn open_or_repair(
+        fs: &Arc<dyn FileSystem>,
+        dir: &Path,
+        chain: ChainId,
+        segment_bytes: u64,
+    ) -> Result<(Self, Vec<WalRecord>, bool), LogError> {
+        let open = || Self::open(Arc::clone(fs), dir, chain, segment_bytes);
+        match open() {
+            Err(error) if error.is_damage() => tracing::warn!(%error, "storage.wal_damaged"),
+            opened => return opened,
+        }
+        let records = read(fs.as_ref(), &log_config(dir, chain, segment_bytes))?;
+        let from = complete_from(&records);
+        let entries = records.iter().map(|record| &record.entry);
+        let entries = entries.filter(|entry| entry.height() >= from);
+        Self::replace(fs, dir, (chain, segment_bytes), entries)?;
+        open()
+    }
+
     /// Opens the log and returns its records, and whether an unacknowledged tail was zeroed.
     ///
     /// # Errors

@@ -209,6 +209,10 @@ pub struct UpArgs {
     /// their links. Needs root. The setting persists until `--fresh`.
     #[arg(long)]
     pub netns: bool,
+    /// Make validators run the doppelganger check when they restart, as on a chain that is not local.
+    /// The setting persists until `--fresh`.
+    #[arg(long)]
+    pub doppelganger_check: bool,
     /// Write a Prometheus configuration for the nodes, and print how to use it. Each later `up`
     /// without `--fresh` updates their addresses in it.
     #[arg(long)]

@@ -71,6 +71,8 @@ pub(crate) struct HomeSpec<'a> {
     pub listen: Vec<String>,
     /// Multiaddresses of the other nodes, each ending in `/p2p/<peer id>`.
     pub peers: Vec<String>,
+    /// See [`crate::manifest::Manifest::doppelganger_check`].
+    pub doppelganger_check: bool,
     /// Sandbox layers that may be missing on the host. With development keys, `landlock-abi` is
     /// always added, because development hosts often have an older kernel.
     pub allow_degraded: Vec<String>,
@@ -195,6 +197,7 @@ pub(crate) fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
 fn node_config(spec: &HomeSpec<'_>) -> Config {
     let mut config = Config::default();
     config.node.moniker.clone_from(&spec.name);
+    config.node.local_doppelganger_check = spec.doppelganger_check;
     // The supervisor passes listening sockets, which replace these two addresses.
     config.api.listen = ([127, 0, 0, 1], 0).into();
     config.metrics.listen = ([127, 0, 0, 1], 0).into();

@@ -66,6 +66,9 @@ pub struct Manifest {
     /// Allows byzantine, late and perturbed nodes to hold a third of the stake or more.
     #[serde(default)]
     pub allow_unsafe: bool,
+    /// Makes validators run the doppelganger check when they restart, as on a chain that is not local.
+    #[serde(default)]
+    pub doppelganger_check: bool,
     /// Balances at genesis, and chain parameters.
     #[serde(default)]
     pub genesis: GenesisSection,
@@ -177,6 +180,7 @@ impl Manifest {
             seed: default_seed(),
             mode: Isolation::default(),
             allow_unsafe: false,
+            doppelganger_check: false,
             genesis: GenesisSection::default(),
             load: None,
             zones: BTreeMap::new(),

@@ -285,6 +285,7 @@ impl<'a> Setup<'a> {
                 listen: vec![node.p2p.clone()],
                 peers: others.map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id)).collect(),
                 allow_degraded: self.allow_degraded.to_vec(),
+                doppelganger_check: self.manifest.doppelganger_check,
             };
             write_home(&spec).map_err(|error| write_error(error, &spec.dir))?;
         }

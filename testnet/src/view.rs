@@ -17,6 +17,7 @@ use api::jobs::JobState;
 use api::status::{Status, SyncStatus};
 use api::validators::{AvailabilityState, Validator, ValidatorState};
 use api::{Exit, Problem};
+use node::home::Home;
 use palisade_sdk::Transport;
 use protocol::digest::Address;
 use protocol::units::Height;
@@ -77,7 +78,11 @@ impl<'a> LiveView<'a> {
     /// Nodes whose processes run and that never had a byzantine profile.
     #[must_use]
     pub fn running_honest(&self) -> Vec<String> {
-        let runs = |name: &String| self.state(name) == Some(NodeState::Running);
+        // A node that has halted runs a little longer, but serves only its metrics.
+        let runs = |name: &String| {
+            self.state(name) == Some(NodeState::Running)
+                && !Home::at(self.dir.home(name)).halt_file().exists()
+        };
         self.plan
             .names()
             .into_iter()

@@ -40,6 +40,7 @@ use crate::clock::{TimerKey, Timers, monotonic, wall};
 use crate::database_rows;
 use crate::mailbox::{ActorMessage as _, Outbox, Receive};
 use crate::network::sender::NetworkSender;
+use crate::seen_votes::SeenVotes;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 use crate::validator_keys::ValidatorKeys;
 
@@ -54,6 +55,7 @@ pub(crate) struct ConsensusParts {
     pub(crate) publisher: Publisher,
     /// Shares a view of the machine with the network, which uses it to admit and serve messages.
     pub(crate) window: watch::Sender<Arc<AdmissionWindow>>,
+    pub(crate) seen_votes: SeenVotes,
     pub(crate) refetch: Refetch,
     pub(crate) snapshot_schedule: SnapshotSchedule,
     pub(crate) timers: Timers<TimerKey>,
@@ -101,7 +103,11 @@ impl ConsensusActor {
             self.perform(effects, &mut queue);
         }
         self.last_exchange = None;
-        self.parts.window.send_replace(Arc::new(self.machine.window()));
+        let window = self.machine.window();
+        if !window.is_checking_for_doppelganger() {
+            self.parts.journal.storage.set_sole_signer();
+        }
+        self.parts.window.send_replace(Arc::new(window));
         self.parts.metrics.set_round(self.machine.height(), self.machine.round());
     }
 
@@ -150,8 +156,7 @@ impl ConsensusActor {
     fn validate(&mut self, height: Height, id: BlockId, block: &[u8]) -> Input {
         let verdict = match self.executor.validate(id, block) {
             Ok(executed) => {
-                let time = executed.block.header.time_ms.0;
-                let early_by_ms = time.saturating_sub(wall().0);
+                let early_by_ms = self.executor.state().early_by(&executed.block.header, wall()).0;
                 BlockValidity::Valid { early_by_ms }
             }
             Err(InvalidBlock::Rules(BlockInvalid::InvariantBroken(error))) => {
@@ -202,6 +207,9 @@ impl ConsensusActor {
                 self.parts.network.send(|net| net.exchange_votes(height, round));
             }
             return;
+        }
+        if let consensus::Outgoing::Vote(vote) = &message {
+            self.parts.seen_votes.add(&vote.message);
         }
         let session = self.parts.keys.session(self.executor.state());
         let chain = &self.parts.chain;
@@ -286,6 +294,7 @@ impl ConsensusActor {
         let applied = &executed.applied;
         self.executor.advance(applied.state.clone());
         self.parts.refetch.request_next();
+        self.parts.seen_votes.add_commit(&certificate);
         let own = self.parts.keys.validator(&applied.state);
         let ids: Vec<TxId> = applied.outcomes.iter().map(|outcome| outcome.id).collect();
         self.parts.metrics.committed(&executed.block.header, &certificate, applied, own);
@@ -321,6 +330,9 @@ impl ConsensusActor {
         };
         if !self.parts.byzantine.accepts(&event, self.machine.height()) {
             return;
+        }
+        if let ConsensusEvent::Vote { vote, .. } = &event {
+            self.parts.seen_votes.add(vote.message());
         }
         let InboundMessage { inputs, faulty } = inbound::to_inputs(event);
         if let Some(peer) = faulty {

@@ -22,7 +22,7 @@ use protocol::roster::Roster;
 use protocol::snapshot::Leaf;
 use protocol::units::Height;
 use protocol::vote::CommitCertificate;
-use storage::blocks::Tip;
+use storage::blocks::{BlockError, Tip};
 use storage::handle::StorageHandle;
 use storage::journal::STATE_LAG_MAX;
 use storage::kv::StoreError;
@@ -60,6 +60,14 @@ fn diverged(detail: impl Display) -> Fatal {
 
 fn storage_error(detail: impl Display) -> Fatal {
     Fatal::new(HaltReason::Durability, detail.to_string())
+}
+
+/// The next start sets a damaged segment aside, so that a restart recovers.
+fn block_error(error: BlockError) -> Fatal {
+    match error {
+        BlockError::Damaged { .. } => Fatal::new(HaltReason::Stuck, error.to_string()),
+        other => storage_error(other),
+    }
 }
 
 type PendingReply<T> = Receiver<Result<T, StoreError>>;
@@ -117,6 +125,10 @@ pub(crate) fn restore(
             rebuild(genesis, storage, database, join)?
         }
     };
+    // An interrupted join or a damaged file would otherwise make new blocks count as pruned.
+    if storage.blocks().first() > state.height().next() {
+        storage.blocks().keep_from(state.height().max(Height(1))).map_err(storage_error)?;
+    }
     let (header, certificate) = load_head(storage, state.height())?;
     if state.height() > Height::ZERO
         && header.is_some_and(|header| header.id() != state.head().block)
@@ -178,7 +190,7 @@ fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fat
     let mut commits = VecDeque::new();
     while state.height() < tip {
         let height = state.height().next();
-        let stored = storage.blocks().block(height).map_err(storage_error)?.ok_or_else(|| {
+        let stored = storage.blocks().block(height).map_err(block_error)?.ok_or_else(|| {
             storage_error(format!("block {height} is missing from the block log"))
         })?;
         let block = Block::from_bytes(&stored.block).map_err(storage_error)?;
@@ -201,7 +213,7 @@ type Head = (Option<protocol::block::Header>, Option<Arc<CommitCertificate>>);
 
 /// Loads header and certificate of the last block; `None` if it is missing from the block log.
 fn load_head(storage: &StorageHandle, tip: Height) -> Result<Head, Fatal> {
-    let stored = storage.blocks().block(tip).map_err(storage_error)?;
+    let stored = storage.blocks().block(tip).map_err(block_error)?;
     let Some(stored) = stored else {
         return Ok((None, None));
     };

@@ -10,8 +10,6 @@ use protocol::units::{Height, Round, TimeMs};
 use protocol::validators::ValidatorSet;
 use protocol::vote::CommitCertificate;
 
-use crate::clock::wall;
-
 /// A validator counts as online for this many blocks after it signed a commit or built a block.
 ///
 /// A certificate holds only the precommits that had arrived at the decision, often a bare quorum,
@@ -23,7 +21,6 @@ const ONLINE_WINDOW_BLOCKS: u64 = 200;
 pub(crate) struct ConsensusMetrics {
     height: IntGauge,
     round: IntGauge,
-    committed_at: Gauge,
     interval: Histogram,
     rounds_failed: IntCounter,
     online_stake: Gauge,
@@ -53,10 +50,6 @@ impl ConsensusMetrics {
         Ok(Self {
             height: registry.gauge("palisade_consensus_height", "Current consensus height")?,
             round: registry.gauge("palisade_consensus_round", "Current consensus round")?,
-            committed_at: registry.float_gauge(
-                "palisade_consensus_last_commit_timestamp_seconds",
-                "Time when this node committed its last block",
-            )?,
             interval: registry.histogram(
                 "palisade_consensus_commit_interval_seconds",
                 "Time between consecutive blocks, by their header timestamps",
@@ -96,9 +89,6 @@ impl ConsensusMetrics {
             let interval = header.time_ms.saturating_sub(before);
             self.interval.observe(to_seconds(interval));
         }
-        // Use the wall clock: header times advance by at most a minute per block, so they lag far
-        // behind after a late start or a halt of the chain.
-        self.committed_at.set(to_seconds(wall()));
         self.rounds_failed.inc_by(u64::from(certificate.round.0));
         let Some(set) = applied.state.validator_set(header.height) else {
             return;

@@ -12,14 +12,13 @@ use storage::snapshots::LeafSource;
 use crate::database_rows;
 use crate::snapshot::ChainSnapshot;
 
-/// Number of blocks between two snapshots. It is the same on all nodes, so that they write the same chunks
-/// and a joining node can fetch these from any peer.
+/// Default number of blocks between two snapshots. Nodes with the same number write the same chunks, so
+/// a joining node can fetch these from any of them.
 pub const SNAPSHOT_INTERVAL: u64 = 1_000;
 
 #[derive(Debug)]
 pub(crate) struct SnapshotSchedule {
     pub(crate) storage: StorageHandle,
-    /// [`SNAPSHOT_INTERVAL`], except in tests.
     pub(crate) interval: u64,
 }
 

@@ -22,7 +22,7 @@ use super::job_files::JobFiles;
 use super::workflow::{Fetcher, Intent, Moment};
 use super::{Artifact, Inputs};
 use crate::catalogue::{BlobFetchMessage, DomainEvents};
-use crate::clock::{monotonic, wall};
+use crate::clock::{monotonic, steady_wall};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
@@ -142,7 +142,7 @@ impl BlobFetchActor {
     }
 
     fn apply_retention(&mut self) {
-        self.files.tell_storage(wall(), |retention| self.effects.retain(retention));
+        self.files.tell_storage(steady_wall(), |retention| self.effects.retain(retention));
         self.effects.audit.record_due_deletions();
     }
 

@@ -1,4 +1,4 @@
-//! Finds every movement of escrowed money from or to this node's operator.
+//! Finds every movement of escrowed money from or to this node's validator and its operator.
 //! This reducer does no I/O: it returns [`Intent`]s, which the escrow actor performs.
 #![cfg_attr(
     not(test),
@@ -13,7 +13,7 @@
     )
 )]
 
-use protocol::digest::Address;
+use protocol::digest::{Address, ValidatorId};
 use protocol::events::Event;
 use protocol::units::{Amount, Height};
 
@@ -30,7 +30,7 @@ pub struct Committed {
 pub enum Intent {
     /// The operator has locked this for a job of its own.
     Locked(Amount),
-    /// The operator was paid for a seat.
+    /// The validator was paid for a seat.
     Earned(Amount),
     Refunded(Amount),
 }
@@ -38,7 +38,8 @@ pub enum Intent {
 /// State of the reducer. Nothing survives a restart.
 #[derive(Clone, Debug)]
 pub struct Escrow {
-    operator: Option<Address>,
+    /// This node's validator and its operator.
+    own: Option<(ValidatorId, Address)>,
     height: Height,
 }
 
@@ -46,12 +47,12 @@ impl Escrow {
     /// Creates a reducer that has processed all heights up to and including `height`.
     #[must_use]
     pub const fn new(height: Height) -> Self {
-        Self { operator: None, height }
+        Self { own: None, height }
     }
 
-    /// Sets the operator of this node's validator. With `None`, no payment is counted.
-    pub const fn set_operator(&mut self, operator: Option<Address>) {
-        self.operator = operator;
+    /// Sets this node's validator and its operator. With `None`, no payment is counted.
+    pub const fn set_own(&mut self, own: Option<(ValidatorId, Address)>) {
+        self.own = own;
     }
 
     /// Returns the operator's payments in a height. Heights that were processed already are ignored.
@@ -64,13 +65,17 @@ impl Escrow {
     }
 
     fn own_payment(&self, event: &Event) -> Option<Intent> {
-        let (party, intent) = match event {
-            Event::Locked { payer, amount, .. } => (payer, Intent::Locked(*amount)),
-            Event::Released { to, amount, .. } => (to, Intent::Earned(*amount)),
-            Event::Refunded { to, amount, .. } => (to, Intent::Refunded(*amount)),
-            _ => return None,
-        };
-        (self.operator.as_ref() == Some(party)).then_some(intent)
+        let (own, operator) = self.own?;
+        match *event {
+            Event::Locked { payer, amount, .. } if payer == operator => {
+                Some(Intent::Locked(amount))
+            }
+            Event::Released { validator, amount, .. } if validator == own => {
+                Some(Intent::Earned(amount))
+            }
+            Event::Refunded { to, amount, .. } if to == operator => Some(Intent::Refunded(amount)),
+            _ => None,
+        }
     }
 }
 
@@ -101,13 +106,14 @@ mod tests {
             (locked, vec![Intent::Locked(amount)]),
             (Event::Locked { job, payer, amount }, vec![]),
             (released, vec![Intent::Earned(amount)]),
-            (Event::Released { job, to, amount, validator }, vec![]),
+            (Event::Released { job, to, amount, validator }, vec![Intent::Earned(amount)]),
+            (Event::Released { job, to, amount, validator: ValidatorId::ZERO }, vec![]),
             (refunded, vec![Intent::Refunded(amount)]),
             (Event::Refunded { job, to, amount }, vec![]),
             (Event::Burned { amount, job: Some(job), tx }, vec![]),
         ];
         let mut escrow = Escrow::new(Height(0));
-        escrow.set_operator(Some(OPERATOR));
+        escrow.set_own(Some((validator, OPERATOR)));
         for (height, (event, expected)) in (1..).zip(cases) {
             let height = Height(height);
             let intents = escrow.step(&Committed { height, events: vec![event.clone()] });
@@ -120,7 +126,7 @@ mod tests {
         let event = Event::Refunded { job: job(), to: OPERATOR, amount: Amount(5) };
         let input = |height| Committed { height: Height(height), events: vec![event.clone()] };
         let mut escrow = Escrow::new(Height(7));
-        escrow.set_operator(Some(OPERATOR));
+        escrow.set_own(Some((ValidatorId::ZERO, OPERATOR)));
         assert_eq!(escrow.step(&input(7)), []);
         assert_eq!(escrow.step(&input(8)), [Intent::Refunded(Amount(5))]);
         assert_eq!(escrow.step(&input(8)), []);

@@ -11,12 +11,13 @@ use net::TxEvent;
 use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use protocol::digest::TxId;
 use protocol::signed::Verified;
-use protocol::tx::Tx;
+use protocol::tx::{KeyKind, Tx};
 use tokio::sync::watch;
 
 use crate::catalogue::{ConsensusMessage, MempoolMessage};
 use crate::mailbox::{Outbox, Receive};
 use crate::mempool::admission::{Offered, TxAdmission, TxSource, view_of};
+use crate::mempool::repeats::Repeats;
 use crate::mempool::{AdmissionResult, MutedAccounts};
 use crate::network::sender::NetworkSender;
 use crate::snapshot::ChainSnapshot;
@@ -59,6 +60,7 @@ impl MempoolMetrics {
 #[derive(Debug)]
 pub(crate) struct MempoolActor {
     admission: TxAdmission,
+    repeats: Repeats,
     snapshot: Arc<ChainSnapshot>,
     verified: VerifiedTxs,
     muted: watch::Sender<MutedAccounts>,
@@ -80,6 +82,7 @@ impl MempoolActor {
     ) -> Self {
         Self {
             admission: TxAdmission::new(snapshot.state.chain_id()),
+            repeats: Repeats::default(),
             snapshot,
             verified,
             muted,
@@ -100,6 +103,27 @@ impl MempoolActor {
         }
         self.publish();
         offered
+    }
+
+    /// Handles a transaction of a client. One that is sent again is also gossiped again.
+    fn submit(&mut self, tx: Verified<Tx>) -> AdmissionResult {
+        let is_of_wallet = tx.message().key_kind == KeyKind::Wallet;
+        let admission = self.offer(tx, TxSource::Api).admission;
+        match admission {
+            AdmissionResult::Admitted(id) if is_of_wallet => {
+                self.repeats.add(id, self.snapshot.height);
+            }
+            AdmissionResult::Known(id) if is_of_wallet => self.gossip_again(&[id]),
+            _ => {}
+        }
+        admission
+    }
+
+    fn gossip_again(&self, ids: &[TxId]) {
+        let txs: Vec<_> = ids.iter().filter_map(|id| self.admission.pool().get(id)).collect();
+        if !txs.is_empty() {
+            self.network.send(|net| net.broadcast_txs_again(txs.iter().map(|tx| &***tx)));
+        }
     }
 
     /// Handles a transaction that a peer has gossiped.
@@ -135,6 +159,9 @@ impl MempoolActor {
         let reoffered = self.admission.included(ids, &snapshot.state);
         self.snapshot = snapshot;
         reoffered.iter().for_each(|offered| self.record(offered));
+        let pool = self.admission.pool();
+        let due = self.repeats.take_due(self.snapshot.height, |id| pool.contains(id));
+        self.gossip_again(&due);
         self.muted.send_replace(self.admission.muted().clone());
         self.publish();
     }
@@ -162,7 +189,7 @@ impl Receive for MempoolActor {
     fn receive(&mut self, message: MempoolMessage) {
         match message {
             MempoolMessage::Submit { tx, reply } => {
-                let admission = self.offer(*tx, TxSource::Api).admission;
+                let admission = self.submit(*tx);
                 // The client may have disconnected; the transaction stays.
                 let _gone = reply.send(admission);
             }

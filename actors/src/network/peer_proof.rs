@@ -2,20 +2,23 @@
 //! the handshake. A proof is a signature of the validator's session key over a peer id and a role.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use net::{NetHandle, PeerId, PeerProof, Role};
 use protocol::digest::ValidatorId;
 use protocol::keys::{PublicKey, SecretKey};
+use protocol::units::TimeMs;
 use tokio::sync::watch;
 
-use crate::clock::{monotonic, wall};
+use crate::clock::wall;
 use crate::network::sender::NetworkSender;
 use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
 
 /// Interval of renewal. A proof is valid for 24 hours.
-const RENEW_AFTER: Duration = Duration::from_secs(12 * 3_600);
+const RENEW_AFTER: TimeMs = TimeMs(12 * 3_600 * 1_000);
+/// How often the age of the proofs is checked while no block comes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(crate) struct ProofSigner {
@@ -62,7 +65,8 @@ impl ProofSigner {
     }
 
     /// Spawns a task that passes new proofs to the network: when the session key is registered,
-    /// after each key rotation, and every [`RENEW_AFTER`].
+    /// after each key rotation, every [`RENEW_AFTER`], and after the clock was set back: peers refuse a
+    /// proof from the future.
     pub(crate) fn start_renewal(
         self,
         net: &NetHandle,
@@ -70,21 +74,21 @@ impl ProofSigner {
         mut snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     ) {
         net.spawn(async move {
-            let mut sent: Option<(PublicKey, Instant)> = None;
+            let mut sent: Option<(PublicKey, TimeMs)> = None;
             loop {
                 let snapshot = snapshots.borrow_and_update().clone();
                 let signer = self.signer(&snapshot).map(|(_, key)| key.public());
-                let is_fresh = |(key, at): (PublicKey, Instant)| {
-                    Some(key) == signer && at.elapsed() < RENEW_AFTER
+                let is_fresh = |(key, at): (PublicKey, TimeMs)| {
+                    Some(key) == signer
+                        && wall().checked_sub(at).is_some_and(|age| age < RENEW_AFTER)
                 };
                 if !sent.is_some_and(is_fresh)
                     && let Some((own, sentries)) = self.sign(&snapshot)
                 {
                     network.send(|net| net.set_proofs(own, sentries));
-                    sent = signer.map(|key| (key, monotonic()));
+                    sent = signer.map(|key| (key, wall()));
                 }
-                // The timeout renews the proofs even if the chain has halted.
-                let changed = tokio::time::timeout(RENEW_AFTER, snapshots.changed()).await;
+                let changed = tokio::time::timeout(CHECK_INTERVAL, snapshots.changed()).await;
                 if changed.is_ok_and(|changed| changed.is_err()) {
                     return;
                 }

@@ -19,9 +19,8 @@ impl NetworkSender {
     /// Sends a command, unless the node is stopping. A full queue of urgent commands, such as
     /// votes, means that the event loop is stuck, and halts the node.
     ///
-    /// Any other command that finds no room is dropped. Actors repeat their requests, but a
-    /// client's transaction is gossiped only once: if that command is dropped, the transaction
-    /// stays in this node's mempool, and only a block that this node proposes can include it.
+    /// Any other command that finds no room is dropped. Actors repeat their requests, and the mempool
+    /// the transactions of its clients.
     pub(crate) fn send(&self, command: impl FnOnce(&NetHandle) -> Result<(), CommandError>) {
         if self.supervisor.is_closed() {
             return;

@@ -72,8 +72,9 @@ impl ServedData {
 
 impl net::Chain for ServedData {
     fn tip(&self) -> Tip {
+        let oldest = self.storage.blocks().first();
         let snapshot = self.views.snapshots.borrow();
-        Tip { height: snapshot.height, block: snapshot.block }
+        Tip { height: snapshot.height, block: snapshot.block, oldest }
     }
 
     fn round_messages(&self, height: Height, round: Round) -> Vec<Vec<u8>> {

@@ -46,6 +46,7 @@ use crate::network::peer_proof::ProofSigner;
 use crate::network::routes::{Routes, Topology};
 use crate::network::sender::NetworkSender;
 use crate::network::served_data::ServedData;
+use crate::seen_votes::SeenVotes;
 use crate::staking::workflow::ValidatorStatus;
 use crate::supervisor::{Fatal, Supervisor};
 use crate::unlimited_sender::UnlimitedSender;
@@ -61,9 +62,10 @@ pub struct NodeParts {
     pub storage: Storage,
     /// Data that was read when storage was opened.
     pub recovered: Recovered,
-    /// Number of blocks between two snapshots of the state,
-    /// [`SNAPSHOT_INTERVAL`](crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL) except in tests.
+    /// Number of blocks between two snapshots of the state.
     pub snapshot_interval: u64,
+    /// Whether a validator on a local chain runs the doppelganger check, as it does on all others.
+    pub doppelganger_check: bool,
     /// A recent block that the operator trusts. If neither the stored state nor the stored blocks
     /// reach it, the node fetches a snapshot from peers before it starts.
     pub checkpoint: Option<Checkpoint>,
@@ -161,6 +163,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         routes,
         snapshots: views.snapshots,
         window: views.window,
+        seen_votes: SeenVotes::new(),
         host: Host::new(parts.engine.clone()),
         engine: parts.engine,
         byzantine: byzantine.clone(),
@@ -200,6 +203,7 @@ fn restore(parts: &mut NodeParts, storage: &StorageHandle) -> Result<(Restored, 
     let began = monotonic();
     let join = JoinSettings {
         checkpoint: parts.checkpoint,
+        snapshot_interval: parts.snapshot_interval,
         net: &parts.net,
         peer_store: &parts.peer_store,
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{AdmissionWindow, Boot, Effect, Halt, Machine, Signer, Timing};
+use protocol::units::Height;
 use tokio::sync::watch;
 
 use super::build::NodeParts;
@@ -57,10 +58,11 @@ pub(super) fn boot(
         // A random seed for the order of equally ranked peers.
         peer_order: RandomState::new().hash_one(()),
     };
-    let stopped_ago = parts.recovered.stopped_ago;
-    // The doppelganger check delays signing to detect another host that uses the same key. Local
-    // test networks and quick restarts skip it.
-    let skips_check = parts.genesis.is_local() || was_down_briefly(stopped_ago, restore_time);
+    // The doppelganger check delays signing to detect another host that uses the same key. A local
+    // chain has it only on request, and not at its first start, which it would delay by a minute.
+    let has_signed = boot.last_signed.is_some_and(|last| last.point.height > Height::ZERO);
+    let is_wanted = !parts.genesis.is_local() || (parts.doppelganger_check && has_signed);
+    let skips_check = !is_wanted || was_down_briefly(parts.recovered.sole_signer_ago, restore_time);
     let booted = if skips_check || boot.signer.is_none() {
         Machine::boot(boot)
     } else {
@@ -72,7 +74,7 @@ pub(super) fn boot(
         Fatal::new(reason, halt.to_string())
     };
     let (machine, effects) = booted.map_err(fatal)?;
-    // The write-ahead log lacks the last signed message, so the node signs only after `through`.
+    // The write-ahead log lacks the last signed message, or blocks below it are missing.
     if let Some(through) = machine.silent_through() {
         tracing::warn!(tip = %snapshot.height, %through, "sign_state_above_tip");
     }
@@ -137,6 +139,7 @@ pub(super) fn consensus(node: &Node, startup: &Startup, start: ConsensusStart) -
             evidence: actors.evidence.clone(),
         },
         window: start.window_sender,
+        seen_votes: node.seen_votes.clone(),
         refetch: Refetch::new(start.missing, node.storage.clone(), node.network.clone()),
         snapshot_schedule: SnapshotSchedule {
             storage: node.storage.clone(),

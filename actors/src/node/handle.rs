@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use net::{NetHandle, NetworkView};
-use protocol::digest::{Address, ChainId, Digest, TxId};
+use protocol::digest::{Address, ChainId, Digest, TxId, ValidatorId};
 use protocol::events::Availability;
 use protocol::keys::{PublicKey, SecretKey};
 use protocol::signed::{Signed, Verified};
@@ -30,6 +30,7 @@ use crate::feed::EventFeed;
 use crate::jobs::view::ChainView;
 use crate::mailbox::AskError;
 use crate::mempool::AdmissionResult;
+use crate::seen_votes::SeenVotes;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::ValidatorStatus;
 use crate::supervisor::Fatal;
@@ -171,6 +172,24 @@ impl NodeHandle {
         self.node.window.borrow().is_checking_for_doppelganger()
     }
 
+    /// The height up to which the sign-state keeps the node from signing, until it has passed it.
+    #[must_use]
+    pub fn silent_through(&self) -> Option<Height> {
+        self.node.window.borrow().silent_through()
+    }
+
+    /// Whether the validator has got keys of another host, which may have yet to take effect.
+    #[must_use]
+    pub fn is_replaced(&self) -> bool {
+        self.node.keys.is_replaced(&self.snapshot().state)
+    }
+
+    /// The newest votes that the node has seen.
+    #[must_use]
+    pub fn seen_votes(&self) -> &SeenVotes {
+        &self.node.seen_votes
+    }
+
     /// The public consensus key of the next height. `None` if the node has none, or if its validator has
     /// rotated to a key of another host.
     #[must_use]
@@ -185,6 +204,12 @@ impl NodeHandle {
     pub fn session_key(&self) -> Option<PublicKey> {
         let key = self.node.keys.session(&self.snapshot().state);
         key.map(|key| key.public())
+    }
+
+    /// The validator that will sign with this node's keys from a later height on, and has others so far.
+    #[must_use]
+    pub fn validator_taken_over(&self) -> Option<ValidatorId> {
+        self.node.keys.validator_taken_over(&self.snapshot().state)
     }
 
     /// Adds a new consensus or session key for a key rotation. The chain determines the height from
@@ -328,7 +353,7 @@ impl NodeHandle {
     /// seconds until it [is drained](Self::is_drained). Further calls do nothing.
     ///
     /// # Errors
-    /// If storage cannot record the orderly shutdown.
+    /// If a thread of storage has panicked.
     pub fn shutdown(&self) -> io::Result<()> {
         let running = self.running.lock();
         let running = running.unwrap_or_else(PoisonError::into_inner).take();

@@ -23,6 +23,7 @@ use crate::mempool::MutedAccounts;
 use crate::network::outputs::Outputs;
 use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
+use crate::seen_votes::SeenVotes;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::workflow::ValidatorStatus;
 use crate::submitter::Submitter;
@@ -39,6 +40,7 @@ pub(super) struct Node {
     pub(super) snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     pub(super) validator_status: watch::Receiver<ValidatorStatus>,
     pub(super) window: watch::Receiver<Arc<AdmissionWindow>>,
+    pub(super) seen_votes: SeenVotes,
     pub(super) feed: EventFeed,
     pub(super) storage: StorageHandle,
     pub(super) net: NetHandle,

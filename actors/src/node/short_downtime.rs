@@ -9,10 +9,10 @@ use std::time::Duration;
 const SHORT_DOWNTIME: Duration = Duration::from_secs(60);
 
 /// Whether the node was down only briefly. The time to restore the state counts as downtime, because
-/// fetching a snapshot can take hours. `stopped_ago` is the time since the last clean shutdown,
-/// or `None` if the key may be in use elsewhere (see `HomeLock::stopped_ago` in `storage`).
-pub(super) fn was_down_briefly(stopped_ago: Option<Duration>, restore_time: Duration) -> bool {
-    stopped_ago.is_some_and(|ago| ago.saturating_add(restore_time) < SHORT_DOWNTIME)
+/// fetching a snapshot can take hours. `sole_signer_ago` is how long ago this host was known to be the
+/// only signer, or `None` if the key may be in use elsewhere (see [`storage::sign::presence`]).
+pub(super) fn was_down_briefly(sole_signer_ago: Option<Duration>, restore_time: Duration) -> bool {
+    sole_signer_ago.is_some_and(|ago| ago.saturating_add(restore_time) < SHORT_DOWNTIME)
 }
 
 #[cfg(test)]

@@ -212,6 +212,7 @@ impl Staking {
             | Event::Unjailed { validator }
             | Event::KeysRotated { validator, .. }
             | Event::PeerChanged { validator, .. }
+            | Event::PayoutChanged { validator, .. }
             | Event::Activated { validator, .. }
             | Event::AvailabilityChanged { validator, .. }
             | Event::SlashHeld { validator, .. }
@@ -241,6 +242,7 @@ impl Staking {
             Event::Tombstoned { .. } => "validator_tombstoned",
             Event::KeysRotated { .. } => "validator_keys_rotated",
             Event::PeerChanged { .. } => "validator_peer_changed",
+            Event::PayoutChanged { .. } => "validator_payout_changed",
             _ => return intents,
         };
         if own {

@@ -1,9 +1,6 @@
 //! Goal: nodes commit the same blocks, with and without transactions, and export metrics about
 //! them.
 
-use std::time::Duration;
-
-use actors::clock::wall;
 use protocol::digest::Address;
 use protocol::units::Amount;
 
@@ -34,7 +31,6 @@ fn a_running_node_exports_its_metrics() {
         .collect();
     for name in [
         "palisade_consensus_height",
-        "palisade_consensus_last_commit_timestamp_seconds",
         "palisade_actor_mailbox_depth",
         "palisade_slashing_slashes_total",
         "palisade_jobs_total",
@@ -46,20 +42,4 @@ fn a_running_node_exports_its_metrics() {
     ] {
         assert!(names.iter().any(|found| found == name), "{name} is missing from {names:?}");
     }
-}
-
-/// Goal: the metric of the last commit uses the wall clock, not the block time. On a chain that
-/// starts long after its genesis, block times lag far behind, and the chain would look stalled.
-#[test]
-fn the_last_commit_timestamp_uses_the_wall_clock() {
-    let began = Duration::from_millis(wall().0).as_secs_f64();
-    let cluster = Cluster::start(1);
-    cluster.wait_height(2);
-    let families = cluster.nodes[0].as_ref().unwrap().registry.gather();
-    let committed_at = families
-        .iter()
-        .find(|family| family.name() == "palisade_consensus_last_commit_timestamp_seconds")
-        .map(|family| family.get_metric()[0].get_gauge().get_value());
-    let since_start = committed_at.unwrap() - began;
-    assert!((0.0..3_600.0).contains(&since_start), "{since_start} s");
 }

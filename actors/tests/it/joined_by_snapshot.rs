@@ -74,6 +74,8 @@ fn append_invalid_blocks(cluster: &Cluster, index: usize) -> Height {
         let other = other.clone();
         log.append(&CommittedBlock { height, ..other }).unwrap();
     }
+    // A node trusts a stored block shortly below its tip more than an older checkpoint.
+    log.append(&CommittedBlock { height: tip.plus(2_000), ..other }).unwrap();
     log.sync().unwrap();
     tip
 }

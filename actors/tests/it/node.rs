@@ -125,6 +125,7 @@ pub(crate) fn start_node(
         storage,
         recovered,
         snapshot_interval: SNAPSHOT_INTERVAL,
+        doppelganger_check: false,
         checkpoint,
         net,
         peer_store: Arc::new(JsonPeerStore::new(&data)),

@@ -23,8 +23,8 @@ use crate::output::Output;
 
 /// Hint for a home without the operator's key. A new key would have neither money nor a validator.
 const OPERATOR_KEY_HINT: &str = "Run the command in the home that has the operator's key, which \
-    need not be on the node's host: palisade --home HOME (docs/operations/joining.md). \
-    palisade keys import --role operator restores the key from its recovery words.";
+    need not be on the node's host: palisade --home HOME. If that machine is offline, add --unsigned FILE \
+    (docs/operations/offline-key.md). palisade keys import --role operator restores the key from its recovery words.";
 
 /// The nodes that a client command talks to, with the local chain and keys.
 #[derive(Debug)]

@@ -9,11 +9,13 @@ use clap::Subcommand;
 use keystore::dev;
 use palisade_sdk::{Inclusion, SignedTx};
 use protocol::digest::{Address, TxId};
+use protocol::tx::{Transfer, TxBody};
 use protocol::units::Amount;
 use serde::Serialize;
 
 use super::Context;
 use super::chain::list_lines;
+use super::sender::{Sender, SenderArgs};
 use crate::client::node_client::NodeClient;
 use crate::output::as_text;
 
@@ -42,6 +44,8 @@ pub(crate) enum AccountCommand {
         /// Amount, such as 1.5PAL or 1500000upal.
         #[arg(value_parser = parse_amount)]
         amount: u64,
+        #[command(flatten)]
+        sender: SenderArgs,
     },
 }
 
@@ -59,7 +63,9 @@ pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
             let address = address_of(&node, account.as_deref())?;
             list_txs(context, &node, &address, *limit, *after)
         }
-        AccountCommand::Transfer { to, amount } => transfer(context, &node, to, *amount),
+        AccountCommand::Transfer { to, amount, sender } => {
+            transfer(context, &node, sender, to, *amount)
+        }
     }
 }
 
@@ -120,15 +126,21 @@ fn format_tx(row: &AccountTransaction) -> String {
     line
 }
 
-fn transfer(context: &Context, node: &NodeClient, to: &str, amount: u64) -> Result<Exit> {
-    let chain = node.chain()?;
+fn transfer(
+    context: &Context,
+    node: &NodeClient,
+    args: &SenderArgs,
+    to: &str,
+    amount: u64,
+) -> Result<Exit> {
     let to = address_of(node, Some(to))?;
-    let wallet = node.account_key(&chain)?;
-    let (tx, included) = node.client(&chain).transfer(&wallet, to, Amount(amount))?;
-    context.output.document(&IncludedTx::new("palisade.transfer/1", &tx, &included), || {
-        format!("{} to {to}, included at height {}", format_pal(amount), included.height)
-    });
-    Ok(Exit::Ok)
+    let sender = Sender::new(context, node, args, |chain| node.account_key(chain))?;
+    let body = TxBody::Transfer(Transfer { to, amount: Amount(amount) });
+    sender.send(&[&|_| Ok(body.clone())], |tx, included| {
+        context.output.document(&IncludedTx::new("palisade.transfer/1", tx, included), || {
+            format!("{} to {to}, included at height {}", format_pal(amount), included.height)
+        });
+    })
 }
 
 /// The document that commands print about an included transaction. Id, nonce and fee are those

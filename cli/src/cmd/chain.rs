@@ -14,6 +14,7 @@ use node::home::Chain;
 use node::problem::from_error;
 use palisade_sdk::{Client, Trust, faulty_node};
 use protocol::digest::ChainId;
+use protocol::light_client::Checkpoint;
 use protocol::units::Height;
 use serde::Serialize;
 use serde_json::Value;
@@ -53,7 +54,7 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
         ChainCommand::Show => {
             let chain = node.transport.chain()?;
             local_chain(&node, chain.chain_id)?;
-            output.document(&chain, || key_value_lines(&chain));
+            output.document(&chain, || chain_lines(&chain));
         }
         ChainCommand::Params => {
             let found = node.transport.params()?;
@@ -99,10 +100,14 @@ fn checkpoint(
         std::fs::write(to, known.to_bytes())
             .with_context(|| format!("cannot write {}", to.display()))?;
     }
-    let checkpoint = known.checkpoint().to_string();
+    print_checkpoint(context, &known.checkpoint());
+    Ok(())
+}
+
+pub(super) fn print_checkpoint(context: &Context, checkpoint: &Checkpoint) {
+    let checkpoint = checkpoint.to_string();
     let document = CheckpointDocument { schema: "palisade.chain-checkpoint/1", checkpoint };
     context.output.document(&document, || document.checkpoint.clone());
-    Ok(())
 }
 
 /// The chain of the home or the testnet, which must be the one that the node says it is on. `None`
@@ -189,6 +194,25 @@ pub(crate) fn list_lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String 
     items.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
+fn chain_lines(chain: &api::chain::Chain) -> String {
+    let mut lines = vec![
+        ("chain_name", chain.chain_name.clone()),
+        ("chain_id", chain.chain_id.to_string()),
+        ("height", chain.height.to_string()),
+        ("block_id", chain.block_id.to_string()),
+        ("state_root", chain.state_root.to_string()),
+    ];
+    let totals = [("total", chain.total), ("genesis_supply", chain.genesis_supply)];
+    let amounts = chain.compartments.entries().into_iter().chain(totals);
+    lines.extend(amounts.map(|(name, amount)| (name, format_pal(amount.0))));
+    labelled_lines(&lines)
+}
+
+/// Formats lines of `label value`, with control characters escaped.
+pub(crate) fn labelled_lines(lines: &[(&str, String)]) -> String {
+    list_lines(lines, |(label, value)| format!("{label:<16} {}", printable(value)))
+}
+
 fn validator_line(row: &Validator) -> String {
     let (moniker, stake) = (printable(&row.moniker), format_pal(row.stake.0));
     let calls = match (row.state, row.held_slashes.is_empty()) {
@@ -196,5 +220,13 @@ fn validator_line(row: &Validator) -> String {
         (_, true) => "",
         (_, false) => "held_slash",
     };
-    format!("{moniker:<12} {:<11} {calls:<14} {stake:>14} {}", row.state, row.id.to_text())
+    let (state, id) = (row.state, row.id.to_text());
+    let vote =
+        row.last_vote.map_or_else(|| "no recent vote".to_owned(), |at| format!("voted at {at}"));
+    let line = format!("{moniker:<12} {state:<11} {calls:<14} {stake:>14} {id} {vote}");
+    if row.active_stake < row.stake {
+        format!("{line}; {} active", format_pal(row.active_stake.0))
+    } else {
+        line
+    }
 }

@@ -29,7 +29,7 @@ pub(crate) struct DoctorArgs {
 /// Sets of checks; each includes the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum CheckProfile {
-    /// Check this machine: sandbox, engine, processor, ports, descriptors, clock, disk.
+    /// Check this machine: sandbox, engine, processor, ports, descriptors, clock, disk, and a validator's keys.
     Local,
     /// Also go through the checklist for a deployment.
     Deploy,
@@ -73,6 +73,8 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         if args.profile >= CheckProfile::Deploy {
             let expected = args.genesis_hash.as_ref();
             rows.extend(deployment::rows(&context.home, &config, expected, &sandbox_rows));
+        } else {
+            rows.extend(deployment::signer_rows(&context.home, &config));
         }
         if args.profile == CheckProfile::Production {
             let node = context.node_client().map_err(|error| error.to_string());

@@ -4,31 +4,36 @@
 //! 2. Each founder runs `entry` to sign its registration, and sends the entry file to the others.
 //! 3. Each founder runs `build` on the rules and all entries, and gets the same genesis file.
 //! 4. The founders compare the results with `check` and `hash`. The hash is the chain id.
+//!
+//! `export` and `adopt` continue a chain that has stopped for good.
 
 mod entry;
+mod successor;
 mod summary;
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use api::amount::parse_amount;
 use api::{ErrorCode, Exit, Problem, refuse};
 use clap::{Subcommand, ValueEnum};
 use keystore::file::read_user_file;
 use node::clock::unix_millis;
 use node::home::Chain;
-use protocol::genesis::GenesisValidator;
-use protocol::genesis::founding;
+use protocol::digest::ChainId;
+use protocol::genesis::{GenesisAccount, GenesisValidator, founding};
 use protocol::limits::GENESIS_BYTES_MAX;
 use protocol::params::Params;
-use protocol::units::TimeMs;
+use protocol::units::{Amount, TimeMs};
 use serde::Serialize;
 
 use self::summary::print_summary;
 use super::Context;
 
 pub(crate) use self::entry::Founder;
+pub(super) use self::entry::entry_text;
 
 /// Parameters that a new rules file starts with.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -49,6 +54,9 @@ pub(crate) enum GenesisCommand {
         /// Parameters to start from.
         #[arg(long, value_enum, default_value = "network")]
         preset: Preset,
+        /// Initial balance of an account, such as pal1...=5000PAL; can be repeated.
+        #[arg(long, value_name = "ADDRESS=AMOUNT", value_parser = parse_account)]
+        fund: Vec<GenesisAccount>,
         /// File to write the rules to.
         #[arg(long, value_name = "FILE", default_value = "rules.toml")]
         to: PathBuf,
@@ -76,6 +84,21 @@ pub(crate) enum GenesisCommand {
         /// Genesis file to hash.
         file: PathBuf,
     },
+    /// Write the genesis of a successor to this home's chain, which has stopped for good.
+    ///
+    /// Balances carry over, and open jobs are refunded. The node must be stopped. All nodes at the same
+    /// height write the same file.
+    Export(successor::ExportArgs),
+    /// Check the genesis of a successor against this node's own state, and move the home to it.
+    ///
+    /// The node must be stopped. It keeps its keys; the data of the old chain is set aside.
+    Adopt {
+        /// Genesis file from `palisade genesis export`.
+        file: PathBuf,
+        /// The hash on which the operators have agreed.
+        #[arg(long, value_name = "HEX")]
+        genesis_hash: ChainId,
+    },
 }
 
 #[derive(Serialize)]
@@ -93,12 +116,23 @@ struct RulesWritten<'a> {
 
 pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
     match command {
-        GenesisCommand::New { name, preset, to } => write_rules(context, name, *preset, to),
+        GenesisCommand::New { name, preset, fund, to } => {
+            write_rules(context, name, *preset, fund, to)
+        }
         GenesisCommand::Entry(args) => entry::run(context, args),
         GenesisCommand::Build { rules, entries, to } => build(context, rules, entries, to),
         GenesisCommand::Check { file } => {
             let chain = Chain::from_user_file(file)?;
-            print_summary(context, &chain.genesis, file, &[])
+            print_summary(
+                context,
+                &chain.genesis,
+                file,
+                &summary::init_step(&chain.genesis, file, &[]),
+            )
+        }
+        GenesisCommand::Export(args) => successor::export(context, args),
+        GenesisCommand::Adopt { file, genesis_hash } => {
+            successor::adopt(context, file, genesis_hash)
         }
         GenesisCommand::Hash { file } => {
             let id = Chain::from_user_file(file)?.id;
@@ -110,12 +144,27 @@ pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
     }
 }
 
-fn write_rules(context: &Context, name: &str, preset: Preset, to: &Path) -> Result<Exit> {
+fn parse_account(text: &str) -> Result<GenesisAccount> {
+    let (address, amount) = text.split_once('=').context("expected ADDRESS=AMOUNT")?;
+    let balance = Amount(parse_amount(amount).map_err(anyhow::Error::msg)?);
+    Ok(GenesisAccount { address: address.parse()?, balance })
+}
+
+fn write_rules(
+    context: &Context,
+    name: &str,
+    preset: Preset,
+    accounts: &[GenesisAccount],
+    to: &Path,
+) -> Result<Exit> {
     let params = match preset {
         Preset::Network => Params::network(),
         Preset::Local => Params::local(),
     };
-    let text = founding::rules_template(name, TimeMs(unix_millis()), &params);
+    let mut text = founding::rules_template(name, TimeMs(unix_millis()), &params);
+    for GenesisAccount { address, balance } in accounts {
+        text += &format!("\n[[account]]\naddress = \"{address}\"\nbalance = {}\n", balance.0);
+    }
     // Parsing the template validates the chain name before anything is written.
     founding::read_rules(text.as_bytes()).map_err(|error| invalid_rules(to, &error))?;
     write_new(to, text.as_bytes())?;
@@ -152,7 +201,7 @@ fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Res
     let genesis =
         founding::build_genesis(&text, founders).map_err(|error| invalid_rules(rules, &error))?;
     write_new(to, genesis.to_toml().as_bytes())?;
-    print_summary(context, &genesis, to, entries)
+    print_summary(context, &genesis, to, &summary::init_step(&genesis, to, entries))
 }
 
 fn invalid_rules(path: &Path, error: &dyn std::fmt::Display) -> Problem {
@@ -169,7 +218,7 @@ fn read_rules_file(path: &Path) -> Result<Vec<u8>, Problem> {
 }
 
 /// Creates a file with default permissions. Fails if the file exists.
-fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
+pub(super) fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     match file.and_then(|mut file| file.write_all(bytes)) {
         Ok(()) => Ok(()),

@@ -1,6 +1,6 @@
 //! `palisade init`: creates the home directory of one node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use api::{ErrorCode, Exit, Problem, refuse};
@@ -54,15 +54,7 @@ struct NewHome<'a> {
 
 /// Checks the genesis hash and writes `genesis.toml` and `node.toml`. Fails if either file exists.
 pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
-    let chain = Chain::from_user_file(&args.chain)?;
-    if chain.id != args.genesis_hash {
-        refuse!(
-            ErrorCode::ConfigChain,
-            "--genesis-hash {} but the file has {}",
-            args.genesis_hash,
-            chain.id
-        );
-    }
+    let chain = read_genesis(&args.chain, &args.genesis_hash)?;
     let home = &context.home;
     if home.genesis_file().exists() || home.config_file().exists() {
         refuse!(ErrorCode::HomeExists, "{}", home.root().display());
@@ -94,14 +86,12 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
             NodeRole::Validator if has_peer_key => {
                 "palisade sign-state init --floor 0, then palisade node run"
             }
-            NodeRole::Validator => {
-                "palisade keys new --role consensus (then session, vrf, peer; operator offline), then \
-                 palisade sign-state init --floor 0"
-            }
+            NodeRole::Validator => "palisade keys init, then palisade node run",
             NodeRole::Sentry => {
                 "palisade keys new --role peer; name its validators in net.private_peer_ids of node.toml, then \
                  palisade net check"
             }
+            NodeRole::Client => "palisade keys new --role wallet, or --role peer to run a node",
             _ => "palisade keys new --role peer, then palisade node run",
         };
         format!(
@@ -111,6 +101,18 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
         )
     });
     Ok(Exit::Ok)
+}
+
+/// Reads a genesis file, which must have this hash.
+pub(super) fn read_genesis(file: &Path, hash: &ChainId) -> Result<Chain> {
+    let chain = Chain::from_user_file(file)?;
+    if chain.id != *hash {
+        let text = format!("--genesis-hash {hash} but the file has {}", chain.id);
+        let hint =
+            "Get the file and its hash again; palisade genesis check FILE shows its content.";
+        return Err(Problem::new(ErrorCode::ConfigChain, text).hint(hint).into());
+    }
+    Ok(chain)
 }
 
 /// All peers from `--peer` and the entry files, except this home's own node.

@@ -26,6 +26,10 @@ use super::sign_state::describe;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
+    /// Create the keys that a validator's node signs with: consensus, session, vrf and peer.
+    ///
+    /// Keys that exist are kept. In a home with a genesis, a new consensus key gets its sign-state.
+    Init,
     /// Create a key. For wallets and operators, 24 words are shown once as a backup.
     New {
         /// Role of the key, which determines what it may sign.
@@ -138,6 +142,7 @@ struct FileWritten {
 
 pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
     match command {
+        KeysCommand::Init => init(context),
         KeysCommand::New { role, name } => new(context, *role, name),
         KeysCommand::Import {
             role,
@@ -183,6 +188,30 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
         }
         KeysCommand::Export { name, role, to } => export(context, name, *role, to),
     }
+}
+
+fn init(context: &Context) -> Result<Exit> {
+    let (home, dir) = (&context.home, context.home.keys_dir());
+    let mut roles = vec![KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf, KeyRole::Peer];
+    let existing = file::list(&dir)?;
+    roles.retain(|role| existing.iter().all(|key| key.label.role != *role));
+    if roles.is_empty() {
+        return list(context);
+    }
+    let password = password::read_new(context.global.password_file.as_deref())?;
+    // The node opens all its keys with one password.
+    if let Some(key) = existing.iter().find(|key| key.label.role.is_hot() && !key.label.dev) {
+        key.decrypt(&password)?;
+    }
+    for role in roles {
+        context.output.progress(&format!("creating the {role} key"));
+        let key = keystore::format::random_key()?;
+        if role == KeyRole::Consensus && home.genesis_file().exists() {
+            node::keys::create_sign_state(home, &home.lock()?, home.chain()?.id, key.public())?;
+        }
+        file::create(&dir, "main", &key, &password, new_label(role, &key))?;
+    }
+    list(context)
 }
 
 fn new(context: &Context, role: KeyRole, name: &str) -> Result<Exit> {

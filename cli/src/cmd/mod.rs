@@ -18,19 +18,24 @@ pub(crate) mod man;
 pub(crate) mod model;
 pub(crate) mod net;
 pub(crate) mod node;
+mod quorum;
 pub(crate) mod receipt;
 mod registration;
 pub(crate) mod sandbox;
+mod sender;
 pub(crate) mod sign_state;
 pub(crate) mod status;
 pub(crate) mod testnet;
 pub(crate) mod tx;
+mod unsigned;
 pub(crate) mod validator;
+
+use std::io::IsTerminal as _;
 
 use ::node::config::load::LoadedConfig;
 use ::node::home::Home;
 use anyhow::Result;
-use api::Exit;
+use api::{ErrorCode, Exit, refuse};
 
 use crate::cli::Command;
 use crate::client::node_client::NodeClient;
@@ -58,6 +63,23 @@ impl Context {
         let chain = has_chain.then(|| self.home.chain()).transpose()?;
         loaded.check(chain.as_ref().map(|chain| &*chain.genesis.chain_name))?;
         Ok(loaded)
+    }
+
+    /// Asks for confirmation on the terminal, unless `yes` is set.
+    pub(crate) fn confirm(&self, yes: bool) -> Result<()> {
+        if yes {
+            return Ok(());
+        }
+        if !std::io::stdin().is_terminal() {
+            refuse!(ErrorCode::ApiBadRequest, "not a terminal: confirm with --yes");
+        }
+        self.output.notice("type yes to continue:");
+        let mut line = String::new();
+        std::io::stdin().read_line(&mut line)?;
+        if line.trim() != "yes" {
+            refuse!(ErrorCode::ApiBadRequest, "not confirmed; nothing was done");
+        }
+        Ok(())
     }
 
     /// Creates a client for the node that the options or the home select.

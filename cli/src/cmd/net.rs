@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::Result;
 use api::admin::{Drain, DrainRequest};
 use api::network::{Ban, Peer, PeerList};
-use api::{Exit, Problem, printable};
+use api::status::{Status, SyncStatus};
+use api::{ErrorCode, Exit, Problem, printable};
 use clap::Subcommand;
 use net::{JsonPeerStore, PeerStore as _};
 use node::clock::{rfc3339, unix_millis};
@@ -67,6 +68,9 @@ pub(crate) struct DrainArgs {
     /// Return at once, without waiting until the node can be stopped.
     #[arg(long, conflicts_with = "off")]
     no_wait: bool,
+    /// Drain even if the chain would stop without this node, because other validators are off.
+    #[arg(long, conflicts_with = "off")]
+    force: bool,
 }
 
 pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
@@ -180,6 +184,9 @@ fn print_banned_addresses(context: &Context) -> Result<Exit> {
 /// Runs `palisade drain`: the node keeps voting but takes no new jobs, until `--off` is given or
 /// the node restarts. Waits until it can be stopped. The API calls this operation `quiesce`.
 pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
+    if !args.off && !args.force {
+        super::quorum::check_stop(context)?;
+    }
     let request = DrainRequest { on: !args.off };
     let ask = || admin::post::<Drain>(context, None, "/v1/admin/quiesce", &request);
     let mut state = ask()?;
@@ -188,6 +195,12 @@ pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
         context.output.progress("waiting until the chain shows it and the open seats have ended");
     }
     while must_wait(&state) {
+        let status: Status = admin::get(context, "/v1/admin/status")?;
+        if let SyncStatus::Stalled { reason, .. } = status.sync {
+            let hint =
+                "No seat is missed while the chain stands still, so the node can be stopped.";
+            return Err(Problem::new(ErrorCode::CheckCommitAge, reason).hint(hint).into());
+        }
         std::thread::sleep(DRAIN_POLL_INTERVAL);
         state = ask()?;
     }

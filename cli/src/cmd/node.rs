@@ -1,17 +1,29 @@
-//! `palisade node run`: runs a node in the foreground until a signal or a fatal error stops it.
-//! The node itself is in `node::run`.
+//! `palisade node …`: runs a node ([`node::run`]), and backs up, restores or resets its data
+//! ([`storage::maintenance`]).
 
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use actors::byzantine::{NoProfiles, Profiles};
 use anyhow::Result;
-use api::Exit;
+use api::{ErrorCode, Exit, Problem, refuse};
 use clap::Subcommand;
-use node::home::Chain;
+use keystore::file;
+use node::config::checkpoint::with_checkpoint;
+use node::config::load::LoadedConfig;
+use node::home::{Chain, Home};
 use node::run::{self, InheritedSockets, RunOptions};
 use protocol::keys::PublicKey;
+use protocol::light_client::Checkpoint;
+use serde::Serialize;
+use storage::maintenance::{self, StoppedData};
+use storage::paths::{SIGN_STATE, SNAPSHOTS};
+use storage::{HomeLock, snapshots};
 
 use super::Context;
+
+/// A copy reports its progress each time that it has passed this many bytes.
+const PROGRESS_BYTES: u64 = 256 << 20;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
@@ -20,6 +32,33 @@ pub(crate) enum NodeCommand {
         /// Id of the parent process; the node exits when that process exits.
         #[arg(long, value_name = "PID", hide = true)]
         die_with: Option<u32>,
+    },
+    /// Copy what is safe to restore: genesis, configuration, blocks and snapshots. The node may be running.
+    ///
+    /// The backup has neither keys nor the sign-state, so it cannot lead to double signing.
+    Backup {
+        /// Directory to create for the backup.
+        #[arg(long, value_name = "DIR")]
+        to: PathBuf,
+    },
+    /// Replace the blocks and snapshots of a stopped node by those of a backup, or create a home from it.
+    ///
+    /// Keys and sign-state stay as they are. The former blocks are kept as a backup in data/former.
+    Restore {
+        /// Directory that `palisade node backup` has written.
+        #[arg(value_name = "DIR")]
+        backup: PathBuf,
+    },
+    /// Print a recent block from which another node can start at once, as HEIGHT:HASH.
+    Checkpoint,
+    /// Remove the state, blocks and snapshots of a stopped node, so that it gets them from its peers again.
+    ///
+    /// Keys and sign-state stay as they are. The former blocks are kept as a backup in data/former.
+    Reset {
+        /// Recent block from somebody you trust, to start from a snapshot. It is needed if the peers have
+        /// pruned the first blocks, and is written to the configuration.
+        #[arg(long, value_name = "HEIGHT:HASH")]
+        checkpoint: Option<Checkpoint>,
     },
 }
 
@@ -35,7 +74,16 @@ pub(crate) fn take_sockets() {
 }
 
 pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
-    let NodeCommand::Run { die_with } = command;
+    match command {
+        NodeCommand::Run { die_with } => run_node(context, *die_with),
+        NodeCommand::Backup { to } => back_up(context, &Home::at(to)),
+        NodeCommand::Restore { backup } => restore(context, &Home::at(backup)),
+        NodeCommand::Checkpoint => print_checkpoint(context),
+        NodeCommand::Reset { checkpoint } => reset(context, checkpoint.as_ref()),
+    }
+}
+
+fn run_node(context: &Context, die_with: Option<u32>) -> Result<Exit> {
     // Limit the freed memory that the allocator retains. A failure only costs memory.
     let _succeeded = node::heap::keep_small();
     let sockets =
@@ -48,10 +96,178 @@ pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
         color: global.color,
         verbose: global.verbose,
         inherited_sockets: sockets,
-        die_with: *die_with,
+        die_with,
         profiles: byzantine_profiles,
     };
     run::run(&context.home, options)
+}
+
+#[derive(Serialize)]
+struct Copied {
+    schema: &'static str,
+    dir: String,
+    bytes: u64,
+}
+
+/// A backup is laid out like a home. Its genesis is written last, and shows that it is complete.
+fn back_up(context: &Context, backup: &Home) -> Result<Exit> {
+    let (chain, loaded) = (context.home.chain()?, context.checked_config()?);
+    let dir = backup.root().display().to_string();
+    if backup.root().read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        refuse!(ErrorCode::FileExists, "{dir} is not empty");
+    }
+    file::private_dir(backup.root())?;
+    let copied =
+        maintenance::back_up(&context.home.data_dir(), &backup.data_dir(), &mut progress(context));
+    let bytes = copied.map_err(|error| Problem::from_storage_error(&error))?;
+    if let Some(config) = &loaded.file {
+        copy_config(config, backup)?;
+    }
+    file::write_private(&backup.genesis_file(), &chain.bytes)?;
+    let text = format!("{} MiB written to {dir}, without keys and sign-state", bytes >> 20);
+    context.output.document(&Copied { schema: "palisade.backup/1", dir, bytes }, || text);
+    Ok(Exit::Ok)
+}
+
+fn restore(context: &Context, backup: &Home) -> Result<Exit> {
+    let (home, dir) = (&context.home, backup.root().display().to_string());
+    if !backup.genesis_file().exists() || backup.keys_dir().exists() {
+        let problem =
+            Problem::new(ErrorCode::FileUnreadable, format!("{dir} is not a complete backup"));
+        return Err(problem.hint("Name a directory that palisade node backup has written.").into());
+    }
+    let chain = backup.chain()?;
+    if !home.genesis_file().exists() {
+        home.create(&chain.bytes)?;
+    } else if home.chain()?.id != chain.id {
+        refuse!(ErrorCode::ConfigChain, "{dir} is of another chain: {}", chain.genesis.chain_name);
+    }
+    let lock = home.lock()?;
+    if context.checked_config()?.file.is_none() && backup.config_file().exists() {
+        copy_config(&backup.config_file(), home)?;
+    }
+    let (data, kept) = remove_chain_data(context, &chain, &lock)?;
+    let restored = data.restore(&backup.data_dir(), &mut progress(context));
+    let height =
+        restored.map_err(|error| Problem::from_storage_error(&error))?.unwrap_or_default().0;
+    let next = match (home.peer_id()?, data.dir.join(SIGN_STATE).exists()) {
+        (None, _) => "palisade keys init for new keys, or import those of a validator that moves",
+        (Some(_), true) => "palisade node run",
+        (Some(_), false) => "palisade doctor",
+    };
+    let text = format!(
+        "blocks up to height {height} restored from {dir}{}\nnext: {next}",
+        describe(&kept)
+    );
+    context.output.document(&Restored { schema: "palisade.restore/1", height, kept }, || text);
+    Ok(Exit::Ok)
+}
+
+#[derive(Serialize)]
+struct Restored {
+    schema: &'static str,
+    height: u64,
+    kept: Option<KeptBlocks>,
+}
+
+/// The blocks that a node had before, as a backup.
+#[derive(Serialize)]
+struct KeptBlocks {
+    dir: String,
+    height: u64,
+}
+
+fn describe(kept: &Option<KeptBlocks>) -> String {
+    kept.as_ref().map_or_else(String::new, |KeptBlocks { dir, height }| {
+        format!("\n{dir} is a backup of the former blocks: delete it once the node has passed height {height}")
+    })
+}
+
+fn remove_chain_data<'a>(
+    context: &Context,
+    chain: &Chain,
+    lock: &'a HomeLock,
+) -> Result<(StoppedData<'a>, Option<KeptBlocks>)> {
+    let segments = run::segment_sizes(&context.checked_config()?.config, &chain.genesis);
+    let data = StoppedData { dir: context.home.data_dir(), chain: chain.id, segments, lock };
+    // It is within the data directory, which may be a volume of its own.
+    let kept = Home::at(data.dir.join("former"));
+    let height =
+        data.reset(&kept.data_dir()).map_err(|error| Problem::from_storage_error(&error))?;
+    if height.is_some() {
+        file::write_private(&kept.genesis_file(), &chain.bytes)?;
+    }
+    let dir = kept.root().display().to_string();
+    Ok((data, height.map(|height| KeptBlocks { dir, height: height.0 })))
+}
+
+fn copy_config(from: &Path, to: &Home) -> Result<()> {
+    let text = std::fs::read(from).map_err(|error| Problem::from_storage_error(&error))?;
+    Ok(file::write_private(&to.config_file(), &text)?)
+}
+
+fn progress(context: &Context) -> impl FnMut(u64) {
+    let mut reported = 0;
+    move |bytes| {
+        if bytes >= reported + PROGRESS_BYTES {
+            context.output.progress(&format!("{} MiB copied", bytes >> 20));
+            reported = bytes;
+        }
+    }
+}
+
+/// The block of the oldest snapshot. From a newer block, a node might have to wait for the next snapshot.
+fn print_checkpoint(context: &Context) -> Result<Exit> {
+    let dir = context.home.data_dir().join(SNAPSHOTS);
+    let Some(oldest) = snapshots::list(&dir, &context.home.chain()?.id).into_iter().next() else {
+        let problem = Problem::new(ErrorCode::BlockUnknown, "this home has no snapshot");
+        return Err(problem.hint("A chain that is too short for one needs no checkpoint.").into());
+    };
+    super::chain::print_checkpoint(
+        context,
+        &Checkpoint { height: oldest.height, block: oldest.block },
+    );
+    Ok(Exit::Ok)
+}
+
+#[derive(Serialize)]
+struct Reset {
+    schema: &'static str,
+    checkpoint: Option<String>,
+    kept: Option<KeptBlocks>,
+}
+
+fn reset(context: &Context, checkpoint: Option<&Checkpoint>) -> Result<Exit> {
+    let (home, loaded) = (&context.home, context.checked_config()?);
+    let (chain, lock) = (home.chain()?, home.lock()?);
+    if checkpoint.is_some() || loaded.config.node.checkpoint.is_some() {
+        let (path, text) = edit_config(&loaded, checkpoint)?;
+        std::fs::write(path, text).map_err(|error| Problem::from_storage_error(&error))?;
+    }
+    let (_, kept) = remove_chain_data(context, &chain, &lock)?;
+    let checkpoint = checkpoint.map(Checkpoint::to_string);
+    let start = checkpoint
+        .as_ref()
+        .map_or("genesis".to_owned(), |at| format!("a snapshot at or after {at}"));
+    let text = format!(
+        "keys and sign-state are kept; the node starts from {start}{}\nnext: palisade node run",
+        describe(&kept)
+    );
+    context.output.document(&Reset { schema: "palisade.reset/1", checkpoint, kept }, || text);
+    Ok(Exit::Ok)
+}
+
+/// The path of the configuration file, and its text with this checkpoint.
+pub(super) fn edit_config<'a>(
+    loaded: &'a LoadedConfig,
+    checkpoint: Option<&Checkpoint>,
+) -> Result<(&'a Path, String)> {
+    let edited = loaded.file.as_deref().and_then(|path| {
+        Some((path, with_checkpoint(&std::fs::read_to_string(path).ok()?, checkpoint)?))
+    });
+    let problem =
+        Problem::new(ErrorCode::ConfigInvalid, "node.checkpoint cannot be changed in the file");
+    Ok(edited.ok_or(problem.hint("Change it by hand, in the section [node] of node.toml."))?)
 }
 
 /// Returns no profiles: without the feature `byzantine`, a node cannot simulate faulty behaviour.

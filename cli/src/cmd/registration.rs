@@ -2,6 +2,8 @@
 //! keys with proofs of possession. `palisade validator join` sends it to a running chain;
 //! `palisade genesis` puts it into an entry for a new genesis file.
 
+use std::os::unix::net::UnixStream;
+
 use anyhow::Result;
 use api::admin::{Registration, RegistrationRequest};
 use api::amount::format_pal;
@@ -41,14 +43,6 @@ impl ValidatorKeys {
         })
     }
 
-    /// Like [`Self::open`], but returns `None` if the home has no consensus key. That is the case
-    /// when the operator runs the command on a different host from the node.
-    pub(super) fn find(context: &Context) -> Result<Option<Self>> {
-        let keys = file::list(&context.home.keys_dir())?;
-        let has_keys = keys.iter().any(|key| key.label.role == KeyRole::Consensus);
-        has_keys.then(|| Self::open(context)).transpose()
-    }
-
     pub(super) fn register(
         &self,
         registrant: &Registrant,
@@ -61,17 +55,49 @@ impl ValidatorKeys {
     }
 }
 
+/// The host whose keys an operator registers.
+pub(super) enum Host<'a> {
+    /// This home has the keys.
+    Local { keys: Box<ValidatorKeys>, moniker: String },
+    /// The running node is asked through its admin API.
+    Remote { context: &'a Context, operator: Option<&'a Wallet> },
+}
+
+impl<'a> Host<'a> {
+    /// The keys of this home are opened only if its node is not running, because that needs their password.
+    pub(super) fn find(context: &'a Context, operator: Option<&'a Wallet>) -> Result<Self> {
+        let keys = file::list(&context.home.keys_dir())?;
+        let is_running = || UnixStream::connect(context.home.admin_socket()).is_ok();
+        if keys.iter().all(|key| key.label.role != KeyRole::Consensus) || is_running() {
+            return Ok(Self::Remote { context, operator });
+        }
+        let config = context.home.load_config(context.global.config.as_deref())?.config;
+        Ok(Self::Local {
+            keys: Box::new(ValidatorKeys::open(context)?),
+            moniker: config.node.moniker,
+        })
+    }
+
+    /// The host's keys with their proofs of possession. `self_bond` is zero.
+    pub(super) fn registration(&self, registrant: &Registrant) -> Result<RegisterValidator> {
+        match self {
+            Self::Local { keys, moniker } => Ok(keys.register(registrant, moniker, 0)),
+            Self::Remote { context, operator } => fetch(context, *operator, registrant),
+        }
+    }
+}
+
 /// Fetches the registration from the admin API of the running node, if the hot keys are on another
 /// host, and checks it before the operator signs it. The caller sets `self_bond`.
 pub(super) fn fetch(
     context: &Context,
-    operator: &Wallet,
+    operator: Option<&Wallet>,
     registrant: &Registrant,
 ) -> Result<RegisterValidator> {
     let request =
         RegistrationRequest { operator: registrant.operator.to_string(), nonce: registrant.nonce };
     let response: Registration =
-        admin::post(context, Some(operator), "/v1/admin/registration", &request)?;
+        admin::post(context, operator, "/v1/admin/registration", &request)?;
     let invalid = |fault: &str| admin::false_response(format!("the node's registration {fault}"));
     let body: RegisterValidator =
         decode_canonical(&response.registration).map_err(|_| invalid("is malformed"))?;
@@ -114,12 +140,14 @@ pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
         let text = format!("no {role} key in {}", context.home.keys_dir().display());
         let new_key = format!("palisade keys new --role {role}");
         let hint = match role {
-            // The operator key may already exist on another host, so suggest importing it first.
+            // The operator key may already exist on another host.
             KeyRole::Operator => format!(
-                "palisade keys import --role operator --keystore FILE, and delete it here once the entry is signed; \
-                 if you have no operator key yet, {new_key}"
+                "If the key is on another machine, add --unsigned FILE --from ADDRESS. If you have none yet: {new_key}"
             ),
-            _ => new_key,
+            KeyRole::Wallet => new_key,
+            _ => format!(
+                "palisade keys init creates all four keys of a node; {new_key} only this one."
+            ),
         };
         return Err(Problem::new(ErrorCode::KeyUnknown, text).hint(hint).into());
     };

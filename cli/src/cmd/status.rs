@@ -6,6 +6,7 @@ use anyhow::Result;
 use api::status::{Check, Liveness, Readiness, Status, StatusSchema};
 use api::validators::AvailabilityState;
 use api::{ErrorCode, Exit, Problem, printable, refuse};
+use node::config::NodeRole;
 use node::run::HaltFile;
 use palisade_sdk::{faulty_node, parse_response};
 use serde::Serialize;
@@ -16,7 +17,7 @@ use crate::client::node_client::NodeClient;
 
 use crate::output::Format;
 
-/// Interval between status requests with `--watch`.
+/// Interval between status requests with `--watch` and `--until`.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(clap::Args, Debug)]
@@ -30,7 +31,31 @@ pub(crate) struct StatusArgs {
     /// Print the status again at every new height; --check then has no effect.
     #[arg(long)]
     watch: bool,
+    /// Wait until the node is synced, or can earn. Exit with code 8 if it needs a person for that.
+    #[arg(long, value_enum, value_name = "STATE", conflicts_with_all = ["check", "watch"])]
+    until: Option<Goal>,
 }
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Goal {
+    Synced,
+    Earning,
+}
+
+/// The checks that can come to pass without this node's operator.
+const PASSING_BY_THEMSELVES: [ErrorCode; 11] = [
+    ErrorCode::CheckActive,
+    ErrorCode::CheckAvailable,
+    ErrorCode::CheckChainTime,
+    ErrorCode::CheckClock,
+    ErrorCode::CheckCommitAge,
+    ErrorCode::CheckDoppelganger,
+    ErrorCode::CheckKeys,
+    ErrorCode::CheckPeers,
+    ErrorCode::CheckSigning,
+    ErrorCode::CheckSync,
+    ErrorCode::CheckWatermark,
+];
 
 #[derive(clap::Args, Debug)]
 #[group(required = true, multiple = false)]
@@ -44,6 +69,19 @@ pub(crate) struct HealthArgs {
 }
 
 pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
+    if context.global.api.is_none() && context.home.is_starting() {
+        let text =
+            "the node is starting; its log shows whether it replays blocks or waits for a snapshot";
+        if args.until.is_none() {
+            return Err(Problem::new(ErrorCode::ApiNotReady, text)
+                .hint("palisade status --until synced")
+                .into());
+        }
+        context.output.progress(text);
+        while context.home.is_starting() {
+            std::thread::sleep(WATCH_INTERVAL);
+        }
+    }
     if let Some(exit) = print_halt(context) {
         return Ok(exit);
     }
@@ -51,12 +89,72 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     if args.watch {
         return watch(context, &node, args);
     }
+    if let Some(goal) = args.until {
+        return wait_until(context, &node, goal, args.why);
+    }
     let status = node.status()?;
+    // The home of a client has no node, and may show that of this host.
+    if args.check || !is_home_of_client(context) {
+        check_has_started(context)?;
+    }
     context.output.document(&status, || format_status(&status, args.why));
     Ok(match args.check && !status.can_earn {
         true => context.output.problem(&first_failing_check(status.reason, &status.checks)),
         false => Exit::Ok,
     })
+}
+
+fn wait_until(context: &Context, node: &NodeClient, goal: Goal, why: bool) -> Result<Exit> {
+    let mut reported = None;
+    loop {
+        if let Some(exit) = print_halt(context) {
+            return Ok(exit);
+        }
+        let status = node.status()?;
+        check_has_started(context)?;
+        let failing: Vec<&Check> = status.checks.iter().filter(|check| !check.ok).collect();
+        let needs_person =
+            |check: &Check| check.code.is_none_or(|code| !PASSING_BY_THEMSELVES.contains(&code));
+        // What a node says of its validator means little until it has the newest state.
+        let obstacle = failing.iter().find(|check| check.check == "sync").or(match goal {
+            Goal::Synced => None,
+            Goal::Earning => failing.iter().find(|check| needs_person(check)).or(failing.first()),
+        });
+        let Some(obstacle) = obstacle else {
+            context.output.document(&status, || format_status(&status, why));
+            return Ok(Exit::Ok);
+        };
+        if needs_person(obstacle) {
+            return Err(first_failing_check(obstacle.code, &status.checks).into());
+        }
+        if reported != obstacle.code {
+            context.output.progress(&printable(&format!(
+                "waiting for {}: {}",
+                obstacle.check, obstacle.detail
+            )));
+            reported = obstacle.code;
+        }
+        std::thread::sleep(WATCH_INTERVAL);
+    }
+}
+
+fn is_home_of_client(context: &Context) -> bool {
+    let loaded = context.home.load_config(context.global.config.as_deref());
+    loaded.is_ok_and(|loaded| loaded.config.node.role == NodeRole::Client)
+}
+
+/// Fails if the address of the node comes from the configuration of a home whose node has not started,
+/// because another node has then answered.
+fn check_has_started(context: &Context) -> Result<()> {
+    let home = &context.home;
+    if context.global.api.is_none() && home.config_file().exists() && !home.api_file().exists() {
+        let home = home.root().display();
+        refuse!(
+            ErrorCode::ApiUnreachable,
+            "the node of {home} is not running; another one has its address"
+        );
+    }
+    Ok(())
 }
 
 /// Converts the first failing check, whose code is `reason`, to an error.
@@ -86,8 +184,13 @@ fn print_halt(context: &Context) -> Option<Exit> {
     context.output.document(
         &Halted { schema: StatusSchema, can_earn: false, halted: &halt },
         || {
-            let height = halt.height.map_or_else(|| "null".to_owned(), |height| height.to_string());
-            format!("halted: {} (exit {}, height {height})", printable(&halt.reason), halt.code)
+            let height = halt.height.map(|height| format!(", height {height}")).unwrap_or_default();
+            let (reason, detail) = (printable(&halt.reason), printable(&halt.detail));
+            format!(
+                "halted: {reason} (exit {}{height})\n{detail}\nnext: {}",
+                halt.code,
+                halt.hint()
+            )
         },
     );
     Some(Exit::Unavailable)
@@ -161,6 +264,7 @@ fn probe<T: Serialize + DeserializeOwned>(
     let (status, body) = node.transport.get_any_status(path)?;
     // This call fails if the node at the address belongs to another home.
     node.status()?;
+    check_has_started(context)?;
     // These routes send the same document with every status.
     let first_failing = match parse_response::<T>(200, &body, node.transport.url()) {
         Ok(answer) if status == 200 && verdict(&answer).0 => {

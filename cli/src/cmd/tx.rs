@@ -1,4 +1,4 @@
-//! `palisade tx …`: looks up transactions, and simulates and sends signed ones.
+//! `palisade tx …`: looks up transactions, signs unsigned ones, and simulates and sends signed ones.
 
 use std::path::{Path, PathBuf};
 
@@ -8,9 +8,12 @@ use api::txs::{Transaction, TransactionStatus};
 use api::{ErrorCode, Exit, Problem};
 use clap::Subcommand;
 use keystore::file::read_user_file;
+use palisade_sdk::Client;
 use protocol::limits::SIGNED_TX_BYTES_MAX;
+use protocol::signed::Signed;
+use protocol::tx::{Tx, TxBody, Unbond};
 
-use super::Context;
+use super::{Context, quorum, unsigned};
 use crate::client::node_client::NodeClient;
 
 #[derive(Subcommand, Debug)]
@@ -25,6 +28,8 @@ pub(crate) enum TxCommand {
         #[arg(long)]
         wait: bool,
     },
+    /// Show a transaction that was written with --unsigned, and sign it. Needs no network.
+    Sign(unsigned::SignArgs),
     /// Check a signed transaction against the current state without sending it.
     Simulate {
         /// File with the signed transaction, binary or hexadecimal.
@@ -32,36 +37,82 @@ pub(crate) enum TxCommand {
     },
     /// Send a signed transaction.
     Send {
-        /// File with the signed transaction, binary or hexadecimal.
+        /// File with the signed transaction, binary or hexadecimal, or with several on a line each.
         file: PathBuf,
+        /// Wait until it is included; the exit code tells whether it took effect.
+        #[arg(long)]
+        wait: bool,
+        /// Send an unbonding even if the validators that are online would then lack a quorum.
+        #[arg(long)]
+        force: bool,
     },
 }
 
 pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
-    let node = context.node_client()?;
     match command {
-        TxCommand::Show { id, wait: false } => print_tx(context, &look_up(&node, id)?),
+        TxCommand::Sign(args) => return unsigned::sign(context, args),
+        TxCommand::Show { id, wait: false } => {
+            print_tx(context, &look_up(&context.node_client()?, id)?)
+        }
         TxCommand::Show { id, wait: true } => {
+            let node = context.node_client()?;
             check_id(id, ErrorCode::TxUnknown)?;
             print_tx(context, &node.client(&node.chain()?).resume(id)?);
         }
         TxCommand::Simulate { file } => {
-            let bytes = read_tx(file)?;
+            let (node, bytes) = (context.node_client()?, read_tx(file)?);
             let simulation = node.client(&node.chain()?).simulate(&bytes)?;
             context
                 .output
                 .document(&simulation, || format!("{} would be admitted now", simulation.id));
         }
-        TxCommand::Send { file } => {
-            let bytes = read_tx(file)?;
-            let sent = node.client(&node.chain()?).send_signed(&bytes)?;
-            let id = sent.id;
-            context
-                .output
-                .document(&sent, || format!("{id} accepted\nnext: palisade tx show {id} --wait"));
+        TxCommand::Send { file, wait, force } => {
+            let node = context.node_client()?;
+            let txs = split_lines(file).map_or_else(|| read_tx(file).map(|tx| vec![tx]), Ok)?;
+            if !force {
+                txs.iter().try_for_each(|bytes| check_quorum(context, &node, bytes))?;
+            }
+            send(context, &node.client(&node.chain()?), &txs, *wait)?;
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The transactions of a file with several lines of hexadecimal digits; `None` for any other file.
+fn split_lines(path: &Path) -> Option<Vec<Vec<u8>>> {
+    let bytes = read_user_file(path, 2 * SIGNED_TX_BYTES_MAX as u64, ErrorCode::TxTooLong).ok()?;
+    let lines = std::str::from_utf8(&bytes).ok()?.split_whitespace();
+    let txs: Vec<Vec<u8>> = lines.map(|line| hex::decode(line).ok()).collect::<Option<_>>()?;
+    (txs.len() > 1).then_some(txs)
+}
+
+fn check_quorum(context: &Context, node: &NodeClient, bytes: &[u8]) -> Result<()> {
+    match Signed::<Tx>::from_bytes(bytes).map(|signed| signed.message) {
+        Ok(Tx { signer, body: TxBody::Unbond(Unbond { amount }), .. }) => {
+            quorum::check_unbond(context, node, signer.address(), amount)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Sends transactions in order, and prints the last one.
+fn send(context: &Context, client: &Client, txs: &[Vec<u8>], wait: bool) -> Result<()> {
+    for (index, bytes) in txs.iter().enumerate() {
+        let sent = client.send_signed(bytes)?;
+        let (id, is_last) = (sent.id, index + 1 == txs.len());
+        if is_last && !wait {
+            context
+                .output
+                .document(&sent, || format!("{id} accepted\nnext: palisade tx show {id} --wait"));
+            continue;
+        }
+        context.output.progress(&format!("transaction {id}"));
+        let included = wait.then(|| client.resume(&id.to_string())).transpose()?;
+        if let Some(included) = included.filter(|_| is_last) {
+            print_tx(context, &included);
+        }
+    }
+    Ok(())
 }
 
 /// Looks up a transaction by its id or a prefix of it. One that the node does not know is an error.
@@ -71,8 +122,8 @@ fn look_up(node: &NodeClient, id: &str) -> Result<Transaction, Problem> {
         return Ok(found);
     }
     Err(match node.chain() {
-        Ok(chain) => node.client(&chain).unknown_tx_error(&found.id),
-        Err(_) => Problem::new(ErrorCode::TxUnknown, found.id),
+        Ok(chain) => node.client(&chain).unknown_tx_error(&found),
+        Err(_) => palisade_sdk::unknown_tx(&found),
     })
 }
 
@@ -101,7 +152,12 @@ pub(crate) fn check_id(id: &str, error_code: ErrorCode) -> Result<&str> {
 /// Reads a transaction from a file. Its length is checked here so that every oversized file gets
 /// the same error; the node's error would depend on the size.
 fn read_tx(path: &Path) -> Result<Vec<u8>> {
-    Ok(read_signed_message(path, SIGNED_TX_BYTES_MAX, ErrorCode::TxTooLong)?)
+    let bytes = read_signed_message(path, SIGNED_TX_BYTES_MAX, ErrorCode::TxTooLong)?;
+    if serde_json::from_slice::<unsigned::UnsignedFile>(&bytes).is_ok() {
+        let problem = Problem::new(ErrorCode::TxMalformed, "it is not signed yet");
+        return Err(problem.hint(format!("palisade tx sign {} --to FILE", path.display())).into());
+    }
+    Ok(bytes)
 }
 
 /// Reads an encoded signed message from a binary or hexadecimal file. Fails with `too_long_code` if
@@ -147,7 +203,7 @@ mod tests {
             (TransactionStatus::Pending, None, Some(job), "pending"),
         ] {
             let (schema, index, result) = (TransactionSchema, None, None);
-            let tx = Transaction { schema, id, status, height, index, result, job };
+            let tx = Transaction { schema, id, status, height, index, result, job, covers: None };
             assert_eq!(format_tx(&tx), format!("{id} {expected}"));
         }
     }

@@ -13,17 +13,16 @@ use clap::Subcommand;
 use keystore::{KeyRole, file};
 use node::home::Chain;
 use node::keys::rotation;
-use node::problem::from_error;
-use palisade_sdk::Wallet;
 use protocol::digest::{Address, ValidatorId};
-use protocol::tx::{Bond, ChangePeer, Registrant, TxBody, Unbond};
+use protocol::tx::{Bond, ChangePeer, Registrant, SetPayout, TxBody, Unbond};
 use protocol::units::{Amount, Height};
 use serde::Serialize;
 
-use super::Context;
-use super::account::IncludedTx;
-use super::chain::key_value_lines;
-use super::registration::{self, ValidatorKeys, check_self_bond};
+use super::account::{IncludedTx, address_of};
+use super::chain::labelled_lines;
+use super::registration::{self, Host, check_self_bond};
+use super::sender::{Sender, SenderArgs};
+use super::{Context, quorum};
 use crate::admin;
 use crate::client::node_client::NodeClient;
 
@@ -33,17 +32,7 @@ pub(crate) enum ValidatorCommand {
     ///
     /// If this home lacks the node's keys, the command registers the node that it reaches through
     /// the admin socket or --admin-api.
-    Join {
-        /// Initial stake, such as 1000PAL.
-        #[arg(long, value_parser = parse_amount)]
-        self_bond: u64,
-        /// Display name of the validator; the configured moniker by default.
-        #[arg(long)]
-        moniker: Option<String>,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
-    },
+    Join(JoinArgs),
     /// Show the validator's state, availability and held slashes, and the next step.
     Status {
         /// Id of a validator; this node's own by default.
@@ -54,62 +43,133 @@ pub(crate) enum ValidatorCommand {
         /// Amount to add, such as 100PAL.
         #[arg(value_parser = parse_amount)]
         amount: u64,
+        #[command(flatten)]
+        sender: SenderArgs,
     },
     /// Withdraw stake. It remains slashable until the unbonding period ends.
     Unbond {
         /// Amount to withdraw, such as 100PAL. A validator that withdraws all stake exits.
         #[arg(value_parser = parse_amount)]
         amount: u64,
+        /// Withdraw even if the validators that are online would then lack a quorum.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        sender: SenderArgs,
     },
     /// Return from jail after the jail term. The node must be running.
-    Unjail,
+    Unjail(SenderArgs),
     /// Replace the consensus, session and VRF keys with new ones that the running node generates.
     Rotate {
         /// Replace only this key. `peer` generates no key: it publishes the peer id of the running
         /// node, after you have replaced its key file.
         #[arg(long, value_parser = ["consensus", "session", "vrf", "peer"])]
         role: Option<String>,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Move the operator's validator to this node and its new keys, after its host was lost.
+    ///
+    /// The validator keeps its stake. Its old keys count for nothing once the new ones take effect.
+    Takeover {
+        /// Take over even if the old host still votes, and the chain needs that vote.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Have the validator's earnings paid to another account than the operator's.
+    Payout {
+        /// Address of the account.
+        to: String,
+        #[command(flatten)]
+        sender: SenderArgs,
     },
 }
 
+#[derive(clap::Args, Debug)]
+pub(crate) struct JoinArgs {
+    /// Initial stake, such as 1000PAL.
+    #[arg(long, value_parser = parse_amount)]
+    self_bond: u64,
+    /// Display name of the validator; the configured moniker by default.
+    #[arg(long)]
+    moniker: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    sender: SenderArgs,
+}
+
 pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit> {
-    let node = context.node_client()?;
+    let node = &context.node_client()?;
+    let operator = |args| operator(context, node, args);
     match command {
-        ValidatorCommand::Status { id } => status(context, &node, id.as_deref()),
-        ValidatorCommand::Join { self_bond, moniker, yes } => {
-            join(context, &node, *self_bond, moniker.as_deref(), *yes)
+        ValidatorCommand::Status { id } => status(context, node, id.as_deref()),
+        ValidatorCommand::Join(args) => join(context, node, args),
+        ValidatorCommand::Rotate { role: Some(role), sender } if role == "peer" => {
+            let operator = operator(sender)?;
+            send(context, &operator, change_peer(context, node, &operator)?)
         }
-        ValidatorCommand::Rotate { role: Some(role) } if role == "peer" => {
-            send_as_operator(context, &node, |operator| change_peer(context, &node, operator))
+        ValidatorCommand::Rotate { role, sender } => {
+            rotate::rotate(context, &operator(sender)?, role.as_deref())
         }
-        ValidatorCommand::Rotate { role } => rotate::run(context, &node, role.as_deref()),
-        ValidatorCommand::Bond { amount } => send_as_operator(context, &node, |operator| {
-            let validators = node.transport.validators()?.validators;
+        ValidatorCommand::Takeover { force, sender } => {
+            check_synced(node)?;
+            rotate::take_over(context, node, &operator(sender)?, *force)
+        }
+        ValidatorCommand::Bond { amount, sender } => {
+            let (operator, validators) =
+                (operator(sender)?, node.transport.validators()?.validators);
             context.output.progress(&describe_share(&validators, operator.address(), *amount));
-            Ok(TxBody::Bond(Bond { amount: Amount(*amount) }))
-        }),
-        ValidatorCommand::Unbond { amount } => send_as_operator(context, &node, |_| {
-            Ok(TxBody::Unbond(Unbond { amount: Amount(*amount) }))
-        }),
-        ValidatorCommand::Unjail => send_as_operator(context, &node, |operator| {
+            send(context, &operator, TxBody::Bond(Bond { amount: Amount(*amount) }))
+        }
+        ValidatorCommand::Unbond { amount, force, sender } => {
+            let (operator, amount) = (operator(sender)?, Amount(*amount));
+            // A transaction that is signed offline is checked when it is sent.
+            if !force && operator.wallet().is_some() {
+                quorum::check_unbond(context, node, operator.address(), amount)?;
+            }
+            send(context, &operator, TxBody::Unbond(Unbond { amount }))
+        }
+        ValidatorCommand::Unjail(sender) => {
+            let (operator, path) = (operator(sender)?, "/v1/admin/heartbeat");
             // The node's signatures of a recent block prove to the ledger that it is running.
-            let heartbeat: api::admin::Heartbeat = admin::post(
-                context,
-                Some(operator),
-                "/v1/admin/heartbeat",
-                &serde_json::Map::new(),
-            )?;
-            Ok(TxBody::Unjail(heartbeat.into()))
-        }),
+            let heartbeat: api::admin::Heartbeat =
+                admin::post(context, operator.wallet(), path, &serde_json::Map::new())?;
+            send(context, &operator, TxBody::Unjail(heartbeat.into()))
+        }
+        ValidatorCommand::Payout { to, sender } => {
+            let to = address_of(node, Some(to))?;
+            send(context, &operator(sender)?, TxBody::SetPayout(SetPayout { to }))
+        }
     }
 }
 
+fn operator<'a>(
+    context: &'a Context,
+    node: &'a NodeClient,
+    args: &SenderArgs,
+) -> Result<Sender<'a>> {
+    Sender::new(context, node, args, |chain| node.signer(chain, KeyRole::Operator))
+}
+
+fn check_synced(node: &NodeClient) -> Result<()> {
+    let sync = node.status()?.sync;
+    if !matches!(sync, SyncStatus::Synced { .. }) {
+        refuse!(ErrorCode::CheckSync, "the node is {}", sync.name());
+    }
+    Ok(())
+}
+
 /// The transaction that gives the operator's validator the peer id of the running node.
-fn change_peer(context: &Context, node: &NodeClient, operator: &Wallet) -> Result<TxBody> {
+fn change_peer(context: &Context, node: &NodeClient, operator: &Sender<'_>) -> Result<TxBody> {
     // The public API may be that of another node. Of the registration only the peer id is used, so
     // the nonce does not matter.
-    let registrant = Registrant { chain: node.chain()?.id, operator: operator.address(), nonce: 0 };
-    let peer_id = registration::fetch(context, operator, &registrant)?.peer_id;
+    let registrant =
+        Registrant { chain: operator.chain.id, operator: operator.address(), nonce: 0 };
+    let peer_id = registration::fetch(context, operator.wallet(), &registrant)?.peer_id;
     let validators = node.transport.validators()?.validators;
     if validators.iter().any(|row| row.operator == registrant.operator && row.peer_id == peer_id) {
         let text = format!("the chain has the node's peer id already: {peer_id}");
@@ -121,20 +181,12 @@ fn change_peer(context: &Context, node: &NodeClient, operator: &Wallet) -> Resul
     Ok(TxBody::ChangePeer(ChangePeer { peer_id }))
 }
 
-/// Sends one transaction that is signed with the operator key, and waits until it is included.
-fn send_as_operator(
-    context: &Context,
-    node: &NodeClient,
-    body: impl FnOnce(&Wallet) -> Result<TxBody>,
-) -> Result<Exit> {
-    let chain = node.chain()?;
-    let operator = node.signer(&chain, KeyRole::Operator)?;
-    let body = body(&operator)?;
-    let (tx, included) = node.client(&chain).transact(&operator, |_| Ok(body.clone()))?;
-    context.output.document(&IncludedTx::new("palisade.validator/1", &tx, &included), || {
-        format!("{} included at height {}", body.kind().name(), included.height)
-    });
-    Ok(Exit::Ok)
+fn send(context: &Context, operator: &Sender<'_>, body: TxBody) -> Result<Exit> {
+    operator.send(&[&|_| Ok(body.clone())], |tx, included| {
+        context.output.document(&IncludedTx::new("palisade.validator/1", tx, included), || {
+            format!("{} included at height {}", body.kind().name(), included.height)
+        });
+    })
 }
 
 #[derive(Serialize)]
@@ -144,46 +196,35 @@ struct Joined {
     validator: String,
 }
 
-/// Registers the node as a validator. The registration is created from the keys of this home, or
-/// fetched from the running node if the home has no consensus key.
-fn join(
-    context: &Context,
-    node: &NodeClient,
-    self_bond: u64,
-    moniker: Option<&str>,
-    yes: bool,
-) -> Result<Exit> {
+fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
+    let JoinArgs { self_bond, ref moniker, yes, ref sender } = *args;
     let chain = node.chain()?;
-    let sync = node.status()?.sync;
-    if !matches!(sync, SyncStatus::Synced { .. }) {
-        refuse!(ErrorCode::CheckSync, "the node is {}", sync.name());
-    }
+    check_synced(node)?;
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
-    let operator = node.signer(&chain, KeyRole::Operator)?;
-    let configured_moniker =
-        context.home.load_config(context.global.config.as_deref())?.config.node.moniker;
+    let operator = operator(context, node, sender)?;
     let validators = node.transport.validators()?.validators;
     context.output.progress(&describe_share(&validators, operator.address(), self_bond));
-    confirm_risks(context, &chain, self_bond, yes)?;
-    let keys = ValidatorKeys::find(context)?;
-    // The validator's id and the proofs of possession depend on the nonce, which `transact` picks.
-    let (tx, included) = node.client(&chain).transact(&operator, |nonce| {
-        let registrant = Registrant { chain: chain.id, operator: operator.address(), nonce };
-        let mut body = match &keys {
-            Some(keys) => keys.register(&registrant, &configured_moniker, self_bond),
-            None => registration::fetch(context, &operator, &registrant)
-                .map_err(|error| from_error(&error))?,
-        };
-        body.moniker = moniker.map_or(body.moniker, str::to_owned);
+    context.output.progress(&describe_risks(&chain, self_bond));
+    // `tx sign` asks for the confirmation of an unsigned transaction.
+    context.confirm(yes || operator.wallet().is_none())?;
+    let host = Host::find(context, operator.wallet())?;
+    // The validator's id and the proofs of possession depend on the nonce.
+    let body = |registrant: &Registrant| {
+        let mut body = host.registration(registrant)?;
+        body.moniker = moniker.clone().unwrap_or(body.moniker);
         body.self_bond = Amount(self_bond);
         Ok(TxBody::RegisterValidator(body))
-    })?;
-    let id = ValidatorId::derive(&chain.id, &operator.address(), tx.nonce).to_text();
-    let tx = IncludedTx::new("palisade.validator-join/1", &tx, &included);
-    context.output.document(&Joined { tx, validator: id.clone() }, || {
-        format!("{id} registered at height {}\nnext: palisade validator status", included.height)
-    });
-    Ok(Exit::Ok)
+    };
+    operator.send(&[&body], |tx, included| {
+        let id = ValidatorId::derive(&chain.id, &operator.address(), tx.nonce).to_text();
+        let tx = IncludedTx::new("palisade.validator-join/1", tx, included);
+        context.output.document(&Joined { tx, validator: id.clone() }, || {
+            format!(
+                "{id} registered at height {}\nnext: palisade validator status",
+                included.height
+            )
+        });
+    })
 }
 
 /// Describes the share of the voting power that an operator's validator would have after adding
@@ -209,11 +250,9 @@ fn describe_share(validators: &[Validator], operator: Address, bond: u64) -> Str
     )
 }
 
-/// Prints the risks and, without `--yes`, asks for confirmation.
-fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) -> Result<()> {
-    use std::io::IsTerminal as _;
+fn describe_risks(chain: &Chain, self_bond: u64) -> String {
     let params = &chain.genesis.params;
-    context.output.progress(&format!(
+    format!(
         "bond {}; double signing costs 5 % of the stake and bans the validator for good; a wrong \
          result costs 5 % of the stake, at least {}, and jails the validator after a hold of {} \
          blocks; unbonding takes {} blocks",
@@ -221,20 +260,7 @@ fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) ->
         format_pal(params.wrong_slash_min.0),
         params.slash_hold_blocks,
         params.unbonding_blocks
-    ));
-    if yes {
-        return Ok(());
-    }
-    if !std::io::stdin().is_terminal() {
-        refuse!(ErrorCode::ApiBadRequest, "not a terminal: confirm with --yes");
-    }
-    context.output.progress("type yes to continue:");
-    let mut line = String::new();
-    std::io::stdin().read_line(&mut line)?;
-    if line.trim() != "yes" {
-        refuse!(ErrorCode::ApiBadRequest, "not confirmed; nothing was sent");
-    }
-    Ok(())
+    )
 }
 
 #[derive(Serialize)]
@@ -263,12 +289,53 @@ fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit
         unbonding: &details.unbonding,
         next: next_step(&details.validator, status.height),
     };
-    context.output.document(&document, || key_value_lines(&document));
+    context.output.document(&document, || status_lines(&document));
     Ok(Exit::Ok)
 }
 
+fn status_lines(
+    ValidatorStatus { validator: row, unbonding, next, .. }: &ValidatorStatus<'_>,
+) -> String {
+    let pal = |amount: Amount| format_pal(amount.0);
+    let height = |at: Height| format!("height {at}");
+    let mut lines = vec![
+        ("id", row.id.to_text()),
+        ("moniker", row.moniker.clone()),
+        ("state", row.state.to_string()),
+        ("stake", format!("{}, of which {} is active", pal(row.stake), pal(row.active_stake))),
+    ];
+    lines.extend(unbonding.iter().map(|entry| {
+        ("unbonding", format!("{}, paid out from height {} on", pal(entry.amount), entry.matures))
+    }));
+    lines.extend(row.held_slashes.iter().map(|slash| {
+        (
+            "held slash",
+            format!("{} until height {}, for job {}", pal(slash.amount), slash.until, slash.job),
+        )
+    }));
+    lines.extend(row.jailed_until.map(|until| ("jailed until", height(until))));
+    lines.extend([
+        ("last vote", row.last_vote.map_or_else(|| "none recently".to_owned(), height)),
+        ("availability", row.availability.state.to_string()),
+        ("seats", format!("{} open, {} of the last 20 missed", row.open_seats, row.misses)),
+        ("operator", row.operator.to_string()),
+        ("payout", row.payout.to_string()),
+        ("peer id", row.peer_id.clone()),
+        ("consensus key", row.consensus_pk.to_string()),
+        ("session key", row.session_pk.to_string()),
+        ("vrf key", row.vrf_pk.to_string()),
+    ]);
+    lines.extend(row.next_keys_from.map(|from| ("new keys from", height(from))));
+    lines.push(("next", next.clone()));
+    labelled_lines(&lines)
+}
+
 /// The id of this home's validator, or of the queried node's if the home has no consensus key.
-fn own_id(context: &Context, node: &NodeClient, status: &Status) -> Result<Option<ValidatorId>> {
+pub(super) fn own_id(
+    context: &Context,
+    node: &NodeClient,
+    status: &Status,
+) -> Result<Option<ValidatorId>> {
     let dir = context.home.keys_dir();
     let keys = file::list(&dir)?;
     let Some(current) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
@@ -281,7 +348,10 @@ fn own_id(context: &Context, node: &NodeClient, status: &Status) -> Result<Optio
         let listed = row.consensus_pk.to_string();
         std::iter::once(current).chain(&next).any(|key| key.label.public_key == listed)
     };
-    Ok(node.transport.validators()?.validators.iter().find(is_own).map(|row| row.id))
+    let listed = node.transport.validators()?.validators.iter().find(is_own).map(|row| row.id);
+    // The keys of a takeover are not listed before they take effect, but the home's node knows them.
+    let is_own_node = context.home.peer_id()?.is_some_and(|peer_id| peer_id == status.peer_id);
+    Ok(listed.or(status.validator.filter(|_| is_own_node)))
 }
 
 /// Tells the operator which command to run next, or which event the validator is waiting for.
@@ -303,7 +373,7 @@ fn next_step(validator: &Validator, height: Height) -> String {
             "palisade validator bond AMOUNT".to_owned()
         }
         (.., Some(from)) => {
-            format!("keep the node running: its new keys sign from height {from} on")
+            format!("keep the node with the new keys running: they sign from height {from} on")
         }
         (Candidate | Active, ..) if stake > active_stake && active_from > height => {
             format!("keep the node running: it activates {new_stake} at height {active_from}")
@@ -372,6 +442,9 @@ mod tests {
             session_pk: key,
             vrf_pk: VrfSecretKey::from_bytes(&[1; 32]).public(),
             next_keys_from: None,
+            payout: Address([0; 20]),
+            rotations: 0,
+            last_vote: None,
         }
     }
 
@@ -398,7 +471,7 @@ mod tests {
         assert_eq!(step(&row(1, BelowMinBond, 5, 0), 20), "palisade validator bond AMOUNT");
         assert!(step(&row(1, Gone, 0, 0), 20).contains("new keys"));
         fully_active.next_keys_from = Some(Height(27));
-        assert!(step(&fully_active, 20).contains("new keys sign from height 27"));
+        assert!(step(&fully_active, 20).contains("they sign from height 27"));
         let jailed = Validator { jailed_until: Some(Height(23)), ..row(1, Jailed, 5, 5) };
         assert_eq!(step(&jailed, 20), "can unjail at height 23 (in 3 blocks)");
         assert_eq!(step(&jailed, 23), "palisade validator unjail");

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::cli::{Cli, list, number, text};
 use crate::cluster::{Cluster, NAMES};
+use crate::machine::busy;
 
 /// Number of kills. Debug builds are slower, so they do fewer.
 const KILLS: usize = if cfg!(debug_assertions) { 12 } else { 30 };
@@ -21,7 +22,7 @@ struct ReportedTransfer {
 
 #[test]
 fn killed_nodes_lose_nothing_and_sign_nothing_twice() {
-    let net = Cluster::up_busy("crash");
+    let net = Cluster::start("crash", busy(), &["--doppelganger-check"]);
     let faucet = text(&net.account("faucet")["address"]).to_owned();
     let apis: Vec<(&str, String)> = NAMES.iter().map(|node| (*node, net.api(node))).collect();
     let genesis = net.file("genesis.toml");

@@ -1,5 +1,5 @@
 //! Goal: a new operator sets up a node, becomes a voting validator and leaves again, with the
-//! operator key kept off the node's host. Method: run the commands of `docs/operations/joining.md`
+//! operator key kept off the node's host. Method: run the operator's commands in a second home,
 //! against a running testnet. A symlink to the directory of the admin socket stands in for the
 //! tunnel between the two hosts.
 

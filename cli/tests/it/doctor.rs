@@ -3,13 +3,10 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::Duration;
 
 use protocol::digest::Digest;
 use protocol::engine::CONFORMANCE_DIGEST;
-use protocol::units::TimeMs;
 use serde_json::Value;
-use storage::home::HomeLock;
 
 use crate::{assert_contains, node, problem, read_repo_file, run, stdout};
 
@@ -124,28 +121,6 @@ fn faults_of_a_home_are_found() {
     std::fs::write(&file, text).unwrap();
     let (document, _) = run_doctor(dir.path(), &[]);
     assert_eq!(row(&document, "port api")["verdict"], "fail", "{document}");
-}
-
-/// Goal: `doctor` does not change whether the next start may skip the doppelganger check.
-#[test]
-fn record_of_a_clean_shutdown_is_kept() {
-    let dir = tempfile::tempdir().unwrap();
-    node::make_home(dir.path());
-    let home = node::home(dir.path());
-    let lock = || HomeLock::acquire(&home).unwrap();
-    let stopped_ago_after_doctor = || {
-        run_doctor(dir.path(), &["--profile", "deploy"]);
-        lock().stopped_ago(TimeMs(3_000))
-    };
-    lock().release(TimeMs(1_000), true).unwrap();
-    assert_eq!(stopped_ago_after_doctor(), Some(Duration::from_secs(2)));
-
-    // The record in a copy of the lock file does not become valid.
-    lock().release(TimeMs(1_000), true).unwrap();
-    let [file, copy] = ["run/lock", "run/copy"].map(|name| home.join(name));
-    std::fs::copy(&file, &copy).unwrap();
-    std::fs::rename(&copy, &file).unwrap();
-    assert_eq!(stopped_ago_after_doctor(), None);
 }
 
 #[test]

@@ -30,7 +30,8 @@ fn write_entry(dir: &Path, seed: u8) -> String {
     };
     let (moniker, peer) = (format!("founder-{seed}"), "16Uiu2HAm".to_owned());
     let bond = Amount::pal(10_000);
-    let body = registrant(CHAIN_NAME, &operator).register(moniker, peer, bond, keys);
+    let body =
+        registrant(CHAIN_NAME, operator.public().address()).register(moniker, peer, bond, keys);
     let file = json!({
         "schema": "palisade.genesis-entry/1", "peers": [],
         "registration": hex::encode(sign_entry(CHAIN_NAME, body, &operator).to_bytes()),
@@ -106,7 +107,7 @@ fn invalid_entries_and_rules_are_rejected() {
     assert_contains(&problem, "hint", "rules.toml --self-bond 10000PAL");
     let keyless = run_line(dir, "genesis entry rules.toml --self-bond 10000PAL");
     let problem = assert_fails(&keyless, "key.unknown", 3);
-    assert_contains(&problem, "hint", "keys import --role operator");
+    assert_contains(&problem, "hint", "--unsigned FILE --from ADDRESS");
     let good = write_entry(dir, 1);
 
     let text = std::fs::read_to_string(dir.join(&good)).unwrap();

@@ -11,21 +11,25 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 17] = [
+const ALLOWED: [(&str, &str); 18] = [
     ("protocol", ""),
     ("sandbox", ""),
     ("onnx", ""),
+    ("clock", ""),
     ("metrics", ""),
     ("ledger", "protocol"),
     ("consensus", "protocol"),
-    ("net", "protocol metrics"),
-    ("storage", "protocol"),
+    ("net", "protocol clock metrics"),
+    ("storage", "protocol clock"),
     ("runner", "protocol onnx"),
-    ("actors", "protocol ledger consensus net storage sandbox metrics"),
+    ("actors", "protocol ledger consensus net storage sandbox clock metrics"),
     ("api", "protocol"),
     ("keystore", "protocol api"),
     ("sdk", "protocol ledger runner api keystore"),
-    ("node", "protocol ledger consensus net storage sandbox runner actors metrics api keystore"),
+    (
+        "node",
+        "protocol ledger consensus net storage sandbox runner actors clock metrics api keystore",
+    ),
     ("testnet", "protocol ledger net storage actors metrics api keystore sdk node"),
     ("cli", "protocol ledger net storage sandbox runner actors api keystore sdk node testnet"),
     ("simulator", "protocol ledger consensus storage actors"),

@@ -24,7 +24,7 @@ pub use runner::npy;
 pub use self::client::Client;
 pub use self::jobs::{EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, SubmittedJob};
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
-pub use self::payments::{Inclusion, SignedTx};
+pub use self::payments::{Inclusion, SignedTx, unknown_tx};
 pub use self::receipt::{CheckResult, Demand, JobResult, ReceiptChecks, VerifiedReceipt};
 pub use self::transport::{
     Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,

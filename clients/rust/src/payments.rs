@@ -28,8 +28,9 @@ pub(crate) use self::follower::{Follower, TxOutcome};
 pub(crate) use self::sending::Payment;
 pub(crate) use self::sent_txs::SentDir;
 pub use self::signed_tx::SignedTx;
-use self::tx_errors::in_doubt;
+pub use self::tx_errors::unknown_tx;
 pub(crate) use self::tx_errors::{expired, require_applied};
+use self::tx_errors::{in_doubt, not_found, unproven};
 use crate::clock::Deadline;
 use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL};
 use crate::{Client, Result, Transport, Wallet};
@@ -117,16 +118,13 @@ impl Client {
         self.transport.check_job(found).map_err(|problem| in_doubt(&id, None, &problem))
     }
 
-    /// The error for a transaction that a node does not know. If this user has sent it, the error is
-    /// `tx.in_doubt`: it may still be included, because the next payment of its account resends it.
+    /// The error for a transaction that a node does not know. It is `tx.in_doubt` if this user has sent
+    /// it, because the next payment of its account resends it, or if the node lacks old blocks.
     #[must_use]
-    pub fn unknown_tx_error(&self, id: &TxId) -> Problem {
-        match self.sent.find(&self.genesis.chain_id, id) {
-            Some(tx) => {
-                let cause = Problem::new(ErrorCode::TxUnknown, "the node does not know it");
-                in_doubt(id, Some(tx.valid_until), &cause)
-            }
-            None => Problem::new(ErrorCode::TxUnknown, id),
+    pub fn unknown_tx_error(&self, answer: &Transaction) -> Problem {
+        match self.sent.find(&self.genesis.chain_id, &answer.id) {
+            Some(tx) => in_doubt(&tx.id, Some(tx.valid_until), &not_found(answer)),
+            None => unknown_tx(answer),
         }
     }
 
@@ -138,6 +136,14 @@ impl Client {
         let signed = decode(bytes)?;
         let id = signed.tx_id(&self.genesis.chain_id);
         self.transport.send_tx(&id, bytes).map_err(|error| {
+            // A node that lacks old blocks cannot tell whether this very transaction used the nonce.
+            if error.code == ErrorCode::TxStaleNonce {
+                let doubt = self
+                    .transport
+                    .tx(&id.to_string())
+                    .map_or_else(|error| in_doubt(&id, None, &error), |found| unknown_tx(&found));
+                return if doubt.code == ErrorCode::TxInDoubt { doubt } else { error };
+            }
             if is_refusal(&error) {
                 error
             } else {
@@ -167,8 +173,14 @@ impl Transport {
             let found = found.map_err(|error| in_doubt(id, None, &error))?;
             match found.status {
                 TransactionStatus::Included => return Ok(found),
+                // Without the transaction's nonce and last height, nothing can prove that it has
+                // not been included, and never will be.
                 TransactionStatus::Unknown => {
-                    refuse!(ErrorCode::TxUnknown, "{id} is not in a block or in the mempool")
+                    let mut answers =
+                        self.each_node().skip(1).filter_map(|node| node.tx(&id.to_string()).ok());
+                    let included =
+                        answers.find(|other| other.status == TransactionStatus::Included);
+                    return included.ok_or_else(|| unproven(&found));
                 }
                 _ if deadline.passed() => return Err(in_doubt(id, None, &self.timeout_error())),
                 TransactionStatus::Pending => std::thread::sleep(POLL_INTERVAL),
@@ -228,5 +240,6 @@ fn found_in_block(id: TxId, height: Height) -> Transaction {
         index: None,
         result: None,
         job: None,
+        covers: None,
     }
 }

@@ -71,8 +71,8 @@ impl Default for Timeouts {
             // A node answers health checks within 5 s.
             health: Duration::from_secs(6),
             rate_limit: Duration::from_secs(60),
-            // Long enough for a node to restart.
-            retry: Duration::from_secs(60),
+            // Long enough for all nodes to restart, and to wait a minute in their doppelganger check.
+            retry: Duration::from_secs(180),
         }
     }
 }

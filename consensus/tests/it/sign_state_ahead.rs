@@ -131,3 +131,27 @@ fn own_vote_at_the_imported_watermark_is_no_doppelganger() {
     let halted = world.nodes[3].halted.clone();
     assert!(matches!(halted, Some(Halt::OwnKeyElsewhere { .. })), "{halted:?}");
 }
+
+/// Goal: a validator that moves with its log, while the chain waits for its vote, votes at that
+/// height once it has fetched the blocks below. Method: with two of four nodes down, a third one
+/// loses its blocks. Then one of the two returns.
+#[test]
+fn a_node_that_has_only_its_log_votes_at_the_height_of_that_log() {
+    for (seed, doppelganger_check) in (50..58).zip([false, true].into_iter().cycle()) {
+        let mut world = World::started(seed);
+        assert!(world.run_until(60_000, |w| w.tip(3) >= Height(8)));
+        world.nodes[0].crash(0);
+        world.nodes[1].crash(0);
+        world.run_for(20_000);
+        let stopped_at = world.tip(3);
+        let node = &mut world.nodes[3];
+        node.crash(0);
+        assert_eq!(node.last_signed.unwrap().point.height, stopped_at.next(), "seed {seed}");
+        node.blocks.clear();
+        node.doppelganger_check = doppelganger_check;
+        world.boot(3);
+        world.boot(1);
+        let goes_on = world.run_until(300_000, |w| w.tip(3) >= stopped_at.plus(5));
+        assert!(goes_on, "seed {seed}: {:?}", world.nodes[3].halted);
+    }
+}

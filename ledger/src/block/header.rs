@@ -139,4 +139,16 @@ impl State {
         let last = parent.saturating_add(BLOCK_TIME_STEP_MS_MAX);
         TimeMs(clock.0.clamp(first, last))
     }
+
+    /// How long a validator whose clock shows `clock` has to wait for the time of the next header.
+    ///
+    /// Once the chain has started, the earliest time that the rules allow is never early. Otherwise a
+    /// chain whose time has got ahead of the clocks would stand still until they have caught up.
+    #[must_use]
+    pub fn early_by(&self, header: &Header, clock: TimeMs) -> TimeMs {
+        if self.height() > Height::ZERO && header.time_ms == self.clamp_time(TimeMs::ZERO) {
+            return TimeMs::ZERO;
+        }
+        header.time_ms.saturating_sub(clock)
+    }
 }

@@ -108,7 +108,7 @@ fn execute(
         row.claims.iter().fold(Amount::ZERO, |sum, (_, claim)| sum.saturating_add(*claim));
     let payable = claimed.min(amount.share(1, 2));
     for (claimant, claim) in &row.claims {
-        let to = ctx.operator_of(claimant)?;
+        let to = ctx.payout_of(claimant)?;
         let share = claim.share(payable.0, claimed.0);
         let amount = slashed.pay(ctx, Compartment::Balance(to), share, Reason::SlashClaim)?;
         ctx.emit(Event::SlashPaid { validator, to, amount });

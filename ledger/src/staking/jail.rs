@@ -12,7 +12,7 @@ use protocol::digest::{Address, EvidenceId, ValidatorId};
 use protocol::events::Event;
 use protocol::fault_injection::InjectedFault;
 use protocol::tx::Heartbeat;
-use protocol::units::Height;
+use protocol::units::{Amount, Height};
 
 use super::activation::check_heartbeat;
 use super::bonding::start_unbonding;
@@ -92,7 +92,8 @@ pub(crate) fn expel(ctx: &mut Context, id: ValidatorId, exit: Exit) -> Result<()
     start_unbonding(ctx, id, rest)
 }
 
-/// Releases a validator from jail after its term, and activates all bonded stake.
+/// Releases a validator from jail after its term. A recent heartbeat activates all bonded stake. After
+/// an old one, as in a transaction that was signed offline, the node has to activate it.
 pub(crate) fn unjail(
     ctx: &mut Context,
     operator: Address,
@@ -103,11 +104,15 @@ pub(crate) fn unjail(
     if ctx.block.height < jail.until {
         return Err(TxError::Jailed { until: jail.until });
     }
-    check_heartbeat(ctx, validator, &row, heartbeat)?;
+    let active_stake = match check_heartbeat(ctx, validator, &row, heartbeat) {
+        Ok(()) => row.bonded,
+        Err(TxError::StaleHeartbeat { .. }) => Amount::ZERO,
+        Err(error) => return Err(error),
+    };
     ctx.update_validator(validator, |row| {
         row.jail = None;
         row.misses = 0;
-        row.active_stake = row.bonded;
+        row.active_stake = active_stake;
     })?;
     ctx.emit(Event::Unjailed { validator });
     Ok(())

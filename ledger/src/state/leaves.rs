@@ -34,7 +34,8 @@ impl State {
             .chain(self.unbonding.leaves())
             .chain(self.powers.leaves())
             .chain(self.signing_keys.leaves())
-            .chain(self.held_slashes.leaves());
+            .chain(self.held_slashes.leaves())
+            .chain(self.payouts.leaves());
         let jobs = self.jobs.leaves().chain(self.requests.leaves());
         chain
             .chain(self.accounts.leaves())
@@ -90,6 +91,7 @@ impl State {
             .or_else(|| self.jobs.load(key, value))
             .or_else(|| self.requests.load(key, value))
             .or_else(|| self.held_slashes.load(key, value))
+            .or_else(|| self.payouts.load(key, value))
             .or_else(|| self.evidence.load(key, value))
     }
 }

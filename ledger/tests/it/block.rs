@@ -114,3 +114,16 @@ fn golden_roots() {
 
 const GENESIS_ROOT: &str = "5fbc9368cc6c467b081c134b3081479a1719ec81c11d5dc3df6c7fcaae33ba56";
 const ROOT_AFTER_JOB: &str = "7d139aacfd60239e019eb018ca5553876b6240b3dca944d75c50f598d1413cc0";
+
+#[test]
+fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {
+    let early_by = |world: &World, step: u64| {
+        let parent = world.state.head().time_ms.0;
+        let header = Header { time_ms: TimeMs(parent + step), ..world.header(&[]) };
+        world.state.early_by(&header, TimeMs(parent - 100)).0
+    };
+    let mut world = World::new();
+    assert_eq!(early_by(&world, 1), 101, "the first block waits for the time of the genesis");
+    world.blocks(1);
+    assert_eq!([1, 2, 500].map(|step| early_by(&world, step)), [0, 102, 600]);
+}

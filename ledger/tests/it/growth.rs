@@ -6,11 +6,12 @@
 
 use ledger::jobs::Phase;
 use ledger::money::Reason;
+use protocol::digest::Address;
 use protocol::params::Params;
 use protocol::signed::Verified;
 use protocol::tx::{
-    ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, Tx, TxBody, TxKind,
-    UnavailableReason, Unbond, VALIDATOR_FEE,
+    ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, SetPayout, Tx, TxBody,
+    TxKind, UnavailableReason, Unbond, VALIDATOR_FEE,
 };
 use protocol::units::{Amount, Height};
 
@@ -122,6 +123,10 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
         TxKind::ChangePeer => {
             // As long as the peer id of the genesis, which is shorter than real ones.
             let body = TxBody::ChangePeer(ChangePeer { peer_id: "16Uiu2new".to_owned() });
+            (Payer::Sender, wallet_tx("alice/operator", body))
+        }
+        TxKind::SetPayout => {
+            let body = TxBody::SetPayout(SetPayout { to: Address([7; 20]) });
             (Payer::Sender, wallet_tx("alice/operator", body))
         }
         TxKind::RotateKey => {

@@ -263,7 +263,7 @@ fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
     world.blocks(HEARTBEAT_BLOCKS_MAX);
     // The age counts from the block that includes the heartbeat, so this one is a block too old.
     let stale = unjail(&world, "mallory", world.height().minus(HEARTBEAT_BLOCKS_MAX));
-    assert_eq!(world.refused(stale).code(), "staking.stale_heartbeat");
+    assert_is_released_without_a_vote(world.fork(), stale);
     let good = unjail(&world, "mallory", world.height());
     let body = |change: fn(&mut Heartbeat)| match &good.message().body {
         TxBody::Unjail(body) => {
@@ -276,12 +276,23 @@ fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
     let foreign = body(|b| b.block = BlockId(sha256(b"other")));
     let swapped = body(|b| std::mem::swap(&mut b.consensus, &mut b.session));
     let tx = world.wallet("mallory/operator", foreign);
-    assert!(matches!(world.refused(tx), TxError::StaleHeartbeat { .. }));
+    assert_is_released_without_a_vote(world.fork(), tx);
     let tx = world.wallet("mallory/operator", swapped);
     assert_eq!(world.refused(tx), TxError::BadHeartbeat);
     let oldest = unjail(&world, "mallory", world.height().next().minus(HEARTBEAT_BLOCKS_MAX));
     world.block(&[oldest]);
-    assert_eq!(world.row("mallory").jail, None);
+    let row = world.row("mallory");
+    assert_eq!((row.jail, row.active_stake), (None, row.bonded));
+}
+
+/// Without proof that its node runs, mallory leaves jail but has no voting power.
+fn assert_is_released_without_a_vote(mut world: World, unjail: Verified<Tx>) {
+    world.block(&[unjail]);
+    world.blocks(2);
+    let row = world.row("mallory");
+    assert_eq!((row.jail, row.active_stake), (None, Amount::ZERO));
+    assert!(!world.is_member("mallory", world.height().next()));
+    assert!(row.awaits_heartbeat(world.height(), world.state.params().self_bond_min));
 }
 
 #[test]

@@ -179,6 +179,21 @@ impl Publisher {
         }
     }
 
+    /// Publishes wallet transactions that may have been published before, as many as fit into one
+    /// bundle and the rate limit. New transactions come first, so nothing is sent while many wait.
+    pub(super) fn publish_again(&self, connections: &mut Connections, envelopes: &[Vec<u8>]) {
+        let queue = &self.queues[Topic::Tx.index()];
+        if queue.waiting.len() >= tx_bundle::TXS_MAX {
+            return;
+        }
+        let fitting = envelopes.iter().take(tx_bundle::count_fitting_salted(envelopes.iter()));
+        let count = fitting.take_while(|envelope| queue.take_tokens(envelope.len())).count();
+        if count > 0 {
+            let bundle = tx_bundle::encode_salted(&envelopes[..count], self.env.now_ms());
+            self.publish_now(connections, Topic::Tx, bundle);
+        }
+    }
+
     /// Publishes the waiting messages that the rate limit allows. Unlike wallet transactions, they
     /// are lost if no peer subscribes to the topic.
     pub(super) fn publish_queued(&mut self, connections: &mut Connections, topic: Topic) {

@@ -1,9 +1,10 @@
 //! Bundles of transactions, the messages of [`Topic::Tx`](crate::Topic::Tx).
 //!
 //! ```text
-//! u16 count, 1 to 64 | count times: u32 length, envelope
+//! u16 count, 1 to 64 | count times: u32 length, envelope | optional u64 salt
 //! ```
-//! An envelope is one signed transaction in its wire format (`protocol::envelope`).
+//! An envelope is one signed transaction in its wire format (`protocol::envelope`). The salt has no
+//! meaning. It lets a node offer transactions again, although gossipsub refuses to repeat a message.
 //!
 //! Each gossip message has a fixed overhead that is large compared with one transaction, so
 //! `gossip::publish` sends transactions that arrive close together in one message. Each
@@ -22,7 +23,15 @@ pub(crate) const ENVELOPE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - COUNT_BYTES - L
 /// The number of leading `envelopes` that fit into one bundle. Each must be at most
 /// [`ENVELOPE_BYTES_MAX`] long.
 pub(crate) fn count_fitting<'a>(envelopes: impl Iterator<Item = &'a Vec<u8>>) -> usize {
-    let mut bytes_left = PAYLOAD_BYTES_MAX - COUNT_BYTES;
+    count_within(PAYLOAD_BYTES_MAX - COUNT_BYTES, envelopes)
+}
+
+/// As [`count_fitting`], for a bundle with a salt.
+pub(crate) fn count_fitting_salted<'a>(envelopes: impl Iterator<Item = &'a Vec<u8>>) -> usize {
+    count_within(PAYLOAD_BYTES_MAX - COUNT_BYTES - size_of::<u64>(), envelopes)
+}
+
+fn count_within<'a>(mut bytes_left: usize, envelopes: impl Iterator<Item = &'a Vec<u8>>) -> usize {
     let fits = |envelope: &&Vec<u8>| {
         let remaining = bytes_left.checked_sub(envelope.len().saturating_add(LENGTH_BYTES));
         bytes_left = remaining.unwrap_or(0);
@@ -31,15 +40,23 @@ pub(crate) fn count_fitting<'a>(envelopes: impl Iterator<Item = &'a Vec<u8>>) ->
     envelopes.take(TXS_MAX).take_while(fits).count()
 }
 
+fn encoded_len(envelopes: &[Vec<u8>]) -> usize {
+    COUNT_BYTES + envelopes.iter().map(|envelope| LENGTH_BYTES + envelope.len()).sum::<usize>()
+}
+
 /// Encodes 1 to [`TXS_MAX`] envelopes as a bundle.
 pub(crate) fn encode(envelopes: &[Vec<u8>]) -> Vec<u8> {
-    let lengths = envelopes.iter().map(|envelope| LENGTH_BYTES + envelope.len());
-    let mut out = Vec::with_capacity(COUNT_BYTES + lengths.sum::<usize>());
+    let mut out = Vec::with_capacity(encoded_len(envelopes));
     put_count(&mut out, envelopes.len());
     for envelope in envelopes {
         put_var_bytes(&mut out, envelope);
     }
     out
+}
+
+/// As [`encode`], with a salt.
+pub(crate) fn encode_salted(envelopes: &[Vec<u8>], salt: u64) -> Vec<u8> {
+    [encode(envelopes), salt.to_be_bytes().to_vec()].concat()
 }
 
 /// Decodes a bundle.
@@ -52,9 +69,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Vec<u8>>, WireError> {
     if count == 0 {
         return Err(WireError::Value("count"));
     }
-    let envelopes = (0..count)
+    let envelopes: Vec<Vec<u8>> = (0..count)
         .map(|_| reader.var_bytes(ENVELOPE_BYTES_MAX))
         .collect::<Result<_, WireError>>()?;
+    if bytes.len() == encoded_len(&envelopes) + size_of::<u64>() {
+        let _salt = reader.u64()?;
+    }
     reader.end()?;
     Ok(envelopes)
 }
@@ -113,5 +133,15 @@ mod tests {
         assert_eq!(fitting(&halves), 2);
         assert!(encode(&halves).len() <= PAYLOAD_BYTES_MAX);
         assert_eq!(fitting(&[]), 0);
+    }
+
+    #[test]
+    fn a_salt_changes_the_bytes_and_not_the_content() {
+        let envelopes = vec![vec![1, 2, 3], vec![4]];
+        let salted = encode_salted(&envelopes, 7);
+        assert_ne!(salted, encode_salted(&envelopes, 8));
+        assert_eq!(decode(&salted), Ok(envelopes));
+        assert!(decode(&salted[..salted.len() - 1]).is_err());
+        assert!(decode(&[salted, vec![0]].concat()).is_err());
     }
 }

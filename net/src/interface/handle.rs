@@ -109,14 +109,24 @@ impl NetHandle {
             KeyKind::Wallet => EnvelopeKind::Tx,
             KeyKind::Session => EnvelopeKind::ValidatorTx,
         };
-        let message = &tx.message;
-        let bytes = encode(message);
-        let (signer, valid_until) = (message.signer, message.valid_until);
-        let sealed = seal_tx(kind, &bytes, signer, valid_until, &tx.signature);
         if kind == EnvelopeKind::Tx {
             command::check_room_for_tx(&self.urgent)?;
         }
-        self.publish(topic_of(kind), sealed)
+        self.publish(topic_of(kind), envelope_of(kind, tx))
+    }
+
+    /// Publishes wallet transactions again, for peers that have missed them. Those beyond one gossip
+    /// message or our rate limit are left out.
+    ///
+    /// # Errors
+    /// [`CommandError::Busy`] if the command queue is three quarters full.
+    pub fn broadcast_txs_again<'a>(
+        &self,
+        txs: impl Iterator<Item = &'a Signed<Tx>>,
+    ) -> Result<(), CommandError> {
+        command::check_room_for_tx(&self.urgent)?;
+        let envelopes = txs.map(|tx| envelope_of(EnvelopeKind::Tx, tx)).collect();
+        self.send_urgent(UrgentCommand::PublishAgain(envelopes))
     }
 
     /// Publishes an envelope without checking its contents. Consensus messages are sent at once.
@@ -309,6 +319,10 @@ impl NetHandle {
             mpsc::error::TrySendError::Closed(_) => CommandError::Ended,
         })
     }
+}
+
+fn envelope_of(kind: EnvelopeKind, Signed { message, signature }: &Signed<Tx>) -> Vec<u8> {
+    seal_tx(kind, &encode(message), message.signer, message.valid_until, signature)
 }
 
 #[cfg(test)]

@@ -36,29 +36,33 @@ const _: () =
     assert!(CHUNK_HEADER_BYTES + CHUNK_BYTES <= RequestProtocol::Blob.response_bytes_max());
 const _: () = assert!(SnapshotOffer::BYTES_MAX <= RequestProtocol::Snapshot.response_bytes_max());
 
-/// A node's last committed block.
+/// A node's last committed block, and the oldest one that it can serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
     /// Zero before the first block.
     pub height: Height,
     /// Id of that block. Before the first block, this field holds the chain id.
     pub block: BlockId,
+    /// The blocks below this height are pruned, or were never fetched.
+    pub oldest: Height,
 }
 
 /// The tip of a node without a chain, such as one that is joining.
 impl Default for Tip {
     fn default() -> Self {
-        Self { height: Height(0), block: BlockId(Digest([0; 32])) }
+        Self { height: Height(0), block: BlockId(Digest([0; 32])), oldest: Height(0) }
     }
 }
 
 fn put_tip(out: &mut Vec<u8>, tip: &Tip) {
     out.extend_from_slice(&tip.height.0.to_be_bytes());
     out.extend_from_slice(tip.block.as_ref());
+    out.extend_from_slice(&tip.oldest.0.to_be_bytes());
 }
 
 fn get_tip(reader: &mut Reader<'_>) -> Result<Tip, WireError> {
-    Ok(Tip { height: Height(reader.u64()?), block: BlockId(reader.digest()?) })
+    let (height, block) = (Height(reader.u64()?), BlockId(reader.digest()?));
+    Ok(Tip { height, block, oldest: Height(reader.u64()?) })
 }
 
 /// Encodes a request or response of [`RequestProtocol::Status`].
@@ -267,7 +271,7 @@ mod tests {
             chain: ChainId(Digest([1; 32])),
             instance: InstanceId(9),
             role: Role::Validator,
-            tip: Tip { height: Height(7), block: BlockId(Digest([2; 32])) },
+            tip: Tip { height: Height(7), block: BlockId(Digest([2; 32])), oldest: Height(3) },
             agent: "palisade/0".to_owned(),
             proof: Some(proof()),
             sentry_proof: None,

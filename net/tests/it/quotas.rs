@@ -13,7 +13,7 @@ use crate::support::{Node, Transport, block_on, config};
 fn request(protocol: RequestProtocol) -> Vec<u8> {
     frame(&match protocol {
         RequestProtocol::Hello => hello(),
-        RequestProtocol::Status => vec![0; 40],
+        RequestProtocol::Status => vec![0; 48],
         RequestProtocol::Voteset => vec![0; 16],
         RequestProtocol::Block => vec![0; 32],
         RequestProtocol::Sync | RequestProtocol::Snapshot => vec![0; 8],

@@ -118,10 +118,10 @@ pub(crate) fn frame(bytes: &[u8]) -> Vec<u8> {
 
 /// The handshake message of a client at height zero, encoded by hand.
 pub(crate) fn hello() -> Vec<u8> {
-    let version = 3_u16.to_be_bytes();
+    let version = 4_u16.to_be_bytes();
     let instance_id = [7; 8];
     let client_role = [3];
-    let tip = [0; 40];
+    let tip = [0; 48];
     let agent_with_length = b"\x03raw";
     let no_proofs = [0; 2];
     [

@@ -85,6 +85,11 @@ impl Config {
             let text = format!("{}, 1MiB to 2GiB allowed", self.net.uplink);
             return Err(InvalidValue::new("net.uplink", text));
         }
+        let interval = self.storage.snapshot_interval;
+        if !(10..=100_000).contains(&interval) {
+            let text = format!("{interval}, 10 to 100000 allowed");
+            return Err(InvalidValue::new("storage.snapshot_interval", text));
+        }
         self.check_sandbox()?;
         EnvFilter::try_new(&self.log.filter).map(drop).map_err(|error| {
             let text = format!("{:?}: {error}; as in \"info,net=debug\"", self.log.filter);

@@ -275,7 +275,12 @@ fn comment_of(line: &str) -> Option<&'static str> {
         "slots" => "concurrent jobs, 2 to 16; one is kept for short jobs",
         "allow_degraded" => "sandbox layers that may be missing: cgroup, landlock-abi, namespaces",
         "uid_base" => "first user id of jobs, when the node runs as root",
-        "archive" => "keep all blocks, not only those of the last 36 days",
+        "archive" => "keep all blocks, whatever block_retention says",
+        "block_retention" => {
+            "how long blocks are kept; at least the age of evidence and the unbonding period"
+        }
+        "snapshot_interval" => "blocks between two snapshots of the state, 10 to 100000",
+        "local_doppelganger_check" => "run the doppelganger check on a local chain too",
         "blobs" => "maximum size of all models and uploaded inputs together",
         "output_retention" => "how long outputs of jobs are served before they are deleted",
         "reserve" => {

@@ -7,7 +7,7 @@
 //! The doc comments of the fields are the text of `docs/reference/configuration.md`.
 
 pub mod check;
-
+pub mod checkpoint;
 pub mod load;
 mod roles;
 pub mod values;
@@ -15,6 +15,7 @@ pub mod values;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
+use actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 use protocol::light_client::{BadCheckpoint, Checkpoint};
 use protocol::params::Params;
 use serde::{Deserialize, Serialize};
@@ -63,6 +64,8 @@ pub struct NodeSection {
     /// A recent block, as `HEIGHT:HASH`. A node whose state and stored blocks do not reach it
     /// fetches a snapshot from its peers instead of applying all blocks from genesis on.
     pub checkpoint: Option<String>,
+    /// Runs the doppelganger check on a local chain too. On all other chains it always runs.
+    pub local_doppelganger_check: bool,
 }
 
 impl NodeSection {
@@ -185,19 +188,21 @@ pub struct StorageSection {
     pub reserve: Size,
     /// How long a validator serves the output of a job that it has attested. It deletes it then.
     pub output_retention: Period,
-    /// Keeps all blocks, not only those of the last 36 days.
+    /// How long blocks are kept, if they come at the chain's shortest interval. The node keeps at least
+    /// those of the maximum age of evidence and the unbonding period.
+    pub block_retention: Period,
+    /// Keeps all blocks, whatever `block_retention` says.
     pub archive: bool,
+    /// Blocks between two snapshots of the state, 10 to 100000. Nodes with the same value can serve a
+    /// joining node together.
+    pub snapshot_interval: u64,
 }
 
-/// Time for which blocks are kept, in milliseconds: 36 days. The default evidence age (14 days)
-/// and unbonding period (21 days) fit into it.
-const BLOCKS_KEPT_MS: u64 = 36 * 24 * 3_600 * 1_000;
-
 impl StorageSection {
-    /// Minimum number of recent blocks to keep; `None` keeps all. The number covers 36 days, and at
-    /// least the maximum age of evidence plus the unbonding period.
+    /// Minimum number of recent blocks to keep; `None` keeps all.
     pub fn blocks_kept(&self, params: &Params) -> Option<u64> {
-        let recent = BLOCKS_KEPT_MS / params.block_interval_ms.0.max(1);
+        let retention_ms = self.block_retention.0.as_secs().saturating_mul(1_000);
+        let recent = retention_ms / params.block_interval_ms.0.max(1);
         let needed = params.evidence_age_blocks.saturating_add(params.unbonding_blocks);
         (!self.archive).then_some(recent.max(needed))
     }
@@ -249,7 +254,12 @@ pub(crate) fn default_filter(level: &str) -> String {
 
 impl Default for NodeSection {
     fn default() -> Self {
-        Self { moniker: "palisade".to_owned(), role: NodeRole::Validator, checkpoint: None }
+        Self {
+            moniker: "palisade".to_owned(),
+            role: NodeRole::Validator,
+            checkpoint: None,
+            local_doppelganger_check: false,
+        }
     }
 }
 
@@ -338,7 +348,10 @@ impl Default for StorageSection {
             blobs: Size(20 * GIB),
             reserve: Size(2 * GIB),
             output_retention: Period(std::time::Duration::from_secs(24 * 3_600)),
+            // The default evidence age (14 days) and unbonding period (21 days) fit into it.
+            block_retention: Period(std::time::Duration::from_secs(36 * 24 * 3_600)),
             archive: false,
+            snapshot_interval: SNAPSHOT_INTERVAL,
         }
     }
 }

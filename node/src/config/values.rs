@@ -68,7 +68,7 @@ impl Serialize for Size {
 pub struct Period(pub Duration);
 
 /// Suffixes with their lengths in seconds, the largest first.
-const PERIOD_UNITS: [(char, u64); 3] = [('h', 3_600), ('m', 60), ('s', 1)];
+const PERIOD_UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 
 impl TryFrom<String> for Period {
     type Error = String;
@@ -80,7 +80,7 @@ impl TryFrom<String> for Period {
         let period = seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs);
         period.map(Self).ok_or_else(|| {
             format!(
-                "{text:?} is not a period: write a number above 0 with s, m or h, as in \"24h\""
+                "{text:?} is not a period: write a number above 0 with s, m, h or d, as in \"24h\""
             )
         })
     }
@@ -130,11 +130,11 @@ mod tests {
 
     #[test]
     fn periods_round_trip_and_invalid_ones_are_rejected() {
-        for (text, seconds) in [("24h", 86_400), ("90m", 5_400), ("61s", 61)] {
+        for (text, seconds) in [("1d", 86_400), ("25h", 90_000), ("90m", 5_400), ("61s", 61)] {
             let period = Period::try_from(text.to_owned()).unwrap();
             assert_eq!((period.0.as_secs(), String::from(period).as_str()), (seconds, text));
         }
-        for bad in ["", "24", "0s", "1d", "-1h", "9999999999999999999h"] {
+        for bad in ["", "24", "0s", "1w", "-1h", "9999999999999999999h"] {
             assert!(Period::try_from(bad.to_owned()).is_err(), "{bad}");
         }
     }

@@ -7,14 +7,12 @@ use std::sync::Arc;
 use api::Problem;
 use keystore::{KeyRole, file};
 use protocol::digest::ChainId;
-use protocol::units::TimeMs;
 use storage::file_system::OsFileSystem;
 use storage::home::{HomeError, HomeLock};
 use storage::sign::export::StoppedSignState;
 use storage::sign::slot::SignerIdentity;
 
 use super::{CheckRow, Verdict, host};
-use crate::clock;
 use crate::config::{Config, NodeRole};
 use crate::home::{Chain, Home};
 
@@ -63,6 +61,13 @@ pub fn rows(
         ),
     ]);
     rows
+}
+
+/// The rows about what a validator cannot start without; none for any other home, or before it has keys.
+pub fn signer_rows(home: &Home, config: &Config) -> Vec<CheckRow> {
+    let is_set_up = config.node.role == NodeRole::Validator && home.peer_id() != Ok(None);
+    let chain = home.chain().ok().filter(|_| is_set_up);
+    chain.iter().flat_map(|chain| [keys(home, chain, true), sign_state(home, chain)]).collect()
 }
 
 /// Prefixes the host check `descriptors` or `clock` with its number in this checklist.
@@ -128,7 +133,7 @@ fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
 fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
     let (needed, remedy) = (
         "present, and locked by the node that signs",
-        "palisade sign-state init --floor HEIGHT, where no copy of the key signed above HEIGHT",
+        "palisade sign-state init --floor 0 for a key that has never signed; else docs/operations/host-died.md",
     );
     let row =
         |verdict, found: String| CheckRow::new("D3 sign-state", verdict, found, (needed, remedy));
@@ -149,26 +154,11 @@ fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
     let identity = SignerIdentity { chain: chain.id, public_key };
     let data = home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export();
-    if let Err(error) = unlock_keeping_shutdown(lock) {
-        return row(Verdict::Fail, format!("cannot write run/lock: {error}"));
-    }
     match state {
         Ok(state) => {
             row(Verdict::Pass, format!("signs nothing up to height {}", state.point.height))
         }
         Err(error) => row(Verdict::Fail, error.to_string()),
-    }
-}
-
-/// Unlocks the home and restores the record of the last clean shutdown, which locking has erased.
-/// A record from another boot or from a copied home is not restored: written here, it would let the
-/// node skip the doppelganger check.
-fn unlock_keeping_shutdown(lock: HomeLock) -> std::io::Result<()> {
-    let is_valid = lock.stopped_ago(TimeMs(clock::unix_millis())).is_some();
-    let previous = lock.previous().filter(|_| is_valid);
-    match previous.and_then(|run| Some((run.stopped?, run.signed))) {
-        Some((stopped, signed)) => lock.release(stopped, signed),
-        None => Ok(()),
     }
 }
 

@@ -25,7 +25,7 @@ pub fn rows(
         CheckRow::manual(
             "P3 backups",
             "backups contain no hot key and no sign-state; a restore was tested",
-            "list the content of the newest backup",
+            "palisade node backup; docs/operations/backup.md",
         ),
         CheckRow::manual(
             "P4 signer",

@@ -48,6 +48,7 @@ pub(crate) struct History {
     /// The height that the chain index has reached.
     indexed_height: watch::Sender<Height>,
     snapshots: watch::Receiver<Arc<ChainSnapshot>>,
+    start_height: Height,
     receipts: Arc<ReceiptBuilder>,
     storage: StorageHandle,
     /// The validator set of the genesis file, which is the trust anchor of header proofs.
@@ -72,7 +73,9 @@ impl History {
         genesis: &Genesis,
         snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     ) -> Self {
+        let start_height = snapshots.borrow().height;
         Self {
+            start_height,
             recent: Arc::default(),
             indexed_height: watch::Sender::new(Height(0)),
             snapshots,
@@ -95,10 +98,20 @@ impl History {
         self.storage.index()
     }
 
-    /// Unix time in milliseconds at which this node committed the last block; 0 if there is none.
-    /// For a block from before the node's start, it is the time in the header.
-    pub(crate) fn committed_ms(&self) -> u64 {
-        self.recent().committed_ms
+    /// The height that the chain index has reached.
+    pub(crate) fn indexed_height(&self) -> Height {
+        *self.indexed_height.borrow()
+    }
+
+    /// Time since this node committed the last block, by the monotonic clock; `None` if there is none.
+    /// The age of a block from before the node's start begins with that of its header.
+    pub(crate) fn commit_age(&self) -> Option<Duration> {
+        self.recent().commit_age()
+    }
+
+    /// Whether the node has committed a block since it started.
+    pub(crate) fn has_advanced(&self) -> bool {
+        self.snapshots.borrow().height > self.start_height
     }
 
     /// Timestamp of the newest header, as Unix time in milliseconds; 0 if there is none.

@@ -2,11 +2,13 @@
 //! [`super::follow`] updates it. The node uses it to report missed signatures and clock drift.
 
 use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 
 use protocol::keys::PublicKey;
 use protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 
 use super::StoredBlock;
+use crate::clock;
 
 /// Number of blocks whose signers are kept.
 pub(super) const SIGNERS_KEPT: usize = 100;
@@ -17,9 +19,8 @@ const OFFSETS_KEPT: usize = 7;
 pub(super) struct RecentBlocks {
     /// The consensus keys that signed each block, oldest first.
     signers: VecDeque<Vec<PublicKey>>,
-    /// Time when the last block was committed, in milliseconds since the Unix epoch; 0 if there is
-    /// no block yet.
-    pub(super) committed_ms: u64,
+    /// When the last block was added, and its age at that moment.
+    added: Option<(Instant, Duration)>,
     /// Timestamp of the newest header; 0 if there is no block yet.
     pub(super) header_ms: u64,
     /// For each of the newest blocks, the header's timestamp minus our clock at the commit.
@@ -38,7 +39,12 @@ impl RecentBlocks {
         let header_ms = stored.block.header.time_ms.0;
         let offset_ms = header_offset_ms(self.header_ms, header_ms, committed_ms);
         push_bounded(&mut self.offsets_ms, offset_ms, OFFSETS_KEPT);
-        (self.committed_ms, self.header_ms) = (committed_ms, header_ms);
+        let age = Duration::from_millis(clock::unix_millis().saturating_sub(committed_ms));
+        (self.added, self.header_ms) = (Some((clock::instant(), age)), header_ms);
+    }
+
+    pub(super) fn commit_age(&self) -> Option<Duration> {
+        self.added.map(|(at, age)| age + at.elapsed())
     }
 
     /// The signers of the last blocks, newest first.

@@ -5,11 +5,22 @@ pub mod rotation;
 pub mod sign_state_file;
 pub mod transfer;
 
+use std::sync::Arc;
+
+use api::Problem;
 use keystore::KeyRole;
 use keystore::format::KeyLabel;
-use protocol::keys::SecretKey;
+use protocol::digest::ChainId;
+use protocol::keys::{PublicKey, SecretKey};
+use protocol::units::Height;
+use storage::HomeLock;
+use storage::file_system::OsFileSystem;
+use storage::sign::export::StoppedSignState;
+use storage::sign::slot::SignerIdentity;
 
 use crate::clock;
+use crate::home::Home;
+use crate::problem::from_sign_state_error;
 
 /// The label of a key that is created or imported now.
 pub fn new_label(role: KeyRole, key: &SecretKey) -> KeyLabel {
@@ -20,4 +31,16 @@ pub fn new_label(role: KeyRole, key: &SecretKey) -> KeyLabel {
         dev: false,
         moved: false,
     }
+}
+
+/// Creates the sign-state of a key that has never signed on this chain.
+pub fn create_sign_state(
+    home: &Home,
+    lock: &HomeLock,
+    chain: ChainId,
+    public_key: PublicKey,
+) -> Result<(), Problem> {
+    let (data, identity) = (home.data_dir(), SignerIdentity { chain, public_key });
+    let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, lock);
+    state.init(Height::ZERO).map_err(from_sign_state_error)
 }

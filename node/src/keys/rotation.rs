@@ -189,7 +189,9 @@ impl KeyFolder {
             Some(next) => self.decrypt(&next)?,
             None => self.create_next_key(role)?,
         };
-        let path = next_dir(&self.path).join("until");
+        // An earlier transaction with this key may still be valid for longer.
+        let (path, until) =
+            (next_dir(&self.path).join("until"), until.max(included_until(&self.path)?));
         file::write_private(&path, until.to_string().as_bytes())?;
         Ok(key)
     }

@@ -2,8 +2,8 @@
 //! `import`. It is a [`Keystore`] file with the additional JSON member `sign_state`.
 //!
 //! The sign-state is the key's slashing protection data: the last height, round and step that it
-//! signed, and the validator's newest attestations. The new host needs it to
-//! avoid double signing.
+//! signed, and the validator's newest attestations. The new host needs it to avoid double signing. The
+//! write-ahead log of that height lets it go on voting there.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,10 +21,11 @@ use serde_json::Value;
 use storage::attestations::Attestation;
 use storage::sign::export::SignStateExport;
 use storage::sign::slot::SignerIdentity;
+use storage::wal::WalEntry;
 
 const SCHEMA: &str = "palisade.sign-state/1";
-/// Maximum size of a file: room for the attestations of an export.
-const FILE_BYTES_MAX: u64 = 32 << 20;
+/// Maximum size of a file: room for the attestations and the log of an export.
+const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The JSON form of a sign-state. Output shows only the number of attestations, because their traces
 /// are secret. An exported file has their canonical encodings in hex.
@@ -38,6 +39,9 @@ pub struct SignStateFile<A = usize> {
     round: u32,
     step: String,
     attestations: A,
+    /// Entries of the write-ahead log in an exported file: kind and payload in hex.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    wal: Vec<String>,
 }
 
 /// The name of a consensus step in the file.
@@ -66,6 +70,7 @@ impl<A> SignStateFile<A> {
             round: export.point.round.0,
             step: step_name(export.point.step).to_owned(),
             attestations,
+            wal: Vec::new(),
         }
     }
 }
@@ -73,7 +78,11 @@ impl<A> SignStateFile<A> {
 impl SignStateFile<Vec<String>> {
     fn whole(export: &SignStateExport) -> Self {
         let encoded = export.attestations.values().map(|it| hex::encode(encode(it)));
-        Self::with(export, encoded.collect())
+        let entry = |entry: &WalEntry| hex::encode([vec![entry.kind()], entry.payload()].concat());
+        Self {
+            wal: export.wal.iter().map(entry).collect(),
+            ..Self::with(export, encoded.collect())
+        }
     }
 
     fn parse(value: Value) -> Result<SignStateExport, String> {
@@ -98,8 +107,16 @@ impl SignStateFile<Vec<String>> {
                 return Err(format!("two attestations for job {}", other.job));
             }
         }
+        let entry = |text: &String| {
+            let bytes = field("wal", hex::decode(text))?;
+            let entry = bytes.split_first().and_then(|(kind, rest)| WalEntry::decode(*kind, rest));
+            let is_valid =
+                |entry: &WalEntry| entry.height().0 == parsed.height && entry.check().is_ok();
+            field("wal", entry.filter(is_valid).ok_or("not an entry of this height"))
+        };
         Ok(SignStateExport {
             identity,
+            wal: parsed.wal.iter().map(entry).collect::<Result<_, _>>()?,
             point: SignPoint { height: Height(parsed.height), round: Round(parsed.round), step },
             attestations,
         })
@@ -191,6 +208,7 @@ mod tests {
         let client = Address([2; 20]);
         let attestation = Attestation { job, started: Height(8), client, answer, trace };
         SignStateExport {
+            wal: Vec::new(),
             identity,
             point: SignPoint { height: Height(9), round: Round(1), step: Step::Prevote },
             attestations: [(job, attestation)].into(),

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
-use api::{ErrorCode, refuse};
+use api::{ErrorCode, Problem, refuse};
 use keystore::KeyRole;
 use keystore::file::{self, KeyFile};
 use protocol::signing::SignPoint;
@@ -93,7 +93,10 @@ pub fn import(
         other_key => (None, other_key),
     };
     if let Some(other_key) = other_key.filter(|key| !key.label.moved) {
-        refuse!(ErrorCode::KeyExists, "{} is a different consensus key", other_key.path.display());
+        let text = format!("{} is a different consensus key", other_key.path.display());
+        return Err(Problem::new(ErrorCode::KeyExists, text)
+            .hint("Import it into a new home without keys: palisade --home NEW init.")
+            .into());
     }
     let identity = SignerIdentity { chain: home.chain()?.id, public_key };
     let data = home.data_dir();
@@ -103,7 +106,8 @@ pub fn import(
     }
     let before = match state.export() {
         Ok(current) => Some(current.point),
-        Err(SignStateError::Missing { .. }) => None,
+        // A key that was enabled here may have signed since this export.
+        Err(SignStateError::Missing { .. }) if same_key.is_none_or(|key| key.label.moved) => None,
         Err(error) => return Err(from_sign_state_error(error).into()),
     };
     let is_moved = present.is_some_and(|key| key.label.moved);

@@ -38,6 +38,9 @@ pub(super) fn validator(number: u8) -> Validator {
         session_pk: key,
         vrf_pk: VrfSecretKey::from_bytes(&[number; 32]).public(),
         next_keys_from: None,
+        payout: Address([0; 20]),
+        rotations: 0,
+        last_vote: None,
     }
 }
 

@@ -31,14 +31,26 @@ pub struct HaltFile {
 }
 
 impl HaltFile {
+    /// What the operator should do.
+    pub fn hint(&self) -> String {
+        let reason = HaltReason::ALL.into_iter().find(|reason| reason.name() == self.reason);
+        problem(&Fatal::new(reason.unwrap_or(HaltReason::InvariantBroken), &self.detail)).hint
+    }
+
     /// Reads the file of a node that has halted and has not been started since.
     pub fn read(home: &Home) -> Option<Self> {
         serde_json::from_slice(&std::fs::read(home.halt_file()).ok()?).ok()
     }
 }
 
-/// Writes the halt reason to `run/halt.json`, which `palisade status` prints.
-pub(crate) fn write_file(home: &Home, fatal: &Fatal) {
+/// Writes the halt reason to `run/halt.json`, which `palisade status` prints. A state that has
+/// diverged is marked, so that the next start rebuilds it.
+pub(crate) fn record(home: &Home, fatal: &Fatal) {
+    if fatal.reason == HaltReason::Divergence
+        && let Err(error) = storage::maintenance::mark_diverged(&home.data_dir())
+    {
+        tracing::error!(%error, "divergence_not_marked");
+    }
     let halt = HaltFile {
         code: fatal.reason.exit_code(),
         detail: fatal.detail.clone(),
@@ -57,14 +69,18 @@ pub(crate) fn write_file(home: &Home, fatal: &Fatal) {
 }
 
 /// Converts the halt reason to the error that is printed on stderr. All reasons but `Durability`
-/// share the error code `internal`; the exit code tells them apart. `Durability` keeps the default
+/// share the error code `internal`; the exit code tells them apart. `Durability` keeps the
 /// hint of `storage.failed`, because a full disk may have left no room for `halt.json`.
 pub(crate) fn problem(fatal: &Fatal) -> Problem {
     let detail = format!("{}: {}", fatal.reason.name(), fatal.detail);
     let problem = match fatal.reason {
         HaltReason::Durability => Problem::new(ErrorCode::StorageFailed, detail),
+        HaltReason::Divergence => Problem::new(ErrorCode::Internal, detail)
+            .hint("Install the release that the other validators run, then palisade node run: it rebuilds its state."),
+        HaltReason::Stuck => Problem::new(ErrorCode::Internal, detail)
+            .hint("A restart recovers: palisade node run. If it happens again, report it with the log."),
         _ => Problem::new(ErrorCode::Internal, detail)
-            .hint("palisade status shows run/halt.json; do not delete sign-state"),
+            .hint("docs/operations/exit-codes.md says what to do; run/halt.json has the evidence. Do not delete the sign-state."),
     };
     problem.exit(Exit::of(fatal.reason.exit_code()))
 }

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 use actors::byzantine::Profiles;
 use actors::engine::Engine;
 use actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
@@ -141,7 +140,7 @@ fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
             Problem::new(ErrorCode::ConfigInvalid, fatal.detail).into()
         }
         StartError::Fatal(fatal) => {
-            halt::write_file(home, &fatal);
+            halt::record(home, &fatal);
             halt::problem(&fatal).into()
         }
         StartError::Net(net::StartError::Listen { address, source }) => {
@@ -178,7 +177,8 @@ fn start(
         },
         storage,
         recovered,
-        snapshot_interval: SNAPSHOT_INTERVAL,
+        snapshot_interval: config.storage.snapshot_interval,
+        doppelganger_check: config.node.local_doppelganger_check,
         checkpoint,
         peer_store: Arc::new(JsonPeerStore::new(home.data_dir())),
         engine,
@@ -276,12 +276,16 @@ fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> 
     let fatal_error = signals.wait(node, certificate.as_deref());
     notify::stopping();
     let exit = fatal_error.as_ref().map_or(Exit::Ok, |fatal| {
-        halt::write_file(home, fatal);
+        halt::record(home, fatal);
         shared.halted.store(true, Ordering::SeqCst);
         shared.metrics.set_halted(fatal.reason.name());
         Exit::of(fatal.reason.exit_code())
     });
     shut_down(node);
+    // This follows the shutdown, at which storage renews its record.
+    if matches!(exit, Exit::Doppelganger | Exit::OwnEvidence) {
+        storage::sign::presence::forget(home.root());
+    }
     // The service manager restarts the node after `Exit::Panic`, so waiting would delay that.
     if exit != Exit::Ok && exit != Exit::Panic {
         signals.wait_for_scrapes();

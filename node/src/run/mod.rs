@@ -24,5 +24,5 @@ mod sockets;
 pub use halt::HaltFile;
 pub use lifecycle::{RunOptions, exit_with_parent, run};
 pub(crate) use log::LogFilter;
-pub use open::parse_degradations;
+pub use open::{parse_degradations, segment_sizes};
 pub use sockets::{InheritedSockets, describe_port_owner, inherited_sockets};

@@ -13,6 +13,7 @@ use api::{ErrorCode, Exit, Problem, refuse};
 use keystore::file::KeyFile;
 use keystore::{KeyRole, file, password};
 use palisade_metrics::Registry;
+use protocol::genesis::Genesis;
 use protocol::keys::SecretKey;
 use protocol::params::Params;
 use protocol::units::ByteLen;
@@ -21,7 +22,7 @@ use sandbox::{Degradation, Sandbox, SandboxConfig};
 use storage::file_system::OsFileSystem;
 use storage::home::HomeLock;
 use storage::open::{Recovered, StorageConfig};
-use storage::paths::SegmentSizes;
+use storage::paths::{SIGN_STATE, SegmentSizes};
 use storage::sign::state::SignStateError;
 use storage::state::Backend;
 use storage::{OpenError, Storage};
@@ -102,11 +103,18 @@ pub(super) fn decrypt_keys(
         keys.next_session = decrypt(next(KeyRole::Session)?.as_ref())?;
         keys.next_vrf = decrypt(next(KeyRole::Vrf)?.as_ref())?.map(vrf);
         if keys.consensus.is_none() || keys.session.is_none() || keys.vrf.is_none() {
-            refuse!(
-                ErrorCode::KeyUnknown,
+            let text = format!(
                 "a validator needs a consensus, a session and a vrf key in {}",
                 home.keys_dir().display()
             );
+            let problem = Problem::new(ErrorCode::KeyUnknown, text);
+            return Err(match home.data_dir().join(SIGN_STATE).exists() {
+                true => problem
+                    .hint("If a key is lost, follow docs/operations/host-died.md.")
+                    .exit(Exit::SignState),
+                false => problem.hint("palisade keys init"),
+            }
+            .into());
         }
     }
     Ok((keys, folder))
@@ -167,7 +175,6 @@ pub(super) fn open_store(
     supervisor: &Supervisor,
     registry: &Registry,
 ) -> Result<(Storage, Recovered)> {
-    let is_local = chain.genesis.is_local();
     // The peer key also signs the checkpoints of the audit log.
     let checkpoint_key = SecretKey::from_bytes(&keys.peer.expose())?;
     let settings = StorageConfig {
@@ -177,7 +184,7 @@ pub(super) fn open_store(
         signer: keys.consensus.as_ref().map(SecretKey::public),
         next_signer: keys.next_consensus.as_ref().map(SecretKey::public),
         checkpoint_signer: Some(Box::new(checkpoint_key)),
-        segments: if is_local { SegmentSizes::local() } else { SegmentSizes::default() },
+        segments: segment_sizes(config, &chain.genesis),
         blob_quota_bytes: config.storage.blobs.0,
         upload_quota_bytes: upload_quota_bytes(&chain.genesis.params),
         disk_reserve: ByteLen(config.storage.reserve.0),
@@ -188,6 +195,12 @@ pub(super) fn open_store(
         observer: Arc::new(StorageObserver::new(supervisor.clone(), registry)?),
     };
     storage::open(settings, lock).map_err(|error| store_problem(&error))
+}
+
+/// The sizes of the files of a node with this configuration.
+pub fn segment_sizes(config: &Config, genesis: &Genesis) -> SegmentSizes {
+    let sizes = if genesis.is_local() { SegmentSizes::local() } else { SegmentSizes::default() };
+    sizes.for_retention(config.storage.blocks_kept(&genesis.params).unwrap_or(u64::MAX))
 }
 
 /// What one account may upload before a job names it: the largest model and input, and 4 MiB for
@@ -206,7 +219,7 @@ fn store_problem(error: &OpenError) -> anyhow::Error {
         (OpenError::Sign(SignStateError::OtherKey { .. }), _) => {
             Problem::new(ErrorCode::SignStateOtherKey, error)
         }
-        (_, Exit::Config) => Problem::new(ErrorCode::ConfigChain, error),
+        (_, Exit::Config) => Problem::new(ErrorCode::ConfigChain, error).hint("Put the genesis of this data back. palisade genesis adopt moves a home to a successor."),
         _ => Problem::from_storage_error(error),
     };
     problem.exit(exit).into()

@@ -83,4 +83,9 @@ impl ApiState {
     pub(crate) fn validator(&self, snapshot: &ChainSnapshot) -> Option<ValidatorId> {
         snapshot.session_holder(&self.node.session_key()?)
     }
+
+    /// As [`Self::validator`], but also while this node's keys have yet to take effect.
+    pub(crate) fn registered_validator(&self, snapshot: &ChainSnapshot) -> Option<ValidatorId> {
+        self.validator(snapshot).or_else(|| self.node.validator_taken_over())
+    }
 }

@@ -182,6 +182,9 @@ async fn handle(
     let (route, path_params) = found?;
     let admin_role = role_of_connection(request, listener)?;
     check_scope(route, shared)?;
+    if route.class != CostClass::Health && shared.halted.load(Ordering::SeqCst) {
+        return Err(Problem::new(ErrorCode::NodeStopping, "it has halted").into());
+    }
     browser::check_origin(route, headers, &host)?;
     let signature = signature::parse(signing(route, request), headers, shared)?;
     let length = body::content_length(route, headers)?;

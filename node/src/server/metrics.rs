@@ -20,7 +20,7 @@ use storage::disk;
 
 use super::access::roles::Role;
 use super::api_state::ApiState;
-use super::health::checks::HealthReport;
+use super::health::checks::{HealthReport, chain_time_ahead_ms};
 use super::routes::ROUTES;
 
 #[derive(Clone, Debug)]
@@ -35,6 +35,8 @@ pub(crate) struct ApiMetrics {
     checks: IntGaugeVec,
     sync: IntGaugeVec,
     lag: IntGauge,
+    commit_age: Gauge,
+    chain_time_ahead: Gauge,
     halted: IntGaugeVec,
     chain: IntGaugeVec,
     block_time: Gauge,
@@ -73,6 +75,7 @@ impl ApiMetrics {
     /// Registers the metrics. The series of known routes and reasons start at zero, because
     /// Prometheus computes no increase for the first sample of a series.
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        registry.add_process_metrics()?;
         let build = registry.gauges("palisade_build_info", "Build info", &[("version", &[])])?;
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         let metrics = Self {
@@ -115,6 +118,14 @@ impl ApiMetrics {
                 &[("state", &[])],
             )?,
             lag: registry.gauge("palisade_consensus_height_lag", "Blocks behind the peers")?,
+            commit_age: registry.float_gauge(
+                "palisade_consensus_commit_age_seconds",
+                "Time since this node committed its last block, by the monotonic clock",
+            )?,
+            chain_time_ahead: registry.float_gauge(
+                "palisade_chain_time_ahead_seconds",
+                "How far the time of the last block is ahead of this node's clock",
+            )?,
             halted: registry.gauges(
                 "palisade_halted",
                 "1 for the reason this node halted",
@@ -226,6 +237,8 @@ impl ApiMetrics {
             self.sync.with_label_values(&[state]).set(i64::from(sync.name() == state));
         }
         self.lag.set(i64::try_from(sync.lag()).unwrap_or(i64::MAX));
+        self.commit_age.set(to_float(report.sync.commit_age_ms.unwrap_or(0)) / 1000.0);
+        self.chain_time_ahead.set(to_float(chain_time_ahead_ms(snapshot)) / 1000.0);
         let role = format!("{:?}", shared.config.node.role).to_lowercase();
         let id = shared.chain.id.to_string();
         self.chain

@@ -192,6 +192,8 @@ routes! {
     GET "/healthz" Metrics [Anyone] All Health 0 => async health::live;
     GET "/readyz" Metrics [Anyone] All Health 0 => sync health::ready;
     GET "/v1/peers" Admin [Auditor Operator] All Read 0 => sync network::peers;
+    GET "/v1/admin/status" Admin [Auditor Operator] All Read 0 => sync chain::status;
+    GET "/v1/admin/validators" Admin [Auditor Operator] All Read 0 => sync validators::list;
     GET "/v1/admin/bans" Admin [Auditor Operator] All Read 0 => sync admin::bans;
     GET "/v1/admin/config" Admin [Auditor Operator] All Read 0 => sync admin::config;
     GET "/v1/admin/keys" Admin [Auditor Operator] All Read 0 => async admin::keys;

@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 use thiserror::Error;
 
 use super::{Genesis, GenesisAccount, GenesisError, GenesisValidator};
-use crate::digest::ChainId;
+use crate::digest::{Address, ChainId};
 use crate::engine::CONFORMANCE_DIGEST;
 use crate::keys::SecretKey;
 use crate::params::Params;
@@ -41,12 +41,8 @@ pub enum EntryError {
 
 /// The [`Registrant`] with which a founder creates the registration for [`sign_entry`].
 #[must_use]
-pub fn registrant(chain_name: &str, operator: &SecretKey) -> Registrant {
-    Registrant {
-        chain: ChainId::of_genesis(chain_name.as_bytes()),
-        operator: operator.public().address(),
-        nonce: 0,
-    }
+pub fn registrant(chain_name: &str, operator: Address) -> Registrant {
+    Registrant { chain: ChainId::of_genesis(chain_name.as_bytes()), operator, nonce: 0 }
 }
 
 /// Signs an entry. `body` must come from [`Registrant::register`] on the result of [`registrant`].
@@ -191,7 +187,7 @@ mod tests {
             vrf: &VrfSecretKey::from_bytes(&[seed; 32]),
         };
         let bond = Amount::pal(10_000);
-        registrant(chain_name, &secret(seed)).register(
+        registrant(chain_name, secret(seed).public().address()).register(
             // A moniker may contain combining characters and a no-break space.
             format!("Zu\u{308}rich\u{a0}{seed}"),
             "16Uiu2HAm".to_owned(),

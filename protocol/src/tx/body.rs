@@ -72,7 +72,7 @@ transactions! {
     2 Bond(Bond) = "bond";
     /// Withdraws stake, which is paid out after the unbonding period.
     3 Unbond(Unbond) = "unbond";
-    /// Leaves jail after the term has ended. The [`Heartbeat`] proves that the node is running.
+    /// Leaves jail after the term has ended. A recent [`Heartbeat`] also activates the stake.
     4 Unjail(Heartbeat) = "unjail";
     /// Submits a job and locks its price.
     5 SubmitJob(SubmitJob) = "submit_job";
@@ -89,6 +89,8 @@ transactions! {
     10 RotateKey(RotateKey) = "rotate_key";
     /// Replaces the peer id of the sender's validator at once.
     11 ChangePeer(ChangePeer) = "change_peer";
+    /// Names the account that receives the earnings of the sender's validator.
+    12 SetPayout(SetPayout) = "set_payout";
 }
 
 impl TxKind {
@@ -241,6 +243,13 @@ pub struct RotateKey {
 pub struct ChangePeer {
     /// libp2p peer id, in text form.
     pub peer_id: String,
+}
+
+/// Names the account that receives the earnings of the sender's validator: rewards of seats, fees of
+/// blocks, and shares of slashes. Unbonded stake still returns to the operator.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct SetPayout {
+    pub to: Address,
 }
 
 /// A consensus or session key that was never registered before.

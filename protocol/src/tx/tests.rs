@@ -100,6 +100,7 @@ fn every_body() -> Vec<TxBody> {
             vrf: None,
         }),
         TxBody::ChangePeer(ChangePeer { peer_id: "16Uiu2".to_owned() }),
+        TxBody::SetPayout(SetPayout { to: pk.address() }),
     ]
 }
 
@@ -195,7 +196,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1]);
+    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1]);
 }
 
 /// Fails on any change of the encoding.
@@ -208,7 +209,7 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 }
 
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
-const GOLDEN_BODIES: [&str; 12] = [
+const GOLDEN_BODIES: [&str; 13] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
     "71b64ffc49c71d921a61b546b0f3347b70a42070b8f4b1a514942b9e649247b7",
     "01251abbff7ee711b66504a49053feadef5082d7a905e4b3484c5433eb7da510",
@@ -221,4 +222,5 @@ const GOLDEN_BODIES: [&str; 12] = [
     "2a9ba0e9d77bfb2b352bf696f99a3b83fa0399f60f80076655aa108dd8a2fcda",
     "bcdc2dc7b14f4d0deb7b8d0d11babde34480ab3236b8937e0adf73c1497bd4c8",
     "68ef12238e97a1e00104d994dff359456c284279efd0fb567745c3da3cf1b0c1",
+    "367437979e10b73c301d2ddb6e3408fb97b429ee981ab2b74e4a60ac008612b0",
 ];

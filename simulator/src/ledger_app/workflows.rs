@@ -170,7 +170,7 @@ impl Workflows {
         let intents = self.staking.step(&input);
         let activates = intents.iter().any(|intent| matches!(intent, staking::Intent::Activate));
         let validator = own.and_then(|own| state.validators.get(&own));
-        self.escrow.set_operator(validator.map(|row| row.operator));
+        self.escrow.set_own(own.zip(validator.map(|row| row.operator)));
         // The escrow intents only change metrics, so they are dropped.
         let _intents = self
             .escrow

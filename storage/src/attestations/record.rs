@@ -86,6 +86,6 @@ pub(super) fn log_config(dir: &Path, chain: ChainId, segment_bytes: u64) -> LogC
         },
         dir: dir.to_path_buf(),
         segment_bytes,
-        on_damage: OnDamage::Refuse,
+        on_damage: OnDamage::SetAside,
     }
 }

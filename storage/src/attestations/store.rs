@@ -40,10 +40,11 @@ pub struct AttestationStore {
 }
 
 impl AttestationStore {
-    /// Opens the record file in `dir`. Outputs are served for `retention`.
+    /// Opens the record file in `dir`. Outputs are served for `retention`. A damaged segment is set
+    /// aside: other attesters have its outputs, and a job that runs again gives the same answer.
     ///
     /// # Errors
-    /// When acknowledged records are damaged, or the files cannot be used.
+    /// When the files cannot be used.
     pub fn open(
         fs: Arc<dyn FileSystem>,
         dir: &Path,

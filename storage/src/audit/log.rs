@@ -27,7 +27,6 @@ use crate::file_system::FileSystem;
 use crate::record::RecordFold;
 use crate::record::format::{FileKind, Identity, Record};
 use crate::record::log::{LogConfig, LogError, OnDamage, Position, RecordLog};
-use crate::record::recovery::RecoveryError;
 use crate::record::summary;
 
 /// Number of new records that forces a checkpoint. The journal thread also adds one on a timer.
@@ -261,7 +260,7 @@ impl AuditLog {
         let (log, state) = match RecordLog::open_folding(fs, config, new_state) {
             Ok((log, read, _)) => (log, read.state),
             // A record is damaged although it had been synced, so this is not a torn write.
-            Err(LogError::Refused { refused: RecoveryError::Acknowledged { .. }, .. }) => {
+            Err(error) if error.is_damage() => {
                 return Ok(Err(size.get()));
             }
             Err(error) => return Err(error.into()),

@@ -21,6 +21,8 @@ pub struct BlockLog {
     reader: BlockReader,
     /// Blocks that are appended but not durable yet, and so not readable.
     pending: Vec<(Tip, Position)>,
+    /// Number of blocks after which a segment is closed.
+    segment_blocks_max: u64,
 }
 
 impl BlockLog {
@@ -43,7 +45,12 @@ impl BlockLog {
             set_aside: report.set_aside,
             segments_read: report.segments_read,
         };
-        Ok((Self { log, reader, pending: Vec::new() }, report))
+        Ok((Self { log, reader, pending: Vec::new(), segment_blocks_max: u64::MAX }, report))
+    }
+
+    /// Closes each segment once it has this many blocks, so that it can be pruned.
+    pub(crate) fn closing_segments_at(self, blocks: u64) -> Self {
+        Self { segment_blocks_max: blocks, ..self }
     }
 
     /// Appends a block; [`BlockLog::sync`] makes it durable and readable. A block that the log holds already is
@@ -67,6 +74,9 @@ impl BlockLog {
             } else {
                 Err(BlockError::OtherBlock { height, held, offered })
             };
+        }
+        if self.log.active_records() >= self.segment_blocks_max {
+            self.log.rotate()?;
         }
         let (_, at) = self.log.append(RECORD_BLOCK, &block.encode())?;
         let id = block.id;

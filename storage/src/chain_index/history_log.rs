@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bincode::{Decode, Encode};
 use protocol::codec::{Canonical, decode_canonical, encode};
-use protocol::digest::BlockId;
 use protocol::units::Height;
 
 use super::block_history::BlockHistory;
@@ -49,20 +48,14 @@ pub(super) struct LogEnd {
     highest: Height,
 }
 
+/// The database row of a height.
 #[derive(Debug, Encode, Decode)]
 enum Location {
     Inline(Vec<u8>),
     InSegment { segment: u32, offset: u64, len: u32, crc: u32 },
 }
 
-/// The database row of a height.
-#[derive(Debug, Encode, Decode)]
-pub(super) struct HeightRow {
-    pub(super) block: Option<BlockId>,
-    history: Location,
-}
-
-impl Canonical for HeightRow {
+impl Canonical for Location {
     const BYTES_MAX: usize = INLINE_BYTES_MAX + 64;
 }
 
@@ -70,7 +63,6 @@ impl Canonical for HeightRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NewBlock {
     pub(super) height: Height,
-    pub(super) id: Option<BlockId>,
     pub(super) history: BlockHistory,
 }
 
@@ -106,11 +98,12 @@ impl HistoryLog {
         Ok(log)
     }
 
-    fn mark_damaged(&self) -> StoreError {
-        if let Err(error) = File::create(self.dir.join(DAMAGE_MARK)) {
+    /// Makes the next [`Self::open`] fail, so that the state is rebuilt.
+    pub(crate) fn mark_damaged(&self) {
+        let dir = fs::create_dir_all(&self.dir);
+        if let Err(error) = dir.and_then(|()| File::create(self.dir.join(DAMAGE_MARK))) {
             tracing::warn!(%error, "storage.damage_not_marked");
         }
-        DAMAGED
     }
 
     fn path(&self, segment: u32) -> PathBuf {
@@ -138,7 +131,7 @@ impl HistoryLog {
             *end = LogEnd { segment: end.segment + 1, ..LogEnd::default() };
         }
         let (segment, start, mut appended) = (end.segment, end.offset, Vec::new());
-        for NewBlock { height, id, history } in blocks {
+        for NewBlock { height, history } in blocks {
             let bytes = lz4_flex::block::compress_prepend_size(&encode(&history));
             let history = if bytes.len() <= INLINE_BYTES_MAX {
                 Location::Inline(bytes)
@@ -149,7 +142,7 @@ impl HistoryLog {
                 appended.extend(bytes);
                 Location::InSegment { segment, offset, len, crc }
             };
-            batch.put(height_key(height), encode(&HeightRow { block: id, history }))?;
+            batch.put(height_key(height), encode(&history))?;
         }
         if appended.is_empty() {
             return Ok(());
@@ -180,19 +173,21 @@ impl HistoryLog {
         if let Some(history) = self.cached(height) {
             return Ok(Some(history));
         }
-        let compressed = match decode_canonical::<HeightRow>(&row).map_err(|_| DAMAGED)?.history {
+        let compressed = match decode_canonical(&row).map_err(|_| DAMAGED)? {
             Location::Inline(bytes) => bytes,
             Location::InSegment { segment, offset, len, crc } => {
                 let mut bytes = vec![0; len as usize];
                 let file = File::open(self.path(segment));
                 match file.and_then(|file| file.read_exact_at(&mut bytes, offset)) {
                     Ok(()) if crc32c::crc32c(&bytes) == crc => bytes,
-                    Ok(()) => return Err(self.mark_damaged()),
-                    Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                        return Err(self.mark_damaged());
-                    }
                     Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-                    Err(error) => return Err(self.io_error("read", segment, error)),
+                    Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                        return Err(self.io_error("read", segment, error));
+                    }
+                    _ => {
+                        self.mark_damaged();
+                        return Err(DAMAGED);
+                    }
                 }
             }
         };

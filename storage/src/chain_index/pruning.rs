@@ -1,11 +1,11 @@
 //! Removes what the chain index knows about pruned blocks. The state thread takes one bounded step after
 //! each commit, so readers may still find a part of it for a while.
 
-use protocol::codec::decode_canonical;
 use protocol::units::Height;
 
 use super::accounts::AccountTx;
-use super::history_log::{HeightRow, height_key};
+use super::block_ids::BlockEntry;
+use super::history_log::height_key;
 use super::jobs::{JobHeight, queued_key};
 use super::reader::{DAMAGED, read_rows};
 use super::rows::key_of;
@@ -30,23 +30,21 @@ impl IndexHeader {
         prune_segments(first, kv, log, batch)?;
         self.runs.txs.prune::<TxEntry>(first, kv, batch)?;
         self.runs.accounts.prune::<AccountTx>(first, kv, batch)?;
+        self.runs.blocks.prune::<BlockEntry>(first, kv, batch)?;
         self.runs.jobs.prune::<JobHeight>(first, kv, batch)
     }
 }
 
 fn prune_heights(first: Height, kv: &dyn Kv, batch: &mut Batch) -> Result<(), StoreError> {
     let (end, mut rows) = (height_key(first), Vec::new());
-    kv.scan(&key_of(kind::HEIGHT, &[]), &mut |key, value| {
+    kv.scan(&key_of(kind::HEIGHT, &[]), &mut |key, _| {
         if key >= end.as_slice() || rows.len() >= HEIGHTS_PER_STEP {
             return Flow::Break(());
         }
-        rows.push((key.to_vec(), decode_canonical::<HeightRow>(value)));
+        rows.push(key.to_vec());
         Flow::Continue(())
     })?;
-    for (key, row) in rows {
-        if let Some(id) = row.map_err(|_| DAMAGED)?.block {
-            batch.delete(key_of(kind::BLOCK, &[id.as_bytes()]))?;
-        }
+    for key in rows {
         let height = key.last_chunk().ok_or(DAMAGED)?;
         batch.delete(queued_key(Height(u64::from_be_bytes(*height))))?;
         batch.delete(key)?;

@@ -6,11 +6,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use protocol::codec::{Canonical, decode_canonical};
-use protocol::digest::{Address, BlockId, Digest, TxId};
+use protocol::digest::{Address, BlockId, TxId};
 use protocol::events::{Event, Events};
 use protocol::units::Height;
 use protocol::validators::ValidatorSet;
 
+use super::block_ids::BlockEntry;
+use super::history_log::height_key;
 use super::rows::key_of;
 use super::runs::between;
 use super::txs::TxEntry;
@@ -20,7 +22,6 @@ use super::{
 };
 use crate::kv::shared_kv::SharedKv;
 use crate::kv::{Flow, Kv, StoreError};
-use crate::record::format::array_at;
 
 /// The indexed heights. The state thread updates them, and readers can wait for a height.
 #[derive(Debug, Default)]
@@ -113,6 +114,19 @@ impl ChainIndex {
         self.progress.get().missing_through
     }
 
+    /// The lowest height from which on no block is missing in the index. `first` is that of the oldest
+    /// block that is kept, below which pruning removes rows.
+    pub fn complete_from(&self, first: Height) -> Result<Height> {
+        let Coverage { last, missing_through } = self.progress.get();
+        let (prefix, from) = (key_of(kind::HEIGHT, &[]), first.max(missing_through.next()));
+        let height_of = |key: &[u8], _: &[u8]| {
+            key.last_chunk().map(|height| Height(u64::from_be_bytes(*height))).ok_or(DAMAGED)
+        };
+        let lowest =
+            self.kv.with(|kv| read_rows(kv, (&prefix, &height_key(from)), 1, height_of))?;
+        Ok(lowest.first().copied().unwrap_or(last.next()))
+    }
+
     /// Waits until the index has reached `height`; `false` if that takes longer than `timeout`.
     #[must_use]
     pub fn wait_for(&self, height: Height, timeout: Duration) -> bool {
@@ -154,17 +168,8 @@ impl ChainIndex {
         last: &BlockId,
         limit: usize,
     ) -> Result<Vec<(BlockId, Height)>> {
-        let prefix = key_of(kind::BLOCK, &[]);
-        let start = key_of(kind::BLOCK, &[first.as_bytes()]);
-        let read = |key: &[u8], value: &[u8]| {
-            let id = array_at(key, prefix.len()).map(|id| BlockId(Digest(id)));
-            let height = array_at(value, 0).map(|height| Height(u64::from_be_bytes(height)));
-            id.zip(height).ok_or(DAMAGED)
-        };
-        let found = self.kv.with(|kv| read_rows(kv, (&prefix, &start), limit, read));
-        let mut found = found?;
-        found.retain(|(id, _)| id <= last);
-        Ok(found)
+        let found = self.kv.with(|kv| between::<BlockEntry>(kv, (*first, *last), limit))?;
+        Ok(found.into_iter().map(|entry| (entry.id, entry.height)).collect())
     }
 
     /// The events of a block; `None` if it is pruned or not indexed.

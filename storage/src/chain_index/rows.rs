@@ -12,6 +12,7 @@ use protocol::validators::ValidatorSet;
 
 use super::accounts::AccountTx;
 use super::block_history::BlockHistory;
+use super::block_ids::BlockEntry;
 use super::history_log::NewBlock;
 use super::jobs::{JobHeight, queued_key};
 use super::txs::TxEntry;
@@ -31,6 +32,8 @@ pub struct IndexRows {
     accounts: Vec<AccountTx>,
     /// Entries for the sorted runs of jobs.
     jobs: Vec<JobHeight>,
+    /// Entries for the sorted runs of blocks.
+    block_ids: Vec<BlockEntry>,
     /// Blocks for the history log.
     blocks: Vec<NewBlock>,
 }
@@ -43,7 +46,12 @@ impl IndexRows {
     /// The number of rows and of entries for sorted runs.
     #[must_use]
     pub const fn len(&self) -> usize {
-        self.rows.len() + self.txs.len() + self.accounts.len() + self.jobs.len() + self.blocks.len()
+        self.rows.len()
+            + self.txs.len()
+            + self.accounts.len()
+            + self.jobs.len()
+            + self.block_ids.len()
+            + self.blocks.len()
     }
 
     /// Whether there is nothing to add.
@@ -58,6 +66,7 @@ impl IndexRows {
         self.txs.append(&mut other.txs);
         self.accounts.append(&mut other.accounts);
         self.jobs.append(&mut other.jobs);
+        self.block_ids.append(&mut other.block_ids);
         self.blocks.append(&mut other.blocks);
     }
 
@@ -76,7 +85,7 @@ impl IndexRows {
         events: &[Event],
         records: BTreeMap<JobId, JobRecords>,
     ) {
-        let (height_bytes, mut block, mut has_queued) = (height.0.to_be_bytes(), None, false);
+        let (height_bytes, mut has_queued) = (height.0.to_be_bytes(), false);
         for (index, event) in (0_u32..).zip(events) {
             match event {
                 Event::Queued { .. } => has_queued = true,
@@ -85,12 +94,7 @@ impl IndexRows {
                     let value = encode(&Events(vec![event.clone()]));
                     self.put(kind::SLASH, &[&height_bytes, &index.to_be_bytes()], value);
                 }
-                // Block ids are random like transaction ids, but a block adds only one. A plain row
-                // therefore touches a single database page, and no sorted run is needed.
-                Event::Block { id, .. } => {
-                    block = Some(*id);
-                    self.put(kind::BLOCK, &[id.as_bytes()], height_bytes.to_vec());
-                }
+                Event::Block { id, .. } => self.block_ids.push(BlockEntry { id: *id, height }),
                 _ => {}
             }
         }
@@ -103,7 +107,7 @@ impl IndexRows {
         // The keys within a run must differ, and two ids may have the same start.
         jobs.dedup();
         self.jobs.append(&mut jobs);
-        self.blocks.push(NewBlock { height, id: block, history });
+        self.blocks.push(NewBlock { height, history });
     }
 
     /// Adds accepted evidence under the id of the event that reports it.
@@ -133,6 +137,7 @@ impl IndexRows {
         let (runs, last) = (&mut header.runs, header.coverage.last);
         runs.txs.add(kv, batch, self.txs, last)?;
         runs.accounts.add(kv, batch, self.accounts, last)?;
+        runs.blocks.add(kv, batch, self.block_ids, last)?;
         runs.jobs.add(kv, batch, self.jobs, last)
     }
 }

@@ -59,6 +59,8 @@ pub(crate) enum JournalRequest {
     },
     /// Wakes the journal thread when the state thread has room for more blocks.
     StateAdvanced,
+    /// Records at once that the node has passed the doppelganger check.
+    SoleSigner,
     Stop,
 }
 
@@ -73,6 +75,7 @@ impl fmt::Debug for JournalRequest {
             Self::CloseEvidence { .. } => "CloseEvidence",
             Self::Audit { .. } => "Audit",
             Self::StateAdvanced => "StateAdvanced",
+            Self::SoleSigner => "SoleSigner",
             Self::Stop => "Stop",
         })
     }

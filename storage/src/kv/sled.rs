@@ -131,7 +131,10 @@ impl Drop for SledKv {
     /// after the database is dropped. Reopening the directory earlier would fail and cause a
     /// needless rebuild of the state.
     fn drop(&mut self) {
-        self.db = None;
+        // sled panics if its last sync fails, which would hide why the node stops.
+        if let Err(error) = guarded(|| self.db = None) {
+            tracing::warn!(%error, "storage.database_not_closed");
+        }
         for _ in 0..CLOSE_POLLS_MAX {
             if self.sync_file.try_lock().is_ok() {
                 // Closing alone would keep the lock while a process being forked has this descriptor.

@@ -29,6 +29,11 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// Whether records that were acknowledged are damaged.
+    pub(crate) const fn is_damage(&self) -> bool {
+        matches!(self, Self::Refused { refused: RecoveryError::Acknowledged { .. }, .. })
+    }
+
     /// The exit code that this error requires; `None` if only the request failed.
     #[must_use]
     pub const fn exit(&self) -> Option<ExitKind> {

@@ -32,9 +32,9 @@ pub use super::error::LogError;
 /// What to do if a record is damaged that was acknowledged, that is, reported as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDamage {
-    /// Refuse to open: acknowledged data is lost and no peer has it.
+    /// Refuse to open, because the records are of no use with a gap. The caller starts a new log.
     Refuse,
-    /// Rename the segment to `.bad` and continue without it: its content can be fetched from peers.
+    /// Rename the segment to `.bad` and continue without it.
     SetAside,
 }
 
@@ -293,6 +293,11 @@ impl RecordLog {
     #[must_use]
     pub const fn active_ordinal(&self) -> u32 {
         self.active.ordinal
+    }
+
+    /// Number of records in the segment that records are appended to.
+    pub(crate) fn active_records(&self) -> u64 {
+        self.spans.get(&self.active.ordinal).map_or(0, |span| span.last_seq - span.first_seq + 1)
     }
 
     /// Ordinal of the oldest sealed segment; `None` if only the active segment has records.

@@ -221,8 +221,8 @@ pub(super) fn collect(
 }
 
 /// Folds all records without changing the file. A missing directory counts as empty, and so does
-/// the whole file if `OnDamage::SetAside` applies to one of its segments. That case is the block
-/// log in an export of the sign-state, which is safe without the blocks (see `sign::export`).
+/// the whole file if `OnDamage::SetAside` applies to one of its segments. That case arises in an
+/// export of the sign-state, which is safe without blocks and attestations (see `sign::export`).
 pub(crate) fn read_with<T>(
     fs: &dyn FileSystem,
     config: &LogConfig,

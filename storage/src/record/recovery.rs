@@ -9,7 +9,7 @@
 //! any order, and the file ends there.
 //!
 //! Damage to the last synced write looks like an interrupted write, because no later record proves
-//! that it was durable. That case is detected later, for two files only: the end of the write-ahead
+//! that it was durable. That case is noticed later, for two files only: the end of the write-ahead
 //! log is compared with the sign-state, and the end of the block log with the committed height.
 //! In the other files, the records of that write are lost without an error.
 

@@ -25,10 +25,10 @@ use crate::blocks;
 use crate::clock;
 use crate::file_system::FileSystem;
 use crate::home::HomeLock;
-use crate::paths::{ATTESTATIONS, BLOCKS, SIGN_STATE, SMALL_SEGMENT_BYTES, WAL};
+use crate::paths::{ATTESTATIONS, BLOCKS, SIGN_STATE, SMALL_SEGMENT_BYTES, SegmentSizes, WAL};
 use crate::record::format::Record;
-use crate::record::{read_records, read_with};
-use crate::wal;
+use crate::record::read_with;
+use crate::wal::{self, Wal, WalEntry};
 
 /// Maximum number of attestations in an export. Only those of open jobs matter, which are among the
 /// newest. A validator that was drained before it stopped has none.
@@ -40,6 +40,9 @@ pub struct SignStateExport {
     pub identity: SignerIdentity,
     /// The watermark: nothing at or below this height, round and step may be signed.
     pub point: SignPoint,
+    /// The write-ahead log of the watermark's height, if that is not committed. With it, the new host
+    /// can go on voting there.
+    pub wal: Vec<WalEntry>,
     /// The newest attestations, without their outputs.
     pub attestations: BTreeMap<JobId, Attestation>,
 }
@@ -108,8 +111,7 @@ impl<'a> StoppedSignState<'a> {
     /// it is durable in the WAL and in a slot.
     ///
     /// # Errors
-    /// When there is no sign-state, it is another signer's, or the WAL or the log of attestations
-    /// is damaged.
+    /// When there is no sign-state, it is another signer's, or a file cannot be read.
     pub fn export(&self) -> Result<SignStateExport, SignStateError> {
         let dir = self.data.join(SIGN_STATE);
         let fs = self.fs.as_ref();
@@ -118,8 +120,8 @@ impl<'a> StoppedSignState<'a> {
         let chain = self.identity.chain;
         // The segment size in these configurations is not used for reading.
         let config = wal::log_config(&self.data.join(WAL), chain, SMALL_SEGMENT_BYTES);
-        let records = read_records(fs, &config, |_, payload| payload.to_vec())?;
-        let logged = wal::last_signed(&wal::decode_all(&records));
+        let records = wal::read(fs, &config)?;
+        let logged = wal::last_signed(&records);
         let config = blocks::log_config(&self.data.join(BLOCKS), chain, SMALL_SEGMENT_BYTES);
         let keep_highest = |highest: &mut Option<Height>, _, record: &Record<'_>| {
             let block = blocks::decode_prefix(record.payload);
@@ -131,10 +133,14 @@ impl<'a> StoppedSignState<'a> {
         let slots = slots.iter().map(|(_, slot)| slot.last_signed);
         let last = slots.chain(logged).chain(committed).reduce(LastSigned::max);
         let point = last.map_or_else(|| SignPoint::end_of(Height::ZERO), |last| last.point);
-        Ok(SignStateExport { identity: self.identity, point, attestations })
+        let is_complete = point.height >= wal::complete_from(&records);
+        let is_logged = is_complete && logged.is_some_and(|logged| logged.point == point);
+        let entries = records.into_iter().map(|record| record.entry);
+        let wal = entries.filter(|entry| is_logged && entry.height() == point.height).collect();
+        Ok(SignStateExport { identity: self.identity, point, wal, attestations })
     }
 
-    /// Merges an exported sign-state: takes the higher watermark and adds missing attestations. Creates the
+    /// Merges an exported sign-state: takes the higher watermark with its log, and adds missing attestations. Creates the
     /// sign-state if there is none.
     ///
     /// # Errors
@@ -155,7 +161,12 @@ impl<'a> StoppedSignState<'a> {
         };
         self.check_identity(&slots)?;
         let (attestations_added, conflicts) = self.import_attestations(&import.attestations)?;
+        let own_point = self.export().map(|own| own.point).ok();
         let point = self.import_last_signed(&dir, &slots, import.point)?;
+        if !import.wal.is_empty() && own_point.is_none_or(|own| own < import.point) {
+            let log = (self.identity.chain, SegmentSizes::default().wal);
+            Wal::replace(&self.fs, &self.data.join(WAL), log, import.wal.iter())?;
+        }
         Ok(Imported { point, attestations_added, conflicts })
     }
 
@@ -199,7 +210,7 @@ impl<'a> StoppedSignState<'a> {
             identity: self.identity,
             seq: newest.map_or(1, |slot| slot.seq + 1),
             last_signed,
-            wal_seq: newest.map_or(0, |slot| slot.wal_seq),
+            wal_seq: 0,
         };
         let path = dir.join(super::state::SLOTS);
         write_new(fs, dir, &slot).map_err(|source| SignStateError::Io {

@@ -40,7 +40,7 @@ pub struct Slot {
     pub seq: u64,
     pub last_signed: LastSigned,
     /// Sequence number of the last WAL record that was durable when the slot was written. A WAL
-    /// that ends before it has lost records, and the sign state then refuses to open.
+    /// that ends before it has lost acknowledged records, which the next start reports.
     pub wal_seq: u64,
 }
 

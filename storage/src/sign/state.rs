@@ -38,9 +38,6 @@ pub enum SignStateError {
     /// Written by a newer release.
     #[error(transparent)]
     Newer(#[from] SlotError),
-    /// The slots refer to a WAL record that is missing: the disk lost acknowledged writes.
-    #[error("sign-state refers to WAL record {wal_seq}, but the WAL ends at {end}")]
-    WalLost { wal_seq: u64, end: u64 },
     /// The last-signed watermark forbids this signature.
     #[error(transparent)]
     Refused(#[from] SignRefused),
@@ -66,7 +63,7 @@ impl SignStateError {
             | Self::Exists { .. } => Some(ExitKind::SignState),
             Self::OtherChain { .. } => Some(ExitKind::Configuration),
             Self::Newer(_) => Some(ExitKind::NewerLayout),
-            Self::WalLost { .. } | Self::Io { .. } | Self::Poisoned => Some(ExitKind::Durability),
+            Self::Io { .. } | Self::Poisoned => Some(ExitKind::Durability),
             Self::Log(error) => error.exit(),
         }
     }
@@ -83,6 +80,7 @@ pub struct SignState {
     identity: SignerIdentity,
     last_signed: LastSigned,
     newest_slot_seq: u64,
+    slot_seq_at_open: u64,
     /// Which of the two slots is the newest; the next write goes to the other one.
     newest_slot_index: usize,
     wal_seq: u64,
@@ -183,9 +181,11 @@ pub(super) fn check_identity(
 impl SignState {
     /// Opens the slots. `logged` is the watermark derived from the WAL and the committed blocks.
     /// `wal_end` is the last sequence number in the WAL.
+    /// A WAL that has lost records is no obstacle: consensus then signs nothing up to the height of the
+    /// watermark.
     ///
     /// # Errors
-    /// When no slot is valid, the slots are another signer's, or the WAL is shorter than they say.
+    /// When no slot is valid, or the slots are another signer's.
     pub fn open(
         fs: &Arc<dyn FileSystem>,
         dir: &Path,
@@ -201,8 +201,9 @@ impl SignState {
         };
         let wal_seq = slots.iter().map(|(_, slot)| slot.wal_seq).max().unwrap_or_default();
         if wal_seq > wal_end {
-            return Err(SignStateError::WalLost { wal_seq, end: wal_end });
+            tracing::warn!(acknowledged = wal_seq, found = wal_end, "storage.wal_records_lost");
         }
+        let wal_seq = wal_seq.min(wal_end);
         let known = slots.iter().map(|(_, slot)| slot.last_signed).chain(logged);
         let last_signed = known.reduce(LastSigned::max).unwrap_or(newest.last_signed);
         let file = fs.open(&path).map_err(|source| SignStateError::Io {
@@ -216,6 +217,7 @@ impl SignState {
             identity,
             last_signed,
             newest_slot_seq: newest.seq,
+            slot_seq_at_open: newest.seq,
             newest_slot_index: index,
             wal_seq,
             poisoned: false,
@@ -230,6 +232,20 @@ impl SignState {
     #[must_use]
     pub const fn last_signed(&self) -> LastSigned {
         self.last_signed
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Number of times that a slot was ever written.
+    pub(super) const fn writes(&self) -> u64 {
+        self.newest_slot_seq
+    }
+
+    /// [`Self::writes`] before this process opened the file.
+    pub(super) const fn writes_at_open(&self) -> u64 {
+        self.slot_seq_at_open
     }
 
     /// Sequence number of the last WAL record that was durable when the newest slot was written.

@@ -7,13 +7,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use protocol::signing::Step;
-use protocol::units::TimeMs;
 use storage::home::{HomeError, check_store};
-use storage::wal::WalEntry;
-use storage::{Durability, ExitKind, HomeLock, OpenError};
+use storage::{ExitKind, HomeLock, OpenError};
 
-use crate::setup::{ask, chain, home, mark, open};
+use crate::setup::{chain, home, open};
 
 const HOME_VAR: &str = "STORAGE_TEST_LOCKED_HOME";
 
@@ -69,63 +66,51 @@ fn a_second_lock_in_one_process_is_refused() {
     assert!(HomeLock::acquire(home.path()).is_ok());
 }
 
-#[test]
-fn a_clean_shutdown_is_distinguished_from_a_crash() {
-    let home = tempfile::tempdir().unwrap();
-    let lock = HomeLock::acquire(home.path()).unwrap();
-    assert_eq!(lock.previous(), None);
-    drop(lock);
-    let lock = HomeLock::acquire(home.path()).unwrap();
-    assert_eq!(lock.previous().unwrap().stopped, None);
-    assert_eq!(lock.stopped_ago(TimeMs(u64::MAX)), None, "after a crash");
-    lock.release(TimeMs(1234), true).unwrap();
-    let lock = HomeLock::acquire(home.path()).unwrap();
-    let previous = lock.previous().unwrap();
-    assert_eq!((previous.stopped, previous.boot_id.as_str()), (Some(TimeMs(1234)), lock.boot_id()));
-    let second = Duration::from_secs(1);
-    assert_eq!(lock.stopped_ago(TimeMs(2234)), Some(second));
-    assert_eq!(lock.stopped_ago(TimeMs(1000)), None, "the clock went back");
-    lock.release(TimeMs(1234), true).unwrap();
-    // A clean shutdown does not count if the lock file was copied from another home, or was written
-    // before the machine was rebooted.
-    let file = home.path().join("run/lock");
-    let text = fs::read_to_string(&file).unwrap();
-    let copy = tempfile::tempdir().unwrap();
-    fs::create_dir(copy.path().join("run")).unwrap();
-    fs::write(copy.path().join("run/lock"), &text).unwrap();
-    assert_eq!(last_stop(copy.path()), (Some(TimeMs(1234)), None));
-    let lock = HomeLock::acquire(home.path()).unwrap();
-    let other_boot = text.replace(lock.boot_id(), "other");
-    assert_ne!(other_boot, text);
-    drop(lock);
-    fs::write(&file, other_boot).unwrap();
-    assert_eq!(last_stop(home.path()), (Some(TimeMs(1234)), None));
+/// Runs the store of a home once. Returns whether the start may skip the doppelganger check.
+fn run(home: &Path, passes_check: bool) -> bool {
+    let (storage, recovered) = open(home).unwrap();
+    if passes_check {
+        storage.handle().set_sole_signer();
+    }
+    storage.close().unwrap();
+    recovered.sole_signer_ago.is_some_and(|ago| ago < Duration::from_secs(60))
 }
 
-/// The recorded time of the last shutdown, and the result of `stopped_ago` at 2234 ms.
-fn last_stop(home: &Path) -> (Option<TimeMs>, Option<Duration>) {
-    let lock = HomeLock::acquire(home).unwrap();
-    let stopped = lock.previous().unwrap().stopped;
-    (stopped, lock.stopped_ago(TimeMs(2234)))
-}
-
-/// A recent clean shutdown lets the node skip the doppelganger check. A run that signed nothing may
-/// have stopped before it completed that check, so its shutdown must not count.
 #[test]
-fn only_a_run_that_signed_counts_as_recently_stopped() {
+fn only_a_run_that_passed_the_doppelganger_check_spares_the_next_one() {
     let home = home();
-    for (signs, previous_run_signed) in
-        [(false, false), (true, false), (false, true), (false, false)]
-    {
-        let (storage, recovered) = open(home.path()).unwrap();
-        assert_eq!(recovered.stopped_ago.is_some(), previous_run_signed);
-        if signs {
-            let own =
-                WalEntry::Own { mark: mark(1, 0, Step::Prevote, b"vote"), bytes: b"vote".to_vec() };
-            let handle = storage.handle();
-            ask(|answer| handle.append_wal(vec![own], Durability::Now, answer)).unwrap();
-        }
-        storage.close().unwrap();
+    assert!(!run(home.path(), false));
+    assert!(!run(home.path(), true));
+    // Neither a command that locks the home nor a run that ends early voids the record.
+    drop(HomeLock::acquire(home.path()).unwrap());
+    assert!(run(home.path(), false));
+    assert!(run(home.path(), false));
+    storage::sign::presence::forget(home.path());
+    assert!(!run(home.path(), false));
+}
+
+#[test]
+fn another_boot_lock_or_sign_state_needs_the_doppelganger_check() {
+    fn replace_by_copy(file: &Path) {
+        let copy = file.with_extension("copy");
+        fs::copy(file, &copy).unwrap();
+        fs::rename(&copy, file).unwrap();
+    }
+    let changes: [fn(&Path, &[u8]); 4] = [
+        |home, _| replace_by_copy(&home.join("run/lock")),
+        |home, _| replace_by_copy(&home.join("data/sign-state/slots")),
+        |home, old_slots| fs::write(home.join("data/sign-state/slots"), old_slots).unwrap(),
+        |home, _| {
+            let text = fs::read_to_string(home.join("run/signer")).unwrap();
+            fs::write(home.join("run/signer"), text.replace("identity=", "identity=0")).unwrap();
+        },
+    ];
+    for (index, change) in changes.into_iter().enumerate() {
+        let home = home();
+        let old_slots = fs::read(home.path().join("data/sign-state/slots")).unwrap();
+        run(home.path(), true);
+        change(home.path(), &old_slots);
+        assert!(!run(home.path(), false), "change {index}");
     }
 }
 
@@ -139,13 +124,21 @@ fn the_store_file_must_match_the_chain_and_layout() {
     let text = fs::read_to_string(&store).unwrap();
     assert_eq!(text, format!("layout=1\ngenesis={}\ncreated_by=0.1.0\n", chain()));
     let other = protocol::digest::ChainId::of_genesis(b"other");
+    let damaged = [
+        text.replace("layout=1", "layout=0"),
+        text.replace("layout=1", "layout=x"),
+        text.replace("genesis", "genes"),
+        text.replace(&chain().to_string()[..8], "00000000"),
+        String::new(),
+    ];
+    for damaged in damaged {
+        fs::write(&store, &damaged).unwrap();
+        check_store(&data, chain(), "0.1.0").unwrap();
+        assert_eq!(fs::read_to_string(&store).unwrap(), text, "{damaged:?}");
+    }
     let table = [
         (text.replace("layout=1", "layout=2"), chain(), ExitKind::NewerLayout),
-        (text.replace("layout=1", "layout=0"), chain(), ExitKind::Durability),
         (text.clone(), other, ExitKind::Configuration),
-        (text.replace("genesis", "genes"), chain(), ExitKind::Durability),
-        (String::new(), chain(), ExitKind::Durability),
-        (text.replace("layout=1", "layout=x"), chain(), ExitKind::Durability),
     ];
     for (text, chain, exit) in table {
         fs::write(&store, &text).unwrap();

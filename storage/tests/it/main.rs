@@ -30,3 +30,4 @@ mod sign_state_lost;
 mod snapshots;
 mod state_lost;
 mod threads;
+mod wal_damaged;

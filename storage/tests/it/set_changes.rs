@@ -167,3 +167,19 @@ fn headers_lead_from_genesis_to_a_block() {
     assert_eq!(links(13).as_ref(), Some(&changes));
     storage.close().unwrap();
 }
+
+#[test]
+fn a_damaged_header_is_never_served() {
+    let home = home();
+    let (storage, _) = open_with_snapshot_outcomes(home.path());
+    storage.handle().set_changes().replace(&[4, 5].map(certified)).unwrap();
+    let file = home.path().join("data/headers/4");
+    let mut bytes = std::fs::read(&file).unwrap();
+    bytes[40] ^= 1;
+    std::fs::write(file, bytes).unwrap();
+    let read = |handle: StorageHandle| handle.set_changes().between(Height(0), Height(9), 9);
+    assert!(read(storage.handle()).unwrap_err().to_string().contains("damaged"));
+    storage.close().unwrap();
+    let (storage, _) = open_with_snapshot_outcomes(home.path());
+    assert_eq!(read(storage.handle()).unwrap(), [certified(5)]);
+}

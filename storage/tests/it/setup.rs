@@ -102,6 +102,7 @@ pub(crate) fn config(home: &Path) -> StorageConfig {
         next_signer: None,
         checkpoint_signer: Some(Box::new(key())),
         segments: SegmentSizes {
+            blocks_max: u64::MAX,
             wal: 2 << 20,
             blocks: 2 << 20,
             audit: 64 << 10,

@@ -133,13 +133,13 @@ fn committed_heights_are_never_signed_again() {
 }
 
 #[test]
-fn a_lost_log_is_noticed() {
+fn the_watermark_outlives_the_log() {
     let home = tempfile::tempdir().unwrap();
-    init_with_votes(home.path());
+    let expected = init_with_votes(home.path());
     fs::remove_dir_all(home.path().join("data/wal")).unwrap();
-    let error = last_point(home.path()).unwrap_err();
-    assert!(matches!(error, OpenError::Sign(SignStateError::WalLost { end: 0, .. })), "{error}");
-    assert_eq!(error.exit(), ExitKind::Durability);
+    let (_storage, recovered) = open(home.path()).unwrap();
+    assert_eq!(recovered.last_signed.unwrap().point, expected);
+    assert_eq!(recovered.wal, []);
 }
 
 #[test]

@@ -87,8 +87,7 @@ pub(crate) fn make(net: &NetDir, node: &str, blocks: u64, accounts: u64) -> Resu
         written.map_err(|_| anyhow::Error::msg("the writer has panicked"))?
     })?;
     drop(files);
-    let signed = false;
-    lock.release(clock::wall(), signed)?;
+    drop(lock);
     Ok(())
 }
 

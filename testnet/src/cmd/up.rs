@@ -68,6 +68,7 @@ impl<'a> UpRequest<'a> {
         if args.netns {
             request.manifest.mode = Isolation::Netns;
         }
+        request.manifest.doppelganger_check |= args.doppelganger_check;
         Ok(request)
     }
 

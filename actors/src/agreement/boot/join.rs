@@ -28,7 +28,6 @@ use tokio::runtime::Builder;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::storage_error;
-use crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 use crate::clock::wall;
 use crate::supervisor::{Fatal, HaltReason};
 use offer::Trust;
@@ -43,6 +42,7 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct JoinSettings<'a> {
     /// The block that the operator trusts. The state must be of its height or a later one.
     pub(crate) checkpoint: Option<Checkpoint>,
+    pub(crate) snapshot_interval: u64,
     pub(crate) net: &'a net::Config,
     pub(crate) peer_store: &'a Arc<dyn PeerStore>,
 }
@@ -75,7 +75,7 @@ impl JoinSettings<'_> {
             // A snapshot cannot be verified from a later block, and the peers' snapshots may be
             // below the tip, so prefer an older block. If it was pruned, use the first kept block.
             // If that is missing too, as after an interrupted join, use the tip.
-            let old = tip.height.minus(2 * SNAPSHOT_INTERVAL);
+            let old = tip.height.minus(self.snapshot_interval.saturating_mul(2));
             let mut heights = [old, blocks.first(), tip.height].into_iter();
             heights.find_map(|height| {
                 let block = blocks.id(height)?;
@@ -85,7 +85,7 @@ impl JoinSettings<'_> {
         let latest =
             stored.into_iter().chain(self.checkpoint).max_by_key(|checkpoint| checkpoint.height);
         latest.ok_or_else(|| {
-            let text = "node.checkpoint: set it to a recent block; this node has no state and lacks the first blocks";
+            let text = "node.checkpoint: this node has no state and lacks the first blocks; name a recent block with palisade node reset --checkpoint HEIGHT:HASH";
             Fatal::new(HaltReason::Configuration, text)
         })
     }

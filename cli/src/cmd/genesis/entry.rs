@@ -8,19 +8,24 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use api::amount::{format_pal, parse_amount};
 use api::{ErrorCode, Exit, Problem, refuse};
 use keystore::KeyRole;
 use keystore::file::read_user_file;
 use node::config::check::{parse_moniker, parse_peer};
 use node::config::values::parse_multiaddr;
+use protocol::digest::Address;
 use protocol::genesis::{GenesisValidator, founding};
 use protocol::limits::SIGNED_TX_BYTES_MAX;
+use protocol::signed::Signed;
+use protocol::tx::{Tx, TxBody};
+use protocol::units::Height;
 use serde::{Deserialize, Serialize};
 
 use super::{Context, invalid_rules, read_rules_file, write_new};
 use crate::cmd::registration::{ValidatorKeys, check_self_bond, open_key};
+use crate::cmd::unsigned::UnsignedFile;
 
 const SCHEMA: &str = "palisade.genesis-entry/1";
 /// Maximum size of an entry file: a transaction in hexadecimal digits and some addresses.
@@ -42,6 +47,13 @@ pub(crate) struct EntryArgs {
     /// File to write the entry to.
     #[arg(long, value_name = "FILE", default_value = "entry.json")]
     to: PathBuf,
+    /// Write the entry without a signature to this file, for `palisade tx sign` on the machine that
+    /// has the operator's key.
+    #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "to")]
+    unsigned: Option<PathBuf>,
+    /// With --unsigned: the operator's address.
+    #[arg(long, value_name = "ADDRESS", requires = "unsigned")]
+    from: Option<Address>,
 }
 
 /// The JSON of an entry file.
@@ -103,6 +115,13 @@ struct EntryWritten<'a> {
     peers: &'a [String],
 }
 
+/// The content of an entry file.
+pub(in crate::cmd) fn entry_text(registration: &Signed<Tx>, peers: Vec<String>) -> Result<String> {
+    let registration = hex::encode(registration.to_bytes());
+    let entry = EntryFile { schema: SCHEMA.to_owned(), registration, peers };
+    Ok(serde_json::to_string_pretty(&entry)? + "\n")
+}
+
 /// Creates and writes the entry of this home's validator.
 pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
     let rules = founding::read_rules(&read_rules_file(&args.rules)?)
@@ -110,7 +129,8 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
     let name = &rules.chain_name;
     let command = format!("palisade genesis entry {}", args.rules.display());
     check_self_bond(args.self_bond, &rules.params, &command)?;
-    let operator = open_key(context, KeyRole::Operator)?;
+    let operator =
+        args.unsigned.is_none().then(|| open_key(context, KeyRole::Operator)).transpose()?;
     let keys = ValidatorKeys::open(context)?;
     let mut peers = Vec::new();
     for address in &args.address {
@@ -127,14 +147,17 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
             Err(error) => refuse!(ErrorCode::ApiBadRequest, "--address {error}"),
         }
     }
-    let registrant = founding::registrant(name, &operator);
+    let address = operator.as_ref().map(|key| key.public().address()).or(args.from);
+    let registrant = founding::registrant(name, address.context("no operator")?);
     let body = keys.register(&registrant, &args.moniker, args.self_bond);
-    let entry = EntryFile {
-        schema: SCHEMA.to_owned(),
-        registration: hex::encode(founding::sign_entry(name, body, &operator).to_bytes()),
-        peers,
+    let Some(operator) = operator else {
+        let unsigned =
+            UnsignedFile::new(name, &registrant, Height::ZERO, &[TxBody::RegisterValidator(body)]);
+        return unsigned
+            .with_peers(peers)
+            .write(context, args.unsigned.as_ref().unwrap_or(&args.to));
     };
-    let text = serde_json::to_string_pretty(&entry)? + "\n";
+    let text = entry_text(&founding::sign_entry(name, body, &operator), peers.clone())?;
     write_new(&args.to, text.as_bytes())?;
     let to = args.to.display().to_string();
     let document = EntryWritten {
@@ -144,9 +167,9 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
         moniker: &args.moniker,
         operator: registrant.operator.to_string(),
         self_bond: args.self_bond.to_string(),
-        peers: &entry.peers,
+        peers: &peers,
     };
-    let warning = match entry.peers.is_empty() {
+    let warning = match peers.is_empty() {
         true => {
             "\nthe entry has no address of the node: add --address, unless it only connects to others"
         }

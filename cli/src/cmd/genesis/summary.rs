@@ -58,12 +58,12 @@ struct AccountRow {
     balance: Amount,
 }
 
-/// Prints the summary. `entries` are the entry files that the genesis was built from, if known.
+/// Prints the summary. Its text ends with the step `next`.
 pub(super) fn print_summary(
     context: &Context,
     genesis: &Genesis,
     path: &Path,
-    entries: &[PathBuf],
+    next: &str,
 ) -> Result<Exit> {
     let supply = genesis.supply()?;
     let total_stake: u64 = genesis.validators.iter().map(|founder| founder.self_bond.0).sum();
@@ -106,7 +106,7 @@ pub(super) fn print_summary(
         supply,
         block_interval_ms: genesis.params.block_interval_ms.0,
     };
-    context.output.document(&document, || to_text(genesis, &document, entries));
+    context.output.document(&document, || format!("{}\nnext: {next}", to_text(genesis, &document)));
     Ok(Exit::Ok)
 }
 
@@ -114,7 +114,7 @@ fn is_founder(genesis: &Genesis, account: &GenesisAccount) -> bool {
     genesis.validators.iter().any(|founder| founder.operator == account.address)
 }
 
-fn to_text(genesis: &Genesis, summary: &Summary<'_>, entries: &[PathBuf]) -> String {
+fn to_text(genesis: &Genesis, summary: &Summary<'_>) -> String {
     let mut lines = vec![
         format!("{}, hash {}", genesis.chain_name, genesis.chain_id),
         format!(
@@ -132,6 +132,11 @@ fn to_text(genesis: &Genesis, summary: &Summary<'_>, entries: &[PathBuf]) -> Str
         let warning = "warning: the start is in the future, and no block comes before it";
         lines.push(warning.to_owned());
     }
+    lines.join("\n")
+}
+
+/// The step after a new genesis. `entries` are the entry files that it was built from, if known.
+pub(super) fn init_step(genesis: &Genesis, path: &Path, entries: &[PathBuf]) -> String {
     let entry_args: String = match entries {
         [] => " ENTRY...".to_owned(),
         entries => entries.iter().map(|path| format!(" {}", path.display())).collect(),
@@ -141,13 +146,12 @@ fn to_text(genesis: &Genesis, summary: &Summary<'_>, entries: &[PathBuf]) -> Str
         true => "",
         false => " --listen /ip4/0.0.0.0/udp/8640/quic-v1",
     };
-    lines.push(format!(
-        "next: compare the hash with the other founders; then each runs on its own host\n  palisade init --chain {} \
+    format!(
+        "compare the hash with the other founders; then each runs on its own host\n  palisade init --chain {} \
          --genesis-hash {} --role validator{listen} --entries{entry_args}",
-        printable(&summary.file),
+        printable(&path.display().to_string()),
         genesis.chain_id
-    ));
-    lines.join("\n")
+    )
 }
 
 /// Lines with the voting power of each founder, and whether it alone can stop the chain.

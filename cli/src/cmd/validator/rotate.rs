@@ -1,21 +1,24 @@
-//! `palisade validator rotate`: replaces the validator's consensus, session or VRF key.
+//! `palisade validator rotate` and `takeover`: replace the validator's consensus, session or VRF key
+//! with a `RotateKey` transaction, signed with the operator key.
 //!
-//! The running node generates the new keys and their proofs of possession. This command submits
-//! them in a `RotateKey` transaction, signed with the operator key. The node switches to the new
-//! keys at the height from which the chain accepts them.
+//! In a rotation, the validator's running node generates the new keys. In a takeover, they are those of
+//! a new node. Either node signs with them from the height at which the chain accepts them.
 
 use anyhow::Result;
 use api::admin::{KeyRole, Rotation, RotationRequest};
-use api::{Exit, Problem};
+use api::validators::ValidatorState;
+use api::{ErrorCode, Exit, Problem, refuse};
 use ledger::staking::new_keys_valid_from;
-use node::problem::from_error;
-use protocol::tx::{NewKey, NewVrfKey, Registrant, RotateKey, TxBody};
+use palisade_sdk::{Inclusion, SignedTx};
+use protocol::tx::{ChangePeer, NewKey, NewVrfKey, Registrant, RotateKey, TxBody};
 use serde::Serialize;
 
 use crate::admin;
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
+use crate::cmd::registration::Host;
+use crate::cmd::sender::Sender;
+use crate::cmd::{Context, quorum};
 
 const ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
 
@@ -29,24 +32,79 @@ struct Rotated {
 
 /// Rotates the key of `role`, or all three keys if it is `None`. An interrupted command can be
 /// repeated, because the node returns the same keys until the rotation is included or expires.
-pub(super) fn run(context: &Context, node: &NodeClient, role: Option<&str>) -> Result<Exit> {
-    let chain = node.chain()?;
-    let operator = node.signer(&chain, keystore::KeyRole::Operator)?;
+pub(super) fn rotate(context: &Context, operator: &Sender<'_>, role: Option<&str>) -> Result<Exit> {
     let mut roles = ROLES.to_vec();
     roles.retain(|known| role.is_none_or(|role| role == known.name()));
-    let (tx, included) = node.client(&chain).transact(&operator, |nonce| {
-        let registrant = Registrant { chain: chain.id, operator: operator.address(), nonce };
+    let body = |registrant: &Registrant| {
         let request = RotationRequest {
             operator: registrant.operator.to_string(),
-            nonce,
+            nonce: registrant.nonce,
             roles: roles.clone(),
+            valid_until: operator.valid_until().map(|height| height.0),
         };
-        let prepared = admin::post(context, Some(&operator), "/v1/admin/rotation", &request)
-            .map_err(|error| from_error(&error))?;
-        checked_body(prepared, &roles, &registrant).map(TxBody::RotateKey)
-    })?;
-    let from = new_keys_valid_from(included.height, &chain.genesis.params).0;
-    let tx = IncludedTx::new("palisade.validator-rotate/1", &tx, &included);
+        let prepared = admin::post(context, operator.wallet(), "/v1/admin/rotation", &request)?;
+        Ok(TxBody::RotateKey(checked_body(prepared, &roles, registrant)?))
+    };
+    operator.send(&[&body], |tx, included| print(context, operator, &roles, tx, included))
+}
+
+/// Gives the operator's validator the peer id and all keys of this node. The peer id comes first, so
+/// that an interrupted command can be repeated.
+pub(super) fn take_over(
+    context: &Context,
+    node: &NodeClient,
+    operator: &Sender<'_>,
+    force: bool,
+) -> Result<Exit> {
+    let (address, validators) = (operator.address(), node.transport.validators()?.validators);
+    let has_left = |state| matches!(state, ValidatorState::Unbonding | ValidatorState::Tombstoned);
+    let Some(row) = validators.iter().find(|row| row.operator == address && !has_left(row.state))
+    else {
+        let problem =
+            Problem::new(ErrorCode::StakingNotOperator, format!("{address} operates no validator"));
+        return Err(problem.hint("palisade validator join registers one.").into());
+    };
+    if let Some(from) = row.next_keys_from {
+        refuse!(ErrorCode::StakingRotationPending, "new keys take effect at height {from}");
+    }
+    let host = Host::find(context, operator.wallet())?;
+    let own =
+        host.registration(&Registrant { chain: operator.chain.id, operator: address, nonce: 0 })?;
+    if let Some(holder) = validators.iter().find(|it| it.consensus_pk == own.consensus_pk) {
+        let problem = Problem::new(
+            ErrorCode::StakingKeyTaken,
+            format!("{} has this node's keys", holder.moniker),
+        );
+        return Err(problem.hint("A takeover runs on a new host; palisade validator rotate replaces the keys of this one.").into());
+    }
+    if row.last_vote >= Some(node.status()?.height.previous()) {
+        context.output.progress("warning: the old host still votes");
+        if !force {
+            quorum::check_without(context, node, row.id)?;
+        }
+    }
+    let peer = |_: &Registrant| Ok(TxBody::ChangePeer(ChangePeer { peer_id: own.peer_id.clone() }));
+    let keys = |registrant: &Registrant| {
+        let keys = host.registration(registrant)?;
+        Ok(TxBody::RotateKey(RotateKey {
+            serial: row.rotations.saturating_add(1),
+            consensus: Some(NewKey { key: keys.consensus_pk, proof: keys.consensus_proof }),
+            session: Some(NewKey { key: keys.session_pk, proof: keys.session_proof }),
+            vrf: Some(NewVrfKey { key: keys.vrf_pk, proof: keys.vrf_proof }),
+        }))
+    };
+    operator.send(&[&peer, &keys], |tx, included| print(context, operator, &ROLES, tx, included))
+}
+
+fn print(
+    context: &Context,
+    operator: &Sender<'_>,
+    roles: &[KeyRole],
+    tx: &SignedTx,
+    included: &Inclusion,
+) {
+    let from = new_keys_valid_from(included.height, &operator.chain.genesis.params).0;
+    let tx = IncludedTx::new("palisade.validator-rotate/1", tx, included);
     context.output.document(&Rotated { tx, from }, || {
         let roles: Vec<&str> = roles.iter().map(|role| role.name()).collect();
         format!(
@@ -54,7 +112,6 @@ pub(super) fn run(context: &Context, node: &NodeClient, role: Option<&str>) -> R
             roles.join(", ")
         )
     });
-    Ok(Exit::Ok)
 }
 
 /// Converts the node's response to a transaction body. It must replace exactly the keys of `roles`,

@@ -24,7 +24,7 @@ const CHECK_INTERVAL_BLOCKS: u64 = 6;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// How often, within the transport's `retry` time, another node is asked about a job that the current
 /// one reports as not decided.
-const SECOND_OPINIONS: u32 = 6;
+const SECOND_OPINIONS: u32 = 18;
 
 /// How the wait for a job has ended.
 #[derive(Debug)]
@@ -48,6 +48,8 @@ pub(super) struct PendingJob<'a> {
     /// Created by the first check that finds no job, so that its time counts from there.
     follower: Option<Follower>,
     is_included: bool,
+    /// Whether a node has failed since the input was sent. It had a small input only in memory.
+    input_may_be_lost: bool,
     /// When the wait ends if no node describes the job any more.
     give_up_at: Option<Deadline>,
     second_opinion_at: Deadline,
@@ -72,6 +74,7 @@ impl<'a> PendingJob<'a> {
             payment,
             follower: None,
             is_included: false,
+            input_may_be_lost: false,
             give_up_at: None,
             second_opinion_at: Self::next_opinion(client),
             second_opinions: 0,
@@ -170,6 +173,9 @@ impl<'a> PendingJob<'a> {
             return client.wait_for_receipt(&self.id, self.known.as_deref()).map(proven).map(Some);
         }
         client.notices.listen(node, *self.account.get_or_insert(job.client), job.height);
+        if let Some(payment) = self.payment.as_ref().filter(|_| self.input_may_be_lost) {
+            self.input_may_be_lost = client.send_to(node, payment).is_err();
+        }
         on_report(&job);
         Ok(self.ask_another_node(client, node).map(proven))
     }
@@ -200,6 +206,8 @@ impl<'a> PendingJob<'a> {
         node: &Transport,
         problem: Problem,
     ) -> Result<Option<JobEnd>> {
+        let is_unknown = problem.code == ErrorCode::JobUnknown;
+        self.input_may_be_lost |= !is_unknown;
         if let Some(payment) = self.payment.as_ref().filter(|_| !self.is_included) {
             let follower = self.follower.get_or_insert_with(|| Follower::new(client));
             match follower.step(client, payment)? {
@@ -210,7 +218,6 @@ impl<'a> PendingJob<'a> {
             }
             self.is_included = true;
         }
-        let is_unknown = problem.code == ErrorCode::JobUnknown;
         // A receipt outlives the job's record.
         if is_unknown && let Ok(receipt) = self.receipt_at(client, node) {
             return Ok(Some(JobEnd::Proven(Box::new(receipt))));

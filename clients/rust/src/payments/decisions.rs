@@ -80,19 +80,15 @@ pub(super) fn free_nonces(view: &AccountView, sent: &[SignedTx], count: usize) -
 pub(super) enum SentStep {
     /// Blocks may still include it.
     SendAgain,
-    /// Its nonce is used: search the committed blocks for the transaction that used the nonce.
-    FindSpender,
-    /// No later block may include it.
-    Expired,
+    /// Its nonce is used or it has expired: the blocks in which it was valid show what happened.
+    SearchBlocks,
 }
 
 /// Decides what to do about a transaction that a node does not know. `view` must be read before the
 /// node reports the transaction as unknown; otherwise a block in between could have included it.
 pub(super) fn after_unknown(tx: &SignedTx, view: &AccountView) -> SentStep {
-    if view.nonce > tx.nonce {
-        SentStep::FindSpender
-    } else if view.height >= tx.valid_until {
-        SentStep::Expired
+    if view.nonce > tx.nonce || view.height >= tx.valid_until {
+        SentStep::SearchBlocks
     } else {
         SentStep::SendAgain
     }
@@ -195,9 +191,9 @@ mod tests {
             (9, 5, SentStep::SendAgain),
             (9, 3, SentStep::SendAgain),
             (206, 5, SentStep::SendAgain),
-            (207, 5, SentStep::Expired),
-            (9, 6, SentStep::FindSpender),
-            (300, 6, SentStep::FindSpender),
+            (207, 5, SentStep::SearchBlocks),
+            (9, 6, SentStep::SearchBlocks),
+            (300, 6, SentStep::SearchBlocks),
         ] {
             let step = after_unknown(&tx, &view(height, nonce, nonce));
             assert_eq!(step, expected, "{height} {nonce}");

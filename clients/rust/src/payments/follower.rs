@@ -12,7 +12,7 @@ use crate::transport::POLL_INTERVAL;
 use crate::{Client, Result, Transport};
 
 /// Number of turns that nodes get to have a transaction included before the wait for it ends.
-const TURNS: u32 = 6;
+const TURNS: u32 = 18;
 
 /// Final state of a sent transaction.
 pub(crate) enum TxOutcome {
@@ -22,7 +22,7 @@ pub(crate) enum TxOutcome {
     Included(Transaction),
     /// A block with a verified commit certificate has this other transaction with the same nonce.
     Replaced(TxId),
-    /// The chain has passed the last height that could include it.
+    /// Certified blocks show that the chain has passed its last height without including it.
     Expired,
 }
 
@@ -31,14 +31,13 @@ impl TxOutcome {
     fn is_unproven(&self) -> bool {
         match self {
             Self::Included(found) => matches!(found.result, Some(TransactionResult::Failed { .. })),
-            Self::Replaced(_) => false,
-            Self::Expired => true,
+            Self::Replaced(_) | Self::Expired => false,
         }
     }
 }
 
 /// The state of a wait for one transaction. After the timeout, the error says that it may still be
-/// included. A claim that the transaction expired or failed is accepted only from two different
+/// included. A claim that the transaction failed is accepted only from two different
 /// nodes, unless just one node is known.
 ///
 /// A node can keep a transaction pending for ever: it may be faulty, or have had no peer to pass it
@@ -48,7 +47,7 @@ pub(crate) struct Follower {
     deadline: Deadline,
     /// The URL of the node whose turn it is, and the end of the turn.
     turn: Option<(String, Deadline)>,
-    /// The first node that has claimed that the transaction expired or failed.
+    /// The first node that has claimed that the transaction failed.
     first_claimant: Option<String>,
 }
 
@@ -86,7 +85,7 @@ impl Follower {
                     TxOutcome::Replaced(_) => client.sent.forget_view(chain, &tx.signer.address()),
                     _ => {}
                 }
-                if is_unproven {
+                if is_unproven || matches!(outcome, TxOutcome::Expired) {
                     client.sent.forget(chain, tx);
                 }
                 return Ok(Some(outcome));
@@ -146,8 +145,7 @@ impl Client {
         }
         match after_unknown(tx, &view) {
             SentStep::SendAgain => self.send_to(node, payment).map(|()| None),
-            SentStep::Expired => Ok(Some(TxOutcome::Expired)),
-            SentStep::FindSpender => Ok(Some(match self.find_spender(tx, view.height)? {
+            SentStep::SearchBlocks => Ok(Some(match self.find_spender(tx, view.height)? {
                 Some((height, id)) if id == tx.id => {
                     TxOutcome::Included(found_in_block(id, height))
                 }

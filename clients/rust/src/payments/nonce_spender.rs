@@ -16,9 +16,9 @@ use crate::{Client, Result};
 impl Client {
     /// Searches the blocks in which `tx` is valid, up to `tip`, for the transaction that used its
     /// nonce, which may be `tx` itself. Returns the height and id of that transaction; `None` if
-    /// `tx` has expired and none of these blocks used the nonce. Only the block with the spender is
-    /// verified, so `None` is just the node's claim. On that claim `payments` signs no replacement,
-    /// and reports the expiry only if a second node confirms it or no other node is known.
+    /// `tx` has expired and none of these blocks used the nonce. The last block that is read must be
+    /// certified, and for `None` each must be the parent of the next. A node that lacks one of them
+    /// causes an error.
     pub(super) fn find_spender(
         &self,
         tx: &SignedTx,
@@ -26,24 +26,26 @@ impl Client {
     ) -> Result<Option<(Height, TxId)>> {
         let deadline = Deadline::after(self.transport.timeouts().retry);
         let mut height = tx.valid_from();
+        let (mut parent, mut is_linked) = (None, true);
         while height <= tip.min(tx.valid_until) {
             let block = self.transport.canonical_block(height)?;
+            is_linked &= parent.replace(block.id().0).is_none_or(|id| id == block.header.parent);
             if let Some(id) = spender_in(&block.body, &self.genesis.chain_id, tx) {
                 self.check_certified(&block)?;
                 return Ok(Some((height, id)));
+            }
+            if height == tx.valid_until && is_linked {
+                return self.check_certified(&block).map(|()| None);
             }
             if deadline.passed() {
                 refuse!(ErrorCode::ApiTimeout, "the node took too long to send its blocks");
             }
             height = height.next();
         }
-        if tip >= tx.valid_until {
-            return Ok(None);
-        }
         let (id, nonce) = (tx.id, tx.nonce);
         refuse!(
             ErrorCode::ApiBadRequest,
-            "the node says that nonce {nonce} of transaction {id} is used, and has no block that shows it"
+            "the node says that nonce {nonce} of transaction {id} is used or has expired, and has no block that shows it"
         )
     }
 }

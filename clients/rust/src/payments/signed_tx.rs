@@ -11,7 +11,7 @@ use protocol::units::{Amount, Height};
 
 use crate::Input;
 
-/// Number of blocks in which a transaction can be included; the ledger allows five times as many.
+/// Number of blocks in which a transaction can be included.
 /// [`SignedTx::valid_from`] relies on the Python client using the same number, because both clients
 /// share the record of sent transactions.
 pub(super) const VALID_BLOCKS: u64 = 200;

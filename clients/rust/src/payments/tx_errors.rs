@@ -21,6 +21,32 @@ pub(super) fn in_doubt(id: &TxId, until: Option<Height>, cause: &Problem) -> Pro
     Problem::new(ErrorCode::TxInDoubt, detail).hint(hint)
 }
 
+/// Says which blocks a node has searched for a transaction that it does not know.
+pub(super) fn not_found(answer: &Transaction) -> Problem {
+    let searched = answer.covers.map_or_else(
+        || "its blocks".to_owned(),
+        |covers| format!("blocks {} to {}", covers.from, covers.through),
+    );
+    let detail = format!("the node has {} neither in {searched} nor in its mempool", answer.id);
+    Problem::new(ErrorCode::TxUnknown, detail)
+}
+
+/// The error for a transaction that a node does not know, although it may have been included or
+/// still be.
+pub(super) fn unproven(answer: &Transaction) -> Problem {
+    let detail = format!("{}; that does not show that it was not paid", not_found(answer).detail);
+    let hint = "Do not pay again. Ask a node that has all blocks (palisade --api URL), or compare the \
+                sender's nonce: palisade account show.";
+    Problem::new(ErrorCode::TxInDoubt, detail).hint(hint)
+}
+
+/// The error for a node's answer `unknown`: `tx.unknown` if it covers all blocks, else `tx.in_doubt`.
+#[must_use]
+pub fn unknown_tx(answer: &Transaction) -> Problem {
+    let covers_all = answer.covers.is_some_and(|covers| covers.from <= Height(1));
+    if covers_all { not_found(answer) } else { unproven(answer) }
+}
+
 /// The error for a transaction that a node has rejected.
 pub(super) fn refused(tx: &SignedTx, problem: Problem) -> Problem {
     let (reason, id, until) = (&problem.detail, tx.id, tx.valid_until);

@@ -478,6 +478,7 @@ impl FakeState {
             index: None,
             result: self.failure_code.map(failed),
             job,
+            covers: None,
         };
         json_response(200, &tx)
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::ErrorCode;
@@ -192,4 +193,28 @@ fn the_price_of_a_node_is_kept_within_what_the_genesis_allows() {
         let honest = run(&net.client(&[&net.nodes[1]]));
         assert_eq!(price, params.price_min(honest.receipt().spec(), seats.try_into().unwrap()));
     }
+}
+
+#[test]
+fn the_input_of_a_running_job_is_sent_again_after_a_node_has_failed() {
+    let net = Net::start();
+    let (node, asked) = (&net.nodes[0], AtomicUsize::new(0));
+    node.state().stream_fault = Some(StreamFault::Refused);
+    node.lie("/v1/jobs/", move |path, (status, body)| {
+        if path.ends_with("/estimate") {
+            return (status, body);
+        }
+        match asked.fetch_add(1, Ordering::Relaxed) {
+            0 => problem(ErrorCode::NodeStopping),
+            1 | 2 => {
+                let mut job: serde_json::Value = serde_json::from_slice(&body).unwrap();
+                job["state"] = json!("running");
+                (status, job.to_string().into_bytes())
+            }
+            _ => (status, body),
+        }
+    });
+    run(&net.client(&[node]));
+    assert!(node.state().requests.iter().filter(|line| *line == "post /v1/jobs").count() > 1);
+    assert_eq!(net.included().len(), 1);
 }

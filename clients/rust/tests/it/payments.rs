@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use api::txs::TransactionStatus;
+use api::txs::{Heights, Transaction, TransactionStatus};
 use api::{ErrorCode, Exit, Problem};
 use palisade_sdk::{Client, Options, SignedTx, Timeouts, Transport, Wallet};
 use protocol::tx::{Transfer, TxBody};
@@ -147,9 +147,14 @@ fn a_payment_in_doubt_is_resumed_by_its_id() {
     assert_eq!(net.included().len(), 0);
     // If no node knows the payment, it is still in doubt, because the next command resends it. The
     // error `tx.unknown` would make the user pay again.
-    let unknown = |id: &str| net.client(&[first]).unknown_tx_error(&id.parse().unwrap()).code;
-    assert_eq!(unknown(id), ErrorCode::TxInDoubt);
-    assert_eq!(unknown(&"ab".repeat(32)), ErrorCode::TxUnknown);
+    let unknown = |id: &str, from: u64| {
+        let client = net.client(&[second]);
+        let covers = Some(Heights { from: Height(from), through: Height(9) });
+        client.unknown_tx_error(&Transaction { covers, ..client.transport().tx(id).unwrap() }).code
+    };
+    assert_eq!(unknown(id, 1), ErrorCode::TxInDoubt);
+    assert_eq!(unknown(&"ab".repeat(32), 1), ErrorCode::TxUnknown);
+    assert_eq!(unknown(&"ab".repeat(32), 2), ErrorCode::TxInDoubt, "block 1 may have it");
     // The node loses the transaction. A new command resends it from the record of sent
     // transactions.
     first.restart();
@@ -213,7 +218,8 @@ fn without_proof_a_payment_is_not_signed_again() {
     assert_eq!(net.included(), [conflicting_tx]);
 }
 
-/// A node that claims a long chain without the transaction cannot make its client search for ever.
+/// A node that claims a long chain without the transaction cannot make its client search for ever,
+/// and is believed only with the true blocks.
 #[test]
 fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let net = Net::start();
@@ -223,10 +229,12 @@ fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let id = tx_id_in_hint(&problem);
     node.restart();
     node.state().claimed_height = 20_000;
+    let timeouts = Timeouts { retry: Duration::from_secs(3), ..Timeouts::default() };
+    let unproven = net.client_with(&[node], timeouts).resume(id);
+    assert_eq!(unproven.unwrap_err().code, ErrorCode::TxInDoubt);
+    (0..200).for_each(|_| net.chain.lock().append(Vec::new()));
     let resumed = net.client(&[node]).resume(id);
     assert_eq!(resumed.unwrap_err().code, ErrorCode::TxExpired);
-    // The next payment reuses the nonce, so at most one of the two is included even if the node's
-    // claim was false.
     let tx = net.pay(&net.client(&[&net.nodes[1]])).unwrap();
     assert_eq!((tx.nonce, net.included().len()), (0, 1));
 }

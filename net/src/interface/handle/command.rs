@@ -60,6 +60,8 @@ pub(crate) enum UrgentCommand {
         topic: Topic,
         bytes: Vec<u8>,
     },
+    /// The envelopes of wallet transactions.
+    PublishAgain(Vec<Vec<u8>>),
     ExchangeVotes {
         height: Height,
         round: Round,

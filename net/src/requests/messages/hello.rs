@@ -12,7 +12,7 @@ use crate::requests::request_protocol::RequestProtocol;
 use crate::requests::wire::{Reader, WireError};
 
 /// Version of the handshake and of all request protocols.
-const HELLO_VERSION: u16 = 3;
+const HELLO_VERSION: u16 = 4;
 
 pub(super) const AGENT_BYTES_MAX: usize = 64;
 
@@ -25,7 +25,7 @@ const HELLO_BYTES_MAX: usize = 2
     + 32
     + 8
     + 1
-    + (8 + 32)
+    + (8 + 32 + 8)
     + (1 + AGENT_BYTES_MAX)
     + (2 + FURTHER_PROOFS_MAX) * (1 + PROOF_BYTES_MAX);
 const _: () = assert!(HELLO_BYTES_MAX <= RequestProtocol::Hello.request_bytes_max());

@@ -21,6 +21,7 @@ use protocol::codec::encode;
 use protocol::digest::Address;
 use protocol::limits::VALID_UNTIL_BLOCKS_MAX;
 use protocol::tx::{NewKey, NewVrfKey, Registrant};
+use protocol::units::Height;
 use protocol::vrf::VrfSecretKey;
 
 use super::network;
@@ -30,6 +31,9 @@ use crate::server::api_state::ApiState;
 use crate::server::health::sync_state::SyncReport;
 use crate::server::request::ApiRequest;
 use crate::server::response::Reply;
+
+/// Blocks for which new keys wait for their transaction by default. Clients sign for fewer.
+const ROTATION_BLOCKS: u64 = 1_000;
 
 /// `POST /v1/admin/byzantine`: makes the node misbehave in the named way, such as `double-vote`, or
 /// behave correctly again. The route exists on local test chains only.
@@ -52,8 +56,8 @@ pub(crate) fn byzantine(
     Ok(Byzantine { schema: ByzantineSchema, profile })
 }
 
-/// `POST /v1/admin/heartbeat`: signs the newest block with each key of the validator. An `Unjail`
-/// transaction needs this heartbeat as proof that the node is running.
+/// `POST /v1/admin/heartbeat`: signs the newest block with each key of the validator. In an `Unjail`
+/// transaction, this heartbeat is the proof that the node is running.
 pub(crate) fn heartbeat(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Heartbeat, Problem> {
     let unregistered = || {
         Problem::new(
@@ -136,7 +140,8 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotatio
             let text = format!("{role} keys cannot be rotated");
             return Err(Problem::new(ErrorCode::ApiBadRequest, text));
         }
-        let valid_until = next_height.plus(VALID_UNTIL_BLOCKS_MAX);
+        let valid_until = body.valid_until.map_or(next_height.plus(ROTATION_BLOCKS), Height);
+        let valid_until = valid_until.min(next_height.plus(VALID_UNTIL_BLOCKS_MAX));
         let key = shared.key_folder.next_key(role, valid_until)?;
         let (public, is_registered) = if role == KeyRole::Vrf {
             let key = VrfSecretKey::from_bytes(&key.expose());

@@ -20,7 +20,7 @@ use crate::server::response::{ApiResponse, ApiResult};
 pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, Problem> {
     let snapshot = shared.snapshot();
     let report = checks::run_checks(shared, &snapshot);
-    let validator = shared.validator(&snapshot);
+    let validator = shared.registered_validator(&snapshot);
     let standing = validator.and_then(|id| {
         let row = snapshot.state.validators.get(&id)?;
         let state = state_detail(row, &snapshot.state).into();

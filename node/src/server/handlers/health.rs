@@ -33,9 +33,11 @@ pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> Result<Reply<L
 /// `GET /readyz`: status 200 if the node is in sync and has a recent block and peers, else 503 with
 /// the failing checks.
 pub(crate) fn ready(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Reply<Readiness>, Problem> {
-    let snapshot = shared.snapshot();
-    let report = checks::run_checks(shared, &snapshot);
-    let failing = report.failed_readiness_checks();
+    let failing = if shared.halted.load(Ordering::SeqCst) {
+        vec!["halted".to_owned()]
+    } else {
+        checks::run_checks(shared, &shared.snapshot()).failed_readiness_checks()
+    };
     let ready = Readiness { schema: ReadinessSchema, ok: failing.is_empty(), failing };
     Ok(if ready.ok { Reply::Ok(ready) } else { Reply::Unavailable(ready) })
 }

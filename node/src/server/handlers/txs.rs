@@ -9,7 +9,7 @@ use api::delivery::JobSubmission;
 use api::events::EventFields;
 use api::id_prefix::{IdRange, LISTED_MAX, unique_match};
 use api::txs::{
-    Simulation, SimulationSchema, Transaction, TransactionId, TransactionIdSchema,
+    Heights, Simulation, SimulationSchema, Transaction, TransactionId, TransactionIdSchema,
     TransactionResult, TransactionSchema, TransactionStatus,
 };
 use api::{ErrorCode, Problem};
@@ -196,6 +196,8 @@ pub(crate) async fn show(
     request: ApiRequest,
 ) -> Result<Transaction, Problem> {
     let id = find_tx_id(&shared, request.path_param(0))?;
+    // Read before the look-up, so that it covers no block that is indexed afterwards.
+    let through = shared.history.indexed_height();
     let mut included = shared.history.index().tx(&id).map_err(index_problem)?;
     if included.is_none() {
         if let Ok(Some(tx)) = shared.node.pending_tx(id).await {
@@ -205,7 +207,9 @@ pub(crate) async fn show(
         included = find_included(&shared, &id).await?;
     }
     let Some(tx) = included else {
-        return Ok(describe(id, TransactionStatus::Unknown, None, None));
+        let from = shared.history.index().complete_from(shared.history.first_height());
+        let covers = Some(Heights { from: from.map_err(index_problem)?, through });
+        return Ok(Transaction { covers, ..describe(id, TransactionStatus::Unknown, None, None) });
     };
     let job = match tx.failure {
         Some(_) => None,
@@ -228,6 +232,7 @@ fn describe(
         index: tx.map(|tx| tx.index),
         result: tx.map(result_of),
         job,
+        covers: None,
     }
 }
 

@@ -30,7 +30,8 @@ pub(crate) fn state_detail(validator: &staking::Validator, state: &State) -> Val
 pub(crate) fn list(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ValidatorList, Problem> {
     let snapshot = shared.snapshot();
     let state = &snapshot.state;
-    let validators = state.validators.iter().map(|(id, row)| describe(id, row, state)).collect();
+    let validators =
+        state.validators.iter().map(|(id, row)| describe(shared, id, row, state)).collect();
     Ok(ValidatorList { schema: ValidatorListSchema, validators })
 }
 
@@ -56,11 +57,16 @@ pub(crate) fn show(
         .unbonding_of(&id)
         .map(|(_, entry)| Unbonding { amount: entry.amount, matures: entry.matures })
         .collect();
-    let validator = describe(&id, validator, &snapshot.state);
+    let validator = describe(shared, &id, validator, &snapshot.state);
     Ok(ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding })
 }
 
-fn describe(id: &ValidatorId, validator: &staking::Validator, state: &State) -> Validator {
+fn describe(
+    shared: &ApiState,
+    id: &ValidatorId,
+    validator: &staking::Validator,
+    state: &State,
+) -> Validator {
     // `validator` already holds the keys of the next height, so only rotations that take effect at
     // least two heights from now are pending.
     let mut rotations = state.keys_since(*id, state.height().plus(2));
@@ -72,6 +78,7 @@ fn describe(id: &ValidatorId, validator: &staking::Validator, state: &State) -> 
         id: *id,
         moniker: validator.moniker.clone(),
         operator: validator.operator,
+        payout: state.payout_of(id).unwrap_or(validator.operator),
         state: detail.into(),
         detail,
         stake: validator.bonded,
@@ -91,6 +98,8 @@ fn describe(id: &ValidatorId, validator: &staking::Validator, state: &State) -> 
         session_pk: validator.session_pk,
         vrf_pk: validator.vrf_pk,
         next_keys_from: rotations.next().map(|(from, _)| from),
+        rotations: state.keys_at(id, Height::MAX).map_or(0, |keys| keys.serial),
+        last_vote: shared.node.seen_votes().height_of(&validator.consensus_pk),
     }
 }
 

@@ -4,7 +4,7 @@
 //! one of the two. The checks only report: where a condition stops the node from voting or taking a
 //! seat, as draining does, other code enforces it.
 //!
-//! - voting: `keys`, `sync`, `peers`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
+//! - voting: `keys`, `sync`, `peers`, `chain_time`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
 //!   `doppelganger`, `signing`;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
 //!   node is not draining), `held_slash`, `available`.
@@ -24,6 +24,7 @@ use protocol::keys::PublicKey;
 use protocol::units::Height;
 
 use super::sync_state::SyncReport;
+use crate::clock;
 use crate::server::api_state::ApiState;
 
 /// Number of recent blocks that are searched for a signature of this node.
@@ -35,6 +36,9 @@ const BEHIND_MS_MAX: i64 = 250;
 const AHEAD_BLOCKS_MAX: i64 = 20;
 /// Lower bound of the tolerated lead, for chains with short block intervals.
 const AHEAD_MS_MIN: i64 = 10_000;
+
+/// Tolerated lead of the chain's time. No header gets further ahead while the validators' clocks are right.
+const CHAIN_TIME_AHEAD_MS_MAX: u64 = 5_000;
 
 /// Properties of this host, determined when the node starts.
 #[derive(Clone, Debug)]
@@ -76,7 +80,9 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     let set = snapshot.next_validator_set();
     let is_only_validator = set.len() <= 1;
     let peers_ok = is_only_validator || !shared.node.network().peers.is_empty();
-    let signing = shared.validator(snapshot).is_some_and(|own| {
+    let signs =
+        !shared.node.is_checking_for_doppelganger() && shared.node.silent_through().is_none();
+    let signing = shared.validator(snapshot).filter(|_| signs).is_some_and(|own| {
         let is_own = |key: &PublicKey| snapshot.state.key_holder(key) == Some(own);
         shared.history.signed_recently(is_own, SIGNING_BLOCKS)
     });
@@ -107,17 +113,38 @@ impl HealthReport {
         use CheckScope::Votes;
         let state = &snapshot.state;
         let has_keys = shared.node.consensus_key().is_some() && shared.node.session_key().is_some();
-        self.add(Votes, "keys", ErrorCode::CheckKeys, has_keys, "consensus and session key");
+        let detail = match shared.node.validator_taken_over().filter(|_| !has_keys) {
+            Some(_) => "this node's keys are registered, and have yet to take effect",
+            None => "consensus and session key",
+        };
+        if shared.node.is_replaced() {
+            self.add(
+                Votes,
+                "keys",
+                ErrorCode::CheckReplaced,
+                false,
+                "another host has the validator's newest keys",
+            );
+        } else {
+            self.add(Votes, "keys", ErrorCode::CheckKeys, has_keys, detail);
+        }
         let (is_synced, (code, detail)) = (self.sync.is_synced(), self.sync.describe());
         self.add(Votes, "sync", code, is_synced, detail);
         let peers = shared.node.network().peers.len();
         self.add(Votes, "peers", ErrorCode::CheckPeers, self.peers_ok, format!("{peers} peers"));
+        let ahead_ms = chain_time_ahead_ms(snapshot);
+        let ok = ahead_ms <= CHAIN_TIME_AHEAD_MS_MAX;
+        let detail = match ok {
+            true => "not ahead of this clock".to_owned(),
+            false => format!("the chain's time is {} s ahead of this clock", ahead_ms / 1_000),
+        };
+        self.add(Votes, "chain_time", ErrorCode::CheckChainTime, ok, detail);
         let offset = shared.history.clock_offset_ms();
         let (ok, detail) = check_clock(offset, self.sync.block_ms, is_synced);
         self.add(Votes, "clock", ErrorCode::CheckClock, ok, detail);
         let (ok, detail) = check_version(&shared.node.network().peers);
         self.add(Votes, "version", ErrorCode::CheckVersion, ok, detail);
-        let own = shared.validator(snapshot).and_then(|id| state.validators.get(&id));
+        let own = shared.registered_validator(snapshot).and_then(|id| state.validators.get(&id));
         self.add(
             Votes,
             "registered",
@@ -128,8 +155,13 @@ impl HealthReport {
         if let Some(validator) = own {
             self.add_validator_checks(shared, snapshot, validator);
         }
-        let detail = format!("last {SIGNING_BLOCKS} blocks");
-        self.add(Votes, "signing", ErrorCode::CheckSigning, self.signing, detail);
+        let (code, detail) = match shared.node.silent_through() {
+            Some(height) => {
+                (ErrorCode::CheckWatermark, format!("signs nothing up to height {height}"))
+            }
+            None => (ErrorCode::CheckSigning, format!("last {SIGNING_BLOCKS} blocks")),
+        };
+        self.add(Votes, "signing", code, self.signing, detail);
     }
 
     /// Adds the voting checks that apply only to a registered validator.
@@ -143,7 +175,8 @@ impl HealthReport {
         let min_bond = snapshot.state.params().self_bond_min;
         let state_name = validator.state_name(min_bond);
         let code = stake_error_code(state_name, ErrorCode::CheckStake);
-        let detail = format!("{} bonded, {min_bond} needed", validator.bonded);
+        let detail =
+            format!("{} bonded, {} needed", format_pal(validator.bonded.0), format_pal(min_bond.0));
         self.add(Votes, "stake", code, validator.bonded >= min_bond, detail);
         let is_excluded = matches!(state_name, "jailed" | "tombstoned" | "gone");
         self.add(
@@ -255,6 +288,12 @@ impl HealthReport {
         ];
         all.into_iter().filter(|(_, ok)| !ok).map(|(name, _)| name.to_owned()).collect()
     }
+}
+
+/// How far the time of the last block is ahead of this clock. The genesis may name a later start.
+pub(crate) fn chain_time_ahead_ms(snapshot: &ChainSnapshot) -> u64 {
+    let ahead_ms = snapshot.state.head().time_ms.0.saturating_sub(clock::unix_millis());
+    if snapshot.height == Height::ZERO { 0 } else { ahead_ms }
 }
 
 /// The error code of a failed stake check: normally `code`. A validator that has left for good

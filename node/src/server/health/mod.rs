@@ -3,4 +3,5 @@
 pub(super) mod checks;
 pub(super) mod new_jobs;
 pub(super) mod peer_heights;
+mod summary;
 pub(super) mod sync_state;

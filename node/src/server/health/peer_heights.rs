@@ -44,6 +44,15 @@ pub(crate) fn can_know_tip(
     u128::from(power) * 3 > u128::from(set.total_power()) || has_sentry(peers)
 }
 
+/// The oldest block that the peers ahead of `height` can serve, if it is above the next one that this
+/// node needs. Peers without stake count only if no validator is ahead, because anybody can be one.
+pub(crate) fn pruned_below(peers: &[PeerInfo], height: Height) -> Option<Height> {
+    let ahead = || peers.iter().filter(|peer| peer.tip.height > height);
+    let oldest = |peer: &PeerInfo| peer.tip.oldest;
+    let of_validators = ahead().filter(|peer| peer.validator.is_some()).map(oldest).min();
+    of_validators.or_else(|| ahead().map(oldest).min()).filter(|oldest| *oldest > height.next())
+}
+
 /// Voting power of this node and its peers in percent, rounded down, if it is too little to commit
 /// blocks. `None` if it is enough, or if a sentry hides which validators are in reach.
 pub(crate) fn percent_below_quorum(

@@ -3,6 +3,8 @@
 //! The state follows from the node's height, the tip that its peers claim (`peer_heights`) and the
 //! age of the last block.
 
+use std::time::Duration;
+
 use actors::snapshot::ChainSnapshot;
 use api::ErrorCode;
 use api::status::SyncStatus;
@@ -19,9 +21,11 @@ const LAG_MAX: u64 = 2;
 const STALL_BLOCKS: u64 = 20;
 const STALL_MS_MIN: u64 = 60_000;
 /// The next block is late after this many block intervals plus `LATE_MS`. If the reachable voting
-/// power is below a quorum, a late block already counts as a stall.
-const LATE_BLOCKS: u64 = 10;
+/// power is below a quorum, or the votes have ceased, a late block already counts as a stall.
+const LATE_BLOCKS: u64 = 2;
 const LATE_MS: u64 = 5_000;
+/// A node whose last block is younger is still getting blocks, whatever its peers say they have.
+const SYNCING_MS: u64 = 3_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum SyncState {
@@ -43,8 +47,10 @@ pub(crate) struct SyncReport {
     /// Height of the chain according to the peers, at least the node's own.
     highest: Height,
     has_peers: bool,
+    /// The oldest block of the peers, if they lack the next one that this node needs.
+    pruned_below: Option<Height>,
     /// Time since the last block, in milliseconds; `None` before the first.
-    commit_age_ms: Option<u64>,
+    pub(crate) commit_age_ms: Option<u64>,
     /// Start of the chain in milliseconds since the Unix epoch, if it is in the future.
     start_ms: Option<u64>,
     /// The interval between the blocks of an idle chain, in milliseconds.
@@ -58,29 +64,38 @@ impl SyncReport {
         let (set, own) = (snapshot.next_validator_set(), shared.validator(snapshot));
         let height = snapshot.height;
         let highest = peer_heights::credible_tip(peers, &set).max(height);
-        // The history reports the time 0 before the first block.
-        let age_of = |ms: u64| (ms > 0).then(|| clock::unix_millis().saturating_sub(ms));
-        let commit_age_ms = age_of(shared.history.committed_ms());
+        let commit_age_ms = shared.history.commit_age().map(millis);
         let genesis = &shared.chain.genesis;
         let block_ms = genesis.params.idle_block_interval_ms.0;
-        // The time in the newest header is signed by a quorum. If it is recent, this node is close
-        // to the tip, whichever peers it has.
-        let header_age_ms = age_of(shared.history.header_ms());
-        let is_tip_known = header_age_ms.is_some_and(|age| age <= late_time_ms(block_ms))
+        // The time in the newest header is signed by a quorum. If it is recent, a node that is getting
+        // blocks is close to the tip, whichever peers it has.
+        let header_age_ms = clock::unix_millis().abs_diff(shared.history.header_ms());
+        let is_tip_known = (shared.history.has_advanced()
+            && header_age_ms <= late_time_ms(block_ms))
             || peer_heights::can_know_tip(peers, &set, own);
+        let silence_max_ms =
+            late_time_ms(block_ms).saturating_add(genesis.params.propose_timeout_ms.0);
+        let silence_ms = millis(shared.node.seen_votes().silence());
+        let is_getting_blocks =
+            shared.history.has_advanced() && commit_age_ms.is_some_and(|age| age < SYNCING_MS);
         let percent_below_quorum = peer_heights::percent_below_quorum(peers, &set, own);
         let (now_ms, start_ms) = (clock::unix_millis(), genesis.time_ms.0);
         let stalled = if height == Height::ZERO {
             let chain_age_ms = now_ms.saturating_sub(start_ms);
             missing_first_block(chain_age_ms, block_ms, percent_below_quorum)
         } else {
-            stall_reason(commit_age_ms, block_ms, percent_below_quorum)
+            stall_reason(commit_age_ms, block_ms, percent_below_quorum).or_else(|| {
+                let seconds = commit_age_ms? / 1_000;
+                (silence_ms > silence_max_ms)
+                    .then(|| format!("no block for {seconds} s: too few validators vote"))
+            })
         };
         Self {
             state: classify(height, highest, is_tip_known, stalled),
             height,
             highest,
             has_peers: !peers.is_empty(),
+            pruned_below: peer_heights::pruned_below(peers, height).filter(|_| !is_getting_blocks),
             commit_age_ms,
             start_ms: (start_ms > now_ms).then_some(start_ms),
             block_ms,
@@ -114,6 +129,12 @@ impl SyncReport {
 
     /// Explains why the node is not in sync, as an error code and a description.
     pub(crate) fn describe(&self) -> (ErrorCode, String) {
+        if let (SyncState::Behind, Some(oldest)) = (&self.state, self.pruned_below) {
+            let height = self.height;
+            let detail =
+                format!("this node is at height {height}, and its peers begin at {oldest}");
+            return (ErrorCode::CheckPruned, detail);
+        }
         let has_no_block = self.height == Height::ZERO;
         let detail = match &self.state {
             SyncState::Stalled(reason) => reason.clone(),
@@ -138,6 +159,10 @@ impl SyncReport {
         };
         (code, detail)
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn classify(
@@ -189,8 +214,7 @@ fn missing_power(percent: u64) -> String {
     format!("{percent} % of the voting power is reachable, and blocks need more than two thirds")
 }
 
-/// Time without a block after which the next block counts as late. A late block is a stall only
-/// if the reachable voting power is below a quorum.
+/// Time without a block after which the next block counts as late.
 const fn late_time_ms(block_ms: u64) -> u64 {
     LATE_BLOCKS.saturating_mul(block_ms).saturating_add(LATE_MS)
 }
@@ -226,8 +250,8 @@ mod tests {
     #[test]
     fn missing_voting_power_is_reported_early() {
         let reason = |age, percent| stall_reason(Some(age), 500, percent);
-        assert_eq!(reason(10_000, Some(50)), None);
-        assert!(reason(11_000, Some(50)).unwrap().contains("11 s: 50 %"));
+        assert_eq!(reason(6_000, Some(50)), None);
+        assert!(reason(7_000, Some(50)).unwrap().contains("7 s: 50 %"));
         assert_eq!(reason(60_000, None), None);
         assert_eq!(reason(61_000, None).unwrap(), "no block for 61 s");
         assert_eq!(stall_reason(None, 500, Some(0)), None, "no block yet");
@@ -236,13 +260,14 @@ mod tests {
     #[test]
     fn missing_power_is_reported_before_the_first_block() {
         let reason = |age, percent| missing_first_block(age, 500, percent);
-        assert_eq!(reason(10_000, Some(40)), None);
+        assert_eq!(reason(6_000, Some(40)), None);
         assert_eq!(reason(u64::MAX, None), None);
-        let reason = reason(11_000, Some(40)).unwrap();
+        let reason = reason(7_000, Some(40)).unwrap();
         assert!(reason.starts_with("no block yet: 40 % of"), "{reason}");
         for (has_peers, code) in [(true, ErrorCode::CheckCommitAge), (false, ErrorCode::CheckPeers)]
         {
             let report = SyncReport {
+                pruned_below: None,
                 state: SyncState::Stalled(reason.clone()),
                 height: Height::ZERO,
                 highest: Height::ZERO,

@@ -107,6 +107,7 @@ type StartedServers = (Vec<ServerHandle>, Vec<actix_web::dev::Server>);
 fn start_servers(shared: Arc<ApiState>, listeners: Listeners) -> Result<StartedServers> {
     // The task ends with the runtime of this thread.
     let _disk_watch = actix_web::rt::spawn(shared.clone().watch_disk());
+    let _summaries = actix_web::rt::spawn(shared.clone().log_summaries());
     let limited = shared.clone();
     let _rate_limits = actix_web::rt::spawn(async move { limited.rate_limits.forget_idle().await });
     let connections = shared.budgets.connections.clone();

@@ -1,0 +1,65 @@
+//! The newest vote that this node has seen of each validator, which tells who is online.
+//!
+//! Commit certificates alone do not: they hold only the first quorum, so a validator that is far away
+//! may be in none of them. Nor do connections, which outlast a dead peer for a while.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use protocol::keys::PublicKey;
+use protocol::limits::RECENT_BLOCKS;
+use protocol::signing::SignPoint;
+use protocol::units::Height;
+use protocol::vote::{CommitCertificate, Vote};
+
+use crate::clock::monotonic;
+
+/// The consensus actor writes it. Clones share it.
+#[derive(Clone, Debug)]
+pub struct SeenVotes(Arc<Mutex<Votes>>);
+
+#[derive(Debug)]
+struct Votes {
+    newest: BTreeMap<PublicKey, SignPoint>,
+    changed_at: Instant,
+}
+
+impl SeenVotes {
+    pub(crate) fn new() -> Self {
+        Self(Arc::new(Mutex::new(Votes { newest: BTreeMap::new(), changed_at: monotonic() })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Votes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a vote whose signature is verified.
+    pub(crate) fn add(&self, vote: &Vote) {
+        let (mut votes, point) = (self.lock(), vote.point());
+        if votes.newest.get(&vote.signer).is_none_or(|newest| *newest < point) {
+            votes.newest.insert(vote.signer, point);
+            votes.changed_at = monotonic();
+        }
+    }
+
+    /// Records the votes for a committed block, and forgets keys that have long been silent.
+    pub(crate) fn add_commit(&self, certificate: &CommitCertificate) {
+        certificate.signatures.iter().for_each(|part| self.add(&certificate.vote(part.signer)));
+        let oldest = certificate.height.minus(RECENT_BLOCKS);
+        self.lock().newest.retain(|_, newest| newest.height >= oldest);
+    }
+
+    /// The height of the newest vote of this consensus key.
+    #[must_use]
+    pub fn height_of(&self, key: &PublicKey) -> Option<Height> {
+        self.lock().newest.get(key).map(|newest| newest.height)
+    }
+
+    /// Time since any validator has cast a new vote, or since the node started. Rounds that fail have
+    /// votes too, so this grows only while too few validators take part.
+    #[must_use]
+    pub fn silence(&self) -> Duration {
+        self.lock().changed_at.elapsed()
+    }
+}

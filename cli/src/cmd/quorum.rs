@@ -1,0 +1,138 @@
+//! Keeps a command from stopping the chain. Blocks need the votes of more than two thirds of the
+//! power, so one operator's step can stop the chain while another's validator is off.
+//!
+//! A validator counts as online if the node sees a vote of it at a height that begins after the command.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use api::status::{Status, SyncStatus};
+use api::validators::{AvailabilityState, Validator, ValidatorList, ValidatorState};
+use api::{ErrorCode, printable, refuse};
+use protocol::digest::{Address, ValidatorId};
+use protocol::units::{Amount, Height};
+
+use super::Context;
+use crate::admin;
+use crate::client::node_client::NodeClient;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// Number of blocks within which enough validators have to vote.
+const OBSERVED_BLOCKS: u64 = 4;
+
+/// The part of the power that is online, after a change.
+#[derive(Debug, PartialEq, Eq)]
+struct Share {
+    online: u128,
+    total: u128,
+    /// Monikers of the validators that would not vote.
+    missing: Vec<String>,
+}
+
+impl Share {
+    /// `change` returns the power of a validator afterwards, and whether it still runs.
+    fn after(
+        rows: &[Validator],
+        since: Height,
+        change: impl Fn(&Validator) -> (Amount, bool),
+    ) -> Self {
+        let mut share = Self { online: 0, total: 0, missing: Vec::new() };
+        for row in rows.iter().filter(|row| row.state == ValidatorState::Active) {
+            let ((power, runs), votes) = (change(row), row.last_vote >= Some(since));
+            share.total += u128::from(power.0);
+            share.online += if runs && votes { u128::from(power.0) } else { 0 };
+            if !votes && power > Amount::ZERO {
+                share.missing.push(printable(&row.moniker));
+            }
+        }
+        share
+    }
+
+    /// The last validator stays in the set, so it may withdraw all its stake.
+    const fn is_quorum(&self) -> bool {
+        self.online * 3 > self.total * 2 || self.total == 0
+    }
+}
+
+/// Fails if the chain would stop once this operator has unbonded `amount`.
+pub(super) fn check_unbond(
+    context: &Context,
+    node: &NodeClient,
+    operator: Address,
+    amount: Amount,
+) -> Result<()> {
+    let bond_min = node.chain()?.genesis.params.self_bond_min;
+    let change = |row: &Validator| {
+        let left =
+            row.stake.saturating_sub(if row.operator == operator { amount } else { Amount::ZERO });
+        (if left >= bond_min { left.min(row.active_stake) } else { Amount::ZERO }, true)
+    };
+    node.transport.wait_until_ready()?;
+    observe(context, || Ok((node.status()?, node.transport.validators()?)), change)
+}
+
+/// Fails if the chain would stop without the node that is administered, because others are off. If it
+/// cannot do without that validator anyway, there is only a warning. A node that is not in sync may stop.
+pub(super) fn check_stop(context: &Context) -> Result<()> {
+    let fetch = || -> Result<(Status, ValidatorList)> {
+        Ok((admin::get(context, "/v1/admin/status")?, admin::get(context, "/v1/admin/validators")?))
+    };
+    let (status, list) = fetch()?;
+    let Some(own) = status.validator.filter(|_| matches!(status.sync, SyncStatus::Synced { .. }))
+    else {
+        return Ok(());
+    };
+    if !has_quorum_with(&list.validators, |row| row.id != own) {
+        context.output.progress("warning: the chain makes no blocks while this validator is off");
+        return Ok(());
+    }
+    // A drained validator still votes, but its operator has been told that it can be stopped.
+    let stays =
+        |row: &Validator| row.id != own && row.availability.state != AvailabilityState::Drained;
+    if !has_quorum_with(&list.validators, stays) {
+        context.output.notice(
+            "warning: other validators are drained too, and the chain stops if all of them are off",
+        );
+    }
+    observe(context, fetch, |row| (row.active_stake, row.id != own))
+}
+
+/// Fails if the chain would stop without the votes of this validator.
+pub(super) fn check_without(context: &Context, node: &NodeClient, id: ValidatorId) -> Result<()> {
+    let fetch = || Ok((node.status()?, node.transport.validators()?));
+    observe(context, fetch, |row| (row.active_stake, row.id != id))
+}
+
+fn has_quorum_with(rows: &[Validator], runs: impl Fn(&Validator) -> bool) -> bool {
+    let all_online: Vec<Validator> =
+        rows.iter().map(|row| Validator { last_vote: Some(Height::ZERO), ..row.clone() }).collect();
+    Share::after(&all_online, Height::ZERO, |row| (row.active_stake, runs(row))).is_quorum()
+}
+
+fn observe(
+    context: &Context,
+    fetch: impl Fn() -> Result<(Status, ValidatorList)>,
+    change: impl Fn(&Validator) -> (Amount, bool),
+) -> Result<()> {
+    context.output.progress("checking that enough other validators vote");
+    let since = fetch()?.0.height.next();
+    loop {
+        let (status, list) = fetch()?;
+        let share = Share::after(&list.validators, since, &change);
+        if status.height >= since && share.is_quorum() {
+            return Ok(());
+        }
+        if let SyncStatus::Stalled { reason, .. } = &status.sync {
+            refuse!(ErrorCode::QuorumAtRisk, "the chain has stopped already: {reason}");
+        }
+        if status.height >= since.plus(OBSERVED_BLOCKS) {
+            refuse!(
+                ErrorCode::QuorumAtRisk,
+                "{} % of the power would be online, and blocks need more than two thirds; not voting: {}",
+                share.online * 100 / share.total,
+                share.missing.join(", ")
+            );
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}

@@ -1,0 +1,136 @@
+//! Who signs the transactions of a command: a key of this home, or with `--unsigned` a key on another
+//! machine.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use api::{ErrorCode, Exit, Problem};
+use node::home::Chain;
+use node::problem::from_error;
+use palisade_sdk::{Inclusion, SignedTx, Wallet};
+use protocol::digest::Address;
+use protocol::limits::VALID_UNTIL_BLOCKS_MAX;
+use protocol::tx::{Registrant, TxBody};
+use protocol::units::Height;
+
+use super::Context;
+use super::unsigned::UnsignedFile;
+use crate::client::node_client::NodeClient;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct SenderArgs {
+    /// Send nothing, and write the transaction to this file, for `palisade tx sign` on the machine
+    /// that has the key.
+    #[arg(long, value_name = "FILE")]
+    unsigned: Option<PathBuf>,
+    /// With --unsigned: the account that will sign; by default the operator of this node's validator.
+    #[arg(long, value_name = "ADDRESS", requires = "unsigned")]
+    from: Option<Address>,
+    /// With --unsigned: number of blocks for which the transaction is valid.
+    #[arg(
+        long,
+        value_name = "BLOCKS",
+        requires = "unsigned",
+        default_value_t = 200_000,
+        value_parser = clap::value_parser!(u64).range(1..=VALID_UNTIL_BLOCKS_MAX)
+    )]
+    valid_for: u64,
+}
+
+/// Builds the body of a transaction from its chain, account and nonce.
+pub(super) type BodyFn<'a> = &'a dyn Fn(&Registrant) -> Result<TxBody>;
+
+pub(super) struct Sender<'a> {
+    context: &'a Context,
+    node: &'a NodeClient,
+    pub(super) chain: Chain,
+    signer: Signer,
+}
+
+enum Signer {
+    Key(Wallet),
+    Offline { account: Address, file: PathBuf, valid_until: Height },
+}
+
+impl<'a> Sender<'a> {
+    /// `key` opens the key that signs without `--unsigned`.
+    pub(super) fn new(
+        context: &'a Context,
+        node: &'a NodeClient,
+        args: &SenderArgs,
+        key: impl FnOnce(&Chain) -> Result<Wallet>,
+    ) -> Result<Self> {
+        let chain = node.chain()?;
+        let signer = match args.unsigned.clone() {
+            None => Signer::Key(key(&chain)?),
+            Some(file) => {
+                node.transport.wait_until_ready()?;
+                let valid_until = node.client(&chain).height()?.plus(args.valid_for);
+                let account = args.from.map_or_else(|| own_operator(context, node), Ok)?;
+                Signer::Offline { account, file, valid_until }
+            }
+        };
+        Ok(Self { context, node, chain, signer })
+    }
+
+    pub(super) fn address(&self) -> Address {
+        match &self.signer {
+            Signer::Key(wallet) => wallet.address(),
+            Signer::Offline { account, .. } => *account,
+        }
+    }
+
+    /// The key, unless it is offline.
+    pub(super) const fn wallet(&self) -> Option<&Wallet> {
+        match &self.signer {
+            Signer::Key(wallet) => Some(wallet),
+            Signer::Offline { .. } => None,
+        }
+    }
+
+    /// The last height of a transaction that is signed offline.
+    pub(super) const fn valid_until(&self) -> Option<Height> {
+        match &self.signer {
+            Signer::Key(_) => None,
+            Signer::Offline { valid_until, .. } => Some(*valid_until),
+        }
+    }
+
+    /// Sends the transactions one after the other, and has `print` report the last one once it is
+    /// included. If the key is offline, writes them to the file instead.
+    pub(super) fn send(
+        &self,
+        bodies: &[BodyFn<'_>],
+        print: impl FnOnce(&SignedTx, &Inclusion),
+    ) -> Result<Exit> {
+        let at = |nonce| Registrant { chain: self.chain.id, operator: self.address(), nonce };
+        match &self.signer {
+            Signer::Key(wallet) => {
+                let (client, mut last) = (self.node.client(&self.chain), None);
+                for body in bodies {
+                    let body = |nonce| body(&at(nonce)).map_err(|error| from_error(&error));
+                    last = Some(client.transact(wallet, body)?);
+                }
+                if let Some((tx, included)) = last {
+                    print(&tx, &included);
+                }
+                Ok(Exit::Ok)
+            }
+            Signer::Offline { account, file, valid_until } => {
+                let first = self.node.transport.account(account)?.next_nonce;
+                let bodies = (first..).zip(bodies).map(|(nonce, body)| body(&at(nonce)));
+                let bodies = bodies.collect::<Result<Vec<_>>>()?;
+                let name = &self.chain.genesis.chain_name;
+                UnsignedFile::new(name, &at(first), *valid_until, &bodies).write(self.context, file)
+            }
+        }
+    }
+}
+
+fn own_operator(context: &Context, node: &NodeClient) -> Result<Address> {
+    let Some(id) = super::validator::own_id(context, node, &node.status()?)? else {
+        let problem = Problem::new(ErrorCode::Usage, "no validator has this node's keys");
+        return Err(problem.hint("Name the account that will sign: --from ADDRESS.").into());
+    };
+    Ok(node.transport.validator(&id.to_text())?.validator.operator)
+}

@@ -1,0 +1,216 @@
+//! The file of an unsigned transaction, which carries it to a machine without a network, and
+//! `palisade tx sign`, which shows it there in words and signs it.
+//!
+//! The machine that wrote the file may be compromised. So the words come from the bytes that are
+//! signed, and the file has no description of its own.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use api::amount::format_pal;
+use api::{ErrorCode, Exit, Problem, printable, refuse};
+use keystore::file::{self, read_user_file};
+use protocol::codec::{decode_canonical, encode};
+use protocol::digest::{Address, ChainId};
+use protocol::genesis::founding;
+use protocol::keys::SecretKey;
+use protocol::limits::SIGNED_TX_BYTES_MAX;
+use protocol::signed::Signed;
+use protocol::tx::{Registrant, Tx, TxBody};
+use protocol::units::Height;
+use serde::{Deserialize, Serialize};
+
+use super::Context;
+use super::genesis::{entry_text, write_new};
+use crate::client::node_client::decrypt;
+
+const SCHEMA: &str = "palisade.unsigned-tx/1";
+const FILE_BYTES_MAX: u64 = 2 * SIGNED_TX_BYTES_MAX as u64;
+
+/// Transactions of one account with consecutive nonces.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UnsignedFile {
+    schema: String,
+    chain_name: String,
+    chain_id: String,
+    from: String,
+    /// Nonce of the first transaction.
+    nonce: u64,
+    valid_until: u64,
+    /// Each canonical `TxBody` in hexadecimal.
+    bodies: Vec<String>,
+    /// For the entry of a founder: the addresses of its node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    peers: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct FileWritten {
+    schema: &'static str,
+    file: String,
+}
+
+impl UnsignedFile {
+    /// `first` has the chain, the account and the nonce of the first of `bodies`.
+    pub(super) fn new(
+        chain_name: &str,
+        first: &Registrant,
+        valid_until: Height,
+        bodies: &[TxBody],
+    ) -> Self {
+        Self {
+            schema: SCHEMA.to_owned(),
+            chain_name: chain_name.to_owned(),
+            chain_id: first.chain.to_string(),
+            from: first.operator.to_string(),
+            nonce: first.nonce,
+            valid_until: valid_until.0,
+            bodies: bodies.iter().map(|body| hex::encode(encode(body))).collect(),
+            peers: Vec::new(),
+        }
+    }
+
+    pub(super) fn with_peers(self, peers: Vec<String>) -> Self {
+        Self { peers, ..self }
+    }
+
+    /// Writes the file, and prints the next step.
+    pub(super) fn write(&self, context: &Context, path: &Path) -> Result<Exit> {
+        write_new(path, (serde_json::to_string_pretty(self)? + "\n").as_bytes())?;
+        let file = path.display().to_string();
+        let text = format!(
+            "{file} is not signed yet\nnext, where the key of {} is: palisade tx sign {file} --to FILE",
+            self.from
+        );
+        context.output.document(&FileWritten { schema: "palisade.tx-unsigned/1", file }, || text);
+        Ok(Exit::Ok)
+    }
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct SignArgs {
+    /// File that a command has written with --unsigned.
+    file: PathBuf,
+    /// File to write the signed transaction to.
+    #[arg(long, value_name = "FILE")]
+    to: PathBuf,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Shows and signs an unsigned file. Needs neither a node nor a genesis.
+pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
+    let malformed = |cause: &dyn std::fmt::Display| {
+        Problem::new(ErrorCode::TxMalformed, format!("{}: {cause}", args.file.display()))
+            .hint("Write it again with --unsigned FILE, as in palisade validator bond AMOUNT --unsigned FILE.")
+    };
+    let bytes = read_user_file(&args.file, FILE_BYTES_MAX, ErrorCode::TxTooLong)?;
+    let unsigned: UnsignedFile = serde_json::from_slice(&bytes).map_err(|e| malformed(&e))?;
+    if unsigned.schema != SCHEMA || unsigned.bodies.is_empty() {
+        return Err(malformed(&format!("expected a transaction of the schema {SCHEMA}")).into());
+    }
+    let chain: ChainId = unsigned.chain_id.parse().map_err(|e| malformed(&e))?;
+    let from: Address = unsigned.from.parse().map_err(|e| malformed(&e))?;
+    let key_file = key_of(context, from)?;
+    let (signer, valid_until) = (key_file.public()?, Height(unsigned.valid_until));
+    let mut txs = Vec::new();
+    for (index, body) in (0..).zip(&unsigned.bodies) {
+        let body = hex::decode(body).map_err(|e| malformed(&e))?;
+        let body = decode_canonical(&body).map_err(|e| malformed(&e))?;
+        txs.push(Tx::of_account(signer, unsigned.nonce.saturating_add(index), valid_until, body));
+    }
+
+    let name = &unsigned.chain_name;
+    let is_entry = chain == founding::registrant(name, from).chain;
+    if !is_entry && context.home.genesis_file().exists() && context.home.chain()?.id != chain {
+        refuse!(ErrorCode::ChainOther, "the file is for chain {chain}, and this home for another");
+    }
+    let mut lines = vec![match is_entry {
+        true => format!("{from} founds the chain {}:", printable(name)),
+        false => format!("{from}, on chain {chain}, until height {valid_until}:"),
+    }];
+    for tx in &txs {
+        let words =
+            in_words(&tx.body).ok_or_else(|| malformed(&"this kind is not signed offline"))?;
+        let cost = format!(" (nonce {}, fee {})", tx.nonce, format_pal(tx.fee.0));
+        lines.push(format!("  {words}{}", if is_entry { "" } else { &cost }));
+    }
+    context.output.notice(&lines.join("\n"));
+    context.confirm(args.yes)?;
+
+    let key = decrypt(&key_file, &context.global, &context.home)?;
+    let file = args.to.display().to_string();
+    let (text, next) = match (is_entry, txs.as_slice()) {
+        (false, _) => (
+            signed_lines(txs, &key, &chain),
+            format!("palisade tx send {file} --wait, at any node"),
+        ),
+        (true, [Tx { body: TxBody::RegisterValidator(body), .. }]) => {
+            let entry = founding::sign_entry(name, body.clone(), &key);
+            (entry_text(&entry, unsigned.peers)?, "send it to all founders".to_owned())
+        }
+        (true, _) => return Err(malformed(&"an entry is one registration").into()),
+    };
+    write_new(&args.to, text.as_bytes())?;
+    let text = format!("{file} is signed\nnext: {next}");
+    context.output.document(&FileWritten { schema: "palisade.tx-signed/1", file }, || text);
+    Ok(Exit::Ok)
+}
+
+/// The wallet or operator key of an account.
+fn key_of(context: &Context, account: Address) -> Result<file::KeyFile> {
+    let is_of_account = |key: &file::KeyFile| {
+        !key.label.role.is_hot() && key.public().is_ok_and(|key| key.address() == account)
+    };
+    match file::list(&context.home.keys_dir())?.into_iter().find(is_of_account) {
+        Some(key) => Ok(key),
+        None => {
+            refuse!(ErrorCode::KeyUnknown, "{account} in {}", context.home.keys_dir().display())
+        }
+    }
+}
+
+fn signed_lines(txs: Vec<Tx>, key: &SecretKey, chain: &ChainId) -> String {
+    txs.into_iter().map(|tx| hex::encode(Signed::sign(tx, key, chain).to_bytes()) + "\n").collect()
+}
+
+/// All that a transaction does; `None` for the kinds that no command writes unsigned.
+fn in_words(body: &TxBody) -> Option<String> {
+    let key_line = |role: &str, key: &dyn std::fmt::Display| format!("\n    {role:<9} {key}");
+    Some(match body {
+        TxBody::Transfer(body) => format!("send {} to {}", format_pal(body.amount.0), body.to),
+        TxBody::Bond(body) => format!("add {} to the validator's stake", format_pal(body.amount.0)),
+        TxBody::Unbond(body) => {
+            format!("withdraw {} of the validator's stake", format_pal(body.amount.0))
+        }
+        TxBody::Unjail(_) => "release the validator from jail".to_owned(),
+        TxBody::SetPayout(body) => {
+            format!("pay all future earnings of the validator to {}", body.to)
+        }
+        TxBody::ChangePeer(body) => {
+            format!("give the validator the peer id {}", printable(&body.peer_id))
+        }
+        TxBody::RegisterValidator(body) => {
+            let (moniker, stake) = (printable(&body.moniker), format_pal(body.self_bond.0));
+            format!("register the validator {moniker} with a stake of {stake} and the keys")
+                + &key_line("consensus", &body.consensus_pk)
+                + &key_line("session", &body.session_pk)
+                + &key_line("vrf", &body.vrf_pk)
+                + &key_line("peer", &printable(&body.peer_id))
+        }
+        TxBody::RotateKey(body) => {
+            let keys = [
+                body.consensus.map(|new| key_line("consensus", &new.key)),
+                body.session.map(|new| key_line("session", &new.key)),
+                body.vrf.map(|new| key_line("vrf", &new.key)),
+            ];
+            format!(
+                "give the validator the new keys{}",
+                keys.into_iter().flatten().collect::<String>()
+            )
+        }
+        _ => return None,
+    })
+}

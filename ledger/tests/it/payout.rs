@@ -1,0 +1,39 @@
+//! Tests that a validator's earnings go to its payout address, and its stake to its operator.
+
+use protocol::tx::{SetPayout, TxBody, Unbond};
+use protocol::units::Amount;
+
+use crate::world::{World, address};
+
+#[test]
+fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
+    let mut world = World::new();
+    let names: Vec<String> =
+        world.state.validators.iter().map(|(id, _)| world.name_of(id)).collect();
+    let set_payout = TxBody::SetPayout(SetPayout { to: address("treasury") });
+    let stranger = world.wallet("client-0", set_payout.clone());
+    assert_eq!(world.refused(stranger).code(), "staking.not_operator");
+    for name in &names {
+        let tx = world.wallet(&format!("{name}/operator"), set_payout.clone());
+        world.block(&[tx]);
+    }
+    let of_operators = |world: &World| -> Vec<Amount> {
+        names.iter().map(|name| world.balance(&format!("{name}/operator"))).collect()
+    };
+    let (before, treasury) = (of_operators(&world), world.balance("treasury"));
+
+    let job = world.submit(world.spec("job"));
+    world.run(job);
+    let paid = world.head(job).amounts.paid;
+    assert!(paid > Amount::ZERO);
+    // The builder's half of the submission's fee comes on top.
+    assert!(world.balance("treasury") > treasury.saturating_add(paid));
+    assert_eq!(of_operators(&world), before);
+
+    let amount = Amount::pal(10);
+    let unbond = world.wallet("alice/operator", TxBody::Unbond(Unbond { amount }));
+    world.block(&[unbond]);
+    let before = world.balance("alice/operator");
+    world.step_until(|world| world.unbonding("alice").is_empty());
+    assert_eq!(world.balance("alice/operator"), before.saturating_add(amount));
+}

@@ -1,0 +1,174 @@
+//! Continues a chain that has stopped for good, for `palisade genesis export` and `adopt`.
+//! [`State::successor_genesis`] says what becomes of the money.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+use api::{ErrorCode, Problem, refuse};
+use keystore::{KeyRole, file};
+use ledger::State;
+use protocol::block::Block;
+use protocol::digest::ValidatorId;
+use protocol::genesis::Genesis;
+use protocol::units::Height;
+use storage::HomeLock;
+use storage::blocks::BlockLog;
+use storage::file_system::OsFileSystem;
+use storage::paths::{BLOCKS, SIGN_STATE, STATE};
+use storage::sign::export::StoppedSignState;
+use storage::sign::slot::SignerIdentity;
+use storage::state::{Backend, StateStore};
+
+use crate::config::Config;
+use crate::home::{Chain, Home};
+use crate::keys::rotation;
+use crate::run::segment_sizes;
+
+/// The chain of a stopped node, after its last block.
+#[derive(Debug)]
+pub struct StoppedChain<'a> {
+    home: &'a Home,
+    pub chain: Chain,
+    pub state: State,
+    lock: HomeLock,
+}
+
+impl<'a> StoppedChain<'a> {
+    /// Locks the home and loads its state.
+    pub fn open(home: &'a Home, config: &Config) -> Result<Self> {
+        let (chain, lock) = (home.chain()?, home.lock()?);
+        // An interrupted `adopt` may have moved the data already.
+        let data = Some(old_data_dir(home, &chain)).filter(|dir| dir.exists());
+        let data = data.unwrap_or_else(|| home.data_dir());
+        let sizes = segment_sizes(config, &chain.genesis);
+        let stored =
+            BlockLog::open(Arc::new(OsFileSystem), &data.join(BLOCKS), chain.id, sizes.blocks);
+        let blocks = stored.map_err(|error| Problem::from_storage_error(&error))?.0.reader();
+        let stored = StateStore::open(&data.join(STATE), Backend::Sled);
+        let (_, image, _) = stored.map_err(|error| Problem::from_storage_error(&error))?;
+        let unusable = |cause: &dyn std::fmt::Display| {
+            Problem::new(ErrorCode::StorageFailed, format!("the stored state is unusable: {cause}"))
+                .hint("Let the node repair it: palisade node run. Then stop it, and repeat the command.")
+        };
+        let mut state =
+            State::from_leaves(&chain.genesis, image.leaves).map_err(|e| unusable(&e))?;
+        if image.meta.is_none_or(|meta| meta.root != state.root()) {
+            return Err(unusable(&"it does not match its root").into());
+        }
+        // After a crash, the state lacks the last few blocks.
+        while blocks.tip().is_some_and(|tip| tip.height > state.height()) {
+            let stored = blocks.block(state.height().next()).map_err(|e| unusable(&e))?;
+            let stored = stored.ok_or_else(|| unusable(&"a later block is missing"))?;
+            let block = Block::from_bytes(&stored.block).map_err(|e| unusable(&e))?;
+            let txs = ledger::verify_body(&state, &block.body).map_err(|e| unusable(&e))?;
+            state = state.apply(&block.header, &txs).map_err(|e| unusable(&e))?.state;
+        }
+        Ok(Self { home, chain, state, lock })
+    }
+
+    /// Fails if this validator has voted on top of a block that it no longer has, as after a restore.
+    pub fn check_is_newest(&self) -> Result<()> {
+        let keys = file::list(&self.home.keys_dir())?;
+        let Some(key) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
+            return Ok(());
+        };
+        let identity = SignerIdentity { chain: self.chain.id, public_key: key.public()? };
+        let (data, height) = (self.home.data_dir(), self.state.height());
+        let signed =
+            StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &self.lock).export();
+        let reached = signed.map_or(height, |signed| signed.point.height.previous());
+        if reached <= height {
+            return Ok(());
+        }
+        let text = format!("this node has height {height}, but the chain had reached {reached}");
+        let hint = "Get the later blocks from a peer, or restore them from data/former. If nobody has them, \
+                    --force gives up their payments.";
+        Err(Problem::new(ErrorCode::CheckSync, text).hint(hint).into())
+    }
+
+    /// The validator with this id, or the only one with this moniker.
+    pub fn find_validator(&self, name: &str) -> Result<ValidatorId> {
+        let rows = self.state.validators.iter();
+        let mut found = rows.filter(|(id, row)| id.to_text() == name || row.moniker == name);
+        match (found.next(), found.next()) {
+            (Some((id, _)), None) => Ok(*id),
+            (None, _) => refuse!(ErrorCode::ValidatorUnknown, "{name}"),
+            _ => {
+                refuse!(ErrorCode::IdAmbiguous, "several validators are called {name}: give the id")
+            }
+        }
+    }
+
+    /// The successor with this name, in which the validators `without` do not go on.
+    pub fn successor(&self, name: &str, without: &BTreeSet<ValidatorId>) -> Result<Chain> {
+        let predecessor = &self.chain.genesis;
+        let bytes = self.state.successor_genesis(predecessor, name, without).into_bytes();
+        let genesis = Genesis::parse(&bytes).map_err(|error| {
+            Problem::new(ErrorCode::ConfigInvalid, error).hint("Check --name and --without.")
+        })?;
+        // Clients find a chain's files by its name, and a local name switches protections off.
+        if name == predecessor.chain_name || genesis.is_local() != predecessor.is_local() {
+            refuse!(
+                ErrorCode::Usage,
+                "--name must be new, and as local as {}",
+                predecessor.chain_name
+            );
+        }
+        Ok(Chain { id: genesis.chain_id, genesis, bytes })
+    }
+
+    /// Moves the home to `successor`, if that follows from this node's own state. Returns the directory
+    /// that now has the data of the old chain, with its sign-state.
+    ///
+    /// The genesis is replaced last. After a crash before that, a validator does not start, and this can
+    /// be repeated.
+    pub fn adopt(self, successor: &Chain) -> Result<PathBuf> {
+        let founders = &successor.genesis.validators;
+        let rows = self.state.validators.iter();
+        let gone =
+            rows.filter(|(_, row)| founders.iter().all(|it| it.consensus_pk != row.consensus_pk));
+        let without = gone.map(|(id, _)| *id).collect();
+        if !self
+            .successor(&successor.genesis.chain_name, &without)
+            .is_ok_and(|own| own.id == successor.id)
+        {
+            let (name, height) = (&self.chain.genesis.chain_name, self.state.height());
+            let text = format!("the file is not the successor of {name} after height {height}");
+            let hint = "Compare its first line. If chain and height are the same, the file was edited. If this node is behind, restore a backup of one that is not, and run it once.";
+            return Err(Problem::new(ErrorCode::ConfigChain, text).hint(hint).into());
+        }
+        let keys = self.home.keys_dir();
+        for role in rotation::ROTATED_ROLES {
+            let Some(next) = rotation::find_next(&keys, role)? else { continue };
+            // A rotation that has not taken effect does not carry over.
+            if String::from_utf8_lossy(&successor.bytes).contains(&next.label.public_key) {
+                rotation::replace(&keys, role)?;
+            } else {
+                rotation::give_up(&keys, role, Height::MAX)?;
+            }
+        }
+        let (data, failed) = (self.home.data_dir(), |error| Problem::from_storage_error(&error));
+        let old_data = old_data_dir(self.home, &self.chain);
+        if !old_data.exists() {
+            std::fs::rename(&data, &old_data).map_err(failed)?;
+        }
+        file::private_dir(&data)?;
+        file::write_private(&old_data.join("genesis.toml"), &self.chain.bytes)?;
+        let keys = file::list(&keys)?;
+        // A key that has moved away gets its sign-state on the host that has it.
+        if let Some(key) =
+            keys.iter().find(|it| it.label.role == KeyRole::Consensus && !it.label.moved)
+            && !data.join(SIGN_STATE).exists()
+        {
+            crate::keys::create_sign_state(self.home, &self.lock, successor.id, key.public()?)?;
+        }
+        file::write_private(&self.home.genesis_file(), &successor.bytes)?;
+        Ok(old_data)
+    }
+}
+
+fn old_data_dir(home: &Home, chain: &Chain) -> PathBuf {
+    home.root().join(format!("data.of-{}", chain.genesis.chain_name))
+}
