@@ -35,7 +35,7 @@ def test_a_nonce_is_used_once(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A node that offers it again would take the same transfer for a repetition of the first."""
-    monkeypatch.setattr("palisade.payments._PATIENCE_SECONDS", 0)
+    monkeypatch.setattr("palisade.payments.OUTAGE_SECONDS", 0)
     offered = 5
     node.replaced["GET /v1/accounts/"] = lambda request: request.document(
         nonce=offered, next_nonce=offered

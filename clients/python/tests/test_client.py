@@ -98,7 +98,7 @@ def test_while_answers_are_lost_the_job_is_named_and_not_paid_twice(
     with pytest.raises(UnavailableError) as caught:
         client.run(MODEL, IMAGE)
     error = caught.value
-    assert sum(clock.pauses) == pytest.approx(60)
+    assert sum(clock.pauses) == pytest.approx(180)
     assert error.transaction is not None
     assert error.transaction in str(error)
     assert "may be in a block" in str(error)
@@ -166,19 +166,6 @@ def test_a_transaction_without_effect_is_an_error(node: FakeNode, client: Client
         client.run(MODEL, IMAGE)
     assert caught.value.code == "tx.stale_nonce"
     assert "Ask another node" in caught.value.hint
-
-
-def test_a_transaction_that_nobody_includes_expires(node: FakeNode, client: Client) -> None:
-    def unknown(request: Request) -> None:
-        node.height += 150
-        request.document(status="unknown")
-
-    node.waiting = 1
-    node.replaced["GET /v1/tx/"] = unknown
-    with pytest.raises(PalisadeError, match="Ask another node") as caught:
-        client.run(MODEL, IMAGE)
-    assert caught.value.code == "tx.expired"
-    assert "Nothing was paid" not in str(caught.value)
 
 
 def test_a_job_that_is_in_no_block_yet_is_waited_for(node: FakeNode, client: Client) -> None:

@@ -134,8 +134,8 @@ def test_every_wait_ends(
     members: dict[str, object],
     why: str,
 ) -> None:
-    monkeypatch.setattr("palisade.node._PATIENCE_SECONDS", 0)
-    monkeypatch.setattr("palisade.payments._PATIENCE_SECONDS", 0)
+    monkeypatch.setattr("palisade.node.OUTAGE_SECONDS", 0)
+    monkeypatch.setattr("palisade.payments.OUTAGE_SECONDS", 0)
     node.replaced[path] = lambda request: request.document(**members)
     with pytest.raises(UnavailableError, match=why):
         client.run(MODEL, IMAGE, timeout=0)
@@ -146,7 +146,7 @@ def test_every_wait_ends(
 def test_a_chain_that_stands_still_is_told(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("palisade.jobs._STILL_SECONDS", 0)
+    monkeypatch.setattr("palisade.jobs.OUTAGE_SECONDS", 0)
     node.replaced["GET /v1/jobs/"] = lambda request: request.document(state="running")
     with pytest.raises(UnavailableError, match="made no block"):
         client.run(MODEL, IMAGE)

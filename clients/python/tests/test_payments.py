@@ -255,29 +255,61 @@ def test_two_nodes_must_refuse_an_earlier_payment(node: FakeNode, other: FakeNod
     assert sorted(nonce for nonce, _ in node.jobs.values()) == [0, 1]
 
 
-def test_the_search_for_a_used_nonce_ends_at_the_last_height(
-    node: FakeNode, client: Client
-) -> None:
-    """The node claims a long chain of empty blocks, which has the nonce but not the transaction."""
-    body = items([])
-    header = forge.Draft(b"", bytes(32), []).header(8, bytes(32), bytes(32), tagged("body", body))
+def withhold_until_expiry(node: FakeNode, nonce: int, forged_height: int = 0) -> None:
+    """The node takes a transaction, and then shows empty blocks beyond its last height."""
+    first, body, parent = node.height + 1, items([]), bytes(32)
+    draft, voters = forge.Draft(b"", bytes(32), []), forge.CHAIN.voters
+    headers = {}
+    for height in range(first, first + 200):
+        header = draft.header(height, bytes(32), voters.digest(), tagged("body", body))
+        headers[height] = header[:17] + parent + header[49:]
+        parent = bytes(32) if height == forged_height else tagged("block", headers[height])
+
+    def certified(height: int) -> dict[str, str]:
+        certificate = draft.certificate(headers[height], height)
+        return {"header": headers[height].hex(), "certificate": certificate.hex()}
+
+    def block(request: Request) -> None:
+        height = int(request.path.split("/")[3])
+        if not request.path.endswith("/proof"):
+            return request.send(headers[height] + body)
+        return request.document(
+            chain_id=forge.CHAIN.id.hex(),
+            header=certified(height)["header"],
+            certificate=certified(height)["certificate"],
+            trust_path=[certified(height - 1) | {"set": voters.encode().hex()}],
+        )
 
     def withhold(request: Request) -> None:
-        node.height = 100_000
+        node.height = 1_000
         node.replaced["GET /v1/accounts/"] = lambda request: request.document(
-            nonce=100_000, next_nonce=100_000
+            nonce=nonce, next_nonce=nonce
         )
         request.document(202)
 
     node.replaced["POST /v1/tx"] = withhold
     node.replaced["GET /v1/tx/"] = lambda request: request.document(status="unknown")
-    node.replaced["GET /v1/blocks/"] = lambda request: request.send(header + body)
+    node.replaced["GET /v1/blocks/"] = block
+
+
+@pytest.mark.parametrize("nonce", [0, 100_000])
+def test_blocks_prove_that_a_transaction_has_expired(
+    node: FakeNode, client: Client, nonce: int
+) -> None:
+    withhold_until_expiry(node, nonce)
     with pytest.raises(PalisadeError, match="no block has the transaction") as caught:
         client.transfer(client.address, 5)
     assert caught.value.code == "tx.expired"
-    assert sum("/v1/blocks/" in asked for asked in node.seen) == 200
+    assert sum("/v1/blocks/" in asked for asked in node.seen) == 201, "and one proof"
     assert caught.value.transaction is not None
     assert find(forge.CHAIN.id, caught.value.transaction) is None, "the next one gets its nonce"
+
+
+def test_a_node_that_swaps_a_block_does_not_prove_expiry(node: FakeNode, client: Client) -> None:
+    withhold_until_expiry(node, 0, forged_height=50)
+    with pytest.raises(UnprovenError, match="block 51: it does not follow") as caught:
+        client.transfer(client.address, 5)
+    assert "may be in a block" in str(caught.value)
 
 
 def test_an_impossible_height_does_not_lock_out_other_nodes(node: FakeNode, client: Client) -> None:

@@ -62,14 +62,14 @@ def test_a_lost_answer_is_asked_for_again(
     assert transactions[::2] == transactions[1::2], "the same bytes, which count once"
 
 
-def test_a_node_that_stays_away_is_given_up_after_a_minute(
+def test_a_node_that_stays_away_is_given_up_after_three_minutes(
     node: FakeNode, client: Client, clock: FakeClock
 ) -> None:
     node.is_down = True
     with pytest.raises(UnavailableError, match="does not answer") as caught:
         client.transfer(client.address, 1)
     assert caught.value.transaction is None
-    assert sum(clock.pauses) == pytest.approx(60)
+    assert sum(clock.pauses) == pytest.approx(180)
 
 
 def test_the_faucet_is_asked_once(node: FakeNode, client: Client, clock: FakeClock) -> None:

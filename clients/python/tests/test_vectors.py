@@ -99,7 +99,7 @@ def test_transactions() -> None:
         7: report,
     }
     bodies = golden(path, "GOLDEN_BODIES")
-    assert len(bodies) == 12
+    assert len(bodies) == 13
     for kind, body in found.items():
         assert sha256(body).hex() == bodies[kind], f"kind {kind}"
 

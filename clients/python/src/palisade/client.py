@@ -45,7 +45,7 @@ class Client:
     `ca` is a PEM file with the authorities to trust for `https`, by default the system's.
 
     A node that does not answer is an error at once here. Later, what is safe to repeat is repeated
-    for a minute.
+    for three minutes.
     """
 
     def __init__(

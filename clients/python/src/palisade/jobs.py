@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from html import escape
 
@@ -28,10 +29,9 @@ from palisade.protocol.state import DECIDED
 from palisade.protocol.tensors import RESULT_BYTES_MAX, Array
 from palisade.protocol.transactions import cancel_job, output_grant
 from palisade.receipts import Receipt
+from palisade.retry import OUTAGE_SECONDS
 
 TIMEOUT_SECONDS = 600
-# How long there may be no new block before a job is given up.
-_STILL_SECONDS = 60
 # How often a job is asked about while the event stream is silent about it.
 _CHECK_SECONDS = 5
 # The longest wait for the stream, so that progress is shown.
@@ -110,6 +110,7 @@ class Job:
         self._next_check = time.monotonic() + _CHECK_SECONDS
         self._height, self._last_block = 0, time.monotonic()
         self._until = math.inf
+        self._sent_after_failures = node.failures
         self.id = identifier
         """Another one if another host has used the nonce of the wallet meanwhile."""
         self.sent = sent
@@ -126,7 +127,7 @@ class Job:
         """Waits until the job is decided, and verifies its receipt. `timeout` is in seconds.
 
         Raises `JobError` if there is no result, `UnprovenError` if the node's answers prove
-        nothing, and `UnavailableError` if the time is over, or if for a minute the node is silent
+        nothing, and `UnavailableError` if the time is over, or if for three minutes it is silent
         or the chain makes no block. Then the job goes on, and can be asked for again.
         """
         with Progress() as progress, after_sending(self.sent, self.id):
@@ -158,12 +159,13 @@ class Job:
             self._next_check = time.monotonic() + _CHECK_SECONDS
             height, cause = (
                 0,
-                UnavailableError("api.timeout", "the chain has made no block for a minute"),
+                UnavailableError("api.timeout", "the chain has made no block for minutes"),
             )
             try:
                 height = self._node.height()
                 if result := self._found():
                     return result
+                self._restore_input()
             except UnavailableError as error:
                 self._node.ask_next()
                 cause = error
@@ -172,7 +174,7 @@ class Job:
                 self._height, self._last_block = height, now
             if now >= self._until:
                 raise UnavailableError("api.timeout", f"job {self.id[:12]} is {self.state}")
-            if now > self._last_block + _STILL_SECONDS:
+            if now > self._last_block + OUTAGE_SECONDS:
                 raise cause
             return None
 
@@ -181,6 +183,14 @@ class Job:
         with after_sending(self.sent, self.id):
             wait_until(self._node, self._is_sent)
         send_next(self._node, cancel_job(bytes.fromhex(self.id)))
+
+    def _restore_input(self) -> None:
+        """Sends the job again if a node has failed since: it had a small input only in memory."""
+        failures = self._node.failures
+        if self.sent is not None and failures != self._sent_after_failures:
+            with suppress(PalisadeError):
+                self._node.post(self.sent)
+                self._sent_after_failures = failures
 
     def _announced(self) -> Result | None:
         """Asks for the receipt that the stream has announced; without one, the job is polled."""

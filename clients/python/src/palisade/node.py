@@ -20,14 +20,12 @@ from palisade.progress import Progress
 from palisade.protocol.digests import sha256
 from palisade.protocol.manifests import chunks
 from palisade.protocol.transactions import SignedTransaction
-from palisade.retry import Backoff, Clock
+from palisade.retry import OUTAGE_SECONDS, Backoff, Clock
 from palisade.transport import Signer, Transport
 from palisade.trust import Trust
 from palisade.wallet import Wallet
 
 U64_MAX = (1 << 64) - 1
-# How long a request may wait for a node that answers, and is ready.
-_PATIENCE_SECONDS = 60
 # How far this machine's clock may be behind.
 _SKEW_SECONDS = 60
 # A node answers within 5 seconds whether it is ready.
@@ -106,6 +104,11 @@ class Node:
         """The connection to the node that is asked."""
         return self._transports[self._current % len(self._transports)]
 
+    @property
+    def failures(self) -> int:
+        """How often a node was given up for the next one."""
+        return self._current
+
     def ask_next(self) -> None:
         """Asks the next of the known nodes from now on."""
         self._current += 1
@@ -158,12 +161,12 @@ class Node:
         self.height()
 
     def repeat(self, work: Callable[[], T]) -> T:
-        """Calls `work` again for up to a minute while no known node is available.
+        """Calls `work` again for up to three minutes while no known node is available.
 
         Only for what is safe to repeat: reads, uploads of blobs, which are stored by their hash,
         and transactions that were sent. `Job.poll` does without, as it is called again anyway.
         """
-        backoff, failures = Backoff(self.clock, _PATIENCE_SECONDS), 0
+        backoff, failures = Backoff(self.clock, OUTAGE_SECONDS), 0
         while True:
             try:
                 return work()

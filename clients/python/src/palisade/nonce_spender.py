@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from palisade.errors import PalisadeError, UnavailableError, UnprovenError
 from palisade.node import Node
-from palisade.protocol.blocks import read_block
+from palisade.protocol.blocks import Header, read_block
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.receipt import RECEIPT_BYTES_MAX, verify_header
 from palisade.protocol.transactions import SignedTransaction, read_signed
@@ -22,11 +22,12 @@ _PATIENCE_SECONDS = 60
 def find_spender(node: Node, sent: SignedTransaction, blocks: range) -> bytes | None:
     """Returns the id of the transaction that has the account and the nonce of `sent`.
 
-    Returns `None` if none of these blocks has one. Raises `UnprovenError` if the node cannot prove
-    that one is a block of the chain, and `UnavailableError` if it takes more than a minute, or has
-    deleted or never had what proves it: another one may have that.
+    Returns `None` if none of these blocks has one. That is proven if they reach the last height of
+    `sent`: each is the parent of the next, and the last is certified. Raises `UnprovenError` if the
+    node cannot prove a block, and `UnavailableError` if it takes more than a minute, or has deleted
+    or never had what proves it: another one may have that.
     """
-    until = time.monotonic() + _PATIENCE_SECONDS
+    until, parent = time.monotonic() + _PATIENCE_SECONDS, None
     for height in blocks:
         if time.monotonic() >= until:
             detail = "the node took too long to send its blocks"
@@ -37,12 +38,13 @@ def find_spender(node: Node, sent: SignedTransaction, blocks: range) -> bytes | 
             header, encoded = read_block(data)
             for found in _transactions(node.genesis.id, encoded):
                 if (found.signer, found.nonce) == (sent.signer, sent.nonce):
-                    proof = node.transport.exchange("GET", f"{path}/proof", limit=RECEIPT_BYTES_MAX)
-                    proven = verify_header(proof, node.genesis)
-                    if proven.header != header:
-                        raise MalformedError("the proof is for another block")
-                    node.trust.check(proven, node.transport)
+                    _check_certified(node, header)
                     return found.id
+            if header.height != height or parent not in (None, header.parent):
+                raise MalformedError("it does not follow the block before")
+            parent = header.id
+            if height == sent.valid_until:
+                _check_certified(node, header)
         except MalformedError as error:
             raise UnprovenError("receipt.false", f"block {height}: {error}") from None
         except PalisadeError as error:
@@ -50,6 +52,15 @@ def find_spender(node: Node, sent: SignedTransaction, blocks: range) -> bytes | 
                 raise
             raise UnavailableError(error.code, error.detail, error.hint) from None
     return None
+
+
+def _check_certified(node: Node, header: Header) -> None:
+    path = f"/v1/blocks/{header.height}/proof"
+    proof = node.transport.exchange("GET", path, limit=RECEIPT_BYTES_MAX)
+    proven = verify_header(proof, node.genesis)
+    if proven.header != header:
+        raise MalformedError("the proof is for another block")
+    node.trust.check(proven, node.transport)
 
 
 def _transactions(chain: bytes, encoded: list[bytes]) -> Iterator[SignedTransaction]:

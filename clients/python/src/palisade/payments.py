@@ -24,6 +24,7 @@ from palisade.nonce_spender import find_spender
 from palisade.protocol.identifiers import address_text
 from palisade.protocol.keys import address_of
 from palisade.protocol.transactions import SignedTransaction, job_id, sign, submit_job
+from palisade.retry import OUTAGE_SECONDS
 from palisade.sent import SentTransactions, find, locked
 
 _VALID_BLOCKS = 200
@@ -31,8 +32,6 @@ _VALID_BLOCKS = 200
 _WAITING_MAX = 1_024
 # How long the nonces of jobs are counted without asking a node.
 _COUNT_SECONDS = 3
-# How long a transaction may wait for a nonce, and then for a block.
-_PATIENCE_SECONDS = 60
 # Refusals that say that another transaction has the nonce, now or soon.
 _CONFLICTS = frozenset({"tx.stale_nonce", "mempool.replace_fee"})
 
@@ -43,6 +42,10 @@ class ReplacedError(PalisadeError):
 
 class UnpaidError(PalisadeError):
     """The node says that a transaction has paid nothing, and never will."""
+
+
+class ExpiredError(UnpaidError):
+    """Certified blocks show that a transaction has passed its last height in none of them."""
 
 
 @dataclass(frozen=True)
@@ -134,7 +137,7 @@ def send(node: Node, sent: SignedTransaction) -> None:
 
 
 def confirm(node: Node, sent: SignedTransaction) -> None:
-    """Waits until a block has a transaction. Raises as `is_included`, or after a minute."""
+    """Waits until a block has a transaction. Raises as `is_included`, or after three minutes."""
     wait_until(node, lambda: is_included(node, sent))
 
 
@@ -152,10 +155,10 @@ def confirm_id(node: Node, transaction: str) -> None:
 def is_included(node: Node, sent: SignedTransaction) -> bool:
     """Returns whether a block has a transaction, and sends it again if the node lacks it.
 
-    Raises `ReplacedError` if a certified block has another one with its nonce, and an error if it
-    had no effect or its last height is over. Those two are the word of the node, and of another if
-    one is known; if that does not answer, raises `UnavailableError`. The next payment gets its
-    nonce then, so that only one of both can be made if that was a lie.
+    Raises `ReplacedError` if a certified block has another one with its nonce, and an error if
+    certified blocks show that it has expired, or if it had no effect. The last is the word of the
+    node, and of another if one is known; if that does not answer, raises `UnavailableError`. The
+    next payment gets its nonce then, so that only one of both can be made if that was a lie.
     """
     try:
         return _ask_two(node, sent)
@@ -168,11 +171,11 @@ def is_included(node: Node, sent: SignedTransaction) -> bool:
 
 
 def _ask_two(node: Node, sent: SignedTransaction) -> bool:
-    """Returns whether a block has a transaction. Two nodes must say that it has paid nothing."""
+    """Returns whether a block has a transaction. Two nodes must say that it had no effect."""
     try:
         return _has_block(node, sent)
-    except UnpaidError:
-        if not node.ask_another():
+    except UnpaidError as error:
+        if isinstance(error, ExpiredError) or not node.ask_another():
             raise
     return _has_block(node, sent)
 
@@ -191,9 +194,9 @@ def _has_block(node: Node, sent: SignedTransaction) -> bool:
 
 def _after_unknown(node: Node, sent: SignedTransaction, height: int, nonce: int) -> bool:
     """Decides about a transaction that a ready node does not know, as `is_included` does."""
-    if nonce > sent.nonce:
+    if nonce > sent.nonce or height >= sent.valid_until:
         last = min(height, sent.valid_until)
-        blocks = range(sent.valid_until - _VALID_BLOCKS + 1, last + 1)
+        blocks = range(max(sent.valid_until - _VALID_BLOCKS, 0) + 1, last + 1)
         spender = find_spender(node, sent, blocks)
         if spender == sent.id:
             return True
@@ -203,10 +206,8 @@ def _after_unknown(node: Node, sent: SignedTransaction, height: int, nonce: int)
         if height < sent.valid_until:
             used = f"the node says that nonce {sent.nonce} is used"
             raise UnprovenError("api.bad_request", f"{used}, and has no block that shows it")
-    if height >= sent.valid_until:
-        detail = f"the node says that no block has the transaction, and that height {height}"
-        hint = "Ask another node for it before you pay again."
-        raise UnpaidError("tx.expired", f"{detail} is reached", hint)
+        detail = f"no block has the transaction, and its last height {sent.valid_until} is over"
+        raise ExpiredError("tx.expired", detail, "It is never paid, so you can pay again.")
     with suppress(PalisadeError):
         node.post(sent)
     return False
@@ -226,8 +227,8 @@ def _status(node: Node, transaction: str) -> str:
 
 
 def wait_until(node: Node, is_included: Callable[[], bool]) -> None:
-    """Waits until a block has a transaction, for up to a minute."""
-    until = time.monotonic() + _PATIENCE_SECONDS
+    """Waits until a block has a transaction, for up to three minutes."""
+    until = time.monotonic() + OUTAGE_SECONDS
     while not node.repeat(is_included):
         if time.monotonic() >= until:
             raise UnavailableError("api.timeout", "the node knows no block with the transaction")
@@ -251,7 +252,7 @@ def choose_nonce(
 
 def _wait_for_nonce(node: Node, earlier: SentTransactions) -> tuple[int, int]:
     """Returns a nonce that no transaction has, and the height of the node."""
-    until = time.monotonic() + _PATIENCE_SECONDS
+    until = time.monotonic() + OUTAGE_SECONDS
     while True:
         height, nonce, following = node.repeat(lambda: _nonces(node))
         earlier.forget(nonce, height)

@@ -5,6 +5,9 @@ from __future__ import annotations
 import random
 import time
 
+OUTAGE_SECONDS = 180
+"""How long an outage is waited out: all nodes restart, and may wait a minute before they vote."""
+
 _FIRST_SECONDS = 0.5
 _LONGEST_SECONDS = 15.0
 

@@ -12,7 +12,7 @@ from palisade.protocol.identifiers import parse_address, validator_id
 from palisade.protocol.keys import read_key
 from palisade.protocol.transactions import JobSpec
 
-GENESIS_BYTES_MAX = 1 << 20
+GENESIS_BYTES_MAX = 64 << 20
 _SEAT_WORK_MIN = 5_000_000
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}
 _PAIR = re.compile(r'(\w+) *= *(?:(\d[\d_]{0,39})|"((?:[^"\\]|\\.)*)"|(\[ *\])) *(?:#.*)?')
