@@ -46,6 +46,13 @@ need_python() {
         cannot_run "the pinned Python packages are missing; see .ci/run setup"
 }
 
+# What the machines of testnet/suite/operations are made of.
+need_machines() {
+    [ "$(id -u)" = 0 ] || cannot_run "only root can make the machines"
+    need /usr/lib/systemd/systemd curl ip nft pgrep strace
+    need_python
+}
+
 # Runs a command unless it has succeeded in this run. Even with nothing to do, cargo would wait for
 # a build in the background.
 once() {

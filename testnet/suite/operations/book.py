@@ -1,0 +1,181 @@
+"""Follows pages of the book word by word, and founds a chain by them.
+
+A block of commands begins with a comment that names its machine. It is one chain of `&&`, so that it
+stops at the first error also when a person pastes it into a shell.
+"""
+
+import json
+import re
+import shutil
+import urllib.request
+
+from machines import ROOT, Machine, each, say, wait
+
+PAGES = ROOT / "docs/operations"
+DIGITS = ROOT / "examples/digits"
+FOUNDERS = ["ada", "bob", "cyd", "dan"]
+PAL = 1_000_000
+
+# The preset `network`, with its long terms shortened.
+TERMS = {
+    "activation_blocks": 10,
+    "evidence_age_blocks": 30,
+    "evidence_age_ms": 60_000,
+    "slash_hold_blocks": 30,
+    "slash_hold_ms": 60_000,
+    "suspension_blocks": 10,
+    "unbonding_blocks": 34,
+    "unbonding_ms": 600_000,
+}
+
+
+def read_blocks():
+    """The blocks of all pages: {(page, heading): [(machine, commands)]}."""
+    blocks = {}
+    for page in PAGES.glob("*.md"):
+        parts = re.finditer(r"^```sh\n(.*?)\n```|^#+ ([^\n]*)", page.read_text(), re.M | re.S)
+        for block, title in (part.groups() for part in parts):
+            if title:
+                heading = title
+            elif block.startswith("# "):
+                machine, *lines = block.splitlines()
+                for line in lines[:-1]:
+                    assert line.endswith(("&&", "\\", "|")), (
+                        f"{page}: goes on if this fails: {line}"
+                    )
+                blocks.setdefault((page.stem, heading), []).append((machine[2:], block))
+    return blocks
+
+
+BLOCKS = read_blocks()
+NOT_FOLLOWED = {block for section in BLOCKS.values() for _, block in section}
+
+
+def address_in(text):
+    return re.search(r"pal1\w+", text)[0]
+
+
+def hash_in(text):
+    return re.search(r"hash (\w{64})", text)[1]
+
+
+def fetch(host, path, accept="application/json"):
+    """The body of an answer of the API; `None` for an error or no answer."""
+    request = urllib.request.Request(host.url + path, headers={"Accept": accept})
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with opener.open(request, timeout=3) as response:
+            return response.read()
+    except OSError:
+        return None
+
+
+def get(host, path):
+    return json.loads(wait(f"{path} of {host}", lambda: fetch(host, path)))
+
+
+def status(host):
+    """The node's status; empty if it does not answer."""
+    return json.loads(fetch(host, "/v1/status") or "{}")
+
+
+def failing(host):
+    """The codes of the node's failing checks."""
+    return {check["code"] for check in get(host, "/v1/status")["checks"] if not check["ok"]}
+
+
+def height(host):
+    return get(host, "/v1/status")["height"]
+
+
+def validators(host):
+    return {row["moniker"]: row for row in get(host, "/v1/validators")["validators"]}
+
+
+def balance(host, address):
+    return int(get(host, f"/v1/accounts/{address}")["balance"])
+
+
+def assert_nobody_is_punished(host):
+    assert get(host, "/v1/slashes")["slashes"] == []
+    assert get(host, "/v1/evidence")["evidence"] == []
+    for row in validators(host).values():
+        assert row["state"] not in ("jailed", "tombstoned") and not row["held_slashes"], row
+
+
+class Operator:
+    """An organisation with a host and an offline machine, which share removable media."""
+
+    def __init__(self, site, name, binary, retention):
+        self.site, self.name, self.retention, self.hosts = site, name, retention, 0
+        self.media = site.folder / f"{name}-media"
+        self.media.mkdir()
+        shutil.copy(binary, self.media / "palisade")
+        shutil.copy(ROOT / "deploy/systemd/palisade.service", self.media)
+        self.offline = Machine(site, f"{name}-offline", self.media, networked=False)
+        self.offline.install(binary)
+        self.variables, self.host = {"NAME": name}, None
+        self.address = address_in(self.follow("offline-key", "Create the key"))
+        self.variables["OPERATOR"] = self.address
+        self.prepare_host()
+
+    def __repr__(self):
+        return self.name
+
+    def prepare_host(self):
+        self.hosts += 1
+        self.host = Machine(self.site, f"{self.name}-{self.hosts}", self.media)
+        self.variables["IP"] = self.host.address
+        settings = f"BLOCK_RETENTION={self.retention} PALISADE__STORAGE__SNAPSHOT_INTERVAL=10"
+        self.host.add_to_unit("pruning", f"[Service]\nEnvironment=PALISADE__STORAGE__{settings}\n")
+        self.follow("systemd", "Install")
+        self.follow("systemd", "Store the password")
+
+    def follow(self, page, heading, block=None, *, code=0, **variables):
+        """Runs the blocks of a section, or one of them. Returns what the terminals have shown."""
+        blocks, shown = BLOCKS[page, heading], ""
+        for place, commands in blocks if block is None else [blocks[block]]:
+            machine = self.offline if place == "offline machine" else self.host
+            shown += machine.type(commands, self.variables | variables, code)
+            NOT_FOLLOWED.discard(commands)
+        return shown
+
+    def send_file(self, name, operators):
+        for other in operators:
+            if other is not self:
+                shutil.copy(self.media / name, other.media)
+
+    def sign(self, command):
+        """Has the transaction of a command signed offline, into the file `tx.signed`."""
+        self.host.must(f"rm -f tx.unsigned tx.signed; palisade {command} --unsigned tx.unsigned")
+        return self.offline.type("palisade tx sign tx.unsigned --to tx.signed")
+
+    def checkpoint(self):
+        return self.follow("backup", "Reset", 0).strip()
+
+
+def found(site, binary, retention, rules=(), accounts=()):
+    """Founds a chain of four. `rules` change parameters, and `accounts` are further balances."""
+    founders = each(FOUNDERS, lambda name: Operator(site, name, binary, retention))
+    first = founders[0]
+    client = address_in(first.follow("founding", "1. Agree on the rules", 0))
+    first.variables["CLIENT"] = client
+    first.follow("founding", "1. Agree on the rules", 1)
+    text = (first.media / "rules.toml").read_text()
+    for name, value in (TERMS | dict(rules)).items():
+        text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {value}", text)
+        assert count == 1, name
+    for address, amount in (dict(accounts) | {first.address: 100_000 * PAL}).items():
+        text += f'\n[[account]]\naddress = "{address}"\nbalance = {amount}\n'
+    for founder in founders:
+        (founder.media / "rules.toml").write_text(text)
+    each(founders, lambda founder: founder.follow("founding", "2. Enter"))
+    for founder in founders:
+        founder.send_file(f"entry-{founder}.json", founders)
+    (chain,) = {hash_in(it.follow("founding", "3. Build the genesis")) for it in founders}
+    for founder in founders:
+        founder.variables["HASH"] = chain
+        assert not list(founder.host.home.glob("keys/operator*"))
+    each(founders, lambda founder: founder.follow("founding", "4. Start"))
+    say(f"four operators have founded the chain {chain[:12]}")
+    return founders

@@ -1,0 +1,244 @@
+#!/usr/bin/env python3
+"""Puts a founded chain through one disaster after another, and recovers from each by the book.
+
+    python3 drills.py PALISADE
+
+It fails unless every block of commands in `docs/operations` that names its machine was run.
+"""
+
+import pathlib
+import re
+import shutil
+import sys
+import time
+
+import book
+from book import PAL, balance, failing, fetch, get, height, status, validators
+from machines import each, isolated, say, wait
+
+BINARY = pathlib.Path(sys.argv[1]).resolve()
+JOB = "job submit --model digits.onnx --input digit-00.npy"
+
+
+def blocks_pass(host, count):
+    target = height(host) + count
+    wait(f"height {target}", lambda: height(host) >= target)
+
+
+def first_job(ada, *_):
+    for name in ["digits.onnx", "samples/digit-00.npy"]:
+        shutil.copy(book.DIGITS / name, ada.media)
+    shown = ada.follow("founding", "5. Pay for a job")
+    assert "label i64 [1] = 4" in shown and "it verifies" in shown, shown
+    ada.variables["OLD_TX"] = re.search(r"transaction (\w{64})", shown)[1]
+
+
+def offline_key(ada, bob, *_):
+    payout = book.address_in(bob.offline.type("palisade keys new --role wallet"))
+    shown = bob.follow("offline-key", "Send a transaction", PAYOUT=payout)
+    assert f"pay all future earnings of the validator to {payout}" in shown, shown
+    assert "10000 PAL" in shown and "null" not in shown, shown
+    job = f"palisade --home wallet {JOB} --watch"
+    wait("earnings", lambda: ada.host.type(job) and balance(ada.host, payout))
+    old_key = validators(bob.host)["bob"]["consensus_pk"]
+    bob.sign("validator rotate")
+    bob.send_file("tx.signed", [ada])
+    ada.host.must("palisade tx send tx.signed --wait")
+    wait("new keys", lambda: validators(bob.host)["bob"]["consensus_pk"] != old_key)
+
+
+def two_crashes_do_not_pause_the_chain(ada, bob, cyd, _):
+    for host in [bob.host, cyd.host]:
+        host.signal("KILL")
+    started = time.monotonic()
+    blocks_pass(ada.host, 3)
+    say(f"three blocks within {time.monotonic() - started:.1f} s of two kills")
+    for host in [bob.host, cyd.host]:
+        wait("the restart", lambda host=host: status(host))
+        assert host.log().count("doppelganger_check_started") == 1, "only at the founding"
+
+
+def backup_and_restore(*founders):
+    each(founders, lambda it: it.follow("backup", "Back up", BACKUP="backup"))
+    ada = founders[0]
+    names = {path.name for path in (ada.media / "backup").rglob("*")}
+    assert not names & {"keys", "sign-state", "wal"}, names
+    blocks_pass(ada.host, 5)
+    # Neither a restore nor a reset loses the newer blocks, and no successor is made without them.
+    tip = height(ada.host)
+    ada.host.must("systemctl stop palisade")
+    assert ada.host.ask("node restore backup")["height"] < tip
+    ada.host.cut_off([it.host for it in founders[1:]])
+    ada.host.must("systemctl start palisade")
+    assert "check.watermark" in failing(ada.host) and not status(ada.host)["signing"]
+    ada.host.must("systemctl stop palisade")
+    assert "had reached" in ada.host.type("palisade genesis export --name other", code=8)
+    assert ada.host.ask("node reset")["kept"]["height"] >= tip
+    assert ada.host.ask("node restore $PALISADE_HOME/data/former")["height"] >= tip
+    ada.host.cut_off([])
+    ada.follow("backup", "Restore", BACKUP="backup")
+
+
+def wrong_release(ada, *_):
+    # This release computes another beacon, which is part of the state.
+    other = ada.media / "other-release"
+    other.write_bytes(BINARY.read_bytes().replace(b"palisade/beacon/v1", b"palisade/beacon/v2"))
+    other.chmod(0o755)
+    ada.host.install(other)
+    ada.host.run("systemctl restart palisade")
+    wait("the halt", lambda: "exit 73" in ada.host.run("palisade status").stdout)
+    # This ends the time for which a halted node serves its metrics.
+    ada.host.run("pkill --oldest --exact palisade")
+    ada.follow("backup", "After the wrong release")
+
+
+def pay_during_an_outage(payer, node, peers):
+    """The node proposes no block, so only its gossip can get the payment included."""
+    payer.sign(f"account transfer {node.address} 1PAL")
+    payer.send_file("tx.signed", [node])
+    each(peers, lambda host: host.cut_off([node.host]))
+    node.host.cut_off(peers)
+    sent = node.host.ask("tx send tx.signed")["id"]
+    wait("the links to time out", lambda: "check.peers" in failing(node.host))
+    each([node.host, *peers], lambda host: host.cut_off([]))
+    wait("the payment", lambda: get(payer.host, f"/v1/tx/{sent}")["status"] == "included")
+    node.host.must("palisade status --until synced")
+
+
+def host_died(ada, bob, _, dan):
+    before, lost = validators(ada.host)["dan"], dan.host
+    lost.must("palisade drain")
+    blocks_pass(bob.host, 1)
+    assert "drained too" in bob.host.type("palisade drain && palisade drain --off")
+    lost.power_off()
+    assert "not voting: dan" in bob.follow("joining", "3. Leave", 0, code=5)
+    bob.sign("validator unbond 10000PAL")
+    assert "not voting: dan" in bob.host.type("palisade tx send tx.signed", code=5)
+    wrong_host = f"palisade validator takeover --from {dan.address} --unsigned never"
+    assert "bob has this node's keys" in bob.host.type(wrong_host, code=5)
+
+    dan.prepare_host()
+    dan.follow("host-died", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
+    dan.follow("host-died", "2. Take over")
+    after = validators(ada.host)["dan"]
+    assert (after["id"], after["stake"]) == (before["id"], before["stake"])
+    assert after["consensus_pk"] != before["consensus_pk"]
+
+    # The new node lacks the old blocks, and must not say that an old payment can be repeated.
+    old = ada.variables["OLD_TX"]
+    assert get(dan.host, f"/v1/tx/{old}")["covers"]["from"] > 1
+    assert "Do not pay again" in dan.host.type(f"palisade tx show {old} --wait", code=9)
+    bob.send_file("payout.signed", [dan])
+    assert "Do not pay again" in dan.host.type("palisade tx send payout.signed", code=9)
+
+    lost.power_on()
+    wait("the old host", lambda: failing(lost) & {"check.replaced", "check.pruned"})
+    assert not status(lost)["can_earn"]
+    lost.power_off()
+
+
+def wiped_data_and_pruned_peers(ada, bob, cyd, _):
+    for host in [ada.host, bob.host]:
+        wait(
+            "pruning", lambda host=host: "block.pruned" in host.run("palisade chain block 1").stderr
+        )
+    cyd.host.must("""
+        systemctl stop palisade
+        find $PALISADE_HOME/data -mindepth 1 -maxdepth 1 ! -name sign-state -exec rm -r {} +
+        systemctl start palisade
+    """)
+    assert "node reset --checkpoint" in cyd.host.type("palisade status --until synced", code=8)
+    cyd.follow("backup", "Reset", 1, CHECKPOINT=ada.checkpoint())
+
+
+def a_newcomer_joins_and_leaves(ada, *others):
+    eve = book.Operator(ada.site, "eve", BINARY, ada.retention)
+    ada.send_file("genesis.toml", [eve])
+    ada.host.type(f"palisade --home wallet account transfer {eve.address} 10001PAL")
+    peer = f"/ip4/{ada.host.address}/udp/8640/quic-v1/p2p/{status(ada.host)['peer_id']}"
+    trusted = {"HASH": ada.variables["HASH"], "CHECKPOINT": ada.checkpoint(), "PEER": peer}
+    eve.follow("joining", "1. Run the node", **trusted)
+    pay_during_an_outage(ada, eve, [it.host for it in (ada, *others)])
+    eve.follow("joining", "2. Register")
+    eve.follow("joining", "3. Leave")
+    blocks_pass(ada.host, 3)
+    assert validators(ada.host)["eve"]["state"] == "unbonding"
+    eve.host.power_off()
+
+
+def sizing(ada, *_):
+    assert "process_resident_memory_bytes" in ada.follow("sizing", "Measure your node")
+    ada.follow("sizing", "Keep fewer blocks")
+    assert 'block_retention = "9d"' in (ada.host.home / "node.toml").read_text()
+    assert '"summary"' in ada.host.log()
+
+
+def a_move_while_the_chain_waits(ada, bob, cyd, dan):
+    each([cyd.host, dan.host], lambda host: host.power_off())
+    wait("the survivor to know", lambda: not status(ada.host)["can_earn"], 20)
+    assert fetch(ada.host, "/readyz") is None
+    assert "stalled" in ada.follow("chain-stopped", "Find the cause")
+    bob.follow("moving", "1. Export")
+    assert bob.host.run("systemctl start palisade").returncode != 0, "the key has left"
+    bob.host.power_off()
+    bob.prepare_host()
+    bob.follow("moving", "2. Import")
+    assert "check.doppelganger" in failing(bob.host) and not status(bob.host)["signing"]
+    # A copy of this home without its sign-state cannot go back to that of the export.
+    bob.host.must("mkdir -m 700 copy; cp -a $PALISADE_HOME/{keys,*.toml} copy; chown -R 0 copy")
+    again = "keys import --role consensus --keystore move/consensus.json"
+    bob.host.type(f"palisade --home copy {again}", code=75)
+    assert "D3 sign-state" in bob.host.run("palisade --home copy doctor").stderr
+    # Three of four are up, so no block comes without the vote of the new host.
+    cyd.host.power_on()
+    bob.follow("moving", "3. Clean up")
+    blocks_pass(ada.host, 3)
+
+
+def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
+    survivors, client = [ada, bob], ada.variables["CLIENT"]
+    ada.sign(f"account transfer {bob.address} 1PAL")
+    cyd.host.power_off()
+    wait("the chain to stop", lambda: not any(status(it.host)["can_earn"] for it in survivors))
+    wait("the same height", lambda: height(ada.host) == height(bob.host))
+    book.assert_nobody_is_punished(ada.host)
+    before = {address: balance(ada.host, address) for address in [client, dan.address]}
+
+    shown = each(survivors, lambda it: it.follow("chain-stopped", "1. Export", LOST="cyd,dan"))
+    assert len({(it.media / "successor.toml").read_bytes() for it in survivors}) == 1
+    chain = book.hash_in(shown[0])
+    each(survivors, lambda it: it.follow("chain-stopped", "2. Adopt", HASH=chain))
+    ada.follow("chain-stopped", "3. Tell the clients", HASH=chain)
+    assert balance(bob.host, client) == before[client]
+    assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL
+    assert "signature" in ada.host.type("palisade tx send tx.signed", code=5)
+    assert "it verifies" in ada.host.type(f"palisade --home wallet-2 {JOB} --watch")
+
+
+DRILLS = [
+    first_job,
+    offline_key,
+    two_crashes_do_not_pause_the_chain,
+    backup_and_restore,
+    wrong_release,
+    host_died,
+    wiped_data_and_pruned_peers,
+    a_newcomer_joins_and_leaves,
+    sizing,
+    a_move_while_the_chain_waits,
+    two_hosts_are_lost_for_good,
+]
+
+
+def main(site):
+    # An idle chain is as fast as a busy one, so that terms end and blocks are pruned soon.
+    founders = book.found(site, BINARY, "1s", {"idle_block_interval_ms": 500})
+    for drill in DRILLS:
+        drill(*founders)
+        book.assert_nobody_is_punished(founders[0].host)
+        say(f"ok: {drill.__name__}")
+    assert not book.NOT_FOLLOWED, "\n\n".join(["no drill has run:", *book.NOT_FOLLOWED])
+    print(f"drills: {len(DRILLS)} passed, 0 failed")
+
+
+isolated(main)
