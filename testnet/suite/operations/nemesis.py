@@ -1,0 +1,156 @@
+#!/usr/bin/env python3
+"""Injects faults into a founded chain while clients pay, run jobs and change their stake.
+
+The seed decides the faults, their order and their victims. Each kind comes once, and then again
+until the time is over. After each, every node must vote again without a person, unless it has
+stopped with a true message. The method is that of Jepsen (https://jepsen.io).
+"""
+
+import argparse
+import collections
+import itertools
+import pathlib
+import threading
+import time
+from concurrent.futures import Future
+from random import Random
+
+import book
+import clients
+import faults
+from checker import Checker
+from machines import PASSWORD, Machine, isolated, say, wait
+from palisade import Client, Wallet
+
+FUNDS = 100_000 * book.PAL
+# 200 blocks, for which a client's transaction is valid.
+RETENTION = "100s"
+
+
+class Loops:
+    """Threads that repeat something until they are stopped."""
+
+    def __init__(self):
+        self.stopping, self.ends = threading.Event(), []
+
+    def start(self, pause, work, *arguments):
+        def repeat():
+            try:
+                while not self.stopping.wait(pause):
+                    work(*arguments)
+                end.set_result(None)
+            except Exception as error:
+                end.set_exception(error)
+
+        self.ends.append(end := Future())
+        threading.Thread(target=repeat, daemon=True).start()
+
+    def raise_errors(self):
+        for end in filter(Future.done, self.ends):
+            end.result()
+
+    def stop(self):
+        self.stopping.set()
+        wait("the clients", lambda: all(map(Future.done, self.ends)))
+        self.raise_errors()
+
+
+def start_clients(founders, wallets, checker, seed):
+    ada, urls, load = founders[0], [it.host.url for it in founders], Loops()
+    for index, wallet in enumerate(wallets):
+        client = Client(urls[index:] + urls[:index], wallet, chain=ada.media / "genesis.toml")
+        if index % 2:
+            load.start(0.2, clients.run_job, checker, client, Random(seed + index))
+        else:
+            load.start(0.2, clients.pay_from_python, checker, client, wallets[index + 1].address)
+
+    desk = Machine(ada.site, "desk", ada.media)
+    desk.install(ada.media / "palisade")
+    palisade = f"palisade --home wallet --password-file /root/password --api {','.join(urls)}"
+    init = f"init --chain genesis.toml --genesis-hash {checker.chain.hex()} --role client"
+    desk.must(f"umask 077; echo {PASSWORD} > /root/password; {palisade} {init}")
+    load.start(4, clients.pay_from_the_shell, checker, desk, palisade, wallets[0].address)
+    load.start(20, clients.change_stake, checker, desk, palisade, ada)
+    return load
+
+
+def recover(hosts):
+    """Waits until every node is in sync, and has voted at a new height."""
+    tip = wait("a node", lambda: max(book.status(host).get("height", 0) for host in hosts))
+
+    def is_back(host):
+        if not (found := book.status(host)):
+            assert host.service("ActiveState") != "failed", f"{host} has stopped"
+            return False
+        return found["height"] > tip + 1 and found["sync"]["state"] == "synced"
+
+    wait("all nodes to be in sync", lambda: all(map(is_back, hosts)))
+    votes = lambda: [row["last_vote"] or 0 for row in book.validators(hosts[0]).values()]
+    wait("all nodes to vote", lambda: min(votes()) > tip + 1)
+
+
+def plan(options):
+    """Yields the faults, each with a generator of its own."""
+    random, end = Random(options.seed), time.monotonic() + 60 * options.minutes
+    kinds = faults.QUICK + (faults.SLOW if options.minutes else [])
+    kinds = [fault for fault in kinds if options.only in fault.__name__]
+    for repetition in itertools.count():
+        for fault in random.sample(kinds, len(kinds)):
+            if repetition and time.monotonic() >= end:
+                return
+            yield fault, Random(random.random())
+
+
+def main(site, options):
+    wallets = [Wallet.create(site.folder / f"wallet-{index}", PASSWORD) for index in range(4)]
+    balances = {wallet.address: FUNDS for wallet in wallets}
+    founders = book.found(site, options.palisade, RETENTION, accounts=balances)
+    ada, hosts = founders[0], [founder.host for founder in founders]
+    checker = Checker(ada.variables["HASH"], balances | {ada.variables["CLIENT"]: FUNDS})
+    readers = Loops()
+    for host in hosts:
+        readers.start(1, checker.read, host)
+    load = start_clients(founders, wallets, checker, options.seed)
+
+    times = collections.defaultdict(list)
+    for fault, random in plan(options):
+        say(f"{fault.__name__}: {fault(random.sample(hosts, len(hosts)), random)}")
+        ended = time.monotonic()
+        recover(hosts)
+        times[fault.__name__].append(time.monotonic() - ended)
+        readers.raise_errors()
+        load.raise_errors()
+
+    is_pruned = lambda host: "block.pruned" in host.run("palisade chain block 1").stderr
+    wait("pruning", lambda: all(map(is_pruned, hosts)))
+    load.stop()
+    wait(
+        "all jobs to settle",
+        lambda: book.get(ada.host, "/v1/chain")["compartments"]["escrow"] == "0",
+    )
+    tip = max(map(book.height, hosts))
+    wait("the checker", lambda: readers.raise_errors() or min(checker.compared.values()) > tip)
+    readers.stop()
+    checker.judge(hosts)
+    assert checker.outputs and checker.stakes and len(checker.acknowledged) > len(checker.refused)
+
+    print(f"errors that clients have seen: {dict(clients.ERRORS)}")
+    for name, seconds in sorted(times.items()):
+        print(f"{name:<20} {len(seconds):3} times, all nodes back within {max(seconds):5.1f} s")
+    print(
+        f"seed {options.seed}: {tip} blocks without a fork; {len(checker.acknowledged)} payments and "
+        f"changes of stake made once, {len(checker.refused)} refused and not made; "
+        f"{checker.outputs} outputs of {checker.receipts.total()} jobs; nobody slashed"
+    )
+    print(f"nemesis: {sum(map(len, times.values()))} passed, 0 failed")
+
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("palisade", type=lambda path: pathlib.Path(path).resolve(), help="the binary")
+parser.add_argument("--seed", type=int, default=1)
+parser.add_argument("--minutes", type=float, default=0)
+parser.add_argument(
+    "--only", default="", metavar="TEXT", help="only faults with this in their name"
+)
+arguments = parser.parse_args()
+isolated(lambda site: main(site, arguments))
