@@ -257,7 +257,7 @@ fn keys_from_a_node_are_checked_before_the_operator_signs() {
     }
     let output = administer(
         &node,
-        "drain",
+        "drain --force",
         |_| json!({"schema": "palisade.quiesce/1", "quiet": false, "drained": false}),
     );
     assert_contains(&assert_fails(&output, "api.bad_request", 2), "detail", "is not draining");
