@@ -232,7 +232,7 @@ DRILLS = [
 
 def main(site):
     # An idle chain is as fast as a busy one, so that terms end and blocks are pruned soon.
-    founders = book.found(site, BINARY, "1s", {"idle_block_interval_ms": 500})
+    founders = book.found(site, BINARY, "60s", {"idle_block_interval_ms": 500})
     for drill in DRILLS:
         drill(*founders)
         book.assert_nobody_is_punished(founders[0].host)
