@@ -113,12 +113,19 @@ fn the_wal_keeps_only_uncommitted_heights() {
     storage.close().unwrap();
     let recovered = recover(home.path());
     let entries: Vec<_> = recovered.wal.iter().map(|record| record.entry.clone()).collect();
-    assert_eq!(entries, [body(6), body(7), body(8)]);
+    // Nothing shows that the deleted segments had no part of a later height, so these are withheld.
+    assert_eq!(entries, [body(6)]);
     assert_eq!(recovered.wal[0].seq, 6);
     let segment_exists =
         |ordinal| home.path().join(format!("data/wal/{ordinal:010}.plsr")).exists();
     let expected = [false, false, false, false, false, true, true, true, true];
     assert_eq!([1, 2, 3, 4, 5, 6, 7, 8, 9].map(segment_exists), expected);
+    for height in [6, 7] {
+        let (storage, _) = open(home.path()).unwrap();
+        commit(&storage.handle(), height..=height);
+        storage.close().unwrap();
+        assert_eq!(recover(home.path()).wal[0].entry, body(height + 1));
+    }
 }
 
 #[test]
