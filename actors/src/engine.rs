@@ -121,6 +121,11 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         EngineStatus::Conforming
     }
 
+    /// Sets the digest that the conformance vectors must have.
+    fn require(&self, conformance: Digest) {
+        let _ = conformance;
+    }
+
     /// Repeats the conformance check soon. From now on, `profile` may falsify the digest.
     fn check_again(&self, profile: Option<Arc<dyn ByzantineProfile>>) {
         let _ = profile;

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use ledger::State;
+use ledger::receipt::ProvenRecord;
 use protocol::block::Header;
 use protocol::digest::{BlockId, ValidatorId};
 use protocol::keys::{PublicKey, SecretKey};
@@ -29,6 +30,8 @@ pub struct ChainSnapshot {
     pub certificate: Option<Arc<CommitCertificate>>,
     /// The state after that block.
     pub state: State,
+    /// The proof of the parameters under the state root in `header`; `None` until this run's first commit.
+    pub proven_params: Option<Arc<ProvenRecord>>,
 }
 
 impl ChainSnapshot {
@@ -40,7 +43,14 @@ impl ChainSnapshot {
         certificate: Option<Arc<CommitCertificate>>,
     ) -> Self {
         let head = state.head();
-        Self { height: head.height, block: head.block, header, certificate, state }
+        Self {
+            height: head.height,
+            block: head.block,
+            header,
+            certificate,
+            state,
+            proven_params: None,
+        }
     }
 
     /// Returns the validator whose session key at the next height is `key`. A validator's node

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ledger::{PROTOCOL_VERSION, State};
+use protocol::governance::Upgrade;
 use tokio::sync::watch;
 
 /// Why the process must end. The exit codes are part of the public interface
@@ -26,7 +28,7 @@ pub enum HaltReason {
     Doppelganger,
     /// A quorum decided a block that does not match our state.
     Divergence,
-    /// The data directory needs a newer version of the binary.
+    /// The chain or the data directory needs a newer release.
     Upgrade,
     /// The sign-state (the watermark on disk) is missing or belongs to another key, or another
     /// process has locked the data directory. Or storage, which checks the watermark a second time,
@@ -108,13 +110,15 @@ pub struct Fatal {
     pub height: Option<u64>,
     /// Signed messages that prove the error, in hexadecimal.
     pub evidence: Vec<String>,
+    /// The upgrade that this release cannot follow.
+    pub upgrade: Option<Box<Upgrade>>,
 }
 
 impl Fatal {
     /// Creates an error without evidence.
     #[must_use]
     pub fn new(reason: HaltReason, detail: impl Into<String>) -> Self {
-        Self { reason, detail: detail.into(), height: None, evidence: Vec::new() }
+        Self { reason, detail: detail.into(), height: None, evidence: Vec::new(), upgrade: None }
     }
 
     /// Creates an error that is proven by two signed messages.
@@ -123,6 +127,29 @@ impl Fatal {
         let hex = |bytes: &Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         Self { evidence: messages.iter().map(hex).collect(), ..Self::new(reason, detail) }
     }
+}
+
+/// Fails if the block after this state has rules that this release does not know.
+pub(crate) fn check_release(state: &State) -> Result<(), Fatal> {
+    if !state.needs_newer_release() {
+        return Ok(());
+    }
+    let (height, protocol) = (state.height(), state.protocol());
+    let upgrade = state.governance().upgrade.filter(|upgrade| upgrade.protocol == protocol);
+    let hashes: Vec<String> =
+        upgrade.iter().flat_map(|it| &it.binary_hashes).map(ToString::to_string).collect();
+    let mut detail = format!(
+        "block {} needs protocol {protocol}, and this release has {PROTOCOL_VERSION}",
+        height.next()
+    );
+    if !hashes.is_empty() {
+        detail += &format!("; the new binary has the SHA-256 {}", hashes.join(" or "));
+    }
+    Err(Fatal {
+        height: Some(height.0),
+        upgrade: upgrade.map(Box::new),
+        ..Fatal::new(HaltReason::Upgrade, detail)
+    })
 }
 
 /// Handle to stop the node. Clones share their state.

@@ -283,6 +283,9 @@ mod tests {
             time_ms: TimeMs(1),
             params: Params::local(),
             conformance: protocol::engine::CONFORMANCE_DIGEST,
+            protocol: 1,
+            reward_pool: Amount::ZERO,
+            guardian: None,
             accounts: vec![GenesisAccount { address: validator.operator, balance: Amount::pal(1) }],
             validators: vec![validator],
         };

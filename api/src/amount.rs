@@ -17,6 +17,11 @@ pub fn format_pal(upal: u64) -> String {
     format!("{whole}.{} PAL", digits.trim_end_matches('0'))
 }
 
+/// Formats a rate in basis points, such as `2.5 %`.
+pub fn format_rate(bps: u16) -> String {
+    format!("{} %", f64::from(bps) / 100.0)
+}
+
 /// Parses an amount such as `12`, `12 PAL`, `1.5PAL` or `100upal`. A number without a unit is in
 /// PAL. The result is in upal.
 pub fn parse_amount(text: &str) -> Result<u64, String> {

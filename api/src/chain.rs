@@ -55,9 +55,13 @@ pub struct Compartments {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub escrow: Amount,
+    /// Rewards that delegators have not claimed.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
-    pub fee_pool: Amount,
+    pub unclaimed: Amount,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub reward_pool: Amount,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub burned: Amount,
@@ -66,14 +70,15 @@ pub struct Compartments {
 impl Compartments {
     /// The amounts with their names in JSON.
     #[must_use]
-    pub const fn entries(&self) -> [(&'static str, Amount); 6] {
-        let Self { balance, bonded, unbonding, escrow, fee_pool, burned } = *self;
+    pub const fn entries(&self) -> [(&'static str, Amount); 7] {
+        let Self { balance, bonded, unbonding, escrow, unclaimed, reward_pool, burned } = *self;
         [
             ("balance", balance),
             ("bonded", bonded),
             ("unbonding", unbonding),
             ("escrow", escrow),
-            ("fee_pool", fee_pool),
+            ("unclaimed", unclaimed),
+            ("reward_pool", reward_pool),
             ("burned", burned),
         ]
     }
@@ -86,8 +91,29 @@ schema_tag!(ChainParamsSchema = "palisade.params/1");
 pub struct ChainParams {
     #[schema(inline)]
     pub schema: ChainParamsSchema,
-    /// Values by name, in blocks, milliseconds, bytes, fuel or upal. The genesis file has the same.
+    /// Values by name, in blocks, milliseconds, bytes, fuel or upal.
     pub params: BTreeMap<String, u64>,
+    /// Null until the node has committed a block since its start.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub proof: Option<ParamsProof>,
+}
+
+/// The proof of the parameters that proposals have set before a block. All others are those of the genesis.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ParamsProof {
+    /// The block whose header has the state root.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub height: Height,
+    /// The canonical row of the state.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hex)]
+    pub record: Vec<u8>,
+    /// Its Merkle proof, as in a receipt.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hex)]
+    pub path: Vec<u8>,
 }
 
 schema_tag!(ExplanationSchema = "palisade.explain/1");

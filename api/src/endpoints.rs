@@ -8,9 +8,11 @@ use crate::accounts::{Account, AccountTransactionList, FaucetRequest, Payment};
 use crate::audit::{AuditAnchors, AuditCheckpoint, AuditProof, AuditRecords};
 use crate::blocks::{Block, BlockList, Certificate};
 use crate::chain::{Chain, ChainParams, Explanation};
+use crate::delegations::DelegationList;
 use crate::delivery::JobSubmission;
 use crate::error_code::ErrorCode::{self, *};
 use crate::evidence::{EvidenceItem, EvidenceList, EvidenceMessages, SlashList};
+use crate::governance::{Governance, ProposalDetails, ProposalList};
 use crate::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
 use crate::models::{ManifestResult, ModelDetails, ModelList};
 use crate::network::{Network, PeerList};
@@ -119,6 +121,7 @@ const TX_REFUSED: &[ErrorCode] = &[
     JobBadSponsor,
     JobNotYours,
     JobNotQueued,
+    JobPaused,
 ];
 
 endpoints! {
@@ -195,7 +198,7 @@ endpoints! {
     /// All validators.
     ListValidators = GET "/v1/validators" -> ValidatorList in Validators;
 
-    /// A validator, with its stake that is unbonding.
+    /// A validator, with its operator's stake that is unbonding.
     GetValidator = GET "/v1/validators/{id}" -> ValidatorDetails in Validators
         .parameter(validator_id())
         .errors(&[ValidatorUnknown]);
@@ -204,6 +207,29 @@ endpoints! {
     GetDuties = GET "/v1/validators/{id}/duties" -> Duties in Validators
         .parameter(validator_id())
         .errors(&[ValidatorUnknown]);
+
+    /// The delegations to a validator, by address.
+    ListDelegators = GET "/v1/validators/{id}/delegations" -> DelegationList in Validators
+        .parameter(validator_id())
+        .parameter(limit())
+        .parameter(after_delegator())
+        .errors(&[ValidatorUnknown, ApiBadRequest, AccountMalformed]);
+
+    /// All delegations of an account, with their rewards.
+    ListDelegations = GET "/v1/accounts/{address}/delegations" -> DelegationList in Validators
+        .parameter(in_path::<wire::Address>("address"))
+        .errors(&[AccountMalformed]);
+
+    /// Protocol version, coming upgrade, pause and guardian.
+    GetGovernance = GET "/v1/governance" -> Governance in Governance;
+
+    /// Proposals, newest first.
+    ListProposals = GET "/v1/proposals" -> ProposalList in Governance;
+
+    /// A proposal with its votes.
+    GetProposal = GET "/v1/proposals/{id}" -> ProposalDetails in Governance
+        .parameter(proposal_id())
+        .errors(&[GovUnknown]);
 
     /// Balance and nonces of an account.
     ///
@@ -228,7 +254,7 @@ endpoints! {
     ///
     /// Sending the same bytes again changes nothing, so do that if there was no response. The model
     /// and the input of a job must be uploaded before. Transactions of validators have further
-    /// error codes, which begin with staking, report or evidence.
+    /// error codes, which begin with staking, gov, report or evidence.
     SubmitTransaction = POST "/v1/tx" -> TransactionId in Transactions
         .see("transactions.md", "Encoding of transactions")
         .bytes_body("A signed transaction, at most 32 KiB.")

@@ -132,10 +132,10 @@ registry! {
         CheckChainTime "check.chain_time" 503 CheckFailed "The chain's time is ahead of this clock" "If this clock is wrong, synchronise it. Otherwise the validators' clocks were ahead: blocks go on, and the chain's time stands still until the clocks reach it. palisade status --why shows how long.";
         CheckClock "check.clock" 503 CheckFailed "The clock is off" "Synchronise it (chrony, systemd-timesyncd), then palisade status --why.";
         CheckCommitAge "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade chain validators shows who has voted last; the operators of the missing nodes must start them (docs/operations/chain-stopped.md).";
-        CheckConformance "check.conformance" 503 CheckFailed "This node's engine has failed the conformance check" "Run palisade doctor, and use the release that the chain was started with; the node still votes.";
+        CheckConformance "check.conformance" 503 CheckFailed "This node's engine has failed the conformance check" "Run palisade doctor, and use the release of the chain's protocol version; the node still votes.";
         CheckDisk "check.disk" 503 CheckFailed "The disk is nearly full" "Free space on the volume of the home's data directory, or lower `storage.reserve` in node.toml; then palisade doctor.";
         CheckDoppelganger "check.doppelganger" 503 CheckFailed "Checking that no other host signs with this node's key" "Nothing to do: the check ends by itself. palisade status --watch.";
-        CheckHeldSlash "check.held_slash" 503 CheckFailed "The validator has attested a wrong result, and its slash is held" "Find the cause before the hold ends: palisade validator status names the job, and palisade job explain JOB shows the answers.";
+        CheckHeldSlash "check.held_slash" 503 CheckFailed "The validator has a held slash" "Find the cause before the hold ends: palisade validator status names the job, and palisade job explain JOB shows the answers. The others can cancel a slash for a fault of the engine (docs/operations/engine-fault.md).";
         CheckJail "check.jail" 503 CheckFailed "The validator is jailed or tombstoned" "palisade validator status";
         CheckKeys "check.keys" 503 CheckFailed "This node lacks the keys with which the chain expects it to sign" "palisade validator status shows whether new keys are about to take effect; palisade keys list shows those of this home.";
         CheckLeft "check.left" 503 CheckFailed "The validator has withdrawn its whole stake and left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
@@ -149,7 +149,7 @@ registry! {
         CheckSigning "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
         CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
-        CheckVersion "check.version" 503 CheckFailed "Most connected validators run a newer release" "Install it, then palisade node run.";
+        CheckVersion "check.version" 503 CheckFailed "Most connected validators run a release for a newer protocol" "palisade gov status shows the upgrade; palisade upgrade prepare FILE puts its release in place.";
         CheckWatermark "check.watermark" 503 CheckFailed "The node has lost the blocks or the log of its last votes" "It signs again once the chain has passed that height: palisade status --until earning. Do not touch the sign-state. If the chain needs this vote, follow docs/operations/chain-stopped.md.";
         CodeUnknown "code.unknown" 404 NotFound "Unknown error code" "palisade explain all";
         ConfigChain "config.chain" 422 Config "The configuration does not fit the chain" "The detail names the value. Development keys and chains work on loopback only. Then palisade config check.";
@@ -167,6 +167,13 @@ registry! {
         FileExists "file.exists" 409 Rejected "The file already exists" "Give another name, or move the file away; nothing was changed.";
         FileUnreadable "file.unreadable" 404 NotFound "A file cannot be read or written" "The detail names it: check the path and its permissions.";
         GenesisEntry "genesis.entry" 422 Config "Invalid genesis entry for this chain" "Ask the founder who made it for a new entry: palisade genesis entry RULES --self-bond AMOUNT.";
+        GovBadAction "gov.bad_action" 422 Rejected "The proposal is invalid" "palisade chain params shows the current values and limits, and palisade gov status the upgrade and the pause.";
+        GovNotActive "gov.not_active" 422 Rejected "This validator cannot propose" "palisade validator status shows why it is not in the set. Any other operator can propose instead.";
+        GovNotGuardian "gov.not_guardian" 422 Rejected "This account cannot pause" "palisade gov status shows the guardian. Without one, the validators pause: palisade gov propose pause.";
+        GovNotOpen "gov.not_open" 422 Rejected "The proposal takes no votes" "palisade gov list";
+        GovNotVoter "gov.not_voter" 422 Rejected "This account has no vote on the proposal" "palisade gov show ID lists the validators whose operators vote.";
+        GovProposalOpen "gov.proposal_open" 422 Rejected "A validator has one open proposal at a time" "palisade gov show ID says when it closes. Any other operator can propose meanwhile.";
+        GovUnknown "gov.unknown" 404 NotFound "Unknown proposal" "palisade gov list";
         HomeExists "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";
         HomeMissing "home.missing" 404 NotFound "The home directory does not exist" "palisade init --chain GENESIS --genesis-hash HEX --role validator, or --role client for a home that runs no node.";
         IdAmbiguous "id.ambiguous" 409 NotFound "Several ids begin with these digits" "Give more digits: palisade job list.";
@@ -178,6 +185,7 @@ registry! {
         JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a paid result" "palisade job show JOB";
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a job that has not started can be. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
+        JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers go on.";
         JobUnknown "job.unknown" 404 NotFound "Unknown job" "palisade job list";
         KeyAmbiguous "key.ambiguous" 409 Refused "Several keys match" "palisade keys list, then select one with --key NAME.";
         KeyBomb "key.bomb" 422 Refused "The key file's key derivation needs too much work" "Do not use the file: no ordinary tool writes such parameters.";
@@ -205,7 +213,7 @@ registry! {
         ReceiptMalformed "receipt.malformed" 422 CheckFailed "Malformed receipt" "Fetch it again: palisade receipt fetch JOB.";
         ReceiptNoPath "receipt.no_path" 404 NotFound "This node cannot prove the validator set from genesis" "Ask another node: palisade receipt fetch JOB --api URL.";
         ReceiptNotEnded "receipt.not_ended" 409 Unavailable "The job is not final yet" "palisade job watch JOB";
-        ReceiptOutdated "receipt.outdated" 422 CheckFailed "The receipt's signers have been replaced, so it may be forged" "It is genuine if somebody you trust confirms the height and hash of its block, or if you have had it since before the change. Then add --ignore-remembered to palisade verify receipt or palisade receipt fetch.";
+        ReceiptOutdated "receipt.outdated" 422 CheckFailed "The receipt's signers have been replaced or have lost their power, so it may be forged" "It is genuine if somebody you trust confirms the height and hash of its block, or if you have had it since before the change. Then add --ignore-remembered to palisade verify receipt or palisade receipt fetch.";
         SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
         SandboxFile "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";
         SandboxMissing "sandbox.missing" 404 NotFound "Program not found" "Give its path: palisade sandbox run ./PROGRAM.";
@@ -219,14 +227,22 @@ registry! {
         SignStateOtherKey "sign_state.other_key" 409 SignState "The sign-state belongs to another consensus key" "palisade keys list and palisade sign-state show name the keys; nothing was changed.";
         StakingAlreadyActive "staking.already_active" 422 Rejected "All stake is already active" "Nothing to do: the node activates new stake by itself. `palisade status --why` shows what it waits for.";
         StakingAlreadyOperator "staking.already_operator" 422 Rejected "This account operates a validator already" "palisade validator takeover moves it to this host; palisade validator bond AMOUNT adds to its stake.";
-        StakingGone "staking.gone" 422 Rejected "The validator has left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
+        StakingBadCommission "staking.bad_commission" 422 Rejected "The commission is too high" "palisade validator commission takes 0 to 100 percent.";
+        StakingChangeTooSmall "staking.change_too_small" 422 Rejected "The change of stake is too small" "Bond or unbond more, or all: palisade stake unbond VALIDATOR --all.";
+        StakingGone "staking.gone" 422 Rejected "The validator has left" "To delegate, choose another: palisade stake validators. Its operator can return from a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
         StakingJailed "staking.jailed" 422 Rejected "The jail term has not ended" "palisade validator status shows when it ends.";
         StakingKeySerial "staking.key_serial" 422 Rejected "The validator's keys have changed" "Another host has rotated them: palisade validator status shows the current keys.";
         StakingKeyTaken "staking.key_taken" 422 Rejected "One of these keys was registered before" "A key can be registered only once. Create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join; the operator's key can be the same.";
+        StakingNoRewards "staking.no_rewards" 422 Rejected "There is nothing to claim" "Rewards accrue when the validator builds a block: palisade stake show.";
+        StakingNotBonded "staking.not_bonded" 422 Rejected "The account has less stake in this validator" "palisade stake show";
         StakingNotJailed "staking.not_jailed" 422 Rejected "The validator is not jailed" "Nothing to do: palisade validator status shows its state.";
+        StakingPoolDiluted "staking.pool_diluted" 422 Rejected "The validator takes no more stake" "Choose another one: palisade stake validators.";
         StakingRotationPending "staking.rotation_pending" 422 Rejected "The last rotation of keys has not taken effect" "Wait for the height in the detail; palisade status shows the current height.";
+        StakingSlashHeld "staking.slash_held" 422 Rejected "The validator takes no stake while a slash is held" "palisade validator status ID shows until when.";
         StakingTombstoned "staking.tombstoned" 422 Rejected "The validator is tombstoned for double signing" "It cannot return. palisade validator status; its remaining stake is paid out after the unbonding period.";
         StakingTooManyRotations "staking.too_many_rotations" 422 Rejected "Too many rotations of keys within an unbonding period" "Wait for the height in the detail; palisade status shows the current height.";
+        StakingTooManyUnbonding "staking.too_many_unbonding" 422 Rejected "Too much is unbonding already" "Wait until the oldest entry is paid out: palisade stake show.";
+        StakingUnknownValidator "staking.unknown_validator" 422 Rejected "Unknown validator" "palisade stake validators";
         StorageDenied "storage.denied" 500 Storage "Missing permission for files in the home" "If the node was ever started as root, its files belong to root: run chown -R USER HOME as root, then palisade node run.";
         StorageFailed "storage.failed" 500 Storage "A file cannot be read or written" "The detail names it and the cause. If it is a damaged file of the node: palisade node reset, which keeps the keys and the sign-state.";
         TestnetConfig "testnet.config" 422 Config "Invalid manifest or option" "See the detail; palisade testnet COMMAND --help.";
@@ -248,6 +264,8 @@ registry! {
         TxTooLong "tx.too_long" 422 Rejected "The transaction is too long" "The detail names the limit.";
         TxUnknown "tx.unknown" 404 NotFound "Unknown transaction" "It may wait at another node, or have expired. Before you pay again: palisade tx show ID --wait.";
         TxValidUntil "tx.valid_until" 422 Rejected "The transaction would be valid for too long" "Sign it again with a lower `valid_until`; palisade account transfer and other commands compute it.";
+        UpgradeNeeded "upgrade.needed" 503 Upgrade "The node needs a newer release" "Get the release, run palisade upgrade prepare FILE, and start the service. Without systemd, start the new binary (docs/operations/upgrades.md).";
+        UpgradeWrongBinary "upgrade.wrong_binary" 422 Rejected "This is not the binary of the upgrade" "palisade gov status shows the hashes that the validators have approved, and palisade status once the node has stopped.";
         Usage "usage" 400 Usage "Invalid command line" "palisade --help";
         ValidatorUnknown "validator.unknown" 404 NotFound "Unknown validator" "palisade chain validators";
     }
@@ -274,12 +292,9 @@ registry! {
         StakingBadPeerId "staking.bad_peer_id";
         StakingBadPossession "staking.bad_possession";
         StakingBelowMinBond "staking.below_min_bond";
-        StakingChangeTooSmall "staking.change_too_small";
         StakingNoNewKey "staking.no_new_key";
-        StakingNotBonded "staking.not_bonded";
         StakingNotOperator "staking.not_operator";
         StakingStaleHeartbeat "staking.stale_heartbeat";
-        StakingTooManyUnbonding "staking.too_many_unbonding";
         TxOverflow "tx.overflow";
         TxSessionFee "tx.session_fee";
         TxSessionNonce "tx.session_nonce";

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use protocol::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxId, ValidatorId};
-use protocol::events::{self as ledger, Domain};
+use protocol::events::{self as ledger, Domain, JailReason};
+use protocol::governance::ProposalState;
 use protocol::job::DeclineReason;
 use protocol::units::{Amount, Height};
 use serde::{Deserialize, Serialize};
@@ -55,11 +56,12 @@ pub struct Behind {
 }
 
 names! {
-    /// Why a job failed. The client pays for its work unless the code is `not_attested`.
+    /// Why a job failed. The client pays for its work unless the code is `not_attested` or `upgrade`.
     pub enum FailCode {
         FileMissing = "file_missing",
         TimeExceeded = "time_exceeded",
         NotAttested = "not_attested",
+        Upgrade = "upgrade",
     }
 }
 
@@ -69,6 +71,7 @@ impl From<ledger::FailCode> for FailCode {
             ledger::FailCode::FileMissing => Self::FileMissing,
             ledger::FailCode::TimeExceeded => Self::TimeExceeded,
             ledger::FailCode::NotAttested => Self::NotAttested,
+            ledger::FailCode::Upgrade => Self::Upgrade,
         }
     }
 }
@@ -136,17 +139,25 @@ events! {
         Registered { validator: ValidatorId, operator: Address, self_bond: Amount, active_from: Height }
             = Registered { validator, operator, self_bond, active_from };
         Activated { validator: ValidatorId, stake: Amount } = Activated { validator, stake };
-        Bonded { validator: ValidatorId, amount: Amount, bonded: Amount }
-            = Bonded { validator, amount, bonded };
-        Unbonding { validator: ValidatorId, amount: Amount, matures: Height }
-            = Unbonding { validator, amount, matures };
-        Unbonded { validator: ValidatorId, amount: Amount } = Unbonded { validator, amount };
-        Jailed { validator: ValidatorId, until: Height } = Jailed { validator, until };
+        Bonded { validator: ValidatorId, delegator: Address, amount: Amount, bonded: Amount }
+            = Bonded { validator, delegator, amount, bonded };
+        Unbonding { validator: ValidatorId, delegator: Address, amount: Amount, matures: Height }
+            = Unbonding { validator, delegator, amount, matures };
+        Unbonded { validator: ValidatorId, delegator: Address, amount: Amount }
+            = Unbonded { validator, delegator, amount };
+        RewardsClaimed { validator: ValidatorId, delegator: Address, to: Address, amount: Amount }
+            = RewardsClaimed { validator, delegator, to, amount };
+        CommissionChanged { validator: ValidatorId, rate_bps: u16, from: Height }
+            = CommissionChanged { validator, rate_bps, from };
+        Jailed { validator: ValidatorId, reason: JailReason, until: Height }
+            = Jailed { validator, reason, until };
         Unjailed { validator: ValidatorId } = Unjailed { validator };
         AvailabilityChanged { validator: ValidatorId, availability: Availability }
             = AvailabilityChanged { validator, availability };
-        SlashHeld { validator: ValidatorId, job: JobId, amount: Amount, until: Height }
-            = SlashHeld { validator, job, amount, until };
+        SlashHeld { validator: ValidatorId, offence: Offence, job: Option<JobId>, amount: Amount, until: Height }
+            = SlashHeld { validator, offence, job, amount, until };
+        SlashCancelled { validator: ValidatorId, job: JobId, amount: Amount }
+            = SlashCancelled { validator, job, amount };
         SlashPaid { validator: ValidatorId, to: Address, amount: Amount }
             = SlashPaid { validator, to, amount };
         Slashed {
@@ -194,6 +205,17 @@ events! {
             = EvidenceAccepted { evidence, kind, validator, reporter };
         Expired { evidence: EvidenceId } = EvidenceExpired { evidence };
     }
+    Governance(GovernanceEvent) {
+        Proposed { proposal: u64, validator: ValidatorId } = Proposed { proposal, validator };
+        Voted { proposal: u64, validator: ValidatorId, yes: bool }
+            = Voted { proposal, validator, yes };
+        ProposalChanged { proposal: u64, state: ProposalState }
+            = ProposalChanged { proposal, state };
+        PauseRequested { guardian: Address } = PauseRequested { guardian };
+        Paused { until: Height } = Paused { until };
+        Resumed {} = Resumed {};
+        Upgraded { protocol: u32 } = Upgraded { protocol };
+    }
     Chain(ChainEvent) {
         // The height of the block is that of the `Event`.
         Block { id: BlockId, builder: ValidatorId, txs: u32 } = Block { height: _, id, builder, txs };
@@ -218,7 +240,7 @@ macro_rules! as_is {
         }
     )*};
 }
-as_is!(u32, u64, String, Answer, Availability, EvidenceKind, FailCode, Offence);
+as_is!(bool, u16, u32, u64, String, Answer, Availability, EvidenceKind, FailCode, Offence);
 
 /// The type of a member of an event.
 trait Member {
@@ -252,7 +274,8 @@ macro_rules! members {
 
 members! {
     inline {
-        u32: u32;
+        bool: bool;
+        u32: u16, u32;
         u64: Height, u64;
         String: String;
     }
@@ -263,6 +286,8 @@ members! {
         wire::ValidatorId: ValidatorId;
         named::DeclineReason: DeclineReason;
         named::Domain: Domain;
+        named::JailReason: JailReason;
+        named::ProposalState: ProposalState;
         Answer: Answer;
         Availability: Availability;
         EvidenceKind: EvidenceKind;

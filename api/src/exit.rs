@@ -63,7 +63,7 @@ macro_rules! exits {
 enum Restart {
     /// Neither a crash nor a halt; the systemd unit may treat it either way.
     NotApplicable,
-    /// Restart; the node recovers by replaying its log.
+    /// Restart; the node recovers by replaying its log, or with the prepared binary.
     Yes,
     /// Do not restart until the operator has fixed the cause.
     Never,
@@ -105,8 +105,8 @@ exits! {
     /// Our state differs from the state that the validators certified, at a new block or in a
     /// replay.
     Diverged = 73, Never;
-    /// The data directory needs a newer release.
-    Upgrade = 74, Never;
+    /// The chain was upgraded, or the data directory needs a newer release.
+    Upgrade = 74, Yes;
     /// The sign-state (the watermark on disk, which prevents double signing) is missing, moved,
     /// locked or belongs to another key. Or storage, which checks the watermark a second time,
     /// refused a signature that consensus had allowed.
@@ -136,9 +136,9 @@ mod tests {
     }
 
     #[test]
-    fn halts_are_never_restarted() {
+    fn of_the_halts_only_an_upgrade_is_restarted() {
         for exit in Exit::ALL {
-            let halt = (70..=78).contains(&exit.code());
+            let halt = (70..=78).contains(&exit.code()) && *exit != Exit::Upgrade;
             assert_eq!(exit.restart() == Restart::Never, halt, "{exit:?}");
             assert_eq!(Exit::from_code(exit.code()), Some(*exit));
         }

@@ -106,7 +106,7 @@ pub struct Job {
     pub payer: Address,
     pub state: JobState,
     /// What the job waits for, or why it ended without a result. For `failed` jobs a code:
-    /// `file_missing`, `time_exceeded` or `not_attested`.
+    /// `file_missing`, `time_exceeded`, `not_attested` or `upgrade`.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub reason: Option<String>,

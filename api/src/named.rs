@@ -45,4 +45,8 @@ by_name! {
     ElementType = protocol::result::Dtype;
     /// The part of the system that an event belongs to.
     Domain = protocol::events::Domain;
+    /// A proposal accepts votes while it is `voting` or `scheduled`.
+    ProposalState = protocol::governance::ProposalState;
+    /// After `downtime` the node releases its validator; after `wrong_result` the operator does.
+    JailReason = protocol::events::JailReason;
 }

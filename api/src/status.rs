@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::ErrorCode;
+use crate::governance::{Deadline, Upgrade};
 use crate::validators::{Availability, ValidatorState};
 use crate::wire::{self, names, schema_tag};
 
@@ -73,6 +74,27 @@ pub struct Status {
     pub plain_off_loopback: bool,
     /// Release of the node.
     pub version: String,
+    pub governance: GovernanceStatus,
+}
+
+/// What governance asks of a node's operator. None of it keeps the node from earning now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GovernanceStatus {
+    /// The chain's version of the protocol.
+    pub protocol: u32,
+    /// The newest version that the node's release implements.
+    pub release_protocol: u32,
+    /// An upgrade that has passed and has not begun.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub upgrade: Option<Upgrade>,
+    /// Whether there is such an upgrade, and the node neither runs its release nor has it in place.
+    pub upgrade_unprepared: bool,
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub paused_until: Option<Deadline>,
+    /// The open proposals on which the node's validator can vote and has not.
+    pub proposals_to_vote: Vec<u64>,
 }
 
 /// State, stake and availability of a node's validator.

@@ -1,15 +1,18 @@
 //! Validators: their stake, state and keys, and their upcoming work.
 
 use protocol::digest::{Address, JobId, ValidatorId};
-use protocol::events;
+use protocol::events::{self, JailReason};
 use protocol::keys::PublicKey;
 use protocol::tx::UnavailableReason;
-use protocol::units::{Amount, Fuel, Height};
+use protocol::units::{Amount, Fuel, Height, TimeMs};
 use protocol::vrf::VrfPublicKey;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::evidence::Offence;
+use crate::governance::Deadline;
 use crate::jobs::SeatState;
+use crate::named;
 use crate::wire::{self, names, schema_tag};
 
 /// A registered validator.
@@ -29,7 +32,7 @@ pub struct Validator {
     pub payout: Address,
     pub state: ValidatorState,
     pub detail: ValidatorStateDetail,
-    /// All bonded stake.
+    /// All bonded stake, of its operator and its delegators.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
@@ -37,12 +40,33 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub active_stake: Amount,
+    /// The part of it that can be active: up to `delegation_ratio_max` times `self_bond`.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub eligible_stake: Amount,
+    /// The operator's part of it.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub self_bond: Amount,
+    /// Number of accounts with stake in it, the operator included.
+    pub delegations: u64,
+    /// The operator's part of the rewards of blocks, in basis points.
+    pub commission_bps: u16,
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub commission_increase: Option<CommissionIncrease>,
+    pub earnings: Earnings,
+    /// Turns to propose that it has missed among its last 20.
+    pub missed_turns: u32,
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<named::JailReason>)]
+    pub jailed_for: Option<JailReason>,
     /// First height at which it can leave jail.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub jailed_until: Option<Height>,
     pub availability: Availability,
-    /// The slashes for wrong results that are not executed yet. Meanwhile it is called to a job only
+    /// The slashes that are not executed yet. Meanwhile it is called to a job only
     /// if the other validators do not suffice.
     pub held_slashes: Vec<HeldSlash>,
     /// Seats missed among its last 20.
@@ -78,6 +102,30 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<u64>)]
     pub last_vote: Option<Height>,
+}
+
+/// A higher commission that does not apply yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CommissionIncrease {
+    pub rate_bps: u16,
+    pub from: Deadline,
+}
+
+/// All that a validator has ever earned.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Earnings {
+    /// From seats in jobs, for the operator.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub seats: Amount,
+    /// From blocks, for the operator.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub commission: Amount,
+    /// From blocks, for all bonded stake.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub shared: Amount,
 }
 
 names! {
@@ -157,13 +205,14 @@ impl From<events::Availability> for Availability {
     }
 }
 
-/// The slash for a wrong result, which is executed when its hold ends.
+/// A slash, which is executed when its hold ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldSlash {
+    pub offence: Offence,
     /// The job whose final answer the validator has contradicted.
     #[serde(with = "wire")]
-    #[schema(value_type = wire::Hash)]
-    pub job: JobId,
+    #[schema(required, value_type = Option<wire::Hash>)]
+    pub job: Option<JobId>,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub amount: Amount,
@@ -185,7 +234,7 @@ pub struct ValidatorList {
 
 schema_tag!(ValidatorDetailsSchema = "palisade.validator/1");
 
-/// A validator, with its stake that is unbonding.
+/// A validator, with its operator's stake that is unbonding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ValidatorDetails {
     #[schema(inline)]
@@ -205,6 +254,10 @@ pub struct Unbonding {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub matures: Height,
+    /// Block time at which it is paid out at the earliest.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub matures_ms: TimeMs,
 }
 
 schema_tag!(DutiesSchema = "palisade.duties/1");

@@ -45,9 +45,18 @@ pub(crate) enum Command {
     /// Double-signing protection of the consensus key: show, init.
     #[command(subcommand)]
     SignState(cmd::sign_state::SignStateCommand),
-    /// This node's validator: join, status, bond, unbond, unjail, rotate, takeover, payout.
+    /// This node's validator: join, status, bond, unbond, claim, commission, unjail, rotate, takeover, payout.
     #[command(subcommand)]
     Validator(cmd::validator::ValidatorCommand),
+    /// Delegation: validators, bond, unbond, claim, show.
+    #[command(subcommand)]
+    Stake(cmd::stake::StakeCommand),
+    /// Governance: propose, vote, show, list, status, and the guardian's pause.
+    #[command(subcommand)]
+    Gov(cmd::gov::GovCommand),
+    /// This host's next release: describe, prepare, switch.
+    #[command(subcommand)]
+    Upgrade(cmd::upgrade::UpgradeCommand),
     /// Jobs: estimate, submit, watch, show, list, explain, cancel.
     #[command(subcommand)]
     Job(cmd::job::JobCommand),
@@ -117,13 +126,17 @@ pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> b
 struct Version {
     schema: &'static str,
     version: &'static str,
-    features: &'static [&'static str],
+    features: Vec<&'static str>,
 }
 
 /// Prints the version and the enabled cargo features as JSON.
 pub(crate) fn print_version() {
     let version = env!("CARGO_PKG_VERSION");
-    let features: &[&str] = if cfg!(feature = "byzantine") { &["byzantine"] } else { &[] };
+    let features = [
+        cfg!(feature = "byzantine").then_some("byzantine"),
+        cfg!(feature = "rehearsal").then_some("rehearsal"),
+    ];
+    let features = features.into_iter().flatten().collect();
     let document = Version { schema: "palisade.version/1", version, features };
     let output = Output { format: Format::Json, quiet: false };
     output.document(&document, || version.to_owned());

@@ -4,7 +4,7 @@ use protocol::digest::{TxId, ValidatorId};
 use protocol::events::Event;
 use protocol::signed::Verified;
 use protocol::tx::{Tx, TxBody};
-use protocol::units::{Amount, TimeMs};
+use protocol::units::{Amount, Round, TimeMs};
 
 use crate::authorization::{self, TxSender};
 use crate::context::{BlockContext, Context};
@@ -60,6 +60,7 @@ impl State {
             time_ms,
             id: head.block,
             builder,
+            round: Round::ZERO,
             beacon: self.beacon(),
         }
     }

@@ -21,7 +21,7 @@ use crate::money::{InvariantBroken, Move};
 use crate::state::State;
 use crate::table::LeafChange;
 use crate::transaction::{NonceRule, TxOutcome, execute};
-use crate::{evidence, jobs, staking};
+use crate::{evidence, fees, governance, jobs, staking};
 
 /// Release builds check all invariants once in this many blocks.
 const INVARIANT_CHECK_BLOCKS: u64 = 100;
@@ -86,7 +86,7 @@ impl State {
     ) -> Result<AppliedBlock, BlockInvalid> {
         let mut ctx = Context::new(self.clone(), context);
         let outcomes = execute_transactions(&mut ctx, txs)?;
-        let next_set = end_block(&mut ctx, txs.len())?;
+        let next_set = end_block(&mut ctx, &outcomes)?;
         if cfg!(debug_assertions) || context.height.0.is_multiple_of(self.invariant_interval()) {
             ctx.state.check_invariants()?;
         }
@@ -100,7 +100,7 @@ impl State {
         if !self.is_local() {
             return INVARIANT_CHECK_BLOCKS;
         }
-        let blocks = self.accounts.len().div_ceil(LOCAL_CHECK_ACCOUNTS);
+        let blocks = self.accounts.len().max(self.delegations.len()).div_ceil(LOCAL_CHECK_ACCOUNTS);
         let blocks = u64::try_from(blocks).unwrap_or(INVARIANT_CHECK_BLOCKS);
         blocks.clamp(1, INVARIANT_CHECK_BLOCKS)
     }
@@ -134,23 +134,30 @@ fn execute_transactions(
     Ok(outcomes)
 }
 
-/// Runs the end-of-block steps in this order: applies key rotations, advances jobs, executes held
-/// slashes, pays out unbonded stake, removes expired evidence, schedules the next validator set, records the block,
-/// and prunes old block records. Returns the scheduled set if it has changed.
-fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>, InvariantBroken> {
-    let BlockContext { height, time_ms, id, builder, beacon } = ctx.block;
+/// Runs the end-of-block steps. Returns the scheduled validator set if it has changed.
+fn end_block(
+    ctx: &mut Context,
+    outcomes: &[TxOutcome],
+) -> Result<Option<ValidatorSet>, InvariantBroken> {
+    let BlockContext { height, time_ms, id, builder, beacon, .. } = ctx.block;
+    staking::reward_builder(ctx, fees::of_builder(outcomes))?;
+    #[cfg(feature = "rehearsal")]
+    crate::rehearsal::end_block(ctx)?;
+    staking::record_turns(ctx)?;
     staking::apply_rotations(ctx)?;
+    // A pause or a cancellation that passes in this block comes in time for its jobs and slashes.
+    governance::end_block(ctx)?;
     jobs::end_block(ctx)?;
     staking::execute_held_slashes(ctx)?;
-    // A block pays out at most as many unbonding rows as a block's transactions can create.
-    staking::pay_matured(ctx, BLOCK_TXS_MAX)?;
+    staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);
     let head = ChainHead { height, time_ms, block: id, ..ctx.state.head() };
     ctx.state.chain.put(SingletonKey, head);
     ctx.state.blocks.put(height, BlockRecord { version: 1, block: id, time_ms, beacon });
     ctx.state.prune_blocks(height, time_ms);
-    let txs = u32::try_from(tx_count).unwrap_or(u32::MAX);
+    governance::begin_upgrade(ctx);
+    let txs = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
     ctx.emit(Event::Block { height, id, builder, txs });
     Ok(next_set)
 }

@@ -3,7 +3,7 @@
 
 use protocol::digest::{Address, BlockId, Digest, JobId, ValidatorId};
 use protocol::events::Event;
-use protocol::units::{Height, TimeMs};
+use protocol::units::{Height, Round, TimeMs};
 
 use crate::jobs::JobHead;
 use crate::layout::SingletonKey;
@@ -11,8 +11,8 @@ use crate::money::{InvariantBroken, Move};
 use crate::staking::Validator;
 use crate::state::State;
 
-/// The properties of the block that is being executed. Transaction handlers must not read `id` or
-/// `beacon`: both are placeholders during mempool admission and while a block is built.
+/// The properties of the block that is being executed. Transaction handlers must not read `id`, `round`
+/// or `beacon`: they are placeholders during mempool admission and while a block is built.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockContext {
     pub height: Height,
@@ -20,6 +20,8 @@ pub struct BlockContext {
     pub id: BlockId,
     /// The validator that created the block.
     pub builder: ValidatorId,
+    /// The round for which it did so.
+    pub round: Round,
     /// The random value of this block ([`protocol::beacon`]).
     pub beacon: Digest,
 }
@@ -65,17 +67,17 @@ impl Context {
         self.events.push(event);
     }
 
+    pub(crate) fn validator(&self, id: &ValidatorId) -> Result<&Validator, InvariantBroken> {
+        let row = self.state.validators.get(id);
+        row.ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))
+    }
+
     pub(crate) fn update_validator(
         &mut self,
         id: ValidatorId,
         change: impl FnOnce(&mut Validator),
     ) -> Result<(), InvariantBroken> {
-        let mut row = self
-            .state
-            .validators
-            .get(&id)
-            .cloned()
-            .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
+        let mut row = self.validator(&id)?.clone();
         change(&mut row);
         self.state.validators.put(id, row);
         Ok(())
@@ -103,12 +105,6 @@ impl Context {
             .get(&id)
             .cloned()
             .ok_or_else(|| InvariantBroken(format!("job {id} is missing")))
-    }
-
-    pub(crate) fn operator_of(&self, id: &ValidatorId) -> Result<Address, InvariantBroken> {
-        let row = self.state.validators.get(id);
-        row.map(|row| row.operator)
-            .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))
     }
 
     /// The account that receives the earnings of a validator.

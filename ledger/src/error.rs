@@ -4,7 +4,7 @@
 use protocol::digest::{Digest, JobId, ValidatorId};
 use protocol::evidence::EquivocationError;
 use protocol::tx::TxDecodeError;
-use protocol::units::{Amount, Height, Round, TimeMs};
+use protocol::units::{Amount, Height, Round, Shares, TimeMs};
 use thiserror::Error;
 
 use crate::money::InvariantBroken;
@@ -67,9 +67,14 @@ tx_errors! {
     BadMoniker = "staking.bad_moniker", "the moniker must have 1 to 32 bytes and no control characters";
     BadPeerId = "staking.bad_peer_id", "the peer id is not base58 text";
     BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "the bond {bonded} is below the minimum of {needed}";
-    NotBonded { bonded: Amount, asked: Amount } = "staking.not_bonded", "cannot unbond {asked}: only {bonded} is bonded";
-    BondChangeTooSmall { amount: Amount, min: Amount } = "staking.change_too_small", "a bond must change by at least {min}, not {amount}, unless all stake is unbonded";
-    TooManyUnbonding { entries: u32 } = "staking.too_many_unbonding", "the validator already has {entries} pending unbondings";
+    UnknownValidator = "staking.unknown_validator", "no validator has this id";
+    NotBonded { bonded: Shares, asked: Shares } = "staking.not_bonded", "cannot unbond {asked} shares: this account has {bonded} bonded to the validator";
+    SlashHeld = "staking.slash_held", "the validator has a held slash, which new stake would share";
+    PoolDiluted = "staking.pool_diluted", "slashes have left the validator's shares nearly worthless, so it can issue no more";
+    NoRewards = "staking.no_rewards", "this account has no rewards to claim from the validator";
+    BadCommission { rate_bps: u16 } = "staking.bad_commission", "a commission is at most 10000 basis points, not {rate_bps}";
+    BondChangeTooSmall { amount: Amount, min: Amount } = "staking.change_too_small", "a bond must change by at least {min} upal, not {amount}, unless all stake is unbonded";
+    TooManyUnbonding { entries: usize } = "staking.too_many_unbonding", "the delegation already has {entries} pending unbondings";
     NotJailed = "staking.not_jailed", "the validator is not jailed";
     Jailed { until: Height } = "staking.jailed", "jailed until {until}";
     Tombstoned = "staking.tombstoned", "the validator double-signed and is tombstoned";
@@ -81,6 +86,14 @@ tx_errors! {
     KeySerial { found: u32, expected: u32 } = "staking.key_serial", "the new keys have serial number {found}, expected {expected}";
     RotationPending { from: Height } = "staking.rotation_pending", "the previous key rotation is pending until height {from}";
     TooManyRotations { until: Height } = "staking.too_many_rotations", "the next rotation is possible at {until}";
+
+    NotInSet = "gov.not_active", "only the operator of a validator in the current set may propose";
+    ProposalOpen { proposal: u64 } = "gov.proposal_open", "proposal {proposal} of this validator is still open";
+    BadAction { reason: String } = "gov.bad_action", "{reason}";
+    ProposalNotOpen { proposal: u64 } = "gov.not_open", "there is no open proposal {proposal}";
+    NotVoter = "gov.not_voter", "this account operated no validator of the set when the proposal was submitted";
+    NotGuardian = "gov.not_guardian", "this account is no address of the guardian, or the role has expired or was used";
+    Paused { until: Height } = "job.paused", "new jobs are paused, at least until height {until} unless a proposal ends the pause";
 
     UnknownEngine { engine: u16 } = "job.unknown_engine", "engine {engine} is not available on this chain";
     BadParams { what: &'static str } = "job.bad_params", "{what}";
@@ -110,6 +123,8 @@ tx_errors! {
 pub enum BlockInvalid {
     #[error("header version {0} is not known")]
     Version(u8),
+    #[error("this release does not implement protocol {0}")]
+    Protocol(u32),
     #[error("height {found}, expected {expected}")]
     Height { found: Height, expected: Height },
     #[error("parent {found}, expected {expected}")]

@@ -21,9 +21,8 @@ pub struct Pools {
     pub version: u8,
     /// All money. Set by genesis; no money is ever minted.
     pub supply: Amount,
-    /// Protocol fees, plus the remainder of 1 upal (the smallest unit) from halving odd transaction
-    /// fees. Nothing is ever paid out of this pool.
-    pub fee_pool: Amount,
+    /// Pays the builders of blocks. The genesis funds it, and it receives the protocol fees of jobs.
+    pub reward_pool: Amount,
     /// All money burned since genesis; never decreases (I8).
     pub burned: Amount,
 }
@@ -47,7 +46,7 @@ pub struct EscrowAmounts {
     pub held: Amount,
     /// Paid to seats from escrow. Rewards that come from slashed stake are not included.
     pub paid: Amount,
-    /// Moved to the fee pool of the protocol.
+    /// Moved to the reward pool.
     pub fee: Amount,
     pub refunded: Amount,
     /// The price of the work of a job that is to blame for having no result.
@@ -81,6 +80,9 @@ pub(crate) fn pay_seat(
     }
     let to = ctx.payout_of(&validator)?;
     ctx.move_money(Compartment::Escrow(job), Compartment::Balance(to), amount, Reason::SeatPay)?;
+    ctx.update_validator(validator, |row| {
+        row.earnings.seats = row.earnings.seats.saturating_add(amount)
+    })?;
     ctx.emit(Event::Released { job, to, amount, validator });
     ctx.update_job(job, |head| {
         head.amounts.paid = head.amounts.paid.saturating_add(amount);
@@ -95,7 +97,7 @@ pub(crate) fn charge_protocol_fee(
     job: JobId,
     fee: Amount,
 ) -> Result<(), InvariantBroken> {
-    ctx.move_money(Compartment::Escrow(job), Compartment::FeePool, fee, Reason::ProtocolFee)?;
+    ctx.move_money(Compartment::Escrow(job), Compartment::RewardPool, fee, Reason::ProtocolFee)?;
     ctx.update_job(job, |head| head.amounts.fee = fee)
 }
 

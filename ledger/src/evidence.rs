@@ -1,7 +1,7 @@
 //! Evidence of double signing: two conflicting votes or proposals of one validator for the same
 //! height and round. This module executes `SubmitEvidence` transactions.
 //!
-//! The offender is slashed (`crate::staking::slashing`) and tombstoned. Evidence expires once the
+//! The offender is tombstoned, and its slash is held (`crate::staking`). Evidence expires once the
 //! offence is older than both chain parameters `evidence_age_blocks` and `evidence_age_ms`.
 
 use bincode::{Decode, Encode};
@@ -16,8 +16,8 @@ use protocol::units::{Amount, Height, TimeMs};
 use crate::authorization::TxSender;
 use crate::context::Context;
 use crate::error::TxError;
-use crate::money::{Compartment, InvariantBroken, Reason};
-use crate::staking::{Exit, expel, slash, slashing};
+use crate::money::InvariantBroken;
+use crate::staking::{DoubleSigning, Exit, expel, hold_double_signing};
 use crate::state::State;
 use crate::table::Record;
 
@@ -31,7 +31,6 @@ pub struct EvidenceRecord {
     pub height: Height,
     /// Height of the block that included the evidence.
     pub accepted: Height,
-    pub slashed: Amount,
 }
 
 impl Canonical for EvidenceRecord {
@@ -76,7 +75,7 @@ pub(crate) fn submit(
     Ok(())
 }
 
-/// Slashes and tombstones a validator; `stake` is its voting power at the height of the offence.
+/// Tombstones a validator and holds its slash; `stake` is its voting power at the height of the offence.
 fn punish(
     ctx: &mut Context,
     sender: TxSender,
@@ -94,33 +93,14 @@ fn punish(
         TxSender::Wallet(address) => address,
         TxSender::Session { validator, .. } => ctx.payout_of(&validator)?,
     };
-    let mut slashed = slash(ctx, validator, slashing::for_double_signing(stake));
-    let amount = slashed.total();
-    slashed.pay(
-        ctx,
-        Compartment::Balance(reporter),
-        slashing::reporter_reward(amount),
-        Reason::SlashReporter,
-    )?;
-    let burned = slashed.burn(ctx)?;
-    let record = EvidenceRecord {
-        version: 1,
-        kind,
-        validator,
-        height,
-        accepted: ctx.block.height,
-        slashed: amount,
-    };
-    ctx.state.evidence.put(evidence, record);
+    let accepted = ctx.block.height;
+    ctx.state
+        .evidence
+        .put(evidence, EvidenceRecord { version: 1, kind, validator, height, accepted });
     ctx.emit(Event::EvidenceAccepted { evidence, kind, validator, reporter });
-    ctx.emit(Event::Slashed {
-        validator,
-        offence,
-        amount,
-        burned,
-        job: None,
-        evidence: Some(evidence),
-    });
+    let total_stake = ctx.state.set_at(height).map_or(stake, |set| Amount(set.total_power()));
+    let proved = DoubleSigning { height, accepted, stake, total_stake };
+    hold_double_signing(ctx, validator, offence, proved, (evidence, reporter))?;
     expel(ctx, validator, Exit::Tombstoned(evidence))?;
     ctx.emit(Event::Tombstoned { validator, evidence });
     Ok(())

@@ -2,9 +2,9 @@
 //!
 //! |fee|amount|receiver|
 //! |---|---|---|
-//! |transaction|at least [`fee_min`](protocol::signed::Signed::fee_min)|half is burned, half goes to the block's builder|
-//! |storage, for rows that are never deleted|[`ACCOUNT_FEE`](protocol::tx::ACCOUNT_FEE) for a new account, [`VALIDATOR_FEE`](protocol::tx::VALIDATOR_FEE) for a registration, a rotation of keys or a payout address|burned|
-//! |protocol, out of what a job pays|2 % ([`crate::escrow`])|fee pool|
+//! |transaction|at least [`fee_min`](protocol::signed::Signed::fee_min)|half is burned, half is added to the block's reward|
+//! |storage, for rows that may stay for ever|[`ACCOUNT_FEE`](protocol::tx::ACCOUNT_FEE) for a new account and for each voter of a proposal, [`DELEGATION_FEE`](protocol::tx::DELEGATION_FEE) for a new delegation, [`VALIDATOR_FEE`](protocol::tx::VALIDATOR_FEE) for a registration, a rotation of keys or a payout address|burned|
+//! |protocol, out of what a job pays|2 % ([`crate::escrow`])|reward pool|
 //!
 //! Transactions signed with a session key are free, and so is evidence that is accepted.
 //!
@@ -21,9 +21,9 @@ use crate::authorization::TxSender;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::transaction::TxOutcome;
 
-/// Charges the transaction fee. If it is odd, the remaining upal (the smallest unit of money) goes
-/// to the fee pool.
+/// Charges the transaction fee. The builder's half waits in the reward pool until the block ends.
 pub(crate) fn charge(
     ctx: &mut Context,
     sender: TxSender,
@@ -35,18 +35,18 @@ pub(crate) fn charge(
     if fee == Amount::ZERO {
         return Ok(());
     }
-    let remainder = fee.saturating_sub(half).saturating_sub(half);
-    let builder = ctx.state.payout_of(&ctx.block.builder);
-    // The builder is unknown during mempool admission.
-    let to = builder.map_or(Compartment::FeePool, Compartment::Balance);
     ctx.move_money(from, Compartment::Burned, half, Reason::Fee)?;
-    ctx.move_money(from, to, half, Reason::Fee)?;
-    ctx.move_money(from, Compartment::FeePool, remainder, Reason::Fee)?;
+    ctx.move_money(from, Compartment::RewardPool, fee.saturating_sub(half), Reason::Fee)?;
     ctx.emit(Event::Burned { amount: half, job: None, tx: Some(tx) });
     Ok(())
 }
 
-/// Burns the storage fee of a row that is never deleted.
+/// The builder's part of the fees of these transactions.
+pub(crate) fn of_builder(outcomes: &[TxOutcome]) -> Amount {
+    outcomes.iter().map(|tx| tx.fee.share(1, 2)).fold(Amount::ZERO, Amount::saturating_add)
+}
+
+/// Burns the storage fee of a row that may stay for ever.
 pub(crate) fn burn_storage_fee(
     ctx: &mut Context,
     payer: Address,

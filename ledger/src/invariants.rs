@@ -6,14 +6,14 @@
 //! - I2: no compartment is negative; amounts are unsigned and their arithmetic is checked.
 //! - I3: an ended job holds no money.
 //! - I4: the amounts of a job add up to its locked price.
-//! - I5: all stake of a validator belongs to its operator, because there is no delegation.
-//! - I6: the amount of an unbonding row never increases.
+//! - I5: the shares of a pool's delegations and unbonding entries add up to its totals.
+//! - I6: a validator's unclaimed rewards cover all claims against it.
 //! - I7: the attesters of a final answer hold more than a third of the stake, and more than half if
 //!   it was contested.
 //! - I8: burned money never decreases, because no money moves out of that compartment.
 //! - I9: money moves only by `Context::move_money`, with source, target and reason.
 
-use protocol::units::Amount;
+use protocol::units::{Amount, Shares};
 
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -29,15 +29,12 @@ impl State {
     /// [`InvariantBroken`] if the sum does not fit.
     pub fn total_money(&self) -> Result<Amount, InvariantBroken> {
         let pools = self.pools();
-        let mut sum = add(pools.fee_pool, pools.burned)?;
+        let mut sum = add(pools.reward_pool, pools.burned)?;
         for (_, row) in self.accounts.iter() {
             sum = add(sum, row.balance)?;
         }
         for (_, row) in self.validators.iter() {
-            sum = add(sum, row.bonded)?;
-        }
-        for (_, row) in self.unbonding.iter() {
-            sum = add(sum, row.amount)?;
+            sum = add(add(sum, row.pool.tokens)?, row.pool.unclaimed)?;
         }
         for (_, row) in self.jobs.iter() {
             sum = add(sum, row.amounts.held)?;
@@ -45,8 +42,7 @@ impl State {
         Ok(sum)
     }
 
-    /// Checks I1, I3, I4, I6 and I7, and each validator's count of unbonding rows. The
-    /// other invariants hold by construction.
+    /// Checks I1 and I3 to I7. The other invariants hold by construction.
     ///
     /// # Errors
     /// [`InvariantBroken`] for the first one that is broken.
@@ -83,16 +79,26 @@ impl State {
     }
 
     fn check_stakes(&self) -> Result<(), InvariantBroken> {
-        for ((id, number), row) in self.unbonding.iter() {
-            if row.amount > row.started_with {
-                return Err(InvariantBroken(format!("I6: unbonding {number} of {id} grew")));
-            }
-        }
         for (id, row) in self.validators.iter() {
-            let entries = self.unbonding_of(id).count();
-            if u32::try_from(entries).ok() != Some(row.unbonding_entries) {
+            let pool = &row.pool;
+            let (mut count, mut bonded, mut all, mut claims) =
+                (0_u64, Shares::ZERO, Shares::ZERO, Amount::ZERO);
+            for (_, delegation) in self.delegations_to(*id, None) {
+                count = count.saturating_add(1);
+                bonded = bonded.saturating_add(delegation.shares);
+                all = all.saturating_add(self.slashable_shares(*id, delegation));
+                claims = claims.saturating_add(pool.rewards_of(delegation));
+            }
+            let own = self.delegation(*id, row.operator).shares;
+            if (count, bonded, all, own)
+                != (pool.delegations, pool.bonded_shares, pool.shares(), pool.own_shares)
+            {
+                return Err(InvariantBroken(format!("I5: the shares of {id} do not add up")));
+            }
+            if claims > pool.unclaimed {
                 return Err(InvariantBroken(format!(
-                    "I6: the unbonding count of {id} does not match its rows"
+                    "I6: {id} owes rewards of {claims}, and has {}",
+                    pool.unclaimed
                 )));
             }
         }

@@ -3,7 +3,7 @@
 //! ```text
 //! Queued  -> Running | Cancelled | Expired
 //! Running -> Final       one answer has reached the threshold (protocol::attestation)
-//!         -> Failed      every validator has attested or given up, with at most one answer
+//!         -> Failed      every validator has attested or given up, with at most one answer; or an upgrade
 //!         -> Ambiguous   the same, with several answers
 //! Final   -> Settled     the seats are paid
 //! ```
@@ -31,6 +31,7 @@ use protocol::digest::{Address, Digest, JobId, TxId, ValidatorId};
 use protocol::events::FailCode;
 use protocol::job::JobSpec;
 use protocol::limits::VALIDATORS_MAX;
+use protocol::params::Prices;
 use protocol::units::{Amount, Fuel, Height};
 
 pub(crate) use lifecycle::end_block;
@@ -199,10 +200,12 @@ pub struct JobRequest {
     /// The transaction that submitted it.
     pub tx: TxId,
     pub spec: JobSpec,
+    /// The prices at its submission, which apply to it to the end.
+    pub prices: Prices,
 }
 
 impl Canonical for JobRequest {
-    const BYTES_MAX: usize = 64 + JobSpec::BYTES_MAX;
+    const BYTES_MAX: usize = 96 + JobSpec::BYTES_MAX;
 }
 
 impl Record for JobRequest {

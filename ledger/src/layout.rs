@@ -10,16 +10,22 @@
 //! ||1|validator 32, number 8|[`Unbonding`](crate::staking::Unbonding)|
 //! ||2|validator 32, height 8|[`Power`](crate::staking::Power)|
 //! ||3|validator 32, height 8|[`SigningKeys`](crate::staking::SigningKeys)|
-//! ||4|validator 32, height 8|[`HeldSlash`](crate::staking::HeldSlash)|
+//! ||4|validator 32, height 8, offence 1|[`HeldSlash`](crate::staking::HeldSlash)|
+//! ||5|validator 32|[`Payout`](crate::staking::Payout)|
+//! ||6|validator 32, address 20|[`Delegation`](crate::staking::Delegation)|
 //! |3 escrow|0|–|[`Pools`](crate::escrow::Pools)|
 //! |4 jobs|0|job 32|[`JobHead`](crate::jobs::JobHead)|
 //! ||1|job 32|[`JobRequest`](crate::jobs::JobRequest)|
+//! |5 governance|0|–|[`Governance`](crate::governance::Governance)|
+//! ||1|–|[`ChangedParams`](crate::governance::ChangedParams)|
+//! ||2|number 8|[`Proposal`](crate::governance::Proposal)|
 //! |6 evidence|0|evidence 32|[`EvidenceRecord`](crate::evidence::EvidenceRecord)|
 //!
 //! The number after each part of a key is its width in bytes. Keys are big-endian; values are canonical encodings.
 //! A change of the layout changes the state root and would fork the chain; golden roots in the tests detect it.
 
 use protocol::digest::{Address, Digest, EvidenceId, JobId, ValidatorId};
+use protocol::events::Offence;
 use protocol::units::Height;
 
 use crate::table::Key;
@@ -44,12 +50,21 @@ impl Key for Address {
     }
 }
 
-impl Key for Height {
+impl Key for u64 {
     fn write(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.0.to_be_bytes());
+        out.extend_from_slice(&self.to_be_bytes());
     }
     fn read(bytes: &[u8]) -> Option<Self> {
-        bytes.try_into().ok().map(u64::from_be_bytes).map(Self)
+        bytes.try_into().ok().map(Self::from_be_bytes)
+    }
+}
+
+impl Key for Height {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+    }
+    fn read(bytes: &[u8]) -> Option<Self> {
+        u64::read(bytes).map(Self)
     }
 }
 
@@ -68,30 +83,37 @@ macro_rules! digest_keys {
 
 digest_keys!(ValidatorId, JobId, EvidenceId);
 
-/// Validator, and the number of the unbonding row.
-pub(crate) type UnbondingKey = (ValidatorId, u64);
-
-impl Key for UnbondingKey {
+impl<K: Key> Key for (ValidatorId, K) {
     fn write(&self, out: &mut Vec<u8>) {
         self.0.write(out);
-        out.extend_from_slice(&self.1.to_be_bytes());
+        self.1.write(out);
     }
     fn read(bytes: &[u8]) -> Option<Self> {
-        let (validator, number) = bytes.split_at_checked(32)?;
-        Some((ValidatorId::read(validator)?, u64::from_be_bytes(number.try_into().ok()?)))
+        let (validator, rest) = bytes.split_at_checked(32)?;
+        Some((ValidatorId::read(validator)?, K::read(rest)?))
     }
 }
 
 /// Validator, and the height from which the row is valid.
 pub(crate) type PeriodKey = (ValidatorId, Height);
 
-impl Key for PeriodKey {
+/// Validator, the height of its verdict, and the offence.
+pub(crate) type SlashKey = (ValidatorId, Height, Offence);
+
+impl Key for SlashKey {
     fn write(&self, out: &mut Vec<u8>) {
-        self.0.write(out);
-        self.1.write(out);
+        let (validator, height, offence) = *self;
+        (validator, height).write(out);
+        out.push(match offence {
+            Offence::DoubleVote => 0,
+            Offence::DoubleProposal => 1,
+            Offence::WrongResult => 2,
+        });
     }
     fn read(bytes: &[u8]) -> Option<Self> {
-        let (validator, height) = bytes.split_at_checked(32)?;
-        Some((ValidatorId::read(validator)?, Height::read(height)?))
+        let (offence, rest) = bytes.split_last()?;
+        let (validator, height) = PeriodKey::read(rest)?;
+        let offences = [Offence::DoubleVote, Offence::DoubleProposal, Offence::WrongResult];
+        Some((validator, height, *offences.get(usize::from(*offence))?))
     }
 }

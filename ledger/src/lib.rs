@@ -5,8 +5,8 @@
 //!             admission (mempool, API)      selection (proposer)
 //!                            \              /
 //!   header, transactions ->  transaction: check, fee, effect in its domain  -> events, money movements
-//!                              account  staking  jobs  evidence
-//!                            end of block: jobs, slashes, matured stake, next validator set
+//!                              account  staking  jobs  evidence  governance
+//!                            end of block: reward, proposals, jobs, slashes, matured stake, next set
 //!                            changed rows -> state root
 //! ```
 //!
@@ -14,7 +14,7 @@
 //! tree whose root is the state root.
 //!
 //! Reading order: `state`, `block`, `transaction`, then the domains `account`, [`staking`],
-//! `escrow`, [`jobs`], `evidence`. [`money`] and `invariants` keep the supply
+//! `escrow`, [`jobs`], `evidence`, [`governance`]. [`money`] and `invariants` keep the supply
 //! constant; [`root`], `layout` and [`receipt`] let others verify the state.
 //!
 //! Invariants: I1–I9 (`invariants`). A state depends only on genesis and the blocks, and its root
@@ -41,15 +41,19 @@ mod authorization;
 mod block;
 mod chain;
 mod context;
+mod deadline;
 mod error;
 mod escrow;
 mod evidence;
 mod fees;
+pub mod governance;
 mod invariants;
 pub mod jobs;
 mod layout;
 pub mod money;
 pub mod receipt;
+#[cfg(feature = "rehearsal")]
+mod rehearsal;
 pub mod root;
 mod selection;
 pub mod staking;
@@ -62,9 +66,14 @@ pub use admission::{AdmittedTx, TxClass};
 pub use authorization::TxSender;
 pub use block::{AppliedBlock, BuilderKeys, verify_body};
 pub use context::BlockContext;
+pub use deadline::Deadline;
 pub use error::{BlockInvalid, TxError};
 pub use money::InvariantBroken;
 pub use selection::{Selection, select};
 pub use state::{LoadError, State};
 pub use table::LeafChange;
 pub use transaction::TxOutcome;
+
+/// The newest version of the rules that this release implements. It executes the blocks of all earlier
+/// versions too: a rule that changes depends on [`State::protocol`].
+pub const PROTOCOL_VERSION: u32 = if cfg!(feature = "rehearsal") { 2 } else { 1 };

@@ -12,12 +12,12 @@ use crate::layout::SingletonKey;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Compartment {
     Balance(Address),
-    Bonded(ValidatorId),
-    /// Withdrawn stake that has not matured, by validator and number of its unbonding row.
-    Unbonding(ValidatorId, u64),
+    /// The tokens of a validator's pool, bonded and unbonding.
+    Stake(ValidatorId),
+    /// Rewards that the delegators of a validator have not claimed.
+    Unclaimed(ValidatorId),
     Escrow(JobId),
-    /// Collects the protocol fees. Nothing is paid out of it in this release.
-    FeePool,
+    RewardPool,
     Burned,
 }
 
@@ -28,7 +28,11 @@ pub enum Reason {
     /// Fee of a transaction; see `fees` for its receivers.
     Fee,
     Bond,
-    Unbond,
+    /// The delegators' part of the reward of a block.
+    Reward,
+    /// The operator's part of it.
+    Commission,
+    Claim,
     /// Payment of withdrawn stake after the unbonding period.
     Matured,
     /// The price of a job, moved into escrow.
@@ -91,12 +95,10 @@ impl Context {
         let state = &self.state;
         let held = match compartment {
             Compartment::Balance(address) => Some(state.balance(&address)),
-            Compartment::Bonded(id) => state.validators.get(&id).map(|row| row.bonded),
-            Compartment::Unbonding(id, number) => {
-                state.unbonding.get(&(id, number)).map(|row| row.amount)
-            }
+            Compartment::Stake(id) => state.validators.get(&id).map(|row| row.pool.tokens),
+            Compartment::Unclaimed(id) => state.validators.get(&id).map(|row| row.pool.unclaimed),
             Compartment::Escrow(job) => state.jobs.get(&job).map(|row| row.amounts.held),
-            Compartment::FeePool => state.pools.get(&SingletonKey).map(|row| row.fee_pool),
+            Compartment::RewardPool => state.pools.get(&SingletonKey).map(|row| row.reward_pool),
             Compartment::Burned => state.pools.get(&SingletonKey).map(|row| row.burned),
         };
         held.unwrap_or_default()
@@ -116,27 +118,21 @@ impl Context {
                 row.balance = new;
                 state.accounts.put(address, row);
             }
-            Compartment::Bonded(id) => {
-                let mut row = state.validators.get(&id)?.clone();
-                row.bonded = new;
-                // A decrease takes inactive stake first, and active stake only beyond that.
-                row.active_stake = row.active_stake.min(new);
-                state.validators.put(id, row);
+            Compartment::Stake(id) => {
+                self.update_validator(id, |row| row.pool.tokens = new).ok()?
             }
-            Compartment::Unbonding(id, number) => {
-                let mut row = state.unbonding.get(&(id, number))?.clone();
-                row.amount = new;
-                state.unbonding.put((id, number), row);
+            Compartment::Unclaimed(id) => {
+                self.update_validator(id, |row| row.pool.unclaimed = new).ok()?
             }
             Compartment::Escrow(job) => {
                 let mut row = state.jobs.get(&job)?.clone();
                 row.amounts.held = new;
                 state.jobs.put(job, row);
             }
-            Compartment::FeePool | Compartment::Burned => {
+            Compartment::RewardPool | Compartment::Burned => {
                 let mut row = state.pools.get(&SingletonKey)?.clone();
                 match compartment {
-                    Compartment::FeePool => row.fee_pool = new,
+                    Compartment::RewardPool => row.reward_pool = new,
                     _ => row.burned = new,
                 }
                 state.pools.put(SingletonKey, row);

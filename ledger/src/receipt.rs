@@ -1,5 +1,6 @@
 //! Receipts: the record of a job with a Merkle proof. A client can verify the outcome of its job
-//! offline, against the state root in a header that has a commit certificate.
+//! offline, against the state root in a header that has a commit certificate. The parameters are
+//! proved in the same way.
 
 use bincode::{Decode, Encode};
 use protocol::codec::{Canonical, CodecError, decode_canonical};
@@ -7,15 +8,17 @@ use protocol::digest::{Digest, JobId};
 use protocol::limits::STATE_VALUE_BYTES_MAX;
 use thiserror::Error;
 
+use crate::governance::ChangedParams;
 use crate::jobs::JobHead;
+use crate::layout::SingletonKey;
 use crate::root::{Proof, ProofError};
 use crate::state::State;
 use crate::table::leaf_key;
 
-/// The record of a job with the proof that the state contains it.
+/// A record with the proof that the state contains it.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ProvenRecord {
-    /// Canonical bytes of a [`JobHead`].
+    /// Canonical bytes of a [`JobHead`] or of [`ChangedParams`].
     pub record: Vec<u8>,
     /// Merkle proof of the record under the state root.
     pub proof: Proof,
@@ -47,6 +50,26 @@ impl State {
             proof: self.prove::<JobHead>(job),
         })
     }
+
+    /// Proves the parameters that proposals have set, under the root of this state.
+    #[must_use]
+    pub fn prove_params(&self) -> Option<ProvenRecord> {
+        let record = protocol::codec::encode(self.changed_params.get(&SingletonKey)?);
+        Some(ProvenRecord { record, proof: self.prove::<ChangedParams>(&SingletonKey) })
+    }
+}
+
+/// Verifies and decodes the result of [`State::prove_params`].
+///
+/// # Errors
+/// As [`verify_job_record`].
+pub fn verify_params(
+    root: &Digest,
+    record: &[u8],
+    proof: &Proof,
+) -> Result<ChangedParams, RecordError> {
+    proof.verify(root, &leaf_key::<ChangedParams>(&SingletonKey), Some(record))?;
+    Ok(decode_canonical(record)?)
 }
 
 /// Verifies and decodes the record of a job, without a node.

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! registered -> active        Activate transaction
-//! active     -> jailed        slash for a wrong result
-//! jailed     -> active        Unjail transaction
-//! any        -> gone          all stake unbonded, third wrong result
+//! active     -> jailed        slash for a wrong result | downtime
+//! jailed     -> active        Unjail transaction | Activate transaction
+//! any        -> gone          all of the operator's stake unbonded, third wrong result
 //! any        -> tombstoned    double signing
 //! ```
 //! Bonded stake gets voting power only after the validator's node has shown that it is running,
@@ -14,27 +14,33 @@
 //! Jobs change voting power only through a slash whose hold has ended. Otherwise an attacker could
 //! raise its share by omitting transactions, or with a bug of the engine.
 //!
-//! Reading order: `registration`, `activation`, `bonding`, `validator_set`, `rotation`, `availability`,
-//! `slashing`, `held_slash`, `jail`, `payout`, `anchors`.
+//! No rule iterates over delegators: their stake is shares of one [`Pool`] for each validator.
+//!
+//! Reading order: `registration`, `pool`, `bonding`, `activation`, `validator_set`, `rewards`, `rotation`,
+//! `availability`, `slashing`, `held_slash`, `jail`, `downtime`, `payout`, `anchors`.
 
 mod activation;
 mod anchors;
 mod availability;
 mod bonding;
+mod downtime;
 mod held_slash;
 mod jail;
 mod payout;
+mod pool;
 mod registration;
+mod rewards;
 mod rotation;
-pub(crate) mod slashing;
+mod slashing;
 mod validator_set;
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
 use protocol::digest::{Address, ValidatorId};
-use protocol::events::Availability;
+use protocol::events::{Availability, JailReason};
 use protocol::keys::PublicKey;
 use protocol::limits::{MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX};
+use protocol::params::Params;
 use protocol::units::{Amount, Height};
 use protocol::vrf::VrfPublicKey;
 
@@ -45,16 +51,23 @@ pub use availability::LastSuspension;
 pub(crate) use availability::{Attendance, record_attendance, set_availability};
 pub use bonding::Unbonding;
 pub(crate) use bonding::{bond, pay_matured, unbond};
-pub use held_slash::HeldSlash;
-pub(crate) use held_slash::{add_claim, execute_held_slashes, hold_slash};
+pub use downtime::Turns;
+pub(crate) use downtime::record_turns;
+pub use held_slash::{Cause, HeldSlash};
+pub(crate) use held_slash::{
+    add_claim, cancel_slashes, execute_held_slashes, hold_double_signing, hold_wrong_result,
+};
 pub use jail::{Exit, Jail};
 pub(crate) use jail::{expel, unjail};
 pub use payout::Payout;
 pub(crate) use payout::set_payout;
-pub(crate) use registration::{change_peer, register};
+pub use pool::{Delegation, Pool};
+pub(crate) use registration::{change_peer, operated_validator, register};
+pub use rewards::{Commission, Earnings};
+pub(crate) use rewards::{claim_rewards, reward_builder, set_commission};
 pub use rotation::{SigningKeys, new_keys_valid_from};
 pub(crate) use rotation::{apply_rotations, rotate};
-pub(crate) use slashing::slash;
+pub use slashing::DoubleSigning;
 pub use validator_set::Power;
 pub(crate) use validator_set::schedule_set;
 
@@ -64,7 +77,7 @@ use crate::table::Record;
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Validator {
     pub version: u8,
-    /// The account that bonds the stake. It receives the earnings unless there is a [`Payout`].
+    /// The account that controls it. It receives the earnings unless there is a [`Payout`].
     pub operator: Address,
     /// Name for display, not unique.
     pub moniker: String,
@@ -76,16 +89,19 @@ pub struct Validator {
     pub vrf_pk: VrfPublicKey,
     /// libp2p peer id of its node.
     pub peer_id: String,
-    pub bonded: Amount,
-    /// The part of `bonded` that the last heartbeat has activated. It determines voting power.
+    pub pool: Pool,
+    pub commission: Commission,
+    pub earnings: Earnings,
+    /// The part of the bonded stake that the last heartbeat has activated. It determines voting power.
     pub active_stake: Amount,
     /// The next heartbeat must sign a block of this height or later.
     pub active_from: Height,
     pub jail: Option<Jail>,
     /// Set once it has exited or was removed, which is permanent.
     pub exit: Option<Exit>,
-    /// Number of its rows in [`Unbonding`].
-    pub unbonding_entries: u32,
+    /// The offence for which it was tombstoned.
+    pub double_signing: Option<DoubleSigning>,
+    pub turns: Turns,
     pub availability: Availability,
     /// Bitmap of its last [`MISS_WINDOW_SEATS`](protocol::limits::MISS_WINDOW_SEATS) seats, with
     /// the newest in the lowest bit. A set bit is a miss.
@@ -108,7 +124,7 @@ pub struct LastReport {
 }
 
 impl Canonical for Validator {
-    const BYTES_MAX: usize = 512 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
+    const BYTES_MAX: usize = 768 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
 }
 
 impl Record for Validator {
@@ -118,6 +134,56 @@ impl Record for Validator {
 }
 
 impl Validator {
+    /// A validator without stake.
+    pub(crate) fn new(
+        operator: Address,
+        (moniker, peer_id): (&str, &str),
+        (consensus_pk, session_pk, vrf_pk): (PublicKey, PublicKey, VrfPublicKey),
+    ) -> Self {
+        Self {
+            version: 1,
+            operator,
+            moniker: moniker.to_owned(),
+            consensus_pk,
+            session_pk,
+            vrf_pk,
+            peer_id: peer_id.to_owned(),
+            pool: Pool::default(),
+            commission: Commission::INITIAL,
+            earnings: Earnings::default(),
+            active_stake: Amount::ZERO,
+            active_from: Height::ZERO,
+            jail: None,
+            exit: None,
+            double_signing: None,
+            turns: Turns::default(),
+            availability: Availability::Available,
+            misses: 0,
+            last_suspension: None,
+            last_report: None,
+            wrong_results: Vec::new(),
+            audit: None,
+        }
+    }
+
+    /// The bonded stake of its operator and its delegators.
+    #[must_use]
+    pub fn bonded(&self) -> Amount {
+        self.pool.value(self.pool.bonded_shares)
+    }
+
+    /// The bonded stake of its operator.
+    #[must_use]
+    pub fn self_bond(&self) -> Amount {
+        self.pool.value(self.pool.own_shares)
+    }
+
+    /// The stake that a heartbeat activates; see [`Params::eligible_stake`].
+    #[must_use]
+    pub fn eligible_stake(&self, params: &Params) -> Amount {
+        params.eligible_stake(self.bonded(), self.self_bond())
+    }
+
     /// Whether it has enough active stake and is neither jailed nor exited. Of these validators,
     /// the `validators_max` with the most stake vote and get seats.
     #[must_use]
@@ -125,14 +191,16 @@ impl Validator {
         self.exit.is_none() && self.jail.is_none() && self.active_stake >= self_bond_min
     }
 
-    /// Whether a heartbeat that signs the block of this height would activate more of its stake.
+    /// Whether a heartbeat that signs the block of this height would activate more of its stake, or
+    /// release it from jail.
     #[must_use]
-    pub fn awaits_heartbeat(&self, height: Height, self_bond_min: Amount) -> bool {
-        self.exit.is_none()
-            && self.jail.is_none()
-            && self.active_from <= height
-            && self.bonded >= self_bond_min
-            && self.bonded > self.active_stake
+    pub fn awaits_heartbeat(&self, height: Height, params: &Params) -> bool {
+        let voting = match self.jail {
+            None => self.active_stake,
+            Some(Jail { reason: JailReason::Downtime, until }) if until <= height => Amount::ZERO,
+            Some(_) => return false,
+        };
+        self.exit.is_none() && self.active_from <= height && self.eligible_stake(params) > voting
     }
 
     /// Name of its state in metrics and JSON.
@@ -142,7 +210,7 @@ impl Validator {
             (Some(Exit::Tombstoned(_)), _) => "tombstoned",
             (Some(Exit::Gone), _) => "gone",
             (None, Some(_)) => "jailed",
-            (None, None) if self.bonded < self_bond_min => "below_min_bond",
+            (None, None) if self.self_bond() < self_bond_min => "below_min_bond",
             (None, None) if self.active_stake < self_bond_min => "activating",
             (None, None) => "active",
         }

@@ -10,7 +10,6 @@ mod leaves;
 use std::sync::Arc;
 
 use protocol::digest::{Address, ChainId, Digest, ValidatorId};
-use protocol::events::Availability;
 use protocol::genesis::{Genesis, GenesisError};
 use protocol::keys::PublicKey;
 use protocol::params::Params;
@@ -22,26 +21,24 @@ use crate::account::Account;
 use crate::chain::{BlockRecord, ChainHead};
 use crate::escrow::Pools;
 use crate::evidence::EvidenceRecord;
+use crate::governance::{ChangedParams, Governance, Proposal};
 use crate::jobs::{JobHead, JobRequest};
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::root::{Proof, Tree};
-use crate::staking::{HeldSlash, Payout, Power, SigningKeys, Unbonding, Validator};
+use crate::staking::{
+    Delegation, HeldSlash, Payout, Pool, Power, SigningKeys, Unbonding, Validator,
+};
 use crate::table::{LeafChange, Record, Table, leaf_key};
 use index::Index;
-
-/// Values that genesis sets and that never change.
-#[derive(Debug)]
-struct ChainConfig {
-    chain_id: ChainId,
-    is_local: bool,
-    params: Params,
-}
 
 /// The replicated state after one block.
 #[derive(Clone, Debug)]
 pub struct State {
-    config: Arc<ChainConfig>,
+    chain_id: ChainId,
+    is_local: bool,
+    /// Those of the genesis, with `changed_params`.
+    pub(crate) params: Arc<Params>,
     /// Table with a single row: the last block.
     pub(crate) chain: Table<ChainHead>,
     pub blocks: Table<BlockRecord>,
@@ -54,16 +51,22 @@ pub struct State {
     pub powers: Table<Power>,
     /// Keys of validators that have changed them, by validator and the first height at which they are valid.
     pub signing_keys: Table<SigningKeys>,
-    /// Slashes for wrong results whose hold has not ended, by validator and height of the verdict.
+    /// Slashes whose hold has not ended, by validator and height of the verdict.
     pub held_slashes: Table<HeldSlash>,
     /// Payout addresses of the validators that have set one.
     pub payouts: Table<Payout>,
-    /// Table with a single row: supply, fee pool and burned money.
+    /// The shares of each account, the operator included, by validator and address.
+    pub delegations: Table<Delegation>,
+    /// Table with a single row: supply, reward pool and burned money.
     pub(crate) pools: Table<Pools>,
     /// The part of each job that changes, such as its phase and seats.
     pub jobs: Table<JobHead>,
     /// The part of each job that is fixed at submission.
     pub requests: Table<JobRequest>,
+    pub(crate) governance: Table<Governance>,
+    pub(crate) changed_params: Table<ChangedParams>,
+    /// The open proposals and the newest closed ones, by number.
+    pub proposals: Table<Proposal>,
     /// Accepted evidence that has not expired.
     pub evidence: Table<EvidenceRecord>,
     index: Index,
@@ -72,13 +75,14 @@ pub struct State {
 
 impl State {
     fn empty(genesis: &Genesis) -> Self {
-        let config = ChainConfig {
+        Self {
             chain_id: genesis.chain_id,
             is_local: genesis.is_local(),
-            params: genesis.params.clone(),
-        };
-        Self {
-            config: Arc::new(config),
+            params: Arc::new(genesis.params.clone()),
+            delegations: Table::default(),
+            governance: Table::default(),
+            changed_params: Table::default(),
+            proposals: Table::default(),
             chain: Table::default(),
             blocks: Table::default(),
             accounts: Table::default(),
@@ -105,7 +109,10 @@ impl State {
     pub fn genesis(genesis: &Genesis) -> Result<Self, GenesisError> {
         let mut state = Self::empty(genesis);
         let supply = genesis.supply()?;
-        state.pools.put(SingletonKey, Pools { version: 1, supply, ..Pools::default() });
+        let (reward_pool, burned) = (genesis.reward_pool, Amount::ZERO);
+        state.pools.put(SingletonKey, Pools { version: 1, supply, reward_pool, burned });
+        state.governance.put(SingletonKey, Governance::of(genesis));
+        state.changed_params.put(SingletonKey, ChangedParams { version: 1, values: Vec::new() });
         for account in &genesis.accounts {
             let row = Account { version: 1, balance: account.balance, ..Account::default() };
             state.accounts.put(account.address, row);
@@ -115,28 +122,15 @@ impl State {
             // Nonce 0 is used up: the id of a genesis validator is derived from it.
             operator.nonce = 1;
             state.accounts.put(validator.operator, operator);
-            let row = Validator {
-                version: 1,
-                operator: validator.operator,
-                moniker: validator.moniker.clone(),
-                consensus_pk: validator.consensus_pk,
-                session_pk: validator.session_pk,
-                vrf_pk: validator.vrf_pk,
-                peer_id: validator.peer_id.clone(),
-                bonded: validator.self_bond,
-                active_stake: validator.self_bond,
-                active_from: Height::ZERO,
-                jail: None,
-                exit: None,
-                unbonding_entries: 0,
-                availability: Availability::Available,
-                misses: 0,
-                last_suspension: None,
-                last_report: None,
-                wrong_results: Vec::new(),
-                audit: None,
-            };
-            state.add_validator(validator.id(&genesis.chain_id), row);
+            let (id, pool) = (validator.id(&genesis.chain_id), Pool::founded(validator.self_bond));
+            let own = Delegation { shares: pool.own_shares, ..Delegation::EMPTY };
+            state.delegations.put((id, validator.operator), own);
+            let row = Validator::new(
+                validator.operator,
+                (&validator.moniker, &validator.peer_id),
+                (validator.consensus_pk, validator.session_pk, validator.vrf_pk),
+            );
+            state.add_validator(id, Validator { pool, active_stake: validator.self_bond, ..row });
         }
         state.init_validator_sets(Height(1));
         state.init_chain_head(genesis.time_ms);
@@ -165,19 +159,19 @@ impl State {
     /// The id of the chain.
     #[must_use]
     pub fn chain_id(&self) -> ChainId {
-        self.config.chain_id
+        self.chain_id
     }
 
     /// Whether this is a local chain, for development.
     #[must_use]
     pub fn is_local(&self) -> bool {
-        self.config.is_local
+        self.is_local
     }
 
-    /// The parameters that genesis sets.
+    /// The parameters of the next block.
     #[must_use]
     pub fn params(&self) -> &Params {
-        &self.config.params
+        &self.params
     }
 
     /// The head of the chain.
@@ -198,7 +192,7 @@ impl State {
         self.head().height
     }
 
-    /// Supply, fee pool and burned money.
+    /// Supply, reward pool and burned money.
     #[must_use]
     pub fn pools(&self) -> Pools {
         self.pools.get(&SingletonKey).cloned().unwrap_or_default()
@@ -275,9 +269,13 @@ impl State {
         self.signing_keys.drain_changes(&mut changes)?;
         self.held_slashes.drain_changes(&mut changes)?;
         self.payouts.drain_changes(&mut changes)?;
+        self.delegations.drain_changes(&mut changes)?;
         self.pools.drain_changes(&mut changes)?;
         self.jobs.drain_changes(&mut changes)?;
         self.requests.drain_changes(&mut changes)?;
+        self.governance.drain_changes(&mut changes)?;
+        self.changed_params.drain_changes(&mut changes)?;
+        self.proposals.drain_changes(&mut changes)?;
         self.evidence.drain_changes(&mut changes)?;
         let updates = changes.iter().map(|change| (change.key.as_slice(), change.value.as_deref()));
         self.tree = self.tree.update(updates);

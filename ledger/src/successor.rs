@@ -1,15 +1,19 @@
 //! The genesis of a successor chain, which continues with the money of a chain that has stopped for
-//! good. It depends only on the last state and on the validators that go on, so everybody computes the
-//! same bytes.
+//! good. It depends only on the last state, the release and the validators that go on, so everybody
+//! computes the same bytes.
 //!
 //! | money | in the successor |
 //! |---|---|
 //! | balance | stays |
 //! | escrow of an open job | refunded to its payer |
-//! | active stake of a validator that goes on | stays bonded |
-//! | other bonded stake, and unbonding stake | in its operator's balance |
+//! | the operator's own active stake in a validator that goes on | stays bonded |
+//! | other bonded stake, unbonding stake and unclaimed rewards | in the owner's balance |
 //! | held slash | taken from the stake |
-//! | fee pool, burned money | gone |
+//! | reward pool | stays |
+//! | burned money | gone |
+//!
+//! It has the last parameters, no guardian, and the protocol and the engine of the release that writes it. That
+//! is how a chain is upgraded that can no longer vote.
 //!
 //! The chain id is the hash of the genesis file, and every signature covers the chain id. So no
 //! transaction, vote or evidence of one chain counts on the other.
@@ -17,10 +21,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::digest::{Address, ValidatorId};
+use protocol::engine::CONFORMANCE_DIGEST;
 use protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
 use protocol::units::Amount;
 
-use crate::staking::Validator;
+use crate::PROTOCOL_VERSION;
+use crate::staking::{Pool, Validator};
 use crate::state::State;
 
 impl State {
@@ -47,13 +53,20 @@ impl State {
         let active: BTreeMap<ValidatorId, Amount> = self.active_validators().into_iter().collect();
         let mut validators = Vec::new();
         for (id, row) in self.validators.iter() {
-            let stake = self.stake_after_held_slashes(id, row);
-            let self_bond = stake.min(active.get(id).copied().unwrap_or_default());
-            let goes_on = !without.contains(id) && self_bond >= self.params().self_bond_min;
-            if goes_on {
-                validators.push(founder(row, self_bond));
+            let slashes = self.held_slashes_of(id).map(|(_, slash)| slash.amount);
+            let pool =
+                Pool { tokens: slashes.fold(row.pool.tokens, Amount::saturating_sub), ..row.pool };
+            let active =
+                active.get(id).copied().filter(|_| !without.contains(id)).unwrap_or_default();
+            for (delegator, delegation) in self.delegations_to(*id, None) {
+                let mut stake = pool.value(self.slashable_shares(*id, delegation));
+                let self_bond = stake.min(row.self_bond()).min(active);
+                if delegator == row.operator && self_bond >= self.params().self_bond_min {
+                    validators.push(founder(row, self_bond));
+                    stake = stake.saturating_sub(self_bond);
+                }
+                pay(delegator, stake.saturating_add(pool.rewards_of(delegation)));
             }
-            pay(row.operator, if goes_on { stake.saturating_sub(self_bond) } else { stake });
         }
         let funded = balances.into_iter().filter(|(_, balance)| *balance > Amount::ZERO);
         let head = self.head();
@@ -64,6 +77,11 @@ impl State {
                 .map(|(address, balance)| GenesisAccount { address, balance })
                 .collect(),
             validators,
+            protocol: PROTOCOL_VERSION,
+            conformance: CONFORMANCE_DIGEST,
+            reward_pool: self.pools().reward_pool,
+            params: self.params().clone(),
+            guardian: None,
             ..predecessor.clone()
         };
         format!(
@@ -74,13 +92,6 @@ impl State {
             head.block,
             genesis.to_toml()
         )
-    }
-
-    /// The bonded and unbonding stake of a validator, less its held slashes.
-    fn stake_after_held_slashes(&self, id: &ValidatorId, row: &Validator) -> Amount {
-        let unbonding = self.unbonding_of(id).map(|(_, entry)| entry.amount);
-        let slashes = self.held_slashes_of(id).map(|(_, slash)| slash.amount);
-        slashes.fold(unbonding.fold(row.bonded, Amount::saturating_add), Amount::saturating_sub)
     }
 }
 

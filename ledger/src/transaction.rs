@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::money::{Compartment, Move, Reason};
 use crate::state::State;
-use crate::{account, evidence, fees, jobs, staking};
+use crate::{account, evidence, fees, governance, jobs, staking};
 
 /// Which nonces of a wallet are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -177,7 +177,7 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
     match &tx.body {
         TxBody::Transfer(body) => account::transfer(ctx, account, body, id),
         TxBody::RegisterValidator(body) => staking::register(ctx, account, (tx.nonce, id), body),
-        TxBody::Bond(body) => staking::bond(ctx, account, body),
+        TxBody::Bond(body) => staking::bond(ctx, account, body, id),
         TxBody::Unbond(body) => staking::unbond(ctx, account, body),
         TxBody::Unjail(body) => staking::unjail(ctx, account, body),
         TxBody::SubmitJob(body) => jobs::submit(ctx, account, tx.nonce, body, id),
@@ -188,5 +188,10 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::RotateKey(body) => staking::rotate(ctx, account, (tx.nonce, id), body),
         TxBody::ChangePeer(body) => staking::change_peer(ctx, account, body),
         TxBody::SetPayout(body) => staking::set_payout(ctx, account, body, id),
+        TxBody::ClaimRewards(body) => staking::claim_rewards(ctx, account, body),
+        TxBody::SetCommission(body) => staking::set_commission(ctx, account, body),
+        TxBody::Propose(body) => governance::propose(ctx, account, body, id),
+        TxBody::Vote(body) => governance::vote(ctx, account, body),
+        TxBody::Pause(_) => governance::request_pause(ctx, account),
     }
 }

@@ -103,7 +103,7 @@ impl Config {
             sentries: HashSet::new(),
             sentry_proofs: Vec::new(),
             private_peers: HashSet::new(),
-            agent: concat!("palisade/", env!("CARGO_PKG_VERSION_MAJOR")).to_owned(),
+            agent: "palisade".to_owned(),
             listen: Vec::new(),
             static_peers: Vec::new(),
             announce: None,

@@ -157,6 +157,16 @@ impl Home {
 }
 
 impl Chain {
+    /// The conformance digest that the chain requires, for callers that do not have its state: a release that
+    /// is newer than the genesis is taken to be that of the last upgrade.
+    pub(crate) const fn likely_conformance(&self) -> protocol::digest::Digest {
+        if self.genesis.protocol < ledger::PROTOCOL_VERSION {
+            protocol::engine::CONFORMANCE_DIGEST
+        } else {
+            self.genesis.conformance
+        }
+    }
+
     /// Reads a genesis file named on the command line. A missing file is reported as
     /// `file.unreadable`, whereas [`Self::read`] reports `home.missing`.
     pub fn from_user_file(path: &Path) -> Result<Self, Problem> {

@@ -31,5 +31,6 @@ pub mod run;
 mod server;
 pub mod successor;
 pub mod tls;
+pub mod upgrade;
 
 pub use server::metric_families;

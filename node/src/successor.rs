@@ -24,7 +24,7 @@ use storage::state::{Backend, StateStore};
 use crate::config::Config;
 use crate::home::{Chain, Home};
 use crate::keys::rotation;
-use crate::run::segment_sizes;
+use crate::run::{HaltFile, segment_sizes};
 
 /// The chain of a stopped node, after its last block.
 #[derive(Debug)]
@@ -165,6 +165,7 @@ impl<'a> StoppedChain<'a> {
             crate::keys::create_sign_state(self.home, &self.lock, successor.id, key.public()?)?;
         }
         file::write_private(&self.home.genesis_file(), &successor.bytes)?;
+        HaltFile::remove(self.home);
         Ok(old_data)
     }
 }

@@ -4,7 +4,8 @@
 //! compare results bit by bit, so a change to any bit of an engine's results requires a new number.
 //! Number 1 was never part of a release.
 //!
-//! Conformance vectors are fixed test computations. The genesis names the digest of their results.
+//! Conformance vectors are fixed test computations. The genesis, or the last upgrade, names the digest
+//! of their results.
 //! A validator runs them in its sandbox and takes no seats if it gets another digest, because it
 //! would be slashed for wrong results.
 

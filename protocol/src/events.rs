@@ -7,9 +7,10 @@
 use bincode::{Decode, Encode};
 
 use crate::attestation::Answer;
-use crate::codec::Canonical;
+use crate::codec::{Canonical, byte_enum};
 use crate::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxId, ValidatorId};
 use crate::evidence::EvidenceKind;
+use crate::governance::ProposalState;
 use crate::job::DeclineReason;
 use crate::tx::UnavailableReason;
 use crate::units::{Amount, Height};
@@ -30,11 +31,20 @@ pub enum Domain {
     Evidence,
     /// Blocks, and transfers between accounts.
     Chain,
+    /// Proposals, votes, pauses and upgrades.
+    Governance,
 }
 
 impl Domain {
-    pub const ALL: [Self; 6] =
-        [Self::Staking, Self::Escrow, Self::Jobs, Self::Execution, Self::Evidence, Self::Chain];
+    pub const ALL: [Self; 7] = [
+        Self::Staking,
+        Self::Escrow,
+        Self::Jobs,
+        Self::Execution,
+        Self::Evidence,
+        Self::Chain,
+        Self::Governance,
+    ];
 
     /// The name in SSE and JSON.
     #[must_use]
@@ -46,6 +56,7 @@ impl Domain {
             Self::Execution => "execution",
             Self::Evidence => "evidence",
             Self::Chain => "chain",
+            Self::Governance => "governance",
         }
     }
 }
@@ -94,6 +105,18 @@ named_enum! {
         TimeExceeded = "time_exceeded",
         /// Too few validators attested, and the job is not to blame. The client pays nothing.
         NotAttested = "not_attested",
+        /// It still ran in the last block before an upgrade. The client pays nothing.
+        Upgrade = "upgrade",
+    }
+}
+
+byte_enum! {
+    /// The reason for which a validator is jailed.
+    JailReason, "not a reason for jail" {
+        /// Its operator has to release it.
+        WrongResult = 0, "wrong_result";
+        /// It has missed its turns to propose. Its node releases it.
+        Downtime = 1, "downtime";
     }
 }
 
@@ -147,22 +170,22 @@ events! {
     Staking {
         /// A validator was registered; it can be activated from `active_from` on.
         Registered { validator: ValidatorId, operator: Address, self_bond: Amount, active_from: Height }
-        /// Stake was added; `bonded` is the new total.
-        Bonded { validator: ValidatorId, amount: Amount, bonded: Amount }
+        /// Stake was added; `bonded` is the validator's new total.
+        Bonded { validator: ValidatorId, delegator: Address, amount: Amount, bonded: Amount }
         /// Stake began to unbond; it is paid out at height `matures` at the earliest.
-        Unbonding { validator: ValidatorId, amount: Amount, matures: Height }
+        Unbonding { validator: ValidatorId, delegator: Address, amount: Amount, matures: Height }
         /// Stake finished unbonding and was paid out.
-        Unbonded { validator: ValidatorId, amount: Amount }
+        Unbonded { validator: ValidatorId, delegator: Address, amount: Amount }
         /// The validator neither votes nor gets seats, at least until the height `until`.
-        Jailed { validator: ValidatorId, until: Height }
+        Jailed { validator: ValidatorId, reason: JailReason, until: Height }
         Unjailed { validator: ValidatorId }
-        /// A validator proved that its node runs, so all its bonded stake now has voting power.
+        /// A validator proved that its node runs, so this much of its stake now has voting power.
         Activated { validator: ValidatorId, stake: Amount }
         AvailabilityChanged { validator: ValidatorId, availability: Availability }
-        /// The validator attested a wrong result of `job`. It will lose `amount` when the hold ends, at
-        /// height `until` at the earliest.
-        SlashHeld { validator: ValidatorId, job: JobId, amount: Amount, until: Height }
-        /// Seats of disputes were paid out of the slash of `validator`.
+        /// The validator will lose `amount` when the hold ends, at height `until` at the earliest. The amount
+        /// for double signing rises if others have signed twice too.
+        SlashHeld { validator: ValidatorId, offence: Offence, job: Option<JobId>, amount: Amount, until: Height }
+        /// The reporter, or a seat of a dispute, was paid out of the slash of `validator`.
         SlashPaid { validator: ValidatorId, to: Address, amount: Amount }
         /// Stake was slashed: `amount` in total, of which `burned` was burned.
         Slashed {
@@ -228,6 +251,22 @@ events! {
         AuditGap { validator: ValidatorId, records: u64 }
         /// The validator's earnings go to this account from now on.
         PayoutChanged { validator: ValidatorId, to: Address }
+        RewardsClaimed { validator: ValidatorId, delegator: Address, to: Address, amount: Amount }
+        /// The commission is `rate_bps` basis points, from the height `from` at the earliest.
+        CommissionChanged { validator: ValidatorId, rate_bps: u16, from: Height }
+        /// A proposal has removed the held slash for a wrong result of `job`.
+        SlashCancelled { validator: ValidatorId, job: JobId, amount: Amount }
+    }
+    Governance {
+        Proposed { proposal: u64, validator: ValidatorId }
+        Voted { proposal: u64, validator: ValidatorId, yes: bool }
+        ProposalChanged { proposal: u64, state: ProposalState }
+        PauseRequested { guardian: Address }
+        /// No job is accepted or started, at least until the height `until`.
+        Paused { until: Height }
+        Resumed {}
+        /// The next block is the first of this version of the protocol.
+        Upgraded { protocol: u32 }
     }
 }
 
@@ -263,8 +302,10 @@ impl Event {
             | Self::Missed { job, .. }
             | Self::Dropped { job, .. }
             | Self::TraceRevealed { job, .. }
-            | Self::SlashHeld { job, .. } => Some(*job),
-            Self::Slashed { job, .. } | Self::Burned { job, .. } => *job,
+            | Self::SlashCancelled { job, .. } => Some(*job),
+            Self::SlashHeld { job, .. } | Self::Slashed { job, .. } | Self::Burned { job, .. } => {
+                *job
+            }
             _ => None,
         }
     }

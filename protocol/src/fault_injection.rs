@@ -43,6 +43,10 @@ pub enum InjectedFault {
     UncountedMisses,
     /// The jail term for a repeated wrong result does not double.
     ConstantJailTerm,
+    /// A delegation that claims its rewards can claim them again.
+    RepeatedClaim,
+    /// A change of the rules is executed as soon as it passes.
+    SkippedTimelock,
 
     /// A node reveals a trace before the job is final.
     EarlyTrace,

@@ -5,12 +5,15 @@
 //! chain_name = "palisade-local-1"
 //! time_ms = 1790000000000
 //! features = []
+//! protocol = 1                 # version of the rules of the first block
+//! reward_pool = 0              # upal from which blocks are paid
 //! conformance = "…"            # digest of the engine's conformance vectors, in hex
 //! [params]                     # one key for each field of `Params`
+//! [guardian]                   # addresses = ["pal1…", …], threshold
 //! [[account]]                  # address = "pal1…", balance in upal (1 PAL = 10^6 upal)
 //! [[validator]]                # moniker operator consensus_pk session_pk vrf_pk peer_id self_bond
 //! ```
-//! All keys are required, except `[[account]]`. Unknown keys are refused.
+//! All keys are required, except `[guardian]` and `[[account]]`. Unknown keys are refused.
 //! `features` lists the protocol extensions that a node must support. This
 //! release supports none, so the list must be empty.
 
@@ -23,6 +26,7 @@ use serde::Deserialize;
 use thiserror::Error;
 
 use crate::digest::{Address, ChainId, Digest, ValidatorId};
+use crate::governance::Guardian;
 use crate::keys::PublicKey;
 use crate::limits::{
     CHAIN_NAME_BYTES_MAX, GENESIS_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, SUPPLY_MAX,
@@ -107,7 +111,13 @@ pub struct Genesis {
     /// Digest that the conformance vectors ([`crate::engine`]) must have on a validator that takes
     /// seats. It need not be that of this build, which can then still follow the chain.
     pub conformance: Digest,
+    /// Version of the rules of the first block.
+    pub protocol: u32,
+    /// The money from which blocks are paid.
+    pub reward_pool: Amount,
     pub params: Params,
+    /// The first guardian, whose term is `guardian_blocks_max`.
+    pub guardian: Option<Guardian>,
     /// In the order of the file.
     pub accounts: Vec<GenesisAccount>,
     /// In the order of the file.
@@ -120,12 +130,22 @@ struct RawGenesis {
     chain_name: String,
     time_ms: u64,
     features: Vec<String>,
+    protocol: u32,
+    reward_pool: u64,
+    guardian: Option<RawGuardian>,
     conformance: String,
     params: toml::Table,
     #[serde(default)]
     account: Vec<RawAccount>,
     #[serde(default)]
     validator: Vec<RawValidator>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawGuardian {
+    addresses: Vec<String>,
+    threshold: u8,
 }
 
 #[derive(Deserialize)]
@@ -175,6 +195,9 @@ impl Genesis {
             chain_name: raw.chain_name,
             time_ms: TimeMs(raw.time_ms),
             conformance: parse_field("conformance", &raw.conformance)?,
+            protocol: raw.protocol,
+            reward_pool: Amount(raw.reward_pool),
+            guardian: raw.guardian.as_ref().map(read_guardian).transpose()?,
             params: read_params(&raw.params)?,
             accounts: raw.account.iter().map(read_account).collect::<Result<_, _>>()?,
             validators: raw.validator.into_iter().map(read_validator).collect::<Result<_, _>>()?,
@@ -187,7 +210,7 @@ impl Genesis {
         is_local_name(&self.chain_name)
     }
 
-    /// The total supply: all balances and bonds.
+    /// The total supply: all balances and bonds, and the reward pool.
     ///
     /// # Errors
     /// [`GenesisError::Supply`] unless it is below [`SUPPLY_MAX`].
@@ -196,7 +219,7 @@ impl Genesis {
         let bonds = self.validators.iter().map(|validator| validator.self_bond);
         balances
             .chain(bonds)
-            .try_fold(Amount::ZERO, Amount::checked_add)
+            .try_fold(self.reward_pool, Amount::checked_add)
             .filter(|supply| supply.0 < SUPPLY_MAX)
             .ok_or(GenesisError::Supply)
     }
@@ -213,10 +236,15 @@ impl Genesis {
 
     fn write_toml(&self, out: &mut String) -> std::fmt::Result {
         writeln!(out, "chain_name = {:?}", self.chain_name)?;
-        writeln!(out, "time_ms = {}\nfeatures = []", self.time_ms)?;
+        writeln!(out, "time_ms = {}\nfeatures = []\nprotocol = {}", self.time_ms, self.protocol)?;
+        writeln!(out, "reward_pool = {}", self.reward_pool)?;
         writeln!(out, "conformance = \"{}\"\n\n[params]", self.conformance)?;
         for (name, value) in self.params.entries() {
             writeln!(out, "{name} = {value}")?;
+        }
+        if let Some(Guardian { addresses, threshold }) = &self.guardian {
+            let addresses: Vec<String> = addresses.iter().map(Address::to_string).collect();
+            writeln!(out, "\n[guardian]\naddresses = {addresses:?}\nthreshold = {threshold}")?;
         }
         for account in &self.accounts {
             writeln!(out, "\n[[account]]\naddress = \"{}\"", account.address)?;
@@ -237,23 +265,13 @@ impl Genesis {
     fn check(&self) -> Result<(), GenesisError> {
         check_chain_name(&self.chain_name)?;
         self.params.check()?;
-        self.check_supply()?;
+        self.params.check_supply(self.supply()?)?;
         check_unique("address", self.accounts.iter().map(|account| account.address))?;
         check_unique("operator", self.validators.iter().map(|validator| validator.operator))?;
         let keys = self.validators.iter().flat_map(|v| [v.consensus_pk, v.session_pk]);
         check_unique("key", keys)?;
         check_unique("vrf_pk", self.validators.iter().map(|v| v.vrf_pk))?;
         self.check_validators()
-    }
-
-    /// The supply must cover the price of the largest job with two seats.
-    fn check_supply(&self) -> Result<(), GenesisError> {
-        let (supply, price) = (self.supply()?.0, self.params.largest_price(2).0);
-        if supply >= price {
-            return Ok(());
-        }
-        let (rule, left, right) = ("supply >= price of the largest job", supply, price);
-        Err(ParamsError::Relation { rule, left, right }.into())
     }
 
     fn check_validators(&self) -> Result<(), GenesisError> {
@@ -349,6 +367,14 @@ where
     text.parse().map_err(|error: T::Err| GenesisError::Value { key, reason: error.to_string() })
 }
 
+fn read_guardian(raw: &RawGuardian) -> Result<Guardian, GenesisError> {
+    let addresses = raw.addresses.iter().map(|text| parse_field("guardian", text));
+    let guardian =
+        Guardian { addresses: addresses.collect::<Result<_, _>>()?, threshold: raw.threshold };
+    guardian.check().map_err(|reason| GenesisError::Value { key: "guardian", reason })?;
+    Ok(guardian)
+}
+
 fn read_account(raw: &RawAccount) -> Result<GenesisAccount, GenesisError> {
     Ok(GenesisAccount {
         address: parse_field("address", &raw.address)?,
@@ -396,6 +422,12 @@ mod tests {
             time_ms: TimeMs(1_790_000_000_000),
             // Not the digest of this build, which parsing must not require.
             conformance: Digest([0xcf; 32]),
+            protocol: 1,
+            reward_pool: Amount::ZERO,
+            guardian: Some(Guardian {
+                addresses: vec![Address([1; 20]), Address([2; 20])],
+                threshold: 2,
+            }),
             params: Params::local(),
             accounts: vec![GenesisAccount { address: public(1).address(), balance: Amount(5) }],
             validators: vec![validator(1), validator(2)],
@@ -443,6 +475,8 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_value() {
+        let alone = parse_with("threshold = 2", "threshold = 1");
+        assert!(matches!(alone, Err(GenesisError::Value { key: "guardian", .. })));
         let feature = parse_with("features = []", "features = [\"beacon\"]");
         assert_eq!(feature, Err(GenesisError::Feature("beacon".to_owned())));
         let windows = parse_with("unbonding_blocks = 100", "unbonding_blocks = 41");

@@ -11,6 +11,7 @@
 //! attestation call_order            when a result is final, and who is asked for it
 //! output_grant                      a client's permission to hand out an output
 //! genesis params limits             settings and limits of a chain
+//! governance                        what a proposal can change
 //! snapshot                          the whole state in chunks, for nodes that join
 //! manifest result engine            descriptions of models and inputs, results, engine numbers
 //! fault_injection                   deliberate faults for tests of the simulator
@@ -51,6 +52,7 @@ pub mod events;
 pub mod evidence;
 pub mod fault_injection;
 pub mod genesis;
+pub mod governance;
 pub mod job;
 pub mod keys;
 pub mod light_client;

@@ -98,8 +98,18 @@ const _: () = assert!(2 * EVIDENCE_MESSAGE_BYTES_MAX + 1_024 <= SIGNED_TX_BYTES_
 /// Validator transactions are free, so a longer proof would only be padding.
 pub const ANCHOR_PROOF_HASHES_MAX: usize = 33;
 
-/// Number of unbonding entries of one validator that have not matured.
-pub const UNBONDING_ENTRIES_MAX: u32 = 32;
+/// Number of unbonding entries of one delegation that have not matured.
+pub const UNBONDING_ENTRIES_MAX: usize = 8;
+/// Number of shares of one validator's pool. Slashes make shares cheaper, so the supply does not bound it.
+pub const POOL_SHARES_MAX: u64 = 1 << 63;
+/// A commission of 100 %, in basis points.
+pub const COMMISSION_BPS_MAX: u16 = 10_000;
+/// Lower bound of a guardian's number of addresses, and of its threshold.
+pub const GUARDIANS_MIN: usize = 2;
+/// Number of a guardian's addresses.
+pub const GUARDIANS_MAX: usize = 7;
+/// Number of the builds that an upgrade names.
+pub const UPGRADE_BINARIES_MAX: usize = 8;
 /// Number of key rotations of one validator within an unbonding period. Each adds a row to the state.
 pub const KEY_ROTATIONS_MAX: usize = 4;
 /// Maximum age in blocks of the block that a heartbeat signs.

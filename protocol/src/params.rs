@@ -6,6 +6,7 @@
 
 mod check;
 
+use bincode::{Decode, Encode};
 use thiserror::Error;
 
 use crate::attestation::Answer;
@@ -138,7 +139,7 @@ params! {
     timeout_max_ms: TimeMs = 60_000, 10_000;
     /// Maximum size of the validator set.
     validators_max: u64 = 100_u64, 16_u64;
-    /// Minimum bond with which a validator votes and gets seats.
+    /// Minimum bond of an operator with which its validator votes and gets seats.
     self_bond_min: Amount = Amount::pal(10_000), Amount::pal(100);
     /// Delay in blocks before a new validator can be activated, and before rotated keys are valid.
     activation_blocks: u64 = 1_800_u64, 5_u64;
@@ -185,11 +186,10 @@ params! {
     byte_price_per_mib: Amount = 1_000, 1_000;
     /// The least slash for a wrong result, in upal. Otherwise it is 5 % of the stake.
     wrong_slash_min: Amount = Amount::pal(500), Amount::pal(5);
-    /// Blocks for which the slash for a wrong result is held. It is executed once `slash_hold_ms`
-    /// has passed too.
-    slash_hold_blocks: u64 = 604_800_u64, 5_u64;
-    /// Block time for which the slash for a wrong result is held.
-    slash_hold_ms: TimeMs = 1_209_600_000, 3_000;
+    /// Blocks for which a slash is held. It is executed once `slash_hold_ms` has passed too.
+    slash_hold_blocks: u64 = 604_800_u64, 80_u64;
+    /// Block time for which a slash is held.
+    slash_hold_ms: TimeMs = 1_209_600_000, 40_000;
     /// Jail term in blocks for a first wrong result. The term for a second is twice as long.
     jail_wrong_blocks: u64 = 43_200_u64, 40_u64;
     /// Blocks for which a validator that missed 3 of its last 20 seats is not called early. This
@@ -201,6 +201,32 @@ params! {
     /// Blocks for which the state keeps the record of a job that has ended. Nodes serve receipts for as
     /// long as they keep blocks.
     job_record_blocks: u64 = 1_200_u64, 60_u64;
+    /// A validator's voting power is at most this many times its operator's own bond.
+    delegation_ratio_max: u64 = 20_u64, 20_u64;
+    /// The reward pool divided by this is paid for every two seconds of block time. 100000000 pays
+    /// about 15 % of the pool in a year.
+    reward_divisor: u64 = 100_000_000_u64, 1_000_000_u64;
+    /// A validator is jailed once it has missed half of its turns to propose for this much block time.
+    downtime_ms: TimeMs = 600_000, 600_000;
+    /// Jail term in blocks for downtime.
+    jail_absence_blocks: u64 = 1_800_u64, 20_u64;
+    /// The share of all active stake, in percent, beyond which nobody is jailed for downtime.
+    downtime_jailed_percent: u64 = 10_u64, 10_u64;
+    /// Blocks within which a proposal must pass. It is rejected once `voting_ms` has passed too.
+    voting_blocks: u64 = 302_400_u64, 40_u64;
+    /// The voting period in block time.
+    voting_ms: TimeMs = 604_800_000, 20_000;
+    /// Blocks for which a change of the rules waits after it has passed, and can be vetoed.
+    timelock_blocks: u64 = 86_400_u64, 20_u64;
+    /// The timelock in block time.
+    timelock_ms: TimeMs = 172_800_000, 10_000;
+    /// Blocks for which the guardian pauses new jobs. A proposal can pause ten times as long.
+    pause_blocks: u64 = 129_600_u64, 60_u64;
+    /// The guardian's pause in block time. Other pauses, and the guardian's term, have as much time for
+    /// each of their blocks.
+    pause_ms: TimeMs = 259_200_000, 30_000;
+    /// The longest term of a guardian in blocks, and the term of the one in the genesis.
+    guardian_blocks_max: u64 = 7_776_000_u64, 7_200_u64;
 }
 
 /// The part of a validator's capacity that a job uses. Long jobs cannot take that of short ones.
@@ -210,7 +236,68 @@ pub enum Lane {
     Long,
 }
 
+/// The parameters that price a seat. A job keeps those of its submission.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Prices {
+    seat_base: Amount,
+    fuel_price_per_million: Amount,
+    byte_price_per_mib: Amount,
+}
+
 impl Params {
+    /// The parameters that a proposal can change. All others need an upgrade.
+    pub const GOVERNED: &'static [&'static str] = &[
+        "seat_base",
+        "fuel_price_per_million",
+        "byte_price_per_mib",
+        "job_fuel_max",
+        "model_bytes_max",
+        "input_bytes_max",
+        "output_bytes_max",
+        "job_mem_bytes_max",
+        "short_capacity",
+        "validators_max",
+        "reward_divisor",
+        "jail_wrong_blocks",
+        "jail_doubling_blocks",
+        "jail_absence_blocks",
+        "suspension_blocks",
+    ];
+
+    /// The value of the parameter with this name.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<u64> {
+        self.entries().into_iter().find(|(own, _)| *own == name).map(|(_, value)| value)
+    }
+
+    /// These parameters with some other values, which are not checked.
+    ///
+    /// # Errors
+    /// [`ParamsError::Unknown`].
+    pub fn with_changes(&self, changes: &[(String, u64)]) -> Result<Self, ParamsError> {
+        let mut params = self.clone();
+        changes.iter().try_for_each(|(name, value)| params.set(name, *value))?;
+        Ok(params)
+    }
+
+    #[must_use]
+    pub const fn prices(&self) -> Prices {
+        let Self { seat_base, fuel_price_per_million, byte_price_per_mib, .. } = *self;
+        Prices { seat_base, fuel_price_per_million, byte_price_per_mib }
+    }
+
+    #[must_use]
+    pub const fn with_prices(&self, prices: Prices) -> Self {
+        let Prices { seat_base, fuel_price_per_million, byte_price_per_mib } = prices;
+        Self { seat_base, fuel_price_per_million, byte_price_per_mib, ..*self }
+    }
+
+    /// The block time of a pause, or of a guardian's term, of this many blocks.
+    #[must_use]
+    pub fn span_of(&self, blocks: u64) -> TimeMs {
+        TimeMs(scale_up(blocks, self.pause_ms.0, self.pause_blocks))
+    }
+
     /// Builds parameters from names and values. All are required.
     ///
     /// # Errors
@@ -337,6 +424,16 @@ impl Params {
     pub fn largest_price(&self, seats: u16) -> Amount {
         let bytes = self.input_bytes_max.saturating_add(self.output_bytes_max);
         price_with_fee(self.seat_price(self.largest_work(), bytes), seats)
+    }
+
+    /// The part of a validator's bonded stake that can have voting power: up to `delegation_ratio_max` times
+    /// its operator's own, and none if that is below the minimum.
+    #[must_use]
+    pub fn eligible_stake(&self, bonded: Amount, self_bond: Amount) -> Amount {
+        if self_bond < self.self_bond_min {
+            return Amount::ZERO;
+        }
+        bonded.min(self_bond.share(self.delegation_ratio_max, 1))
     }
 
     /// The smallest change of a bond, except for withdrawing all of it. Each change adds a row to the

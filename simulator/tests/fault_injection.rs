@@ -25,7 +25,7 @@ const CONSENSUS: [InjectedFault; 10] = [
     SingleSyncSource,
 ];
 /// Faults in the ledger and the workflows, in the order of the second table.
-const LEDGER_AND_WORKFLOWS: [InjectedFault; 9] = [
+const LEDGER_AND_WORKFLOWS: [InjectedFault; 11] = [
     DoubleSlash,
     MissingRefund,
     ContestedByThird,
@@ -34,6 +34,8 @@ const LEDGER_AND_WORKFLOWS: [InjectedFault; 9] = [
     EarlyMaturity,
     UncountedMisses,
     ConstantJailTerm,
+    RepeatedClaim,
+    SkippedTimelock,
     EarlyTrace,
 ];
 

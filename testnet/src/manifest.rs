@@ -104,6 +104,9 @@ pub struct GenesisSection {
     /// Balances at genesis, such as `"1000 PAL"`, by development name or address.
     #[serde(default)]
     pub fund: BTreeMap<String, String>,
+    /// The money from which blocks are paid, such as `"1000 PAL"`; by default ten minimum bonds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reward_pool: Option<toml::Value>,
     /// Chain parameters by name. `block_time` sets `block_interval_ms`, and a short one also scales
     /// the default periods, which are counted in blocks. `idle_block_time` sets
     /// `idle_block_interval_ms`; it defaults to `block_time` if the manifest contains that key.

@@ -41,7 +41,7 @@ use crate::database_rows;
 use crate::mailbox::{ActorMessage as _, Outbox, Receive};
 use crate::network::sender::NetworkSender;
 use crate::seen_votes::SeenVotes;
-use crate::supervisor::{Fatal, HaltReason, Supervisor};
+use crate::supervisor::{Fatal, HaltReason, Supervisor, check_release};
 use crate::validator_keys::ValidatorKeys;
 
 /// The handles through which the actor performs effects.
@@ -307,6 +307,10 @@ impl ConsensusActor {
         self.parts.publisher.notify_byzantine_profile(&self.parts.byzantine, &snapshot, own);
         self.parts.keys.update_signer(&mut self.machine, &applied.state);
         self.parts.keys.drop_retired(&applied.state);
+        // The machine never begins the first height of an upgrade, so the old release signs nothing there.
+        if let Err(fatal) = check_release(&applied.state) {
+            return self.parts.supervisor.raise(fatal);
+        }
         // The state after height h determines the roster (validators and proposer order) of h + 2.
         match applied.state.roster(height.plus(2)) {
             Some(roster) => self.drive([Input::Committed { height, roster }]),

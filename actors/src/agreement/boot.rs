@@ -35,7 +35,7 @@ use crate::agreement::refetch::MissingBlocks;
 use crate::database_rows;
 use crate::feed::{EVENTS_MAX, HeightEvents};
 use crate::snapshot::ChainSnapshot;
-use crate::supervisor::{Fatal, HaltReason};
+use crate::supervisor::{Fatal, HaltReason, check_release};
 pub(crate) use join::JoinSettings;
 use rebuild::{StateDatabase, rebuild};
 
@@ -188,7 +188,7 @@ fn state_of(
 fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fatal> {
     let tip = storage.blocks().contiguous_after(state.height());
     let mut commits = VecDeque::new();
-    while state.height() < tip {
+    while state.height() < tip && !state.needs_newer_release() {
         let height = state.height().next();
         let stored = storage.blocks().block(height).map_err(block_error)?.ok_or_else(|| {
             storage_error(format!("block {height} is missing from the block log"))
@@ -206,6 +206,7 @@ fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fat
         state = applied.state;
     }
     commits.iter().try_for_each(wait_for_reply)?;
+    check_release(&state)?;
     Ok(state)
 }
 

@@ -39,7 +39,11 @@ impl Publisher {
         certificate: Arc<CommitCertificate>,
     ) -> Arc<ChainSnapshot> {
         let (header, state) = (executed.block.header, executed.applied.state.clone());
-        let snapshot = Arc::new(ChainSnapshot::new(state, Some(header), Some(certificate)));
+        let proven_params = self.snapshots.borrow().state.prove_params().map(Arc::new);
+        let snapshot = Arc::new(ChainSnapshot {
+            proven_params,
+            ..ChainSnapshot::new(state, Some(header), Some(certificate))
+        });
         self.snapshots.send_replace(snapshot.clone());
         self.feed.push(HeightEvents {
             height: header.height,
@@ -61,7 +65,8 @@ impl Publisher {
                 .collect(),
             snapshot: snapshot.clone(),
         };
-        self.staking.tell(StakingMessage::Committed(events_of(&[Domain::Staking])));
+        self.staking
+            .tell(StakingMessage::Committed(events_of(&[Domain::Staking, Domain::Governance])));
         self.escrow.tell(EscrowMessage::Committed(events_of(&[Domain::Escrow])));
         self.blob_fetch.tell(BlobFetchMessage::Committed(events_of(&[Domain::Jobs])));
         self.jobs.tell(JobsMessage::Committed(events_of(&[Domain::Jobs, Domain::Execution])));

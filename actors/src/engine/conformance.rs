@@ -1,11 +1,11 @@
 //! The conformance check: a validator runs the conformance vectors in its sandbox, at its start and
-//! from time to time, and compares their digest with the one in the genesis. An engine that computes
+//! from time to time, and compares their digest with the one that the chain requires. An engine that computes
 //! other bits would be slashed for wrong results, so it runs no jobs.
 //!
 //! The check has a thread of its own, and delays neither the start of the node nor a job's slot.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 use std::{fmt, io};
@@ -35,7 +35,7 @@ pub enum EngineStatus {
 }
 
 impl EngineStatus {
-    /// Judges a run of the vectors. `expected` is the digest in the genesis.
+    /// Judges a run of the vectors. `expected` is the digest that the chain requires.
     #[must_use]
     pub fn of(results: Result<VectorResults, VectorsFailed>, expected: &Digest) -> Self {
         match results {
@@ -85,30 +85,44 @@ pub enum VectorsFailed {
     Sandbox(String),
 }
 
-/// The result of the newest check.
+/// The newest run of the vectors, and the digest that it must have, which an upgrade can change.
+#[derive(Debug)]
+struct LastRun {
+    results: Option<Result<VectorResults, VectorsFailed>>,
+    expected: Digest,
+}
+
+impl LastRun {
+    fn status(&self) -> EngineStatus {
+        self.results
+            .clone()
+            .map_or(EngineStatus::Unchecked, |results| EngineStatus::of(results, &self.expected))
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct SharedStatus {
-    status: Mutex<EngineStatus>,
-    changed: Condvar,
+    last: Mutex<LastRun>,
+    ended: Condvar,
 }
 
 impl SharedStatus {
+    fn lock(&self) -> MutexGuard<'_, LastRun> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn get(&self) -> EngineStatus {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lock().status()
     }
 
     /// Blocks until the first check has ended.
     pub(super) fn checked(&self) -> EngineStatus {
-        let status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
-        let status = self.changed.wait_while(status, |status| *status == EngineStatus::Unchecked);
-        status.unwrap_or_else(PoisonError::into_inner).clone()
+        drop(self.ended.wait_while(self.lock(), |last| last.results.is_none()));
+        self.get()
     }
 
-    /// Returns the previous status.
-    fn replace(&self, next: EngineStatus) -> EngineStatus {
-        let mut status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
-        self.changed.notify_all();
-        std::mem::replace(&mut *status, next)
+    pub(super) fn require(&self, expected: Digest) {
+        self.lock().expected = expected;
     }
 }
 
@@ -130,12 +144,11 @@ impl ConformanceCheck {
         expected: Digest,
         run_vectors: impl FnMut(&CancelToken) -> Result<VectorResults, VectorsFailed> + Send + 'static,
     ) -> io::Result<Self> {
-        let status = Mutex::new(EngineStatus::Unchecked);
-        let status = Arc::new(SharedStatus { status, changed: Condvar::new() });
+        let last = Mutex::new(LastRun { results: None, expected });
+        let status = Arc::new(SharedStatus { last, ended: Condvar::new() });
         let cancel = CancelToken::new()?;
         let (sender, requests) = channel();
-        let checker =
-            Checker { expected, status: status.clone(), cancel: cancel.clone(), requests };
+        let checker = Checker { status: status.clone(), cancel: cancel.clone(), requests };
         let thread =
             Builder::new().name("conformance".to_owned()).spawn(|| checker.run(run_vectors))?;
         Ok(Self { status, cancel, thread: Some((sender, thread)) })
@@ -161,7 +174,6 @@ impl Drop for ConformanceCheck {
 }
 
 struct Checker {
-    expected: Digest,
     status: Arc<SharedStatus>,
     cancel: CancelToken,
     requests: Receiver<CheckRequest>,
@@ -178,8 +190,10 @@ impl Checker {
             if let (Ok(results), Some(profile)) = (&mut results, &profile) {
                 results.digest = profile.conformance(results.digest);
             }
-            let status = EngineStatus::of(results, &self.expected);
-            let previous = self.status.replace(status.clone());
+            let previous = self.status.get();
+            self.status.lock().results = Some(results);
+            self.status.ended.notify_all();
+            let status = self.status.get();
             let waiting = self.requests.try_recv();
             if matches!(waiting, Err(TryRecvError::Disconnected)) {
                 // The node stops and may have cancelled this check, so its failure is not logged.
@@ -226,8 +240,12 @@ mod tests {
     }
 
     fn next_status(check: &ConformanceCheck, previous: &EngineStatus) -> EngineStatus {
-        let SharedStatus { status, changed } = &*check.status;
-        changed.wait_while(status.lock().unwrap(), |status| status == previous).unwrap().clone()
+        check
+            .status
+            .ended
+            .wait_while(check.status.lock(), |last| last.status() == *previous)
+            .unwrap()
+            .status()
     }
 
     #[test]
@@ -274,5 +292,15 @@ mod tests {
         assert!(matches!(falsified, EngineStatus::NotConforming(_)));
         check.repeat(None);
         assert_eq!(next_status(&check, &falsified), EngineStatus::Conforming);
+    }
+
+    /// An operator has installed the next release before the upgrade's height.
+    #[test]
+    fn an_engine_conforms_only_while_the_chain_requires_its_digest() {
+        let (check, results) = start();
+        results.send(found(OTHER)).unwrap();
+        assert_eq!(check.status.checked().decline_reason(), Some(DeclineReason::NotConforming));
+        check.status.require(OTHER);
+        assert_eq!(check.status.get(), EngineStatus::Conforming);
     }
 }

@@ -112,7 +112,7 @@ pub struct SandboxEngine {
 
 impl SandboxEngine {
     /// `slots` is the number of runs at once, and is raised to [`SLOTS_MIN`]. A validator passes the
-    /// `conformance` digest of its genesis, and the engine starts to check itself against it.
+    /// `conformance` digest against which the engine checks itself until [`Engine::require`] is called.
     ///
     /// # Errors
     /// If the thread of the check cannot be started.
@@ -146,6 +146,12 @@ impl Engine for SandboxEngine {
 
     fn status(&self) -> EngineStatus {
         self.check.as_ref().map_or(EngineStatus::Unchecked, |check| check.status.get())
+    }
+
+    fn require(&self, conformance: Digest) {
+        if let Some(check) = &self.check {
+            check.status.require(conformance);
+        }
     }
 
     fn check_again(&self, profile: Option<Arc<dyn ByzantineProfile>>) {

@@ -38,6 +38,7 @@ impl JobsActor {
     }
 
     fn follow(&mut self, snapshot: Arc<ChainSnapshot>) {
+        self.host.engine.require(snapshot.state.governance().conformance);
         let own = self.effects.submitter.keys.serving_validator(&snapshot.state);
         let view = own.map(|own| ChainView::of(&snapshot.state, own));
         let starts = view.iter().flat_map(|view| &view.seats).map(|seat| seat.started);

@@ -10,7 +10,7 @@ use crate::engine::{Engine, EngineStatus};
 /// The reasons for which this host wants no seats, shared by the node's handle and the jobs actor.
 #[derive(Clone, Debug)]
 pub(crate) struct Host {
-    engine: Arc<dyn Engine>,
+    pub(super) engine: Arc<dyn Engine>,
     /// Those that the engine does not know.
     problems: Arc<Mutex<BTreeSet<UnavailableReason>>>,
 }

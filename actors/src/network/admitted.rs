@@ -20,8 +20,8 @@ pub(crate) fn is_admitted(state: &State, id: &ValidatorId) -> bool {
 /// Whether a validator has the stake to enter the set, and only needs to send `Activate`. Its node
 /// may be a few blocks ahead of this one.
 pub(crate) fn may_activate(state: &State, id: &ValidatorId) -> bool {
-    let (height, bond_min) = (state.height().plus(SET_DELAY_BLOCKS), state.params().self_bond_min);
-    state.validators.get(id).is_some_and(|row| row.awaits_heartbeat(height, bond_min))
+    let height = state.height().plus(SET_DELAY_BLOCKS);
+    state.validators.get(id).is_some_and(|row| row.awaits_heartbeat(height, state.params()))
 }
 
 /// The admitted validators, as the network recognises their peers.

@@ -70,7 +70,13 @@ fn only_the_own_held_slash_raises_an_alert() {
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
     for (height, validator) in [(1, id(b"other")), (2, me)] {
-        let held = Event::SlashHeld { validator, job, amount: Amount(3), until };
+        let held = Event::SlashHeld {
+            validator,
+            offence: Offence::WrongResult,
+            job: Some(job),
+            amount: Amount(3),
+            until,
+        };
         let intents = staking.step(&committed(height, vec![held], active()));
         assert_eq!(intents.contains(&Intent::Contradicted { job, until }), validator == me);
     }
@@ -80,7 +86,11 @@ fn only_the_own_held_slash_raises_an_alert() {
 fn only_events_of_the_own_validator_are_audited() {
     let me = id(b"me");
     let evidence = EvidenceId(Digest::ZERO);
-    let jailed = |validator| Event::Jailed { validator, until: Height(9) };
+    let jailed = |validator| Event::Jailed {
+        validator,
+        reason: protocol::events::JailReason::Downtime,
+        until: Height(9),
+    };
     let cases = [
         (jailed(me), Some("validator_jailed")),
         (jailed(id(b"other")), None),

@@ -96,7 +96,7 @@ impl ValidatorStatus {
             (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned { evidence },
             (Some(Exit::Gone), _) => ValidatorState::Gone,
             (None, Some(jail)) => ValidatorState::Jailed { until: jail.until },
-            (None, None) if row.bonded < needed => ValidatorState::BelowMinBond { needed },
+            (None, None) if row.self_bond() < needed => ValidatorState::BelowMinBond { needed },
             (None, None) if !row.is_active(needed) => {
                 ValidatorState::Waiting { active_from: row.active_from }
             }
@@ -104,8 +104,8 @@ impl ValidatorStatus {
         };
         Self {
             state: validator_state,
-            bonded: row.bonded,
-            awaits_heartbeat: row.awaits_heartbeat(state.height(), needed),
+            bonded: row.bonded(),
+            awaits_heartbeat: row.awaits_heartbeat(state.height(), state.params()),
         }
     }
 }
@@ -114,7 +114,7 @@ impl ValidatorStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     pub height: Height,
-    /// Events of the staking domain, in order.
+    /// Events of the domains staking and governance, in order.
     pub events: Vec<Event>,
     /// Status of the node's own validator after this height.
     pub status: ValidatorStatus,
@@ -216,6 +216,10 @@ impl Staking {
             | Event::Activated { validator, .. }
             | Event::AvailabilityChanged { validator, .. }
             | Event::SlashHeld { validator, .. }
+            | Event::SlashCancelled { validator, .. }
+            | Event::CommissionChanged { validator, .. }
+            | Event::Proposed { validator, .. }
+            | Event::Voted { validator, .. }
             | Event::Slashed { validator, .. }
             | Event::Tombstoned { validator, .. } => validator,
             _ => return false,
@@ -229,7 +233,7 @@ impl Staking {
         if let Event::Slashed { offence, amount, .. } = event {
             intents.push(Intent::Slashed { offence: *offence, amount: *amount, own });
         }
-        if let (Event::SlashHeld { job, until, .. }, true) = (event, own) {
+        if let (Event::SlashHeld { job: Some(job), until, .. }, true) = (event, own) {
             intents.push(Intent::Contradicted { job: *job, until: *until });
         }
         let action = match event {
@@ -243,6 +247,10 @@ impl Staking {
             Event::KeysRotated { .. } => "validator_keys_rotated",
             Event::PeerChanged { .. } => "validator_peer_changed",
             Event::PayoutChanged { .. } => "validator_payout_changed",
+            Event::SlashCancelled { .. } => "validator_slash_cancelled",
+            Event::CommissionChanged { .. } => "validator_commission_changed",
+            Event::Proposed { .. } => "validator_proposed",
+            Event::Voted { .. } => "validator_voted",
             _ => return intents,
         };
         if own {

@@ -68,6 +68,10 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         seat_slack_blocks: 60,
         reveal_blocks: 40,
         unbonding_blocks: 1_000,
+        slash_hold_blocks: 5,
+        slash_hold_ms: TimeMs(3_000),
+        voting_blocks: 2,
+        voting_ms: TimeMs(1_000),
         ..Params::local()
     };
     let draft = Genesis {
@@ -75,6 +79,9 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         chain_name: "palisade-local-actors".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
         conformance: protocol::engine::CONFORMANCE_DIGEST,
+        protocol: 1,
+        reward_pool: Amount::ZERO,
+        guardian: None,
         params,
         accounts,
         validators: (1..=validators).map(validator).collect(),

@@ -54,14 +54,14 @@ fn a_double_vote_is_tombstoned() {
     let events = cluster.events(0).into_iter();
     let slashed: Amount = events
         .filter_map(|(_, event)| match event {
-            Event::Slashed { validator, amount, .. } => {
+            Event::SlashHeld { validator, amount, .. } => {
                 assert_eq!(validator, faulty, "only the faulty validator is slashed");
                 Some(amount)
             }
             _ => None,
         })
         .fold(Amount::ZERO, Amount::saturating_add);
-    assert_eq!(slashed, Amount::pal(50), "five per cent of 1,000 PAL");
+    assert_eq!(slashed, Amount(562_500_000), "(3/4)² of 1,000 PAL");
     assert_eq!(state.evidence.len(), 1);
     for index in 0..3 {
         assert_eq!(*cluster.node(index).fatal().borrow(), None);
@@ -97,6 +97,7 @@ fn included_evidence_is_redundant_except_against_the_own_key() {
         time_ms: TimeMs(genesis.time_ms.0 + 200),
         id: BlockId::ZERO,
         builder: genesis.validators[0].id(&chain),
+        round: Round::ZERO,
         beacon: Digest::ZERO,
     };
     let before = State::genesis(&genesis).unwrap();

@@ -7,7 +7,7 @@ use actors::clock::wall;
 use net::{PeerInfo, Role};
 use protocol::output_grant::OutputGrant;
 use protocol::tx::{Bond, TxBody, Unbond};
-use protocol::units::Amount;
+use protocol::units::{Amount, Shares};
 
 use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet};
 use crate::node::{OBSERVER, key, node_key};
@@ -20,9 +20,10 @@ fn row(cluster: &Cluster, index: usize, other: usize) -> Option<PeerInfo> {
 }
 
 fn withdraw_all_but_one_upal(cluster: &Cluster, index: usize) {
-    let amount = Amount(cluster.genesis.validators[index].self_bond.0 - 1);
+    let row = &cluster.genesis.validators[index];
+    let (validator, shares) = (row.id(&cluster.genesis.chain_id), Shares(row.self_bond.0 - 1));
     let seed = u8::try_from(index + 1).unwrap();
-    cluster.submit(0, &operator(seed), TxBody::Unbond(Unbond { amount }));
+    cluster.submit(0, &operator(seed), TxBody::Unbond(Unbond { validator, shares }));
 }
 
 /// Method: the last validator is behind a sentry. Its return needs its session key's gossip to pass
@@ -57,7 +58,8 @@ fn a_validator_and_its_sentry_are_strangers_while_it_lacks_the_minimum_bond() {
     let (to, amount) = (operator(4).public().address(), Amount::pal(500));
     cluster.submit(0, &wallet(1), transfer(to, amount));
     cluster.wait(0, "the transfer", |snapshot| snapshot.state.balance(&to) > amount);
-    cluster.submit(0, &operator(4), TxBody::Bond(Bond { amount }));
+    let validator = cluster.genesis.validators[3].id(&cluster.genesis.chain_id);
+    cluster.submit(0, &operator(4), TxBody::Bond(Bond { validator, amount }));
     wait_for_role(Role::Sentry);
 
     // A certificate has the first votes that form a quorum. This one takes two hops, so it is only

@@ -37,18 +37,20 @@ pub(crate) enum Tag {
     Events,
     Chain,
     Validators,
+    Governance,
     Node,
     Health,
 }
 
 impl Tag {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Transactions,
         Self::Jobs,
         Self::Files,
         Self::Events,
         Self::Chain,
         Self::Validators,
+        Self::Governance,
         Self::Node,
         Self::Health,
     ];
@@ -61,6 +63,7 @@ impl Tag {
             Self::Events => ("events", "Events as they happen"),
             Self::Chain => ("chain", "Blocks and parameters"),
             Self::Validators => ("validators", "Validators, their seats and offences"),
+            Self::Governance => ("governance", "Proposals, upgrades and the pause"),
             Self::Node => ("node", "This node and its peers"),
             Self::Health => ("health", "Probes, also served by the metrics port"),
         };

@@ -61,6 +61,14 @@ pub(crate) fn height() -> ParameterBuilder {
     path("height", integer().minimum(Some(1)))
 }
 
+pub(crate) fn proposal_id() -> ParameterBuilder {
+    path("id", integer().minimum(Some(1)))
+}
+
+pub(crate) fn after_delegator() -> ParameterBuilder {
+    query("after", Ref::from_schema_name(wire::Address::name()), "`after` of the previous page.")
+}
+
 pub(crate) fn validator_id() -> ParameterBuilder {
     path("id", matching("^(palval1[0-9a-z]{59}|[0-9A-Fa-f]{64})$"))
         .description(Some("`palval1…`, or 64 hexadecimal digits."))

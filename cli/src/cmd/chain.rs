@@ -1,18 +1,18 @@
 //! `palisade chain …`: prints chain state, parameters, blocks and validators. Other commands also
 //! use [`key_value_lines`] and [`list_lines`] to print API responses as text.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use api::amount::format_pal;
 use api::blocks::Block;
+use api::chain::ChainParams;
 use api::validators::{Validator, ValidatorState};
 use api::{ErrorCode, Exit, printable, refuse};
 use clap::Subcommand;
 use node::home::Chain;
 use node::problem::from_error;
-use palisade_sdk::{Client, Trust, faulty_node};
+use palisade_sdk::{Client, Trust};
 use protocol::digest::ChainId;
 use protocol::light_client::Checkpoint;
 use protocol::units::Height;
@@ -57,11 +57,12 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
             output.document(&chain, || chain_lines(&chain));
         }
         ChainCommand::Params => {
-            let found = node.transport.params()?;
+            let mut found = ChainParams { proof: None, ..node.transport.params()? };
             if let Some(chain) = local_chain(&node, node.status()?.chain_id)? {
-                check_params(&found.params, &chain)?;
+                let verified = node.client(&chain).params()?.entries().into_iter();
+                found.params = verified.map(|(name, value)| (name.to_owned(), value)).collect();
             }
-            output.document(&found, || key_value_lines(&found));
+            output.document(&found, || key_value_lines(&found.params));
         }
         ChainCommand::Block { block } => {
             let block = checked_block(context, &node, block.as_deref())?;
@@ -123,19 +124,6 @@ fn local_chain(node: &NodeClient, theirs: ChainId) -> Result<Option<Chain>> {
         }
         Err(error) if from_error(&error).code == ErrorCode::HomeMissing => Ok(None),
         Err(error) => Err(error),
-    }
-}
-
-/// Fails unless the node's parameters are those of the genesis file.
-fn check_params(found: &BTreeMap<String, u64>, chain: &Chain) -> Result<()> {
-    let entries = chain.genesis.params.entries().into_iter();
-    let ours: BTreeMap<String, u64> =
-        entries.map(|(name, value)| (name.to_owned(), value)).collect();
-    match ours.keys().chain(found.keys()).find(|name| ours.get(*name) != found.get(*name)) {
-        Some(name) => {
-            Err(faulty_node(format!("the node's parameter {name} is not as in the genesis")).into())
-        }
-        None => Ok(()),
     }
 }
 

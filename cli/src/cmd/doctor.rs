@@ -68,7 +68,12 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     let mut rows = sandbox_rows.clone();
     if !args.sandbox {
         let config = context.home.load_config(context.global.config.as_deref())?.config;
-        rows.push(host::conformance(&context.home, sandbox_config));
+        let running =
+            context.home.api_file().exists().then(|| context.node_client().ok()).flatten();
+        let required =
+            running.as_ref().and_then(|node| Some(node.transport.governance().ok()?.conformance));
+        rows.push(host::conformance(&context.home, required, sandbox_config));
+        rows.extend(host::upgrade(&context.home, running.and_then(|node| node.status().ok())));
         rows.extend(host::rows(&context.home, &config));
         if args.profile >= CheckProfile::Deploy {
             let expected = args.genesis_hash.as_ref();

@@ -117,6 +117,11 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "Submit it again; palisade job explain JOB shows what each seat did.",
     ),
     (
+        "upgrade",
+        "The job failed: it still ran in the last block before an upgrade. Its price is refunded",
+        "Submit it again: palisade job submit.",
+    ),
+    (
         "contested",
         "Two attestations of a job differ, so an answer needs more than half of the stake",
         "palisade job explain JOB shows who attested what.",

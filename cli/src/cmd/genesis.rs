@@ -57,6 +57,9 @@ pub(crate) enum GenesisCommand {
         /// Initial balance of an account, such as pal1...=5000PAL; can be repeated.
         #[arg(long, value_name = "ADDRESS=AMOUNT", value_parser = parse_account)]
         fund: Vec<GenesisAccount>,
+        /// The money from which blocks are paid; by default ten minimum bonds.
+        #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+        reward_pool: Option<u64>,
         /// File to write the rules to.
         #[arg(long, value_name = "FILE", default_value = "rules.toml")]
         to: PathBuf,
@@ -116,8 +119,8 @@ struct RulesWritten<'a> {
 
 pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
     match command {
-        GenesisCommand::New { name, preset, fund, to } => {
-            write_rules(context, name, *preset, fund, to)
+        GenesisCommand::New { name, preset, fund, reward_pool, to } => {
+            write_rules(context, name, *preset, fund, reward_pool.map(Amount), to)
         }
         GenesisCommand::Entry(args) => entry::run(context, args),
         GenesisCommand::Build { rules, entries, to } => build(context, rules, entries, to),
@@ -155,13 +158,21 @@ fn write_rules(
     name: &str,
     preset: Preset,
     accounts: &[GenesisAccount],
+    reward_pool: Option<Amount>,
     to: &Path,
 ) -> Result<Exit> {
     let params = match preset {
         Preset::Network => Params::network(),
         Preset::Local => Params::local(),
     };
-    let mut text = founding::rules_template(name, TimeMs(unix_millis()), &params);
+    let mut text = founding::RulesTemplate {
+        chain_name: name,
+        time: TimeMs(unix_millis()),
+        protocol: ledger::PROTOCOL_VERSION,
+        reward_pool: reward_pool.unwrap_or(params.self_bond_min.share(10, 1)),
+        params: &params,
+    }
+    .to_string();
     for GenesisAccount { address, balance } in accounts {
         text += &format!("\n[[account]]\naddress = \"{address}\"\nbalance = {}\n", balance.0);
     }

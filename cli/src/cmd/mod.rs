@@ -11,6 +11,7 @@ pub(crate) mod doctor;
 pub(crate) mod evidence;
 pub(crate) mod explain;
 pub(crate) mod genesis;
+pub(crate) mod gov;
 pub(crate) mod init;
 pub(crate) mod job;
 pub(crate) mod keys;
@@ -24,10 +25,12 @@ mod registration;
 pub(crate) mod sandbox;
 mod sender;
 pub(crate) mod sign_state;
+pub(crate) mod stake;
 pub(crate) mod status;
 pub(crate) mod testnet;
 pub(crate) mod tx;
 mod unsigned;
+pub(crate) mod upgrade;
 pub(crate) mod validator;
 
 use std::io::IsTerminal as _;
@@ -101,6 +104,9 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Keys(command) => keys::run(context, &command),
         Command::SignState(command) => sign_state::run(context, &command),
         Command::Validator(command) => validator::run(context, &command),
+        Command::Stake(command) => stake::run(context, &command),
+        Command::Gov(command) => gov::run(context, &command),
+        Command::Upgrade(command) => upgrade::run(context, &command),
         Command::Job(command) => job::run(context, &command),
         Command::Model(command) => model::run(context, &command),
         Command::Account(command) => account::run(context, &command),

@@ -78,7 +78,7 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
 fn put(context: &Context, model: &Model) -> Result<()> {
     let node = context.node_client()?;
     let chain = node.chain()?;
-    model.check_size(&chain.genesis.params)?;
+    model.check_size(&node.client(&chain).params()?)?;
     model.upload(&node.uploader(&chain)?)?;
     let (root, name, size) = (model.root(), &model.manifest.name, model.manifest.file.size);
     let document =

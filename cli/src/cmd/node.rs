@@ -188,6 +188,7 @@ fn remove_chain_data<'a>(
     chain: &Chain,
     lock: &'a HomeLock,
 ) -> Result<(StoppedData<'a>, Option<KeptBlocks>)> {
+    node::run::HaltFile::remove(&context.home);
     let segments = run::segment_sizes(&context.checked_config()?.config, &chain.genesis);
     let data = StoppedData { dir: context.home.data_dir(), chain: chain.id, segments, lock };
     // It is within the data directory, which may be a volume of its own.

@@ -10,6 +10,7 @@ use api::status::{Status, SyncStatus};
 use api::validators::{AvailabilityState, Validator, ValidatorList, ValidatorState};
 use api::{ErrorCode, printable, refuse};
 use protocol::digest::{Address, ValidatorId};
+use protocol::tx::Unbond;
 use protocol::units::{Amount, Height};
 
 use super::Context;
@@ -54,20 +55,26 @@ impl Share {
     }
 }
 
-/// Fails if the chain would stop once this operator has unbonded `amount`.
+/// Fails if the chain would stop once this account has unbonded these shares.
 pub(super) fn check_unbond(
     context: &Context,
     node: &NodeClient,
-    operator: Address,
-    amount: Amount,
+    delegator: Address,
+    unbond: &Unbond,
 ) -> Result<()> {
-    let bond_min = node.chain()?.genesis.params.self_bond_min;
-    let change = |row: &Validator| {
-        let left =
-            row.stake.saturating_sub(if row.operator == operator { amount } else { Amount::ZERO });
-        (if left >= bond_min { left.min(row.active_stake) } else { Amount::ZERO }, true)
-    };
+    let params = node.chain()?.genesis.params;
     node.transport.wait_until_ready()?;
+    let Some(delegation) = node.transport.delegation(&delegator, unbond.validator)? else {
+        return Ok(());
+    };
+    let amount = delegation.stake.share(unbond.shares.0, delegation.shares.0);
+    let change = |row: &Validator| {
+        let amount = if row.id == unbond.validator { amount } else { Amount::ZERO };
+        let own = if row.operator == delegator { amount } else { Amount::ZERO };
+        let eligible = params
+            .eligible_stake(row.stake.saturating_sub(amount), row.self_bond.saturating_sub(own));
+        (eligible.min(row.active_stake), true)
+    };
     observe(context, || Ok((node.status()?, node.transport.validators()?)), change)
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use api::{ErrorCode, Exit, Problem};
+use keystore::KeyRole;
 use node::home::Chain;
 use node::problem::from_error;
 use palisade_sdk::{Inclusion, SignedTx, Wallet};
@@ -14,8 +15,11 @@ use protocol::tx::{Registrant, TxBody};
 use protocol::units::Height;
 
 use super::Context;
+use super::account::IncludedTx;
 use super::unsigned::UnsignedFile;
 use crate::client::node_client::NodeClient;
+
+const NAME_THE_SIGNER: &str = "Name the account that will sign: --from ADDRESS.";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct SenderArgs {
@@ -23,7 +27,7 @@ pub(crate) struct SenderArgs {
     /// that has the key.
     #[arg(long, value_name = "FILE")]
     unsigned: Option<PathBuf>,
-    /// With --unsigned: the account that will sign; by default the operator of this node's validator.
+    /// With --unsigned: the account that will sign. An operator's commands default to this node's operator.
     #[arg(long, value_name = "ADDRESS", requires = "unsigned")]
     from: Option<Address>,
     /// With --unsigned: number of blocks for which the transaction is valid.
@@ -73,6 +77,21 @@ impl<'a> Sender<'a> {
         Ok(Self { context, node, chain, signer })
     }
 
+    /// Without `--unsigned`, the home's key of this role signs.
+    pub(super) fn with_role(
+        context: &'a Context,
+        node: &'a NodeClient,
+        args: &SenderArgs,
+        role: KeyRole,
+    ) -> Result<Self> {
+        if role == KeyRole::Wallet && args.unsigned.is_some() && args.from.is_none() {
+            return Err(Problem::new(ErrorCode::Usage, "any wallet could sign this transaction")
+                .hint(NAME_THE_SIGNER)
+                .into());
+        }
+        Self::new(context, node, args, |chain| node.signer(chain, role))
+    }
+
     pub(super) fn address(&self) -> Address {
         match &self.signer {
             Signer::Key(wallet) => wallet.address(),
@@ -94,6 +113,15 @@ impl<'a> Sender<'a> {
             Signer::Key(_) => None,
             Signer::Offline { valid_until, .. } => Some(*valid_until),
         }
+    }
+
+    /// Sends one transaction, and prints a document of this schema once it is included.
+    pub(super) fn send_one(&self, schema: &'static str, body: &TxBody) -> Result<Exit> {
+        self.send(&[&|_| Ok(body.clone())], |tx, included| {
+            self.context.output.document(&IncludedTx::new(schema, tx, included), || {
+                format!("{} included at height {}", body.kind().name(), included.height)
+            });
+        })
     }
 
     /// Sends the transactions one after the other, and has `print` report the last one once it is
@@ -130,7 +158,7 @@ impl<'a> Sender<'a> {
 fn own_operator(context: &Context, node: &NodeClient) -> Result<Address> {
     let Some(id) = super::validator::own_id(context, node, &node.status()?)? else {
         let problem = Problem::new(ErrorCode::Usage, "no validator has this node's keys");
-        return Err(problem.hint("Name the account that will sign: --from ADDRESS.").into());
+        return Err(problem.hint(NAME_THE_SIGNER).into());
     };
     Ok(node.transport.validator(&id.to_text())?.validator.operator)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use api::status::{Check, Liveness, Readiness, Status, StatusSchema};
+use api::status::{Check, GovernanceStatus, Liveness, Readiness, Status, StatusSchema};
 use api::validators::AvailabilityState;
 use api::{ErrorCode, Exit, Problem, printable, refuse};
 use node::config::NodeRole;
@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Context;
+use super::gov::describe_deadline;
 use crate::client::node_client::NodeClient;
 
 use crate::output::Format;
@@ -216,11 +217,33 @@ fn format_status(status: &Status, with_checks: bool) -> String {
             "{state}: in no first call of a job, and called later only if the others do not suffice"
         )),
     }
+    lines.extend(governance_lines(&status.governance));
     for check in status.checks.iter().filter(|check| with_checks && !check.ok) {
         lines.push(format!("- {}: {}", check.check, check.detail));
         lines.extend(check.fix.iter().map(|fix| format!("  fix: {fix}")));
     }
     lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
+}
+
+fn governance_lines(governance: &GovernanceStatus) -> impl Iterator<Item = String> {
+    let upgrade = governance.upgrade.iter().map(|upgrade| {
+        if governance.upgrade_unprepared {
+            format!(
+                "warning: not prepared for the upgrade to {upgrade}: palisade upgrade prepare FILE"
+            )
+        } else {
+            format!("prepared for protocol {} from height {}", upgrade.protocol, upgrade.height)
+        }
+    });
+    let pause = governance
+        .paused_until
+        .iter()
+        .map(|until| format!("new jobs are paused until {}", describe_deadline(until)));
+    let votes = governance
+        .proposals_to_vote
+        .iter()
+        .map(|id| format!("a proposal lacks this validator's vote: palisade gov show {id}"));
+    upgrade.chain(pause).chain(votes)
 }
 
 fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit> {

@@ -11,7 +11,7 @@ use keystore::file::read_user_file;
 use palisade_sdk::Client;
 use protocol::limits::SIGNED_TX_BYTES_MAX;
 use protocol::signed::Signed;
-use protocol::tx::{Tx, TxBody, Unbond};
+use protocol::tx::{Tx, TxBody};
 
 use super::{Context, quorum, unsigned};
 use crate::client::node_client::NodeClient;
@@ -88,8 +88,8 @@ fn split_lines(path: &Path) -> Option<Vec<Vec<u8>>> {
 
 fn check_quorum(context: &Context, node: &NodeClient, bytes: &[u8]) -> Result<()> {
     match Signed::<Tx>::from_bytes(bytes).map(|signed| signed.message) {
-        Ok(Tx { signer, body: TxBody::Unbond(Unbond { amount }), .. }) => {
-            quorum::check_unbond(context, node, signer.address(), amount)
+        Ok(Tx { signer, body: TxBody::Unbond(body), .. }) => {
+            quorum::check_unbond(context, node, signer.address(), &body)
         }
         _ => Ok(()),
     }

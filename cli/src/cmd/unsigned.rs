@@ -7,21 +7,23 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use api::amount::format_pal;
+use api::amount::{format_pal, format_rate};
+use api::governance::Action;
 use api::{ErrorCode, Exit, Problem, printable, refuse};
 use keystore::file::{self, read_user_file};
 use protocol::codec::{decode_canonical, encode};
-use protocol::digest::{Address, ChainId};
+use protocol::digest::{Address, ChainId, ValidatorId};
 use protocol::genesis::founding;
 use protocol::keys::SecretKey;
 use protocol::limits::SIGNED_TX_BYTES_MAX;
 use protocol::signed::Signed;
-use protocol::tx::{Registrant, Tx, TxBody};
+use protocol::tx::{Registrant, Tx, TxBody, Unbond};
 use protocol::units::Height;
 use serde::{Deserialize, Serialize};
 
 use super::Context;
 use super::genesis::{entry_text, write_new};
+use super::validator::is_own;
 use crate::client::node_client::decrypt;
 
 const SCHEMA: &str = "palisade.unsigned-tx/1";
@@ -132,8 +134,8 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
         false => format!("{from}, on chain {chain}, until height {valid_until}:"),
     }];
     for tx in &txs {
-        let words =
-            in_words(&tx.body).ok_or_else(|| malformed(&"this kind is not signed offline"))?;
+        let words = in_words(&tx.body, &Registrant { chain, operator: from, nonce: tx.nonce })
+            .ok_or_else(|| malformed(&"this kind is not signed offline"))?;
         let cost = format!(" (nonce {}, fee {})", tx.nonce, format_pal(tx.fee.0));
         lines.push(format!("  {words}{}", if is_entry { "" } else { &cost }));
     }
@@ -177,14 +179,37 @@ fn signed_lines(txs: Vec<Tx>, key: &SecretKey, chain: &ChainId) -> String {
 }
 
 /// All that a transaction does; `None` for the kinds that no command writes unsigned.
-fn in_words(body: &TxBody) -> Option<String> {
+fn in_words(body: &TxBody, signer: &Registrant) -> Option<String> {
     let key_line = |role: &str, key: &dyn std::fmt::Display| format!("\n    {role:<9} {key}");
+    let named = |id: ValidatorId| {
+        let whose = if is_own(id, signer) { "your own" } else { "another operator's" };
+        format!("{whose} validator {}", id.to_text())
+    };
     Some(match body {
         TxBody::Transfer(body) => format!("send {} to {}", format_pal(body.amount.0), body.to),
-        TxBody::Bond(body) => format!("add {} to the validator's stake", format_pal(body.amount.0)),
-        TxBody::Unbond(body) => {
-            format!("withdraw {} of the validator's stake", format_pal(body.amount.0))
+        TxBody::Bond(body) => {
+            format!("add {} to the stake of {}", format_pal(body.amount.0), named(body.validator))
         }
+        TxBody::Unbond(Unbond { validator, shares }) => {
+            format!(
+                "withdraw {shares} shares ({} less past slashes) from {}",
+                format_pal(shares.0),
+                named(*validator)
+            )
+        }
+        TxBody::ClaimRewards(body) => format!("claim the rewards from {}", named(body.validator)),
+        TxBody::SetCommission(body) => {
+            format!("set the validator's commission to {}", format_rate(body.rate_bps))
+        }
+        TxBody::Propose(body) => format!(
+            "propose to {}; text hash {}",
+            Action::from(body.action.clone()),
+            body.text_hash
+        ),
+        TxBody::Vote(body) => {
+            format!("vote {} on proposal {}", if body.yes { "yes" } else { "no" }, body.proposal)
+        }
+        TxBody::Pause(_) => "ask for a pause of new jobs, as the guardian".to_owned(),
         TxBody::Unjail(_) => "release the validator from jail".to_owned(),
         TxBody::SetPayout(body) => {
             format!("pay all future earnings of the validator to {}", body.to)

@@ -13,18 +13,26 @@ use clap::Subcommand;
 use keystore::{KeyRole, file};
 use node::home::Chain;
 use node::keys::rotation;
+use palisade_sdk::faulty_node;
 use protocol::digest::{Address, ValidatorId};
-use protocol::tx::{Bond, ChangePeer, Registrant, SetPayout, TxBody, Unbond};
+use protocol::events::JailReason;
+use protocol::limits::COMMISSION_BPS_MAX;
+use protocol::tx::{Bond, ChangePeer, Registrant, SetCommission, SetPayout, TxBody};
 use protocol::units::{Amount, Height};
 use serde::Serialize;
 
+use super::Context;
 use super::account::{IncludedTx, address_of};
 use super::chain::labelled_lines;
 use super::registration::{self, Host, check_self_bond};
 use super::sender::{Sender, SenderArgs};
-use super::{Context, quorum};
+use super::stake::{self, UnbondArgs};
 use crate::admin;
 use crate::client::node_client::NodeClient;
+
+const SCHEMA: &str = "palisade.validator/1";
+/// Bounds the time that a false nonce costs [`is_own`], to seconds.
+const NONCES_SEARCHED: u64 = 10_000_000;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ValidatorCommand {
@@ -47,13 +55,16 @@ pub(crate) enum ValidatorCommand {
         sender: SenderArgs,
     },
     /// Withdraw stake. It remains slashable until the unbonding period ends.
-    Unbond {
-        /// Amount to withdraw, such as 100PAL. A validator that withdraws all stake exits.
-        #[arg(value_parser = parse_amount)]
-        amount: u64,
-        /// Withdraw even if the validators that are online would then lack a quorum.
-        #[arg(long)]
-        force: bool,
+    Unbond(UnbondArgs),
+    /// Have the rewards of the operator's own stake paid to the payout address.
+    Claim(SenderArgs),
+    /// Set the operator's part of the rewards of blocks.
+    ///
+    /// A lower commission applies at once, and a higher one after the unbonding period.
+    Commission {
+        /// From 0 to 100, such as 7.5.
+        #[arg(value_name = "PERCENT", value_parser = parse_percent)]
+        rate_bps: u16,
         #[command(flatten)]
         sender: SenderArgs,
     },
@@ -104,13 +115,13 @@ pub(crate) struct JoinArgs {
 
 pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit> {
     let node = &context.node_client()?;
-    let operator = |args| operator(context, node, args);
+    let operator = |args| Sender::with_role(context, node, args, KeyRole::Operator);
     match command {
         ValidatorCommand::Status { id } => status(context, node, id.as_deref()),
         ValidatorCommand::Join(args) => join(context, node, args),
         ValidatorCommand::Rotate { role: Some(role), sender } if role == "peer" => {
             let operator = operator(sender)?;
-            send(context, &operator, change_peer(context, node, &operator)?)
+            operator.send_one(SCHEMA, &change_peer(context, node, &operator)?)
         }
         ValidatorCommand::Rotate { role, sender } => {
             rotate::rotate(context, &operator(sender)?, role.as_deref())
@@ -123,36 +134,79 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
             let (operator, validators) =
                 (operator(sender)?, node.transport.validators()?.validators);
             context.output.progress(&describe_share(&validators, operator.address(), *amount));
-            send(context, &operator, TxBody::Bond(Bond { amount: Amount(*amount) }))
+            let validator = operated_id(node, &operator)?;
+            operator.send_one(SCHEMA, &TxBody::Bond(Bond { validator, amount: Amount(*amount) }))
         }
-        ValidatorCommand::Unbond { amount, force, sender } => {
-            let (operator, amount) = (operator(sender)?, Amount(*amount));
-            // A transaction that is signed offline is checked when it is sent.
-            if !force && operator.wallet().is_some() {
-                quorum::check_unbond(context, node, operator.address(), amount)?;
-            }
-            send(context, &operator, TxBody::Unbond(Unbond { amount }))
+        ValidatorCommand::Unbond(args) => {
+            let operator = operator(&args.sender)?;
+            operator.send_one(
+                SCHEMA,
+                &stake::unbond(context, node, &operator, operated_id(node, &operator)?, args)?,
+            )
+        }
+        ValidatorCommand::Claim(sender) => {
+            let operator = operator(sender)?;
+            operator.send_one(
+                SCHEMA,
+                &stake::claim(context, node, &operator, operated_id(node, &operator)?)?,
+            )
+        }
+        &ValidatorCommand::Commission { rate_bps, ref sender } => {
+            context
+                .output
+                .progress("an increase waits for the unbonding period: palisade validator status");
+            operator(sender)?.send_one(SCHEMA, &TxBody::SetCommission(SetCommission { rate_bps }))
         }
         ValidatorCommand::Unjail(sender) => {
             let (operator, path) = (operator(sender)?, "/v1/admin/heartbeat");
             // The node's signatures of a recent block prove to the ledger that it is running.
             let heartbeat: api::admin::Heartbeat =
                 admin::post(context, operator.wallet(), path, &serde_json::Map::new())?;
-            send(context, &operator, TxBody::Unjail(heartbeat.into()))
+            operator.send_one(SCHEMA, &TxBody::Unjail(heartbeat.into()))
         }
         ValidatorCommand::Payout { to, sender } => {
             let to = address_of(node, Some(to))?;
-            send(context, &operator(sender)?, TxBody::SetPayout(SetPayout { to }))
+            operator(sender)?.send_one(SCHEMA, &TxBody::SetPayout(SetPayout { to }))
         }
     }
 }
 
-fn operator<'a>(
-    context: &'a Context,
-    node: &'a NodeClient,
-    args: &SenderArgs,
-) -> Result<Sender<'a>> {
-    Sender::new(context, node, args, |chain| node.signer(chain, KeyRole::Operator))
+/// Converts a percentage with up to two decimals to basis points.
+fn parse_percent(text: &str) -> Result<u16, &'static str> {
+    let number = text.trim_end_matches(['%', ' ']);
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let bps = format!("{whole}{fraction:0<2}").parse().ok();
+    bps.filter(|bps| !whole.is_empty() && fraction.len() <= 2 && *bps <= COMMISSION_BPS_MAX)
+        .ok_or("expected 0 to 100, with at most two decimals")
+}
+
+/// Whether an account has registered this validator before it came to its nonce. The id shows that, so a node
+/// cannot pass off another's validator as the operator's own.
+pub(super) fn is_own(id: ValidatorId, Registrant { chain, operator, nonce }: &Registrant) -> bool {
+    (0..NONCES_SEARCHED.min(*nonce))
+        .any(|earlier| ValidatorId::derive(chain, operator, earlier) == id)
+}
+
+/// The id of the sender's validator; of one that has exited only if it has no other.
+fn operated_id(node: &NodeClient, sender: &Sender<'_>) -> Result<ValidatorId> {
+    node.transport.wait_until_ready()?;
+    let operator = sender.address();
+    let account = Registrant {
+        chain: sender.chain.id,
+        operator,
+        nonce: node.transport.account(&operator)?.nonce,
+    };
+    let rows =
+        node.transport.validators()?.validators.into_iter().filter(|row| row.operator == operator);
+    match rows.max_by_key(|row| {
+        !matches!(row.state, ValidatorState::Unbonding | ValidatorState::Tombstoned)
+    }) {
+        Some(row) if is_own(row.id, &account) => Ok(row.id),
+        Some(row) => {
+            Err(faulty_node(format!("{operator} has not registered {}", row.id.to_text())).into())
+        }
+        None => refuse!(ErrorCode::StakingNotOperator, "{operator} operates no validator"),
+    }
 }
 
 fn check_synced(node: &NodeClient) -> Result<()> {
@@ -181,14 +235,6 @@ fn change_peer(context: &Context, node: &NodeClient, operator: &Sender<'_>) -> R
     Ok(TxBody::ChangePeer(ChangePeer { peer_id }))
 }
 
-fn send(context: &Context, operator: &Sender<'_>, body: TxBody) -> Result<Exit> {
-    operator.send(&[&|_| Ok(body.clone())], |tx, included| {
-        context.output.document(&IncludedTx::new("palisade.validator/1", tx, included), || {
-            format!("{} included at height {}", body.kind().name(), included.height)
-        });
-    })
-}
-
 #[derive(Serialize)]
 struct Joined {
     #[serde(flatten)]
@@ -201,7 +247,7 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     let chain = node.chain()?;
     check_synced(node)?;
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
-    let operator = operator(context, node, sender)?;
+    let operator = Sender::with_role(context, node, sender, KeyRole::Operator)?;
     let validators = node.transport.validators()?.validators;
     context.output.progress(&describe_share(&validators, operator.address(), self_bond));
     context.output.progress(&describe_risks(&chain, self_bond));
@@ -230,7 +276,7 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
 /// Describes the share of the voting power that an operator's validator would have after adding
 /// `bond`. Adds a warning at 25 % or more: blocks need more than two thirds of the power, so an
 /// outage of such a validator leaves little margin.
-fn describe_share(validators: &[Validator], operator: Address, bond: u64) -> String {
+pub(super) fn describe_share(validators: &[Validator], operator: Address, bond: u64) -> String {
     let (mut own, mut others) = (u128::from(bond), 0_u128);
     for row in validators {
         if row.operator == operator {
@@ -253,7 +299,7 @@ fn describe_share(validators: &[Validator], operator: Address, bond: u64) -> Str
 fn describe_risks(chain: &Chain, self_bond: u64) -> String {
     let params = &chain.genesis.params;
     format!(
-        "bond {}; double signing costs 5 % of the stake and bans the validator for good; a wrong \
+        "bond {}; double signing costs at least 5 % of the stake and bans the validator for good; a wrong \
          result costs 5 % of the stake, at least {}, and jails the validator after a hold of {} \
          blocks; unbonding takes {} blocks",
         format_pal(self_bond),
@@ -303,19 +349,27 @@ fn status_lines(
         ("moniker", row.moniker.clone()),
         ("state", row.state.to_string()),
         ("stake", format!("{}, of which {} is active", pal(row.stake), pal(row.active_stake))),
-    ];
-    lines.extend(unbonding.iter().map(|entry| {
-        ("unbonding", format!("{}, paid out from height {} on", pal(entry.amount), entry.matures))
-    }));
-    lines.extend(row.held_slashes.iter().map(|slash| {
+        ("own stake", format!("{}, one of {} delegations", pal(row.self_bond), row.delegations)),
+        ("commission", stake::describe_commission(row)),
         (
-            "held slash",
-            format!("{} until height {}, for job {}", pal(slash.amount), slash.until, slash.job),
-        )
+            "earned",
+            format!(
+                "{} in seats, {} as commission, {} for all stake",
+                pal(row.earnings.seats),
+                pal(row.earnings.commission),
+                pal(row.earnings.shared)
+            ),
+        ),
+    ];
+    lines.extend(unbonding.iter().map(|entry| ("unbonding", stake::describe_unbonding(entry))));
+    lines.extend(row.held_slashes.iter().map(|slash| {
+        let cause = slash.job.map_or_else(|| slash.offence.to_string(), |job| format!("job {job}"));
+        ("held slash", format!("{} until height {}, for {cause}", pal(slash.amount), slash.until))
     }));
     lines.extend(row.jailed_until.map(|until| ("jailed until", height(until))));
     lines.extend([
         ("last vote", row.last_vote.map_or_else(|| "none recently".to_owned(), height)),
+        ("turns", format!("{} of the last 20 missed", row.missed_turns)),
         ("availability", row.availability.state.to_string()),
         ("seats", format!("{} open, {} of the last 20 missed", row.open_seats, row.misses)),
         ("operator", row.operator.to_string()),
@@ -360,11 +414,14 @@ pub(super) fn own_id(
 /// height `active_from` or later, which it does automatically.
 fn next_step(validator: &Validator, height: Height) -> String {
     use ValidatorState::{Active, Candidate, Jailed, Tombstoned};
-    let Validator { stake, active_stake, active_from, .. } = *validator;
+    let Validator { eligible_stake: stake, active_stake, active_from, .. } = *validator;
     let new_stake = format_pal(stake.0.saturating_sub(active_stake.0));
     let ahead = |at: Option<Height>| at.filter(|at| *at > height);
     match (validator.state, ahead(validator.jailed_until), ahead(validator.next_keys_from)) {
         (Tombstoned, ..) => "none: a tombstoned validator cannot return".to_owned(),
+        (Jailed, ..) if validator.jailed_for == Some(JailReason::Downtime) => {
+            "keep the node running: it ends the jail for downtime after its term".to_owned()
+        }
         (Jailed, Some(until), _) => {
             format!("can unjail at height {until} (in {} blocks)", until.0 - height.0)
         }
@@ -393,12 +450,12 @@ fn next_step(validator: &Validator, height: Height) -> String {
 /// The next step of a validator that votes.
 fn step_to_get_seats(validator: &Validator) -> String {
     let availability = validator.availability;
-    match (validator.held_slashes.first(), availability.state, availability.until) {
-        (Some(held), ..) => format!(
-            "a slash of {} is held until height {}: palisade job explain {}",
+    let held = validator.held_slashes.iter().find_map(|held| Some((held, held.job?)));
+    match (held, availability.state, availability.until) {
+        (Some((held, job)), ..) => format!(
+            "a slash of {} is held until height {}: palisade job explain {job}",
             format_pal(held.amount.0),
-            held.until,
-            held.job
+            held.until
         ),
         (None, AvailabilityState::Available, _) => "palisade status --check".to_owned(),
         (None, AvailabilityState::Drained, _) => "palisade drain --off".to_owned(),
@@ -430,6 +487,14 @@ mod tests {
             detail,
             stake: Amount(stake),
             active_stake: Amount(active),
+            eligible_stake: Amount(stake),
+            self_bond: Amount(stake),
+            delegations: 1,
+            commission_bps: 0,
+            commission_increase: None,
+            earnings: api::validators::Earnings::default(),
+            missed_turns: 0,
+            jailed_for: None,
             jailed_until: None,
             availability: Availability { state: AvailabilityState::Available, until: None },
             held_slashes: Vec::new(),
@@ -483,9 +548,24 @@ mod tests {
         validator.availability =
             Availability { state: AvailabilityState::Suspended, until: Some(Height(30)) };
         assert!(next_step(&validator, Height(20)).ends_with("suspension after height 30"));
-        let held = HeldSlash { job: JobId::ZERO, amount: Amount::pal(5), until: Height(90) };
+        let held = HeldSlash {
+            offence: api::evidence::Offence::WrongResult,
+            job: Some(JobId::ZERO),
+            amount: Amount::pal(5),
+            until: Height(90),
+        };
         validator.held_slashes.push(held);
         let step = next_step(&validator, Height(20));
         assert!(step.starts_with("a slash of 5 PAL is held until height 90"), "{step}");
+    }
+
+    #[test]
+    fn a_commission_is_a_percentage_with_two_decimals() {
+        for (text, bps) in [("0", 0), ("7.5", 750), ("0.01", 1), ("100%", 10_000)] {
+            assert_eq!(parse_percent(text), Ok(bps));
+        }
+        for text in ["", "%", "100.01", "0.001", "-1", "1e1", "99999"] {
+            assert!(parse_percent(text).is_err(), "{text}");
+        }
     }
 }

@@ -93,7 +93,8 @@ fn check_equivocation(net: &Cluster, profile: &str, offence: &str) {
     for node in HONEST {
         wait_for_state(net, node, "tombstoned");
     }
-    let amount = Amount(STAKE).share(5, 100).0;
+    // (3x)² for a quarter of the stake.
+    let amount = Amount(STAKE).share(9, 16).0;
     let reward = Amount(amount).share(5, 100).0;
     for node in HONEST {
         let slashes = net.wait_for_slashes(node);
@@ -126,13 +127,13 @@ fn check_equivocation(net: &Cluster, profile: &str, offence: &str) {
 
 #[test]
 fn double_vote_is_slashed_and_tombstoned() {
-    let net = Cluster::up("double-vote");
+    let net = Cluster::for_slashes("double-vote");
     check_equivocation(&net, "double-vote", "double_vote");
 }
 
 #[test]
 fn double_proposal_is_slashed_and_tombstoned() {
-    let net = Cluster::up("double-proposal");
+    let net = Cluster::for_slashes("double-proposal");
     check_equivocation(&net, "double-proposal", "double_proposal");
 }
 

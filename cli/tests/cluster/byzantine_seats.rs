@@ -39,7 +39,7 @@ fn operator_balance(net: &Cluster, node: &str) -> u64 {
 /// as always. The slash is held and then executed, and pays what the later seats lack.
 #[test]
 fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
-    let net = Cluster::with_jobs("wrong-result");
+    let net = Cluster::for_slashes("wrong-result");
     let digits = JobFiles::digits(&net);
     net.testnet("byzantine", &[FAULTY, "wrong-result"]);
     let balance = operator_balance(&net, FAULTY);

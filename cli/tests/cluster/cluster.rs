@@ -106,6 +106,16 @@ impl Cluster {
         Self::with_genesis(name, light(), JOB_GENESIS, &[])
     }
 
+    /// Like [`Self::with_jobs`], for a test that follows the money of a slash: the hold is short, and
+    /// the reward pool is empty.
+    pub(crate) fn for_slashes(name: &'static str) -> Self {
+        let genesis = format!(
+            "{JOB_GENESIS}slash_hold_blocks = 6\nslash_hold_ms = 3000\nvoting_blocks = 3\n\
+             voting_ms = 1500\nreward_pool = \"0 PAL\"\n"
+        );
+        Self::with_genesis(name, light(), &genesis, &[])
+    }
+
     /// Like [`Self::with_jobs`], for a test that needs much CPU time.
     pub(crate) fn with_jobs_busy(name: &'static str) -> Self {
         Self::with_genesis(name, busy(), JOB_GENESIS, &[])

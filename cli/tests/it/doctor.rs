@@ -67,7 +67,7 @@ fn every_check_has_a_requirement_and_a_remedy() {
     let printed: Vec<&str> =
         rows.iter().filter_map(|row| row["check"].as_str()).filter(is_numbered).collect();
     assert_eq!(printed, listed);
-    assert_eq!(listed.len(), 19, "D1 to D11 and P1 to P8");
+    assert_eq!(listed.len(), 21, "D1 to D11 and P1 to P10");
     // No node runs, so the checks that need one fail.
     assert_eq!(row(&document, "P1 validators")["verdict"], "fail");
     let (local, _) = run_doctor(dir.path(), &[]);

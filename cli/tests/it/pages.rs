@@ -29,9 +29,10 @@ const ESCAPED: &str = "&lt;img src=x onerror=alert(1)&gt;";
 const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
-const ELEMENT_IDS: [(&str, &str); 14] = [
+const ELEMENT_IDS: [(&str, &str); 15] = [
     ("/", "height finality validators jobs slash-banner health"),
     ("/validators", "validator-rows"),
+    ("/proposals", "proposal-rows"),
     ("/blocks", "block-rows"),
     ("/jobs", "job-rows"),
     ("/evidence", "evidence-rows slash-rows"),

@@ -11,6 +11,7 @@ use protocol::genesis::Genesis;
 use protocol::units::Height;
 
 use crate::jobs::{Notices, Preparations};
+use crate::params::KnownParams;
 use crate::payments::SentDir;
 use crate::receipt::VerifiedHeaders;
 use crate::{Result, Transport, Trust};
@@ -35,6 +36,7 @@ pub struct Client {
     pub(crate) notices: Arc<Notices>,
     pub(crate) preparations: Arc<Preparations>,
     pub(crate) headers: Arc<VerifiedHeaders>,
+    pub(crate) params: Arc<KnownParams>,
 }
 
 impl Client {
@@ -56,6 +58,7 @@ impl Client {
             notices: Arc::default(),
             preparations: Arc::default(),
             headers: Arc::default(),
+            params: Arc::default(),
         }
     }
 

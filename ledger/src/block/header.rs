@@ -36,6 +36,9 @@ impl State {
     pub fn check_header(&self, header: &Header) -> Result<BlockContext, BlockInvalid> {
         let head = self.head();
         let expected = head.height.next();
+        if self.needs_newer_release() {
+            return Err(BlockInvalid::Protocol(self.protocol()));
+        }
         if header.version != HEADER_VERSION {
             return Err(BlockInvalid::Version(header.version));
         }
@@ -65,6 +68,7 @@ impl State {
             time_ms: header.time_ms,
             id: header.id(),
             builder: header.builder,
+            round: header.build_round,
             beacon: self.check_builder(header)?,
         })
     }

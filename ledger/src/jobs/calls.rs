@@ -90,7 +90,8 @@ impl State {
 
     fn has_room(&self, id: &ValidatorId, work: Fuel) -> bool {
         let lane = self.params().lane(work);
-        self.open_work(id, lane).saturating_add(work) <= self.params().capacity(lane)
+        // A job that was submitted under higher limits can exceed the whole capacity.
+        self.open_work(id, lane).saturating_add(work) <= self.params().capacity(lane).max(work)
     }
 
     fn standing(&self, id: &ValidatorId, work: Fuel) -> Standing {
@@ -137,7 +138,7 @@ pub(super) fn start_queued(ctx: &mut Context, lane: Lane) -> Result<(), Invarian
         let seats = u16::try_from(call.len()).unwrap_or(u16::MAX);
         // The price falls short only if the set has changed since the submission. Waiting for it to change
         // back would let such jobs clog the queue.
-        if spec.expiry < height || spec.max_price < before.params().price_min(spec, seats) {
+        if spec.expiry < height || spec.max_price < before.params_of(job)?.price_min(spec, seats) {
             settlement::expire(ctx, job)?;
             continue;
         }

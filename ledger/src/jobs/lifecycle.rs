@@ -15,7 +15,7 @@ use protocol::validators::ValidatorSet;
 use super::{JobHead, Phase, Seat, SeatState, calls, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
-use crate::staking::{Attendance, hold_slash, record_attendance};
+use crate::staking::{Attendance, hold_wrong_result, record_attendance};
 
 pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
@@ -43,8 +43,14 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
         };
         advance(ctx, job, head, set)?;
     }
-    calls::start_queued(ctx, Lane::Short)?;
-    calls::start_queued(ctx, Lane::Long)?;
+    if ctx.state.upgrade_at(height.next()).is_some() {
+        for job in ctx.state.running_jobs() {
+            settlement::end_for_upgrade(ctx, job)?;
+        }
+    } else if ctx.state.governance().pause.is_none() {
+        calls::start_queued(ctx, Lane::Short)?;
+        calls::start_queued(ctx, Lane::Long)?;
+    }
     // More jobs than a block can add, so this does not fall behind for long.
     for job in ctx.state.jobs_to_clear(height, BLOCK_TXS_MAX) {
         clear(ctx, job)?;
@@ -77,7 +83,7 @@ fn judge(
     ctx.emit(Event::Final { job, client: head.client, answer });
     let mut offenders = Vec::new();
     for seat in head.seats.iter().filter(|seat| seat.answer().is_some_and(|own| own != answer)) {
-        hold_slash(ctx, seat.validator, seat.stake, job);
+        hold_wrong_result(ctx, seat.validator, seat.stake, job);
         offenders.push(seat.validator);
     }
     ctx.state.put_job(job, head);

@@ -41,7 +41,7 @@ pub enum SeatState {
     },
     /// The job became final without it, and its node has yet to show that it runs.
     Overdue,
-    /// The job became final without it, and nothing more is expected.
+    /// The job was decided without it, and nothing more is expected.
     Released,
 }
 

@@ -25,7 +25,7 @@ use crate::staking::{Attendance, add_claim, record_attendance};
 
 fn seat_reward(ctx: &Context, job: JobId, head: &JobHead) -> Result<Amount, InvariantBroken> {
     let answer = head.answer.ok_or_else(|| InvariantBroken(format!("job {job} is not final")))?;
-    Ok(ctx.state.params().seat_reward(ctx.state.spec(job)?, &answer))
+    Ok(ctx.state.params_of(job)?.seat_reward(ctx.state.spec(job)?, &answer))
 }
 
 /// Refunds all that a job which has just become final cannot cost any more, so that its receipt shows
@@ -123,7 +123,7 @@ pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), In
         FailCode::NotAttested
     };
     if code != FailCode::NotAttested {
-        let seat_price = ctx.state.params().seat_price(head.work, 0);
+        let seat_price = ctx.state.params_of(job)?.seat_price(head.work, 0);
         escrow::burn(ctx, job, Amount(seat_price.0.saturating_mul(head.first_call.into())))?;
     }
     let client = head.client;
@@ -133,6 +133,17 @@ pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), In
     }
     ctx.emit(Event::Failed { job, client, code });
     end(ctx, job, Phase::Failed(code))
+}
+
+/// Ends a job that still runs in the last block before an upgrade, so that two engines never judge it.
+pub(super) fn end_for_upgrade(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+    ctx.update_job(job, |head| {
+        for seat in head.seats.iter_mut().filter(|seat| seat.is_open()) {
+            seat.state = SeatState::Released;
+        }
+    })?;
+    ctx.emit(Event::Failed { job, client: ctx.job(job)?.client, code: FailCode::Upgrade });
+    end(ctx, job, Phase::Failed(FailCode::Upgrade))
 }
 
 /// Ends a queued job that cannot start.

@@ -25,6 +25,7 @@ pub(crate) fn submit(
     body: &SubmitJob,
     tx: TxId,
 ) -> Result<(), TxError> {
+    ctx.state.check_not_paused()?;
     let spec = &body.spec;
     check_spec(ctx, spec)?;
     check_expiry(ctx, spec)?;
@@ -54,7 +55,8 @@ pub(crate) fn submit(
         amounts: EscrowAmounts::default(),
         seats: Vec::new(),
     };
-    ctx.state.requests.put(job, JobRequest { version: 1, nonce, tx, spec: spec.clone() });
+    let request = JobRequest { version: 1, nonce, tx, spec: spec.clone(), prices: params.prices() };
+    ctx.state.requests.put(job, request);
     ctx.state.put_job(job, head);
     escrow::lock(ctx, job, payer, spec.max_price)?;
     ctx.emit(Event::Queued { job, client, tx });

@@ -4,34 +4,38 @@
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
-use protocol::digest::{Address, ValidatorId};
+use protocol::digest::{Address, TxId, ValidatorId};
 use protocol::events::Event;
 use protocol::fault_injection::InjectedFault;
 use protocol::limits::{SET_DELAY_BLOCKS, UNBONDING_ENTRIES_MAX};
-use protocol::tx::{Bond, Unbond};
-use protocol::units::{Amount, Height, TimeMs};
+use protocol::tx::{Bond, DELEGATION_FEE, Unbond};
+use protocol::units::{Amount, Height, Shares};
 
-use super::Exit;
-use super::registration::operated_validator;
+use super::activation::limit_active_stake;
+use super::registration::check_not_exited;
+use super::rewards::pay_rewards;
+use super::{Delegation, Exit};
 use crate::account::check_balance;
 use crate::context::Context;
+use crate::deadline::Deadline;
 use crate::error::TxError;
-use crate::layout::UnbondingKey;
+use crate::fees;
 use crate::money::{Compartment, InvariantBroken, Reason};
 use crate::table::Record;
 
-/// Stake that was withdrawn and is paid out to the operator once it has matured.
+/// Number of entries that a block pays out. Those of many delegators can mature at once when a hold ends.
+const PAYOUTS_MAX: usize = 256;
+
+/// Shares that were withdrawn. They are paid out at the value that they have when they mature.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Unbonding {
     pub version: u8,
-    /// The amount that remains after slashes.
-    pub amount: Amount,
-    /// The amount before slashes.
-    pub started_with: Amount,
-    /// The lowest height at which it is paid out.
-    pub matures: Height,
-    /// The earliest block time at which it is paid out.
-    pub matures_ms: TimeMs,
+    pub delegator: Address,
+    pub shares: Shares,
+    /// The height of the withdrawal.
+    pub started: Height,
+    /// The earliest payout.
+    pub matures: Deadline,
 }
 
 impl Canonical for Unbonding {
@@ -39,7 +43,8 @@ impl Canonical for Unbonding {
 }
 
 impl Record for Unbonding {
-    type Key = UnbondingKey;
+    /// Validator, and a number that is higher for each later entry.
+    type Key = (ValidatorId, u64);
     const MODULE: u8 = 2;
     const KIND: u8 = 1;
 }
@@ -57,54 +62,83 @@ fn check_bond_change(ctx: &Context, amount: Amount) -> Result<(), TxError> {
     Ok(())
 }
 
-/// Adds stake. It gets voting power only after the validator's node has shown that it is running,
-/// by signing this block or a later one in an `Activate` or `Unjail` ([`super::activation`]).
-pub(crate) fn bond(ctx: &mut Context, operator: Address, body: &Bond) -> Result<(), TxError> {
-    let (validator, row) = operated_validator(ctx, &operator)?;
-    check_bond_change(ctx, body.amount)?;
-    check_balance(ctx, operator, body.amount)?;
-    let bonded = row.bonded.checked_add(body.amount).ok_or(TxError::Overflow)?;
-    let (from, to) = (Compartment::Balance(operator), Compartment::Bonded(validator));
-    ctx.move_money(from, to, body.amount, Reason::Bond)?;
-    let height = ctx.block.height;
-    ctx.update_validator(validator, |row| {
-        row.active_from = row.active_from.max(height);
-    })?;
-    ctx.emit(Event::Bonded { validator, amount: body.amount, bonded });
+/// Adds stake. It gets voting power with the next heartbeat of the validator's node
+/// ([`super::activation`]).
+pub(crate) fn bond(
+    ctx: &mut Context,
+    delegator: Address,
+    &Bond { validator, amount }: &Bond,
+    tx: TxId,
+) -> Result<(), TxError> {
+    let row = ctx.state.validators.get(&validator).ok_or(TxError::UnknownValidator)?;
+    check_not_exited(row)?;
+    if ctx.state.held_slashes_of(&validator).next().is_some() {
+        return Err(TxError::SlashHeld);
+    }
+    check_bond_change(ctx, amount)?;
+    if row.operator == delegator {
+        let height = ctx.block.height;
+        ctx.update_validator(validator, |row| row.active_from = row.active_from.max(height))?;
+    }
+    if !ctx.state.delegations.contains(&(validator, delegator)) {
+        fees::burn_storage_fee(ctx, delegator, DELEGATION_FEE, tx)?;
+    }
+    buy_shares(ctx, validator, delegator, amount)?;
+    let bonded = ctx.validator(&validator)?.bonded();
+    ctx.emit(Event::Bonded { validator, delegator, amount, bonded });
     Ok(())
 }
 
-/// Withdraws stake. A validator that withdraws all of it has exited for ever. One that keeps less
-/// than `self_bond_min` only becomes inactive, and may bond again.
-pub(crate) fn unbond(ctx: &mut Context, operator: Address, body: &Unbond) -> Result<(), TxError> {
-    let (id, row) = operated_validator(ctx, &operator)?;
-    // The minimum does not apply to withdrawing all stake.
-    if body.amount == Amount::ZERO || body.amount != row.bonded {
-        check_bond_change(ctx, body.amount)?;
-    }
-    let remaining = row
-        .bonded
-        .checked_sub(body.amount)
-        .ok_or(TxError::NotBonded { bonded: row.bonded, asked: body.amount })?;
-    if row.unbonding_entries >= UNBONDING_ENTRIES_MAX {
-        return Err(TxError::TooManyUnbonding { entries: row.unbonding_entries });
-    }
-    start_unbonding(ctx, id, body.amount)?;
-    if remaining == Amount::ZERO {
-        ctx.update_validator(id, |row| row.exit = Some(Exit::Gone))?;
-    }
-    Ok(())
-}
-
-/// Starts the unbonding period of this much stake, during which it stays slashable.
-pub(crate) fn start_unbonding(
+pub(super) fn buy_shares(
     ctx: &mut Context,
     id: ValidatorId,
+    delegator: Address,
     amount: Amount,
+) -> Result<(), TxError> {
+    let mut delegation = pay_rewards(ctx, id, delegator)?;
+    check_balance(ctx, delegator, amount)?;
+    let shares = ctx.validator(&id)?.pool.shares_for(amount).ok_or(TxError::PoolDiluted)?;
+    ctx.move_money(Compartment::Balance(delegator), Compartment::Stake(id), amount, Reason::Bond)?;
+    delegation.shares = delegation.shares.saturating_add(shares);
+    Ok(store_delegation(ctx, id, delegator, delegation)?)
+}
+
+/// Withdraws stake, also from a validator that has exited. A validator whose operator withdraws all of its
+/// own has exited for ever. With less than `self_bond_min` it only becomes inactive.
+pub(crate) fn unbond(
+    ctx: &mut Context,
+    delegator: Address,
+    &Unbond { validator, shares }: &Unbond,
+) -> Result<(), TxError> {
+    let row = ctx.state.validators.get(&validator).ok_or(TxError::UnknownValidator)?;
+    let Delegation { shares: bonded, unbonding, .. } = ctx.state.delegation(validator, delegator);
+    if shares > bonded {
+        return Err(TxError::NotBonded { bonded, asked: shares });
+    }
+    // The minimum does not apply to withdrawing all stake.
+    if shares == Shares::ZERO || shares != bonded {
+        check_bond_change(ctx, row.pool.value(shares))?;
+    }
+    if unbonding.len() >= UNBONDING_ENTRIES_MAX {
+        return Err(TxError::TooManyUnbonding { entries: unbonding.len() });
+    }
+    if row.operator == delegator && shares == bonded {
+        ctx.update_validator(validator, |row| row.exit = Some(Exit::Gone))?;
+    }
+    Ok(start_unbonding(ctx, validator, delegator, shares)?)
+}
+
+/// Starts the unbonding period of shares that the delegator has.
+pub(super) fn start_unbonding(
+    ctx: &mut Context,
+    id: ValidatorId,
+    delegator: Address,
+    shares: Shares,
 ) -> Result<(), InvariantBroken> {
-    if amount == Amount::ZERO {
+    if shares == Shares::ZERO {
         return Ok(());
     }
+    let mut delegation = pay_rewards(ctx, id, delegator)?;
     let number = ctx.next_unbonding_number()?;
     let params = ctx.state.params();
     let period = if InjectedFault::EarlyMaturity.is_active() {
@@ -112,47 +146,81 @@ pub(crate) fn start_unbonding(
     } else {
         params.unbonding_blocks
     };
-    let matures = ctx.block.height.plus(period);
-    let matures_ms = ctx.block.time_ms.saturating_add(params.unbonding_ms);
-    // The row starts empty, and `move_money` below moves the stake into it.
-    let row =
-        Unbonding { version: 1, amount: Amount::ZERO, started_with: amount, matures, matures_ms };
-    ctx.state.add_unbonding((id, number), row);
+    let (started, matures) = (ctx.block.height, ctx.block.after(period, params.unbonding_ms));
+    ctx.state
+        .unbonding
+        .put((id, number), Unbonding { version: 1, delegator, shares, started, matures });
+    delegation.shares = delegation.shares.saturating_sub(shares);
+    delegation.unbonding.push(number);
+    store_delegation(ctx, id, delegator, delegation)?;
     ctx.update_validator(id, |row| {
-        row.unbonding_entries = row.unbonding_entries.saturating_add(1);
+        row.pool.unbonding_shares = row.pool.unbonding_shares.saturating_add(shares)
     })?;
-    let (from, to) = (Compartment::Bonded(id), Compartment::Unbonding(id, number));
-    ctx.move_money(from, to, amount, Reason::Unbond)?;
-    ctx.emit(Event::Unbonding { validator: id, amount, matures });
+    let amount = ctx.validator(&id)?.pool.value(shares);
+    ctx.emit(Event::Unbonding { validator: id, delegator, amount, matures: matures.height });
+    limit_active_stake(ctx, id)
+}
+
+/// Writes or deletes a delegation, and keeps the pool's counts of bonded shares and delegations in step.
+pub(super) fn store_delegation(
+    ctx: &mut Context,
+    id: ValidatorId,
+    delegator: Address,
+    new: Delegation,
+) -> Result<(), InvariantBroken> {
+    let old = ctx.state.delegations.get(&(id, delegator)).map(|row| row.shares);
+    let stays = new.shares > Shares::ZERO || !new.unbonding.is_empty();
+    ctx.update_validator(id, |row| {
+        let pool = &mut row.pool;
+        pool.bonded_shares =
+            pool.bonded_shares.saturating_sub(old.unwrap_or_default()).saturating_add(new.shares);
+        pool.delegations =
+            pool.delegations.saturating_sub(old.is_some().into()).saturating_add(stays.into());
+        if row.operator == delegator {
+            pool.own_shares = new.shares;
+        }
+    })?;
+    if stays {
+        ctx.state.delegations.put((id, delegator), new);
+    } else {
+        ctx.state.delegations.remove(&(id, delegator));
+    }
     Ok(())
 }
 
-/// Pays out matured stake, oldest first, at most `limit` entries. Stake that can still be slashed waits.
-pub(crate) fn pay_matured(ctx: &mut Context, limit: usize) -> Result<(), InvariantBroken> {
-    let before = ctx.state.clone();
-    let free =
-        before.unbonding_by_age().filter(|(id, _)| before.held_slashes_of(id).next().is_none());
-    for (id, number) in free.take(limit) {
-        let Some(row) = ctx.state.unbonding.get(&(id, number)).cloned() else {
-            return Err(InvariantBroken(format!("unbonding {number} of {id} is missing")));
-        };
-        // Withdrawn stake still votes at the height after its withdrawal, so it must stay slashable
-        // until evidence of that height has expired, and the jobs that count it are decided.
-        let unbonded_at = row.matures.minus(ctx.state.params().unbonding_blocks);
-        let (now, time) = (ctx.block.height, ctx.block.time_ms);
-        let is_slashable = !before.evidence_expired(unbonded_at.next(), now, time)
-            || before.oldest_running().is_some_and(|at| at < unbonded_at.plus(SET_DELAY_BLOCKS));
-        if now < row.matures || time < row.matures_ms || is_slashable {
-            return Ok(());
-        }
-        let operator = ctx.operator_of(&id)?;
-        let (from, to) = (Compartment::Unbonding(id, number), Compartment::Balance(operator));
-        ctx.move_money(from, to, row.amount, Reason::Matured)?;
-        ctx.state.remove_unbonding((id, number));
+/// Pays out matured stake, that of each validator oldest first. Stake that can still be slashed waits.
+pub(crate) fn pay_matured(ctx: &mut Context) -> Result<(), InvariantBroken> {
+    let (before, block) = (ctx.state.clone(), ctx.block);
+    // Withdrawn stake still votes at the height after its withdrawal, so it must stay slashable
+    // until evidence of that height has expired, and the jobs that count it are decided.
+    let is_free = |entry: &Unbonding| {
+        block.has_reached(entry.matures)
+            && before.evidence_expired(entry.started.next(), block.height, block.time_ms)
+            && before.oldest_running().is_none_or(|at| at >= entry.started.plus(SET_DELAY_BLOCKS))
+    };
+    let matured = before
+        .validators
+        .iter()
+        .filter(|(id, row)| {
+            row.pool.unbonding_shares > Shares::ZERO && before.held_slashes_of(id).next().is_none()
+        })
+        .flat_map(|(id, _)| before.unbonding_of(id).take_while(|(_, entry)| is_free(entry)));
+    for (&(id, number), &Unbonding { delegator, shares, .. }) in matured.take(PAYOUTS_MAX) {
+        let amount = ctx.validator(&id)?.pool.value(shares);
+        ctx.move_money(
+            Compartment::Stake(id),
+            Compartment::Balance(delegator),
+            amount,
+            Reason::Matured,
+        )?;
         ctx.update_validator(id, |row| {
-            row.unbonding_entries = row.unbonding_entries.saturating_sub(1);
+            row.pool.unbonding_shares = row.pool.unbonding_shares.saturating_sub(shares)
         })?;
-        ctx.emit(Event::Unbonded { validator: id, amount: row.amount });
+        ctx.state.unbonding.remove(&(id, number));
+        let mut delegation = ctx.state.delegation(id, delegator);
+        delegation.unbonding.retain(|own| *own != number);
+        store_delegation(ctx, id, delegator, delegation)?;
+        ctx.emit(Event::Unbonded { validator: id, delegator, amount });
     }
     Ok(())
 }

@@ -3,35 +3,39 @@
 //! |cause|term|
 //! |---|---|
 //! |slash for a wrong result|`jail_wrong_blocks`, doubled for the second within `jail_doubling_blocks`; the third removes the validator|
+//! |downtime ([`super::downtime`])|`jail_absence_blocks`|
 //! |double signing|tombstoned: removed for ever ([`crate::evidence`])|
 //!
-//! After its term, a validator stays jailed until the operator sends an Unjail transaction.
+//! After its term, a validator stays jailed until the operator sends an Unjail transaction. After downtime,
+//! a heartbeat of its node suffices.
 
 use bincode::{Decode, Encode};
 use protocol::digest::{Address, EvidenceId, ValidatorId};
-use protocol::events::Event;
+use protocol::events::{Event, JailReason};
 use protocol::fault_injection::InjectedFault;
 use protocol::tx::Heartbeat;
 use protocol::units::{Amount, Height};
 
+use super::Turns;
 use super::activation::check_heartbeat;
 use super::bonding::start_unbonding;
 use super::registration::operated_validator;
 use crate::context::Context;
 use crate::error::TxError;
-use crate::money::{Compartment, InvariantBroken};
+use crate::money::InvariantBroken;
 
-/// Exclusion from consensus and jobs until the operator sends an Unjail transaction.
+/// Exclusion from consensus and jobs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Jail {
-    /// Unjail is possible from this height.
+    pub reason: JailReason,
+    /// Release is possible from this height.
     pub until: Height,
 }
 
 /// Why a validator is excluded for ever.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Exit {
-    /// It withdrew all stake, or was removed after its third wrong result.
+    /// Its operator withdrew all its stake, or it was removed after its third wrong result.
     Gone,
     /// It equivocated, as this evidence proves.
     Tombstoned(EvidenceId),
@@ -66,7 +70,7 @@ pub(super) fn jail_for_wrong_result(
         u32::try_from(count.saturating_sub(1)).unwrap_or(u32::MAX)
     };
     let factor = 1_u64.checked_shl(doublings).unwrap_or(u64::MAX);
-    put_in_jail(ctx, id, height.plus(term.saturating_mul(factor)))?;
+    put_in_jail(ctx, id, JailReason::WrongResult, height.plus(term.saturating_mul(factor)))?;
     let has_exited = ctx.state.validators.get(&id).is_none_or(|row| row.exit.is_some());
     if count >= WRONG_RESULTS_TO_EXPEL && !has_exited {
         expel(ctx, id, Exit::Gone)?;
@@ -75,21 +79,27 @@ pub(super) fn jail_for_wrong_result(
 }
 
 /// Jails a validator. If it is jailed already, the later end applies.
-fn put_in_jail(ctx: &mut Context, id: ValidatorId, until: Height) -> Result<(), InvariantBroken> {
+pub(super) fn put_in_jail(
+    ctx: &mut Context,
+    id: ValidatorId,
+    reason: JailReason,
+    until: Height,
+) -> Result<(), InvariantBroken> {
     let mut longest = until;
     ctx.update_validator(id, |row| {
         longest = row.jail.map_or(until, |jail| jail.until.max(until));
-        row.jail = Some(Jail { until: longest });
+        row.jail = Some(Jail { reason, until: longest });
+        row.turns = Turns::default();
     })?;
-    ctx.emit(Event::Jailed { validator: id, until: longest });
+    ctx.emit(Event::Jailed { validator: id, reason, until: longest });
     Ok(())
 }
 
-/// Excludes a validator for ever and starts to unbond the rest of its stake.
+/// Excludes a validator for ever and starts to unbond its operator's stake. Delegators unbond theirs.
 pub(crate) fn expel(ctx: &mut Context, id: ValidatorId, exit: Exit) -> Result<(), InvariantBroken> {
     ctx.update_validator(id, |row| row.exit = Some(exit))?;
-    let rest = ctx.held(Compartment::Bonded(id));
-    start_unbonding(ctx, id, rest)
+    let row = ctx.validator(&id)?;
+    start_unbonding(ctx, id, row.operator, row.pool.own_shares)
 }
 
 /// Releases a validator from jail after its term. A recent heartbeat activates all bonded stake. After
@@ -105,7 +115,7 @@ pub(crate) fn unjail(
         return Err(TxError::Jailed { until: jail.until });
     }
     let active_stake = match check_heartbeat(ctx, validator, &row, heartbeat) {
-        Ok(()) => row.bonded,
+        Ok(()) => row.eligible_stake(ctx.state.params()),
         Err(TxError::StaleHeartbeat { .. }) => Amount::ZERO,
         Err(error) => return Err(error),
     };

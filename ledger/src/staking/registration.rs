@@ -1,17 +1,16 @@
 //! Registration of validators: an operator's account bonds stake and names the keys of its node.
 
 use protocol::digest::{Address, TxId, ValidatorId};
-use protocol::events::{Availability, Event};
+use protocol::events::Event;
 use protocol::genesis::{moniker_is_valid, peer_id_is_valid};
 use protocol::tx::{ChangePeer, RegisterValidator, Registrant, VALIDATOR_FEE};
-use protocol::units::Amount;
 
+use super::bonding::buy_shares;
 use super::{Exit, Validator};
 use crate::account::check_balance;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::fees;
-use crate::money::{Compartment, Reason};
 
 /// Registers a validator and bonds its initial stake, which has no voting power until it is
 /// activated. An account may register again once its validator has exited or was tombstoned. If a
@@ -31,30 +30,10 @@ pub(crate) fn register(
     check_registration(ctx, operator, nonce, body)?;
     let id = ValidatorId::derive(&ctx.state.chain_id(), &operator, nonce);
     let active_from = ctx.block.height.plus(ctx.state.params().activation_blocks);
-    let row = Validator {
-        version: 1,
-        operator,
-        moniker: body.moniker.clone(),
-        consensus_pk: body.consensus_pk,
-        session_pk: body.session_pk,
-        vrf_pk: body.vrf_pk,
-        peer_id: body.peer_id.clone(),
-        bonded: Amount::ZERO,
-        active_stake: Amount::ZERO,
-        active_from,
-        jail: None,
-        exit: None,
-        unbonding_entries: 0,
-        availability: Availability::Available,
-        misses: 0,
-        last_suspension: None,
-        last_report: None,
-        wrong_results: Vec::new(),
-        audit: None,
-    };
-    ctx.state.add_validator(id, row);
-    let (from, to) = (Compartment::Balance(operator), Compartment::Bonded(id));
-    ctx.move_money(from, to, body.self_bond, Reason::Bond)?;
+    let keys = (body.consensus_pk, body.session_pk, body.vrf_pk);
+    let row = Validator::new(operator, (&body.moniker, &body.peer_id), keys);
+    ctx.state.add_validator(id, Validator { active_from, ..row });
+    buy_shares(ctx, id, operator, body.self_bond)?;
     let self_bond = body.self_bond;
     ctx.emit(Event::Registered { validator: id, operator, self_bond, active_from });
     Ok(())
@@ -108,7 +87,7 @@ fn check_registration(
 /// The validator that an account operates, unless it has exited. If the account has had several and
 /// all have exited, one node may return `Tombstoned` and another `Exited`. Their APIs then report
 /// different errors, but consensus is not affected: the error is not part of the state.
-pub(super) fn operated_validator(
+pub(crate) fn operated_validator(
     ctx: &Context,
     operator: &Address,
 ) -> Result<(ValidatorId, Validator), TxError> {

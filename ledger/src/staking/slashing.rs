@@ -1,99 +1,67 @@
-//! Slashing: the amount for each offence, and its distribution.
+//! The amounts of slashes.
 //!
 //! |offence|slashed|paid out of it|
 //! |---|---|---|
-//! |double signing ([`crate::evidence`])|5 % of the stake in the set of that height|5 % to the reporter, at most 1,000 PAL|
-//! |wrong result (`held_slash`)|5 % of the stake at the job's start, at least `wrong_slash_min`|what the seats of its disputes lack, at most half|
+//! |double signing ([`crate::evidence`])|(3x)² of the stake in the set of that height, from 5 % to all|5 % to the reporter, at most 1,000 PAL|
+//! |wrong result|5 % of the stake at the job's start, at least `wrong_slash_min`|what the seats of its disputes lack|
 //!
-//! Slashed stake that is not paid out is burned. Jail terms are in `jail`.
+//! x is the share of the stake that has signed twice at about the same time, as in Polkadot's slash for
+//! equivocation. An accident of a small validator costs 5 %, and a fork by a third of the stake costs
+//! everything. Wrong results do not add up so, because a fault of the engine hits honest validators together.
 
-use protocol::digest::ValidatorId;
-use protocol::fault_injection::InjectedFault;
+use bincode::{Decode, Encode};
 use protocol::params::Params;
-use protocol::units::Amount;
+use protocol::units::{Amount, Height};
 
-use crate::context::Context;
-use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::state::State;
 
 const REPORTER_REWARD_MAX: Amount = Amount::pal(1_000);
+/// Shares of the stake are counted in this many parts. A third is a whole number, and the square fits.
+const PARTS: u64 = 3_000_000_000;
 
-/// The slash for double signing; `stake` is the voting power at the height of the offence.
-pub(crate) fn for_double_signing(stake: Amount) -> Amount {
-    stake.share(5, 100)
+/// A proved double signing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct DoubleSigning {
+    /// Height of the offence.
+    pub height: Height,
+    /// Height of the block with the evidence.
+    pub accepted: Height,
+    /// The offender's voting power at the offence.
+    pub stake: Amount,
+    /// The power of the whole set at the offence.
+    pub total_stake: Amount,
 }
 
-/// The part of a slash for double signing that the reporter of the evidence receives.
-pub(crate) fn reporter_reward(slashed: Amount) -> Amount {
+impl DoubleSigning {
+    /// The offender's share of the stake in [`PARTS`], rounded up.
+    fn parts(&self) -> u64 {
+        let others = self.total_stake.saturating_sub(self.stake);
+        PARTS.saturating_sub(Amount(PARTS).share(others.0, self.total_stake.0).0)
+    }
+}
+
+/// The slash for double signing, with all evidence that the chain has accepted so far.
+///
+/// Offences that were proved at about the same time count together too. A group could otherwise report itself
+/// for heights that lie far apart, before the evidence of its fork is included.
+pub(super) fn for_double_signing(state: &State, own: &DoubleSigning) -> Amount {
+    let is_near = |a: Height, b: Height| a.0.abs_diff(b.0) <= state.params().evidence_age_blocks;
+    let x = state
+        .validators
+        .iter()
+        .filter_map(|(_, row)| row.double_signing)
+        .filter(|other| is_near(other.height, own.height) || is_near(other.accepted, own.accepted))
+        .fold(0_u64, |sum, other| sum.saturating_add(other.parts()));
+    let tripled = x.saturating_mul(3).min(PARTS);
+    own.stake.share(tripled.saturating_pow(2), PARTS.pow(2)).max(own.stake.share(5, 100))
+}
+
+/// What the reporter of the evidence claims of a slash for double signing.
+pub(super) fn reporter_reward(slashed: Amount) -> Amount {
     slashed.share(5, 100).min(REPORTER_REWARD_MAX)
 }
 
 /// The slash for a wrong result; `stake` is the voting power at the job's start.
-pub(crate) fn for_wrong_result(params: &Params, stake: Amount) -> Amount {
+pub(super) fn for_wrong_result(params: &Params, stake: Amount) -> Amount {
     stake.share(5, 100).max(params.wrong_slash_min)
-}
-
-/// Slashed stake that has not been paid out or burned yet. It stays in its compartments until then.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct SlashedStake {
-    sources: Vec<(Compartment, Amount)>,
-}
-
-impl SlashedStake {
-    /// The amount that has not been paid out yet.
-    pub(crate) fn total(&self) -> Amount {
-        self.sources.iter().fold(Amount::ZERO, |sum, (_, amount)| sum.saturating_add(*amount))
-    }
-
-    /// Pays out at most `amount`, and returns the amount paid.
-    pub(crate) fn pay(
-        &mut self,
-        ctx: &mut Context,
-        to: Compartment,
-        amount: Amount,
-        reason: Reason,
-    ) -> Result<Amount, InvariantBroken> {
-        let mut paid = Amount::ZERO;
-        for (from, left) in &mut self.sources {
-            let part = (*left).min(amount.saturating_sub(paid));
-            ctx.move_money(*from, to, part, reason)?;
-            *left = left.saturating_sub(part);
-            paid = paid.saturating_add(part);
-        }
-        Ok(paid)
-    }
-
-    /// Burns the remainder, and returns the amount burned.
-    pub(crate) fn burn(mut self, ctx: &mut Context) -> Result<Amount, InvariantBroken> {
-        let rest = self.total();
-        self.pay(ctx, Compartment::Burned, rest, Reason::SlashBurn)
-    }
-}
-
-/// Slashes a validator by `amount`, or by all its stake if that is less. Bonded and unbonding stake
-/// are slashed in proportion, including stake that began to unbond before the offence. No money
-/// moves until the caller pays out or burns the returned [`SlashedStake`].
-pub(crate) fn slash(ctx: &Context, id: ValidatorId, amount: Amount) -> SlashedStake {
-    let mut sources = vec![(Compartment::Bonded(id), ctx.held(Compartment::Bonded(id)))];
-    for ((_, number), row) in ctx.state.unbonding_of(&id) {
-        sources.push((Compartment::Unbonding(id, *number), row.amount));
-    }
-    let total = SlashedStake { sources: sources.clone() }.total();
-    let amount =
-        if InjectedFault::DoubleSlash.is_active() { amount.saturating_add(amount) } else { amount };
-    let amount = amount.min(total);
-    let mut left = amount;
-    let mut shares = Vec::new();
-    for (from, held) in &sources {
-        let share = held.share(amount.0, total.0).min(left);
-        left = left.saturating_sub(share);
-        shares.push((*from, *held, share));
-    }
-    // The shares were rounded down. The first sources that still have stake cover the difference.
-    let mut slashed = SlashedStake::default();
-    for (from, held, share) in shares {
-        let extra = left.min(held.saturating_sub(share));
-        left = left.saturating_sub(extra);
-        slashed.sources.push((from, share.saturating_add(extra)));
-    }
-    slashed
 }

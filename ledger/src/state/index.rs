@@ -10,8 +10,8 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
 use super::job_index::JobIndex;
-use crate::layout::{PeriodKey, UnbondingKey};
-use crate::staking::{Power, SigningKeys, Unbonding, Validator};
+use crate::layout::PeriodKey;
+use crate::staking::{Power, SigningKeys, Validator};
 
 #[derive(Clone, Debug)]
 pub(super) struct Index {
@@ -20,8 +20,6 @@ pub(super) struct Index {
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
     vrf_keys: RedBlackTreeSetSync<VrfPublicKey>,
     pub(super) jobs: JobIndex,
-    /// Unbonding rows by sequence number, which is the order in which they mature.
-    maturing: RedBlackTreeSetSync<(u64, ValidatorId)>,
     /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
     superseded: RedBlackTreeSetSync<(Height, PeriodKey)>,
     /// Pending key rotations, by the height at which the new keys become valid.
@@ -37,7 +35,6 @@ impl Default for Index {
             keys: RedBlackTreeMapSync::new_sync(),
             vrf_keys: RedBlackTreeSetSync::new_sync(),
             jobs: JobIndex::default(),
-            maturing: RedBlackTreeSetSync::new_sync(),
             superseded: RedBlackTreeSetSync::new_sync(),
             scheduled_keys: RedBlackTreeSetSync::new_sync(),
             sets: RedBlackTreeMapSync::new_sync(),
@@ -62,10 +59,6 @@ impl Index {
         if row.exit.is_none() || !self.operators.contains_key(&row.operator) {
             self.operators.insert_mut(row.operator, id);
         }
-    }
-
-    pub(super) fn index_unbonding(&mut self, (id, number): UnbondingKey) {
-        self.maturing.insert_mut((number, id));
     }
 
     /// Indexes the keys of a validator. Schedules them if they become valid after height `next`.
@@ -102,17 +95,6 @@ impl State {
     pub(crate) fn add_validator(&mut self, id: ValidatorId, row: Validator) {
         self.index.index_validator(id, &row);
         self.validators.put(id, row);
-    }
-
-    pub(crate) fn add_unbonding(&mut self, key: UnbondingKey, row: Unbonding) {
-        self.index.index_unbonding(key);
-        self.unbonding.put(key, row);
-    }
-
-    pub(crate) fn remove_unbonding(&mut self, key: UnbondingKey) {
-        let (id, number) = key;
-        self.index.maturing.remove_mut(&(number, id));
-        self.unbonding.remove(&key);
     }
 
     /// Adds a row of voting power. Its height must exceed those of the validator's other rows.
@@ -189,11 +171,6 @@ impl State {
         self.index.sets.iter()
     }
 
-    /// The keys of all unbonding rows, oldest first.
-    pub(crate) fn unbonding_by_age(&self) -> impl Iterator<Item = UnbondingKey> {
-        self.index.maturing.iter().map(|(number, id)| (*id, *number))
-    }
-
     pub(super) fn rebuild_index(&mut self) {
         let mut index = Index::default();
         for (id, row) in self.validators.iter() {
@@ -202,9 +179,6 @@ impl State {
         let next = self.height().next();
         for (key, row) in self.signing_keys.iter() {
             index.index_keys(*key, row, next);
-        }
-        for (key, _) in self.unbonding.iter() {
-            index.index_unbonding(*key);
         }
         index.jobs = self.index_jobs();
         // Rows are sorted by validator, then by height.

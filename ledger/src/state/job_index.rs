@@ -8,7 +8,7 @@ use protocol::units::{Fuel, Height};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
-use crate::jobs::{JobHead, Phase, Seat, SeatState};
+use crate::jobs::{JobHead, JobRequest, Phase, Seat, SeatState};
 use crate::money::InvariantBroken;
 
 /// Jobs sorted by a height, then by id.
@@ -188,6 +188,10 @@ impl State {
         jobs.queued.iter().map(|(.., job)| *job).chain(jobs.due.iter().map(|(_, job)| *job))
     }
 
+    pub(crate) fn running_jobs(&self) -> Vec<JobId> {
+        up_to(&self.index.jobs.running, Height::MAX).collect()
+    }
+
     /// The height at which the oldest running job started.
     pub(crate) fn oldest_running(&self) -> Option<Height> {
         self.index.jobs.running.first().map(|(started, _)| *started)
@@ -203,18 +207,27 @@ impl State {
         up_to(&self.index.jobs.to_clear, height).take(limit).collect()
     }
 
-    pub(crate) fn spec(&self, job: JobId) -> Result<&JobSpec, InvariantBroken> {
-        let request = self.requests.get(&job).map(|request| &request.spec);
+    fn request(&self, job: JobId) -> Result<&JobRequest, InvariantBroken> {
+        let request = self.requests.get(&job);
         request.ok_or_else(|| InvariantBroken(format!("the request of job {job} is missing")))
     }
 
+    pub(crate) fn spec(&self, job: JobId) -> Result<&JobSpec, InvariantBroken> {
+        Ok(&self.request(job)?.spec)
+    }
+
+    /// The parameters, with the prices at which this job was submitted.
+    pub(crate) fn params_of(&self, job: JobId) -> Result<Params, InvariantBroken> {
+        Ok(self.params.with_prices(self.request(job)?.prices))
+    }
+
     pub(crate) fn put_job(&mut self, job: JobId, head: JobHead) {
-        self.index.jobs.replace(&self.config.params, job, self.jobs.get(&job), Some(&head));
+        self.index.jobs.replace(&self.params, job, self.jobs.get(&job), Some(&head));
         self.jobs.put(job, head);
     }
 
     pub(crate) fn remove_job(&mut self, job: JobId) {
-        self.index.jobs.replace(&self.config.params, job, self.jobs.get(&job), None);
+        self.index.jobs.replace(&self.params, job, self.jobs.get(&job), None);
         self.jobs.remove(&job);
         self.requests.remove(&job);
     }

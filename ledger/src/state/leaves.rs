@@ -1,13 +1,17 @@
 //! Export and import of the state, for storage and snapshots. Each row of a table becomes one leaf
 //! of the Merkle tree: a key and a value in bytes.
 
+use std::sync::Arc;
+
 use protocol::digest::sha256;
 use protocol::genesis::Genesis;
 use protocol::limits::STATE_VALUE_BYTES_MAX;
+use protocol::params::ParamsError;
 use protocol::snapshot::Leaf;
 use thiserror::Error;
 
 use super::State;
+use crate::layout::SingletonKey;
 use crate::root::position;
 
 /// Why [`State::from_leaves`] failed.
@@ -20,8 +24,10 @@ pub enum LoadError {
     Malformed(Vec<u8>),
     #[error("value of {len} bytes, at most {STATE_VALUE_BYTES_MAX} allowed")]
     TooLong { len: usize },
-    #[error("the row of the chain head or of the money pools is missing")]
+    #[error("a row that every state has is missing")]
     Incomplete,
+    #[error(transparent)]
+    Params(#[from] ParamsError),
 }
 
 impl State {
@@ -35,13 +41,17 @@ impl State {
             .chain(self.powers.leaves())
             .chain(self.signing_keys.leaves())
             .chain(self.held_slashes.leaves())
-            .chain(self.payouts.leaves());
+            .chain(self.payouts.leaves())
+            .chain(self.delegations.leaves());
         let jobs = self.jobs.leaves().chain(self.requests.leaves());
         chain
             .chain(self.accounts.leaves())
             .chain(staking)
             .chain(self.pools.leaves())
             .chain(jobs)
+            .chain(self.governance.leaves())
+            .chain(self.changed_params.leaves())
+            .chain(self.proposals.leaves())
             .chain(self.evidence.leaves())
     }
 
@@ -69,9 +79,11 @@ impl State {
                 None => return Err(LoadError::UnknownLeaf(key.to_vec())),
             }
         }
-        if state.chain.is_empty() || state.pools.is_empty() {
+        if state.chain.is_empty() || state.pools.is_empty() || state.governance.is_empty() {
             return Err(LoadError::Incomplete);
         }
+        let changed = state.changed_params.get(&SingletonKey).ok_or(LoadError::Incomplete)?;
+        state.params = Arc::new(genesis.params.with_changes(&changed.values)?);
         state.rebuild_index();
         state.tree = state.tree.update_hashed(hashed);
         Ok(state)
@@ -92,6 +104,10 @@ impl State {
             .or_else(|| self.requests.load(key, value))
             .or_else(|| self.held_slashes.load(key, value))
             .or_else(|| self.payouts.load(key, value))
+            .or_else(|| self.delegations.load(key, value))
+            .or_else(|| self.governance.load(key, value))
+            .or_else(|| self.changed_params.load(key, value))
+            .or_else(|| self.proposals.load(key, value))
             .or_else(|| self.evidence.load(key, value))
     }
 }

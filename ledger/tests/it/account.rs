@@ -8,8 +8,8 @@ use protocol::units::Amount;
 
 use crate::world::{World, address, transfer_to};
 
-/// Half of the fee goes to the operator of the block's builder, and half is burned. The sender also
-/// pays 10,000 upal, which are burned, for creating the recipient's account.
+/// Half of the fee goes to the block's builder, whose operator gets a tenth of it at once, and half
+/// is burned. The sender also burns 10,000 upal for creating the recipient's account.
 #[test]
 fn a_transfer_moves_money_and_splits_its_fee() {
     let mut world = World::new();
@@ -21,9 +21,9 @@ fn a_transfer_moves_money_and_splits_its_fee() {
     world.block(&[tx]);
     assert_eq!(world.balance("newcomer"), Amount(77));
     assert_eq!(world.balance("client-0"), Amount(5_000_000_000 - 77 - 10_000 - fee.0));
-    assert_eq!(world.balance(&builder_operator), Amount(5_000_000_000 + fee.0 / 2));
+    assert_eq!(world.balance(&builder_operator), Amount(5_000_000_000 + fee.0 / 2 / 10));
     assert_eq!(world.state.pools().burned, Amount(10_000 + fee.0 / 2));
-    assert_eq!(world.state.pools().fee_pool, Amount(fee.0 % 2));
+    assert_eq!(world.state.pools().reward_pool, Amount(fee.0 % 2));
     assert_eq!(world.state.account(&address("client-0")).nonce, 1);
     // The outcome lists sender and recipient, but not the operator that received part of the fee.
     let affected = ["client-0", "newcomer"].map(address);
@@ -62,7 +62,7 @@ fn an_odd_unit_of_a_fee_goes_to_the_pool() {
     let tx = world.sign("client-0", tx);
     world.block(&[tx]);
     let pools = world.state.pools();
-    assert_eq!((pools.burned, pools.fee_pool), (Amount(10_500), Amount(1)));
+    assert_eq!((pools.burned, pools.reward_pool), (Amount(10_500), Amount(1)));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use ledger::TxError;
 use protocol::digest::{BlockId, sha256};
 use protocol::events::Event;
 use protocol::keys::Signature;
-use protocol::tx::{Bond, Heartbeat, TxBody, Unbond};
+use protocol::tx::{Heartbeat, TxBody};
 use protocol::units::Amount;
 
 use crate::staking::{activate, heartbeat, registration};
@@ -20,7 +20,7 @@ fn power(world: &World, name: &str) -> Amount {
 
 fn bond(world: &mut World, operator: &str, pal: u64) {
     let amount = Amount::pal(pal);
-    let tx = world.wallet(operator, TxBody::Bond(Bond { amount }));
+    let tx = world.bond_own(operator, amount);
     world.block(&[tx]);
 }
 
@@ -92,7 +92,7 @@ fn every_bond_waits_for_a_later_heartbeat() {
     for round in 1..6 {
         bond(&mut world, "rich", 1);
         assert_eq!(power(&world, "late"), Amount::pal(3_000));
-        assert_eq!(world.row("late").bonded, Amount::pal(3_000 + round));
+        assert_eq!(world.row("late").bonded(), Amount::pal(3_000 + round));
         let error = world.refused(first_activation.clone());
         assert!(matches!(error, TxError::StaleHeartbeat { .. }), "{error}");
     }
@@ -120,7 +120,7 @@ fn inactive_stake_is_taken_first() {
     let mut world = World::new();
     bond(&mut world, "alice/operator", 500);
     let amount = Amount::pal(600);
-    let tx = world.wallet("alice/operator", TxBody::Unbond(Unbond { amount }));
+    let tx = world.unbond_own("alice/operator", amount);
     world.block(&[tx]);
     assert_eq!(power(&world, "alice"), Amount::pal(900));
     let error = world.refused(activate(&world, "alice"));

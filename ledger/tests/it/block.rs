@@ -112,8 +112,8 @@ fn golden_roots() {
     assert_eq!(world.state.root().to_string(), ROOT_AFTER_JOB);
 }
 
-const GENESIS_ROOT: &str = "5fbc9368cc6c467b081c134b3081479a1719ec81c11d5dc3df6c7fcaae33ba56";
-const ROOT_AFTER_JOB: &str = "7d139aacfd60239e019eb018ca5553876b6240b3dca944d75c50f598d1413cc0";
+const GENESIS_ROOT: &str = "35a5a29336695ee132a1b2efc496bd5f33c046c18ee1a1fc3932cd6cfefe1e2b";
+const ROOT_AFTER_JOB: &str = "10a593a6343ff40f5b85719acc38e50a1e2f303394d64a04c857f12ca2461017";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

@@ -67,34 +67,32 @@ fn double_proposal(world: &World, name: &str, height: Height) -> SubmitEvidence 
     SubmitEvidence { kind: EvidenceKind::DoubleProposal, a: seal(b"a"), b: seal(b"b") }
 }
 
-/// Of 1,000 PAL, 5 % (50 PAL) are slashed. The reporter gets 5 % of that (2.5 PAL), and the rest is
-/// burned. The remaining stake unbonds, and the validator is removed for ever.
+/// A quarter of the stake loses (3/4)² of its 1,000 PAL after the hold. The reporter gets 5 % of
+/// that, and the rest is burned. The validator is removed at once and for ever.
 #[test]
-fn a_double_vote_costs_five_percent_and_tombstones() {
+fn a_double_vote_is_slashed_and_tombstones() {
     let mut world = World::new();
     world.blocks(3);
     let burned = world.state.pools().burned;
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(&[tx]);
-    assert_eq!(
-        world.balance("rich"),
-        Amount(5_000_000_000 + 2_500_000),
-        "the reporter gets the reward and pays no fee"
-    );
-    assert_eq!(world.state.pools().burned, Amount(burned.0 + 47_500_000));
-    let row = world.row("mallory");
-    assert!(matches!(row.exit, Some(Exit::Tombstoned(_))));
-    assert_eq!(row.bonded, Amount::ZERO);
-    assert_eq!(world.unbonding("mallory"), [Amount::pal(950)]);
-    assert!(
-        world.events.iter().any(|event| matches!(event,
-        Event::Slashed { offence: Offence::DoubleVote, amount, .. } if *amount == Amount::pal(50)))
-    );
+    assert_eq!(world.balance("rich"), Amount::pal(5_000), "the reporter pays no fee");
+    assert!(matches!(world.row("mallory").exit, Some(Exit::Tombstoned(_))));
+    assert_eq!(world.unbonding("mallory"), [Amount::pal(1_000)]);
     let at = world.height();
     assert!(world.is_member("mallory", at.plus(1)));
     assert!(!world.is_member("mallory", at.plus(2)));
+
+    world.end_holds();
+    assert_eq!(world.balance("rich"), Amount(5_028_125_000));
+    assert_eq!(world.state.pools().burned, Amount(burned.0 + 534_375_000));
+    assert_eq!(world.unbonding("mallory"), [Amount(437_500_000)]);
+    assert!(world.events.iter().any(|event| matches!(
+        event,
+        Event::Slashed { offence: Offence::DoubleVote, amount: Amount(562_500_000), .. }
+    )));
     for honest in ["alice", "bob", "carol"] {
-        assert_eq!(world.row(honest).bonded, Amount::pal(1_000));
+        assert_eq!(world.row(honest).bonded(), Amount::pal(1_000));
     }
     let unjail = crate::staking::unjail(&world, "mallory", world.height());
     assert_eq!(world.refused(unjail), TxError::Tombstoned);
@@ -109,18 +107,19 @@ fn a_double_proposal_costs_the_same_and_session_keys_report_for_free() {
     let tx = world.session("alice", body);
     assert_eq!(tx.message().fee, Amount::ZERO);
     world.block(&[tx]);
-    assert_eq!(world.row("mallory").bonded, Amount::ZERO);
-    assert!(world.balance("alice/operator").0 >= before.0 + 2_500_000);
+    assert_eq!(world.row("mallory").bonded(), Amount::ZERO);
+    world.end_holds();
+    assert_eq!(world.balance("alice/operator").0, before.0 + 28_125_000);
 }
 
-/// A stake of 500,000 PAL is slashed by 25,000 PAL. The reporter's 5 % would be 1,250 PAL, but the
-/// reward is capped at 1,000 PAL.
+/// A stake of 500,000 PAL is lost. The reporter's 5 % are capped at 1,000 PAL.
 #[test]
 fn the_reporters_share_is_capped() {
     let mut world = World::with(Params::local(), &[("a", 1_000), ("whale", 500_000)]);
     world.blocks(1);
     let tx = double_vote(&world, "whale", Height(1));
     world.block(&[tx]);
+    world.end_holds();
     assert_eq!(world.balance("rich"), Amount::pal(6_000));
 }
 
@@ -165,7 +164,7 @@ fn invalid_evidence_is_refused_and_pays_its_fee() {
     forged.b[last] ^= 1;
     let tx = world.wallet("rich", TxBody::SubmitEvidence(forged));
     assert!(matches!(world.refused(tx), TxError::NotEquivocation(_)));
-    assert_eq!(world.row("mallory").bonded, Amount::pal(1_000));
+    assert_eq!(world.row("mallory").bonded(), Amount::pal(1_000));
 }
 
 /// Evidence is refused if the validator was registered but not in the set at the votes' height.
@@ -218,7 +217,8 @@ fn stake_unbonded_after_the_offence_is_slashed() {
     assert_eq!(world.row("mallory").exit, Some(Exit::Gone));
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(&[tx]);
-    assert_eq!(world.unbonding("mallory"), [Amount::pal(950)]);
+    world.end_holds();
+    assert_eq!(world.unbonding("mallory"), [Amount(437_500_000)]);
     assert!(matches!(world.row("mallory").exit, Some(Exit::Tombstoned(_))));
 }
 

@@ -47,10 +47,24 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         chain_name: "palisade-local-test".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
         conformance: protocol::digest::Digest::ZERO,
+        protocol: 1,
+        reward_pool: Amount::ZERO,
+        guardian: None,
         params,
         accounts: accounts.collect(),
         validators: validators.collect(),
     }
     .to_toml();
     Genesis::parse(text.as_bytes()).unwrap()
+}
+
+/// The local parameters with a hold of five blocks and three seconds.
+pub(crate) fn short_hold() -> Params {
+    Params {
+        slash_hold_blocks: 5,
+        slash_hold_ms: TimeMs(3_000),
+        voting_blocks: 2,
+        voting_ms: TimeMs(1),
+        ..Params::local()
+    }
 }

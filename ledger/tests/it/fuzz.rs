@@ -12,7 +12,7 @@ use protocol::job::DeclineReason;
 use protocol::params::Params;
 use protocol::signed::Verified;
 use protocol::tx::{Bond, CancelJob, SubmitJob, Tx, TxBody, Unbond};
-use protocol::units::{Amount, Fuel};
+use protocol::units::{Amount, Fuel, Shares};
 
 use crate::evidence::double_vote_with;
 use crate::seats::Conduct;
@@ -49,7 +49,7 @@ impl BalanceModel {
             map.insert(Compartment::Balance(*address), row.balance.0);
         }
         for (id, row) in world.state.validators.iter() {
-            map.insert(Compartment::Bonded(*id), row.bonded.0);
+            map.insert(Compartment::Stake(*id), row.pool.tokens.0);
         }
         Self(map)
     }
@@ -69,12 +69,10 @@ impl BalanceModel {
             let state = &world.state;
             let found = match compartment {
                 Compartment::Balance(address) => state.balance(address).0,
-                Compartment::Bonded(id) => state.validators.get(id).unwrap().bonded.0,
-                Compartment::Unbonding(id, number) => {
-                    state.unbonding.get(&(*id, *number)).map_or(0, |row| row.amount.0)
-                }
+                Compartment::Stake(id) => state.validators.get(id).unwrap().pool.tokens.0,
+                Compartment::Unclaimed(id) => state.validators.get(id).unwrap().pool.unclaimed.0,
                 Compartment::Escrow(job) => state.jobs.get(job).map_or(0, |row| row.amounts.held.0),
-                Compartment::FeePool => state.pools().fee_pool.0,
+                Compartment::RewardPool => state.pools().reward_pool.0,
                 Compartment::Burned => state.pools().burned.0,
             };
             assert_eq!(found, *amount, "{compartment:?} changed without a `Move`");
@@ -100,7 +98,7 @@ impl Run {
     pub(crate) fn new(seed: u64) -> Self {
         println!("seed {seed}");
         let stakes: Vec<(&str, u64)> = VALIDATORS.iter().map(|name| (*name, 1_000)).collect();
-        let mut params = Params::local();
+        let mut params = crate::founders::short_hold();
         params.job_record_blocks = 40;
         params.unbonding_ms.0 = 30_000;
         let world = World::with(params, &stakes);
@@ -143,7 +141,10 @@ impl Run {
 
     fn operation(&mut self) -> Option<(String, TxBody)> {
         let wallet = (*self.rng.pick(&WALLETS)).to_owned();
-        let operator = format!("{}/operator", self.rng.pick(&self.world.names.clone()));
+        let name = self.rng.pick(&self.world.names).clone();
+        let validator = self.world.validator(&name);
+        let staker =
+            if self.rng.below(4) == 0 { wallet.clone() } else { format!("{name}/operator") };
         let amount = Amount(self.rng.below(60_000_000));
         Some(match self.rng.below(100) {
             0..=39 => (wallet, transfer_to(self.rng.pick::<&str>(&WALLETS), amount)),
@@ -152,8 +153,8 @@ impl Run {
                 let job = *self.jobs.get(usize::try_from(self.rng.below(400)).unwrap())?;
                 (wallet, TxBody::CancelJob(CancelJob { job }))
             }
-            60..=74 => (operator, TxBody::Bond(Bond { amount })),
-            75..=89 => (operator, TxBody::Unbond(Unbond { amount })),
+            60..=74 => (staker, TxBody::Bond(Bond { validator, amount })),
+            75..=89 => (staker, TxBody::Unbond(Unbond { validator, shares: Shares(amount.0) })),
             90..=98 => return None,
             _ => (wallet, transfer_to("x", Amount::MAX)),
         })

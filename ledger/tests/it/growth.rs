@@ -7,13 +7,14 @@
 use ledger::jobs::Phase;
 use ledger::money::Reason;
 use protocol::digest::Address;
+use protocol::governance::Action;
 use protocol::params::Params;
 use protocol::signed::Verified;
 use protocol::tx::{
-    ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, SetPayout, Tx, TxBody,
-    TxKind, UnavailableReason, Unbond, VALIDATOR_FEE,
+    ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, Pause, SetCommission,
+    SetPayout, Tx, TxBody, TxKind, UnavailableReason, Unbond, VALIDATOR_FEE,
 };
-use protocol::units::{Amount, Height};
+use protocol::units::{Amount, Height, Shares};
 
 use crate::evidence::double_vote;
 use crate::rotation::{ALL, rotation};
@@ -78,10 +79,42 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             let tx = registration(&world, "new", "rich", 100);
             (Payer::Sender, (world, tx))
         }
-        TxKind::Bond => (Payer::Sender, wallet_tx("alice/operator", TxBody::Bond(Bond { amount }))),
+        TxKind::Bond => {
+            let body = TxBody::Bond(Bond { validator: world().validator("alice"), amount });
+            (Payer::Sender, wallet_tx("rich", body))
+        }
         TxKind::Unbond => {
-            let body = TxBody::Unbond(Unbond { amount });
+            let body = TxBody::Unbond(Unbond {
+                validator: world().validator("alice"),
+                shares: Shares(amount.0),
+            });
             (Payer::Sender, wallet_tx("alice/operator", body))
+        }
+        TxKind::ClaimRewards => {
+            let mut world = world().rewarding();
+            world.step_until(|world| world.rewards("alice/operator", "alice") > Amount::ZERO);
+            let tx = world.claim("alice/operator", "alice");
+            (Payer::Sender, (world, tx))
+        }
+        TxKind::SetCommission => (
+            Payer::Sender,
+            wallet_tx("alice/operator", TxBody::SetCommission(SetCommission { rate_bps: 500 })),
+        ),
+        TxKind::Propose => {
+            let world = world();
+            let tx = world.proposal("alice", Action::SetPause { blocks: 1 });
+            (Payer::Sender, (world, tx))
+        }
+        TxKind::Vote => {
+            let mut world = world();
+            let proposal = world.propose("alice", Action::SetPause { blocks: 1 });
+            let tx = world.ballot("alice", proposal, true);
+            (Payer::Sender, (world, tx))
+        }
+        TxKind::Pause => {
+            let world = world().guarded();
+            let tx = world.wallet("rich", TxBody::Pause(Pause));
+            (Payer::Sender, (world, tx))
         }
         TxKind::Unjail => {
             let world = with_served_jail_term();
@@ -148,9 +181,9 @@ fn state_bytes(world: &World) -> u64 {
 }
 
 /// The size of the state without the rows of voting power (key prefix `[2, 2]`). A validator has
-/// such a row only while it has stake in the set.
-fn state_bytes_without_powers(world: &World) -> u64 {
-    bytes_of(world, |key| !key.starts_with(&[2, 2]))
+/// such a row only while it has stake in the set. Proposals (`[5, 2]`) are left out too: their number is bounded.
+fn permanent_bytes(world: &World) -> u64 {
+    bytes_of(world, |key| !key.starts_with(&[2, 2]) && !key.starts_with(&[5, 2]))
 }
 
 #[test]
@@ -166,7 +199,8 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
             let matching = moves.iter().filter(|movement| movement.reason == reason);
             matching.fold(0, |sum, movement| sum + movement.amount.0)
         };
-        let (storage_fee, slashed) = (moved(Reason::StorageFee), moved(Reason::SlashBurn));
+        let slashed = with.state.held_slashes.first().map_or(0, |(_, slash)| slash.amount.0);
+        let storage_fee = moved(Reason::StorageFee);
         let paid = match payer {
             Payer::Sender => fee + storage_fee,
             Payer::Job => fee + with.state.params().seat_base.0,
@@ -183,8 +217,7 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
             }
             with.blocks(50);
             without.blocks(50);
-            kept = state_bytes_without_powers(&with)
-                .saturating_sub(state_bytes_without_powers(&without));
+            kept = permanent_bytes(&with).saturating_sub(permanent_bytes(&without));
         }
         assert!(
             kept * ACCOUNT_FEE.0 <= (storage_fee + slashed) * ACCOUNT_BYTES,

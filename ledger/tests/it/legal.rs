@@ -10,7 +10,6 @@ use ledger::money::Reason;
 use proptest::prelude::*;
 use protocol::job::JobSpec;
 use protocol::params::{Params, ParamsError};
-use protocol::tx::{TxBody, Unbond};
 use protocol::units::{Amount, Fuel, TimeMs};
 
 use crate::evidence::double_vote;
@@ -40,8 +39,8 @@ fn assert_largest_job_settles(world: &mut World) {
 }
 
 fn unbond_all(world: &World, name: &str) -> protocol::signed::Verified<protocol::tx::Tx> {
-    let amount = world.row(name).bonded;
-    world.wallet(&format!("{name}/operator"), TxBody::Unbond(Unbond { amount }))
+    let amount = world.row(name).bonded();
+    world.unbond_own(&format!("{name}/operator"), amount)
 }
 
 /// Validators a and b unbond in one block. Validator a votes twice at its last height in the set
@@ -50,7 +49,7 @@ fn unbond_all(world: &World, name: &str) -> protocol::signed::Verified<protocol:
 fn assert_unbonding_outlasts_evidence(world: &mut World) {
     let params = world.state.params().clone();
     let interval = params.block_interval_ms.0;
-    let honest_stake = world.row("b").bonded;
+    let honest_stake = world.row("b").bonded();
     let txs = [unbond_all(world, "a"), unbond_all(world, "b")];
     world.block(&txs);
     let balance_before = world.balance("b/operator");
@@ -66,6 +65,9 @@ fn assert_unbonding_outlasts_evidence(world: &mut World) {
     }
     let report = double_vote(world, "a", offence);
     world.block(&[report]);
+    while !world.state.held_slashes.is_empty() {
+        world.blocks(1);
+    }
     let moves = &world.last.as_ref().unwrap().moves;
     let burned = moves.iter().any(|movement| movement.reason == Reason::SlashBurn);
     assert!(burned, "the offender's stake was gone: {params:?}");
@@ -107,6 +109,7 @@ prop_compose! {
             evidence_age_blocks,
             evidence_age_ms: TimeMs(10 * interval),
             slash_hold_ms: TimeMs(10 * interval),
+slash_hold_blocks: 10, voting_blocks: 5, voting_ms: TimeMs(5 * interval),
             unbonding_blocks: evidence_age_blocks + 2,
             unbonding_ms: TimeMs(12 * interval),
             seat_base: Amount(seat_base),

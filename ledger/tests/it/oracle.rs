@@ -75,6 +75,9 @@ fn documented_state() -> State {
         chain_name: "palisade-local".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
         conformance: protocol::digest::Digest::ZERO,
+        protocol: 1,
+        reward_pool: Amount::ZERO,
+        guardian: None,
         params: Params::local(),
         accounts: vec![GenesisAccount {
             address: public(1).address(),
@@ -111,7 +114,7 @@ fn the_published_leaves_are_the_real_ones() {
         .filter_map(|line| line.split_once(' '))
         .filter_map(|(key, value)| Some((hex::decode(key).ok()?, hex::decode(value).ok()?)))
         .collect();
-    assert_eq!(listed.len(), 6);
+    assert_eq!(listed.len(), 9);
     let leaves = listed.iter().map(|(key, value)| (key, Some(value)));
     assert_eq!(ReferenceTree::new().update(leaves), state.root());
 }

@@ -1,6 +1,6 @@
 //! Tests that a validator's earnings go to its payout address, and its stake to its operator.
 
-use protocol::tx::{SetPayout, TxBody, Unbond};
+use protocol::tx::{SetPayout, TxBody};
 use protocol::units::Amount;
 
 use crate::world::{World, address};
@@ -31,7 +31,7 @@ fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
     assert_eq!(of_operators(&world), before);
 
     let amount = Amount::pal(10);
-    let unbond = world.wallet("alice/operator", TxBody::Unbond(Unbond { amount }));
+    let unbond = world.unbond_own("alice/operator", amount);
     world.block(&[unbond]);
     let before = world.balance("alice/operator");
     world.step_until(|world| world.unbonding("alice").is_empty());

@@ -252,6 +252,7 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
         let mut trial = world.fork();
         let tx = double_vote_with(&trial, signer, height);
         trial.block(&[tx]);
+        trial.end_holds();
         let mut moves = trial.last.as_ref().unwrap().moves.iter();
         assert!(moves.any(|moved| moved.reason == Reason::SlashBurn), "{signer} at {height}");
         assert_eq!(trial.row("mallory").state_name(Amount::ZERO), "tombstoned");

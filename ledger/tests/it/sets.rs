@@ -5,7 +5,7 @@
 use ledger::{State, TxError};
 use protocol::params::Params;
 use protocol::signed::Verified;
-use protocol::tx::{Bond, Tx, TxBody, Unbond};
+use protocol::tx::Tx;
 use protocol::units::{Amount, Height};
 use protocol::validators::ValidatorSet;
 
@@ -21,11 +21,11 @@ fn world() -> World {
 }
 
 fn bond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
-    world.wallet(&format!("{name}/operator"), TxBody::Bond(Bond { amount }))
+    world.bond_own(&format!("{name}/operator"), amount)
 }
 
 fn unbond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
-    world.wallet(&format!("{name}/operator"), TxBody::Unbond(Unbond { amount }))
+    world.unbond_own(&format!("{name}/operator"), amount)
 }
 
 /// The size of the state in bytes, without the records that every block adds (key prefix `[0, 1]`).

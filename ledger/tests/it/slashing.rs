@@ -3,9 +3,9 @@
 use ledger::jobs::{Phase, SeatState};
 use protocol::events::Event;
 use protocol::params::Params;
-use protocol::tx::{TxBody, Unbond};
 use protocol::units::{Amount, TimeMs};
 
+use crate::founders::short_hold;
 use crate::seats::{Conduct, REWARD};
 use crate::world::World;
 
@@ -19,13 +19,12 @@ fn slashed(world: &World) -> Vec<(Amount, Amount)> {
 }
 
 fn unbond(world: &mut World, name: &str, pal: u64) {
-    let body = TxBody::Unbond(Unbond { amount: Amount::pal(pal) });
-    world.block(&[world.wallet(&format!("{name}/operator"), body)]);
+    world.block(&[world.unbond_own(&format!("{name}/operator"), Amount::pal(pal))]);
 }
 
 #[test]
 fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
-    let mut world = World { block_ms: 100, ..World::new() };
+    let mut world = World { block_ms: 100, ..World::with_params(short_hold()) };
     world.tell(["mallory"], Conduct::Wrong(1));
     let job = world.submit_to(&["mallory", "alice"]);
     assert_eq!(world.run(job), Phase::Settled);
@@ -42,7 +41,7 @@ fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
     // The five blocks of the hold pass long before its three seconds.
     world.step_until(|world| {
         world.state.held_slashes.is_empty() || {
-            assert_eq!(world.row("mallory").bonded, Amount::pal(1_000));
+            assert_eq!(world.row("mallory").bonded(), Amount::pal(1_000));
             assert!(world.is_member("mallory", world.height().plus(2)));
             false
         }
@@ -57,7 +56,7 @@ fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
 
 #[test]
 fn the_hold_also_waits_for_its_blocks() {
-    let mut world = World::with_params(Params { slash_hold_blocks: 50, ..Params::local() });
+    let mut world = World::with_params(Params { slash_hold_blocks: 50, ..short_hold() });
     world.slash_for_wrong_result("mallory");
     let (_, head) = world.state.jobs.first().unwrap();
     assert_eq!(world.height(), head.decided.unwrap().plus(50));
@@ -66,7 +65,7 @@ fn the_hold_also_waits_for_its_blocks() {
 #[test]
 fn the_slash_has_a_minimum_and_at_most_half_is_paid_out() {
     let params =
-        Params { wrong_slash_min: Amount::pal(60), seat_base: Amount::pal(100), ..Params::local() };
+        Params { wrong_slash_min: Amount::pal(60), seat_base: Amount::pal(100), ..short_hold() };
     let mut world = World::with_params(params);
     world.slash_for_wrong_result("mallory");
     assert_eq!(slashed(&world), [(Amount::pal(60), Amount::pal(30))]);
@@ -101,7 +100,7 @@ fn many_wrong_results_are_one_offence_and_unbonding_does_not_escape_it() {
         slashed(&world).iter().map(|(amount, _)| *amount).collect::<Vec<_>>(),
         [Amount::pal(50)]
     );
-    assert_eq!(world.row("mallory").bonded, Amount::pal(190));
+    assert_eq!(world.row("mallory").bonded(), Amount::pal(190));
     assert_eq!(world.unbonding("mallory"), [Amount::pal(760)]);
 }
 
@@ -115,7 +114,7 @@ fn stake_is_not_paid_out_while_a_job_or_a_held_slash_needs_it() {
         unbonding_ms: TimeMs(1_200),
         slash_hold_ms: TimeMs(1_000),
         idle_block_interval_ms: TimeMs(100),
-        ..Params::local()
+        ..short_hold()
     };
     let mut world = World { block_ms: 100, ..World::with_params(params) };
     let job = world.submit_to(&["mallory"]);
@@ -173,7 +172,7 @@ fn the_second_wrong_result_doubles_the_jail_term_and_the_third_expels() {
     world.slash_for_wrong_result("mallory");
     let row = world.row("mallory");
     assert_eq!(row.exit, Some(ledger::staking::Exit::Gone));
-    assert_eq!(row.bonded, Amount::ZERO);
+    assert_eq!(row.bonded(), Amount::ZERO);
     let entries = world.unbonding("mallory");
     let rest = entries.iter().fold(0, |sum, amount| sum + amount.0);
     assert_eq!(rest, 1_000_000_000 - 50_000_000 - 47_500_000 - 45_125_000);

@@ -8,9 +8,7 @@ use protocol::events::Event;
 use protocol::limits::HEARTBEAT_BLOCKS_MAX;
 use protocol::params::Params;
 use protocol::signed::Verified;
-use protocol::tx::{
-    Bond, ChangePeer, Heartbeat, HostKeys, RegisterValidator, Registrant, Tx, TxBody, Unbond,
-};
+use protocol::tx::{ChangePeer, Heartbeat, HostKeys, RegisterValidator, Registrant, Tx, TxBody};
 use protocol::units::{Amount, Height};
 
 use crate::rotation::{key_name, vrf_key};
@@ -66,11 +64,11 @@ pub(crate) fn activate(world: &World, name: &str) -> Verified<Tx> {
 }
 
 pub(crate) fn bond(world: &World, operator: &str, pal: u64) -> Verified<Tx> {
-    world.wallet(operator, TxBody::Bond(Bond { amount: Amount::pal(pal) }))
+    world.bond_own(operator, Amount::pal(pal))
 }
 
 pub(crate) fn unbond(world: &World, operator: &str, pal: u64) -> Verified<Tx> {
-    world.wallet(operator, TxBody::Unbond(Unbond { amount: Amount::pal(pal) }))
+    world.unbond_own(operator, Amount::pal(pal))
 }
 
 #[test]
@@ -145,14 +143,12 @@ fn non_proposer(world: &World) -> String {
 }
 
 #[test]
-fn bond_changes_need_an_operator_and_a_valid_amount() {
+fn bond_changes_need_a_valid_amount() {
     let mut world = World::new();
     let name = non_proposer(&world);
     let operator = format!("{name}/operator");
     world.block(&[bond(&world, &operator, 50)]);
-    assert_eq!(world.row(&name).bonded, Amount::pal(1_050));
-    let stranger = bond(&world, "rich", 1);
-    assert_eq!(world.refused(stranger), TxError::NotOperator);
+    assert_eq!(world.row(&name).bonded(), Amount::pal(1_050));
     let overdraft = bond(&world, &operator, 50_000);
     assert_eq!(world.refused(overdraft).code(), "tx.insufficient_balance");
     let zero = bond(&world, &operator, 0);
@@ -175,16 +171,16 @@ fn unbonding_waits_for_both_the_block_limit_and_the_time_limit() {
     assert_eq!(world.balance("alice/operator"), balance);
     world.blocks(1);
     assert_eq!(world.balance("alice/operator").0, balance.0 + 100_000_000);
-    assert_eq!(world.row("alice").unbonding_entries, 0);
+    assert_eq!(world.unbonding("alice").len(), 0);
 
     let mut params = Params::local();
     params.unbonding_ms.0 = 150_000;
     let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000)]);
     world.block(&[unbond(&world, "alice/operator", 100)]);
     world.blocks(299);
-    assert_eq!(world.row("alice").unbonding_entries, 1, "the time limit has not been reached");
+    assert_eq!(world.unbonding("alice").len(), 1, "the time limit has not been reached");
     world.blocks(1);
-    assert_eq!(world.row("alice").unbonding_entries, 0);
+    assert_eq!(world.unbonding("alice").len(), 0);
 }
 
 #[test]
@@ -204,7 +200,7 @@ fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
     let fresh = registration(&world, "second", "alice/operator", 200);
     world.block(&[fresh]);
     world.block(&[bond(&world, "alice/operator", 5)]);
-    assert_eq!(world.row("second").bonded, Amount::pal(205));
+    assert_eq!(world.row("second").bonded(), Amount::pal(205));
     let loaded = ledger::State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
     assert_eq!(
         loaded.validator_of_operator(&address("alice/operator")).unwrap().0,
@@ -213,14 +209,17 @@ fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
 }
 
 #[test]
-fn at_most_32_amounts_unbond_at_once() {
+fn at_most_eight_amounts_of_one_delegation_unbond_at_once() {
     let mut world = World::new();
-    let body = || TxBody::Unbond(Unbond { amount: Amount::pal(1) });
-    let txs: Vec<_> =
-        (1..33).map(|nonce| world.wallet_at("alice/operator", nonce, body())).collect();
-    world.block(&txs);
-    let tx = world.wallet("alice/operator", body());
-    assert_eq!(world.refused(tx), TxError::TooManyUnbonding { entries: 32 });
+    world.back("rich", "alice", 100);
+    for _ in 0..8 {
+        world.block(&[world.undelegate("rich", "alice", Amount::pal(1))]);
+    }
+    assert_eq!(
+        world.refused(world.undelegate("rich", "alice", Amount::pal(1))),
+        TxError::TooManyUnbonding { entries: 8 }
+    );
+    world.block(&[unbond(&world, "alice/operator", 1)]);
 }
 
 /// Goal: a validator below the minimum bond is in no validator set and has no seat, whether it
@@ -232,7 +231,7 @@ fn below_min_bond_never_in_set() {
     let tx = unbond(&world, "poor/operator", 1);
     world.block(&[tx]);
     world.slash_for_wrong_result("faulty");
-    assert_eq!(world.row("faulty").bonded, Amount(101_000_000 - 5_050_000));
+    assert_eq!(world.row("faulty").bonded(), Amount(101_000_000 - 5_050_000));
     let below = [world.validator("poor"), world.validator("faulty")];
     for round in 0..40 {
         let job = world.submit(world.spec(&format!("m{round}")));
@@ -282,7 +281,7 @@ fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
     let oldest = unjail(&world, "mallory", world.height().next().minus(HEARTBEAT_BLOCKS_MAX));
     world.block(&[oldest]);
     let row = world.row("mallory");
-    assert_eq!((row.jail, row.active_stake), (None, row.bonded));
+    assert_eq!((row.jail, row.active_stake), (None, row.bonded()));
 }
 
 /// Without proof that its node runs, mallory leaves jail but has no voting power.
@@ -292,7 +291,7 @@ fn assert_is_released_without_a_vote(mut world: World, unjail: Verified<Tx>) {
     let row = world.row("mallory");
     assert_eq!((row.jail, row.active_stake), (None, Amount::ZERO));
     assert!(!world.is_member("mallory", world.height().next()));
-    assert!(row.awaits_heartbeat(world.height(), world.state.params().self_bond_min));
+    assert!(row.awaits_heartbeat(world.height(), world.state.params()));
 }
 
 #[test]

@@ -16,8 +16,8 @@ use protocol::genesis::Genesis;
 use protocol::keys::SecretKey;
 use protocol::params::Params;
 use protocol::signed::{Signed, Verified};
-use protocol::tx::{KeyKind, TX_VERSION, Transfer, Tx, TxBody};
-use protocol::units::{Amount, Height, Round, TimeMs};
+use protocol::tx::{Bond, KeyKind, TX_VERSION, Transfer, Tx, TxBody, Unbond};
+use protocol::units::{Amount, Height, Round, Shares, TimeMs};
 use protocol::vrf::VrfSecretKey;
 
 use crate::founders::genesis_of;
@@ -93,6 +93,12 @@ impl World {
         let names = stakes.iter().map(|(name, _)| (*name).to_owned()).collect();
         let (conduct, events, last) = (BTreeMap::new(), Vec::new(), None);
         Self { genesis, state, conduct, names, block_ms: 500, events, last }
+    }
+
+    /// This chain, before its first block, with another genesis.
+    pub(crate) fn founded(mut self, change: impl FnOnce(&mut Genesis)) -> Self {
+        change(&mut self.genesis);
+        Self { state: State::genesis(&self.genesis).unwrap(), ..self }
     }
 
     pub(crate) fn chain(&self) -> ChainId {
@@ -243,6 +249,34 @@ impl World {
     pub(crate) fn unbonding(&self, name: &str) -> Vec<Amount> {
         let id = self.validator(name);
         let entries = self.state.unbonding_of(&id);
-        entries.map(|(_, entry)| entry.amount).collect()
+        entries.map(|(_, entry)| self.row(name).pool.value(entry.shares)).collect()
+    }
+
+    pub(crate) fn delegate(&self, account: &str, to: &str, amount: Amount) -> Verified<Tx> {
+        self.wallet(account, TxBody::Bond(Bond { validator: self.validator(to), amount }))
+    }
+
+    /// Unbonds the shares that are worth this amount.
+    pub(crate) fn undelegate(&self, account: &str, from: &str, amount: Amount) -> Verified<Tx> {
+        let pool = self.row(from).pool;
+        let shares = Shares(amount.share(pool.shares().0, pool.tokens.0).0);
+        self.wallet(account, TxBody::Unbond(Unbond { validator: self.validator(from), shares }))
+    }
+
+    fn operated_by(&self, operator: &str) -> &str {
+        &self.state.validator_of_operator(&address(operator)).unwrap().1.moniker
+    }
+
+    pub(crate) fn bond_own(&self, operator: &str, amount: Amount) -> Verified<Tx> {
+        self.delegate(operator, self.operated_by(operator), amount)
+    }
+
+    pub(crate) fn unbond_own(&self, operator: &str, amount: Amount) -> Verified<Tx> {
+        self.undelegate(operator, self.operated_by(operator), amount)
+    }
+
+    /// Steps until all held slashes are executed.
+    pub(crate) fn end_holds(&mut self) {
+        self.step_until(|world| world.state.held_slashes.is_empty());
     }
 }

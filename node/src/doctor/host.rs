@@ -6,7 +6,9 @@ use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use actors::engine::EngineStatus;
+use api::status::Status;
 use nix::sys::resource::{Resource, getrlimit};
+use protocol::digest::Digest;
 use protocol::engine::CONFORMANCE_DIGEST;
 use sandbox::{CancelToken, Degradation, Sandbox, SandboxConfig};
 use storage::disk;
@@ -50,10 +52,12 @@ fn processor() -> CheckRow {
     CheckRow::new("processor", verdict, found, (needed, remedy))
 }
 
-/// Runs the conformance vectors in the sandbox, as a validator does. Their digest must be that of
-/// the home's genesis, or that of this release if the home has none.
-pub fn conformance(home: &Home, sandbox: SandboxConfig) -> CheckRow {
-    let expected = home.chain().map_or(CONFORMANCE_DIGEST, |chain| chain.genesis.conformance);
+/// Runs the conformance vectors in the sandbox, as a validator does. Their digest must be the one that
+/// the running node says is `required`, or else that of the home's genesis or of this release.
+pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig) -> CheckRow {
+    let expected = required
+        .or_else(|| Some(home.chain().ok()?.likely_conformance()))
+        .unwrap_or(CONFORMANCE_DIGEST);
     let check = |mut settings: SandboxConfig| -> anyhow::Result<EngineStatus> {
         // Missing layers have rows of their own, and do not change a result.
         settings.allow_degraded = Degradation::ALL.to_vec();
@@ -64,10 +68,34 @@ pub fn conformance(home: &Home, sandbox: SandboxConfig) -> CheckRow {
         check(sandbox).unwrap_or_else(|error| EngineStatus::SandboxFailed(error.to_string()));
     let (needed, remedy) = (
         "the same results as all other validators, or the node takes no seats",
-        "run the release that the chain was started with; if it is this one, use another host",
+        "run the release of the chain's protocol; if it is this one, use another host",
     );
     let verdict = Verdict::of(status == EngineStatus::Conforming);
     CheckRow::new("conformance", verdict, status.to_string(), (needed, remedy))
+}
+
+/// Checks that the node can follow an upgrade that is coming, or for which it has stopped. `status` is that of
+/// the running node.
+pub fn upgrade(home: &Home, status: Option<Status>) -> Option<CheckRow> {
+    let (verdict, found) =
+        match (crate::run::HaltFile::read(home).and_then(|halt| halt.upgrade), status) {
+            (Some(upgrade), _) => (
+                Verdict::of(upgrade.protocol <= ledger::PROTOCOL_VERSION),
+                format!("the node has stopped for {upgrade}"),
+            ),
+            (None, status) => {
+                let governance = status?.governance;
+                let upgrade = governance.upgrade?;
+                if governance.upgrade_unprepared {
+                    (Verdict::Degraded, format!("not prepared for {upgrade}"))
+                } else {
+                    (Verdict::Pass, format!("prepared for {upgrade}"))
+                }
+            }
+        };
+    let (needed, remedy) =
+        ("the new binary, or the node stops before that height", "palisade upgrade prepare FILE");
+    Some(CheckRow::new("upgrade", verdict, found, (needed, remedy)))
 }
 
 /// Checks the ports of API, metrics and peers. Two conflicts go unnoticed until the node fails to

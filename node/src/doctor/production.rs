@@ -1,5 +1,5 @@
 //! Checks of `palisade doctor --profile production` for a running validator: its status, and rows
-//! P1 to P8 of docs/security/checklists.md. Items that a program cannot check are listed as manual.
+//! P1 to P10 of docs/security/checklists.md. Items that a program cannot check are listed as manual.
 
 use api::printable;
 use api::status::Status;
@@ -51,6 +51,16 @@ pub fn rows(
             "P8 disclosure",
             "SECURITY.md's contact is reachable",
             "send a test message to the contact",
+        ),
+        CheckRow::manual(
+            "P9 votes",
+            "the operator key can sign a vote within a day",
+            "docs/operations/governing.md",
+        ),
+        CheckRow::manual(
+            "P10 guardian",
+            "it has another month, and different people hold its keys",
+            "palisade gov status",
         ),
     ]
 }

@@ -157,6 +157,7 @@ fn event_row(event: &Event) -> [Cell; 5] {
     let (validator, amount, tx) = match event.fields {
         EventFields::Staking(
             StakingEvent::SlashHeld { validator, amount, .. }
+            | StakingEvent::SlashCancelled { validator, amount, .. }
             | StakingEvent::Slashed { validator, amount, .. },
         )
         | EventFields::Escrow(EscrowEvent::Released { validator, amount, .. }) => {

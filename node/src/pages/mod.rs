@@ -18,6 +18,7 @@ mod chart;
 pub(crate) mod docs;
 pub(crate) mod evidence;
 mod format;
+pub(crate) mod governance;
 pub(crate) mod jobs;
 pub(crate) mod models;
 pub(crate) mod network;
@@ -39,10 +40,11 @@ use format::{Format as _, State};
 pub(crate) use overview::Overview;
 
 /// Paths and labels of the navigation links.
-const NAVIGATION: [(&str, &str); 10] = [
+const NAVIGATION: [(&str, &str); 11] = [
     ("/", "Overview"),
     ("/blocks", "Blocks"),
     ("/validators", "Validators"),
+    ("/proposals", "Proposals"),
     ("/jobs", "Jobs"),
     ("/models", "Models"),
     ("/evidence", "Evidence"),
@@ -72,6 +74,11 @@ pub(crate) fn page(title: &str, source: &str, status: Option<&Status>, body: &Ma
                         p {
                             (status.chain_name) " at height " b #height { (status.height.0) } " "
                             span #health { (State(status.sync.name()).format()) }
+                            span #pause {
+                                @if status.governance.paused_until.is_some() {
+                                    ", new jobs are " a href="/proposals" { "paused" }
+                                }
+                            }
                         }
                     }
                     form #search action="/search" role="search" {

@@ -64,6 +64,14 @@ impl Overview<'_> {
     }
 
     fn last_slash(&self) -> Markup {
+        let held =
+            self.validators.iter().flat_map(|row| row.held_slashes.iter().map(|it| (row.id, it)));
+        if let Some((validator, held)) = held.max_by_key(|(_, held)| held.until) {
+            return html! {
+                strong { "Slash held:" } " " (validator.format()) " is to lose " (held.amount.format())
+                " for " (held.offence) ", at height " (held.until.0) " at the earliest."
+            };
+        }
         let Some(slash) = self.slashes.last() else {
             return html! { "No validator was slashed." };
         };

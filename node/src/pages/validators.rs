@@ -1,8 +1,10 @@
 //! Explorer pages for the list of validators, and for one validator with its recent signatures,
-//! unbonding stake, slashes and evidence.
+//! earnings, delegators, slashes and evidence.
 
 use std::cmp::Reverse;
 
+use api::amount::format_rate;
+use api::delegations::DelegationList;
 use api::evidence::{Evidence, Slash};
 use api::validators::{Validator, ValidatorDetails};
 use maud::{Markup, html};
@@ -10,8 +12,8 @@ use protocol::units::Amount;
 
 use super::chart::signatures;
 use super::evidence::{evidence_table, slash_table};
-use super::format::{Format as _, Id, State};
-use super::table::{cell, fields, table};
+use super::format::{Format as _, Id, State, Text};
+use super::table::{cell, fields, next_page_link, table};
 
 /// Renders all validators, largest stake first. `misses` counts missed deadlines in recent jobs,
 /// not missed blocks.
@@ -26,6 +28,7 @@ pub(crate) fn list(validators: &[Validator]) -> Markup {
             cell("state", State(validator.state.name())),
             cell("stake", validator.stake),
             cell("active stake", validator.active_stake),
+            cell("commission", format_rate(validator.commission_bps)),
             cell("availability", State(validator.availability.state.name())),
             cell("open seats", validator.open_seats),
             cell("misses", validator.misses),
@@ -36,10 +39,30 @@ pub(crate) fn list(validators: &[Validator]) -> Markup {
     table("validator-rows", rows, "None.")
 }
 
+/// Renders the delegations to a validator, or those of an account.
+pub(crate) fn delegations(list: &DelegationList) -> Markup {
+    let rows = list.delegations.iter().map(|row| {
+        let unbonding = row.unbonding.iter().map(|entry| entry.amount);
+        [
+            cell("delegator", row.delegator),
+            cell("stake", row.stake),
+            cell("rewards", row.rewards),
+            cell("unbonding", unbonding.reduce(Amount::saturating_add)),
+            cell("validator", row.validator),
+        ]
+    });
+    html! {
+        h2 { "Delegations" }
+        (table("delegation-rows", rows, "None."))
+        @if list.after.is_some() { (next_page_link(list.after)) }
+    }
+}
+
 /// Renders one validator. `is_signed` says for each recent block, oldest first, whether the
 /// validator signed it. `evidence` and `slashes` cover all validators and are filtered here.
 pub(crate) fn show(
     details: &ValidatorDetails,
+    delegators: &DelegationList,
     is_signed: &[bool],
     evidence: &[Evidence],
     slashes: &[Slash],
@@ -50,7 +73,12 @@ pub(crate) fn show(
     let unbonding =
         unbonding.map(|row| [cell("amount", row.amount), cell("matures", row.matures.0)]);
     let held = validator.held_slashes.iter().map(|slash| {
-        [cell("job", slash.job), cell("amount", slash.amount), cell("held until", slash.until.0)]
+        [
+            cell("offence", Text(slash.offence)),
+            cell("job", slash.job),
+            cell("amount", slash.amount),
+            cell("held until", slash.until.0),
+        ]
     });
     html! {
         p #state { (State(validator.state.name()).format()) }
@@ -64,6 +92,16 @@ pub(crate) fn show(
             cell("operator", validator.operator),
             cell("stake", validator.stake),
             cell("active stake", validator.active_stake),
+            cell("commission", format_rate(validator.commission_bps)),
+            cell("next commission", validator.commission_increase.as_ref().map(|next| html! {
+                (format_rate(next.rate_bps)) " from " (next.from.format())
+            })),
+            cell("operator's stake", validator.self_bond),
+            cell("delegations", validator.delegations),
+            cell("earned in seats", validator.earnings.seats),
+            cell("earned as commission", validator.earnings.commission),
+            cell("earned for all stake", validator.earnings.shared),
+            cell("missed turns", validator.missed_turns),
             cell("availability", State(validator.availability.state.name())),
             cell("suspended until", validator.availability.until.map(|height| height.0)),
             cell("open seats", validator.open_seats),
@@ -74,7 +112,8 @@ pub(crate) fn show(
             cell("consensus pk", Id(validator.consensus_pk)),
             cell("session pk", Id(validator.session_pk)),
         ]))
-        h2 { "Unbonding" }
+        (delegations(delegators))
+        h2 { "Unbonding by the operator" }
         (table("unbonding", unbonding, "Nothing."))
         h2 { "Held slashes" }
         (table("held-slashes", held, "None."))
@@ -95,9 +134,20 @@ mod tests {
     use super::*;
     use crate::pages::samples;
 
+    const NO_DELEGATIONS: DelegationList = DelegationList {
+        schema: api::delegations::DelegationListSchema,
+        delegations: Vec::new(),
+        after: None,
+    };
+
     #[test]
     fn availability_and_held_slashes_are_shown() {
-        let slash = HeldSlash { job: JobId::ZERO, amount: Amount::pal(5), until: Height(700) };
+        let slash = HeldSlash {
+            offence: api::evidence::Offence::WrongResult,
+            job: Some(JobId::ZERO),
+            amount: Amount::pal(5),
+            until: Height(700),
+        };
         let validator = Validator {
             availability: Availability::Suspended { until: Height(90) }.into(),
             held_slashes: vec![slash],
@@ -107,7 +157,7 @@ mod tests {
         assert!(page.contains(">suspended<") && page.contains(">5 PAL<"), "{page}");
         let details =
             ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
-        let page = show(&details, &[], &[], &[]).into_string();
+        let page = show(&details, &NO_DELEGATIONS, &[], &[], &[]).into_string();
         for part in [">suspended<", ">90<", "/jobs/0000", ">5 PAL<", ">700<"] {
             assert!(page.contains(part), "{part}: {page}");
         }
@@ -134,7 +184,8 @@ mod tests {
             unbonding: Vec::new(),
         };
         let evidence = [1, 2].map(samples::evidence);
-        let page = show(&details, &[true, false, true], &evidence, &[]).into_string();
+        let page =
+            show(&details, &NO_DELEGATIONS, &[true, false, true], &evidence, &[]).into_string();
         assert!(page.contains("Signed 2 of the last 3") && page.contains(escaped), "{page}");
         assert!(page.contains(&a) && !page.contains(&b), "{page}");
     }

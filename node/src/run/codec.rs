@@ -27,6 +27,13 @@ struct CanonicalCodec;
 impl RunnerCodec for CanonicalCodec {
     fn request(&self, work: &SeatWork) -> Vec<u8> {
         let spec = &work.order.spec;
+        // The fault for the drill of docs/operations/engine-fault.md, which no conformance vector shows: runs
+        // with one particular limit are short of fuel.
+        #[cfg(feature = "rehearsal")]
+        let spec = &match spec.fuel_limit.0 {
+            73_000_000 => protocol::job::JobSpec { fuel_limit: 73.into(), ..spec.clone() },
+            _ => spec.clone(),
+        };
         encode(&RunnerTask::Run(Box::new(RunRequest {
             job: work.order.job,
             model: work.model.clone(),

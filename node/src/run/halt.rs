@@ -4,20 +4,27 @@
 use std::time::Duration;
 
 use actors::supervisor::{Fatal, HaltReason};
+use api::governance::Upgrade;
 use api::{ErrorCode, Exit, Problem};
 use keystore::file::write_private;
 use serde::{Deserialize, Serialize};
 
 use crate::clock;
 use crate::home::Home;
+use crate::upgrade::own_hash;
 
 /// How long a halted node keeps serving metrics: three scrapes at the 15 s interval of
 /// `deploy/prometheus/prometheus.yml`, so that the alert `PalisadeHalted` can fire.
 pub(crate) const METRICS_TIME: Duration = Duration::from_secs(45);
 
+/// How long a node that stops for an upgrade stays connected, so that its peers get its last votes and block.
+pub(crate) const HANDOVER_TIME: Duration = Duration::from_secs(2);
+
 /// The content of `run/halt.json`. The members are in alphabetical order, as in other documents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HaltFile {
+    /// SHA-256 of the binary that has halted.
+    pub binary: Option<String>,
     /// Exit code of the node.
     pub code: u8,
     pub detail: String,
@@ -28,6 +35,8 @@ pub struct HaltFile {
     pub schema: String,
     /// Time of the halt, in the format of RFC 3339.
     pub time: String,
+    /// The upgrade for which the node has stopped.
+    pub upgrade: Option<Upgrade>,
 }
 
 impl HaltFile {
@@ -41,6 +50,11 @@ impl HaltFile {
     pub fn read(home: &Home) -> Option<Self> {
         serde_json::from_slice(&std::fs::read(home.halt_file()).ok()?).ok()
     }
+
+    /// Removes the file, when the node starts again or its data is replaced.
+    pub fn remove(home: &Home) {
+        drop(std::fs::remove_file(home.halt_file()));
+    }
 }
 
 /// Writes the halt reason to `run/halt.json`, which `palisade status` prints. A state that has
@@ -52,6 +66,7 @@ pub(crate) fn record(home: &Home, fatal: &Fatal) {
         tracing::error!(%error, "divergence_not_marked");
     }
     let halt = HaltFile {
+        binary: own_hash().ok().map(|hash| hash.to_string()),
         code: fatal.reason.exit_code(),
         detail: fatal.detail.clone(),
         evidence: fatal.evidence.clone(),
@@ -59,6 +74,7 @@ pub(crate) fn record(home: &Home, fatal: &Fatal) {
         reason: fatal.reason.name().to_owned(),
         schema: "palisade.halt/1".to_owned(),
         time: clock::rfc3339(clock::unix_seconds()),
+        upgrade: fatal.upgrade.as_deref().cloned().map(Into::into),
     };
     let written = serde_json::to_vec(&halt)
         .map_err(|error| Problem::new(ErrorCode::Internal, error))
@@ -68,13 +84,14 @@ pub(crate) fn record(home: &Home, fatal: &Fatal) {
     }
 }
 
-/// Converts the halt reason to the error that is printed on stderr. All reasons but `Durability`
+/// Converts the halt reason to the error that is printed on stderr. All reasons but `Durability` and `Upgrade`
 /// share the error code `internal`; the exit code tells them apart. `Durability` keeps the
 /// hint of `storage.failed`, because a full disk may have left no room for `halt.json`.
 pub(crate) fn problem(fatal: &Fatal) -> Problem {
     let detail = format!("{}: {}", fatal.reason.name(), fatal.detail);
     let problem = match fatal.reason {
         HaltReason::Durability => Problem::new(ErrorCode::StorageFailed, detail),
+        HaltReason::Upgrade => Problem::new(ErrorCode::UpgradeNeeded, &fatal.detail),
         HaltReason::Divergence => Problem::new(ErrorCode::Internal, detail)
             .hint("Install the release that the other validators run, then palisade node run: it rebuilds its state."),
         HaltReason::Stuck => Problem::new(ErrorCode::Internal, detail)
@@ -83,9 +100,4 @@ pub(crate) fn problem(fatal: &Fatal) -> Problem {
             .hint("docs/operations/exit-codes.md says what to do; run/halt.json has the evidence. Do not delete the sign-state."),
     };
     problem.exit(Exit::of(fatal.reason.exit_code()))
-}
-
-/// Removes the halt file when the node starts again.
-pub(crate) fn remove_file(home: &Home) {
-    drop(std::fs::remove_file(home.halt_file()));
 }

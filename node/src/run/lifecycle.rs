@@ -36,6 +36,7 @@ use crate::server::{
     RateLimits,
 };
 use crate::tls::Certificate;
+use crate::upgrade::Installation;
 
 /// Start options that are not part of the configuration.
 #[derive(Debug)]
@@ -82,7 +83,7 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
         file::private_dir(&dir)?;
     }
     let lock = home.lock()?;
-    halt::remove_file(home);
+    halt::HaltFile::remove(home);
     let (keys, key_folder) = decrypt_keys(home, options.password_file.as_deref(), &config, &chain)?;
     let sockets = Sockets::open(options.inherited_sockets, &config)?;
     let (engine, host) = open_sandbox(home, &config, &chain)?;
@@ -248,6 +249,7 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
         key_folder: parts.key_folder,
         nonces: Mutex::default(),
         frames: FrameCache::default(),
+        installation: Installation::own()?,
         halted: AtomicBool::new(false),
     }))
 }
@@ -281,13 +283,16 @@ fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> 
         shared.metrics.set_halted(fatal.reason.name());
         Exit::of(fatal.reason.exit_code())
     });
+    if exit == Exit::Upgrade {
+        std::thread::sleep(halt::HANDOVER_TIME);
+    }
     shut_down(node);
     // This follows the shutdown, at which storage renews its record.
     if matches!(exit, Exit::Doppelganger | Exit::OwnEvidence) {
         storage::sign::presence::forget(home.root());
     }
-    // The service manager restarts the node after `Exit::Panic`, so waiting would delay that.
-    if exit != Exit::Ok && exit != Exit::Panic {
+    // The service manager restarts the node after a panic and for an upgrade, and waiting would delay that.
+    if !matches!(exit, Exit::Ok | Exit::Panic | Exit::Upgrade) {
         signals.wait_for_scrapes();
     }
     servers.stop();

@@ -39,6 +39,8 @@ pub(super) fn net_config(
         texts.iter().map(|text| text.parse().map_err(|error| invalid(text, &error))).collect()
     };
     let mut settings = net::Config::new(chain.id, node_key, role);
+    settings.agent =
+        format!("palisade/{} protocol/{}", env!("CARGO_PKG_VERSION"), ledger::PROTOCOL_VERSION);
     settings.listen = addresses(&config.net.listen)?;
     settings.static_peers = addresses(&config.net.persistent)?;
     let announce = config.net.announce.as_deref().map(addresses);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use actors::engine::sandboxed::SandboxEngine;
 use actors::engine::{ClosedEngine, Engine};
 use actors::observer::StorageObserver;
-use actors::supervisor::Supervisor;
+use actors::supervisor::{Fatal, HaltReason, Supervisor};
 use anyhow::Result;
 use api::{ErrorCode, Exit, Problem, refuse};
 use keystore::file::KeyFile;
@@ -151,7 +151,7 @@ pub(super) fn open_sandbox(
     match Sandbox::open(settings) {
         Ok((sandbox, _)) => {
             let is_validator = config.node.role == NodeRole::Validator;
-            let conformance = is_validator.then_some(chain.genesis.conformance);
+            let conformance = is_validator.then_some(chain.likely_conformance());
             let engine =
                 SandboxEngine::start(own_runner(sandbox)?, config.sandbox.slots, conformance)?;
             Ok((Arc::new(engine), HostInfo { tier, sandbox_error: None, cpu_error, data }))
@@ -194,7 +194,13 @@ pub(super) fn open_store(
         fs: Arc::new(OsFileSystem),
         observer: Arc::new(StorageObserver::new(supervisor.clone(), registry)?),
     };
-    storage::open(settings, lock).map_err(|error| store_problem(&error))
+    storage::open(settings, lock).map_err(|error| {
+        // The halt file keeps the service from starting this binary over and over.
+        if Exit::of(error.exit().code()) == Exit::Upgrade {
+            super::halt::record(home, &Fatal::new(HaltReason::Upgrade, error.to_string()));
+        }
+        store_problem(&error)
+    })
 }
 
 /// The sizes of the files of a node with this configuration.
@@ -205,7 +211,7 @@ pub fn segment_sizes(config: &Config, genesis: &Genesis) -> SegmentSizes {
 
 /// What one account may upload before a job names it: the largest model and input, and 4 MiB for
 /// manifests and small files.
-const fn upload_quota_bytes(params: &Params) -> u64 {
+pub(crate) const fn upload_quota_bytes(params: &Params) -> u64 {
     params.model_bytes_max.saturating_add(params.input_bytes_max).saturating_add(4 << 20)
 }
 

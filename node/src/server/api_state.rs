@@ -22,6 +22,7 @@ use crate::home::{Chain, Home};
 use crate::keys::rotation::KeyFolder;
 use crate::run::LogFilter;
 use crate::tls::Certificate;
+use crate::upgrade::Installation;
 
 /// Everything that route handlers read or change.
 #[derive(Debug)]
@@ -30,6 +31,7 @@ pub(crate) struct ApiState {
     pub(crate) chain: Chain,
     pub(crate) config: Config,
     pub(crate) home: Home,
+    pub(crate) installation: Installation,
     /// The certificate of the API; `None` if it speaks plain HTTP.
     pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) log_filter: LogFilter,

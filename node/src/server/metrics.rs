@@ -8,6 +8,7 @@ use std::time::Duration;
 use actors::snapshot::ChainSnapshot;
 use actors::supervisor::HaltReason;
 use api::ErrorCode;
+use api::status::GovernanceStatus;
 use api::validators::{Availability, AvailabilityState};
 use ledger::State;
 use palisade_metrics::{
@@ -51,6 +52,15 @@ pub(crate) struct ApiMetrics {
     held_slash: Gauge,
     available_stake: Gauge,
     job_records: IntGauge,
+    protocol: IntGauge,
+    paused: IntGauge,
+    proposals_open: IntGauge,
+    proposals_to_vote: IntGauge,
+    upgrade_height: Gauge,
+    upgrade_unprepared: IntGauge,
+    held_slashes: IntGauge,
+    reward_pool: Gauge,
+    missed_turns: IntGauge,
 }
 
 /// Reasons for rejecting a signature: error codes without `auth.`.
@@ -168,7 +178,7 @@ impl ApiMetrics {
             )?,
             held_slash: registry.float_gauge(
                 "palisade_validator_held_slash_upal",
-                "Held slashes of this node's validator for wrong results",
+                "Held slashes of this node's validator",
             )?,
             available_stake: registry.float_gauge(
                 "palisade_jobs_available_stake_ratio",
@@ -177,6 +187,33 @@ impl ApiMetrics {
             job_records: registry.gauge(
                 "palisade_jobs_records",
                 "Jobs in the state: those that are open, and those that have ended recently",
+            )?,
+            protocol: registry
+                .gauge("palisade_chain_protocol", "The chain's version of the protocol")?,
+            paused: registry.gauge("palisade_governance_paused", "1 while new jobs are paused")?,
+            proposals_open: registry
+                .gauge("palisade_governance_proposals_open", "Proposals that accept votes")?,
+            proposals_to_vote: registry.gauge(
+                "palisade_governance_proposals_to_vote",
+                "Open proposals on which this node's validator can vote and has not",
+            )?,
+            upgrade_height: registry.float_gauge(
+                "palisade_upgrade_height",
+                "Height of an upgrade that has passed and has not begun, or 0",
+            )?,
+            upgrade_unprepared: registry.gauge(
+                "palisade_upgrade_unprepared",
+                "1 if this node lacks the release of that upgrade",
+            )?,
+            held_slashes: registry
+                .gauge("palisade_slashing_held", "Held slashes of all validators")?,
+            reward_pool: registry.float_gauge(
+                "palisade_economy_reward_pool_upal",
+                "The money from which blocks are paid",
+            )?,
+            missed_turns: registry.gauge(
+                "palisade_validator_missed_turns",
+                "Turns to propose that this node's validator has missed among its last 20",
             )?,
         };
         for route in ROUTES {
@@ -248,6 +285,7 @@ impl ApiMetrics {
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
         self.streams.set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
         self.update_ledger_gauges(snapshot);
+        self.update_governance_gauges(&snapshot.state, &shared.governance_status(snapshot));
         if let Some(own) = shared.validator(snapshot) {
             self.update_own_gauges(&snapshot.state, &own);
         }
@@ -263,6 +301,17 @@ impl ApiMetrics {
         }
     }
 
+    fn update_governance_gauges(&self, state: &State, status: &GovernanceStatus) {
+        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
+        self.protocol.set(status.protocol.into());
+        self.paused.set(status.paused_until.is_some().into());
+        self.proposals_open.set(count(state.open_proposals().count()));
+        self.proposals_to_vote.set(count(status.proposals_to_vote.len()));
+        self.upgrade_height.set(to_float(status.upgrade.as_ref().map_or(0, |it| it.height.0)));
+        self.upgrade_unprepared.set(status.upgrade_unprepared.into());
+        self.held_slashes.set(count(state.held_slashes.len()));
+    }
+
     fn update_own_gauges(&self, state: &State, own: &ValidatorId) {
         let row = state.validators.get(own);
         let current = row.map(|row| Availability::from(row.availability).state);
@@ -270,6 +319,7 @@ impl ApiMetrics {
             let gauge = self.availability.with_label_values(&[value.name()]);
             gauge.set(i64::from(current == Some(*value)));
         }
+        self.missed_turns.set(row.map_or(0, |row| row.turns.missed.count_ones()).into());
         let held = state.held_slashes_of(own).map(|(_, slash)| slash.amount.0);
         self.held_slash.set(to_float(held.fold(0, u64::saturating_add)));
     }
@@ -281,7 +331,7 @@ impl ApiMetrics {
             let rows = state.validators.iter();
             let rows = rows.filter(|(_, row)| row.state_name(min) == name);
             let (count, stake) = rows.fold((0, 0_u64), |(count, stake), (_, row)| {
-                (count + 1, stake.saturating_add(row.bonded.0))
+                (count + 1, stake.saturating_add(row.bonded().0))
             });
             self.validators.with_label_values(&[name]).set(count);
             self.stake.with_label_values(&[name]).set(to_float(stake));
@@ -293,6 +343,7 @@ impl ApiMetrics {
         self.job_records.set(i64::try_from(state.jobs.len()).unwrap_or(i64::MAX));
         let held = state.live_jobs().filter_map(|id| Some(state.jobs.get(&id)?.amounts.held.0));
         self.escrow.set(to_float(held.fold(0, u64::saturating_add)));
+        self.reward_pool.set(to_float(state.pools().reward_pool.0));
         let is_conserved = state.total_money().is_ok_and(|total| total == state.pools().supply);
         self.supply_ok.set(i64::from(is_conserved));
     }

@@ -12,8 +12,9 @@ use protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 use super::access::roles::{Role, Scope};
 use super::api_state::ApiState;
 use super::handlers::{
-    accounts, admin, audit, blobs, blocks, chain, events, evidence, faucet, health, job_output,
-    job_price, jobs, models, network, pages, sandbox, search, txs, validators,
+    accounts, admin, audit, blobs, blocks, chain, delegations, events, evidence, faucet,
+    governance, health, job_output, job_price, jobs, models, network, pages, sandbox, search, txs,
+    validators,
 };
 use super::limits::rate_limits::CostClass;
 use super::request::ApiRequest;
@@ -133,6 +134,11 @@ routes! {
     GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list as ListValidators;
     GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show as GetValidator;
     GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync validators::duties as GetDuties;
+    GET "/v1/validators/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::to_validator as ListDelegators;
+    GET "/v1/accounts/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::of_account as ListDelegations;
+    GET "/v1/governance" Public [Anyone] All Read 0 => sync governance::show as GetGovernance;
+    GET "/v1/proposals" Public [Anyone] All Heavy 0 => sync governance::proposals as ListProposals;
+    GET "/v1/proposals/{}" Public [Anyone] All Read 0 => sync governance::proposal as GetProposal;
     GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account as GetAccount;
     GET "/v1/accounts/{}/txs" Public [Anyone] All Heavy 0 => async accounts::txs as ListAccountTransactions;
     POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit as SubmitTransaction;
@@ -167,6 +173,8 @@ routes! {
     GET "/" Public [Anyone] All Heavy 0 => page pages::overview;
     GET "/validators" Public [Anyone] All Heavy 0 => page pages::validator_list;
     GET "/validators/{}" Public [Anyone] All Heavy 0 => page pages::validator;
+    GET "/proposals" Public [Anyone] All Heavy 0 => page pages::proposal_list;
+    GET "/proposals/{}" Public [Anyone] All Heavy 0 => page pages::proposal;
     GET "/blocks" Public [Anyone] All Heavy 0 => page pages::block_list;
     GET "/blocks/{}" Public [Anyone] All Heavy 0 => page pages::block;
     GET "/jobs" Public [Anyone] All Heavy 0 => page pages::job_list;

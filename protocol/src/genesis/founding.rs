@@ -10,7 +10,7 @@
 //! entry cannot be replayed as a transaction on any chain. An entry covers neither the parameters
 //! nor the other founders; founders agree on those by comparing the resulting chain id.
 
-use std::fmt::Write as _;
+use std::fmt;
 
 use thiserror::Error;
 
@@ -88,35 +88,46 @@ pub fn verify_entry(chain_name: &str, entry: &[u8]) -> Result<GenesisValidator, 
     })
 }
 
-/// Writes a rules file with these parameters, each preceded by its description as a comment.
-#[must_use]
-pub fn rules_template(chain_name: &str, time: TimeMs, params: &Params) -> String {
-    let mut text = String::new();
-    // Writing into a string cannot fail.
-    let _infallible = write_rules(&mut text, chain_name, time, params);
-    text
+/// What a new rules file says.
+#[derive(Clone, Copy, Debug)]
+pub struct RulesTemplate<'a> {
+    pub chain_name: &'a str,
+    pub time: TimeMs,
+    pub protocol: u32,
+    pub reward_pool: Amount,
+    pub params: &'a Params,
 }
 
-fn write_rules(
-    out: &mut String,
-    chain_name: &str,
-    time: TimeMs,
-    params: &Params,
-) -> std::fmt::Result {
-    writeln!(out, "# Rules file: a genesis file without validators.\n")?;
-    writeln!(out, "chain_name = {chain_name:?}")?;
-    writeln!(out, "# Start time in milliseconds since 1970. The first block must be later.")?;
-    writeln!(out, "time_ms = {time}\nfeatures = []")?;
-    writeln!(out, "# Digest of the engine's conformance vectors. Other engines get no seats.")?;
-    writeln!(out, "conformance = \"{CONFORMANCE_DIGEST}\"\n\n[params]")?;
-    for ((name, value), description) in params.entries().into_iter().zip(Params::DESCRIPTIONS) {
-        for line in *description {
-            writeln!(out, "#{line}")?;
+/// Writes the file, with the description of each value as a comment.
+impl fmt::Display for RulesTemplate<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { chain_name, time, protocol, reward_pool, params } = self;
+        writeln!(out, "# Rules file: a genesis file without validators.\n")?;
+        writeln!(out, "chain_name = {chain_name:?}")?;
+        writeln!(out, "# Start time in milliseconds since 1970. The first block must be later.")?;
+        writeln!(out, "time_ms = {time}\nfeatures = []")?;
+        writeln!(out, "# Version of the rules of the first block.\nprotocol = {protocol}")?;
+        writeln!(out, "# The money from which blocks are paid, in upal. Nothing is minted later.")?;
+        writeln!(out, "reward_pool = {reward_pool}")?;
+        writeln!(out, "# Digest of the engine's conformance vectors. Other engines get no seats.")?;
+        writeln!(out, "conformance = \"{CONFORMANCE_DIGEST}\"\n\n[params]")?;
+        for ((name, value), description) in params.entries().into_iter().zip(Params::DESCRIPTIONS) {
+            for line in *description {
+                writeln!(out, "#{line}")?;
+            }
+            writeln!(out, "{name} = {value}")?;
         }
-        writeln!(out, "{name} = {value}")?;
+        writeln!(
+            out,
+            "\n# Optional guardian: 2 to 7 accounts, enough of which can pause jobs once."
+        )?;
+        writeln!(out, "# [guardian]\n# addresses = [\"pal1...\", \"pal1...\"]\n# threshold = 2")?;
+        writeln!(
+            out,
+            "\n# Optional initial accounts, with balances in upal (1 PAL is 1000000 upal)."
+        )?;
+        writeln!(out, "# [[account]]\n# address = \"pal1...\"\n# balance = 1000000")
     }
-    writeln!(out, "\n# Optional initial accounts, with balances in upal (1 PAL is 1000000 upal).")?;
-    writeln!(out, "# [[account]]\n# address = \"pal1...\"\n# balance = 1000000")
 }
 
 /// Parses a rules file: a genesis file without validators, which only signed entries can add.
@@ -207,7 +218,8 @@ mod tests {
     }
 
     fn rules_of(params: &Params) -> String {
-        rules_template(CHAIN_NAME, TimeMs(1_800_000_000_000), params)
+        let (time, reward_pool) = (TimeMs(1_800_000_000_000), Amount::ZERO);
+        RulesTemplate { chain_name: CHAIN_NAME, time, protocol: 1, reward_pool, params }.to_string()
     }
 
     #[test]
@@ -261,12 +273,12 @@ mod tests {
         let other_chain = registration("aurora-2", 1, &secret(51));
         let replayed = sign_entry(CHAIN_NAME, other_chain, &secret(1));
         assert_eq!(verify_entry(CHAIN_NAME, &replayed.to_bytes()), Err(EntryError::Possession));
-        let mut unbond =
+        let mut pause =
             sign_entry(CHAIN_NAME, registration(CHAIN_NAME, 1, &secret(51)), &secret(1)).message;
-        unbond.body = TxBody::Unbond(crate::tx::Unbond { amount: Amount(1) });
+        pause.body = TxBody::Pause(crate::tx::Pause);
         let chain = ChainId::of_genesis(CHAIN_NAME.as_bytes());
-        let unbond = Signed::sign(unbond, &secret(1), &chain);
-        assert_eq!(verify_entry(CHAIN_NAME, &unbond.to_bytes()), Err(EntryError::Kind("unbond")));
+        let pause = Signed::sign(pause, &secret(1), &chain);
+        assert_eq!(verify_entry(CHAIN_NAME, &pause.to_bytes()), Err(EntryError::Kind("pause")));
     }
 
     /// Otherwise the author of the rules could add a validator that has signed no entry.

@@ -10,7 +10,7 @@ use crate::limits::{
     OUTPUT_BYTES_MAX, PARAM_BLOCKS_MAX, PARAM_MS_MAX, SEAT_WORK_MIN, SET_DELAY_BLOCKS,
     SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
 };
-use crate::units::Fuel;
+use crate::units::{Amount, Fuel};
 
 /// A relation `left >= right`: its description, `left` and `right`.
 type Relation = (&'static str, u64, u64);
@@ -43,6 +43,16 @@ impl Params {
         }
     }
 
+    /// Checks that a chain with this supply can pay for the largest job with two seats.
+    ///
+    /// # Errors
+    /// [`ParamsError::Relation`].
+    pub fn check_supply(&self, supply: Amount) -> Result<(), ParamsError> {
+        let (rule, left, right) =
+            ("supply >= price of the largest job", supply.0, self.largest_price(2).0);
+        if left < right { Err(ParamsError::Relation { rule, left, right }) } else { Ok(()) }
+    }
+
     fn relations(&self) -> Vec<Relation> {
         [
             self.timer_relations().as_slice(),
@@ -51,6 +61,7 @@ impl Params {
             &self.period_relations(),
             &self.price_relations(),
             &self.job_relations(),
+            &self.governance_relations(),
         ]
         .concat()
     }
@@ -182,9 +193,37 @@ impl Params {
         ]
     }
 
+    /// Requires that a slash can be cancelled in time, that a pause outlasts the timelock of a remedy, and
+    /// that jail for downtime cannot take a third of the stake.
+    const fn governance_relations(&self) -> [Relation; 9] {
+        [
+            (
+                "slash_hold_blocks >= 2 * voting_blocks",
+                self.slash_hold_blocks,
+                self.voting_blocks.saturating_mul(2),
+            ),
+            (
+                "slash_hold_ms >= 2 * voting_ms",
+                self.slash_hold_ms.0,
+                self.voting_ms.0.saturating_mul(2),
+            ),
+            (
+                "pause_blocks >= timelock_blocks + 1",
+                self.pause_blocks,
+                self.timelock_blocks.saturating_add(1),
+            ),
+            ("pause_ms >= timelock_ms + 1", self.pause_ms.0, self.timelock_ms.0.saturating_add(1)),
+            ("10 years >= pause_ms", PARAM_MS_MAX, self.pause_ms.0),
+            ("10 years >= downtime_ms", PARAM_MS_MAX, self.downtime_ms.0),
+            ("33 >= downtime_jailed_percent", 33, self.downtime_jailed_percent),
+            ("1000 >= delegation_ratio_max", 1_000, self.delegation_ratio_max),
+            ("maximum supply >= reward_divisor", SUPPLY_MAX, self.reward_divisor),
+        ]
+    }
+
     /// Requires that no period in blocks exceeds `PARAM_BLOCKS_MAX`. Periods that are not listed
     /// here are bounded by a listed one through other relations.
-    fn period_relations(&self) -> [Relation; 7] {
+    fn period_relations(&self) -> [Relation; 10] {
         [
             ("supported blocks >= activation_blocks", self.activation_blocks),
             ("supported blocks >= unbonding_blocks", self.unbonding_blocks),
@@ -193,6 +232,9 @@ impl Params {
             ("supported blocks >= suspension_blocks", self.suspension_blocks),
             ("supported blocks >= jail_doubling_blocks", self.jail_doubling_blocks),
             ("supported blocks >= job_record_blocks", self.job_record_blocks),
+            ("supported blocks >= jail_absence_blocks", self.jail_absence_blocks),
+            ("supported blocks >= pause_blocks", self.pause_blocks),
+            ("supported blocks >= guardian_blocks_max", self.guardian_blocks_max),
         ]
         .map(|(rule, blocks)| (rule, PARAM_BLOCKS_MAX, blocks))
     }
@@ -210,8 +252,9 @@ impl Params {
     }
 }
 
-/// Parameters that may be zero, which disables the charge that they set.
-const MAY_BE_ZERO: [&str; 2] = ["fuel_price_per_million", "byte_price_per_mib"];
+/// Parameters that may be zero, which disables the charge or the jail that they set.
+const MAY_BE_ZERO: [&str; 3] =
+    ["fuel_price_per_million", "byte_price_per_mib", "downtime_jailed_percent"];
 
 /// Tests of `Params::check`, which enforces named inequalities (relations) between the chain
 /// parameters.
@@ -220,7 +263,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::units::Amount;
 
     /// The name of a relation, and a change to `Params::local()` that makes it the first one to fail.
     type Case = (&'static str, fn(&mut Params));
@@ -286,6 +328,18 @@ mod tests {
         ("self_bond_min >= 100", |p| p.self_bond_min.0 = 99),
         ("self_bond_min >= wrong_slash_min", |p| p.wrong_slash_min = Amount::pal(101)),
         ("maximum supply >= price of the largest job", |p| p.seat_base.0 = SUPPLY_MAX / 16),
+        ("supported blocks >= jail_absence_blocks", |p| p.jail_absence_blocks = u64::MAX),
+        ("supported blocks >= pause_blocks", |p| p.pause_blocks = u64::MAX),
+        ("supported blocks >= guardian_blocks_max", |p| p.guardian_blocks_max = u64::MAX),
+        ("slash_hold_blocks >= 2 * voting_blocks", |p| p.voting_blocks = 41),
+        ("slash_hold_ms >= 2 * voting_ms", |p| p.voting_ms.0 = 20_001),
+        ("pause_blocks >= timelock_blocks + 1", |p| p.timelock_blocks = 60),
+        ("pause_ms >= timelock_ms + 1", |p| p.timelock_ms.0 = 30_000),
+        ("10 years >= pause_ms", |p| p.pause_ms.0 = u64::MAX),
+        ("10 years >= downtime_ms", |p| p.downtime_ms.0 = u64::MAX),
+        ("33 >= downtime_jailed_percent", |p| p.downtime_jailed_percent = 34),
+        ("1000 >= delegation_ratio_max", |p| p.delegation_ratio_max = 1_001),
+        ("maximum supply >= reward_divisor", |p| p.reward_divisor = u64::MAX),
     ];
 
     /// Each case fails with the name of its relation, and every relation has a case.

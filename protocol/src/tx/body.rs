@@ -7,9 +7,10 @@ use bincode::{Decode, Encode};
 use super::Report;
 use crate::digest::{Address, BlockId, ChainId, Digest, JobId, Tag, ValidatorId, tagged_hash};
 use crate::evidence::EvidenceKind;
+use crate::governance::Action;
 use crate::job::{JobSpec, Sponsor};
 use crate::keys::{PublicKey, SecretKey, Signature};
-use crate::units::{Amount, Height};
+use crate::units::{Amount, Height, Shares};
 use crate::vrf::{VrfProof, VrfPublicKey, VrfSecretKey};
 
 /// Defines [`TxBody`] and [`TxKind`] from one row for each kind: number on the wire, fields, name.
@@ -68,7 +69,7 @@ transactions! {
     0 Transfer(Transfer) = "transfer";
     /// Registers a validator, operated by the sender.
     1 RegisterValidator(RegisterValidator) = "register_validator";
-    /// Adds stake to the sender's validator.
+    /// Adds stake to a validator, as its operator or as a delegator.
     2 Bond(Bond) = "bond";
     /// Withdraws stake, which is paid out after the unbonding period.
     3 Unbond(Unbond) = "unbond";
@@ -84,6 +85,7 @@ transactions! {
     8 SubmitEvidence(SubmitEvidence) = "submit_evidence";
     /// Turns all bonded stake of the sender's validator into voting power. Nodes send this
     /// automatically; without it, the stake of an offline node could halt the chain (ADR 30).
+    /// It also ends a jail term for downtime.
     9 Activate(Heartbeat) = "activate";
     /// Replaces keys of the sender's validator from a later height on.
     10 RotateKey(RotateKey) = "rotate_key";
@@ -91,6 +93,16 @@ transactions! {
     11 ChangePeer(ChangePeer) = "change_peer";
     /// Names the account that receives the earnings of the sender's validator.
     12 SetPayout(SetPayout) = "set_payout";
+    /// Pays the rewards that a delegation has accrued.
+    13 ClaimRewards(ClaimRewards) = "claim_rewards";
+    /// Sets the commission of the sender's validator.
+    14 SetCommission(SetCommission) = "set_commission";
+    /// Opens a vote of the validators on an action.
+    15 Propose(Propose) = "propose";
+    /// Casts or changes the vote of the sender's validator on a proposal.
+    16 Vote(Vote) = "vote";
+    /// Asks for a pause of new jobs, as one of the guardian's addresses.
+    17 Pause(Pause) = "pause";
 }
 
 impl TxKind {
@@ -157,24 +169,59 @@ pub struct RegisterValidator {
     pub self_bond: Amount,
 }
 
-/// Adds to the bond of the sender's validator.
+/// Buys shares of a validator's pool.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Bond {
+    pub validator: ValidatorId,
     pub amount: Amount,
 }
 
-/// Withdraws from the bond of the sender's validator. The amount stays slashable until it has matured.
+/// Withdraws shares, which stay slashable until they have matured. A validator whose operator withdraws
+/// all its shares has exited.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Unbond {
-    /// The amount to withdraw. A validator that withdraws its whole bond has exited.
-    pub amount: Amount,
+    pub validator: ValidatorId,
+    pub shares: Shares,
 }
+
+/// Pays the rewards of the sender's delegation. [`Bond`] and [`Unbond`] do that too.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ClaimRewards {
+    pub validator: ValidatorId,
+}
+
+/// Sets the operator's part of the rewards of blocks. A lower one applies at once, and a higher one after
+/// the unbonding period.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct SetCommission {
+    /// In basis points: 100 are one percent.
+    pub rate_bps: u16,
+}
+
+/// Opens a vote. It does not count as the sender's own vote.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Propose {
+    pub action: Action,
+    /// SHA-256 of the text that gives the reasons, which is published elsewhere.
+    pub text_hash: Digest,
+}
+
+/// A vote on a proposal, which replaces the sender's earlier one.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Vote {
+    pub proposal: u64,
+    pub yes: bool,
+}
+
+/// The request of one of the guardian's addresses to pause new jobs.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Pause;
 
 /// Proof that a validator's node is running: each of its registered keys signs a recent block id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Heartbeat {
     /// Height of the signed block: at most `HEARTBEAT_BLOCKS_MAX` blocks ago, and not before the
-    /// validator's latest bond.
+    /// operator's latest bond or the last activation.
     pub height: Height,
     pub block: BlockId,
     pub consensus: Signature,
@@ -245,8 +292,8 @@ pub struct ChangePeer {
     pub peer_id: String,
 }
 
-/// Names the account that receives the earnings of the sender's validator: rewards of seats, fees of
-/// blocks, and shares of slashes. Unbonded stake still returns to the operator.
+/// Names the account that receives the earnings of the sender's validator: rewards of seats and of its
+/// own bond, commission, and shares of slashes. Unbonded stake still returns to the operator.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SetPayout {
     pub to: Address,

@@ -4,13 +4,14 @@
 use super::*;
 use crate::attestation::{Answer, Trace};
 use crate::audit::Anchor;
-use crate::digest::{Address, JobId, sha256};
+use crate::digest::{Address, JobId, ValidatorId, sha256};
 use crate::evidence::EvidenceKind;
+use crate::governance::{Action, Guardian, Upgrade};
 use crate::job::{DeclineReason, JobParams, JobSpec, Outcome, Sponsor};
 use crate::keys::SecretKey;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
 use crate::manifest::ManifestRef;
-use crate::units::Fuel;
+use crate::units::{Fuel, Shares};
 use crate::vrf::{VrfProof, VrfSecretKey};
 
 fn key() -> SecretKey {
@@ -40,6 +41,7 @@ fn every_body() -> Vec<TxBody> {
         vrf: VrfProof([4; 80]),
     };
     let vrf = VrfSecretKey::from_bytes(&[1; 32]);
+    let validator = ValidatorId(sha256(b"validator"));
     let job = JobId(sha256(b"job"));
     let answer = Answer {
         outcome: Outcome::Ok,
@@ -76,8 +78,8 @@ fn every_body() -> Vec<TxBody> {
             peer_id: "16Uiu2".to_owned(),
             self_bond: Amount(1),
         }),
-        TxBody::Bond(Bond { amount: Amount(1) }),
-        TxBody::Unbond(Unbond { amount: Amount(1) }),
+        TxBody::Bond(Bond { validator, amount: Amount(1) }),
+        TxBody::Unbond(Unbond { validator, shares: Shares(1) }),
         TxBody::Unjail(heartbeat),
         TxBody::SubmitJob(SubmitJob { spec, sponsor: Some(Sponsor { key: pk, signature }) }),
         TxBody::CancelJob(CancelJob { job }),
@@ -101,6 +103,14 @@ fn every_body() -> Vec<TxBody> {
         }),
         TxBody::ChangePeer(ChangePeer { peer_id: "16Uiu2".to_owned() }),
         TxBody::SetPayout(SetPayout { to: pk.address() }),
+        TxBody::ClaimRewards(ClaimRewards { validator }),
+        TxBody::SetCommission(SetCommission { rate_bps: 250 }),
+        TxBody::Propose(Propose {
+            action: Action::SetPause { blocks: 9 },
+            text_hash: sha256(b"text"),
+        }),
+        TxBody::Vote(Vote { proposal: 3, yes: true }),
+        TxBody::Pause(Pause),
     ]
 }
 
@@ -118,6 +128,29 @@ fn encoding_matches_the_documented_layout() {
     expected.extend_from_slice(&[5; 20]);
     expected.extend_from_slice(&3_u64.to_be_bytes());
     assert_eq!(encode(&transfer()), expected);
+}
+
+#[test]
+fn actions_match_the_documented_layout() {
+    let (one, nine, hash) = (1_u64.to_be_bytes(), 9_u64.to_be_bytes(), Digest([7; 32]));
+    let upgrade = Upgrade {
+        height: Height(9),
+        protocol: 2,
+        binary_hashes: vec![hash],
+        conformance: Digest([8; 32]),
+    };
+    let guardian = Guardian { addresses: vec![Address([5; 20])], threshold: 2 };
+    let layouts: [(Action, &[&[u8]]); 6] = [
+        (Action::SetParams { changes: vec![("a".to_owned(), 9)] }, &[&one, &one, b"a", &nine]),
+        (Action::ScheduleUpgrade(upgrade), &[&nine, &[0, 0, 0, 2], &one, &[7; 32], &[8; 32]]),
+        (Action::SetGuardian { guardian, blocks: 9 }, &[&one, &[5; 20], &[2], &nine]),
+        (Action::CancelUpgrade, &[]),
+        (Action::CancelSlashes { validators: vec![ValidatorId(hash)] }, &[&one, &[7; 32]]),
+        (Action::SetPause { blocks: 9 }, &[&nine]),
+    ];
+    for (number, (action, fields)) in (0_u32..).zip(layouts) {
+        assert_eq!(encode(&action), [number.to_be_bytes().to_vec(), fields.concat()].concat());
+    }
 }
 
 #[test]
@@ -181,7 +214,7 @@ fn decode_errors_name_the_cause() {
     assert!(matches!(error_with_byte(1, 2), TxDecodeError::Codec(_)), "unknown key kind");
     assert!(matches!(error_with_byte(2, 9), TxDecodeError::Codec(_)), "signer off the curve");
     assert!(matches!(error_with_byte(59, 2), TxDecodeError::Codec(_)), "anchor flag");
-    assert!(matches!(error_with_byte(63, 12), TxDecodeError::Codec(_)), "unknown kind");
+    assert!(matches!(error_with_byte(63, 99), TxDecodeError::Codec(_)), "unknown kind");
     assert_eq!(Signed::from_bytes(&[1; 63]), Err(TxDecodeError::TooShort(63)));
     let long = vec![1; SIGNED_TX_BYTES_MAX + 1];
     assert_eq!(Signed::from_bytes(&long), Err(TxDecodeError::TooLong { len: long.len() }));
@@ -196,7 +229,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1]);
+    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1]);
 }
 
 /// Fails on any change of the encoding.
@@ -209,11 +242,11 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 }
 
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
-const GOLDEN_BODIES: [&str; 13] = [
+const GOLDEN_BODIES: [&str; 18] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
     "71b64ffc49c71d921a61b546b0f3347b70a42070b8f4b1a514942b9e649247b7",
-    "01251abbff7ee711b66504a49053feadef5082d7a905e4b3484c5433eb7da510",
-    "3868c77b67e9a383e85f41b794e60d2023299f42a46b2d8126a448e72bc34b82",
+    "dfc8b408cb70aff8d01382e26241e797cc3da0d81a1e097fbdb973d0c72db5a5",
+    "4bb0b0c9997aaedd0c4a519296f60fcfb9aac1a0fbffa0fd1a9f8aa7c896541f",
     "c90abd1e6e6dfb84d8780634428406752b190bfbc7eca3be1593fcf4ec78ceac",
     "f19108c6a7f12e8d3c7d31036295f97fc248c4be024bc6f9c7f50d36a5e08c86",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
@@ -223,4 +256,9 @@ const GOLDEN_BODIES: [&str; 13] = [
     "bcdc2dc7b14f4d0deb7b8d0d11babde34480ab3236b8937e0adf73c1497bd4c8",
     "68ef12238e97a1e00104d994dff359456c284279efd0fb567745c3da3cf1b0c1",
     "367437979e10b73c301d2ddb6e3408fb97b429ee981ab2b74e4a60ac008612b0",
+    "e6a8c5412982d0916bc53d461212bb0a56673bcc693ce91249193a41a9f1ab74",
+    "0ccb0a8a2245259d906d94b3c0f1f7b9977bb6a7a0dd456862cd89f86946f163",
+    "6a86ec153e02a842acf4955bea7e15e2a4b0416c29b5e6380fac9dd63f92603d",
+    "79d9e85be4611ba9b2d96fb9f2c2ab5740ff91b5d5a3375b5624ae99fb703a36",
+    "8e00d1c0c8ffe94540e534e256d4589be3e3865dc0559a732697aef38a364e83",
 ];

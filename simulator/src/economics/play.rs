@@ -86,9 +86,8 @@ impl Batch {
         let state = &self.chain.state;
         let client = self.chain.keys.public(Purpose::Client, Client::Members as usize).address();
         let mut sum = state.balance(&client).0;
-        for (id, row) in state.validators.iter().filter(|(id, _)| self.is_member(id)) {
-            sum += state.balance(&row.operator).0 + row.bonded.0;
-            sum += state.unbonding_of(id).map(|(_, row)| row.amount.0).sum::<u64>();
+        for (_, row) in state.validators.iter().filter(|(id, _)| self.is_member(id)) {
+            sum += state.balance(&row.operator).0 + row.pool.tokens.0 + row.pool.unclaimed.0;
         }
         sum.cast_signed()
     }

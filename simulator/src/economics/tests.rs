@@ -57,13 +57,13 @@ fn the_same_seed_gives_the_same_batch() {
     assert_ne!(play(5), play(6));
 }
 
-/// A double vote is slashed by 5 % of a stake of 30,000 PAL, or 1,500 PAL. The reporter gets 5 % of
+/// A double vote of a quarter of the stake costs 16,875 of its 30,000 PAL. The reporter gets 5 % of
 /// that, and its fee back.
 #[test]
-fn reporting_oneself_loses_1425_pal() {
+fn reporting_oneself_recovers_only_a_twentieth() {
     let profit = |strategy: &Strategy| play_batch(strategy, 4, 1, 9).unwrap().profit;
     let own_report = strategy("double-sign, report");
-    assert_eq!(profit(own_report) - profit(&own_report.honest_baseline()), -1_425_000_000);
+    assert_eq!(profit(own_report) - profit(&own_report.honest_baseline()), -16_031_250_000);
 }
 
 #[test]

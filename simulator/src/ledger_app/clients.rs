@@ -1,10 +1,11 @@
-//! The simulated users of the chain: clients, validator operators and reporters of evidence.
+//! The simulated users of the chain: clients, delegators, validator operators and reporters of evidence.
 //!
 //! They are driven by timers (`timer`). Each action of the `Scenario` has a timer, and a periodic
 //! tick resends transactions and checks whether the run can end. Users read the newest state of any
 //! node and submit their transactions to random nodes.
 
 mod evidence;
+mod governance;
 mod jobs;
 mod operators;
 
@@ -112,11 +113,14 @@ pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64)
     }
 }
 
-/// Lets operators change the validator set at each height, if the plan says so.
+/// Lets accounts change the validator set, delegate and govern at each height, in the runs that have that.
 pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) {
     let until = shared.facts.gst_ms + SET_CHANGES_MS;
     if cx.plan.sets_change && cx.now.ms() < until {
         operators::change_stakes(shared, cx);
+    }
+    if shared.newest.height().0 < governance::last_height(cx.plan.seed) {
+        governance::act(shared, cx);
     }
 }
 

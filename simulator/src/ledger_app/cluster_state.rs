@@ -173,7 +173,10 @@ impl ClusterState {
             .collect();
         let mut balances = [BALANCE; Clients::ACCOUNTS];
         balances[Clients::RICH] = Amount(2 * bonds.iter().map(|bond| bond.0).sum::<u64>());
-        let genesis = genesis(plan.seed, keys, cluster_params(), &bonds, &balances);
+        let genesis = Genesis {
+            reward_pool: Amount::pal(100),
+            ..genesis(plan.seed, keys, cluster_params(), &bonds, &balances)
+        };
         let ids = genesis.validators.iter();
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
         let honest = validators

@@ -7,6 +7,8 @@
 //!   jobs         calls, seats, results, traces, records                            J2, J3, J5-J7, J9, J10
 //!   settlement   payments, refunds, burns, slashes and jail terms, exactly         E1, E3, S1, S6
 //!   suspensions  who is suspended, at which block, for how long                    S10
+//!   delegations  values of shares, rewards of blocks, claims                       D1-D3
+//!   governance   thresholds, timelocks, the pause                                  G1-G3
 //! ```
 //! The last column has the names under which violations are reported; docs/simulator.md describes
 //! each. This file checks I1-I8 (the ledger's own invariants), S7 and J4. E2 is reported when a check
@@ -16,6 +18,8 @@
 //! the same state root (invariant R).
 
 mod balances;
+mod delegations;
+mod governance;
 mod jobs;
 mod settlement;
 mod stakes;
@@ -34,6 +38,8 @@ use protocol::units::Height;
 use super::cluster_state::RunFacts;
 use crate::app::Violation;
 use balances::Balances;
+use delegations::Delegations;
+use governance::Governance;
 pub(super) use jobs::Jobs;
 use settlement::Settlement;
 use stakes::Stakes;
@@ -86,6 +92,7 @@ impl BlockView<'_> {
 fn tally_name(event: &Event) -> &'static str {
     match event {
         Event::Failed { code, .. } => code.name(),
+        Event::ProposalChanged { state, .. } => state.name(),
         Event::Slashed { offence, .. } => offence.name(),
         Event::AvailabilityChanged { availability, .. } => match availability {
             Availability::Available => "available",
@@ -116,6 +123,8 @@ pub(super) struct LedgerChecks {
     pub(super) jobs: Jobs,
     settlement: Settlement,
     suspensions: Suspensions,
+    delegations: Delegations,
+    governance: Governance,
     /// How often each kind of event happened.
     pub(super) tally: BTreeMap<&'static str, u64>,
 }
@@ -128,6 +137,8 @@ impl LedgerChecks {
             jobs: Jobs::default(),
             settlement: Settlement::default(),
             suspensions: Suspensions::default(),
+            delegations: Delegations::default(),
+            governance: Governance::default(),
             tally: BTreeMap::new(),
         }
     }
@@ -148,6 +159,8 @@ impl LedgerChecks {
         })?;
         self.balances.check(view)?;
         self.stakes.check(view)?;
+        self.delegations.check(view)?;
+        self.governance.check(view)?;
         self.jobs.check(view)?;
         self.settlement.check(view)?;
         self.suspensions.check(view)

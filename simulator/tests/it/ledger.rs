@@ -30,7 +30,7 @@ fn invariants_hold_under_every_profile_with_a_ledger() {
 /// name in `tally`, and each expected name must occur in some run.
 #[test]
 fn seeds_reach_every_job_outcome_and_every_penalty() {
-    const EXPECTED: [&str; 25] = [
+    const EXPECTED: [&str; 36] = [
         "Settled",
         "Ambiguous",
         "Contested",
@@ -56,6 +56,17 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
         "TraceRevealed",
         "lies_refused",
         "honest_seats",
+        "RewardsClaimed",
+        "CommissionChanged",
+        "SlashCancelled",
+        "scheduled",
+        "executed",
+        "rejected",
+        "vetoed",
+        "failed",
+        "PauseRequested",
+        "Paused",
+        "Resumed",
     ];
     let mut missing: BTreeSet<&str> = EXPECTED.into();
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();

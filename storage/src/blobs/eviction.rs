@@ -111,7 +111,7 @@ impl BlobStore {
         account: Option<Address>,
     ) -> Result<(), BlobError> {
         let held = account.map(|account| catalog.order.held_by(&account));
-        let quota = self.0.config.upload_quota_bytes;
+        let quota = self.0.upload_quota_bytes.load(std::sync::atomic::Ordering::Relaxed);
         if let Some(held) = held.filter(|held| held + needed > quota) {
             return Err(BlobError::UploadQuota { held, quota });
         }

@@ -6,6 +6,7 @@ use std::io;
 use std::ops::Bound;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
 
@@ -45,6 +46,8 @@ impl std::fmt::Debug for BlobStore {
 
 pub(super) struct Shared {
     pub(super) config: BlobConfig,
+    /// Begins as [`BlobConfig::upload_quota_bytes`].
+    pub(super) upload_quota_bytes: AtomicU64,
     pub(super) layout: Arc<Layout>,
     /// Measures the free space of a directory in bytes. Tests replace it.
     pub(super) free_space: fn(&Path) -> io::Result<u64>,
@@ -79,7 +82,13 @@ impl BlobStore {
         for class in [BlobClass::Model, BlobClass::Input] {
             load(&layout, class, &mut catalog).map_err(io_error("list"))?;
         }
-        Ok(Self(Arc::new(Shared { config, layout, free_space, catalog: Mutex::new(catalog) })))
+        let (upload_quota_bytes, catalog) = (config.upload_quota_bytes.into(), Mutex::new(catalog));
+        Ok(Self(Arc::new(Shared { config, upload_quota_bytes, layout, free_space, catalog })))
+    }
+
+    /// Changes the quota of further uploads.
+    pub fn set_upload_quota(&self, bytes: u64) {
+        self.0.upload_quota_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub(super) fn catalog(&self) -> MutexGuard<'_, Catalog> {

@@ -295,6 +295,7 @@ fn context_of(state: &State, header: &Header, vrf: &VrfSecretKey) -> Result<Bloc
         time_ms: header.time_ms,
         id: header.id(),
         builder: header.builder,
+        round: header.build_round,
         beacon: beacon::next(&previous, &output),
     })
 }

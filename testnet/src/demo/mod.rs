@@ -235,7 +235,16 @@ fn manifest() -> Manifest {
     let names: Vec<String> = VALIDATORS.iter().map(|name| (*name).to_owned()).collect();
     // `allow_unsafe` has no effect on the demo: it permits faults that a manifest declares, and
     // this one declares none. The checks inject their faults while the testnet runs.
-    Manifest { allow_unsafe: true, ..Manifest::of_names(&names, CHAIN_NAME) }
+    let mut manifest = Manifest { allow_unsafe: true, ..Manifest::of_names(&names, CHAIN_NAME) };
+    // The demo waits for a slash, whose hold lasts two voting periods.
+    let terms = [
+        ("voting_blocks", 2),
+        ("voting_ms", 1_500),
+        ("slash_hold_blocks", 5),
+        ("slash_hold_ms", 3_000),
+    ];
+    manifest.genesis.params.extend(terms.map(|(name, value)| (name.to_owned(), value.into())));
+    manifest
 }
 
 /// An error of the testnet keeps its code; any other gets `code`.

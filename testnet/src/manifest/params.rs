@@ -2,7 +2,7 @@
 //! section `[genesis]`.
 
 use protocol::params::Params;
-use protocol::units::TimeMs;
+use protocol::units::{Amount, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, ManifestError, invalid_value, param_value};
@@ -15,7 +15,7 @@ pub enum Preset {
     #[default]
     Local,
     /// [`Params::network`], except for the terms that no testnet would see the end of: activation,
-    /// unbonding, age of evidence, slash hold and jail are those of [`Params::local`].
+    /// unbonding, age of evidence, slash hold, jail and those of governance are those of [`Params::local`].
     Network,
 }
 
@@ -34,6 +34,13 @@ impl Preset {
                 slash_hold_ms: local.slash_hold_ms,
                 jail_wrong_blocks: local.jail_wrong_blocks,
                 jail_doubling_blocks: local.jail_doubling_blocks,
+                jail_absence_blocks: local.jail_absence_blocks,
+                voting_blocks: local.voting_blocks,
+                voting_ms: local.voting_ms,
+                timelock_blocks: local.timelock_blocks,
+                timelock_ms: local.timelock_ms,
+                pause_blocks: local.pause_blocks,
+                pause_ms: local.pause_ms,
                 ..Params::network()
             },
         }
@@ -41,6 +48,15 @@ impl Preset {
 }
 
 impl Manifest {
+    pub(crate) fn reward_pool(&self) -> Result<Amount, ManifestError> {
+        let Some(value) = &self.genesis.reward_pool else {
+            return Ok(self.genesis.preset.params().self_bond_min.share(10, 1));
+        };
+        param_value(value)
+            .map(Amount)
+            .ok_or_else(|| invalid_value("genesis.reward_pool", "not an amount"))
+    }
+
     /// Returns the chain parameters.
     ///
     /// # Errors

@@ -38,6 +38,9 @@ impl Story<'_> {
                     format_pal(amount.0)
                 )
             }
+            EventFields::Staking(StakingEvent::SlashCancelled { validator, .. }) => {
+                format!("a proposal has cancelled the slash of {}", name_of(self.job, validator))
+            }
             EventFields::Staking(StakingEvent::Slashed { validator, amount, burned, .. }) => {
                 // The events of these payments name no job: one slash can pay for several disputes.
                 let rest = match amount.0.saturating_sub(burned.0) {

@@ -9,6 +9,7 @@ use api::{ErrorCode, Exit, Problem, printable, refuse};
 use node::home::Chain;
 use palisade_sdk::{Client, Input, JobOrder, Model, SubmittedJob};
 use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
+use protocol::params::Params;
 use protocol::units::{Amount, Fuel};
 use serde::Serialize;
 
@@ -112,8 +113,9 @@ pub(super) struct SubmitDocument {
 /// Runs `job estimate`: prices a job without submitting it.
 pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Exit> {
     let chain = node.chain()?;
-    let job = prepare(context, node, &chain, args)?;
-    let price = compute_price(context, &node.client(&chain), &job, args)?;
+    let client = node.client(&chain);
+    let job = prepare(context, node, &chain, &client.params()?, args)?;
+    let price = compute_price(context, &client, &job, args)?;
     context.output.document(&estimate_document(&job, &price), || price.to_text());
     Ok(Exit::Ok)
 }
@@ -125,9 +127,9 @@ pub(super) fn submit(
     args: &SubmitArgs,
 ) -> Result<(SubmittedJob, SubmitDocument)> {
     let chain = node.chain()?;
-    let job = prepare(context, node, &chain, args)?;
-    let wallet = node.wallet(&chain)?;
     let client = node.client(&chain);
+    let job = prepare(context, node, &chain, &client.params()?, args)?;
+    let wallet = node.wallet(&chain)?;
     let price = compute_price(context, &client, &job, args)?;
     check_estimate(&price)?;
     let order = JobOrder {
@@ -176,9 +178,9 @@ fn prepare(
     context: &Context,
     node: &NodeClient,
     chain: &Chain,
+    params: &Params,
     args: &SubmitArgs,
 ) -> Result<PreparedJob> {
-    let params = &chain.genesis.params;
     check_limits(params, args.fuel_limit, args.expiry)?;
     if args.engine == "probe" || args.probe_attack.is_some() {
         return prepare_probe(chain, args);
@@ -219,7 +221,7 @@ fn compute_price(
     job: &PreparedJob,
     args: &SubmitArgs,
 ) -> Result<JobPrice> {
-    let params = &client.genesis().params;
+    let params = &client.params()?;
     let price_min = |fuel_limit| client.price(&JobOrder::new(&job.model, &job.input, fuel_limit));
     // If both are given, a price that is too low can be rejected without waiting for the run.
     if let (Some(fuel_limit), Some(max_price)) = (args.fuel_limit, args.max_price) {

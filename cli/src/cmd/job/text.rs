@@ -74,6 +74,7 @@ pub(super) fn explain_failure(code: &str) -> String {
         "file_missing" => "more than a third of the stake could not fetch the model or the input",
         "time_exceeded" => "more than a third of the stake could not finish the run in time",
         "not_attested" => "too few validators attested a result",
+        "upgrade" => "it still ran when the chain was upgraded; submit it again",
         _ => return code.to_owned(),
     };
     format!("{words} ({code})")

@@ -13,7 +13,7 @@ use protocol::digest::{Digest, ValidatorId, sha256};
 use protocol::keys::SecretKey;
 use protocol::result::Dtype;
 use protocol::tx::{HostKeys, Registrant, TxBody, Unbond};
-use protocol::units::Amount;
+use protocol::units::Shares;
 use protocol::vrf::VrfSecretKey;
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -73,7 +73,9 @@ fn register_entries(net: &Cluster) {
     }
     for seed in ENTRIES.start..ENTRIES.end - 1 {
         client.key = operator(seed);
-        send(&client, TxBody::Unbond(Unbond { amount: Amount(bond.0 - 1) }));
+        let validator =
+            protocol::digest::ValidatorId::derive(&client.chain, &client.key.public().address(), 0);
+        send(&client, TxBody::Unbond(Unbond { validator, shares: Shares(bond.0 - 1) }));
     }
     net.wait_until("the stake is withdrawn", || {
         let rows = net.validators("alice").into_values();

@@ -10,6 +10,7 @@ use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use protocol::job::{JobParams, JobSpec, input_proof};
 use protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use protocol::manifest::ModelKind;
+use protocol::params::Params;
 use protocol::tx::{SubmitJob, TxBody};
 use protocol::units::{Amount, Fuel, Height};
 
@@ -65,13 +66,13 @@ impl Client {
     /// The amount that a job locks unless its order names one. What it does not use is refunded.
     ///
     /// It depends on the number of validators that a first call needs, so a node is asked. The
-    /// answer is kept within what the genesis allows for one seat and for the largest validator set.
+    /// answer is kept within what [`Self::params`] allow for one seat and for the largest validator set.
     pub fn price(&self, order: &JobOrder<'_>) -> Result<Amount> {
-        Ok(self.quote(&self.spec_of(order, order.input))?.max_price)
+        Ok(self.quote(&Self::spec_of(order, order.input, &self.params()?))?.max_price)
     }
 
     fn quote(&self, spec: &JobSpec) -> Result<JobPrice> {
-        let (prices, params) = (&self.preparations.prices, &self.genesis.params);
+        let (prices, params) = (&self.preparations.prices, self.params()?);
         let (model_bytes, input_bytes) = (spec.model.file_bytes, spec.input.file_bytes);
         let key = (spec.fuel_limit, model_bytes, input_bytes);
         if let Some((price, _)) = lock(prices).get(&key).filter(|(_, until)| !until.passed()) {
@@ -93,7 +94,7 @@ impl Client {
     }
 
     /// The specification of a job, without what depends on its client, its price or the height.
-    fn spec_of(&self, order: &JobOrder<'_>, input: &Input) -> JobSpec {
+    fn spec_of(order: &JobOrder<'_>, input: &Input, params: &Params) -> JobSpec {
         JobSpec {
             model: order.model.manifest.reference(),
             engine: match order.model.manifest.kind {
@@ -102,7 +103,7 @@ impl Client {
             },
             input: input.manifest.reference(),
             input_proof: Digest::ZERO,
-            params: JobParams::of(&self.genesis.params),
+            params: JobParams::of(params),
             fuel_limit: order.fuel_limit,
             max_price: Amount::ZERO,
             expiry: Height::ZERO,
@@ -115,10 +116,11 @@ impl Client {
         wallet: &'a Wallet,
         order: &JobOrder<'a>,
     ) -> Result<PreparedJob<'a>> {
-        order.model.check_size(&self.genesis.params)?;
-        order.input.check_size(&self.genesis.params)?;
+        let params = self.params()?;
+        order.model.check_size(&params)?;
+        order.input.check_size(&params)?;
         let input = Arc::new(order.input.with_fresh_secret()?);
-        let mut spec = self.spec_of(order, &input);
+        let mut spec = Self::spec_of(order, &input, &params);
         spec.input_proof = input_proof(&wallet.address(), &input.bundle);
         let files = JobFiles { wallet, model: order.model, input };
         let has_model = || {
@@ -171,6 +173,7 @@ impl Client {
     /// Makes the next job ask for its price again. A rejected job may have had an outdated one.
     pub(super) fn forget_prices(&self) {
         lock(&self.preparations.prices).clear();
+        *lock(&self.params) = None;
     }
 }
 

@@ -9,16 +9,19 @@ use api::accounts::{Account, AccountTransactionList, FaucetRequest, Payment};
 use api::audit::{AuditAnchors, AuditCheckpoint};
 use api::blocks::{Block, BlockList};
 use api::chain::{Chain, ChainParams};
+use api::delegations::DelegationList;
 use api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER};
 use api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAuditCheckpoint, GetBlock, GetCertifiedHeader,
-    GetChain, GetChainParams, GetChunk, GetDuties, GetEvidence, GetJob, GetModel, GetNetwork,
-    GetOutput, GetReceipt, GetSandbox, GetStatus, GetTransaction, GetValidator,
-    ListAccountTransactions, ListAuditAnchors, ListBlocks, ListEvidence, ListJobEvents, ListJobs,
-    ListModels, ListPeers, ListSlashes, ListValidators, PutChunk, PutManifest, RequestFaucet,
-    Search, SimulateTransaction, SubmitJob, SubmitTransaction,
+    GetChain, GetChainParams, GetChunk, GetDuties, GetEvidence, GetGovernance, GetJob, GetModel,
+    GetNetwork, GetOutput, GetProposal, GetReceipt, GetSandbox, GetStatus, GetTransaction,
+    GetValidator, ListAccountTransactions, ListAuditAnchors, ListBlocks, ListDelegations,
+    ListDelegators, ListEvidence, ListJobEvents, ListJobs, ListModels, ListPeers, ListProposals,
+    ListSlashes, ListValidators, PutChunk, PutManifest, RequestFaucet, Search, SimulateTransaction,
+    SubmitJob, SubmitTransaction,
 };
 use api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
+use api::governance::{Governance, ProposalDetails, ProposalList};
 use api::id_prefix::IdRange;
 use api::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
 use api::models::{ManifestResult, Model, ModelDetails};
@@ -164,6 +167,38 @@ impl Transport {
         let duties = self.read::<GetDuties>(&id, "")?;
         require_same("validator", &id, &duties.validator.to_text())?;
         Ok(duties)
+    }
+
+    /// `GET /v1/validators/{id}/delegations`: one page.
+    pub fn delegators(&self, id: ValidatorId, after: Option<Address>) -> Result<DelegationList> {
+        let after = after.map(|after| format!("&after={after}")).unwrap_or_default();
+        self.read::<ListDelegators>(id.to_text(), &format!("?limit=100{after}"))
+    }
+
+    /// `GET /v1/accounts/{address}/delegations`.
+    pub fn delegations(&self, address: &Address) -> Result<DelegationList> {
+        let list = self.read::<ListDelegations>(address, "")?;
+        list.delegations
+            .iter()
+            .try_for_each(|row| require_same("account", address, &row.delegator))?;
+        Ok(list)
+    }
+
+    /// `GET /v1/governance`.
+    pub fn governance(&self) -> Result<Governance> {
+        self.read::<GetGovernance>("", "")
+    }
+
+    /// `GET /v1/proposals`.
+    pub fn proposals(&self) -> Result<ProposalList> {
+        self.read::<ListProposals>("", "")
+    }
+
+    /// `GET /v1/proposals/{id}`.
+    pub fn proposal(&self, id: u64) -> Result<ProposalDetails> {
+        let details = self.read::<GetProposal>(id, "")?;
+        require_same("proposal", id, details.proposal.id)?;
+        Ok(details)
     }
 
     /// `GET /v1/accounts/{address}`.

@@ -13,6 +13,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use api::accounts::{Account, AccountSchema};
+use api::chain::{ChainParams, ChainParamsSchema};
 use api::delivery::JobSubmission;
 use api::events::{Event, EventFields, EventSchema, JobEvent};
 use api::jobs::{
@@ -323,6 +324,11 @@ impl FakeState {
                 let height = self.claimed_height.max(height);
                 json_response(200, &self.status(Height(height)))
             }
+            ("get", ["v1", "chain", "params"]) => {
+                let entries = self.genesis.params.entries().into_iter();
+                let params = entries.map(|(name, value)| (name.to_owned(), value)).collect();
+                json_response(200, &ChainParams { schema: ChainParamsSchema, params, proof: None })
+            }
             ("get", ["v1", "accounts", address]) => {
                 let nonce = self.claimed_height.max(if has_blocks {
                     nonce_in(&self.chain.lock())
@@ -421,6 +427,7 @@ impl FakeState {
             quiet: false,
             drained: false,
             output_retention_seconds: 0,
+            governance: api::status::GovernanceStatus::default(),
             plain_off_loopback: false,
             version: String::new(),
         }

@@ -53,6 +53,7 @@ fn run_many(
 fn patient_client(net: &Net) -> Client {
     let mut genesis: Genesis = genesis();
     genesis.params.block_interval_ms.0 = 60_000;
+    net.nodes[0].edit("palisade.params/1", |it| it["params"]["block_interval_ms"] = json!(60_000));
     let transport = Transport::new(&[&net.nodes[0].url], Default::default()).unwrap();
     Client::new(transport, genesis).with_state_dir(net.state_dir())
 }
@@ -65,9 +66,12 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
     node.state().requests.clear();
     let second = run(&client);
     let (job, state) = (second.receipt().job(), node.state());
-    // The price is asked for again after some seconds.
-    let requests: Vec<_> =
-        state.requests.iter().filter(|line| !line.ends_with("/estimate")).collect();
+    // Price and parameters are asked for again after some seconds.
+    let requests: Vec<_> = state
+        .requests
+        .iter()
+        .filter(|line| !line.ends_with("/estimate") && !line.ends_with("/params"))
+        .collect();
     let of_job = |part| format!("get /v1/jobs/{job}/{part}");
     assert_eq!(requests, ["post /v1/jobs", &of_job("receipt"), &of_job("output")]);
     assert!(state.connections <= 3, "{} connections", state.connections);

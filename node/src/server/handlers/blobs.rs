@@ -13,6 +13,7 @@ use protocol::digest::Digest;
 use storage::blobs::{BlobError, Sender};
 
 use crate::panic::run_blocking;
+use crate::run::upload_quota_bytes;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
@@ -44,6 +45,9 @@ fn sender(request: &ApiRequest) -> Result<Sender, Problem> {
 pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, ErrorCode::ApiBadRequest)?;
     let (sender, bytes) = (sender(&request)?, request.body);
+    // A proposal can change the limits from which the quota follows.
+    let quota = upload_quota_bytes(shared.snapshot().state.params());
+    shared.node.storage().blobs().set_upload_quota(quota);
     let put = run_blocking(move || shared.node.storage().blobs().put_chunk(sender, key, &bytes));
     put.await.map(|()| ApiResponse::Created).map_err(upload_problem)
 }

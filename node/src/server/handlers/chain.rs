@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use api::chain::{
     Chain, ChainParams, ChainParamsSchema, ChainSchema, Compartments, Explanation,
-    ExplanationSchema,
+    ExplanationSchema, ParamsProof,
 };
 use api::status::{SandboxStatus, Standing, Status, StatusSchema};
 use api::{ErrorCode, Problem};
+use protocol::codec::encode;
 use protocol::units::Amount;
 
 use super::validators::state_detail;
@@ -24,7 +25,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
     let standing = validator.and_then(|id| {
         let row = snapshot.state.validators.get(&id)?;
         let state = state_detail(row, &snapshot.state).into();
-        Some(Standing { id, state, stake: row.bonded, availability: row.availability.into() })
+        Some(Standing { id, state, stake: row.bonded(), availability: row.availability.into() })
     });
     Ok(Status {
         schema: StatusSchema,
@@ -54,6 +55,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
         output_retention_seconds: shared.config.storage.output_retention.0.as_secs(),
         plain_off_loopback: shared.plaintext_exposed,
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        governance: shared.governance_status(&snapshot),
     })
 }
 
@@ -68,12 +70,16 @@ pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Chain, Pro
     };
     let compartments = Compartments {
         balance: sum(&mut state.accounts.iter().map(|(_, row)| row.balance)),
-        bonded: sum(&mut state.validators.iter().map(|(_, row)| row.bonded)),
-        unbonding: sum(&mut state.unbonding.iter().map(|(_, row)| row.amount)),
+        bonded: sum(&mut state.validators.iter().map(|(_, row)| row.bonded())),
+        unbonding: sum(&mut state
+            .validators
+            .iter()
+            .map(|(_, row)| row.pool.tokens.saturating_sub(row.bonded()))),
+        unclaimed: sum(&mut state.validators.iter().map(|(_, row)| row.pool.unclaimed)),
         escrow: sum(&mut state
             .live_jobs()
             .filter_map(|id| Some(state.jobs.get(&id)?.amounts.held))),
-        fee_pool: pools.fee_pool,
+        reward_pool: pools.reward_pool,
         burned: pools.burned,
     };
     Ok(Chain {
@@ -89,11 +95,17 @@ pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Chain, Pro
     })
 }
 
-/// `GET /v1/chain/params`: the consensus parameters from genesis, by name.
+/// `GET /v1/chain/params`: the consensus parameters by name, with their proof.
 pub(crate) fn params(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ChainParams, Problem> {
-    let entries = shared.chain.genesis.params.entries();
+    let snapshot = shared.snapshot();
+    let proof = snapshot.proven_params.as_ref().map(|proven| ParamsProof {
+        height: snapshot.height,
+        record: proven.record.clone(),
+        path: encode(&proven.proof),
+    });
+    let entries = snapshot.state.params().entries();
     let params = entries.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-    Ok(ChainParams { schema: ChainParamsSchema, params })
+    Ok(ChainParams { schema: ChainParamsSchema, params, proof })
 }
 
 /// `GET /v1/genesis`: the genesis file, byte for byte.

@@ -10,8 +10,8 @@ use maud::Markup;
 use protocol::keys::PublicKey;
 
 use super::{
-    accounts, audit, blocks, chain, evidence, jobs, models, network, sandbox, search, txs,
-    validators,
+    accounts, audit, blocks, chain, delegations, evidence, governance, jobs, models, network,
+    sandbox, search, txs, validators,
 };
 use crate::history::index_problem;
 use crate::pages::{self, Asset, Overview};
@@ -64,8 +64,21 @@ pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> Api
     let signed = shared.history.signed_blocks(is_validator_key);
     let evidence = evidence::list(&shared, &request)?.evidence;
     let slashes = evidence::slashes(&shared, &request)?.slashes;
-    let body = pages::validators::show(&details, &signed, &evidence, &slashes);
+    let delegations = delegations::to_validator(&shared, &request)?;
+    let body = pages::validators::show(&details, &delegations, &signed, &evidence, &slashes);
     page(&shared, &request, "Validator", &body)
+}
+
+pub(crate) async fn proposal_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = governance::proposals(&shared, &request)?;
+    let body = pages::governance::list(&governance::show(&shared, &request)?, &list.proposals);
+    page(&shared, &request, "Proposals", &body)
+}
+
+pub(crate) async fn proposal(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let details = governance::proposal(&shared, &request)?;
+    let body = pages::governance::show(&details, &chain::params(&shared, &request)?);
+    page(&shared, &request, &format!("Proposal {}", details.proposal.id), &body)
 }
 
 pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -159,7 +172,8 @@ pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiRe
         }
         Err(problem) => return Err(problem),
     };
-    page(&shared, &request, "Account", &body)
+    let delegations = pages::validators::delegations(&delegations::of_account(&shared, &request)?);
+    page(&shared, &request, "Account", &maud::html! { (body) (delegations) })
 }
 
 pub(crate) async fn transaction(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {

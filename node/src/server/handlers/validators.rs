@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use api::validators::{
-    Duties, DutiesSchema, HeldSlash, PendingSeat, Unbonding, Validator, ValidatorDetails,
-    ValidatorDetailsSchema, ValidatorList, ValidatorListSchema, ValidatorStateDetail,
+    CommissionIncrease, Duties, DutiesSchema, Earnings, HeldSlash, PendingSeat, Validator,
+    ValidatorDetails, ValidatorDetailsSchema, ValidatorList, ValidatorListSchema,
+    ValidatorStateDetail,
 };
 use api::{ErrorCode, Problem};
 use ledger::jobs::Seat;
@@ -15,6 +16,8 @@ use protocol::limits::SET_DELAY_BLOCKS;
 use protocol::params::Lane;
 use protocol::units::{Amount, Height, Round};
 
+use super::delegations;
+use super::governance::deadline;
 use super::jobs::seat_state;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
@@ -42,7 +45,7 @@ pub(crate) fn validator_id(request: &ApiRequest) -> Result<ValidatorId, Problem>
     id.ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, text))
 }
 
-/// `GET /v1/validators/{id}`: one validator, with its stake that is unbonding.
+/// `GET /v1/validators/{id}`: one validator, with its operator's stake that is unbonding.
 pub(crate) fn show(
     shared: &Arc<ApiState>,
     request: &ApiRequest,
@@ -52,11 +55,8 @@ pub(crate) fn show(
     let validator = snapshot.state.validators.get(&id);
     let validator = validator
         .ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, request.path_param(0)))?;
-    let unbonding = snapshot
-        .state
-        .unbonding_of(&id)
-        .map(|(_, entry)| Unbonding { amount: entry.amount, matures: entry.matures })
-        .collect();
+    let own = delegations::describe(&snapshot.state, id, validator.operator);
+    let unbonding = own.map(|own| own.unbonding).unwrap_or_default();
     let validator = describe(shared, &id, validator, &snapshot.state);
     Ok(ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding })
 }
@@ -74,6 +74,8 @@ fn describe(
     let held = state.held_slashes_of(id).map(|(_, row)| row);
     let [(short_seats, short_work), (long_seats, long_work)] =
         [Lane::Short, Lane::Long].map(|lane| state.open_seats(id, lane));
+    let commission = validator.commission.at(state.height(), state.head().time_ms);
+    let earned = validator.earnings;
     Validator {
         id: *id,
         moniker: validator.moniker.clone(),
@@ -81,12 +83,31 @@ fn describe(
         payout: state.payout_of(id).unwrap_or(validator.operator),
         state: detail.into(),
         detail,
-        stake: validator.bonded,
+        stake: validator.bonded(),
         active_stake: validator.active_stake,
+        eligible_stake: validator.eligible_stake(state.params()),
+        self_bond: validator.self_bond(),
+        delegations: validator.pool.delegations,
+        commission_bps: commission.rate_bps,
+        commission_increase: commission
+            .increase
+            .map(|(rate_bps, from)| CommissionIncrease { rate_bps, from: deadline(from) }),
+        earnings: Earnings {
+            seats: earned.seats,
+            commission: earned.commission,
+            shared: earned.shared,
+        },
+        missed_turns: validator.turns.missed.count_ones(),
+        jailed_for: validator.jail.map(|jail| jail.reason),
         jailed_until: validator.jail.map(|jail| jail.until),
         availability: validator.availability.into(),
         held_slashes: held
-            .map(|row| HeldSlash { job: row.job, amount: row.amount, until: row.until })
+            .map(|row| HeldSlash {
+                offence: row.offence().into(),
+                job: row.job(),
+                amount: row.amount,
+                until: row.until.height,
+            })
             .collect(),
         // `misses` has one bit for each recent seat in a job, set if the seat missed its deadline.
         misses: validator.misses.count_ones(),

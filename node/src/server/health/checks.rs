@@ -19,9 +19,9 @@ use api::amount::format_pal;
 use api::status::{self, CheckScope};
 use ledger::staking::Validator;
 use net::PeerInfo;
-use protocol::events::Availability;
+use protocol::events::{Availability, JailReason};
 use protocol::keys::PublicKey;
-use protocol::units::Height;
+use protocol::units::{Amount, Height};
 
 use super::sync_state::SyncReport;
 use crate::clock;
@@ -142,7 +142,8 @@ impl HealthReport {
         let offset = shared.history.clock_offset_ms();
         let (ok, detail) = check_clock(offset, self.sync.block_ms, is_synced);
         self.add(Votes, "clock", ErrorCode::CheckClock, ok, detail);
-        let (ok, detail) = check_version(&shared.node.network().peers);
+        let (ok, detail) =
+            check_version(&shared.node.network().peers, shared.reachable_protocol(state));
         self.add(Votes, "version", ErrorCode::CheckVersion, ok, detail);
         let own = shared.registered_validator(snapshot).and_then(|id| state.validators.get(&id));
         self.add(
@@ -175,18 +176,35 @@ impl HealthReport {
         let min_bond = snapshot.state.params().self_bond_min;
         let state_name = validator.state_name(min_bond);
         let code = stake_error_code(state_name, ErrorCode::CheckStake);
-        let detail =
-            format!("{} bonded, {} needed", format_pal(validator.bonded.0), format_pal(min_bond.0));
-        self.add(Votes, "stake", code, validator.bonded >= min_bond, detail);
+        let detail = format!(
+            "{} bonded by the operator, {} needed",
+            format_pal(validator.self_bond().0),
+            format_pal(min_bond.0)
+        );
+        self.add(Votes, "stake", code, validator.self_bond() >= min_bond, detail);
         let is_excluded = matches!(state_name, "jailed" | "tombstoned" | "gone");
         self.add(
             Votes,
             "active",
             stake_error_code(state_name, ErrorCode::CheckActive),
             validator.active_stake >= min_bond,
-            activation_detail(validator, snapshot.height),
+            activation_detail(
+                validator,
+                validator.eligible_stake(snapshot.state.params()),
+                snapshot.height,
+            ),
         );
-        self.add(Votes, "jail", ErrorCode::CheckJail, !is_excluded, state_name);
+        match validator
+            .jail
+            .filter(|jail| jail.reason == JailReason::Downtime && validator.exit.is_none())
+        {
+            Some(jail) => {
+                let detail =
+                    format!("jailed for downtime; this node ends that at height {}", jail.until);
+                self.add(Votes, "jail", ErrorCode::CheckActive, false, detail);
+            }
+            None => self.add(Votes, "jail", ErrorCode::CheckJail, !is_excluded, state_name),
+        }
         let passed = !shared.node.is_checking_for_doppelganger();
         let detail = match passed {
             true => "no other host signs with this key",
@@ -223,8 +241,10 @@ impl HealthReport {
         let (own, state) = (shared.validator(snapshot), &snapshot.state);
         let held = own.and_then(|id| state.held_slashes_of(&id).next());
         let detail = held.map_or("none".to_owned(), |(_, slash)| {
-            let (amount, job, until) = (format_pal(slash.amount.0), slash.job, slash.until);
-            format!("{amount} for job {job}, held until height {until} at least")
+            let cause =
+                slash.job().map_or_else(|| "double signing".to_owned(), |job| format!("job {job}"));
+            let (amount, until) = (format_pal(slash.amount.0), slash.until.height);
+            format!("{amount} for {cause}, held until height {until} at least")
         });
         self.add(Seats, "held_slash", ErrorCode::CheckHeldSlash, held.is_none(), detail);
         // This comes last, so that a cause on this host is reported before its effect on the chain.
@@ -308,10 +328,12 @@ fn stake_error_code(state_name: &str, code: ErrorCode) -> ErrorCode {
 
 /// Describes how much of a validator's bonded stake has voting power, and when the rest gets it.
 /// Stake becomes active through a heartbeat, a transaction that proves that the node is running.
-fn activation_detail(row: &Validator, height: Height) -> String {
-    let (active, bonded) = (format_pal(row.active_stake.0), format_pal(row.bonded.0));
-    if row.active_stake == row.bonded {
+fn activation_detail(row: &Validator, eligible: Amount, height: Height) -> String {
+    let (active, bonded) = (format_pal(row.active_stake.0), format_pal(row.bonded().0));
+    if row.active_stake == row.bonded() {
         format!("all of {bonded} is active")
+    } else if row.active_stake == eligible {
+        format!("{active} of {bonded} is active; more needs a higher bond of the operator")
     } else if row.active_from > height {
         let from = row.active_from;
         format!("{active} of {bonded} is active; this node activates the rest at height {from}")
@@ -338,33 +360,26 @@ fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, S
     (!behind && !ahead, detail)
 }
 
-/// Returns whether this node's major release is recent enough, and a description. Agent names are
-/// unverified, so the check fails only if more than half of the validator peers report a newer
-/// release.
-fn check_version(peers: &[PeerInfo]) -> (bool, String) {
-    let own_release =
-        major_release(concat!("palisade/", env!("CARGO_PKG_VERSION_MAJOR"))).unwrap_or_default();
-    let peer_releases: Vec<u64> = peers
-        .iter()
-        .filter(|peer| peer.validator.is_some())
-        .filter_map(|peer| major_release(&peer.agent))
-        .collect();
-    compare_releases(own_release, &peer_releases)
+/// Returns whether a node that can follow the protocol `own` is recent enough, and a description. Agent
+/// names are unverified, so the check fails only if more than half of the validator peers report a newer one.
+fn check_version(peers: &[PeerInfo], own: u32) -> (bool, String) {
+    let validators = peers.iter().filter(|peer| peer.validator.is_some());
+    let theirs: Vec<u32> = validators.filter_map(|peer| protocol_of(&peer.agent)).collect();
+    compare_protocols(own, &theirs)
 }
 
-fn compare_releases(own_release: u64, peer_releases: &[u64]) -> (bool, String) {
-    let newer = peer_releases.iter().filter(|release| **release > own_release).count();
+fn compare_protocols(own: u32, theirs: &[u32]) -> (bool, String) {
+    let newer = theirs.iter().filter(|protocol| **protocol > own).count();
     let detail = format!(
-        "{newer} of {} validators among the peers run a newer release",
-        peer_releases.len()
+        "{newer} of {} validators among the peers have a protocol after {own}",
+        theirs.len()
     );
-    (newer * 2 <= peer_releases.len(), detail)
+    (newer * 2 <= theirs.len(), detail)
 }
 
-/// The major version in an agent name, such as 1 for `palisade/1.2`; `None` for other software.
-fn major_release(agent: &str) -> Option<u64> {
-    let rest = agent.strip_prefix("palisade/")?;
-    rest.split('.').next()?.parse().ok()
+/// The protocol in an agent name, such as 3 for `palisade/0.2.0 protocol/3`.
+fn protocol_of(agent: &str) -> Option<u32> {
+    agent.split_once(" protocol/")?.1.parse().ok()
 }
 
 #[cfg(test)]
@@ -396,12 +411,12 @@ mod tests {
 
     #[test]
     fn minority_of_newer_releases_is_ignored() {
-        assert!(compare_releases(0, &[]).0);
-        assert!(compare_releases(0, &[0, 0, 9]).0);
-        assert!(compare_releases(1, &[0, 0, 0]).0);
-        assert!(!compare_releases(0, &[1, 1, 0]).0);
-        assert_eq!(major_release("palisade/3.1"), Some(3));
-        assert_eq!(major_release("palisade/x"), None);
-        assert_eq!(major_release("other/3"), None);
+        assert!(compare_protocols(0, &[]).0);
+        assert!(compare_protocols(0, &[0, 0, 9]).0);
+        assert!(compare_protocols(1, &[0, 0, 0]).0);
+        assert!(!compare_protocols(0, &[1, 1, 0]).0);
+        assert_eq!(protocol_of("palisade/0.1.0 protocol/3"), Some(3));
+        assert_eq!(protocol_of("palisade/x"), None);
+        assert_eq!(protocol_of("other/3"), None);
     }
 }

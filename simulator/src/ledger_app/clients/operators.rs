@@ -4,7 +4,7 @@
 use ledger::State;
 use protocol::digest::ValidatorId;
 use protocol::tx::{Bond, Heartbeat, HostKeys, Registrant, RotateKey, TxBody, Unbond};
-use protocol::units::Amount;
+use protocol::units::{Amount, Shares};
 
 use crate::app::Context;
 use crate::keys::Purpose;
@@ -20,7 +20,11 @@ fn send(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, body: Tx
 }
 
 /// The stakes of the active validators in upal, as they would be if validator `id` had `stake`.
-fn active_stakes_with(state: &State, id: ValidatorId, stake: u64) -> Vec<(ValidatorId, u64)> {
+pub(super) fn active_stakes_with(
+    state: &State,
+    id: ValidatorId,
+    stake: u64,
+) -> Vec<(ValidatorId, u64)> {
     state
         .active_validators()
         .into_iter()
@@ -35,14 +39,14 @@ pub(super) fn bond(shared: &mut ClusterState, cx: &mut Context<'_>, member: usiz
     let Some(row) = state.validators.get(&id) else {
         return;
     };
-    let stake = row.bonded.saturating_add(amount);
+    let stake = row.bonded().saturating_add(amount);
     let stakes_after = active_stakes_with(state, id, stake.0);
     if shared.facts.is_safe(stakes_after) {
-        send(shared, cx, member, TxBody::Bond(Bond { amount }));
+        send(shared, cx, member, TxBody::Bond(Bond { validator: id, amount }));
     }
 }
 
-/// Unbonds `permille` thousandths of the validator's stake, unless faulty validators would then
+/// Unbonds `permille` thousandths of the operator's stake, unless faulty validators would then
 /// hold a third of the stake.
 pub(super) fn unbond(
     shared: &mut ClusterState,
@@ -54,10 +58,12 @@ pub(super) fn unbond(
     let Some(row) = state.validators.get(&id) else {
         return;
     };
-    let amount = row.bonded.share(permille, 1_000);
-    let stakes_after = active_stakes_with(state, id, row.bonded.saturating_sub(amount).0);
+    let shares = Shares(row.pool.own_shares.0 * permille / 1_000);
+    let amount = row.pool.value(shares);
+    let [bonded, own] = [row.bonded(), row.self_bond()].map(|it| it.saturating_sub(amount));
+    let stakes_after = active_stakes_with(state, id, state.params().eligible_stake(bonded, own).0);
     if shared.facts.is_safe(stakes_after) {
-        send(shared, cx, member, TxBody::Unbond(Unbond { amount }));
+        send(shared, cx, member, TxBody::Unbond(Unbond { validator: id, shares }));
     }
 }
 
@@ -140,7 +146,8 @@ pub(super) fn unjail_validators(shared: &mut ClusterState, cx: &mut Context<'_>)
         let validator = state.validators.get(&id).filter(|row| row.exit.is_none());
         let is_term_over =
             validator.and_then(|row| row.jail).is_some_and(|jail| jail.until <= height.next());
-        let has_min_bond = validator.is_some_and(|row| row.bonded >= state.params().self_bond_min);
+        let has_min_bond =
+            validator.is_some_and(|row| row.self_bond() >= state.params().self_bond_min);
         let wallet = &mut shared.clients.operators[member];
         let is_idle = wallet.waiting(&state).is_empty();
         let can_pay = state.account(&wallet.address()).balance >= UNJAIL_BALANCE_MIN;

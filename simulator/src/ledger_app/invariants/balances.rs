@@ -27,14 +27,17 @@ fn amounts_in(state: &State) -> BTreeMap<Compartment, u64> {
     let pools = state.pools();
     let accounts = state.accounts.iter();
     let validators = state.validators.iter();
-    let unbonding = state.unbonding.iter();
     let jobs = state.jobs.iter();
     let all = accounts
         .map(|(address, row)| (Compartment::Balance(*address), row.balance))
-        .chain(validators.map(|(id, row)| (Compartment::Bonded(*id), row.bonded)))
-        .chain(unbonding.map(|((id, n), row)| (Compartment::Unbonding(*id, *n), row.amount)))
+        .chain(validators.flat_map(|(id, row)| {
+            [
+                (Compartment::Stake(*id), row.pool.tokens),
+                (Compartment::Unclaimed(*id), row.pool.unclaimed),
+            ]
+        }))
         .chain(jobs.map(|(job, head)| (Compartment::Escrow(*job), head.amounts.held)))
-        .chain([(Compartment::FeePool, pools.fee_pool), (Compartment::Burned, pools.burned)]);
+        .chain([(Compartment::RewardPool, pools.reward_pool), (Compartment::Burned, pools.burned)]);
     all.filter(|(_, amount)| *amount != Amount::ZERO)
         .map(|(compartment, amount)| (compartment, amount.0))
         .collect()

@@ -15,7 +15,7 @@ use ledger::jobs::{JobHead, Phase, Seat, SeatState};
 use protocol::attestation::Answer;
 use protocol::call_order::CallOrder;
 use protocol::digest::{JobId, ValidatorId};
-use protocol::events::{Availability, Event, FailCode};
+use protocol::events::{Availability, Event, FailCode, Offence};
 use protocol::job::DeclineReason;
 use protocol::validators::ValidatorSet;
 
@@ -216,7 +216,8 @@ fn is_allowed(
     let Some(old) = old else {
         return Ok(seat.is_open() && seat.called == height && seat.deadline > height);
     };
-    let is_found_wrong = view.after().held_slashes.contains(&(seat.validator, height));
+    let is_found_wrong =
+        view.after().held_slashes.contains(&(seat.validator, height, Offence::WrongResult));
     let is_running = head.phase == Phase::Running;
     let is_wait_over = head.decided.is_some_and(|at| at.plus(params.reveal_blocks) <= height);
     let file_bytes = view.spec(job)?.file_bytes();

@@ -15,6 +15,7 @@ use ledger::money::{Compartment, Reason};
 use protocol::digest::{Address, EvidenceId, JobId, ValidatorId};
 use protocol::events::{Event, Offence};
 use protocol::evidence::EvidenceKind;
+use protocol::governance::{Action, ProposalState};
 use protocol::job::JobSpec;
 use protocol::params::Params;
 use protocol::units::{Height, TimeMs, UPAL_PER_PAL};
@@ -43,12 +44,24 @@ struct HeldSlash {
     amount: u64,
     verdict_ms: TimeMs,
     claims: BTreeMap<ValidatorId, u64>,
+    reporter: Option<Address>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct DoubleSigning {
+    /// Of the offence and of its proof.
+    heights: [Height; 2],
+    power: u64,
+    total_power: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Settlement {
     /// By validator and height of the verdict.
-    held: BTreeMap<(ValidatorId, Height), HeldSlash>,
+    held: BTreeMap<(ValidatorId, Height, Offence), HeldSlash>,
+    double_signings: BTreeMap<ValidatorId, DoubleSigning>,
+    /// The parameters at the submission of each job.
+    terms: BTreeMap<JobId, Params>,
     /// The heights at which each validator was slashed for a wrong result.
     wrong_results: BTreeMap<ValidatorId, Vec<Height>>,
 }
@@ -86,18 +99,34 @@ impl Settlement {
         for event in &view.applied.events {
             match event {
                 Event::EvidenceAccepted { evidence, kind, validator, reporter } => {
-                    expected.add_evidence(evidence, *kind, *validator, *reporter)?;
+                    self.add_evidence(view, evidence, *kind, *validator, *reporter)?;
+                }
+                Event::Queued { job, .. } => {
+                    _ = self.terms.insert(*job, view.before.params().clone())
+                }
+                Event::ProposalChanged { proposal, state: ProposalState::Executed } => {
+                    let row =
+                        view.after().proposals.get(proposal).ok_or_else(|| missing(proposal))?;
+                    if let Action::CancelSlashes { validators } = &row.action {
+                        self.held.retain(|(id, verdict, offence), _| {
+                            !validators.contains(id)
+                                || *verdict >= row.submitted
+                                || *offence != Offence::WrongResult
+                        });
+                    }
                 }
                 Event::Final { job, .. } => self.add_final(&mut expected, job)?,
                 Event::Settled { job, .. } => self.add_settled(&mut expected, job)?,
                 Event::Failed { job, .. }
                 | Event::Ambiguous { job, .. }
                 | Event::Cancelled { job, .. }
-                | Event::Expired { job, .. } => expected.add_job_without_result(job)?,
+                | Event::Expired { job, .. } => {
+                    expected.add_job_without_result(job, &self.terms[job])?
+                }
                 Event::Slashed { validator, offence, amount, .. } => {
                     slashes.push((*validator, *offence, amount.0));
                 }
-                Event::Jailed { validator, until } => jailed.push((*validator, *until)),
+                Event::Jailed { validator, until, .. } => jailed.push((*validator, *until)),
                 _ => {}
             }
         }
@@ -116,20 +145,73 @@ impl Settlement {
         expected.check_flows()
     }
 
+    /// Holds a slash, and sets all for double signing to (3x)² of their stakes, at least 5 %.
+    fn add_evidence(
+        &mut self,
+        view: &BlockView<'_>,
+        evidence: &EvidenceId,
+        kind: EvidenceKind,
+        validator: ValidatorId,
+        reporter: Address,
+    ) -> CheckResult {
+        const PARTS: u64 = 3_000_000_000;
+        let state = view.after();
+        let proved = state.evidence.get(evidence).and_then(|record| {
+            let (set, heights) = (state.set_at(record.height)?, [record.height, view.height()]);
+            Some(DoubleSigning {
+                heights,
+                power: set.get(&validator)?.power,
+                total_power: set.total_power(),
+            })
+        });
+        self.double_signings.insert(validator, proved.ok_or_else(|| missing(evidence))?);
+        let offence = match kind {
+            EvidenceKind::DoubleVote => Offence::DoubleVote,
+            EvidenceKind::DoubleProposal => Offence::DoubleProposal,
+        };
+        let held = HeldSlash {
+            amount: 0,
+            verdict_ms: view.block.header.time_ms,
+            claims: BTreeMap::new(),
+            reporter: Some(reporter),
+        };
+        self.held.insert((validator, view.height(), offence), held);
+        for ((id, ..), held) in self.held.iter_mut().filter(|(_, held)| held.reporter.is_some()) {
+            let (own, age) = (self.double_signings[id], state.params().evidence_age_blocks);
+            let near = self.double_signings.values().filter(|other| {
+                (0..2).any(|at| other.heights[at].0.abs_diff(own.heights[at].0) <= age)
+            });
+            let x: u64 = near
+                .map(|it| PARTS - share(PARTS, it.total_power - it.power, it.total_power))
+                .sum();
+            held.amount =
+                share(own.power, (3 * x).min(PARTS).pow(2), PARTS.pow(2)).max(own.power / 20);
+        }
+        Ok(())
+    }
+
     /// Refunds what the job cannot cost any more, and holds a slash for each wrong attestation.
     fn add_final(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
-        let (head, (_, price)) = (view.head(job)?, expected.reward_and_price(job)?);
+        let (head, (_, price)) =
+            (view.head(job)?, expected.reward_and_price(job, &self.terms[job])?);
         let refund = view.spec(job)?.max_price.0.checked_sub(price);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
         expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
         for seat in head.seats.iter().filter(|seat| is_wrong(head, seat)) {
-            if let Entry::Vacant(entry) = self.held.entry((seat.validator, view.height())) {
+            if let Entry::Vacant(entry) =
+                self.held.entry((seat.validator, view.height(), Offence::WrongResult))
+            {
                 let amount =
                     share(seat.stake.0, 5, 100).max(view.after().params().wrong_slash_min.0);
                 let verdict_ms = view.block.header.time_ms;
-                entry.insert(HeldSlash { amount, verdict_ms, claims: BTreeMap::new() });
+                entry.insert(HeldSlash {
+                    amount,
+                    verdict_ms,
+                    claims: BTreeMap::new(),
+                    reporter: None,
+                });
             }
         }
         Ok(())
@@ -138,7 +220,7 @@ impl Settlement {
     fn add_settled(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
         let (head, spec, (reward, price)) =
-            (view.head(job)?, view.spec(job)?, expected.reward_and_price(job)?);
+            (view.head(job)?, view.spec(job)?, expected.reward_and_price(job, &self.terms[job])?);
         let has_trace = view.applied.events.iter().any(
             |event| matches!(event, Event::TraceRevealed { job: revealed, .. } if revealed == job),
         );
@@ -168,7 +250,7 @@ impl Settlement {
         let refund = price.checked_sub(paid + fee);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
-        expected.add_flow(Compartment::FeePool, Reason::ProtocolFee, fee);
+        expected.add_flow(Compartment::RewardPool, Reason::ProtocolFee, fee);
         expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
 
         let verdict = |seat: &Seat| match seat.state {
@@ -180,8 +262,8 @@ impl Settlement {
         };
         let verdicts: Vec<_> = head.seats.iter().filter_map(verdict).collect();
         let claim = share(reward - later_pay, 1, verdicts.len() as u64);
-        for key in &verdicts {
-            if let Some(held) = self.held.get_mut(key) {
+        for (offender, verdict) in &verdicts {
+            if let Some(held) = self.held.get_mut(&(*offender, *verdict, Offence::WrongResult)) {
                 later.iter().for_each(|id| *held.claims.entry(*id).or_default() += claim);
             }
         }
@@ -192,16 +274,28 @@ impl Settlement {
     fn add_ended_holds(&mut self, expected: &mut Expected<'_>) -> CheckResult {
         let view = expected.view;
         let (params, height) = (view.after().params(), view.height());
-        let ended = self.held.extract_if(.., |(_, verdict), held| {
+        let ended = self.held.extract_if(.., |(_, verdict, _), held| {
             verdict.plus(params.slash_hold_blocks) <= height
                 && held.verdict_ms.saturating_add(params.slash_hold_ms) <= view.block.header.time_ms
         });
-        for ((id, _), held) in ended {
-            let slashed = expected.slash(id, Offence::WrongResult, held.amount);
+        for ((id, _, offence), held) in ended {
+            let slashed = expected.slash(id, offence, held.amount);
+            // No shares are issued or paid out during a hold.
+            let row = view.before.validators.get(&id).ok_or_else(|| missing(id))?;
+            let unbonding =
+                view.before.unbonding_of(&id).filter(|(_, it)| it.delegator == row.operator);
+            let own = row.pool.own_shares.0 + unbonding.map(|(_, it)| it.shares.0).sum::<u64>();
+            let payable = share(slashed, own, row.pool.shares().0) / 2;
+            if let Some(reporter) = held.reporter {
+                let reward = share(slashed, 5, 100).min(1_000 * UPAL_PER_PAL).min(payable);
+                expected.add_flow(Compartment::Balance(reporter), Reason::SlashReporter, reward);
+                expected.add_flow(Compartment::Burned, Reason::SlashBurn, slashed - reward);
+                continue;
+            }
             let claimed: u64 = held.claims.values().sum();
             let mut burned = slashed;
             for (claimant, claim) in &held.claims {
-                let pay = share(*claim, claimed.min(slashed / 2), claimed);
+                let pay = share(*claim, claimed.min(payable), claimed);
                 expected.add_flow(expected.operator(claimant)?, Reason::SlashClaim, pay);
                 burned -= pay;
             }
@@ -231,7 +325,7 @@ impl<'a> Expected<'a> {
     fn new(view: &'a BlockView<'a>) -> Self {
         let mut stake = stakes::totals(view.before);
         for movement in &view.applied.moves {
-            if let (Compartment::Bonded(id), Reason::Bond) = (movement.to, movement.reason) {
+            if let (Compartment::Stake(id), Reason::Bond) = (movement.to, movement.reason) {
                 *stake.entry(id).or_default() += movement.amount.0;
             }
         }
@@ -250,11 +344,11 @@ impl<'a> Expected<'a> {
     }
 
     /// The reward of a seat of a final job, and the most that the job can cost.
-    fn reward_and_price(&self, job: &JobId) -> Result<(u64, u64), Violation> {
+    fn reward_and_price(&self, job: &JobId, terms: &Params) -> Result<(u64, u64), Violation> {
         let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
         let answer = correct_result(job, spec).answer;
         let bytes = spec.input.file_bytes + u64::from(answer.output_bytes);
-        let reward = seat_price(self.view.after().params(), answer.fuel.0, bytes);
+        let reward = seat_price(terms, answer.fuel.0, bytes);
         let pay = reward * (head.attesters().count() as u64).min(head.first_call.into());
         Ok((reward, pay + share(pay, 2, 100)))
     }
@@ -268,35 +362,10 @@ impl<'a> Expected<'a> {
         amount
     }
 
-    /// Slashes 5 % of the offender's stake at the height of the offence. The reporter gets 5 % of that,
-    /// at most 1,000 PAL, and the rest is burned.
-    fn add_evidence(
-        &mut self,
-        evidence: &EvidenceId,
-        kind: EvidenceKind,
-        validator: ValidatorId,
-        reporter: Address,
-    ) -> CheckResult {
-        let state = self.view.after();
-        let set = state.evidence.get(evidence).and_then(|record| state.set_at(record.height));
-        let power = set
-            .and_then(|set| Some(set.get(&validator)?.power))
-            .ok_or_else(|| missing(evidence))?;
-        let offence = match kind {
-            EvidenceKind::DoubleVote => Offence::DoubleVote,
-            EvidenceKind::DoubleProposal => Offence::DoubleProposal,
-        };
-        let amount = self.slash(validator, offence, share(power, 5, 100));
-        let reward = share(amount, 5, 100).min(1_000 * UPAL_PER_PAL);
-        self.add_flow(Compartment::Balance(reporter), Reason::SlashReporter, reward);
-        self.add_flow(Compartment::Burned, Reason::SlashBurn, amount - reward);
-        Ok(())
-    }
-
     /// Burns the price of the first call's work if the job is to blame, and refunds the rest.
-    fn add_job_without_result(&mut self, job: &JobId) -> CheckResult {
+    fn add_job_without_result(&mut self, job: &JobId, params: &Params) -> CheckResult {
         let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
-        let (params, (_, is_blamed)) = (self.view.after().params(), end_without_result(head));
+        let (_, is_blamed) = end_without_result(head);
         let seats = if is_blamed { head.first_call.into() } else { 0 };
         let burned = seats * seat_price(params, params.work_of(spec).0, 0);
         let refund = spec.max_price.0.checked_sub(burned);

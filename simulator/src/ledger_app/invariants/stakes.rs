@@ -7,12 +7,12 @@
 //! - S8: voting power changes only by staking transactions and executed slashes.
 //! - S9: a validator whose node never ran does not become active.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ledger::State;
 use ledger::money::{Compartment, Reason};
 use ledger::staking::Exit;
-use protocol::digest::{EvidenceId, ValidatorId};
+use protocol::digest::{Address, EvidenceId, ValidatorId};
 use protocol::events::Event;
 use protocol::units::{Height, TimeMs};
 
@@ -29,21 +29,14 @@ struct UnbondingStart {
 
 #[derive(Debug, Default)]
 pub(super) struct Stakes {
-    /// The start of each unbonding that is not paid out yet, by validator and unbonding number.
-    unbonding: BTreeMap<(ValidatorId, u64), UnbondingStart>,
+    /// The start of each unbonding that is not paid out yet, by validator and delegator, oldest first.
+    unbonding: BTreeMap<(ValidatorId, Address), VecDeque<UnbondingStart>>,
     accepted_evidence: BTreeSet<EvidenceId>,
 }
 
 /// Bonded and unbonding stake of each validator.
 pub(super) fn totals(state: &State) -> BTreeMap<ValidatorId, u64> {
-    let mut totals: BTreeMap<ValidatorId, u64> = BTreeMap::new();
-    for (id, row) in state.validators.iter() {
-        *totals.entry(*id).or_default() += row.bonded.0;
-    }
-    for ((id, _), row) in state.unbonding.iter() {
-        *totals.entry(*id).or_default() += row.amount.0;
-    }
-    totals
+    state.validators.iter().map(|(id, row)| (*id, row.pool.tokens.0)).collect()
 }
 
 impl Stakes {
@@ -98,7 +91,7 @@ impl Stakes {
             format!("evidence {evidence} is {blocks} blocks and {age_ms} ms old and accepted")
         })?;
         let row = state.validators.get(offender).ok_or_else(missing)?;
-        let is_punished = matches!(row.exit, Some(Exit::Tombstoned(_))) && row.bonded.0 == 0;
+        let is_punished = matches!(row.exit, Some(Exit::Tombstoned(_))) && row.active_stake.0 == 0;
         ensure(is_punished, "S3", || {
             format!("{offender} has committed a proved offence and is not tombstoned")
         })
@@ -109,28 +102,26 @@ impl Stakes {
     fn check_unbonding(&mut self, view: &BlockView<'_>) -> CheckResult {
         let (height, time) = (view.block.header.height, view.block.header.time_ms);
         let params = view.after().params();
-        for movement in &view.applied.moves {
-            if let Compartment::Unbonding(id, number) = movement.to {
-                let began = UnbondingStart { height, time };
-                self.unbonding.entry((id, number)).or_insert(began);
+        for event in &view.applied.events {
+            if let Event::Unbonding { validator, delegator, .. } = *event {
+                self.unbonding
+                    .entry((validator, delegator))
+                    .or_default()
+                    .push_back(UnbondingStart { height, time });
             }
-            let (Compartment::Unbonding(id, number), Reason::Matured) =
-                (movement.from, movement.reason)
-            else {
-                continue;
-            };
-            let known = self.unbonding.remove(&(id, number));
+            let Event::Unbonded { validator: id, delegator, .. } = *event else { continue };
+            let known = self.unbonding.get_mut(&(id, delegator)).and_then(VecDeque::pop_front);
             let Some(began) = known else {
                 return Err(Violation::new(
                     "S4",
-                    format!("unbonding {number} of {id} never began"),
+                    format!("unbonding of {delegator} from {id} never began"),
                 ));
             };
             let blocks = height.0.saturating_sub(began.height.0);
             let ms = time.0.saturating_sub(began.time.0);
             let has_matured = blocks >= params.unbonding_blocks && ms >= params.unbonding_ms.0;
             ensure(has_matured, "S4", || {
-                format!("unbonding {number} of {id} matures after {blocks} blocks, {ms} ms")
+                format!("unbonding of {delegator} from {id} matures after {blocks} blocks, {ms} ms")
             })?;
         }
         Ok(())
@@ -180,18 +171,18 @@ fn check_voting_power(view: &BlockView<'_>) -> CheckResult {
     Ok(())
 }
 
-/// Checks that the stake of each honest validator changes only by the amounts that its operator
-/// bonds and withdraws.
+/// Checks that the stake of each honest validator changes only by the amounts that are
+/// bonded and withdrawn.
 fn check_honest_stake(view: &BlockView<'_>) -> CheckResult {
     let (before, after) = (totals(view.before), totals(view.after()));
     let mut requested: BTreeMap<ValidatorId, i128> = BTreeMap::new();
     for movement in &view.applied.moves {
         let amount = i128::from(movement.amount.0);
         match (movement.from, movement.to, movement.reason) {
-            (_, Compartment::Bonded(id), Reason::Bond) => {
+            (_, Compartment::Stake(id), Reason::Bond) => {
                 *requested.entry(id).or_default() += amount;
             }
-            (Compartment::Unbonding(id, _), _, Reason::Matured) => {
+            (Compartment::Stake(id), _, Reason::Matured) => {
                 *requested.entry(id).or_default() -= amount;
             }
             _ => {}

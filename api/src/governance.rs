@@ -1,0 +1,290 @@
+//! Proposals, and what they have decided: the protocol version, the pause and the guardian.
+
+use std::fmt;
+
+use protocol::digest::{Address, Digest, ValidatorId};
+use protocol::governance::{self, ProposalState};
+use protocol::units::{Amount, Height, TimeMs};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::wire::{self, schema_tag};
+use crate::{named, printable};
+
+/// The end of a term: the first block that has reached both this height and this time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Deadline {
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub height: Height,
+    /// Milliseconds since 1970.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub time_ms: TimeMs,
+}
+
+schema_tag!(GovernanceSchema = "palisade.governance/1");
+
+/// What governance has decided, apart from parameters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Governance {
+    #[schema(inline)]
+    pub schema: GovernanceSchema,
+    /// Version of the rules of the next block.
+    pub protocol: u32,
+    /// The digest that an engine's conformance vectors must have.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub conformance: Digest,
+    /// An upgrade that has passed and has not begun.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub upgrade: Option<Upgrade>,
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub paused_until: Option<Deadline>,
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub guardian: Option<Guardian>,
+}
+
+/// A change to another version of the protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Upgrade {
+    /// The first block under the new rules.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub height: Height,
+    pub protocol: u32,
+    /// SHA-256 of each build of the release.
+    #[serde(with = "wire")]
+    #[schema(value_type = Vec<wire::Hash>)]
+    pub binary_hashes: Vec<Digest>,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub conformance: Digest,
+}
+
+impl From<governance::Upgrade> for Upgrade {
+    fn from(upgrade: governance::Upgrade) -> Self {
+        let governance::Upgrade { height, protocol, binary_hashes, conformance } = upgrade;
+        Self { height, protocol, binary_hashes, conformance }
+    }
+}
+
+impl fmt::Display for Upgrade {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { height, protocol, binary_hashes, .. } = self;
+        write!(
+            f,
+            "protocol {protocol} from height {height}, binary with SHA-256 {}",
+            joined(binary_hashes, " or ")
+        )
+    }
+}
+
+/// Accounts of which `threshold` can together pause new jobs, once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Guardian {
+    #[serde(with = "wire")]
+    #[schema(value_type = Vec<wire::Address>)]
+    pub addresses: Vec<Address>,
+    pub threshold: u8,
+    pub until: Deadline,
+    /// The addresses that ask for a pause.
+    #[serde(with = "wire")]
+    #[schema(value_type = Vec<wire::Address>)]
+    pub requests: Vec<Address>,
+}
+
+/// What a proposal does if it passes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Action {
+    #[schema(title = "SetParams")]
+    SetParams { changes: Vec<ParamChange> },
+    #[schema(title = "ScheduleUpgrade")]
+    ScheduleUpgrade { upgrade: Upgrade },
+    /// The role expires `blocks` after the execution.
+    #[schema(title = "SetGuardian")]
+    SetGuardian {
+        #[serde(with = "wire")]
+        #[schema(value_type = Vec<wire::Address>)]
+        addresses: Vec<Address>,
+        threshold: u8,
+        blocks: u64,
+    },
+    #[schema(title = "CancelUpgrade")]
+    CancelUpgrade,
+    #[schema(title = "CancelSlashes")]
+    CancelSlashes {
+        #[serde(with = "wire")]
+        #[schema(value_type = Vec<wire::ValidatorId>)]
+        validators: Vec<ValidatorId>,
+    },
+    /// Zero blocks end a pause.
+    #[schema(title = "SetPause")]
+    SetPause { blocks: u64 },
+}
+
+/// The new value of a parameter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ParamChange {
+    pub name: String,
+    pub value: u64,
+}
+
+impl From<governance::Action> for Action {
+    fn from(action: governance::Action) -> Self {
+        use governance::Action as Signed;
+        match action {
+            Signed::SetParams { changes } => {
+                let changes = changes.into_iter().map(|(name, value)| ParamChange { name, value });
+                Self::SetParams { changes: changes.collect() }
+            }
+            Signed::ScheduleUpgrade(upgrade) => Self::ScheduleUpgrade { upgrade: upgrade.into() },
+            Signed::SetGuardian {
+                guardian: governance::Guardian { addresses, threshold },
+                blocks,
+            } => Self::SetGuardian { addresses, threshold, blocks },
+            Signed::CancelUpgrade => Self::CancelUpgrade,
+            Signed::CancelSlashes { validators } => Self::CancelSlashes { validators },
+            Signed::SetPause { blocks } => Self::SetPause { blocks },
+        }
+    }
+}
+
+/// All that the action does, in words that are safe to print.
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SetParams { changes } => {
+                let changes =
+                    changes.iter().map(|it| format!("{} to {}", printable(&it.name), it.value));
+                write!(f, "set {}", joined(changes, ", "))
+            }
+            Self::ScheduleUpgrade { upgrade } => {
+                write!(f, "upgrade to {upgrade}, conformance digest {}", upgrade.conformance)
+            }
+            Self::SetGuardian { addresses, threshold, blocks } => {
+                write!(
+                    f,
+                    "make {threshold} of {} the guardian for {blocks} blocks",
+                    joined(addresses, ", ")
+                )
+            }
+            Self::CancelUpgrade => f.write_str("cancel the pending upgrade"),
+            Self::CancelSlashes { validators } => {
+                let ids = joined(validators.iter().map(|id| id.to_text()), ", ");
+                write!(f, "cancel the held slashes for wrong results of {ids}")
+            }
+            Self::SetPause { blocks: 0 } => f.write_str("end the pause"),
+            Self::SetPause { blocks } => write!(f, "pause new jobs for {blocks} blocks"),
+        }
+    }
+}
+
+fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// A proposal with its tally. Power is that of the height of its submission, in upal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Proposal {
+    pub id: u64,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::ValidatorId)]
+    pub proposer: ValidatorId,
+    pub action: Action,
+    /// SHA-256 of the text that gives the reasons.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub text_hash: Digest,
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub submitted: Height,
+    #[serde(with = "wire")]
+    #[schema(value_type = named::ProposalState)]
+    pub state: ProposalState,
+    /// The end of the voting period or of the timelock; once it is closed, the block that closed it.
+    pub due: Deadline,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub yes: Amount,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub no: Amount,
+    /// The least `yes` that passes it.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub needed: Amount,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub total: Amount,
+}
+
+impl Proposal {
+    /// What happens at `due`, or has happened, as the beginning of a sentence.
+    #[must_use]
+    pub const fn outlook(&self) -> &'static str {
+        match self.state {
+            ProposalState::Voting => "rejected unless it passes by",
+            ProposalState::Scheduled => "unless more than half vote no, executed at",
+            ProposalState::Executed => "executed at",
+            ProposalState::Rejected => "too few had voted yes by",
+            ProposalState::Vetoed => "more than half voted no at",
+            ProposalState::Failed => "the action was no longer valid at",
+        }
+    }
+}
+
+schema_tag!(ProposalListSchema = "palisade.proposals/1");
+
+/// The open proposals, and the closed ones among the last 256.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProposalList {
+    #[schema(inline)]
+    pub schema: ProposalListSchema,
+    /// Newest first.
+    pub proposals: Vec<Proposal>,
+}
+
+schema_tag!(ProposalDetailsSchema = "palisade.proposal/1");
+
+/// A proposal, with all that can vote on it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProposalDetails {
+    #[schema(inline)]
+    pub schema: ProposalDetailsSchema,
+    #[serde(flatten)]
+    pub proposal: Proposal,
+    pub voters: Vec<Voter>,
+}
+
+/// A member of the validator set at a proposal's submission.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Voter {
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::ValidatorId)]
+    pub validator: ValidatorId,
+    pub moniker: String,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub power: Amount,
+    /// Null until it has voted.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub yes: Option<bool>,
+}
+
+impl Voter {
+    /// Its vote in words.
+    #[must_use]
+    pub const fn vote(&self) -> &'static str {
+        match self.yes {
+            Some(true) => "yes",
+            Some(false) => "no",
+            None => "not voted",
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! `palisade gov …`: proposals, votes, and the guardian's pause.
+
+mod propose;
+
+use anyhow::Result;
+use api::amount::format_pal;
+use api::governance::{Action, Deadline, Governance, Proposal, ProposalDetails};
+use api::{ErrorCode, Exit, printable, refuse};
+use clap::Subcommand;
+use keystore::KeyRole;
+use node::clock::rfc3339;
+use protocol::tx::{Pause, TxBody, Vote};
+use protocol::units::Amount;
+
+use super::Context;
+use super::chain::{labelled_lines, list_lines};
+use super::sender::{Sender, SenderArgs};
+use crate::client::node_client::NodeClient;
+
+const SCHEMA: &str = "palisade.gov-tx/1";
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum GovCommand {
+    /// Open a vote of the validators. Signed with the operator's key.
+    #[command(subcommand)]
+    Propose(propose::ProposeCommand),
+    /// Cast or change the vote of this home's validator. Signed with the operator's key.
+    Vote {
+        /// Number of the proposal.
+        id: u64,
+        /// More than half of the power voting no vetoes a proposal in its timelock.
+        #[arg(value_parser = ["yes", "no"])]
+        choice: String,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Show what a proposal changes, who has voted, and when it is decided.
+    Show {
+        /// Number of the proposal.
+        id: u64,
+    },
+    /// List the proposals, newest first.
+    List,
+    /// Show the protocol version, a coming upgrade, the pause and the guardian.
+    Status,
+    /// Ask for a pause of new jobs, as one of the guardian's addresses. Signed with the wallet's key.
+    ///
+    /// The pause begins when enough addresses have asked, and uses up the role.
+    Pause(SenderArgs),
+}
+
+pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
+    let (node, output) = (&context.node_client()?, context.output);
+    match command {
+        GovCommand::Propose(command) => return propose::run(context, node, command),
+        GovCommand::Vote { id, choice, sender } => {
+            let proposal = node.transport.proposal(*id)?.proposal;
+            if !proposal.state.is_open() {
+                refuse!(ErrorCode::GovNotOpen, "proposal {id} is {}", proposal.state.name());
+            }
+            output.progress(&format!("proposal {id}: {}", proposal.action));
+            let body = TxBody::Vote(Vote { proposal: *id, yes: choice == "yes" });
+            Sender::with_role(context, node, sender, KeyRole::Operator)?.send_one(SCHEMA, &body)?;
+        }
+        GovCommand::Show { id } => {
+            let details = node.transport.proposal(*id)?;
+            let text = proposal_lines(node, &details)?;
+            output.document(&details, || text);
+        }
+        GovCommand::List => {
+            let list = node.transport.proposals()?;
+            output.document(&list, || list_lines(&list.proposals, proposal_line));
+        }
+        GovCommand::Status => {
+            let governance = node.transport.governance()?;
+            output.document(&governance, || status_lines(&governance));
+        }
+        GovCommand::Pause(sender) => {
+            Sender::with_role(context, node, sender, KeyRole::Wallet)?
+                .send_one(SCHEMA, &TxBody::Pause(Pause))?;
+            // The request is sent, whether or not the node answers again.
+            if let Ok(governance) = node.transport.governance() {
+                output.progress(&status_lines(&governance));
+            }
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+pub(super) fn describe_deadline(deadline: &Deadline) -> String {
+    format!("height {} and {}", deadline.height, rfc3339(deadline.time_ms.0 / 1_000))
+}
+
+fn percent(part: Amount, proposal: &Proposal) -> String {
+    let per_mille = part.share(1_000, proposal.total.0).0;
+    format!("{}.{} %", per_mille / 10, per_mille % 10)
+}
+
+fn proposal_line(row: &Proposal) -> String {
+    format!(
+        "{:>4}  {:<9} {:>7} yes  {}",
+        row.id,
+        row.state.name(),
+        percent(row.yes, row),
+        row.action
+    )
+}
+
+fn proposal_lines(
+    node: &NodeClient,
+    ProposalDetails { proposal, voters, .. }: &ProposalDetails,
+) -> Result<String> {
+    let mut lines =
+        vec![("proposal", proposal.id.to_string()), ("action", proposal.action.to_string())];
+    if let (Action::SetParams { changes }, true) = (&proposal.action, proposal.state.is_open()) {
+        let params = node.transport.params()?.params;
+        lines.extend(
+            changes.iter().filter_map(|it| {
+                Some(("now", format!("{} is {}", it.name, params.get(&it.name)?)))
+            }),
+        );
+    }
+    let [yes, no, needed] =
+        [proposal.yes, proposal.no, proposal.needed].map(|part| percent(part, proposal));
+    lines.extend([
+        (
+            "state",
+            format!(
+                "{}: {} {}",
+                proposal.state.name(),
+                proposal.outlook(),
+                describe_deadline(&proposal.due)
+            ),
+        ),
+        ("tally", format!("{yes} yes, {no} no; it needs more than {needed} yes")),
+        ("proposer", format!("{}, at height {}", proposal.proposer.to_text(), proposal.submitted)),
+        ("text hash", proposal.text_hash.to_string()),
+    ]);
+    lines.extend(voters.iter().map(|voter| {
+        let (moniker, power) = (printable(&voter.moniker), format_pal(voter.power.0));
+        (voter.vote(), format!("{moniker:<12} {power:>14} {}", voter.validator.to_text()))
+    }));
+    Ok(labelled_lines(&lines))
+}
+
+fn status_lines(governance: &Governance) -> String {
+    let or_none = |text: Option<String>| text.unwrap_or_else(|| "none".to_owned());
+    let guardian = governance.guardian.as_ref();
+    let mut lines = vec![
+        ("protocol", governance.protocol.to_string()),
+        ("upgrade", or_none(governance.upgrade.as_ref().map(ToString::to_string))),
+        (
+            "pause",
+            or_none(
+                governance
+                    .paused_until
+                    .as_ref()
+                    .map(|end| format!("until {}", describe_deadline(end))),
+            ),
+        ),
+        (
+            "guardian",
+            or_none(guardian.map(|it| {
+                let missing = usize::from(it.threshold).saturating_sub(it.requests.len());
+                format!(
+                    "pauses when {missing} more of these ask, until {}",
+                    describe_deadline(&it.until)
+                )
+            })),
+        ),
+    ];
+    if let Some(guardian) = guardian {
+        lines.extend(guardian.addresses.iter().map(|address| {
+            (
+                if guardian.requests.contains(address) { "  asks to pause" } else { "" },
+                address.to_string(),
+            )
+        }));
+    }
+    labelled_lines(&lines)
+}

@@ -1,0 +1,236 @@
+//! `palisade stake …`: delegates stake to validators.
+
+use anyhow::Result;
+use api::amount::{format_pal, format_rate, parse_amount};
+use api::delegations::Delegation;
+use api::governance::Deadline;
+use api::validators::{Unbonding, Validator, ValidatorState};
+use api::{ErrorCode, Exit, Problem, printable};
+use clap::Subcommand;
+use keystore::KeyRole;
+use protocol::digest::ValidatorId;
+use protocol::tx::{Bond, ClaimRewards, TxBody, Unbond};
+use protocol::units::Amount;
+
+use super::account::address_of;
+use super::chain::list_lines;
+use super::gov::describe_deadline;
+use super::sender::{Sender, SenderArgs};
+use super::validator::describe_share;
+use super::{Context, quorum};
+use crate::client::node_client::NodeClient;
+
+const SCHEMA: &str = "palisade.stake/1";
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum StakeCommand {
+    /// List the validators with what a delegator compares: commission, stake and missed turns.
+    Validators,
+    /// Delegate stake. It shares the validator's rewards of blocks, and its slashes.
+    Bond {
+        /// Id of the validator, palval1...; on a local chain also its moniker.
+        validator: String,
+        /// Amount to delegate, such as 100PAL.
+        #[arg(value_parser = parse_amount)]
+        amount: u64,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Withdraw stake. It earns nothing, and remains slashable until the unbonding period ends.
+    Unbond {
+        /// Id of the validator.
+        validator: String,
+        #[command(flatten)]
+        args: UnbondArgs,
+    },
+    /// Have the rewards of a delegation paid out. Bond and unbond do that too.
+    Claim {
+        /// Id of the validator.
+        validator: String,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Show the delegations of an account, with their rewards and what is unbonding.
+    Show {
+        /// Address of the account; by default that of this home's key.
+        account: Option<String>,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct UnbondArgs {
+    /// Amount to withdraw, such as 100PAL.
+    #[arg(value_parser = parse_amount, required_unless_present = "all")]
+    amount: Option<u64>,
+    /// Withdraw all. A validator whose operator withdraws all its stake exits.
+    #[arg(long, conflicts_with = "amount")]
+    all: bool,
+    /// Withdraw even if the validators that are online would then lack a quorum.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    pub(super) sender: SenderArgs,
+}
+
+pub(crate) fn run(context: &Context, command: &StakeCommand) -> Result<Exit> {
+    let node = &context.node_client()?;
+    let delegator = |args| Sender::with_role(context, node, args, KeyRole::Wallet);
+    match command {
+        StakeCommand::Validators => {
+            let mut list = node.transport.validators()?;
+            list.validators.sort_by_key(|row| std::cmp::Reverse(row.stake));
+            context.output.document(&list, || list_lines(&list.validators, offer_lines));
+            Ok(Exit::Ok)
+        }
+        StakeCommand::Bond { validator, amount, sender } => {
+            let row = find_validator(node, validator)?;
+            context.output.progress(&offer_lines(&row));
+            let params = node.chain()?.genesis.params;
+            let cap = row.self_bond.share(params.delegation_ratio_max, 1);
+            let room = cap.saturating_sub(row.stake).0;
+            if room > 0 {
+                let validators = node.transport.validators()?.validators;
+                context.output.progress(&describe_share(
+                    &validators,
+                    row.operator,
+                    room.min(*amount),
+                ));
+            }
+            if row.state != ValidatorState::Active {
+                context.output.progress("warning: it earns nothing while it is not active");
+            } else if *amount > room {
+                context.output.progress("warning: its operator's bond is too small for more power, so more stake only dilutes the rewards");
+            }
+            context.output.progress(&format!(
+                "its slashes reach this stake too; unbonding takes {} blocks",
+                params.unbonding_blocks
+            ));
+            delegator(sender)?.send_one(
+                SCHEMA,
+                &TxBody::Bond(Bond { validator: row.id, amount: Amount(*amount) }),
+            )
+        }
+        StakeCommand::Unbond { validator, args } => {
+            let (validator, sender) =
+                (find_validator(node, validator)?.id, delegator(&args.sender)?);
+            sender.send_one(SCHEMA, &unbond(context, node, &sender, validator, args)?)
+        }
+        StakeCommand::Claim { validator, sender } => {
+            let (validator, sender) = (find_validator(node, validator)?.id, delegator(sender)?);
+            sender.send_one(SCHEMA, &claim(context, node, &sender, validator)?)
+        }
+        StakeCommand::Show { account } => {
+            let list = node.transport.delegations(&address_of(node, account.as_deref())?)?;
+            let validators = node.transport.validators()?.validators;
+            context.output.document(&list, || {
+                list_lines(&list.delegations, |row| delegation_lines(row, &validators))
+            });
+            Ok(Exit::Ok)
+        }
+    }
+}
+
+/// The validator with this id. Anybody can take any moniker, so one counts only on a local chain.
+pub(super) fn find_validator(node: &NodeClient, name: &str) -> Result<Validator> {
+    if name.starts_with("palval1") {
+        return Ok(node.transport.validator(name)?.validator);
+    }
+    let mut rows = node.transport.validators()?.validators;
+    rows.retain(|row| row.moniker == name);
+    match rows.pop() {
+        Some(row) if rows.is_empty() && node.chain()?.genesis.is_local() => Ok(row),
+        _ => Err(Problem::new(ErrorCode::ValidatorUnknown, name)
+            .hint("Give its id, because anybody can take any moniker: palisade stake validators.")
+            .into()),
+    }
+}
+
+pub(super) fn unbond(
+    context: &Context,
+    node: &NodeClient,
+    sender: &Sender<'_>,
+    validator: ValidatorId,
+    args: &UnbondArgs,
+) -> Result<TxBody> {
+    node.transport.wait_until_ready()?;
+    let shares =
+        node.transport.shares_worth(&sender.address(), validator, args.amount.map(Amount))?;
+    let body = Unbond { validator, shares };
+    let row = node.transport.validator(&validator.to_text())?.validator;
+    let rest =
+        args.amount.map_or(Amount::ZERO, |amount| row.self_bond.saturating_sub(Amount(amount)));
+    let min = sender.chain.genesis.params.self_bond_min;
+    if row.operator == sender.address() && rest < min {
+        context.output.progress(&format!("warning: with less than {} of your own, the validator leaves the set, and its delegators earn nothing", format_pal(min.0)));
+    }
+    // A transaction that is signed offline is checked when it is sent.
+    if !args.force && sender.wallet().is_some() {
+        quorum::check_unbond(context, node, sender.address(), &body)?;
+    }
+    Ok(TxBody::Unbond(body))
+}
+
+pub(super) fn claim(
+    context: &Context,
+    node: &NodeClient,
+    sender: &Sender<'_>,
+    validator: ValidatorId,
+) -> Result<TxBody> {
+    if let Some(row) = node.transport.delegation(&sender.address(), validator)? {
+        context.output.progress(&format!("rewards so far: {}", format_pal(row.rewards.0)));
+    }
+    Ok(TxBody::ClaimRewards(ClaimRewards { validator }))
+}
+
+pub(super) fn describe_commission(row: &Validator) -> String {
+    let increase = row.commission_increase.as_ref().map(|next| {
+        format!(" ({} from {})", format_rate(next.rate_bps), describe_deadline(&next.from))
+    });
+    format_rate(row.commission_bps) + &increase.unwrap_or_default()
+}
+
+pub(super) fn describe_unbonding(entry: &Unbonding) -> String {
+    let matures = describe_deadline(&Deadline { height: entry.matures, time_ms: entry.matures_ms });
+    format!("{}, paid out from {matures} on", format_pal(entry.amount.0))
+}
+
+fn heading(row: &Validator) -> String {
+    let held = row.held_slashes.iter().map(|slash| slash.amount).reduce(Amount::saturating_add);
+    let held = held.map(|amount| format!(", with a held slash of {}", format_pal(amount.0)));
+    format!(
+        "{} {}\n  the validator is {}{}; commission {}",
+        printable(&row.moniker),
+        row.id.to_text(),
+        row.state,
+        held.unwrap_or_default(),
+        describe_commission(row)
+    )
+}
+
+fn offer_lines(row: &Validator) -> String {
+    let [stake, own, active] =
+        [row.stake, row.self_bond, row.active_stake].map(|it| format_pal(it.0));
+    format!(
+        "{}\n  stake {stake} ({active} active, {own} the operator's); {} of its last 20 turns missed",
+        heading(row),
+        row.missed_turns
+    )
+}
+
+fn delegation_lines(row: &Delegation, validators: &[Validator]) -> String {
+    let validator = validators.iter().find(|validator| validator.id == row.validator);
+    let mut lines = vec![
+        validator.map_or_else(|| row.validator.to_text(), heading),
+        format!("  stake {}, rewards {}", format_pal(row.stake.0), format_pal(row.rewards.0)),
+    ];
+    lines.extend(
+        row.unbonding.iter().map(|entry| format!("  unbonding {}", describe_unbonding(entry))),
+    );
+    if row.stake > Amount::ZERO && validator.is_some_and(|it| it.state != ValidatorState::Active) {
+        lines.push(format!(
+            "  this stake earns nothing, and stays until: palisade stake unbond {} --all",
+            row.validator.to_text()
+        ));
+    }
+    lines.join("\n")
+}

@@ -1,0 +1,202 @@
+//! Validation and execution of actions. An action is validated at its submission, and again before it is
+//! executed, because other proposals may have been executed in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bincode::{Decode, Encode};
+use protocol::codec::Canonical;
+use protocol::digest::ValidatorId;
+use protocol::governance::{Action, Upgrade};
+use protocol::limits::{UPGRADE_BINARIES_MAX, VALIDATORS_MAX};
+use protocol::params::Params;
+use protocol::units::Height;
+
+use super::pause::{GuardianRole, set_pause};
+use crate::context::Context;
+use crate::layout::SingletonKey;
+use crate::money::InvariantBroken;
+use crate::staking::cancel_slashes;
+use crate::state::State;
+use crate::table::Record;
+
+/// The longest pause that a proposal sets, in units of `pause_blocks`.
+const PAUSES_MAX: u64 = 10;
+
+/// The parameters that proposals have set, sorted by name. All others have the values of the genesis.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ChangedParams {
+    pub version: u8,
+    pub values: Vec<(String, u64)>,
+}
+
+impl Canonical for ChangedParams {
+    const BYTES_MAX: usize = 4_096;
+}
+
+impl Record for ChangedParams {
+    type Key = SingletonKey;
+    const MODULE: u8 = 5;
+    const KIND: u8 = 1;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Submission,
+    Execution,
+}
+
+/// Returns from the function with this reason unless the condition holds.
+macro_rules! require {
+    ($condition:expr, $($reason:tt)*) => {
+        if !$condition {
+            return Err(format!($($reason)*));
+        }
+    };
+}
+
+/// The error says why the action is invalid. It is not stored, so its wording is no rule of the chain.
+pub(super) fn check(
+    ctx: &Context,
+    action: &Action,
+    submitted: Height,
+    stage: Stage,
+) -> Result<(), String> {
+    let (state, params) = (&ctx.state, ctx.state.params());
+    match action {
+        Action::SetParams { changes } => check_params(state, changes)?,
+        Action::ScheduleUpgrade(upgrade) => {
+            let timelock = if stage == Stage::Submission { params.timelock_blocks } else { 0 };
+            check_upgrade(state, upgrade, ctx.block.height.plus(timelock))?;
+        }
+        Action::SetGuardian { guardian, blocks } => {
+            guardian.check()?;
+            let max = params.guardian_blocks_max;
+            require!((1..=max).contains(blocks), "a guardian's term is 1 to {max} blocks");
+        }
+        Action::CancelUpgrade => require!(
+            state.pending_upgrade().is_some(),
+            "no upgrade is pending; one whose proposal is still open is stopped by voting no"
+        ),
+        Action::CancelSlashes { validators } => {
+            check_cancellation(state, validators, submitted, stage)?
+        }
+        Action::SetPause { blocks } => {
+            let max = params.pause_blocks.saturating_mul(PAUSES_MAX);
+            require!(*blocks <= max, "a pause lasts at most {max} blocks");
+            require!(*blocks > 0 || state.governance().pause.is_some(), "jobs are not paused");
+        }
+    }
+    Ok(())
+}
+
+fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), String> {
+    require!(!changes.is_empty(), "no parameter is named");
+    let mut named = BTreeSet::new();
+    for (name, new) in changes {
+        let Some(old) = state.params().get(name).filter(|_| Params::GOVERNED.contains(&&**name))
+        else {
+            return Err(format!(
+                "a proposal cannot change {name:.40}, only {}",
+                Params::GOVERNED.join(", ")
+            ));
+        };
+        require!(named.insert(name), "{name} is named twice");
+        let (min, max) = (old.div_ceil(2), old.saturating_mul(2));
+        require!(
+            (min..=max).contains(new),
+            "{name} is {old}, so one proposal can set it to {min} to {max}, not {new}"
+        );
+    }
+    let params = state.params().with_changes(changes).map_err(|error| error.to_string())?;
+    params
+        .check()
+        .and_then(|()| params.check_supply(state.pools().supply))
+        .map_err(|error| error.to_string())?;
+    // Without some of its members, the set could lack a running quorum.
+    let members = u64::try_from(state.active_validators().len()).unwrap_or(u64::MAX);
+    require!(
+        members <= params.validators_max,
+        "validators_max cannot be less than the {members} validators of the set"
+    );
+    Ok(())
+}
+
+fn check_upgrade(state: &State, upgrade: &Upgrade, executed: Height) -> Result<(), String> {
+    require!(state.pending_upgrade().is_none(), "another upgrade is pending");
+    require!(
+        upgrade.height > executed,
+        "the height must lie after the timelock, which ends at {executed} at the earliest"
+    );
+    let current = state.protocol();
+    require!(
+        upgrade.protocol > current,
+        "the protocol must be newer than the current one, {current}"
+    );
+    require!(
+        (1..=UPGRADE_BINARIES_MAX).contains(&upgrade.binary_hashes.len()),
+        "an upgrade names 1 to {UPGRADE_BINARIES_MAX} binaries"
+    );
+    Ok(())
+}
+
+fn check_cancellation(
+    state: &State,
+    validators: &[ValidatorId],
+    submitted: Height,
+    stage: Stage,
+) -> Result<(), String> {
+    let count = validators.len();
+    require!(
+        (1..=VALIDATORS_MAX).contains(&count) && BTreeSet::from_iter(validators).len() == count,
+        "a cancellation names 1 to {VALIDATORS_MAX} different validators"
+    );
+    let has_none = |id: &ValidatorId| state.cancellable_slashes(id, submitted).is_empty();
+    // A hold that ends during the vote must not keep the other slashes from being cancelled.
+    if let Some(id) = validators.iter().find(|id| has_none(id))
+        && (stage == Stage::Submission || validators.iter().all(has_none))
+    {
+        return Err(format!("{} has no held slash for a wrong result", id.to_text()));
+    }
+    Ok(())
+}
+
+/// Executes an action that has passed [`check`].
+pub(super) fn execute(
+    ctx: &mut Context,
+    action: &Action,
+    submitted: Height,
+) -> Result<(), InvariantBroken> {
+    match action {
+        Action::SetParams { changes } => set_params(&mut ctx.state, changes)?,
+        Action::ScheduleUpgrade(upgrade) => {
+            ctx.state.update_governance(|row| row.upgrade = Some(upgrade.clone()))
+        }
+        Action::SetGuardian { guardian, blocks } => {
+            let until = ctx.block.after(*blocks, ctx.state.params().span_of(*blocks));
+            ctx.state.update_governance(|row| {
+                row.guardian = Some(GuardianRole::new(guardian.clone(), until))
+            });
+        }
+        Action::CancelUpgrade => ctx.state.update_governance(|row| row.upgrade = None),
+        Action::CancelSlashes { validators } => {
+            for id in validators {
+                cancel_slashes(ctx, *id, submitted);
+            }
+        }
+        Action::SetPause { blocks } => set_pause(ctx, *blocks),
+    }
+    Ok(())
+}
+
+fn set_params(state: &mut State, changes: &[(String, u64)]) -> Result<(), InvariantBroken> {
+    let params = state.params().with_changes(changes);
+    state.params = Arc::new(params.map_err(|error| InvariantBroken(error.to_string()))?);
+    let earlier = state.changed_params.iter().flat_map(|(_, row)| &row.values);
+    let mut values = BTreeMap::from_iter(earlier.cloned());
+    values.extend(changes.iter().cloned());
+    state
+        .changed_params
+        .put(SingletonKey, ChangedParams { version: 1, values: values.into_iter().collect() });
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! Proposals and votes. A proposal stores the validator set of its submission, so stake that is bonded later
+//! has no vote. Thresholds refer to all of that power, so a low turnout passes nothing.
+
+use bincode::{Decode, Encode};
+use protocol::codec::Canonical;
+use protocol::digest::{Address, Digest, TxId, ValidatorId};
+use protocol::events::Event;
+use protocol::fault_injection::InjectedFault;
+use protocol::governance::{Action, ProposalState};
+use protocol::limits::VALIDATORS_MAX;
+use protocol::tx::{ACCOUNT_FEE, Propose, Vote};
+use protocol::units::{Amount, Height, TimeMs};
+
+use super::action::{self, Stage};
+use crate::context::Context;
+use crate::deadline::Deadline;
+use crate::error::TxError;
+use crate::fees;
+use crate::money::InvariantBroken;
+use crate::staking::operated_validator;
+use crate::state::State;
+use crate::table::Record;
+
+/// With more proposals than this, each new one deletes the oldest that is closed.
+const PROPOSALS_KEPT: usize = 256;
+
+/// Its key is its number, from 1.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Proposal {
+    pub version: u8,
+    pub proposer: ValidatorId,
+    pub action: Action,
+    pub text_hash: Digest,
+    pub submitted: Height,
+    pub state: ProposalState,
+    /// The end of the voting period or of the timelock; once it is closed, the block that closed it.
+    pub due: Deadline,
+    /// The validator set of its submission.
+    pub voters: Vec<Voter>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Voter {
+    pub validator: ValidatorId,
+    pub power: Amount,
+    /// `None` until it has voted.
+    pub yes: Option<bool>,
+}
+
+impl Canonical for Proposal {
+    /// Each validator can be a voter, and be named by the action.
+    const BYTES_MAX: usize = 2_048 + VALIDATORS_MAX * (42 + 32);
+}
+
+impl Record for Proposal {
+    type Key = u64;
+    const MODULE: u8 = 5;
+    const KIND: u8 = 2;
+}
+
+impl Proposal {
+    /// The power that votes yes, that votes no, and all power.
+    #[must_use]
+    pub fn tally(&self) -> (Amount, Amount, Amount) {
+        let [yes, no, silent] = [Some(true), Some(false), None].map(|vote| {
+            let voters = self.voters.iter().filter(|voter| voter.yes == vote);
+            voters.fold(Amount::ZERO, |sum, voter| sum.saturating_add(voter.power))
+        });
+        (yes, no, yes.saturating_add(no).saturating_add(silent))
+    }
+}
+
+impl State {
+    /// The proposals that accept votes, oldest first.
+    pub fn open_proposals(&self) -> impl Iterator<Item = (u64, &Proposal)> {
+        self.proposals
+            .iter()
+            .filter(|(_, row)| row.state.is_open())
+            .map(|(number, row)| (*number, row))
+    }
+
+    /// The open proposals on which this validator can vote and has not.
+    pub fn proposals_awaiting(&self, id: ValidatorId) -> impl Iterator<Item = u64> {
+        self.open_proposals()
+            .filter(move |(_, row)| {
+                row.voters.iter().any(|voter| voter.validator == id && voter.yes.is_none())
+            })
+            .map(|(number, _)| number)
+    }
+}
+
+pub(crate) fn propose(
+    ctx: &mut Context,
+    operator: Address,
+    body: &Propose,
+    tx: TxId,
+) -> Result<(), TxError> {
+    let (proposer, row) = operated_validator(ctx, &operator)?;
+    let (state, params, submitted) = (&ctx.state, ctx.state.params(), ctx.block.height);
+    let set = state
+        .validator_set(submitted)
+        .filter(|set| set.get(&proposer).is_some() && row.is_active(params.self_bond_min))
+        .ok_or(TxError::NotInSet)?;
+    if let Some((proposal, _)) = state.open_proposals().find(|(_, row)| row.proposer == proposer) {
+        return Err(TxError::ProposalOpen { proposal });
+    }
+    action::check(ctx, &body.action, submitted, Stage::Submission)
+        .map_err(|reason| TxError::BadAction { reason })?;
+    let voters = set.members().iter().map(|member| Voter {
+        validator: member.id,
+        power: Amount(member.power),
+        yes: None,
+    });
+    let row = Proposal {
+        version: 1,
+        proposer,
+        action: body.action.clone(),
+        text_hash: body.text_hash,
+        submitted,
+        state: ProposalState::Voting,
+        due: ctx.block.after(params.voting_blocks, params.voting_ms),
+        voters: voters.collect(),
+    };
+    let number = state.proposals.last().map_or(1, |(last, _)| last.saturating_add(1));
+    let oldest_closed =
+        state.proposals.iter().find(|(_, row)| !row.state.is_open()).map(|(number, _)| *number);
+    let fee = ACCOUNT_FEE.share(u64::try_from(set.len()).unwrap_or(u64::MAX), 1);
+    fees::burn_storage_fee(ctx, operator, fee, tx)?;
+    ctx.state.proposals.put(number, row);
+    if let Some(oldest) = oldest_closed.filter(|_| ctx.state.proposals.len() > PROPOSALS_KEPT) {
+        ctx.state.proposals.remove(&oldest);
+    }
+    ctx.emit(Event::Proposed { proposal: number, validator: proposer });
+    Ok(())
+}
+
+pub(crate) fn vote(
+    ctx: &mut Context,
+    operator: Address,
+    &Vote { proposal, yes }: &Vote,
+) -> Result<(), TxError> {
+    let open = ctx.state.proposals.get(&proposal).filter(|row| row.state.is_open());
+    let mut row = open.cloned().ok_or(TxError::ProposalNotOpen { proposal })?;
+    let is_own = |id| ctx.state.validators.get(&id).is_some_and(|row| row.operator == operator);
+    let voter =
+        row.voters.iter_mut().find(|voter| is_own(voter.validator)).ok_or(TxError::NotVoter)?;
+    voter.yes = Some(yes);
+    ctx.emit(Event::Voted { proposal, validator: voter.validator, yes });
+    ctx.state.proposals.put(proposal, row);
+    Ok(())
+}
+
+/// Takes each open proposal as far as its votes and its term allow, oldest first.
+pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
+    use ProposalState::{Executed, Failed, Rejected, Scheduled, Vetoed, Voting};
+    let (before, block) = (ctx.state.clone(), ctx.block);
+    for (number, row) in before.open_proposals() {
+        let (yes, no, total) = row.tally();
+        let (passes, is_due) = (yes >= row.action.threshold(total), block.has_reached(row.due));
+        let waits = row.action.has_timelock() && !InjectedFault::SkippedTimelock.is_active();
+        let mut state = match row.state {
+            Voting if passes && waits => Scheduled,
+            Voting if passes => Executed,
+            Voting if is_due => Rejected,
+            Scheduled if no > total.share(1, 2) => Vetoed,
+            Scheduled if is_due => Executed,
+            _ => continue,
+        };
+        if state == Executed {
+            match action::check(ctx, &row.action, row.submitted, Stage::Execution) {
+                Ok(()) => action::execute(ctx, &row.action, row.submitted)?,
+                Err(_) => state = Failed,
+            }
+        }
+        let due = match state {
+            Scheduled => block.after(before.params().timelock_blocks, before.params().timelock_ms),
+            _ => block.after(0, TimeMs::ZERO),
+        };
+        ctx.state.proposals.put(number, Proposal { state, due, ..row.clone() });
+        ctx.emit(Event::ProposalChanged { proposal: number, state });
+    }
+    Ok(())
+}

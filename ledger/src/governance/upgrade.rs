@@ -1,0 +1,65 @@
+//! Upgrades. The state names the protocol of its next block, and the last block before an upgrade changes
+//! that number. So the rules of a block never depend on when an operator has changed the binary: an old
+//! release cannot execute the new blocks, and a new one cannot apply its rules early.
+
+use protocol::events::Event;
+use protocol::governance::{Action, ProposalState, Upgrade};
+use protocol::units::Height;
+
+use crate::PROTOCOL_VERSION;
+use crate::context::Context;
+use crate::state::State;
+
+impl State {
+    /// Version of the rules of the next block. While a block is executed, that is its own.
+    #[must_use]
+    pub fn protocol(&self) -> u32 {
+        self.governance().protocol
+    }
+
+    /// Whether this release cannot execute the next block.
+    #[must_use]
+    pub fn needs_newer_release(&self) -> bool {
+        self.protocol() > PROTOCOL_VERSION
+    }
+
+    /// The upgrade that a proposal has scheduled, until its rules apply.
+    #[must_use]
+    pub fn pending_upgrade(&self) -> Option<Upgrade> {
+        self.governance().upgrade.filter(|upgrade| upgrade.protocol > self.protocol())
+    }
+
+    /// The upgrade for which operators must prepare: the pending one, or else one that has passed and waits
+    /// for its timelock.
+    #[must_use]
+    pub fn coming_upgrade(&self) -> Option<Upgrade> {
+        self.pending_upgrade().or_else(|| {
+            let passed =
+                self.open_proposals().filter_map(|(_, row)| match (&row.action, row.state) {
+                    (Action::ScheduleUpgrade(upgrade), ProposalState::Scheduled) => {
+                        Some((row.due.height, upgrade))
+                    }
+                    _ => None,
+                });
+            passed
+                .filter(|(due, upgrade)| upgrade.height > self.height().max(*due))
+                .min_by_key(|(due, _)| *due)
+                .map(|(_, upgrade)| upgrade.clone())
+        })
+    }
+
+    pub(crate) fn upgrade_at(&self, height: Height) -> Option<Upgrade> {
+        self.pending_upgrade().filter(|upgrade| upgrade.height == height)
+    }
+}
+
+/// The last step of the last block before an upgrade.
+pub(crate) fn begin_upgrade(ctx: &mut Context) {
+    if let Some(Upgrade { protocol, conformance, .. }) =
+        ctx.state.upgrade_at(ctx.block.height.next())
+    {
+        ctx.state
+            .update_governance(|row| (row.protocol, row.conformance) = (protocol, conformance));
+        ctx.emit(Event::Upgraded { protocol });
+    }
+}

@@ -1,0 +1,91 @@
+//! The pause and the guardian.
+
+use ledger::TxError;
+use ledger::jobs::Phase;
+use protocol::digest::Digest;
+use protocol::governance::{Action, Guardian};
+use protocol::job::JobSpec;
+use protocol::signed::Verified;
+use protocol::tx::{CancelJob, Pause, Propose, Tx, TxBody, Vote};
+use protocol::units::Amount;
+
+use crate::world::{World, address};
+
+fn guardian() -> Guardian {
+    Guardian { addresses: ["rich", "sponsor", "client-1"].map(address).to_vec(), threshold: 2 }
+}
+
+impl World {
+    pub(crate) fn guarded(self) -> Self {
+        self.founded(|genesis| genesis.guardian = Some(guardian()))
+    }
+
+    fn pause(&self, account: &str) -> Verified<Tx> {
+        self.wallet(account, TxBody::Pause(Pause))
+    }
+
+    fn is_paused(&self) -> bool {
+        self.state.governance().pause.is_some()
+    }
+}
+
+#[test]
+fn a_guardian_pauses_once_and_does_nothing_else() {
+    let mut world = World::new().guarded();
+    let proposal = world.propose("bob", Action::SetPause { blocks: 9 });
+    let propose = TxBody::Propose(Propose {
+        action: Action::SetPause { blocks: 9 },
+        text_hash: Digest::ZERO,
+    });
+    assert_eq!(world.refused(world.wallet("rich", propose)), TxError::NotOperator);
+    assert_eq!(
+        world.refused(world.wallet("rich", TxBody::Vote(Vote { proposal, yes: true }))),
+        TxError::NotVoter
+    );
+    assert_eq!(world.refused(world.pause("alice/operator")), TxError::NotGuardian);
+    for _ in 0..2 {
+        world.block(&[world.pause("rich")]);
+    }
+    world.blocks(60);
+    world.block(&[world.pause("sponsor")]);
+    assert!(!world.is_paused(), "the first request counts once, and has expired");
+    world.block(&[world.pause("rich")]);
+    assert_eq!(world.step_until(|world| !world.is_paused()), 60);
+    assert_eq!(world.refused(world.pause("client-1")), TxError::NotGuardian);
+
+    world.enact(Action::SetGuardian { guardian: guardian(), blocks: 5 });
+    world.block(&[world.pause("rich")]);
+    world.blocks(4);
+    assert_eq!(world.refused(world.pause("sponsor")), TxError::NotGuardian, "the role has expired");
+}
+
+#[test]
+fn a_pause_stops_new_jobs_and_nothing_else() {
+    let mut world = World::new().guarded();
+    let running = world.submit(world.spec("running"));
+    let expiring = JobSpec { expiry: world.height().plus(9), ..world.spec("expiring") };
+    let specs = [expiring, world.spec("cancelled"), world.spec("waiting")];
+    let (jobs, mut txs): (Vec<_>, Vec<_>) =
+        (1..).zip(specs).map(|(nonce, spec)| world.submission("client-0", nonce, spec)).unzip();
+    txs.extend([world.pause("rich"), world.pause("sponsor")]);
+    world.block(&txs);
+    assert_eq!(world.refused(world.job_of("client-1", world.spec("new")).1).code(), "job.paused");
+    world.block(&[
+        world.wallet("client-0", TxBody::CancelJob(CancelJob { job: jobs[1] })),
+        world.transfer("rich", "sponsor", Amount(1)),
+        world.delegate("sponsor", "bob", Amount::pal(1)),
+    ]);
+    assert_eq!((world.run(running), world.run(jobs[0])), (Phase::Settled, Phase::Expired));
+    assert_eq!([jobs[0], jobs[1]].map(|job| world.head(job).cost()), [Amount::ZERO; 2]);
+    assert_eq!(world.phase(jobs[2]), Phase::Queued);
+    world.enact(Action::SetPause { blocks: 0 });
+    assert_eq!(world.phase(jobs[2]), Phase::Running);
+}
+
+#[test]
+fn a_guardian_cannot_shorten_the_pause_of_the_validators() {
+    let mut world = World::new().guarded();
+    world.block(&[world.pause("rich")]);
+    world.enact(Action::SetPause { blocks: 600 });
+    assert_eq!(world.refused(world.pause("sponsor")).code(), "job.paused");
+}

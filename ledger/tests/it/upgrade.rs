@@ -1,0 +1,67 @@
+//! Upgrades as the ledger sees them. `testnet/suite/operations/governance.py` goes on with a second binary.
+
+use ledger::jobs::Phase;
+use ledger::{BlockInvalid, PROTOCOL_VERSION, State};
+use protocol::digest::sha256;
+use protocol::events::FailCode;
+use protocol::governance::{Action, ProposalState, Upgrade};
+use protocol::units::{Amount, Height};
+
+use crate::world::World;
+
+pub(crate) fn upgrade_at(height: Height) -> Upgrade {
+    Upgrade {
+        height,
+        protocol: PROTOCOL_VERSION + 1,
+        binary_hashes: vec![sha256(b"binary")],
+        conformance: sha256(b"engine"),
+    }
+}
+
+#[test]
+fn the_last_block_of_a_release_refunds_running_jobs_and_starts_none() {
+    let mut world = World::new();
+    world.enact(Action::ScheduleUpgrade(upgrade_at(Height(30))));
+    world.step_until(|world| world.height() == Height(27));
+    let running = world.submit(world.spec("running"));
+    assert!(!world.state.needs_newer_release());
+    let queued = world.submit(world.spec("queued"));
+    assert_eq!(
+        (world.phase(running), world.head(running).cost()),
+        (Phase::Failed(FailCode::Upgrade), Amount::ZERO)
+    );
+    assert_eq!(world.phase(queued), Phase::Queued);
+    assert!(
+        world
+            .state
+            .validators
+            .iter()
+            .all(|(id, row)| row.misses == 0 && world.state.pending_seats(id).next().is_none())
+    );
+
+    // A restart changes nothing.
+    world.state = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
+    assert_eq!(world.state.governance().conformance, sha256(b"engine"));
+    assert_eq!(world.try_block(&[]), Err(BlockInvalid::Protocol(PROTOCOL_VERSION + 1)));
+}
+
+#[test]
+fn an_upgrade_can_be_cancelled_in_its_last_block() {
+    let mut world = World::new();
+    world.enact(Action::ScheduleUpgrade(upgrade_at(Height(30))));
+    let second = world.proposal("bob", Action::ScheduleUpgrade(upgrade_at(Height(90))));
+    assert_eq!(world.refused(second).to_string(), "another upgrade is pending");
+    world.step_until(|world| world.height() == Height(27));
+    world.enact(Action::CancelUpgrade);
+    world.blocks(5);
+    assert_eq!((world.state.protocol(), world.state.coming_upgrade()), (1, None));
+}
+
+#[test]
+fn an_upgrade_fails_if_its_height_passes_during_the_timelock() {
+    let mut world = World { block_ms: 100, ..World::new() };
+    let proposal = world.propose("alice", Action::ScheduleUpgrade(upgrade_at(Height(30))));
+    world.vote(&["alice", "bob", "carol"], proposal, true);
+    assert_eq!(world.state.coming_upgrade(), Some(upgrade_at(Height(30))));
+    assert_eq!((world.outcome(proposal), world.state.protocol()), (ProposalState::Failed, 1));
+}

@@ -1,0 +1,113 @@
+//! Routes for proposals, and for what they have decided.
+
+use std::sync::Arc;
+
+use actors::snapshot::ChainSnapshot;
+use api::governance::{
+    Deadline, Governance, GovernanceSchema, Guardian, Proposal, ProposalDetails,
+    ProposalDetailsSchema, ProposalList, ProposalListSchema, Voter,
+};
+use api::status::GovernanceStatus;
+use api::{ErrorCode, Problem};
+use ledger::{PROTOCOL_VERSION, State};
+
+use crate::server::api_state::ApiState;
+use crate::server::request::ApiRequest;
+
+pub(super) const fn deadline(ledger::Deadline { height, time_ms }: ledger::Deadline) -> Deadline {
+    Deadline { height, time_ms }
+}
+
+impl ApiState {
+    /// The newest protocol that this node can follow: by itself, or with the binary that is in place for the
+    /// coming upgrade.
+    pub(crate) fn reachable_protocol(&self, state: &State) -> u32 {
+        state
+            .coming_upgrade()
+            .filter(|it| {
+                self.installation.next_hash().is_some_and(|hash| it.binary_hashes.contains(&hash))
+            })
+            .map_or(PROTOCOL_VERSION, |upgrade| upgrade.protocol.max(PROTOCOL_VERSION))
+    }
+
+    pub(crate) fn governance_status(&self, snapshot: &ChainSnapshot) -> GovernanceStatus {
+        let (state, own) = (&snapshot.state, self.registered_validator(snapshot));
+        let upgrade = state.coming_upgrade();
+        GovernanceStatus {
+            protocol: state.protocol(),
+            release_protocol: PROTOCOL_VERSION,
+            upgrade_unprepared: upgrade
+                .as_ref()
+                .is_some_and(|it| it.protocol > self.reachable_protocol(state)),
+            upgrade: upgrade.map(Into::into),
+            paused_until: state.governance().pause.map(deadline),
+            proposals_to_vote: own
+                .into_iter()
+                .flat_map(|id| state.proposals_awaiting(id))
+                .collect(),
+        }
+    }
+}
+
+/// `GET /v1/governance`.
+pub(crate) fn show(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Governance, Problem> {
+    let state = &shared.snapshot().state;
+    let row = state.governance();
+    Ok(Governance {
+        schema: GovernanceSchema,
+        protocol: row.protocol,
+        conformance: row.conformance,
+        upgrade: state.coming_upgrade().map(Into::into),
+        paused_until: row.pause.map(deadline),
+        guardian: row.guardian.map(|role| Guardian {
+            addresses: role.guardian.addresses,
+            threshold: role.guardian.threshold,
+            until: deadline(role.until),
+            requests: role.requests.iter().map(|(address, _)| *address).collect(),
+        }),
+    })
+}
+
+/// `GET /v1/proposals`.
+pub(crate) fn proposals(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ProposalList, Problem> {
+    let state = &shared.snapshot().state;
+    let mut proposals: Vec<_> =
+        state.proposals.iter().map(|(id, row)| describe(*id, row)).collect();
+    proposals.reverse();
+    Ok(ProposalList { schema: ProposalListSchema, proposals })
+}
+
+/// `GET /v1/proposals/{id}`.
+pub(crate) fn proposal(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+) -> Result<ProposalDetails, Problem> {
+    let (state, id) = (&shared.snapshot().state, request.parse_param(0, ErrorCode::GovUnknown)?);
+    let row = state.proposals.get(&id).ok_or_else(|| Problem::new(ErrorCode::GovUnknown, id))?;
+    let voters = row.voters.iter().map(|&ledger::governance::Voter { validator, power, yes }| {
+        let moniker = state.validators.get(&validator).map(|row| row.moniker.clone());
+        Voter { validator, moniker: moniker.unwrap_or_default(), power, yes }
+    });
+    Ok(ProposalDetails {
+        schema: ProposalDetailsSchema,
+        proposal: describe(id, row),
+        voters: voters.collect(),
+    })
+}
+
+fn describe(id: u64, row: &ledger::governance::Proposal) -> Proposal {
+    let (yes, no, total) = row.tally();
+    Proposal {
+        id,
+        proposer: row.proposer,
+        action: row.action.clone().into(),
+        text_hash: row.text_hash,
+        submitted: row.submitted,
+        state: row.state,
+        due: deadline(row.due),
+        yes,
+        no,
+        needed: row.action.threshold(total),
+        total,
+    }
+}

@@ -1,0 +1,114 @@
+//! The actions of proposals. An action is data: none moves money or runs code. The crate `ledger`
+//! validates and executes them.
+
+use std::collections::BTreeSet;
+
+use bincode::{Decode, Encode};
+
+use crate::codec::byte_enum;
+use crate::digest::{Address, Digest, ValidatorId};
+use crate::limits::{GUARDIANS_MAX, GUARDIANS_MIN};
+use crate::units::{Amount, Height};
+
+/// What a proposal does if it passes.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum Action {
+    /// Sets some of [`Params::GOVERNED`](crate::params::Params::GOVERNED), given by name.
+    SetParams {
+        changes: Vec<(String, u64)>,
+    },
+    ScheduleUpgrade(Upgrade),
+    /// Replaces the guardian. The role expires `blocks` after the execution.
+    SetGuardian {
+        guardian: Guardian,
+        blocks: u64,
+    },
+    CancelUpgrade,
+    /// Removes the slashes for wrong results that were held against these validators at the submission.
+    CancelSlashes {
+        validators: Vec<ValidatorId>,
+    },
+    /// Pauses new jobs for `blocks` from the execution on, in place of any other pause. Zero ends a pause.
+    SetPause {
+        blocks: u64,
+    },
+}
+
+impl Action {
+    /// Whether it changes the rules. Such an action needs more than two thirds of the power, and waits
+    /// for the timelock. The others respond to an incident, and need more than half.
+    #[must_use]
+    pub const fn has_timelock(&self) -> bool {
+        matches!(self, Self::SetParams { .. } | Self::ScheduleUpgrade(_) | Self::SetGuardian { .. })
+    }
+
+    /// The least power, out of `total`, that passes it.
+    #[must_use]
+    pub fn threshold(&self, total: Amount) -> Amount {
+        let too_little = if self.has_timelock() { total.share(2, 3) } else { total.share(1, 2) };
+        too_little.saturating_add(Amount(1))
+    }
+}
+
+/// A change to another version of the protocol.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Upgrade {
+    /// The first block under the new rules.
+    pub height: Height,
+    pub protocol: u32,
+    /// SHA-256 of each build of the release, to one of which a node's service switches by itself.
+    pub binary_hashes: Vec<Digest>,
+    /// Digest of the conformance vectors ([`crate::engine`]) from `height` on.
+    pub conformance: Digest,
+}
+
+/// Accounts of which `threshold` can together pause new jobs, once.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Guardian {
+    pub addresses: Vec<Address>,
+    pub threshold: u8,
+}
+
+impl Guardian {
+    /// # Errors
+    /// The rule that addresses or threshold break.
+    pub fn check(&self) -> Result<(), String> {
+        let count = self.addresses.len();
+        let distinct = self.addresses.iter().collect::<BTreeSet<_>>().len();
+        if distinct != count || !(GUARDIANS_MIN..=GUARDIANS_MAX).contains(&count) {
+            return Err(format!(
+                "a guardian has {GUARDIANS_MIN} to {GUARDIANS_MAX} different addresses"
+            ));
+        }
+        if !(GUARDIANS_MIN..=count).contains(&self.threshold.into()) {
+            return Err(format!(
+                "the threshold must be at least {GUARDIANS_MIN}, and at most the number of addresses"
+            ));
+        }
+        Ok(())
+    }
+}
+
+byte_enum! {
+    /// ```text
+    /// Voting    -> Scheduled | Rejected    yes reaches the threshold | the period ends
+    /// Scheduled -> Executed | Failed       after the timelock; Failed if the action is no longer valid
+    /// Scheduled -> Vetoed                  more than half of the power votes no
+    /// ```
+    ProposalState, "not a state of a proposal" {
+        Voting = 0, "voting";
+        Scheduled = 1, "scheduled";
+        Executed = 2, "executed";
+        Rejected = 3, "rejected";
+        Vetoed = 4, "vetoed";
+        Failed = 5, "failed";
+    }
+}
+
+impl ProposalState {
+    /// Whether votes are accepted.
+    #[must_use]
+    pub const fn is_open(self) -> bool {
+        matches!(self, Self::Voting | Self::Scheduled)
+    }
+}

@@ -1,0 +1,139 @@
+//! Clients that delegate, claim and act as the guardian, and operators that propose and vote. All choose at
+//! random, and often what the ledger must refuse: extreme numbers, and transactions of another role.
+
+use ledger::State;
+use protocol::digest::{Digest, ValidatorId};
+use protocol::governance::{Action, Guardian, Upgrade};
+use protocol::tx::{Bond, ClaimRewards, Pause, Propose, SetCommission, TxBody, Unbond, Vote};
+use protocol::units::{Amount, Shares};
+
+use super::operators::active_stakes_with;
+use super::{BURST_FIRST, RICH_CLIENT, send_without_retry, submit};
+use crate::app::Context;
+use crate::ledger_app::cluster_state::ClusterState;
+use crate::rng::Rng;
+
+/// The last of these cannot be changed by a proposal.
+const PARAMETERS: [&str; 9] = [
+    "seat_base",
+    "fuel_price_per_million",
+    "short_capacity",
+    "reward_divisor",
+    "jail_wrong_blocks",
+    "jail_doubling_blocks",
+    "validators_max",
+    "model_bytes_max",
+    "unbonding_blocks",
+];
+
+/// The height until which all this goes on: in one run of three 40, and otherwise 0.
+pub(super) fn last_height(seed: u64) -> u64 {
+    let mut rng = Rng::new(seed).fork(u32::from_be_bytes(*b"govn").into());
+    if rng.chance_permille(333) { 40 } else { 0 }
+}
+
+pub(super) fn act(shared: &mut ClusterState, cx: &mut Context<'_>) {
+    for client in BURST_FIRST..RICH_CLIENT {
+        let body = match cx.rng.below(10) {
+            0 => of_operator(shared, cx.rng, ValidatorId::ZERO),
+            1 | 2 => Some(TxBody::Pause(Pause)),
+            3..7 => of_delegator(shared, cx.rng, client),
+            _ => None,
+        };
+        if let Some(body) = body {
+            send_without_retry(shared, cx, client, body);
+        }
+    }
+    for member in 0..shared.facts.validators.len() {
+        let body = of_operator(shared, cx.rng, shared.facts.validators[member]);
+        let (state, wallet) = (&shared.newest, &mut shared.clients.operators[member]);
+        if let Some(body) = body.filter(|_| wallet.waiting(state).is_empty()) {
+            let nonce = wallet.next_nonce(state);
+            submit(cx, &wallet.sign_at(state, nonce, Amount::ZERO, body));
+        }
+    }
+}
+
+/// `usual`, or sometimes an extreme.
+fn or_extreme(rng: &mut Rng, usual: u64) -> u64 {
+    *[0, 1, u64::MAX].get(rng.index(20)).unwrap_or(&usual)
+}
+
+/// `None` if faulty validators would then hold a third of the stake.
+fn of_delegator(shared: &ClusterState, rng: &mut Rng, client: usize) -> Option<TxBody> {
+    let (state, validators) = (&shared.newest, &shared.facts.validators);
+    let validator = validators[(client + rng.index(2)) % validators.len()];
+    let own = state.delegation(validator, shared.clients.wallets[client].address()).shares.0;
+    let (row, amount) = (state.validators.get(&validator)?, rng.between(400_000, 1_500_000));
+    let (body, stake) = match rng.below(3) {
+        0 => (
+            TxBody::Bond(Bond { validator, amount: Amount(or_extreme(rng, amount)) }),
+            row.bonded().0 + amount,
+        ),
+        1 => {
+            let shares = Shares(or_extreme(rng, own.min(amount)));
+            (TxBody::Unbond(Unbond { validator, shares }), row.bonded().0.saturating_sub(amount))
+        }
+        _ => return Some(TxBody::ClaimRewards(ClaimRewards { validator })),
+    };
+    shared.facts.is_safe(active_stakes_with(state, validator, stake)).then_some(body)
+}
+
+fn of_operator(shared: &ClusterState, rng: &mut Rng, own: ValidatorId) -> Option<TxBody> {
+    let state = &shared.newest;
+    // Everybody has second thoughts about every fourth proposal, once it has passed.
+    let regretted = state.open_proposals().find(|(number, row)| {
+        let votes_no =
+            row.voters.iter().any(|voter| voter.validator == own && voter.yes == Some(false));
+        number % 4 == 2 && row.state == protocol::governance::ProposalState::Scheduled && !votes_no
+    });
+    if let Some((proposal, _)) = regretted {
+        return Some(TxBody::Vote(Vote { proposal, yes: false }));
+    }
+    if let Some(proposal) = state.proposals_awaiting(own).next() {
+        return Some(TxBody::Vote(Vote { proposal, yes: rng.chance_permille(900) }));
+    }
+    Some(match rng.below(12) {
+        0..4 => TxBody::Propose(Propose { action: action(shared, rng), text_hash: Digest::ZERO }),
+        4 => TxBody::Vote(Vote { proposal: rng.below(6), yes: rng.chance_permille(500) }),
+        5 => TxBody::SetCommission(SetCommission { rate_bps: rng.below(12_000).try_into().ok()? }),
+        6 => TxBody::ClaimRewards(ClaimRewards { validator: own }),
+        _ => return None,
+    })
+}
+
+fn action(shared: &ClusterState, rng: &mut Rng) -> Action {
+    let state = &shared.newest;
+    let held: Vec<_> = state.held_slashes.iter().map(|((id, ..), _)| *id).collect();
+    if !held.is_empty() && rng.chance_permille(700) {
+        return Action::CancelSlashes { validators: held };
+    }
+    match rng.below(8) {
+        0..3 => {
+            Action::SetParams { changes: (0..=rng.below(2)).map(|_| change(state, rng)).collect() }
+        }
+        // All nodes of a run are one release, so the height lies behind its end.
+        3 => Action::ScheduleUpgrade(Upgrade {
+            height: state.height().plus(or_extreme(rng, 100_000)),
+            protocol: state.protocol() + 1,
+            binary_hashes: vec![Digest::ZERO],
+            conformance: Digest::ZERO,
+        }),
+        4 => Action::CancelUpgrade,
+        5 => Action::SetPause { blocks: or_extreme(rng, 3) },
+        _ => {
+            let wallets = shared.clients.wallets[BURST_FIRST..].iter().take(1 + rng.index(4));
+            let guardian = Guardian {
+                addresses: wallets.map(|wallet| wallet.address()).collect(),
+                threshold: 2,
+            };
+            Action::SetGuardian { guardian, blocks: or_extreme(rng, 20) }
+        }
+    }
+}
+
+fn change(state: &State, rng: &mut Rng) -> (String, u64) {
+    let name = PARAMETERS[rng.index(PARAMETERS.len())];
+    let value = state.params().get(name).unwrap_or(0) * rng.between(45, 210) / 100;
+    (name.to_owned(), or_extreme(rng, value))
+}
