@@ -159,6 +159,8 @@ class FakeNode:
                 request.document(202, id=self.include(request.body))
             case ["GET", "tx", _]:
                 request.document(status="included", height=self.height, result={"applied": True})
+            case ["GET", "chain", "params"]:
+                request.document(params=forge.CHAIN.params, proof=None)
             case ["POST", "jobs", "estimate"]:
                 request.document(max_price="200000")
             case ["GET", "jobs", job] if job in self.jobs:

@@ -41,6 +41,15 @@ def test_outputs_other_than_the_agreed_ones_are_refused(node: FakeNode, client: 
         assert both.run(MODEL, IMAGE).outputs["y"].shape == (5_000,)
 
 
+@pytest.mark.usefixtures("clock")
+def test_other_parameters_need_a_proof(node: FakeNode, client: Client) -> None:
+    dearer = forge.CHAIN.params | {"seat_base": 9_000_000}
+    node.replaced["GET /v1/chain/params"] = lambda request: request.document(params=dearer)
+    with pytest.raises(UnprovenError, match="cannot prove its parameters") as caught:
+        client.run(MODEL, IMAGE)
+    assert caught.value.transaction is None
+
+
 def test_a_price_beyond_any_first_call_is_refused(node: FakeNode, client: Client) -> None:
     node.replaced["POST /v1/jobs/estimate"] = lambda request: request.document(max_price="9000000")
     with pytest.raises(UnprovenError, match="more than a job can lock") as caught:

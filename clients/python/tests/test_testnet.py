@@ -19,7 +19,7 @@ from PIL import Image
 from test_models import message
 
 import forge
-from palisade import Amount, Client, JobError, Wallet, verify_receipt
+from palisade import Action, Amount, Client, JobError, PalisadeError, Wallet, verify_receipt
 from palisade.payments import send_next
 from palisade.protocol.identifiers import address_text
 from palisade.protocol.transactions import transfer
@@ -281,3 +281,35 @@ def test_a_lying_validator_changes_no_result(net: Testnet, client: Client) -> No
     assert "mallory" not in {validator.name for validator in result.receipt.validators}
     later = client.run(DIGITS / "digits.onnx", image)
     assert json.loads(later.receipt.data)["trust_path"] == []
+
+
+def test_a_delegator_bonds_claims_and_unbonds(net: Testnet) -> None:
+    client = Client.testnet(account="client-3", directory=net.directory)
+    validator = client.stake.validators()[0]["id"]
+    client.stake.bond(validator, Amount.pal(50))
+    next(_ for _ in client.events("chain") if client.stake.delegations()[validator].rewards)
+    client.stake.claim(validator)
+    client.stake.unbond(validator, Amount.pal(20))
+    own = client.stake.delegations()[validator]
+    assert (own.stake, own.unbonding) == (Amount.pal(30), Amount.pal(20))
+
+
+def test_the_chain_reads_every_action(net: Testnet) -> None:
+    files = NetFiles("default", net.directory)
+    keys = sorted(files.genesis.parent.glob("nodes/*/keys/operator*.json"))
+    operators = [Client(files.urls, key, chain=files.genesis, password="") for key in keys]
+    first, addresses = operators[0], [operator.address for operator in operators]
+    for action, reason in [
+        (Action.cancel_upgrade(), "no upgrade is pending"),
+        (Action.cancel_slashes(first.stake.validators()[0]["id"]), "has no held slash"),
+        (Action.set_pause(601), "at most 600 blocks"),
+        (Action.set_guardian(addresses, 2, 7_201), "1 to 7200 blocks"),
+        (Action.schedule_upgrade(1 << 40, 1, ["ab" * 32], "cd" * 32), "must be newer"),
+    ]:
+        with pytest.raises(PalisadeError, match=reason):
+            first.gov.propose(action)
+    first.gov.propose(Action.set_params(jail_wrong_blocks=41), "Forty are too few.")
+    first.gov.vote(1, yes=True)
+    (proposal,) = first.gov.proposals()
+    assert proposal["action"]["changes"] == [{"name": "jail_wrong_blocks", "value": 41}]
+    assert sum(voter["yes"] is True for voter in first.gov.proposal(1)["voters"]) == 1

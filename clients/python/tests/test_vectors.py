@@ -99,7 +99,7 @@ def test_transactions() -> None:
         7: report,
     }
     bodies = golden(path, "GOLDEN_BODIES")
-    assert len(bodies) == 13
+    assert len(bodies) == 18
     for kind, body in found.items():
         assert sha256(body).hex() == bodies[kind], f"kind {kind}"
 
@@ -177,7 +177,7 @@ def test_the_state_root() -> None:
     keyed = {}
     for key, value in leaves.items():
         if len(key) == 2 and key[0] in (1, 2):
-            width = {b"\1\0": 20, b"\2\0": 32, b"\2\2": 40}[key]
+            width = {b"\1\0": 20, b"\2\0": 32, b"\2\2": 40, b"\2\6": 52}[key]
             key, value = key + value[:width], value[width:]
         keyed[key] = value
     found = re.search(r"^root ([0-9a-f]{64})$", vector, re.MULTILINE)

@@ -16,14 +16,18 @@ from palisade.errors import (
     UnprovenError,
 )
 from palisade.events import Event
+from palisade.governance import Action
 from palisade.jobs import Job, Result
 from palisade.models import Model
 from palisade.receipts import Receipt, Validator, verify_receipt
+from palisade.staking import Delegation
 from palisade.wallet import Wallet
 
 __all__ = [
+    "Action",
     "Amount",
     "Client",
+    "Delegation",
     "Event",
     "Job",
     "JobError",

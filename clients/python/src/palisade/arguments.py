@@ -6,6 +6,8 @@ import operator
 from typing import SupportsIndex
 
 from palisade.errors import PalisadeError
+from palisade.protocol.encoding import MalformedError
+from palisade.protocol.identifiers import parse_address, parse_validator
 
 
 def whole(what: str, value: SupportsIndex, least: int, most: int) -> int:
@@ -15,3 +17,20 @@ def whole(what: str, value: SupportsIndex, least: int, most: int) -> int:
         taken = f"this chain takes whole numbers from {least} to {most}"
         raise PalisadeError("usage", f"{what}: {value}, {taken}")
     return number
+
+
+def account_bytes(address: str) -> bytes:
+    """Returns the bytes of `pal1…`; raises `PalisadeError` for mistyped text."""
+    try:
+        return parse_address(address)
+    except MalformedError as error:
+        raise PalisadeError("account.malformed", error) from None
+
+
+def validator_bytes(identifier: str) -> bytes:
+    """Returns the bytes of `palval1…`; raises `PalisadeError` for mistyped text."""
+    try:
+        return parse_validator(identifier)
+    except MalformedError as error:
+        hint = "client.stake.validators() lists the ids."
+        raise PalisadeError("validator.unknown", error, hint) from None

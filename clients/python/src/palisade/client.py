@@ -7,19 +7,20 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from palisade.amount import Amount
-from palisade.arguments import whole
+from palisade.arguments import account_bytes, whole
 from palisade.batch import Batch
 from palisade.errors import PalisadeError, after_sending, printable
 from palisade.events import Event, after_block, stream
+from palisade.governance import Governance
 from palisade.jobs import TIMEOUT_SECONDS, Job, Result
 from palisade.models import File, Inputs, Model, ModelSource
 from palisade.node import U64_MAX, Node, number
+from palisade.params import refresh_params
 from palisade.payments import confirm, confirm_id, pay, send
 from palisade.pinning import pinned_genesis
-from palisade.protocol.encoding import MalformedError
-from palisade.protocol.identifiers import parse_address
 from palisade.protocol.transactions import SignedTransaction, transfer
 from palisade.rows import groups
+from palisade.staking import Stake
 from palisade.submission import submit
 from palisade.testnet import Testnet
 from palisade.transport import Transport
@@ -84,6 +85,20 @@ class Client:
     def address(self) -> str:
         """The address of the wallet's account."""
         return self._node.wallet.address
+
+    @property
+    def stake(self) -> Stake:
+        """The wallet's delegations to validators."""
+        return Stake(self._node)
+
+    @property
+    def gov(self) -> Governance:
+        """Proposals, votes and the pause."""
+        return Governance(self._node)
+
+    def params(self) -> dict[str, int]:
+        """Returns the chain's current parameters, verified against a certified header."""
+        return dict(self._node.repeat(lambda: refresh_params(self._node)))
 
     def run(
         self,
@@ -151,7 +166,7 @@ class Client:
     def balance(self, address: str | None = None) -> Amount:
         """Returns the balance of an account, by default the wallet's. The answer has no proof."""
         address = self.address if address is None else address
-        _parsed(address)
+        account_bytes(address)
         account = self._node.repeat(lambda: self._node.account(address))
         return Amount(number(account, "balance"))
 
@@ -160,7 +175,7 @@ class Client:
 
         Returns its id, of which `confirm` can ask another node, too.
         """
-        body = transfer(_parsed(to), whole("amount", amount, 1, U64_MAX))
+        body = transfer(account_bytes(to), whole("amount", amount, 1, U64_MAX))
         return pay(self._node, body).id.hex()
 
     def confirm(self, transaction: str) -> None:
@@ -189,8 +204,8 @@ class Client:
     ) -> Iterator[Event]:
         """Yields the chain's events from now on, or after the one with the id `after`, for ever.
 
-        `topics` are some of `staking`, `escrow`, `jobs`, `execution`, `evidence` and `chain`. When
-        a connection ends, the stream resumes after the last event. If that fails for
+        `topics` are some of `staking`, `escrow`, `jobs`, `execution`, `evidence`, `governance` and
+        `chain`. When a connection ends, the stream resumes after the last event. If that fails for
         `reconnect_timeout` seconds, it raises `UnavailableError` with the `last_event_id`.
         """
         after = after or after_block(self._node.repeat(self._node.height))
@@ -199,10 +214,3 @@ class Client:
     def __repr__(self) -> str:
         node, chain = self._node, printable(self._node.genesis.name)
         return f"Client({node.transport.url}, chain {chain}, {node.optional_wallet})"
-
-
-def _parsed(address: str) -> bytes:
-    try:
-        return parse_address(address)
-    except MalformedError as error:
-        raise PalisadeError("account.malformed", error) from None

@@ -54,6 +54,7 @@ _HINTS = {
     "fuel_exhausted": "Submit it with a larger fuel_limit.",
     "expired": "Too few validators took it: palisade chain validators lists them.",
     "not_attested": "Too few validators ran it; palisade job explain JOB says why.",
+    "upgrade": "It still ran when the chain was upgraded. Submit it again.",
     "time_exceeded": "The run was too slow for its fuel: palisade job explain JOB lists the seats.",
     "file_missing": "The validators could not fetch model or input in time. Submit it again.",
     "ambiguous": "The validators disagree: palisade job explain JOB lists their answers.",

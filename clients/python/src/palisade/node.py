@@ -50,6 +50,14 @@ def number(document: dict[str, Any], name: str) -> int:
     return value
 
 
+def objects(document: dict[str, Any], name: str) -> list[dict[str, Any]]:
+    """Returns a list of objects; raises `UnprovenError` for anything else."""
+    value = document.get(name)
+    if not isinstance(value, list) or not all(isinstance(row, dict) for row in value):
+        raise UnprovenError("api.bad_request", f"the node's answer has no list {name}")
+    return value
+
+
 @dataclass(frozen=True)
 class JobTransaction(SignedTransaction):
     """A transaction that submits a job, with the files that a node needs in order to take it."""
@@ -74,7 +82,7 @@ class Known:
     """The size of the largest first call."""
     balance: int = 0
     terms_until: float = 0
-    """Until when `seats` and `balance` are used."""
+    """Until when `seats`, `balance` and the parameters are used."""
 
 
 class Node:
@@ -90,6 +98,8 @@ class Node:
         self._current = 0
         self._seen = 0
         self.genesis = trust.genesis
+        self.params = self.genesis.params
+        """The last verified parameters."""
         self.trust = trust
         self.optional_wallet = wallet
         self.clock = Clock()

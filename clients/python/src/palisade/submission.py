@@ -11,7 +11,9 @@ from palisade.errors import PalisadeError, UnprovenError
 from palisade.jobs import Job
 from palisade.models import File, Model
 from palisade.node import JobTransaction, Node, number
+from palisade.params import refresh_params
 from palisade.payments import JobOrder, send_next
+from palisade.protocol.genesis import price_min
 from palisade.protocol.keys import address_of
 from palisade.protocol.transactions import JobSpec, fee_min, input_proof, submit_job
 
@@ -24,7 +26,9 @@ _TERMS_SECONDS = 10
 
 def submit(node: Node, model: Model, file: File, fuel_limit: int | None) -> Job:
     """Checks the terms, uploads what the node needs, then signs and sends the transaction."""
-    params = node.genesis.params
+    if time.monotonic() >= node.known.terms_until:
+        node.repeat(lambda: refresh_params(node))
+    params = node.params
     fuel_max = params["job_fuel_max"]
     fuel_limit = whole("fuel_limit", fuel_max if fuel_limit is None else fuel_limit, 1, fuel_max)
     whole("bytes of the model", len(model.file.data), 1, params["model_bytes_max"])
@@ -67,12 +71,15 @@ def _price(node: Node, terms: JobSpec) -> int:
     """Returns what the job must lock. Refuses one that the wallet cannot pay, before any upload."""
     fee, known = fee_min(submit_job(terms.encode())), node.known
     seats, balance = known.seats, known.balance
-    if time.monotonic() >= known.terms_until or balance < node.genesis.price(terms, seats) + fee:
+    if (
+        time.monotonic() >= known.terms_until
+        or balance < price_min(node.params, terms, seats) + fee
+    ):
         seats = _seats(node, terms)
         balance = number(node.repeat(lambda: node.account(node.wallet.address)), "balance")
         known = node.known
         known.seats, known.terms_until = seats, time.monotonic() + _TERMS_SECONDS
-    price = node.genesis.price(terms, seats)
+    price = price_min(node.params, terms, seats)
     if balance < price + fee:
         known.balance = balance
         detail = f"{node.wallet.address} has {Amount(balance)}, the job locks {Amount(price + fee)}"
@@ -85,7 +92,7 @@ def _price(node: Node, terms: JobSpec) -> int:
 def _seats(node: Node, terms: JobSpec) -> int:
     """Returns the size of the largest first call, which follows from the price that the node names.
 
-    A false one can only lock more money for the time of the job, within the bound of the genesis.
+    A false one can only lock more money for the time of the job, within the chain's bound.
     """
     job = {
         "fuel_limit": terms.fuel_limit,
@@ -94,8 +101,8 @@ def _seats(node: Node, terms: JobSpec) -> int:
     }
     answer = node.repeat(lambda: node.transport.post_json("/v1/jobs/estimate", job))
     price = number(answer, "max_price")
-    for seats in range(1, node.genesis.params["validators_max"] + 1):
-        if node.genesis.price(terms, seats) >= price:
+    for seats in range(1, node.params["validators_max"] + 1):
+        if price_min(node.params, terms, seats) >= price:
             return seats
     raise UnprovenError(
         "api.bad_request", f"the node asks {Amount(price)}, more than a job can lock"

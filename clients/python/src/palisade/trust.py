@@ -135,7 +135,7 @@ class Trust:
                 raise bypass.error()
             catch_ups += 1
             try:
-                longer = self._fetch(transport, bypass.block.height, f"?via={bypass.known.height}")
+                longer = self.fetch(transport, bypass.block.height, f"?via={bypass.known.height}")
             except UnavailableError:
                 raise
             except PalisadeError:
@@ -157,7 +157,8 @@ class Trust:
                 self._remember(newer)
             return None
 
-    def _fetch(self, transport: Transport, height: int, query: str = "") -> ProvenHeader:
+    def fetch(self, transport: Transport, height: int, query: str = "") -> ProvenHeader:
+        """Returns a header with its path from the genesis, which `check` has yet to judge."""
         path = f"/v1/blocks/{height}/proof{query}"
         data = transport.exchange("GET", path, limit=RECEIPT_BYTES_MAX)
         try:
@@ -170,7 +171,7 @@ class Trust:
         height, until = int(checkpoint.partition(":")[0]), time.monotonic() + _PATIENCE_SECONDS
         while transport.get("/v1/status").get("height") == height and time.monotonic() < until:
             time.sleep(_POLL_SECONDS)
-        known = KnownSet.last_of(self._fetch(transport, height + 1))
+        known = KnownSet.last_of(self.fetch(transport, height + 1))
         if known is None or known.header.checkpoint != checkpoint:
             detail = f"the node's chain does not contain the checkpoint {checkpoint}"
             hint = "Compare the checkpoint with its source, or ask another node."

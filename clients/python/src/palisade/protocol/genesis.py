@@ -15,7 +15,7 @@ from palisade.protocol.transactions import JobSpec
 GENESIS_BYTES_MAX = 64 << 20
 _SEAT_WORK_MIN = 5_000_000
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}
-_PAIR = re.compile(r'(\w+) *= *(?:(\d[\d_]{0,39})|"((?:[^"\\]|\\.)*)"|(\[ *\])) *(?:#.*)?')
+_PAIR = re.compile(r'(\w+) *= *(?:(\d[\d_]{0,39})|"((?:[^"\\]|\\.)*)"|(\[[\w", ]*\])) *(?:#.*)?')
 _HEADING = re.compile(r"\[\[?(\w+)\]\]? *(?:#.*)?")
 
 Table = dict[str, int | str]
@@ -30,24 +30,10 @@ class Genesis:
     time_ms: int
     """Unix time before the first block."""
     params: dict[str, int]
-    """Parameters of the chain by name: upal, bytes, blocks, milliseconds or fuel."""
+    """First parameters of the chain by name: upal, bytes, blocks, milliseconds or fuel."""
     voters: ValidatorSet
     names: dict[bytes, str] = field(repr=False)
     """What the first validators call themselves, by id."""
-
-    def price(self, spec: JobSpec, seats: int) -> int:
-        """Returns the least `max_price`, in upal, for a first call of this many seats."""
-        params = self.params
-        files = spec.model.file_bytes + spec.input.file_bytes
-        fetching = _divide_up(files * params["fuel_per_block"], params["fetched_per_block"])
-        work = max(spec.fuel_limit + fetching, _SEAT_WORK_MIN)
-        moved = spec.input.file_bytes + spec.output_bytes
-        paid = seats * (
-            params["seat_base"]
-            + _divide_up(work * params["fuel_price_per_million"], 1_000_000)
-            + _divide_up(moved * params["byte_price_per_mib"], 1 << 20)
-        )
-        return paid + paid * 2 // 100
 
     @classmethod
     def parse(cls, data: bytes) -> Genesis:
@@ -74,6 +60,20 @@ class Genesis:
         return cls(chain, name, time_ms, params, ValidatorSet(tuple(members)), names)
 
 
+def price_min(params: dict[str, int], spec: JobSpec, seats: int) -> int:
+    """Returns the least `max_price`, in upal, for a first call of this many seats."""
+    files = spec.model.file_bytes + spec.input.file_bytes
+    fetching = _divide_up(files * params["fuel_per_block"], params["fetched_per_block"])
+    work = max(spec.fuel_limit + fetching, _SEAT_WORK_MIN)
+    moved = spec.input.file_bytes + spec.output_bytes
+    paid = seats * (
+        params["seat_base"]
+        + _divide_up(work * params["fuel_price_per_million"], 1_000_000)
+        + _divide_up(moved * params["byte_price_per_mib"], 1 << 20)
+    )
+    return paid + paid * 2 // 100
+
+
 def _divide_up(number: int, divisor: int) -> int:
     return -(-number // divisor)
 
@@ -81,7 +81,7 @@ def _divide_up(number: int, divisor: int) -> int:
 def _tables(data: bytes) -> dict[str, list[Table]]:
     """Parses the tables of the file by name. The name of the first one is empty.
 
-    A genesis is plain TOML: headings, and keys with a number, a text or an empty list.
+    A genesis is plain TOML: headings, and keys with a number, a text or a list. Lists are not read.
     """
     tables: dict[str, list[Table]] = {"": [{}]}
     current = tables[""][0]

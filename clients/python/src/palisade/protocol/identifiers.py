@@ -73,6 +73,11 @@ def validator_text(identifier: bytes) -> str:
     return _write("palval", identifier)
 
 
+def parse_validator(text: str) -> bytes:
+    """Returns the 32 bytes of `palval1…`; raises `MalformedError` for mistyped text."""
+    return _read(text, "palval", 32)
+
+
 def validator_id(chain: bytes, operator: bytes, registration_nonce: int) -> bytes:
     """Returns the permanent id of a validator. Those of the genesis have nonce 0."""
     return tagged("validator", chain, operator, u64(registration_nonce))

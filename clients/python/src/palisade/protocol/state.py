@@ -1,11 +1,11 @@
-"""The record of a job in the chain's state, and its Merkle proof."""
+"""The records of jobs and parameters in the chain's state, and their Merkle proofs."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.encoding import MalformedError, Reader, u8, u32
+from palisade.protocol.encoding import MalformedError, Reader, decode, u8, u32
 
 RECORD_BYTES_MAX = 512 + 256 * 185
 PROOF_BYTES_MAX = 8 + 256 * 32 + 1 + 64
@@ -18,7 +18,7 @@ OUTCOMES = (
     "input_not_shown",
 )
 _PHASES = ("queued", "running", "final", "settled", "failed", "ambiguous", "cancelled", "expired")
-_FAILURES = ("file_missing", "time_exceeded", "not_attested")
+_FAILURES = ("file_missing", "time_exceeded", "not_attested", "upgrade")
 DECIDED = frozenset(_PHASES[2:])
 """The phases in which a job has a receipt."""
 _SEAT_STATES = ("open", "attested", "declined", "missed", "dropped", "overdue", "released")
@@ -172,3 +172,11 @@ class Proof:
 def job_key(job: bytes) -> bytes:
     """Returns the key of a job's record in the state."""
     return b"\4\0" + job
+
+
+def changed_params(root: bytes, record: bytes, path: bytes) -> dict[str, int]:
+    """Returns the parameters that proposals have set; raises `MalformedError` for a false proof."""
+    decode(path, Proof.read, PROOF_BYTES_MAX).check(root, b"\5\1", record)
+    reader = Reader(record)
+    _version = reader.u8()
+    return dict(reader.items(lambda: (reader.text(), reader.u64())))

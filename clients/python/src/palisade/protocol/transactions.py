@@ -1,4 +1,4 @@
-"""Transactions that a client signs: jobs, transfers and cancellations."""
+"""Transactions that a client signs: for jobs, transfers, delegations and governance."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ _VERSION = 1
 _WALLET = 0
 _HEAD_BYTES = 60
 _TRANSFER, _SUBMIT_JOB, _CANCEL_JOB = 0, 5, 6
+_BOND, _UNBOND, _CLAIM_REWARDS, _PROPOSE, _VOTE, _PAUSE = 2, 3, 13, 15, 16, 17
 
 
 @dataclass(frozen=True)
@@ -116,6 +117,31 @@ def transfer(to: bytes, amount: int) -> bytes:
 def cancel_job(job: bytes) -> bytes:
     """Encodes the cancellation of a job that has not started."""
     return u32(_CANCEL_JOB) + job
+
+
+def bond(validator: bytes, amount: int) -> bytes:
+    """Encodes a delegation of upal. The first one to a validator costs 30,000 upal more."""
+    return u32(_BOND) + validator + u64(amount)
+
+
+def unbond(validator: bytes, shares: int) -> bytes:
+    return u32(_UNBOND) + validator + u64(shares)
+
+
+def claim_rewards(validator: bytes) -> bytes:
+    return u32(_CLAIM_REWARDS) + validator
+
+
+def propose(action: bytes, text_hash: bytes) -> bytes:
+    return u32(_PROPOSE) + action + text_hash
+
+
+def vote(proposal: int, *, yes: bool) -> bytes:
+    return u32(_VOTE) + u64(proposal) + u8(yes)
+
+
+def pause() -> bytes:
+    return u32(_PAUSE)
 
 
 def fee_min(body: bytes) -> int:
