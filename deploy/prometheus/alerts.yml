@@ -4,7 +4,7 @@ groups:
   - name: palisade
     rules:
       - alert: PalisadeHalted
-        expr: max_over_time(palisade_halted[1h]) > 0
+        expr: 'max_over_time(palisade_halted{reason!="upgrade"}[1h]) > 0'
         labels: { incident_level: INC-1, severity: page }
         annotations:
           summary: "A node halted: {{ $labels.reason }}"
@@ -97,9 +97,23 @@ groups:
         expr: palisade_validator_held_slash_upal > 0 or increase(palisade_seats_contradicted_total[10m]) > 0
         labels: { incident_level: INC-2, severity: page }
         annotations:
-          summary: "Our validator attested a wrong result"
-          impact: "Its slash is executed when the hold ends; until then it gets few seats."
+          summary: "Our validator has a held slash"
+          impact: "Operator and delegators lose stake when the hold ends."
           runbook_url: docs/operations/runbooks.md#slash-held
+      - alert: PalisadeUpgradeUnprepared
+        expr: palisade_upgrade_unprepared == 1
+        labels: { incident_level: INC-2, severity: page }
+        annotations:
+          summary: "An upgrade has passed, and this node is not prepared"
+          impact: "The node stops at the upgrade's height."
+          runbook_url: docs/operations/runbooks.md#upgrade-unprepared
+      - alert: PalisadeJobsPaused
+        expr: palisade_governance_paused == 1
+        labels: { incident_level: INC-2, severity: page }
+        annotations:
+          summary: "New jobs are paused"
+          impact: "The guardian or the validators suspect an incident."
+          runbook_url: docs/operations/runbooks.md#jobs-paused
       - alert: PalisadeNotConforming
         expr: 'palisade_check_ok{scope="seats",check="conformance"} == 0'
         for: 1m
@@ -146,6 +160,20 @@ groups:
           summary: "Commits without our signature"
           impact: "Its votes do not count towards the quorum, so the chain tolerates fewer other faults."
           runbook_url: docs/operations/runbooks.md#missed-signatures
+      - alert: PalisadeProposalAwaitsVote
+        expr: palisade_governance_proposals_to_vote > 0
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "An open proposal lacks our vote"
+          impact: "It may be decided without us."
+          runbook_url: docs/operations/runbooks.md#proposal-awaits-vote
+      - alert: PalisadePeerSlashHeld
+        expr: palisade_slashing_held > 0 unless palisade_validator_held_slash_upal > 0
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "Another validator has a held slash"
+          impact: "If the engine is at fault, it must be cancelled before the hold ends."
+          runbook_url: docs/operations/runbooks.md#peer-slash-held
       - alert: PalisadePeerSlashed
         expr: 'increase(palisade_slashing_slashes_total{self="false"}[10m]) > 0'
         labels: { incident_level: INC-3, severity: ticket }

@@ -170,9 +170,37 @@ tests:
         exp_alerts:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
             exp_annotations:
-              summary: "Our validator attested a wrong result"
-              impact: "Its slash is executed when the hold ends; until then it gets few seats."
+              summary: "Our validator has a held slash"
+              impact: "Operator and delegators lose stake when the hold ends."
               runbook_url: "docs/operations/runbooks.md#slash-held"
+  - name: UpgradeUnprepared
+    interval: 1m
+    input_series:
+      - { series: 'palisade_upgrade_unprepared{job="palisade",instance="alice"}', values: '0 0 1 1' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: PalisadeUpgradeUnprepared, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: PalisadeUpgradeUnprepared
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "An upgrade has passed, and this node is not prepared"
+              impact: "The node stops at the upgrade's height."
+              runbook_url: "docs/operations/runbooks.md#upgrade-unprepared"
+  - name: JobsPaused
+    interval: 1m
+    input_series:
+      - { series: 'palisade_governance_paused{job="palisade",instance="alice"}', values: '0 0 1 1' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: PalisadeJobsPaused, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: PalisadeJobsPaused
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "New jobs are paused"
+              impact: "The guardian or the validators suspect an incident."
+              runbook_url: "docs/operations/runbooks.md#jobs-paused"
   - name: NotConforming
     interval: 1m
     input_series:
@@ -254,6 +282,35 @@ tests:
               summary: "Commits without our signature"
               impact: "Its votes do not count towards the quorum, so the chain tolerates fewer other faults."
               runbook_url: "docs/operations/runbooks.md#missed-signatures"
+  - name: ProposalAwaitsVote
+    interval: 1m
+    input_series:
+      - { series: 'palisade_governance_proposals_to_vote{job="palisade",instance="alice"}', values: '0 0 1 1' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: PalisadeProposalAwaitsVote, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: PalisadeProposalAwaitsVote
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "An open proposal lacks our vote"
+              impact: "It may be decided without us."
+              runbook_url: "docs/operations/runbooks.md#proposal-awaits-vote"
+  - name: PeerSlashHeld
+    interval: 1m
+    input_series:
+      - { series: 'palisade_slashing_held{job="palisade",instance="alice"}', values: '0 0 1 1' }
+      - { series: 'palisade_validator_held_slash_upal{job="palisade",instance="alice"}', values: '0 0 0 0' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: PalisadePeerSlashHeld, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: PalisadePeerSlashHeld
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "Another validator has a held slash"
+              impact: "If the engine is at fault, it must be cancelled before the hold ends."
+              runbook_url: "docs/operations/runbooks.md#peer-slash-held"
   - name: PeerSlashed
     interval: 1m
     input_series:
@@ -512,12 +569,16 @@ tests:
       - { eval_time: 60m, alertname: PalisadeOnlineStakeLow, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeStakeJailedHigh, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeSlashHeld, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeUpgradeUnprepared, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeJobsPaused, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeNotConforming, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeNoPeers, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeStorageFull, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeHandlersPanic, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeNotEarning, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeMissedSignatures, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeProposalAwaitsVote, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadePeerSlashHeld, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadePeerSlashed, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeJobsContested, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeJobsFailing, exp_alerts: [] }
