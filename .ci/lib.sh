@@ -70,6 +70,19 @@ build_release() {
     palisade=$(realpath "${PALISADE:-$built/release/palisade}")
 }
 
+# Sets `$next` to the imaginary next release, to which the drills upgrade. Of the crates that differ, only the
+# ledger is optimised. Cargo writes it in place of the release, which the last build links there again.
+build_next() {
+    if [ -z "${PALISADE_NEXT:-}" ]; then once next build_rehearsal; fi
+    next=$(realpath "${PALISADE_NEXT:-$built/release/palisade-next}")
+}
+build_rehearsal() {
+    cargo build --release --quiet --features palisade-cli/rehearsal \
+        --config=profile.release.package.palisade-{actors,node,sdk,testnet,cli}.opt-level=0
+    cp "$built/release/palisade" "$built/release/palisade-next"
+    cargo build --release --quiet
+}
+
 # These two name the binary's package too. That keeps the features of all other dependencies, which
 # are then not compiled again.
 #

@@ -26,7 +26,9 @@ from selenium.webdriver.support.wait import WebDriverWait
 PAGES = {
     "/": "height health search finality validators jobs slash-banner",
     "/validators": "validator-rows",
-    "/validators/": "state uptime held-slashes",
+    "/validators/": "state uptime delegation-rows held-slashes",
+    "/proposals": "proposal-rows",
+    "/proposals/": "state changes votes",
     "/blocks": "block-rows",
     "/blocks/": "signatures transactions",
     "/jobs": "job-rows",
@@ -130,10 +132,11 @@ def banners(palisade, api, browser):
 
 
 @pytest.fixture(scope="module")
-def links(api, banners):
+def links(palisade, api, banners):
     """A link to a page of each kind that shows one thing."""
+    palisade("--home", "palisade-testnet/browser/nodes/alice", "gov", "propose", "params", "seat_base=15000")
     found = {}
-    for page in ["/evidence", "/jobs", "/jobs/"]:
+    for page in ["/evidence", "/jobs", "/jobs/", "/proposals"]:
         with urllib.request.urlopen(api + found.get(page, page)) as response:
             for link, kind in re.findall(r'href="((/\w+/)\w+)"', response.read().decode()):
                 found.setdefault(kind, link)
@@ -153,7 +156,7 @@ def emulate(browser, command, **settings):
 def test_a_slash_appears_without_a_reload(banners):
     before, after, is_same_page = banners
     assert before == "No validator was slashed."
-    assert "lost 50 PAL for double_vote" in after
+    assert "is to lose 562.5 PAL for double_vote" in after
     assert is_same_page
 
 

@@ -26,6 +26,8 @@ TERMS = {
     "suspension_blocks": 10,
     "unbonding_blocks": 34,
     "unbonding_ms": 600_000,
+    "voting_blocks": 15,
+    "voting_ms": 30_000,
 }
 
 
@@ -48,7 +50,15 @@ def read_blocks():
 
 
 BLOCKS = read_blocks()
-NOT_FOLLOWED = {block for section in BLOCKS.values() for _, block in section}
+FOLLOWED = set()
+# The pages of `governance.py`. All others are those of `drills.py`.
+OF_GOVERNANCE = {"delegating", "engine-fault", "governing", "upgrades"}
+
+
+def assert_followed(is_own_page):
+    sections = (section for (page, _), section in BLOCKS.items() if is_own_page(page))
+    left = {block for section in sections for _, block in section} - FOLLOWED
+    assert not left, "\n\n".join(["no drill has run:", *left])
 
 
 def address_in(text):
@@ -86,6 +96,11 @@ def failing(host):
 
 def height(host):
     return get(host, "/v1/status")["height"]
+
+
+def blocks_pass(host, count):
+    target = height(host) + count
+    wait(f"height {target}", lambda: height(host) >= target)
 
 
 def validators(host):
@@ -137,7 +152,7 @@ class Operator:
         for place, commands in blocks if block is None else [blocks[block]]:
             machine = self.offline if place == "offline machine" else self.host
             shown += machine.type(commands, self.variables | variables, code)
-            NOT_FOLLOWED.discard(commands)
+            FOLLOWED.add(commands)
         return shown
 
     def send_file(self, name, operators):
@@ -150,12 +165,28 @@ class Operator:
         self.host.must(f"rm -f tx.unsigned tx.signed; palisade {command} --unsigned tx.unsigned")
         return self.offline.type("palisade tx sign tx.unsigned --to tx.signed")
 
+    def run_release(self, binary):
+        self.host.install(binary)
+        self.host.must("systemctl restart palisade; palisade status --until synced")
+
+    def invite(self, name, binary):
+        """Returns a new operator, whose node has joined at a checkpoint of this one."""
+        other = Operator(self.site, name, binary, self.retention)
+        self.send_file("genesis.toml", [other])
+        peer = f"/ip4/{self.host.address}/udp/8640/quic-v1/p2p/{status(self.host)['peer_id']}"
+        trusted = {"HASH": self.variables["HASH"], "CHECKPOINT": self.checkpoint(), "PEER": peer}
+        other.follow("joining", "1. Run the node", **trusted)
+        return other
+
     def checkpoint(self):
         return self.follow("backup", "Reset", 0).strip()
 
 
-def found(site, binary, retention, rules=(), accounts=()):
-    """Founds a chain of four. `rules` change parameters, and `accounts` are further balances."""
+def found(site, binary, retention, rules=(), accounts=(), guardian=None):
+    """Founds a chain of four. `rules` change parameters, and `accounts` are further balances.
+
+    The account `guardian` shares that role with the first founder's client.
+    """
     founders = each(FOUNDERS, lambda name: Operator(site, name, binary, retention))
     first = founders[0]
     client = address_in(first.follow("founding", "1. Agree on the rules", 0))
@@ -167,6 +198,8 @@ def found(site, binary, retention, rules=(), accounts=()):
         assert count == 1, name
     for address, amount in (dict(accounts) | {first.address: 100_000 * PAL}).items():
         text += f'\n[[account]]\naddress = "{address}"\nbalance = {amount}\n'
+    if guardian:
+        text += f'\n[guardian]\naddresses = ["{client}", "{guardian}"]\nthreshold = 2\n'
     for founder in founders:
         (founder.media / "rules.toml").write_text(text)
     each(founders, lambda founder: founder.follow("founding", "2. Enter"))

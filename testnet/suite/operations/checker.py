@@ -6,7 +6,7 @@ import threading
 import book
 from palisade.protocol.blocks import read_block
 from palisade.protocol.encoding import Reader
-from palisade.protocol.identifiers import address_text
+from palisade.protocol.identifiers import address_text, validator_text
 from palisade.protocol.keys import address_of
 from palisade.protocol.transactions import read_signed
 
@@ -58,16 +58,18 @@ class Checker:
         sender = address_text(address_of(transaction.signer))
         body = Reader(transaction.data[HEAD_BYTES:])
         kind = body.u32()
-        if kind == SUBMIT_JOB:
+        if kind == SUBMIT_JOB and sender in self.balances:
             self.submitted[sender] += 1
+        if kind not in (TRANSFER, BOND, UNBOND):
             return
         if kind == TRANSFER:
             to, amount = address_text(body.take(20)), body.u64()
             self.balances[sender] -= amount + transaction.fee
             self.balances[to] += amount
         else:
-            amount = body.u64()
-            self.stakes[sender] += {BOND: amount, UNBOND: -amount}[kind]
+            # Without a slash, a share is worth one upal.
+            validator, amount = validator_text(body.take(32)), body.u64()
+            self.stakes[validator] += {BOND: amount, UNBOND: -amount}[kind]
         self.included[amount] += 1
 
     def add_receipt(self, client, receipt):
@@ -88,6 +90,6 @@ class Checker:
             found = {address: book.balance(host, address) for address in self.balances}
             assert found == self.balances, f"{host} has {found}, not {self.balances}"
             for row in book.validators(host).values():
-                assert int(row["stake"]) == 10_000 * book.PAL + self.stakes[row["operator"]], row
+                assert int(row["stake"]) == 10_000 * book.PAL + self.stakes[row["id"]], row
             money = book.get(host, "/v1/chain")
             assert sum(map(int, money["compartments"].values())) == int(money["genesis_supply"])

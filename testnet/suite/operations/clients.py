@@ -1,19 +1,74 @@
-"""The clients of a nemesis run. Each function does one thing, as the book says, and tells the checker."""
+"""The clients of a run under load. Each does one thing, as the book says, and tells the checker."""
 
 import collections
 import itertools
 import re
+import threading
+from concurrent.futures import Future
+from random import Random
 
 import book
 import numpy as np
 from machines import say, wait
-from palisade import JobError, PalisadeError
+from palisade import Client, JobError, PalisadeError
 
 ERRORS = collections.Counter()
-AMOUNTS = itertools.count(1)
+# Above the 73 upal that trigger the bug of the rehearsal build.
+AMOUNTS = itertools.count(100)
 # Samples that the model classifies correctly, with their labels.
 SAMPLES = [("digit-00.npy", 4), ("digit-02.npy", 0)]
 IN_DOUBT, UNAVAILABLE = 9, 4
+
+
+class Loops:
+    """Threads that repeat something until they are stopped."""
+
+    def __init__(self):
+        self.stopping, self.ends = threading.Event(), []
+
+    def start(self, pause, work, *arguments):
+        def repeat():
+            try:
+                while not self.stopping.wait(pause):
+                    work(*arguments)
+                end.set_result(None)
+            except Exception as error:
+                end.set_exception(error)
+
+        self.ends.append(end := Future())
+        threading.Thread(target=repeat, daemon=True).start()
+
+    def raise_errors(self):
+        for end in filter(Future.done, self.ends):
+            end.result()
+
+    def stop(self):
+        self.stopping.set()
+        wait("the clients", lambda: all(map(Future.done, self.ends)))
+        self.raise_errors()
+
+
+def start_python(founders, wallets, checker, seed):
+    """Of each two wallets, the first pays the second, which runs jobs."""
+    urls, load = [it.host.url for it in founders], Loops()
+    for index, wallet in enumerate(wallets):
+        client = Client(urls[index:] + urls[:index], wallet, chain=founders[0].media / "genesis.toml")
+        if index % 2:
+            load.start(0.2, run_job, checker, client, Random(seed + index))
+        else:
+            load.start(0.2, pay_from_python, checker, client, wallets[index + 1].address)
+    return load
+
+
+def finish(checker, load, readers, hosts):
+    """Stops the clients, and has the checker judge. Returns the height up to which it has read."""
+    load.stop()
+    wait("all jobs to settle", lambda: book.get(hosts[0], "/v1/chain")["compartments"]["escrow"] == "0")
+    tip = max(map(book.height, hosts))
+    wait("the checker", lambda: readers.raise_errors() or min(checker.compared.values()) > tip)
+    readers.stop()
+    checker.judge(hosts)
+    return tip
 
 
 def note(code, detail):
@@ -88,7 +143,7 @@ def run_job(checker, client, random):
 
 def change_stake(checker, machine, palisade, operator):
     """Bonds, or unbonds most of what was bonded. The operator signs offline."""
-    is_high = checker.stakes[operator.address] > 100 * book.PAL
+    is_high = checker.stakes.total() > 100 * book.PAL
     command, pal = ("unbond", 100) if is_high else ("bond", 101)
     amount = pal * book.PAL + next(AMOUNTS)
     write = f"validator {command} {amount}upal --from {operator.address} --unsigned stake.unsigned"

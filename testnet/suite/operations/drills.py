@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """Puts a founded chain through one disaster after another, and recovers from each by the book.
 
-    python3 drills.py PALISADE
+    python3 drills.py PALISADE NEXT
 
-It fails unless every block of commands in `docs/operations` that names its machine was run.
+NEXT is the build with the feature `rehearsal`.
+It fails unless every block of commands in `docs/operations` that names its machine was run, here or
+by `governance.py`.
 """
 
 import pathlib
@@ -13,16 +15,11 @@ import sys
 import time
 
 import book
-from book import PAL, balance, failing, fetch, get, height, status, validators
+from book import PAL, balance, blocks_pass, failing, fetch, get, height, status, validators
 from machines import each, isolated, say, wait
 
-BINARY = pathlib.Path(sys.argv[1]).resolve()
+BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:])
 JOB = "job submit --model digits.onnx --input digit-00.npy"
-
-
-def blocks_pass(host, count):
-    target = height(host) + count
-    wait(f"height {target}", lambda: height(host) >= target)
 
 
 def first_job(ada, *_):
@@ -39,7 +36,7 @@ def offline_key(ada, bob, *_):
     assert f"pay all future earnings of the validator to {payout}" in shown, shown
     assert "10000 PAL" in shown and "null" not in shown, shown
     job = f"palisade --home wallet {JOB} --watch"
-    wait("earnings", lambda: ada.host.type(job) and balance(ada.host, payout))
+    wait("earnings", lambda: ada.host.type(job) and balance(ada.host, payout) > 10_000)
     old_key = validators(bob.host)["bob"]["consensus_pk"]
     bob.sign("validator rotate")
     bob.send_file("tx.signed", [ada])
@@ -79,13 +76,10 @@ def backup_and_restore(*founders):
     ada.follow("backup", "Restore", BACKUP="backup")
 
 
-def wrong_release(ada, *_):
-    # This release computes another beacon, which is part of the state.
-    other = ada.media / "other-release"
-    other.write_bytes(BINARY.read_bytes().replace(b"palisade/beacon/v1", b"palisade/beacon/v2"))
-    other.chmod(0o755)
-    ada.host.install(other)
-    ada.host.run("systemctl restart palisade")
+def wrong_release(ada, bob, *_):
+    ada.run_release(NEXT)
+    # This payment triggers the bug of that release.
+    ada.host.type(f"palisade --home wallet --api {bob.host.url} account transfer {bob.address} 73upal")
     wait("the halt", lambda: "exit 73" in ada.host.run("palisade status").stdout)
     # This ends the time for which a halted node serves its metrics.
     ada.host.run("pkill --oldest --exact palisade")
@@ -152,12 +146,8 @@ def wiped_data_and_pruned_peers(ada, bob, cyd, _):
 
 
 def a_newcomer_joins_and_leaves(ada, *others):
-    eve = book.Operator(ada.site, "eve", BINARY, ada.retention)
-    ada.send_file("genesis.toml", [eve])
+    eve = ada.invite("eve", BINARY)
     ada.host.type(f"palisade --home wallet account transfer {eve.address} 10001PAL")
-    peer = f"/ip4/{ada.host.address}/udp/8640/quic-v1/p2p/{status(ada.host)['peer_id']}"
-    trusted = {"HASH": ada.variables["HASH"], "CHECKPOINT": ada.checkpoint(), "PEER": peer}
-    eve.follow("joining", "1. Run the node", **trusted)
     pay_during_an_outage(ada, eve, [it.host for it in (ada, *others)])
     eve.follow("joining", "2. Register")
     eve.follow("joining", "3. Leave")
@@ -203,16 +193,23 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     wait("the same height", lambda: height(ada.host) == height(bob.host))
     book.assert_nobody_is_punished(ada.host)
     before = {address: balance(ada.host, address) for address in [client, dan.address]}
+    (stake,) = get(ada.host, f"/v1/accounts/{dan.address}/delegations")["delegations"]
 
+    # The survivors also upgrade, for which the chain can no longer vote.
+    each(survivors, lambda it: it.host.install(NEXT))
     shown = each(survivors, lambda it: it.follow("chain-stopped", "1. Export", LOST="cyd,dan"))
     assert len({(it.media / "successor.toml").read_bytes() for it in survivors}) == 1
     chain = book.hash_in(shown[0])
     each(survivors, lambda it: it.follow("chain-stopped", "2. Adopt", HASH=chain))
     ada.follow("chain-stopped", "3. Tell the clients", HASH=chain)
     assert balance(bob.host, client) == before[client]
-    assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL
+    assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL + int(stake["rewards"])
     assert "signature" in ada.host.type("palisade tx send tx.signed", code=5)
     assert "it verifies" in ada.host.type(f"palisade --home wallet-2 {JOB} --watch")
+    assert get(bob.host, "/v1/governance")["protocol"] == 2
+    bob.host.install(BINARY)
+    bob.host.run("systemctl restart palisade")
+    wait("the old release to stop", lambda: "exit 74" in bob.host.run("palisade status").stdout)
 
 
 DRILLS = [
@@ -237,7 +234,7 @@ def main(site):
         drill(*founders)
         book.assert_nobody_is_punished(founders[0].host)
         say(f"ok: {drill.__name__}")
-    assert not book.NOT_FOLLOWED, "\n\n".join(["no drill has run:", *book.NOT_FOLLOWED])
+    book.assert_followed(lambda page: page not in book.OF_GOVERNANCE)
     print(f"drills: {len(DRILLS)} passed, 0 failed")
 
 

@@ -10,9 +10,7 @@ import argparse
 import collections
 import itertools
 import pathlib
-import threading
 import time
-from concurrent.futures import Future
 from random import Random
 
 import book
@@ -20,50 +18,16 @@ import clients
 import faults
 from checker import Checker
 from machines import PASSWORD, Machine, isolated, say, wait
-from palisade import Client, Wallet
+from palisade import Wallet
 
 FUNDS = 100_000 * book.PAL
 # 200 blocks, for which a client's transaction is valid.
 RETENTION = "100s"
 
 
-class Loops:
-    """Threads that repeat something until they are stopped."""
-
-    def __init__(self):
-        self.stopping, self.ends = threading.Event(), []
-
-    def start(self, pause, work, *arguments):
-        def repeat():
-            try:
-                while not self.stopping.wait(pause):
-                    work(*arguments)
-                end.set_result(None)
-            except Exception as error:
-                end.set_exception(error)
-
-        self.ends.append(end := Future())
-        threading.Thread(target=repeat, daemon=True).start()
-
-    def raise_errors(self):
-        for end in filter(Future.done, self.ends):
-            end.result()
-
-    def stop(self):
-        self.stopping.set()
-        wait("the clients", lambda: all(map(Future.done, self.ends)))
-        self.raise_errors()
-
-
 def start_clients(founders, wallets, checker, seed):
-    ada, urls, load = founders[0], [it.host.url for it in founders], Loops()
-    for index, wallet in enumerate(wallets):
-        client = Client(urls[index:] + urls[:index], wallet, chain=ada.media / "genesis.toml")
-        if index % 2:
-            load.start(0.2, clients.run_job, checker, client, Random(seed + index))
-        else:
-            load.start(0.2, clients.pay_from_python, checker, client, wallets[index + 1].address)
-
+    ada, urls = founders[0], [it.host.url for it in founders]
+    load = clients.start_python(founders, wallets, checker, seed)
     desk = Machine(ada.site, "desk", ada.media)
     desk.install(ada.media / "palisade")
     palisade = f"palisade --home wallet --password-file /root/password --api {','.join(urls)}"
@@ -107,7 +71,7 @@ def main(site, options):
     founders = book.found(site, options.palisade, RETENTION, accounts=balances)
     ada, hosts = founders[0], [founder.host for founder in founders]
     checker = Checker(ada.variables["HASH"], balances | {ada.variables["CLIENT"]: FUNDS})
-    readers = Loops()
+    readers = clients.Loops()
     for host in hosts:
         readers.start(1, checker.read, host)
     load = start_clients(founders, wallets, checker, options.seed)
@@ -123,15 +87,7 @@ def main(site, options):
 
     is_pruned = lambda host: "block.pruned" in host.run("palisade chain block 1").stderr
     wait("pruning", lambda: all(map(is_pruned, hosts)))
-    load.stop()
-    wait(
-        "all jobs to settle",
-        lambda: book.get(ada.host, "/v1/chain")["compartments"]["escrow"] == "0",
-    )
-    tip = max(map(book.height, hosts))
-    wait("the checker", lambda: readers.raise_errors() or min(checker.compared.values()) > tip)
-    readers.stop()
-    checker.judge(hosts)
+    tip = clients.finish(checker, load, readers, hosts)
     assert checker.outputs and checker.stakes and len(checker.acknowledged) > len(checker.refused)
 
     print(f"errors that clients have seen: {dict(clients.ERRORS)}")

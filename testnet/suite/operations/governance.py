@@ -1,0 +1,238 @@
+#!/usr/bin/env python3
+"""Governs a founded chain by the book, while clients pay and run jobs.
+
+    python3 governance.py PALISADE NEXT
+
+NEXT is the build with the feature `rehearsal`: the next protocol, and an engine with a fault.
+"""
+
+import hashlib
+import json
+import pathlib
+import re
+import shutil
+import sys
+
+import book
+import clients
+from book import PAL, balance, blocks_pass, get, height, status, validators
+from checker import Checker
+from machines import PASSWORD, each, isolated, say, wait
+from palisade import Client, Wallet
+
+BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:])
+NEXT_HASH = hashlib.sha256(NEXT.read_bytes()).hexdigest()
+WALLET = "--home wallet --password-file /root/password"
+JOB = f"{WALLET} job submit --model digits.onnx --input digit-00.npy"
+FUNDS = 100_000 * PAL
+RULES = {
+    "idle_block_interval_ms": 500,
+    "voting_ms": 60_000,
+    "slash_hold_ms": 120_000,
+    "timelock_blocks": 10,
+    "timelock_ms": 5_000,
+    "pause_blocks": 40,
+    "pause_ms": 20_000,
+}
+
+
+def metric(host, name):
+    return float(re.search(f"(?m)^{name} (.*)", host.must("curl -s localhost:9464/metrics"))[1])
+
+
+def installed(host):
+    return host.must("sha256sum /usr/local/bin/palisade")[:64]
+
+
+def stops(host):
+    """The reasons for which the node has halted so far."""
+    lines = (line for line in host.log().splitlines() if '"node_halts"' in line)
+    return [json.loads(line)["detail"] for line in lines]
+
+
+def decide(proposer, voters):
+    """Submits the proposal that the proposer has written, and votes it through."""
+    proposer.follow("governing", "Submit it")
+    number = get(proposer.host, "/v1/proposals")["proposals"][0]["id"]
+    assert f"palisade gov show {number}" in proposer.host.must("palisade status")
+    assert metric(proposer.host, "palisade_governance_proposals_to_vote") == 1
+    each(voters, lambda it: get(it.host, f"/v1/proposals/{number}"))
+    each(voters, lambda it: it.follow("governing", "Vote", PROPOSAL=number))
+    state = lambda host: get(host, f"/v1/proposals/{number}")["state"]
+    wait("the decision", lambda: all(state(it.host) not in ("voting", "scheduled") for it in voters))
+    assert state(voters[0].host) == "executed"
+
+
+def delegation_of(ada):
+    (row,) = ada.host.ask(f"{WALLET} stake show")["delegations"]
+    return row
+
+
+def delegation(ada, _bob, _cyd, dan):
+    ada.variables["VALIDATOR"] = validators(ada.host)["dan"]["id"]
+    ada.follow("delegating", "Choose a validator")
+    ada.follow("delegating", "Bond")
+    wait("power", lambda: validators(ada.host)["dan"]["active_stake"] == str(11_000 * PAL))
+    wait("rewards", lambda: int(delegation_of(ada)["rewards"]))
+    ada.follow("delegating", "Claim")
+    ada.follow("delegating", "Unbond")
+    dan.follow("delegating", "For operators")
+    assert validators(dan.host)["dan"]["commission_bps"] == 500
+
+
+def a_parameter_changes(ada, bob, cyd, _):
+    def cost():
+        job = ada.host.ask(f"{JOB} --watch")["job"]
+        ada.host.must(f"palisade {WALLET} receipt fetch {job} --to {job}.receipt")
+        return int(get(ada.host, f"/v1/jobs/{job}")["cost"])
+
+    before = cost()
+    ada.follow("governing", "Write a proposal")
+    decide(ada, [ada, bob, cyd])
+    # Two seats, and the protocol's fee of 2 %.
+    assert cost() == before + 2 * 5_100
+
+
+def the_guardian_pauses(ada, *others):
+    pause = lambda: get(ada.host, "/v1/governance")["paused_until"]
+    # While three validators are drained, a job stays queued.
+    each(others, lambda it: it.host.must("palisade drain --force"))
+    job = ada.host.ask(JOB)["job"]
+    ada.follow("governing", "Pause")
+    assert not pause()
+    ada.guardian.gov.pause()
+    each(others, lambda it: it.host.must("palisade drain --off"))
+    assert metric(ada.host, "palisade_governance_paused") == 1
+    assert "job.paused" in ada.host.run(f"palisade {JOB}").stderr
+    before = balance(ada.host, ada.variables["CLIENT"])
+    ada.host.ask(f"{WALLET} job cancel {job}")
+    assert balance(ada.host, ada.variables["CLIENT"]) > before + 30_000 and pause()
+    wait("the end of the pause", lambda: not pause())
+    assert "gov.not_guardian" in ada.follow("governing", "Pause", code=5)
+
+
+def a_faulty_engine_costs_its_delegators_nothing(ada, bob, cyd, dan):
+    held = lambda: validators(ada.host)["dan"]["held_slashes"]
+    dan.run_release(NEXT)
+    # This limit triggers the fault of that release. The others outvote it.
+    (slash,) = wait("the verdict", lambda: ada.host.ask(f"{JOB} --fuel-limit 73000000 --watch") and held())
+    assert slash["amount"] == str(530 * PAL) and "check.held_slash" in book.failing(dan.host)
+    assert metric(ada.host, "palisade_slashing_held") == 1
+    assert "wrong result" in dan.follow("engine-fault", "1. Contain it", JOB=slash["job"])
+    dan.follow("engine-fault", "2. Remove the cause")
+    ada.follow("engine-fault", "3. Cancel the slash")
+    decide(ada, [ada, bob, cyd])
+    wait("the cancellation", lambda: not validators(dan.host)["dan"]["held_slashes"])
+    dan.follow("engine-fault", "4. Check")
+    own = delegation_of(ada)
+    assert (own["stake"], own["unbonding"][0]["amount"]) == (str(600 * PAL), str(400 * PAL))
+
+
+def upgrade(ada, bob, cyd, dan):
+    """Ada is prepared, Bob is late, Cyd installs early, and Dan is off across the height."""
+    for operator in (ada, bob, dan):
+        shutil.copy(NEXT, operator.media / "palisade-next")
+    cyd.run_release(NEXT)
+    first = height(ada.host) + 130
+    ada.follow("upgrades", "1. Propose", HEIGHT=first)
+    decide(ada, [ada, bob, dan])
+
+    assert "upgrade.wrong_binary" in bob.host.type("palisade upgrade prepare palisade", code=5)
+    each([ada, bob, dan], lambda it: it.follow("upgrades", "2. Prepare"))
+    bob.host.must("echo tampered >> /usr/local/bin/palisade.next")
+    assert [metric(it.host, "palisade_upgrade_unprepared") for it in (ada, bob, cyd)] == [0, 1, 0]
+    for command in ("status", "doctor"):
+        assert "not prepared" in bob.host.run(f"palisade {command}").stdout
+    ada.host.must("systemctl restart palisade")
+    assert installed(ada.host) != NEXT_HASH, "switched early"
+    say(f"prepared {first - height(dan.host)} blocks before the upgrade")
+    wait("the last blocks", lambda: height(dan.host) >= first - 8)
+    dan.host.power_off()
+
+    wait("the switch", lambda: installed(ada.host) == NEXT_HASH and status(ada.host))
+    wait("the unit to give up", lambda: bob.host.service("ActiveState") == "inactive")
+    assert "exit 74" in bob.host.run("palisade status").stdout
+    # Without its halt file the old binary does start, and finds out again.
+    bob.host.run("rm $PALISADE_HOME/run/halt.json; systemctl start palisade")
+    wait("the unit to give up", lambda: bob.host.service("ActiveState") == "inactive")
+    assert NEXT_HASH in bob.host.run("palisade status").stdout and not status(bob.host)
+    assert height(ada.host) == height(cyd.host) == first - 1
+    bob.follow("upgrades", "If you are late")
+    blocks_pass(ada.host, 3)
+    dan.host.power_on()
+    wait("the last switch", lambda: status(dan.host).get("height", 0) > first)
+
+    (reason,) = stops(ada.host)
+    assert f"block {first} needs protocol 2" in reason and NEXT_HASH in reason
+    assert [stops(it.host) for it in (bob, cyd, dan)] == [[reason], [], [reason]]
+    say(reason)
+
+
+def a_new_node_joins(ada, *_):
+    eve = ada.invite("eve", NEXT)
+    # It has begun at a snapshot, and now executes the blocks of both protocols.
+    eve.host.must("systemctl stop palisade; palisade node reset; systemctl start palisade")
+    eve.host.must("palisade status --until synced; palisade chain block 1")
+    assert status(eve.host)["governance"]["protocol"] == 2
+    eve.host.power_off()
+    receipts = list(ada.media.glob("*.receipt"))
+    assert len(receipts) == 2
+    for receipt in receipts:
+        ada.host.must(f"palisade verify receipt {receipt.name}")
+
+
+def burned_in_a_block(host):
+    """On an idle chain: nothing under protocol 1, and one upal under that of the rehearsal."""
+    start = get(host, "/v1/chain")
+    blocks_pass(host, 3)
+    end = get(host, "/v1/chain")
+    burned = int(end["compartments"]["burned"]) - int(start["compartments"]["burned"])
+    return burned / (end["height"] - start["height"])
+
+
+DRILLS = [
+    delegation,
+    a_parameter_changes,
+    the_guardian_pauses,
+    a_faulty_engine_costs_its_delegators_nothing,
+    upgrade,
+    a_new_node_joins,
+]
+
+
+def main(site):
+    guardian, *wallets = (Wallet.create(site.folder / f"wallet-{it}", PASSWORD) for it in range(3))
+    balances = {wallet.address: FUNDS for wallet in wallets}
+    founders = book.found(site, BINARY, "1h", RULES, balances | {guardian.address: PAL}, guardian.address)
+    ada, hosts = founders[0], [founder.host for founder in founders]
+    ada.guardian = Client(ada.host.url, guardian, chain=ada.media / "genesis.toml")
+    for name in ["digits.onnx", "samples/digit-00.npy"]:
+        shutil.copy(book.DIGITS / name, ada.media)
+    (ada.media / "reasons.md").write_text("As discussed.\n")
+    init = f"init --chain genesis.toml --genesis-hash {ada.variables['HASH']} --role client"
+    ada.host.must(f"umask 077; echo {PASSWORD} > /root/password; palisade {WALLET} {init}")
+    assert burned_in_a_block(ada.host) == 0
+
+    checker, readers = Checker(ada.variables["HASH"], balances), clients.Loops()
+    # What the page on delegating bonds and unbonds.
+    checker.acknowledged |= {1_000 * PAL, 400 * PAL}
+    for host in hosts:
+        readers.start(1, checker.read, host)
+    load = clients.start_python(founders, wallets, checker, seed=1)
+    for drill in DRILLS:
+        drill(*founders)
+        outputs = checker.outputs
+        wait("a job", lambda known=outputs: load.raise_errors() or checker.outputs > known)
+        say(f"ok: {drill.__name__}")
+    tip = clients.finish(checker, load, readers, hosts)
+    assert burned_in_a_block(ada.host) == 1
+    book.assert_followed(lambda page: page in book.OF_GOVERNANCE)
+    print(f"errors that clients have seen: {dict(clients.ERRORS)}")
+    print(
+        f"{tip} blocks without a fork; {len(checker.acknowledged)} payments made once; "
+        f"{checker.outputs} outputs of {checker.receipts.total()} jobs; nobody slashed"
+    )
+    print(f"governance: {len(DRILLS)} passed, 0 failed")
+
+
+isolated(main)
