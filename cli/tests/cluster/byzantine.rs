@@ -97,7 +97,7 @@ fn check_equivocation(net: &Cluster, profile: &str, offence: &str) {
     let amount = Amount(STAKE).share(9, 16).0;
     let reward = Amount(amount).share(5, 100).0;
     for node in HONEST {
-        let slashes = net.wait_for_slashes(node);
+        let slashes = net.wait_without_reward_pool(node);
         assert_eq!(slashes.len(), 1, "{node}: {slashes:?}");
         let slash = &slashes[0];
         assert_eq!(slash["offence"], offence, "{node}");
@@ -127,13 +127,13 @@ fn check_equivocation(net: &Cluster, profile: &str, offence: &str) {
 
 #[test]
 fn double_vote_is_slashed_and_tombstoned() {
-    let net = Cluster::for_slashes("double-vote");
+    let net = Cluster::without_reward_pool("double-vote");
     check_equivocation(&net, "double-vote", "double_vote");
 }
 
 #[test]
 fn double_proposal_is_slashed_and_tombstoned() {
-    let net = Cluster::for_slashes("double-proposal");
+    let net = Cluster::without_reward_pool("double-proposal");
     check_equivocation(&net, "double-proposal", "double_proposal");
 }
 

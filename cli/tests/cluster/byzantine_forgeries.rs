@@ -21,7 +21,7 @@ fn txs_in_faulty_blocks(net: &Cluster, heights: std::ops::Range<u64>) -> Vec<Str
 /// validator is slashed.
 #[test]
 fn forged_evidence_only_costs_its_fee() {
-    let net = Cluster::up("forged-evidence");
+    let net = Cluster::without_reward_pool("forged-evidence");
     net.wait("height >= 3 && agree");
     let operator = text(&net.validators("alice")[FAULTY]["operator"]).to_owned();
     let (before, from) = (net.balance("alice", &operator), net.height("alice"));
@@ -42,10 +42,10 @@ fn forged_evidence_only_costs_its_fee() {
             assert!(code.starts_with("evidence."), "{node}: {result}");
         }
     }
-    // The builder of a block earns half of its fees, so the faulty validator gets half back.
+    // The builder of a block earns half of its fees, and its operator gets a tenth of that at once.
     let fee = FORGED_EVIDENCE_FEE.0;
     let lost = before - net.balance("alice", &operator);
-    assert_eq!(lost, (fee - fee / 2) * forged.len() as u64, "{} false reports", forged.len());
+    assert_eq!(lost, (fee - fee / 2 / 10) * forged.len() as u64, "{} false reports", forged.len());
     net.assert_no_penalties(&NAMES);
     net.assert_holds(&["agree"]);
 }

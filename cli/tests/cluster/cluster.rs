@@ -106,9 +106,9 @@ impl Cluster {
         Self::with_genesis(name, light(), JOB_GENESIS, &[])
     }
 
-    /// Like [`Self::with_jobs`], for a test that follows the money of a slash: the hold is short, and
-    /// the reward pool is empty.
-    pub(crate) fn for_slashes(name: &'static str) -> Self {
+    /// Like [`Self::with_jobs`], for a test that follows the money: empty blocks move none, and the
+    /// hold of a slash is short.
+    pub(crate) fn without_reward_pool(name: &'static str) -> Self {
         let genesis = format!(
             "{JOB_GENESIS}slash_hold_blocks = 6\nslash_hold_ms = 3000\nvoting_blocks = 3\n\
              voting_ms = 1500\nreward_pool = \"0 PAL\"\n"
@@ -319,7 +319,7 @@ impl Cluster {
 
     /// Waits until `node` lists a slash, and returns the list, which is empty after a timeout. The
     /// API updates the list shortly after the chain state.
-    pub(crate) fn wait_for_slashes(&self, node: &str) -> Vec<Value> {
+    pub(crate) fn wait_without_reward_pool(&self, node: &str) -> Vec<Value> {
         let found =
             poll(WAIT_TIMEOUT, || Some(self.slashes(node)).filter(|slashes| !slashes.is_empty()));
         found.unwrap_or_default()

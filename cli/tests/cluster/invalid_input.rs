@@ -22,7 +22,7 @@ type Case = (&'static str, Vec<u8>, u16, &'static str);
 
 #[test]
 fn invalid_transactions_change_nothing() {
-    let net = Cluster::up("wrong-tx");
+    let net = Cluster::without_reward_pool("wrong-tx");
     net.wait("height >= 2 && agree");
     let client = Client::new(&net, "client-0");
     // Include one valid transfer, so that there is one to repeat.
