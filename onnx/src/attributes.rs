@@ -62,9 +62,8 @@ impl Attributes {
         }
     }
 
-    /// Frees all values. An operator calls it after converting them to its own form at load time.
-    pub(crate) fn clear(&mut self) {
-        self.0 = Vec::new();
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &(&'static str, AttributeValue)> {
+        self.0.iter()
     }
 
     pub(crate) fn subgraphs(&self) -> impl Iterator<Item = &Subgraph> {

@@ -1,8 +1,6 @@
 //! Decodes the `TensorProto` messages of an ONNX file (initializers and tensor attributes) to
 //! tensors when the model is loaded.
 
-use std::sync::Arc;
-
 use half::{bf16, f16};
 use prost::bytes::Bytes;
 
@@ -60,7 +58,7 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
             if dims.iter().all(|dim| dim % 2 == 1) {
                 nibbles.pop();
             }
-            i8::wrap(Arc::new(nibbles))
+            i8::wrap(nibbles.into())
         }
         data => data,
     };
@@ -86,7 +84,7 @@ fn unpack_nibbles(bytes: &[u8], signed: bool) -> Vec<i8> {
 macro_rules! from_le {
     ($bytes:expr, $type:ty) => {{
         let (chunks, _) = $bytes.as_chunks();
-        <$type>::wrap(Arc::new(chunks.iter().map(|chunk| <$type>::from_le_bytes(*chunk)).collect()))
+        <$type>::wrap(chunks.iter().map(|chunk| <$type>::from_le_bytes(*chunk)).collect())
     }};
 }
 
@@ -110,11 +108,11 @@ pub(crate) fn from_raw(bytes: &[u8], dtype: Dtype) -> Result<Data> {
         Dtype::I16 => from_le!(bytes, i16),
         Dtype::I32 => from_le!(bytes, i32),
         Dtype::I64 => from_le!(bytes, i64),
-        Dtype::U8 => Data::U8(Arc::new(bytes.to_vec())),
+        Dtype::U8 => Data::U8(bytes.to_vec().into()),
         Dtype::U16 => from_le!(bytes, u16),
         Dtype::U32 => from_le!(bytes, u32),
         Dtype::U64 => from_le!(bytes, u64),
-        Dtype::Bool => Data::Bool(Arc::new(bytes.iter().map(|byte| *byte != 0).collect())),
+        Dtype::Bool => Data::Bool(bytes.iter().map(|byte| *byte != 0).collect()),
         Dtype::String | Dtype::Sequence => {
             return Err(bad_model(format!("raw_data cannot hold a {dtype}")));
         }
@@ -139,7 +137,7 @@ fn typed_field(proto: &proto::Tensor, dtype: Dtype) -> Result<Data> {
         Dtype::Bool => integers(&proto.int32_data, |wide| wide != 0)?,
         Dtype::String => {
             let texts = proto.string_data.iter().map(|text| text_of(text));
-            String::wrap(Arc::new(texts.collect::<Result<_>>()?))
+            String::wrap(texts.collect::<Result<_>>()?)
         }
         Dtype::Sequence => return Err(bad_model("a constant cannot be a sequence")),
     })
@@ -154,7 +152,7 @@ fn integers<T: Element>(lists: &[Bytes], convert: impl Fn(u64) -> T) -> Result<D
             elements.push(convert(varint(&mut list)?));
         }
     }
-    Ok(T::wrap(Arc::new(elements)))
+    Ok(T::wrap(elements.into()))
 }
 
 /// The low `N` bytes of an integer, little-endian. `N` must be at most 8.

@@ -1,7 +1,6 @@
 //! Constant folding: when a model is loaded, the graph builder runs each node whose inputs are all
 //! constants, and replaces it by its outputs. It pays off only for a model that is loaded once and
-//! run many times, so it is off by default. The `runner` crate loads a model anew for each job and
-//! does not turn it on.
+//! run many times, so it is off by default.
 
 use crate::graph::{Builder, Node, ValueSource};
 use crate::kernels::Instructions;
@@ -32,7 +31,8 @@ impl Builder<'_> {
             None => Some(None),
         };
         let inputs = node.inputs.iter().map(constant).collect::<Option<Vec<_>>>()?;
-        let memory = self.limits.memory.saturating_sub(self.bytes);
+        // Constants are live during a whole run, so folding must leave memory for it.
+        let memory = (self.limits.memory / 2).saturating_sub(self.bytes);
         let budget = Budget::new(self.folding_fuel_left, memory);
         let outputs = run_alone(node, inputs, &budget);
         self.folding_fuel_left = self.folding_fuel_left.saturating_sub(budget.fuel_used());

@@ -258,7 +258,7 @@ impl Builder<'_> {
         };
         scope.check_4_bit_inputs(&node)?;
         if let Some(prepare) = operator.prepare {
-            node.prepared = prepare(&mut node, &scope.graph.constants)?;
+            node.prepared = prepare(&node)?;
         }
         if let Some(outputs) = self.fold_node(&node, &scope.graph.constants) {
             let mut named = proto.output.iter().zip(outputs);

@@ -16,6 +16,8 @@
 //! fails if it uses an operator, operator set or attribute that the tables of `ops` do not list.
 //! The types of a node's inputs are checked when it runs.
 //!
+//! A loaded model can be written as an [`Image`], which other processes map and run.
+//!
 //! Reading order: [`Model`], [`Tensor`], `operator` and one family of `ops`, `call`, `graph`, `run`,
 //! `kernels`.
 //!
@@ -25,6 +27,7 @@
 
 mod attributes;
 mod budget;
+mod buffer;
 mod bytes;
 mod call;
 mod constant;
@@ -35,6 +38,7 @@ mod external;
 mod folding;
 mod function;
 mod graph;
+mod image;
 mod kernels;
 mod math;
 mod model;
@@ -61,10 +65,12 @@ mod wire;
 struct Readme;
 
 pub use budget::Budget;
+pub use buffer::Buffer;
 pub use dtype::Dtype;
 pub use error::{ErrorKind, ModelError};
 pub use external::{ExternalData, inline_external_data};
 pub use half::{bf16, f16};
+pub use image::Image;
 pub use model::{Dim, Limits, Model, ValueInfo};
 pub use sequence::Sequence;
 pub use table::operators;

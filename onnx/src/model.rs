@@ -22,7 +22,7 @@ use crate::{Dtype, Tensor, proto};
 
 /// Limits for loading a model. Exceeding a size limit fails with [`ErrorKind::LimitExceeded`].
 ///
-/// Validators use the defaults except for `memory`, so changing a default can change job results.
+/// Validators use the defaults of `nodes` and `nesting`, so changing a default can change job results.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// Nodes, including those of nested graphs and inlined functions.
@@ -65,11 +65,11 @@ pub struct ValueInfo {
 /// A model that was checked and can run.
 #[derive(Debug)]
 pub struct Model {
-    graph: Graph,
+    pub(crate) graph: Graph,
     /// Bytes of the constants and attributes, which count against the memory budget of every run.
-    bytes: u64,
-    inputs: Vec<ValueInfo>,
-    outputs: Vec<ValueInfo>,
+    pub(crate) bytes: u64,
+    pub(crate) inputs: Vec<ValueInfo>,
+    pub(crate) outputs: Vec<ValueInfo>,
 }
 
 impl Model {

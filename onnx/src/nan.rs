@@ -2,8 +2,6 @@
 //! but validators compare results by their bytes, so all NaNs in outputs get one bit pattern.
 //! Operators that expose the bits of a float, such as `BitCast`, canonicalise their input too.
 
-use std::sync::Arc;
-
 use half::{bf16, f16};
 
 use crate::Tensor;
@@ -37,7 +35,7 @@ pub(crate) fn canonicalize_nans(tensor: Tensor) -> Result<Tensor> {
                 // The store is unconditional, so that the compiler vectorises the loop.
                 *element = element.canonical();
             }
-            Element::wrap(Arc::new(elements))
+            Element::wrap(elements.into())
         }};
     }
     let (dims, data) = tensor.into_parts();

@@ -4,12 +4,14 @@
 //! loaded. Fuel is the measure of work that a [`Budget`](crate::Budget) limits.
 
 use std::any::Any;
+use std::io;
 
 use crate::attributes::Attributes;
 use crate::call::Call;
 use crate::dtype::{FLOATS, Types};
 use crate::error::{Result, bad_model};
 use crate::graph::Node;
+use crate::image::{ImageReader, ImageWriter, Stored};
 use crate::{Dtype, Tensor, proto};
 
 /// The first and last supported operator set of the default domain.
@@ -81,9 +83,8 @@ pub(crate) type OperatorFn = fn(&mut Call<'_>) -> Result<Vec<Tensor>>;
 pub(crate) type Prepared = Option<Box<dyn Any + Send + Sync>>;
 
 /// Checks a node when the model is loaded and derives the data for its runs ([`Call::prepared`]).
-/// `constants` are those of the graph, to which the node's inputs refer. It may remove attributes that the
-/// runs do not need.
-pub(crate) type PrepareFn = fn(node: &mut Node, constants: &[Tensor]) -> Result<Prepared>;
+/// It runs again whenever an image is opened, so its time must be linear in the size of the attributes.
+pub(crate) type PrepareFn = fn(node: &Node) -> Result<Prepared>;
 
 /// Converts the weights that only this node reads to the memory layout of the kernels, at load
 /// time. `constants` has one entry for each input, which is `Some` only for such weights. An entry
@@ -92,6 +93,32 @@ pub(crate) type PrepareFn = fn(node: &mut Node, constants: &[Tensor]) -> Result<
 /// must not have both.
 pub(crate) type PackFn =
     fn(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared;
+
+/// How an operator packs its weights, and how an image stores the result.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Packing {
+    pub(crate) pack: PackFn,
+    pub(crate) write: fn(&Prepared, &mut ImageWriter<'_>) -> io::Result<()>,
+    pub(crate) read: fn(&mut ImageReader) -> Result<Prepared>,
+}
+
+fn write_packed<T: Stored + 'static>(
+    packed: &Prepared,
+    image: &mut ImageWriter<'_>,
+) -> io::Result<()> {
+    image.write(&packed.is_some())?;
+    packed.iter().try_for_each(|packed| {
+        let wrong_type = || io::Error::other("the row names another type of packed weights");
+        image.write::<T>(packed.downcast_ref().ok_or_else(wrong_type)?)
+    })
+}
+
+fn read_packed<T: Stored + Send + Sync + 'static>(image: &mut ImageReader) -> Result<Prepared> {
+    Ok(match image.read::<Option<T>>()? {
+        Some(packed) => Some(Box::new(packed)),
+        None => None,
+    })
+}
 
 /// Reserves memory for packed elements (count, type) before they are allocated; fails beyond the memory limit.
 pub(crate) type Claim<'a> = &'a mut dyn FnMut(usize, Dtype) -> Result<()>;
@@ -120,7 +147,7 @@ pub(crate) struct Operator {
     /// Thousandths of fuel for each element of an output, charged when it is allocated.
     pub(crate) millifuel_per_write: u64,
     pub(crate) prepare: Option<PrepareFn>,
-    pub(crate) pack: Option<PackFn>,
+    pub(crate) pack: Option<Packing>,
     /// Replaces the node by other nodes when the model is loaded, so `run` is never called.
     pub(crate) expand: Option<ExpandFn>,
     pub(crate) run: OperatorFn,
@@ -220,8 +247,9 @@ impl Operator {
         self
     }
 
-    pub(crate) const fn pack(mut self, pack: PackFn) -> Self {
-        self.pack = Some(pack);
+    /// `T` is the type that `pack` returns.
+    pub(crate) const fn pack<T: Stored + Send + Sync + 'static>(mut self, pack: PackFn) -> Self {
+        self.pack = Some(Packing { pack, write: write_packed::<T>, read: read_packed::<T> });
         self
     }
 

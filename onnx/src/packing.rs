@@ -2,6 +2,7 @@
 
 use crate::graph::{Builder, Graph, ValueSource};
 use crate::kernels::Instructions;
+use crate::operator::Packing;
 use crate::{Dtype, Tensor};
 
 impl Builder<'_> {
@@ -33,7 +34,7 @@ impl Builder<'_> {
             }
         }
         for node in &mut graph.nodes {
-            let Some(pack) = node.operator.pack else {
+            let Some(Packing { pack, .. }) = node.operator.pack else {
                 continue;
             };
             // `indices` has the constant's index for each input that only this node reads. The

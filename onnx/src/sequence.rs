@@ -17,6 +17,11 @@ pub struct Sequence {
 }
 
 impl Sequence {
+    pub(crate) fn of(tensors: Vec<Tensor>) -> Self {
+        let bytes = tensors.iter().map(Tensor::bytes).fold(0, u64::saturating_add);
+        Self { tensors, bytes }
+    }
+
     /// The tensors in order.
     #[must_use]
     pub fn tensors(&self) -> &[Tensor] {
@@ -38,9 +43,8 @@ impl Tensor {
         if let Some(wrong) = types.find(is_wrong) {
             return Err(unsupported_type(wrong));
         }
-        let bytes = tensors.iter().map(Self::bytes).fold(0, u64::saturating_add);
         let dims = [tensors.len()];
-        let data = Data::Sequence(Arc::new(Sequence { tensors, bytes }));
+        let data = Data::Sequence(Arc::new(Sequence::of(tensors)));
         Self::from_data(dims, data)
     }
 

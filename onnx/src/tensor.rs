@@ -7,20 +7,20 @@ use half::{bf16, f16};
 
 use crate::error::{Result, trap, unsupported_type};
 use crate::shape::volume;
-use crate::{Dtype, Sequence};
+use crate::{Buffer, Dtype, Sequence};
 
 /// A Rust type that can be the element type of a [`Tensor`].
 pub trait Element: Clone + Default + PartialEq + Send + Sync + 'static {
     const DTYPE: Dtype;
     /// Wraps elements in the matching variant of [`Data`].
-    fn wrap(elements: Arc<Vec<Self>>) -> Data;
+    fn wrap(elements: Buffer<Self>) -> Data;
     /// Borrows the elements of `data`, if they have this type.
-    fn shared(data: &Data) -> Option<&Arc<Vec<Self>>>;
+    fn shared(data: &Data) -> Option<&Buffer<Self>>;
     /// Takes the elements out of `data`.
     ///
     /// # Errors
     /// Returns `data` unchanged if its elements have another type.
-    fn owned(data: Data) -> std::result::Result<Arc<Vec<Self>>, Data>;
+    fn owned(data: Data) -> std::result::Result<Buffer<Self>, Data>;
 }
 
 macro_rules! elements {
@@ -28,7 +28,7 @@ macro_rules! elements {
         /// The elements of a tensor in row-major order.
         #[derive(Clone, PartialEq, Debug)]
         pub enum Data {
-            $($(#[$doc])* $variant(Arc<Vec<$type>>),)+
+            $($(#[$doc])* $variant(Buffer<$type>),)+
             /// An ONNX sequence. It has one axis, and its elements are tensors.
             Sequence(Arc<Sequence>),
         }
@@ -46,7 +46,7 @@ macro_rules! elements {
             /// `len` zeros, false values or empty texts; a sequence is always empty.
             pub(crate) fn zeros(dtype: Dtype, len: usize) -> Self {
                 match dtype {
-                    $(Dtype::$variant => Self::$variant(Arc::new(vec![<$type>::default(); len])),)+
+                    $(Dtype::$variant => Self::$variant(vec![<$type>::default(); len].into()),)+
                     Dtype::Sequence => Self::Sequence(Arc::default()),
                 }
             }
@@ -54,8 +54,16 @@ macro_rules! elements {
             /// Whether another tensor shares these elements.
             pub(crate) fn is_shared(&self) -> bool {
                 match self {
-                    $(Self::$variant(elements) => Arc::strong_count(elements) > 1,)+
+                    $(Self::$variant(elements) => elements.is_shared(),)+
                     Self::Sequence(sequence) => Arc::strong_count(sequence) > 1,
+                }
+            }
+
+            /// Identifies the elements: it is equal for tensors that share them.
+            pub(crate) fn address(&self) -> usize {
+                match self {
+                    $(Self::$variant(elements) => elements.address(),)+
+                    Self::Sequence(sequence) => Arc::as_ptr(sequence).addr(),
                 }
             }
 
@@ -77,13 +85,13 @@ macro_rules! elements {
 
         $(impl Element for $type {
             const DTYPE: Dtype = Dtype::$variant;
-            fn wrap(elements: Arc<Vec<Self>>) -> Data {
+            fn wrap(elements: Buffer<Self>) -> Data {
                 Data::$variant(elements)
             }
-            fn shared(data: &Data) -> Option<&Arc<Vec<Self>>> {
+            fn shared(data: &Data) -> Option<&Buffer<Self>> {
                 if let Data::$variant(elements) = data { Some(elements) } else { None }
             }
-            fn owned(data: Data) -> std::result::Result<Arc<Vec<Self>>, Data> {
+            fn owned(data: Data) -> std::result::Result<Buffer<Self>, Data> {
                 if let Data::$variant(elements) = data { Ok(elements) } else { Err(data) }
             }
         })+
@@ -159,7 +167,7 @@ impl Tensor {
     /// # Errors
     /// If `dims` do not multiply to the number of elements.
     pub fn new<T: Element>(dims: impl Into<Vec<usize>>, elements: Vec<T>) -> Result<Self> {
-        Self::from_data(dims, T::wrap(Arc::new(elements)))
+        Self::from_data(dims, T::wrap(elements.into()))
     }
 
     /// A tensor of elements whose type is known only at run time.
@@ -178,7 +186,7 @@ impl Tensor {
     /// A scalar: a tensor without axes.
     #[must_use]
     pub fn scalar<T: Element>(value: T) -> Self {
-        let data = T::wrap(Arc::new(vec![value]));
+        let data = T::wrap(vec![value].into());
         Self { dims: Vec::new(), data }
     }
 
@@ -264,6 +272,6 @@ impl Tensor {
 }
 
 /// The elements as an owned vector: copied only if another tensor shares them.
-pub(crate) fn unshared<T: Clone>(elements: Arc<Vec<T>>) -> Vec<T> {
-    Arc::try_unwrap(elements).unwrap_or_else(|shared| shared.as_ref().clone())
+pub(crate) fn unshared<T: Clone>(elements: Buffer<T>) -> Vec<T> {
+    elements.try_unwrap().unwrap_or_else(|shared| shared.to_vec())
 }

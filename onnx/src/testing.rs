@@ -1,12 +1,12 @@
 //! Test helpers that build small models, usually of one node. Each model is encoded as an ONNX file
-//! and loaded with [`Model::load`], so tests also cover decoding and validation.
+//! and loaded as validators load it, so tests also cover decoding, validation and the [`Image`].
 
 use prost::Message;
 use prost::bytes::Bytes;
 
 use crate::error::Result;
 use crate::operator::{ML_OPSETS, OPSETS};
-use crate::{Budget, Dtype, Element, Limits, Model, Tensor, proto};
+use crate::{Budget, Dtype, Element, Image, Limits, Model, Tensor, proto};
 
 // Values of `AttributeProto.AttributeType`.
 const FLOAT: i32 = 1;
@@ -78,7 +78,9 @@ fn load(
         opset_import: opsets(opset, ml_opset),
         functions,
     };
-    Model::load(file.encode_to_vec(), &Limits::default())
+    let mut image = Vec::new();
+    Model::load(file.encode_to_vec(), &Limits::default())?.write_image(&mut image).unwrap();
+    Image::new(Image::leak(&image))?.open()
 }
 
 /// The `opset_import` list of a model or function.

@@ -11,7 +11,7 @@ use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
-use onnx::{Budget, Limits, Model, Tensor, ValueInfo};
+use onnx::{Budget, Image, Limits, Model, Tensor, ValueInfo};
 
 use crate::pack::{pack, u32_bytes};
 use crate::unpack::{read_u32, unpack};
@@ -58,6 +58,14 @@ pub(crate) fn order_inputs(
     model.inputs().iter().map(input).collect()
 }
 
+/// The model as validators run it: opened from its image. The image is never freed.
+fn through_image(model: Model) -> io::Result<Model> {
+    let mut bytes = Vec::new();
+    model.write_image(&mut bytes)?;
+    drop(model);
+    Image::new(Image::leak(&bytes)).and_then(|image| image.open()).map_err(io::Error::other)
+}
+
 /// Runs one model on packed inputs, which may come in any order.
 pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::Result<CaseResult> {
     let mut budget = budget(threads);
@@ -68,6 +76,7 @@ pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::
             return Ok(CaseResult { outcome: Outcome::Failed(error), fuel: 0, samples: 0 });
         }
     };
+    let model = through_image(model)?;
     let inputs = order_inputs(&model, named_inputs)?;
     let mut samples = DefaultHasher::new();
     let outcome = match model.run_sampled(inputs, &mut budget, &mut |bytes| samples.write(bytes)) {

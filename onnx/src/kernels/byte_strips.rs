@@ -4,7 +4,9 @@
 //! A step is one index of the inner dimension, that is, one column of the matrix.
 
 use super::vectorised;
+use crate::Buffer;
 use crate::convert::Number;
+use crate::image::stored;
 
 /// Maximum number of rows in a strip.
 pub(super) const BYTE_STRIP: usize = 4;
@@ -16,10 +18,12 @@ pub(crate) struct ByteStrips {
     pub(super) rows: usize,
     /// The number of i32 per row: half the steps, rounded up.
     pub(super) pairs: usize,
-    data: Vec<i32>,
+    data: Buffer<i32>,
     /// The sum of each row, needed to correct for the right operand's zero points.
-    pub(super) row_sums: Vec<i32>,
+    pub(super) row_sums: Buffer<i32>,
 }
+
+stored!(ByteStrips { rows, pairs, data, row_sums });
 
 impl ByteStrips {
     /// Packs a `[rows, steps]` matrix; `fill(row, to)` writes the values of one row.
@@ -41,7 +45,7 @@ impl ByteStrips {
             }
             row_sums.push(total);
         }
-        Self { rows, pairs, data, row_sums }
+        Self { rows, pairs, data: data.into(), row_sums: row_sums.into() }
     }
 
     /// The number of i32 in the packed form of a `[rows, steps]` matrix, including padding.

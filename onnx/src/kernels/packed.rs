@@ -3,9 +3,13 @@
 //! every processor; instruction sets differ in how many panels they process at a time.
 
 use std::borrow::Cow;
+use std::io;
 use std::ops::Range;
 
 use super::Matrix;
+use crate::Buffer;
+use crate::error::Result;
+use crate::image::{ImageReader, ImageWriter, Stored, read_weights};
 
 /// Columns of a panel: 16 f32 fill one cache line, or one 512-bit vector.
 pub(super) const PANEL_WIDTH: usize = 16;
@@ -36,11 +40,6 @@ impl AlignedRows {
         // the spare row; unaligned rows are only slower.
         let first = buffer.as_ptr().align_offset(Self::LINE_BYTES) % PANEL_WIDTH;
         Self { buffer, first }
-    }
-
-    #[inline(always)]
-    pub(super) fn get(&self) -> &[Row] {
-        self.buffer[self.first..].as_chunks().0
     }
 
     pub(super) fn get_mut(&mut self) -> &mut [Row] {
@@ -96,6 +95,18 @@ impl<'a> Strips<'a> {
         let height = height(self.rows - at * STRIP_HEIGHT);
         let strip = &self.data[at * STRIP_HEIGHT * self.steps..];
         (height, &strip[steps.start * height..steps.end * height])
+    }
+}
+
+impl Stored for Strips<'static> {
+    fn write(&self, image: &mut ImageWriter<'_>) -> io::Result<()> {
+        image.write(&(self.rows, self.steps))?;
+        image.write_weights(&self.data)
+    }
+
+    fn read(image: &mut ImageReader) -> Result<Self> {
+        let (rows, steps) = image.read()?;
+        Ok(Self { rows, steps, data: Cow::Borrowed(read_weights(image)?) })
     }
 }
 
@@ -163,7 +174,9 @@ pub(super) fn split_panels<R, const N: usize>(scratch: &[R], rows: usize) -> [&[
 pub(crate) struct Panels {
     steps: usize,
     columns: usize,
-    data: AlignedRows,
+    data: Buffer<f32>,
+    /// Index in `data` of the first row; see [`AlignedRows`].
+    first: usize,
 }
 
 impl Panels {
@@ -182,7 +195,13 @@ impl Panels {
             // `Matrix::panels` packs into its scratch argument, which here is the final storage.
             matrix.panels(at..at + 1, 0..steps, panel);
         }
-        Self { steps, columns, data }
+        Self { steps, columns, data: data.buffer.into(), first: data.first }
+    }
+
+    #[inline(always)]
+    fn packed_rows(&self) -> &[Row] {
+        let count = self.columns.div_ceil(PANEL_WIDTH) * (self.steps + 1);
+        &self.data[self.first..].as_chunks().0[..count]
     }
 
     pub(crate) fn rows(&self) -> usize {
@@ -191,6 +210,18 @@ impl Panels {
 
     pub(crate) fn columns(&self) -> usize {
         self.columns
+    }
+}
+
+impl Stored for Panels {
+    fn write(&self, image: &mut ImageWriter<'_>) -> io::Result<()> {
+        image.write(&(self.steps, self.columns))?;
+        image.write_weights(self.packed_rows())
+    }
+
+    fn read(image: &mut ImageReader) -> Result<Self> {
+        let (steps, columns) = image.read()?;
+        Ok(Self { steps, columns, data: image.read()?, first: 0 })
     }
 }
 
@@ -204,7 +235,7 @@ impl Columns for Panels {
         rows: Range<usize>,
         _: &'s mut [Row],
     ) -> [&'s [Row]; PACKED_PANELS_MAX] {
-        let data = self.data.get();
+        let data = self.packed_rows();
         std::array::from_fn(|at| match panels.start + at {
             panel if panel < panels.end => &data[panel * (self.steps + 1)..][rows.clone()],
             _ => &[],

@@ -32,7 +32,7 @@ pub(crate) use flow::sequence::stacked;
 pub(crate) use generators::constant::constant_of;
 
 /// The operator table: the rows of each family.
-pub(crate) const FAMILIES: &[&[Operator]] = &[
+pub(crate) static FAMILIES: &[&[Operator]] = &[
     elementwise::activation::OPERATORS,
     image::affine_grid::OPERATORS,
     elementwise::arithmetic::OPERATORS,
@@ -117,6 +117,18 @@ pub(crate) fn operator_of(domain: Domain, name: &str, opset: i64) -> Option<&'st
     });
     let rows = ROWS.get(&(domain, name))?;
     rows.iter().copied().find(|row| (row.opsets.0..=row.opsets.1).contains(&opset))
+}
+
+/// The position of an operator's row in the table: that of its family, and its own within it.
+pub(crate) fn number_of(operator: &Operator) -> Option<(usize, usize)> {
+    let position = |family: &[Operator]| family.iter().position(|row| std::ptr::eq(row, operator));
+    FAMILIES.iter().enumerate().find_map(|(at, family)| Some((at, position(family)?)))
+}
+
+/// The row that has this [`number_of`].
+pub(crate) fn numbered(number: Option<(usize, usize)>) -> Option<&'static Operator> {
+    let (family, row) = number?;
+    FAMILIES.get(family)?.get(row)
 }
 
 #[cfg(test)]

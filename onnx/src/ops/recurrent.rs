@@ -35,7 +35,9 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(3, 6)
         .outputs(2)
         .attributes(&[ALPHA, BETA, ACTIVATIONS, CLIP, DIRECTION, HIDDEN_SIZE, LAYOUT])
-        .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Plain, Weights::new)),
+        .pack::<LayerWeights<f32>>(|_, constants, claim| {
+            pack_constants(constants, claim, Cell::Plain, Weights::new)
+        }),
     operator("GRU", |call| call.run_widened(|call| run(call, Cell::Gru)))
         .inputs(3, 6)
         .outputs(2)
@@ -49,7 +51,9 @@ pub(super) const OPERATORS: &[Operator] = &[
             LAYOUT,
             attribute("linear_before_reset", Kind::Int),
         ])
-        .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Gru, Weights::new)),
+        .pack::<LayerWeights<f32>>(|_, constants, claim| {
+            pack_constants(constants, claim, Cell::Gru, Weights::new)
+        }),
     operator("LSTM", |call| call.run_widened(|call| run(call, Cell::Lstm)))
         .inputs(3, 8)
         .outputs(3)
@@ -63,7 +67,9 @@ pub(super) const OPERATORS: &[Operator] = &[
             LAYOUT,
             attribute("input_forget", Kind::Int),
         ])
-        .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Lstm, Weights::new)),
+        .pack::<LayerWeights<f32>>(|_, constants, claim| {
+            pack_constants(constants, claim, Cell::Lstm, Weights::new)
+        }),
     operator("DynamicQuantizeLSTM", |call| {
         run_layer(call, Cell::Lstm, call.elements(0)?, pack_quantized)
     })
@@ -80,7 +86,9 @@ pub(super) const OPERATORS: &[Operator] = &[
         HIDDEN_SIZE,
         attribute("input_forget", Kind::Int),
     ])
-    .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Lstm, pack_quantized)),
+    .pack::<LayerWeights<f32>>(|_, constants, claim| {
+        pack_constants(constants, claim, Cell::Lstm, pack_quantized)
+    }),
 ];
 
 const F32: Types = Types::of(&[Dtype::F32]);

@@ -35,10 +35,17 @@ fn assert_close(name: &str, found: &Tensor, expected: &Tensor) {
     }
 }
 
-#[test]
-fn models_give_their_known_outputs() {
+/// A model with inputs, and the outputs that they must give.
+pub(crate) struct Vector {
+    pub(crate) name: String,
+    pub(crate) model: Model,
+    pub(crate) inputs: Vec<Tensor>,
+    expected: Vec<(String, Tensor)>,
+}
+
+pub(crate) fn vectors() -> impl Iterator<Item = Vector> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors");
-    for entry in std::fs::read_dir(folder).unwrap() {
+    std::fs::read_dir(folder).unwrap().map(|entry| {
         let path = entry.unwrap().path();
         let file = std::fs::read(&path).unwrap();
         let mut file = file.as_slice();
@@ -49,12 +56,18 @@ fn models_give_their_known_outputs() {
             let index = named_inputs.iter().position(|(input_name, _)| input_name == name);
             named_inputs.swap_remove(index.unwrap()).1
         };
-        let inputs = model.inputs().iter().map(|input| take_input(&input.name));
-        let inputs = inputs.collect();
-        let outputs = model.run(inputs, &mut Budget::new(1 << 30, 1 << 30));
+        let inputs = model.inputs().iter().map(|input| take_input(&input.name)).collect();
         let expected = unpack(&mut expected).unwrap();
-        for (found, (name, expected)) in outputs.unwrap().iter().zip(&expected) {
-            assert_close(&format!("{} {name}", path.display()), found, expected);
+        Vector { name: path.display().to_string(), model, inputs, expected }
+    })
+}
+
+#[test]
+fn models_give_their_known_outputs() {
+    for Vector { name, model, inputs, expected } in vectors() {
+        let outputs = model.run(inputs, &mut Budget::new(1 << 30, 1 << 30));
+        for (found, (output, expected)) in outputs.unwrap().iter().zip(&expected) {
+            assert_close(&format!("{name} {output}"), found, expected);
         }
     }
 }

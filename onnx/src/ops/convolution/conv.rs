@@ -10,6 +10,7 @@
 use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
 use crate::graph::Node;
+use crate::image::stored;
 use crate::kernels::{Matrix, MatrixElement, Strips, convolve, share_pieces, slide};
 use crate::operator::{Claim, Kind, Operator, Prepared, attribute, operator};
 use crate::shape::volume;
@@ -30,7 +31,7 @@ pub(crate) const OPERATORS: &[Operator] = &[operator("Conv", |call| call.run_wid
         attribute("pads", Kind::Ints),
         attribute("strides", Kind::Ints),
     ])
-    .pack(pack_filters)];
+    .pack::<Filters>(pack_filters)];
 
 /// Minimum number of filters at which a group with a single channel is computed as a matrix product.
 /// It affects speed and fuel, but not the results.
@@ -87,6 +88,8 @@ struct Filters {
     dims: Vec<usize>,
     groups: Vec<Strips<'static>>,
 }
+
+stored!(Filters { dims, groups });
 
 /// Packs constant f32 weights at load time if the convolution will run as a matrix product.
 fn pack_filters(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {

@@ -3,13 +3,11 @@
 //! An operator's function is inlined into a vectorised loop only for f32; f16 and bf16 are computed as f32. For other
 //! types, all operators share one loop, which makes an indirect call per element.
 
-use std::sync::Arc;
-
 use crate::call::Call;
 use crate::error::{Result, unsupported_type};
 use crate::kernels::vectorised_with;
 use crate::tensor::{Data, Element};
-use crate::{Dtype, Tensor};
+use crate::{Buffer, Dtype, Tensor};
 
 /// Extra price per element of an indirect call, compared with a vectorised loop.
 const CALL_MILLIFUEL: u64 = 1_500;
@@ -37,10 +35,10 @@ pub(crate) fn take_input(call: &mut Call<'_>) -> Result<(Vec<usize>, Data)> {
 /// a time.
 fn map_pieces<T: Element>(
     dims: Vec<usize>,
-    elements: Arc<Vec<T>>,
+    elements: Buffer<T>,
     f: &dyn Fn(&mut [T]),
 ) -> Result<Vec<Tensor>> {
-    let mapped = match Arc::try_unwrap(elements) {
+    let mapped = match elements.try_unwrap() {
         Ok(mut owned) => {
             f(&mut owned);
             owned
@@ -61,7 +59,7 @@ fn map_pieces<T: Element>(
 /// Applies a function to each element.
 pub(crate) fn map_elements<T: Element + Copy>(
     dims: Vec<usize>,
-    elements: Arc<Vec<T>>,
+    elements: Buffer<T>,
     f: &dyn Fn(T) -> T,
 ) -> Result<Vec<Tensor>> {
     map_pieces(dims, elements, &|piece| {

@@ -4,8 +4,6 @@
 //! inlined into a vectorised loop (`Pair::map`); so is i32 arithmetic, in which quantised models
 //! add biases. Otherwise the function is called through a pointer (`Pair::map_each`).
 
-use std::sync::Arc;
-
 use super::map::{PIECE, charge_calls};
 use crate::call::Call;
 use crate::error::Result;
@@ -134,12 +132,10 @@ impl Pair {
         update_right: UpdateFn<'_, T>,
     ) -> Result<Tensor> {
         let dims = self.dims;
-        let is_unshared =
-            |tensor: &Tensor| T::shared(tensor.data()).map(Arc::strong_count) == Some(1);
         // Prefers a tensor that can be overwritten, then one with the dimensions of the output.
         let preference = |tensor: &Tensor| {
             let has_output_dims = tensor.dims() == dims;
-            (has_output_dims && is_unshared(tensor), has_output_dims)
+            (has_output_dims && !tensor.data().is_shared(), has_output_dims)
         };
         let (target, other, update_row) = if preference(&self.right) > preference(&self.left) {
             (self.right, self.left, update_right)

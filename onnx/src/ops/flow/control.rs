@@ -28,7 +28,7 @@ const LOOP: Operator = operator("Loop", run_loop)
     .prepare(check_loop);
 
 /// Checks that both branches take no inputs and return as many outputs as the node.
-fn check_branches(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn check_branches(node: &Node) -> Result<Prepared> {
     for name in ["then_branch", "else_branch"] {
         let branch = node.attributes.graph(name)?;
         let (inputs, outputs) = (branch.inputs.len(), branch.outputs.len());
@@ -47,7 +47,7 @@ fn run_if(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Checks the signature of a loop's body. Its inputs are the iteration number, the condition and the states; its
 /// outputs are the next condition, the next states, and a slice for each scan output.
-fn check_loop(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn check_loop(node: &Node) -> Result<Prepared> {
     let body = node.attributes.graph("body")?;
     let (inputs, outputs) = (body.inputs.len(), body.outputs.len());
     if inputs != node.inputs.len().max(2)

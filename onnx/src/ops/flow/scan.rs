@@ -62,7 +62,7 @@ struct Plan {
 
 /// Reads the attributes and checks the signature of the body. The body must take the states and a
 /// slice of each scan input, and return the next states and a slice of each scan output.
-fn prepare_plan(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_plan(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let body = attributes.graph("body")?;
     let (inputs, outputs) = (body.inputs.len(), body.outputs.len());

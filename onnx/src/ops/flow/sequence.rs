@@ -118,7 +118,7 @@ fn at(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Checks at load time that the body of `SequenceMap` has as many inputs and outputs as the node,
 /// and that the node omits no input.
-fn check_body(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn check_body(node: &Node) -> Result<Prepared> {
     if let Some(at) = node.inputs.iter().position(Option::is_none) {
         return Err(bad_model(format!("input {at} is missing")));
     }

@@ -18,7 +18,10 @@ use super::product_cost::reserve_products;
 const TYPES: Types = FLOATS.union(Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]));
 
 pub(crate) const OPERATORS: &[Operator] = &[
-    operator("MatMul", |call| call.run_widened(matmul)).types(TYPES).inputs(2, 2).pack(pack_right),
+    operator("MatMul", |call| call.run_widened(matmul))
+        .types(TYPES)
+        .inputs(2, 2)
+        .pack::<Panels>(pack_right),
     operator("Gemm", |call| call.run_widened(gemm))
         .types(TYPES)
         .inputs(2, 3)
@@ -28,7 +31,7 @@ pub(crate) const OPERATORS: &[Operator] = &[
             attribute("transA", Kind::Int),
             attribute("transB", Kind::Int),
         ])
-        .pack(pack_right),
+        .pack::<Panels>(pack_right),
 ];
 
 /// Minimum number of columns for packing the right operand. Narrower matrices would be mostly padding.

@@ -105,14 +105,14 @@ impl Encoding {
 }
 
 /// `LabelEncoder` of operator set 1: maps between texts and their indices in a list.
-fn prepare_class_list(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_class_list(node: &Node) -> Result<Prepared> {
     let texts = list(&node.attributes, "classes_strings")?;
     let indices = (0..).take(texts.len()).collect::<Vec<i64>>();
     bidirectional(&node.attributes, &texts, &Tensor::new([texts.len()], indices)?)
 }
 
 /// `CategoryMapper`: maps between the texts and the integers of two parallel lists.
-fn prepare_category_mapper(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_category_mapper(node: &Node) -> Result<Prepared> {
     let texts = list(&node.attributes, "cats_strings")?;
     let numbers = list(&node.attributes, "cats_int64s")?;
     bidirectional(&node.attributes, &texts, &numbers)
@@ -127,7 +127,7 @@ fn bidirectional(attributes: &Attributes, texts: &Tensor, numbers: &Tensor) -> R
 }
 
 /// `LabelEncoder` from operator set 2 on: maps a list of keys to a parallel list of values.
-fn prepare_key_values(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_key_values(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let one_of = |names: [&str; 4]| {
         let lists = names.iter().filter_map(|name| list(attributes, name).ok());
@@ -145,7 +145,6 @@ fn prepare_key_values(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         None => read_default(attributes, values.dtype())?,
     };
     let encoding = Encoding::new(&keys, &values, &default_value)?;
-    node.attributes.clear();
     Ok(Some(Box::new(vec![encoding])))
 }
 
@@ -202,7 +201,7 @@ fn encode(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 /// Prepares a pair of the categories' lookup table and the number of categories.
-fn prepare_one_hot(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_one_hot(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let lists = [list(attributes, "cats_int64s"), list(attributes, "cats_strings")];
     let mut lists = lists.into_iter().flatten().filter(|list| !list.is_empty());

@@ -100,7 +100,7 @@ impl Linear {
     }
 }
 
-fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_classifier(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_ints", "classlabels_strings")?;
     // As in onnxruntime, the intercepts give the number of scores, so a classifier must have them.
@@ -141,7 +141,7 @@ fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![select_labels(call, &linear.labels, &predicted)?, Tensor::new(dims, scores)?])
 }
 
-fn prepare_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_regressor(node: &Node) -> Result<Prepared> {
     let targets = to_usize(node.attributes.int("targets").unwrap_or(1))?;
     let unused_labels = Tensor::scalar(0_i64);
     let mut linear = Linear::of(&node.attributes, targets, unused_labels)?;

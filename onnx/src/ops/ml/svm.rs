@@ -73,7 +73,7 @@ struct Classifier {
     sigmoids: Vec<[f32; 2]>,
 }
 
-fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_classifier(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_ints", "classlabels_strings")?;
     let counts = attributes.int_list("vectors_per_class").unwrap_or_default();
@@ -188,7 +188,7 @@ struct Regressor {
     one_class: bool,
 }
 
-fn prepare_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_regressor(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let count = to_usize(attributes.int("n_supports").unwrap_or(0))?;
     let coefficients = floats(attributes, "coefficients");

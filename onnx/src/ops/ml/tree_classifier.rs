@@ -34,7 +34,7 @@ struct SingleScore {
 }
 
 /// Reads the trees and labels at load time, then drops the attributes to free their memory.
-pub(super) fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+pub(super) fn prepare_classifier(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_int64s", "classlabels_strings")?;
     let transform = Transform::of(attributes)?;
@@ -73,7 +73,6 @@ pub(super) fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepar
             false => FirstScore::Negated,
         },
     });
-    node.attributes.clear();
     Ok(Some(Box::new(Classifier { forest, labels, base, transform, single_score })))
 }
 

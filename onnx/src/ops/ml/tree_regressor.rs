@@ -22,7 +22,7 @@ struct Regressor {
 }
 
 /// Reads the attributes of `TreeEnsembleRegressor`, then drops them to free their memory.
-pub(super) fn prepare_tree_ensemble_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+pub(super) fn prepare_tree_ensemble_regressor(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let targets = to_usize(attributes.int("n_targets").unwrap_or(0))?;
     let names = VoteNames {
@@ -48,12 +48,11 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &mut Node, _: &[Tensor]) -> 
         base,
         transform: Transform::of(attributes)?.for_targets(targets)?,
     };
-    node.attributes.clear();
     Ok(Some(Box::new(regressor)))
 }
 
 /// Reads the attributes of `TreeEnsemble`, then drops them to free their memory.
-pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+pub(super) fn prepare_tree_ensemble(node: &Node) -> Result<Prepared> {
     // Both lists are indexed by the integer value of their attribute.
     const TRANSFORMS: [Transform; 5] = [
         Transform::None,
@@ -78,7 +77,6 @@ pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Pre
         base: Vec::new(),
         transform: transform.for_targets(targets)?,
     };
-    node.attributes.clear();
     Ok(Some(Box::new(regressor)))
 }
 

@@ -18,6 +18,7 @@ use crate::convert::Number;
 use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
 use crate::graph::Node;
+use crate::image::stored;
 use crate::kernels::{
     Byte, BytePanels, ByteProduct, ByteRow, ByteStrips, ConvertSums, Matrix, byte_rows, pack_bytes,
     subtract_zero_point,
@@ -27,8 +28,8 @@ use crate::ops::linear_algebra::matmul::Batch;
 use crate::ops::linear_algebra::product_cost::charge_products;
 use crate::shape::{Run, Runs, volume};
 use crate::tensor::by_type;
-use crate::{Dtype, Tensor};
-use convolution::{convolve, pack_filters, quantized_convolve};
+use crate::{Buffer, Dtype, Tensor};
+use convolution::{Filters, convolve, pack_filters, quantized_convolve};
 use requantize::{Requantization, ScaleInputs, check_zero_points, read_zero_points, zero_at};
 
 /// Element types of quantised numbers.
@@ -39,24 +40,24 @@ pub(crate) const OPERATORS: &[Operator] = &[
         .since(10)
         .types(BYTES)
         .inputs(2, 4)
-        .pack(|node, constants, claim| pack_right(node, constants, claim, UNSCALED)),
+        .pack::<PackedRight>(|node, constants, claim| pack_right(node, constants, claim, UNSCALED)),
     operator("QLinearMatMul", quantized_matmul)
         .since(10)
         .types(BYTES)
         .inputs(8, 8)
-        .pack(|node, constants, claim| pack_right(node, constants, claim, SCALED)),
+        .pack::<PackedRight>(|node, constants, claim| pack_right(node, constants, claim, SCALED)),
     operator("ConvInteger", convolve)
         .since(10)
         .types(BYTES)
         .inputs(2, 4)
         .attributes(CONV_ATTRIBUTES)
-        .pack(|node, constants, claim| pack_filters(node, constants, claim, UNSCALED)),
+        .pack::<Filters>(|node, constants, claim| pack_filters(node, constants, claim, UNSCALED)),
     operator("QLinearConv", quantized_convolve)
         .since(10)
         .types(BYTES)
         .inputs(8, 9)
         .attributes(CONV_ATTRIBUTES)
-        .pack(|node, constants, claim| pack_filters(node, constants, claim, SCALED)),
+        .pack::<Filters>(|node, constants, claim| pack_filters(node, constants, claim, SCALED)),
     operator("QGemm", quantized_gemm)
         .microsoft()
         .types(BYTES)
@@ -66,7 +67,7 @@ pub(crate) const OPERATORS: &[Operator] = &[
             attribute("transA", Kind::Int),
             attribute("transB", Kind::Int),
         ])
-        .pack(|node, constants, claim| pack_right(node, constants, claim, SCALED)),
+        .pack::<PackedRight>(|node, constants, claim| pack_right(node, constants, claim, SCALED)),
 ];
 
 const CONV_ATTRIBUTES: &[AttributeSpec] = &[
@@ -110,11 +111,13 @@ pub(crate) const PACK_MILLIFUEL: u64 = 1_000;
 struct PackedRight {
     dims: Vec<usize>,
     /// The packed rows of all matrices, one matrix after another.
-    rows: Vec<ByteRow>,
+    rows: Buffer<ByteRow>,
     rows_per_matrix: usize,
     /// The zero point of all columns, or one for each, as [`stored_zeros`] returns them.
-    zeros: Vec<i32>,
+    zeros: Buffer<i32>,
 }
+
+stored!(PackedRight { dims, rows, rows_per_matrix, zeros });
 
 impl PackedRight {
     /// `zeros` has one zero point, or one for each column. Only a single matrix can be `transposed`.
@@ -131,7 +134,8 @@ impl PackedRight {
             _ => (tensor.len(), 1, tensor.dims().to_vec()),
         };
         if tensor.is_empty() {
-            return Ok(Self { dims, rows: Vec::new(), rows_per_matrix: 0, zeros: vec![0] });
+            let (rows, zeros) = (Vec::new().into(), vec![0].into());
+            return Ok(Self { dims, rows, rows_per_matrix: 0, zeros });
         }
         let (matrix_len, rows_per_matrix) = (steps * columns, byte_rows(steps, columns));
         let row_count = (tensor.len() / matrix_len).saturating_mul(rows_per_matrix);
@@ -148,7 +152,7 @@ impl PackedRight {
             }
             stored_zeros(&elements[..], zeros)
         });
-        Ok(Self { dims, rows, rows_per_matrix, zeros })
+        Ok(Self { dims, rows: rows.into(), rows_per_matrix, zeros: zeros.into() })
     }
 
     /// The matrix with index `at` in the batch. `steps` is its number of rows before packing.

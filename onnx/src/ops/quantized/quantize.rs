@@ -1,7 +1,7 @@
 //! `QuantizeLinear`, `DequantizeLinear` and `DynamicQuantizeLinear`: conversion between
 //! floating-point numbers and 8- or 16-bit integers with a scale and a zero point.
 
-use super::scales::{ScaleAndZero, apply_scales, read_scales};
+use super::scales::{Blocks, ScaleAndZero, apply_scales, read_scales};
 use crate::call::Call;
 use crate::convert::{Number, cast};
 use crate::dtype::Types;
@@ -82,7 +82,7 @@ fn quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(unsupported_type(precision));
     }
     let elements = call.reserve_output(input.dims(), to)?;
-    let (scale_dims, mut scales) = read_scales(call, input.dims(), precision)?;
+    let (scale_dims, mut scales) = read_scales(call, Blocks::of(call), input.dims(), precision)?;
     if (input.dtype(), precision) == (Dtype::F32, Dtype::F32) {
         return Ok(vec![quantized(call, &input, &scale_dims, &scales, to)?]);
     }
@@ -126,7 +126,11 @@ fn quantized(
 }
 
 /// `DequantizeLinear`: `(x - zero) · scale`.
-pub(crate) fn dequantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+fn dequantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    dequantize_blocks(call, Blocks::of(call))
+}
+
+pub(super) fn dequantize_blocks(call: &Call<'_>, blocks: Blocks) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let to = call.dtype("output_dtype")?.unwrap_or(call.input(1)?.dtype());
     let zero_dtype = call.optional(2).map_or(input.dtype(), Tensor::dtype);
@@ -137,7 +141,7 @@ pub(crate) fn dequantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let elements = call.reserve_output(input.dims(), to)?;
     call.reserve_scratch(elements, Dtype::F32)?;
-    let (scale_dims, scales) = read_scales(call, input.dims(), Dtype::F32)?;
+    let (scale_dims, scales) = read_scales(call, blocks, input.dims(), Dtype::F32)?;
     let numbers = match input.dtype() {
         Dtype::I8 => apply_scales(call, input, &scale_dims, &scales, dequantize_element::<i8>),
         Dtype::U8 => apply_scales(call, input, &scale_dims, &scales, dequantize_element::<u8>),

@@ -1,8 +1,8 @@
 //! `GatherBlockQuantized`: gathers and dequantises rows of a block-quantised table, such as the token
 //! embeddings of a language model.
 
-use super::quantize::dequantize;
-use crate::attributes::AttributeValue;
+use super::quantize::dequantize_blocks;
+use super::scales::Blocks;
 use crate::call::Call;
 use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
@@ -24,7 +24,7 @@ pub(crate) const OPERATORS: &[Operator] = &[operator("GatherBlockQuantized", gat
         attribute("gather_axis", Kind::Int),
         attribute("quantize_axis", Kind::Int),
     ])
-    .prepare(prepare_blocks)];
+    .prepare(check_axes)];
 
 /// onnxruntime's default for the attribute `block_size`.
 const DEFAULT_BLOCK_SIZE: i64 = 128;
@@ -32,18 +32,12 @@ const DEFAULT_BLOCK_SIZE: i64 = 128;
 /// Price of unpacking one 4-bit value.
 const NIBBLE_MILLIFUEL: u64 = 1_000;
 
-/// Checks the axes, and sets the attributes that `dequantize` reads when it runs on the gathered rows.
-fn prepare_blocks(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
-    let attributes = &mut node.attributes;
-    let axes = ["gather_axis", "quantize_axis"].map(|name| attributes.int(name));
+fn check_axes(node: &Node) -> Result<Prepared> {
+    let axes = ["gather_axis", "quantize_axis"].map(|name| node.attributes.int(name));
     // The table must be gathered along its first axis and quantised along its second.
     if !matches!(axes, [None | Some(0 | -2), None | Some(1 | -1)]) {
         return Err(unsupported("gather_axis != 0 or quantize_axis != 1"));
     }
-    if attributes.int("block_size").is_none() {
-        attributes.insert("block_size", AttributeValue::Int(DEFAULT_BLOCK_SIZE))?;
-    }
-    attributes.insert("axis", AttributeValue::Int(-1))?;
     Ok(None)
 }
 
@@ -76,7 +70,8 @@ fn gather_rows(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     // Replaces the inputs by those that `DequantizeLinear` expects.
     call.inputs = vec![Some(values), Some(scales), zeros];
-    dequantize(call)
+    let size = call.int("block_size").unwrap_or(DEFAULT_BLOCK_SIZE);
+    dequantize_blocks(call, Blocks { axis: -1, size })
 }
 
 fn width_of(rows: &Tensor) -> usize {

@@ -37,8 +37,9 @@ pub(crate) fn apply_scales<T: Element + Copy, U: Element>(
 /// Reads the node's scales (input 1), rounded to the type `precision`, and its zero points (input
 /// 2). Returns a shape that broadcasts to `dims`, the shape of the data, and the pairs in that
 /// shape: a single pair, one for each index of an axis, or, for blocks, one for each element.
-pub(crate) fn read_scales(
+pub(super) fn read_scales(
     call: &Call<'_>,
+    blocks: Blocks,
     dims: &[usize],
     precision: Dtype,
 ) -> Result<(Vec<usize>, Vec<ScaleAndZero>)> {
@@ -68,8 +69,8 @@ pub(crate) fn read_scales(
     if scales.len() == 1 {
         return Ok((Vec::new(), scales));
     }
-    let axis = normalize_axis(call.int("axis").unwrap_or(1), dims.len())?;
-    let block = to_usize(call.int("block_size").unwrap_or(0))?;
+    let axis = normalize_axis(blocks.axis, dims.len())?;
+    let block = to_usize(blocks.size)?;
     let mut scale_dims = vec![1; dims.len()];
     if block == 0 {
         scale_dims[axis] = dims[axis];
@@ -107,4 +108,19 @@ fn repeat_per_block(
         }
     }
     out
+}
+
+/// The axis along which scales change, and the number of elements that share one; 0 if the scales
+/// have only that axis.
+#[derive(Clone, Copy)]
+pub(super) struct Blocks {
+    pub(super) axis: i64,
+    pub(super) size: i64,
+}
+
+impl Blocks {
+    /// The attributes of `QuantizeLinear` and `DequantizeLinear`.
+    pub(super) fn of(call: &Call<'_>) -> Self {
+        Self { axis: call.int("axis").unwrap_or(1), size: call.int("block_size").unwrap_or(0) }
+    }
 }

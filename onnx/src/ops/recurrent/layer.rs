@@ -104,7 +104,7 @@ impl<'a, T: StateElement> Layer<'a, T> {
         direction: usize,
         reverse: bool,
         inputs: Matrix<'_, T>,
-        [input_weights, state_weights]: [&[Box<dyn PackedMatrix<T>>]; 2],
+        [input_weights, state_weights]: [&[T::Packed]; 2],
         activations: &[Activation<T>],
         all_states: &mut [T],
     ) {
@@ -178,7 +178,7 @@ impl<'a, T: StateElement> Layer<'a, T> {
         &mut self,
         step: usize,
         reverse: bool,
-        weights: &[Box<dyn PackedMatrix<T>>],
+        weights: &[T::Packed],
         biases: &[T],
         gates: Gates<'_, T>,
     ) {

@@ -2,27 +2,30 @@
 //! rest of the layer runs as for an f32 `LSTM`.
 
 use super::sequence::Cell;
-use super::weights::{Inputs, PackedMatrix, W, Weights};
-use crate::Dtype;
+use super::weights::{Inputs, PackedForF32, PackedMatrix, W, Weights};
 use crate::convert::{Number, cast};
 use crate::error::{Result, trap, unsupported_type};
+use crate::image::stored;
 use crate::kernels::{BytePanels, ByteProduct, ByteRow, ByteStrips, Matrix, byte_rows, pack_bytes};
 use crate::math::nearest;
 use crate::operator::Claim;
 use crate::ops::quantized::integer::stored_zeros;
 use crate::ops::quantized::quantize::scale_for_range;
 use crate::tensor::by_type;
+use crate::{Buffer, Dtype};
 
 /// A quantised weight matrix. `multiply` quantises its left operand as `DynamicQuantizeLinear`
 /// does, and multiplies the integer sums by the product of both scales. All rows of the operand
 /// share one scale, so a sequence's result depends on the rest of the batch, including padding.
-struct Quantized {
+pub(super) struct Quantized {
     /// The weights, packed for the 8-bit kernel.
-    rows: Vec<ByteRow>,
+    rows: Buffer<ByteRow>,
     /// One zero point and scale for all columns, or one for each.
-    zeros: Vec<i32>,
-    scales: Vec<f32>,
+    zeros: Buffer<i32>,
+    scales: Buffer<f32>,
 }
+
+stored!(Quantized { rows, zeros, scales });
 
 impl PackedMatrix<f32> for Quantized {
     fn multiply(&self, left: Matrix<'_, f32>, out: &mut [f32], threads: usize) {
@@ -103,9 +106,8 @@ pub(super) fn pack_quantized(
         for (from, (scales, zeros)) in elements.chunks_exact(gates * depth).zip(parameters) {
             let mut rows = vec![ByteRow::default(); row_count];
             pack_bytes(Matrix::new(from, depth, gates), &mut rows);
-            let (zeros, scales) = (stored_zeros(from, zeros), scales.to_vec());
-            let matrix = Quantized { rows, zeros, scales };
-            matrices.push(Box::new(matrix) as Box<dyn PackedMatrix<f32>>);
+            let (zeros, scales) = (stored_zeros(from, zeros).into(), scales.to_vec().into());
+            matrices.push(PackedForF32::Bytes(Quantized { rows: rows.into(), zeros, scales }));
         }
     });
     Ok(Weights { dims, matrices })

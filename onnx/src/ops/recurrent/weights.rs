@@ -1,8 +1,10 @@
 //! Weights of recurrent layers. They are packed (copied into the layout that the matrix kernel
 //! reads) once, and then reused in the product of every time step.
 
+use super::quantized::Quantized;
 use super::sequence::Cell;
 use crate::error::{Result, trap};
+use crate::image::stored;
 use crate::kernels::{Matrix, MatrixElement, Panels, multiply, multiply_packed};
 use crate::math::Real;
 use crate::operator::Claim;
@@ -26,46 +28,54 @@ pub(super) trait PackedMatrix<T>: Send + Sync {
 
 /// An element type of recurrent layers.
 pub(super) trait StateElement: Real + MatrixElement {
+    type Packed: PackedMatrix<Self>;
+
     /// Packs the transpose of a matrix.
-    fn transposed(
-        matrix: Matrix<'_, Self>,
-        claim: Claim<'_>,
-    ) -> Result<Box<dyn PackedMatrix<Self>>>;
+    fn transposed(matrix: Matrix<'_, Self>, claim: Claim<'_>) -> Result<Self::Packed>;
 }
 
 impl StateElement for f32 {
-    fn transposed(
-        matrix: Matrix<'_, Self>,
-        claim: Claim<'_>,
-    ) -> Result<Box<dyn PackedMatrix<Self>>> {
+    type Packed = PackedForF32;
+
+    fn transposed(matrix: Matrix<'_, Self>, claim: Claim<'_>) -> Result<Self::Packed> {
         claim(Panels::elements(matrix.columns, matrix.rows), Dtype::F32)?;
-        Ok(Box::new(Panels::new(matrix.transposed())))
+        Ok(PackedForF32::Floats(Panels::new(matrix.transposed())))
     }
 }
 
-impl PackedMatrix<f32> for Panels {
+/// The weights of a layer that computes in f32.
+pub(super) enum PackedForF32 {
+    Floats(Panels),
+    Bytes(Quantized),
+}
+
+stored!(PackedForF32 { 0: Floats, 1: Bytes });
+
+impl PackedMatrix<f32> for PackedForF32 {
     fn multiply(&self, left: Matrix<'_, f32>, out: &mut [f32], threads: usize) {
-        multiply_packed(left, self, out, threads);
+        match self {
+            Self::Floats(panels) => multiply_packed(left, panels, out, threads),
+            Self::Bytes(quantized) => quantized.multiply(left, out, threads),
+        }
     }
 }
 
 impl StateElement for f64 {
-    fn transposed(
-        matrix: Matrix<'_, Self>,
-        claim: Claim<'_>,
-    ) -> Result<Box<dyn PackedMatrix<Self>>> {
+    type Packed = RowMajor;
+
+    fn transposed(matrix: Matrix<'_, Self>, claim: Claim<'_>) -> Result<Self::Packed> {
         claim(matrix.rows.saturating_mul(matrix.columns), Dtype::F64)?;
         let rows = matrix.data.chunks_exact(matrix.columns.max(1)).take(matrix.rows);
         let by_column = (0..matrix.columns).flat_map(|at| rows.clone().map(move |row| row[at]));
         let columns = matrix.rows;
         let mut data = Vec::with_capacity(matrix.columns * columns);
         data.extend(by_column);
-        Ok(Box::new(RowMajor { data, columns }))
+        Ok(RowMajor { data, columns })
     }
 }
 
 /// A plain row-major matrix. It is used for f64, which has no packed kernel.
-struct RowMajor {
+pub(super) struct RowMajor {
     data: Vec<f64>,
     columns: usize,
 }
@@ -80,11 +90,13 @@ impl PackedMatrix<f64> for RowMajor {
 /// `W` or `R`, packed as transposed matrices. `dims` is `[directions, gates, depth]`, where `gates`
 /// counts the gates of all hidden units, and `depth` is the inner dimension of the product (input
 /// or hidden size).
-pub(super) struct Weights<T> {
+pub(super) struct Weights<T: StateElement> {
     pub(super) dims: [usize; 3],
     /// One matrix for each direction, except that the `R` of a GRU has two (see `Cell::parts`).
-    pub(super) matrices: Vec<Box<dyn PackedMatrix<T>>>,
+    pub(super) matrices: Vec<T::Packed>,
 }
+
+stored!(Weights<f32> { dims, matrices });
 
 /// The packed `[W, R]`. Constant weights can be packed at load time, and the rest is packed in each
 /// run; both steps leave `None` for the weights that the other one packs.
@@ -128,11 +140,9 @@ impl<T: StateElement> Weights<T> {
         let dims = [directions, gates, depth];
         Ok(Self { dims, matrices })
     }
-}
 
-impl<T> Weights<T> {
     /// The matrices of one direction.
-    pub(super) fn of(&self, direction: usize) -> &[Box<dyn PackedMatrix<T>>] {
+    pub(super) fn of(&self, direction: usize) -> &[T::Packed] {
         let parts = self.matrices.len() / self.dims[0].max(1);
         &self.matrices[direction * parts..][..parts]
     }

@@ -54,7 +54,7 @@ struct Vocabulary {
     ignores_repeats: bool,
 }
 
-fn prepare_vocabulary(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_vocabulary(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let pool = pool_of(attributes)?;
     let items = Lookup::new(&pool)?;
@@ -92,7 +92,6 @@ fn prepare_vocabulary(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     }
     let last_column = columns.iter().map(|(column, _)| *column).max();
     let max_distance = size_attribute("max_skip_count")?.saturating_add(1);
-    node.attributes.clear();
     Ok(Some(Box::new(Vocabulary {
         items,
         ngrams,

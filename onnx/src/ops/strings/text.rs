@@ -54,7 +54,7 @@ struct StopWords {
 
 /// Builds the stop word set at load time. Only the C and US English locales are accepted, because
 /// case conversion uses Unicode's locale-independent rules.
-fn prepare_stop_words(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_stop_words(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let locale = attributes.text("locale").unwrap_or("en_US");
     if !["", "C", "C.UTF-8", "en_US", "en_US.UTF-8", "en-US"].contains(&locale) {

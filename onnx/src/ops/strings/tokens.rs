@@ -133,7 +133,7 @@ struct TokenizerSettings {
 }
 
 /// Parses the attribute `tokenexp` or `separators` into [`TokenizerSettings`] at load time.
-fn prepare_tokenizer(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+fn prepare_tokenizer(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let separators = attributes.text_list("separators").unwrap_or_default();
     let all = CharSet::all;

@@ -16,6 +16,7 @@ use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, unsupported_type};
 use crate::graph::Node;
+use crate::image::stored;
 use crate::kernels::{
     Byte, ByteProduct, ByteRow, ByteStrips, ConvertSums, scratch_rows, share_pieces, slide,
     subtract_zero_point, vectorised,
@@ -38,10 +39,12 @@ const BIAS: usize = 8;
 const GROUP_MILLIFUEL: u64 = 200_000;
 
 /// Packed filters minus their zero points, with their original dimensions.
-struct Filters {
+pub(super) struct Filters {
     dims: Vec<usize>,
     groups: Vec<ByteStrips>,
 }
+
+stored!(Filters { dims, groups });
 
 impl Filters {
     fn new(groups: i64, weights: &Tensor, zeros: &[i16], claim: Claim<'_>) -> Result<Self> {
