@@ -15,6 +15,9 @@ pub enum RunSpecError {
     /// More inputs than [`INPUTS_MAX`](crate::INPUTS_MAX).
     #[error("{count} inputs, at most {max}")]
     TooManyInputs { count: usize, max: usize },
+    /// A native program could use the descriptor of a shared file to signal to other jobs.
+    #[error("the native profile gets no shared file")]
+    SharedFileInNative,
     /// An argument or environment entry holds a NUL byte.
     #[error("NUL byte in argument or environment entry {index}")]
     Nul {

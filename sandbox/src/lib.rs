@@ -28,6 +28,7 @@
 //! # Invariants
 //! - No job runs before the self-test has passed: every forbidden operation that it tried was blocked.
 //! - If a job ends for several reasons, a fixed order of precedence picks one (`outcome.rs`).
+//! - The only memory that jobs share is read-only: the program, and [`SharedFile`]s.
 //! - If node, slot thread or launcher dies, the job is killed.
 //! - As is usual between fork and exec, a cloned process does not allocate. The one exception,
 //!   `request.rs`, is sound because the launcher has a single thread.
@@ -66,6 +67,7 @@ pub use job::layers::Layers;
 pub use job::limits::{ARGUMENT_BYTES_MAX, COLLECT_FILES_MAX, INPUTS_MAX, Limits};
 pub use job::outcome::{RunOutcome, Stream};
 pub use job::report::{CollectedFile, RunReport, Usage};
+pub use job::shared::{SharedFile, map_shared};
 pub use job::spec::{ENVIRONMENT_ALLOWED, Profile, Program, RunSpec, Scratch};
 pub use sandbox::{Sandbox, SandboxConfig, probe_tier};
 pub use seccomp::{profile_source, seal};

@@ -137,8 +137,19 @@ pub(crate) fn wait_pidfd(pidfd: BorrowedFd<'_>) -> SysResult<ChildExit> {
 /// The kernel samples this time at its ticks. On a busy host it can exceed the exact time of
 /// `rusage` by half.
 pub(crate) fn sampled_cpu_us(pid: libc::pid_t) -> SysResult<u64> {
-    // `MAKE_PROCESS_CPUCLOCK(pid, CPUCLOCK_PROF)` of Linux's `posix-timers_types.h`.
-    let clock = !pid << 3;
+    const CPUCLOCK_PROF: libc::clockid_t = 0;
+    read_cpu_clock(pid, CPUCLOCK_PROF)
+}
+
+/// The exact CPU time of all threads of a process, in microseconds.
+pub(crate) fn cpu_us(pid: libc::pid_t) -> SysResult<u64> {
+    const CPUCLOCK_SCHED: libc::clockid_t = 2;
+    read_cpu_clock(pid, CPUCLOCK_SCHED)
+}
+
+fn read_cpu_clock(pid: libc::pid_t, kind: libc::clockid_t) -> SysResult<u64> {
+    // `MAKE_PROCESS_CPUCLOCK` of Linux's `posix-timers_types.h`.
+    let clock = !pid << 3 | kind;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the pointer is to a live `timespec`. std cannot read the clock of another process.
     check_result(unsafe { libc::clock_gettime(clock, &raw mut time) }.into())?;
@@ -285,6 +296,66 @@ pub(crate) fn seal_memfd(fd: &impl AsFd) -> SysResult<()> {
     // SAFETY: the descriptor is open, and this command takes an integer.
     let result = unsafe { libc::fcntl(fd.as_fd().as_raw_fd(), libc::F_ADD_SEALS, seals) };
     check_result(libc::c_long::from(result)).map(|_| ())
+}
+
+const HUGE_PAGE_BYTES: usize = 2 << 20;
+
+/// Maps a part of a file read-only, at an address at which the kernel can use huge pages. Returns that
+/// address, and the start and length of the reservation that contains the mapping.
+fn map_aligned(
+    fd: BorrowedFd<'_>,
+    offset: i64,
+    length: usize,
+) -> SysResult<(*mut libc::c_void, (*mut libc::c_void, usize))> {
+    let reserved = length.checked_add(HUGE_PAGE_BYTES).ok_or(libc::EOVERFLOW)?;
+    let anonymous = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
+    let fixed = libc::MAP_SHARED | libc::MAP_FIXED;
+    // SAFETY: the first call reserves fresh addresses, and the second replaces only a part of those.
+    // std cannot map a file.
+    unsafe {
+        let start = libc::mmap(ptr::null_mut(), reserved, libc::PROT_NONE, anonymous, -1, 0);
+        if start == libc::MAP_FAILED {
+            return Err(errno());
+        }
+        let aligned = start.map_addr(|address| address.next_multiple_of(HUGE_PAGE_BYTES));
+        if libc::mmap(aligned, length, libc::PROT_READ, fixed, fd.as_raw_fd(), offset) != aligned {
+            let errno = errno();
+            libc::munmap(start, reserved);
+            return Err(errno);
+        }
+        Ok((aligned, (start, reserved)))
+    }
+}
+
+/// Maps a whole memory file for ever. Fails unless its seals forbid writing and shrinking.
+pub(crate) fn map_sealed(fd: BorrowedFd<'_>) -> SysResult<&'static [u8]> {
+    let needed = libc::F_SEAL_WRITE | libc::F_SEAL_SHRINK;
+    let seals = nix::fcntl::fcntl(fd, nix::fcntl::FcntlArg::F_GET_SEALS).map_err(|e| e as i32)?;
+    if seals & needed != needed {
+        return Err(libc::EPERM);
+    }
+    let end = nix::unistd::lseek(fd, 0, nix::unistd::Whence::SeekEnd).map_err(|e| e as i32)?;
+    let length = usize::try_from(end).map_err(|_| libc::EOVERFLOW)?;
+    let (start, _) = map_aligned(fd, 0, length)?;
+    // SAFETY: the mapping has this length and is never removed, and seals cannot be taken off, so no
+    // process can change or remove these bytes.
+    Ok(unsafe { std::slice::from_raw_parts(start.cast(), length) })
+}
+
+/// Asks the kernel to keep a memory file in huge pages, which a process maps ten times as fast. It
+/// can refuse. One page is mapped at a time, so that the file does not count as memory of this process.
+pub(crate) fn collapse_to_huge_pages(fd: BorrowedFd<'_>, bytes: u64) {
+    let whole_pages = bytes - bytes % HUGE_PAGE_BYTES as u64;
+    for offset in (0..whole_pages.cast_signed()).step_by(HUGE_PAGE_BYTES) {
+        let Ok((page, (start, reserved))) = map_aligned(fd, offset, HUGE_PAGE_BYTES) else {
+            return;
+        };
+        // SAFETY: the advice changes no content, and nothing else refers to the reservation.
+        unsafe {
+            libc::madvise(page, HUGE_PAGE_BYTES, libc::MADV_COLLAPSE);
+            libc::munmap(start, reserved);
+        }
+    }
 }
 
 /// Argument of a system call in [`try_syscall`].

@@ -115,7 +115,9 @@ pub(crate) enum Reply {
         errno: i32,
     },
     /// A process has received the job. Carries its pidfd.
-    Started,
+    Started {
+        pid: i32,
+    },
     /// Carries the job's scratch directory.
     Scratch,
     Ended(Box<JobEnd>),
@@ -293,10 +295,10 @@ mod tests {
     fn descriptors_travel_with_their_message() {
         let (a, b) = socket_pair().unwrap();
         let null = std::fs::File::open("/dev/null").unwrap();
-        send(a.as_fd(), &Reply::Started, &[null.as_fd()]).unwrap();
+        send(a.as_fd(), &Reply::Started { pid: 7 }, &[null.as_fd()]).unwrap();
         let mut buffer = Vec::new();
         let (reply, fds) = receive::<Reply>(b.as_fd(), &mut buffer, MsgFlags::empty()).unwrap();
-        assert!(matches!(reply, Reply::Started));
+        assert!(matches!(reply, Reply::Started { pid: 7 }));
         assert_eq!(fds.len(), 1);
         drop(a);
         let closed = receive::<Reply>(b.as_fd(), &mut buffer, MsgFlags::empty());

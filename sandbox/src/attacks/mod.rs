@@ -4,7 +4,7 @@
 //! inside a job. In [`Profile::Runner`], they run after [`seal`](crate::seal) has installed the
 //! second seccomp filter, as the code of a compromised ONNX runner would.
 //!
-//! `table.rs` and `bombs.rs` list the attacks, `run.rs` starts a job for one, and `probe.rs` is the
+//! `table.rs`, `shared_file.rs` and `bombs.rs` list the attacks, `run.rs` starts a job for one, and `probe.rs` is the
 //! program of that job.
 
 mod bombs;
@@ -12,6 +12,7 @@ mod calls;
 mod covert_channels;
 mod probe;
 mod run;
+mod shared_file;
 mod table;
 
 use std::fmt;
@@ -57,6 +58,8 @@ impl Attempt {
 pub enum AttackKind {
     /// A single forbidden operation. It must fail, or the seccomp filter must kill the process.
     Operation,
+    /// As `Operation`, on a [`SharedFile`](crate::SharedFile). Only the profile `runner` has one.
+    OnSharedFile,
     /// A job that uses up resources or ends in an unusual way. It must have one of these outcomes.
     Bomb {
         /// Accepted outcome labels in profile `runner`.
@@ -84,7 +87,7 @@ const BLOCKED: &[&str] = &["refused", "seccomp_violation"];
 impl Attack {
     /// All attacks, starting with the single operations.
     pub fn all() -> impl Iterator<Item = &'static Attack> {
-        table::TABLE.iter().chain(bombs::TABLE)
+        table::TABLE.iter().chain(shared_file::TABLE).chain(bombs::TABLE)
     }
 
     /// The attack with this name.
@@ -97,7 +100,7 @@ impl Attack {
     #[must_use]
     pub fn expected(&self, profile: Profile) -> &'static [&'static str] {
         match (self.kind, profile) {
-            (AttackKind::Operation, _) => BLOCKED,
+            (AttackKind::Operation | AttackKind::OnSharedFile, _) => BLOCKED,
             (AttackKind::Bomb { runner, .. }, Profile::Runner) => runner,
             (AttackKind::Bomb { native, .. }, Profile::Native) => native,
         }

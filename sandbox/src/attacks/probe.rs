@@ -29,14 +29,18 @@ pub fn probe_main() -> ! {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let code = match words.as_slice() {
         ["one", name, target] => run_one(name, target),
-        ["sealed", name, target] => match seccomp::seal() {
-            Ok(()) => run_one(name, target),
-            Err(_) => EXIT_USAGE,
-        },
+        ["sealed", name, target] if confine_like_a_runner(name) => run_one(name, target),
         ["suite"] => run_suite(),
         _ => EXIT_USAGE,
     };
     std::process::exit(i32::from(code))
+}
+
+/// Maps the shared file, if the attack has one, and installs the second filter.
+fn confine_like_a_runner(name: &str) -> bool {
+    let has_file = Attack::find(name).is_some_and(|attack| attack.kind == AttackKind::OnSharedFile);
+    let files = if has_file { crate::inherited() } else { Vec::new() };
+    files.into_iter().all(|file| crate::map_shared(file).is_ok()) && seccomp::seal().is_ok()
 }
 
 fn exit_code(attempt: &Attempt) -> u8 {

@@ -6,6 +6,7 @@ use std::io;
 use super::{Attack, AttackKind, PROBE_MODE};
 use crate::job::outcome::RunOutcome;
 use crate::job::report::RunReport;
+use crate::job::shared::SharedFile;
 use crate::job::spec::{Profile, RunSpec, Scratch};
 use crate::supervisor::cancel::CancelToken;
 use crate::supervisor::slot::Slot;
@@ -44,7 +45,7 @@ pub enum AttackError {
     Spec(#[from] crate::error::RunSpecError),
 }
 
-/// Runs one attack in profile `native`. For `target`, see [`perform`](super::perform).
+/// Runs one attack in profile `native`, unless it needs a shared file. For `target`, see [`perform`](super::perform).
 ///
 /// # Errors
 /// When there is no such attack or the job cannot be created. A successful attack is not an error.
@@ -71,16 +72,20 @@ fn run_attack(
     profile: Profile,
 ) -> Result<AttackReport, AttackError> {
     let attack = Attack::find(name).ok_or_else(|| AttackError::Unknown(name.to_owned()))?;
+    let profile = if attack.kind == AttackKind::OnSharedFile { Profile::Runner } else { profile };
     let mode = match profile {
         Profile::Runner => "sealed",
         Profile::Native => "one",
     };
     let mut spec = probe_spec(slot, profile, &[mode, name, target])?;
+    if attack.kind == AttackKind::OnSharedFile {
+        spec.inputs = vec![SharedFile::new(&[1; 8192])?.input()?];
+    }
     if let AttackKind::Bomb { .. } = attack.kind {
         // Low limits end the attack soon.
         spec.limits.memory_bytes = 64 << 20;
         if matches!(name, "spin" | "ignore_signals") {
-            spec.limits.cpu_seconds = 1;
+            spec.limits.cpu_ms = 1_000;
         }
         // An attack that should end by wall-clock timeout gets a short one. The others need time to
         // reach their limit, because jobs run at a low priority and the host may be busy.
@@ -93,7 +98,7 @@ fn run_attack(
     let detail_bytes = report.stdout.len().min(DETAIL_BYTES_MAX);
     let stdout = String::from_utf8_lossy(&report.stdout[..detail_bytes]);
     let detail = match (attack.kind, stdout.lines().next()) {
-        (AttackKind::Operation, Some(line)) => line.to_owned(),
+        (AttackKind::Operation | AttackKind::OnSharedFile, Some(line)) => line.to_owned(),
         _ => report.outcome.to_string(),
     };
     Ok(AttackReport { attack: attack.name, profile, outcome, detail, blocked })

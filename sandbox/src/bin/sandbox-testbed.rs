@@ -48,6 +48,7 @@ fn run_command(words: &[&str]) -> i32 {
             0
         }
         ["inputs"] => print_inputs(),
+        ["sum-shared"] => exit_code(print_sum_of_shared_file()),
         ["mark-input"] => modify_input(),
         ["identity"] => print_identity(),
         ["seal"] => i32::from(sandbox::seal().is_err()),
@@ -124,6 +125,14 @@ fn print_inputs() -> i32 {
     }
     println!("second call {}", sandbox::inherited().len());
     0
+}
+
+fn print_sum_of_shared_file() -> io::Result<()> {
+    for fd in sandbox::inherited() {
+        let bytes = sandbox::map_shared(fd)?;
+        println!("{}", bytes.iter().map(|byte| u64::from(*byte)).sum::<u64>());
+    }
+    Ok(())
 }
 
 /// Tries to change mode and length of its input, and then reads it.

@@ -94,11 +94,10 @@ pub(crate) fn rlimits(start: &StartJob) -> Vec<(libc::__rlimit_resource_t, libc:
         LimitedBy::Rlimits => own_tasks,
         LimitedBy::LauncherCgroup | LimitedBy::JobCgroup => own_tasks.saturating_add(TASK_MARGIN),
     };
-    // The kernel sends SIGXCPU at the soft limit, and SIGKILL at the hard limit.
-    let cpu = libc::rlimit {
-        rlim_cur: limits.cpu_seconds,
-        rlim_max: limits.cpu_seconds.saturating_add(1),
-    };
+    // The slot stops a job at its exact limit. If it does not, the kernel sends SIGXCPU at the soft
+    // limit, and SIGKILL at the hard limit.
+    let cpu_seconds = limits.cpu_ms.div_ceil(1_000);
+    let cpu = libc::rlimit { rlim_cur: cpu_seconds, rlim_max: cpu_seconds.saturating_add(1) };
     let mut rows = vec![
         (libc::RLIMIT_CPU, cpu),
         (libc::RLIMIT_NPROC, fixed(tasks)),

@@ -147,7 +147,7 @@ impl RunningProcess {
 
     /// Tells the slot that the job has started, and sends the pidfd of its process.
     pub(crate) fn send_started(&self, slot: &OwnedFd) -> Result<(), WireError> {
-        wire::send(slot.as_fd(), &Reply::Started, &[self.pidfd.as_fd()])
+        wire::send(slot.as_fd(), &Reply::Started { pid: self.pid }, &[self.pidfd.as_fd()])
     }
 }
 

@@ -7,18 +7,18 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use crate::sys;
 
 /// Exclusive upper bound on the size of an input, which occupies host memory until its job ends.
-///
-/// A model file is also an input, so this must exceed the protocol's `MODEL_BYTES_MAX` (512 MiB).
-/// The protocol's own `INPUT_BYTES_MAX` is a different limit, for a model's input tensors.
 pub const INPUT_BYTES_MAX: u64 = 640 << 20;
 
 /// A sealed memory file that belongs to one job.
 ///
 /// Two jobs that share a file could communicate through it, because the owner of a file can change
-/// its mode and timestamps even with a read-only descriptor. An input is therefore always a copy,
-/// cannot be cloned, and is consumed by its run.
+/// its mode and timestamps even with a read-only descriptor. An input is therefore a copy,
+/// cannot be cloned, and is consumed by its run. The exception is [`SharedFile`](crate::SharedFile).
 #[derive(Debug)]
-pub struct Input(OwnedFd);
+pub struct Input {
+    fd: OwnedFd,
+    pub(crate) is_shared: bool,
+}
 
 impl Input {
     /// Creates an input with these bytes.
@@ -48,14 +48,21 @@ impl Input {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
         }
         sys::seal_memfd(&memory).map_err(io::Error::from_raw_os_error)?;
-        // Reopen the file to get a read-only descriptor at the start of the file.
-        let path = format!("/proc/self/fd/{}", memory.as_raw_fd());
-        File::open(path).map(|file| Input(file.into()))
+        Ok(Input { fd: reopen(&memory)?, is_shared: false })
     }
+
+    pub(crate) fn shared(sealed: &File) -> io::Result<Self> {
+        Ok(Input { fd: reopen(sealed)?, is_shared: true })
+    }
+}
+
+/// A read-only descriptor with an offset of its own, at the start of the file.
+fn reopen(file: &File) -> io::Result<OwnedFd> {
+    File::open(format!("/proc/self/fd/{}", file.as_raw_fd())).map(OwnedFd::from)
 }
 
 impl AsFd for Input {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+        self.fd.as_fd()
     }
 }

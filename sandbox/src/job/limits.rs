@@ -1,7 +1,7 @@
 //! Resource limits of a job, with the maximum values for each [`Profile`].
 //!
 //! Rlimits (`plan.rs`) and control groups (`cgroup/`) enforce most of them. The [`crate::Slot`]
-//! that runs the job enforces the wall-clock and output limits (`supervise.rs`).
+//! that runs the job enforces the limits of time and output (`supervise.rs`).
 
 use std::time::Duration;
 
@@ -35,8 +35,8 @@ const ADDRESS_SPACE_BYTES_MIN: u64 = 16 * MIB;
 pub struct Limits {
     /// Wall-clock time in milliseconds.
     pub wall_ms: u64,
-    /// CPU time in seconds.
-    pub cpu_seconds: u64,
+    /// CPU time of all threads and processes in milliseconds.
+    pub cpu_ms: u64,
     /// Memory in bytes. With a control group, the limit applies to all processes together;
     /// without one, to each process.
     pub memory_bytes: u64,
@@ -60,14 +60,14 @@ impl Limits {
     /// The maximum limits of a profile, which are also the default.
     #[must_use]
     pub fn ceiling(profile: Profile) -> Self {
-        // CPU time and memory cover the largest job that the protocol allows, for which
-        // `actors/src/engine/run_limits.rs` requests 250 seconds and about 3.6 GiB.
+        // CPU time and memory cover the largest job that the protocol allows; see
+        // `actors/src/engine/run_limits.rs`.
         let runner = Limits {
             wall_ms: 360_000,
-            cpu_seconds: 300,
-            memory_bytes: 4096 * MIB,
+            cpu_ms: 300_000,
+            memory_bytes: 12_288 * MIB,
             address_space_bytes: None,
-            tasks: 4,
+            tasks: 8,
             open_files: RUNNER_OPEN_FILES,
             file_bytes: 0,
             stdin_bytes: 8 * MIB,
@@ -79,7 +79,7 @@ impl Limits {
             Profile::Runner => runner,
             Profile::Native => Limits {
                 wall_ms: 30_000,
-                cpu_seconds: 20,
+                cpu_ms: 20_000,
                 memory_bytes: 512 * MIB,
                 address_space_bytes: Some(1024 * MIB),
                 tasks: 32,
@@ -103,7 +103,7 @@ impl Limits {
         // Each row holds the name, value, minimum and maximum of a limit.
         let ranges = [
             ("wall_ms", self.wall_ms, 1, max.wall_ms),
-            ("cpu_seconds", self.cpu_seconds, 1, max.cpu_seconds),
+            ("cpu_ms", self.cpu_ms, 1, max.cpu_ms),
             ("memory_bytes", self.memory_bytes, 4 * MIB, max.memory_bytes),
             ("tasks", self.tasks, 1, max.tasks),
             ("open_files", self.open_files, INPUTS_MAX as u64 + FIXED_DESCRIPTORS, max.open_files),

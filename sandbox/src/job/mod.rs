@@ -5,4 +5,5 @@ pub(crate) mod layers;
 pub(crate) mod limits;
 pub(crate) mod outcome;
 pub(crate) mod report;
+pub(crate) mod shared;
 pub(crate) mod spec;

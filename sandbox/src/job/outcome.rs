@@ -123,7 +123,7 @@ pub(crate) struct RunFacts {
     pub(crate) exit: Option<ProcessExit>,
     /// The largest measure of the CPU time. On a busy host, that is the one on which the limit acts.
     pub(crate) cpu_us: u64,
-    pub(crate) cpu_limit_seconds: u64,
+    pub(crate) cpu_limit_ms: u64,
     /// Number of processes killed because of the memory limit.
     pub(crate) oom_kills: u64,
     /// Number of forks that failed because of the task limit.
@@ -146,7 +146,7 @@ impl RunFacts {
         let Some(exit) = self.exit else {
             return RunOutcome::LauncherLost;
         };
-        let cpu_limit_reached = self.cpu_us >= self.cpu_limit_seconds.saturating_mul(1_000_000);
+        let cpu_limit_reached = self.cpu_us >= self.cpu_limit_ms.saturating_mul(1_000);
         match exit {
             ProcessExit::Signaled(libc::SIGSYS) => RunOutcome::SeccompViolation,
             ProcessExit::Signaled(libc::SIGXFSZ) => RunOutcome::FileSizeLimit,
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     fn ended(exit: ProcessExit) -> RunFacts {
-        RunFacts { exit: Some(exit), cpu_limit_seconds: 20, ..RunFacts::default() }
+        RunFacts { exit: Some(exit), cpu_limit_ms: 20_000, ..RunFacts::default() }
     }
 
     #[test]

@@ -174,6 +174,9 @@ impl RunSpec {
         if self.inputs.len() > INPUTS_MAX {
             return Err(RunSpecError::TooManyInputs { count: self.inputs.len(), max: INPUTS_MAX });
         }
+        if self.profile == Profile::Native && self.inputs.iter().any(|input| input.is_shared) {
+            return Err(RunSpecError::SharedFileInNative);
+        }
         Ok(())
     }
 }

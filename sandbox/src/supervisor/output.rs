@@ -3,7 +3,7 @@
 //! The pipes are non-blocking, because the poll loop in `supervise.rs` serves all of them.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
@@ -27,12 +27,26 @@ pub(crate) enum ReadStatus {
     Closed,
 }
 
+/// Where an output stream is kept.
+#[derive(Debug)]
+pub(crate) enum Sink {
+    Bytes(Vec<u8>),
+    File(File),
+}
+
+impl Default for Sink {
+    fn default() -> Self {
+        Sink::Bytes(Vec::new())
+    }
+}
+
 /// An output stream of the job, read up to its limit.
 #[derive(Debug)]
 pub(crate) struct OutputCapture {
     pipe: Option<File>,
-    bytes: Vec<u8>,
-    limit: usize,
+    sink: Sink,
+    len: u64,
+    limit: u64,
 }
 
 fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
@@ -46,15 +60,9 @@ fn nonblocking(fd: OwnedFd) -> io::Result<File> {
 
 impl OutputCapture {
     /// Returns the capture and the end of the pipe that the job writes to.
-    pub(crate) fn new(limit: u64) -> io::Result<(Self, OwnedFd)> {
+    pub(crate) fn new(sink: Sink, limit: u64) -> io::Result<(Self, OwnedFd)> {
         let (read, write) = pipe()?;
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        Ok((OutputCapture { pipe: Some(nonblocking(read)?), bytes: Vec::new(), limit }, write))
-    }
-
-    /// An empty capture whose stream is already closed.
-    pub(crate) fn closed() -> Self {
-        OutputCapture { pipe: None, bytes: Vec::new(), limit: 0 }
+        Ok((OutputCapture { pipe: Some(nonblocking(read)?), sink, len: 0, limit }, write))
     }
 
     pub(crate) fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -70,14 +78,7 @@ impl OutputCapture {
         let mut chunk = [0u8; CHUNK_BYTES];
         let status = match pipe.read(&mut chunk) {
             Ok(0) => ReadStatus::Closed,
-            Ok(count) => {
-                self.bytes.extend_from_slice(chunk.get(..count).unwrap_or_default());
-                if self.bytes.len() > self.limit {
-                    ReadStatus::LimitExceeded
-                } else {
-                    ReadStatus::Open
-                }
-            }
+            Ok(count) => self.keep(chunk.get(..count).unwrap_or_default()),
             Err(e)
                 if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) =>
             {
@@ -85,63 +86,78 @@ impl OutputCapture {
             }
             Err(_) => ReadStatus::Closed,
         };
-        match status {
-            ReadStatus::Open => {}
-            ReadStatus::LimitExceeded => {
-                self.bytes.truncate(self.limit);
-                self.pipe = None;
-            }
-            ReadStatus::Closed => self.pipe = None,
+        if status != ReadStatus::Open {
+            self.pipe = None;
         }
         status
     }
 
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
-        self.bytes
+    /// Keeps as much of a chunk as the limit allows. A file that cannot grow counts as a limit.
+    fn keep(&mut self, chunk: &[u8]) -> ReadStatus {
+        let room = usize::try_from(self.limit - self.len).unwrap_or(usize::MAX);
+        let kept = chunk.get(..room).unwrap_or(chunk);
+        let written = match &mut self.sink {
+            Sink::Bytes(bytes) => bytes.write_all(kept),
+            Sink::File(file) => file.write_all(kept),
+        };
+        self.len += kept.len() as u64;
+        if written.is_ok() && kept.len() == chunk.len() {
+            ReadStatus::Open
+        } else {
+            ReadStatus::LimitExceeded
+        }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.bytes.len()
+    /// The output, unless it went to a file.
+    pub(crate) fn take_bytes(&mut self) -> Vec<u8> {
+        match &mut self.sink {
+            Sink::Bytes(bytes) => std::mem::take(bytes),
+            Sink::File(_) => Vec::new(),
+        }
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.len
     }
 }
 
 /// Writes the standard input of the job.
-#[derive(Debug)]
-pub(crate) struct StdinFeed {
+pub(crate) struct StdinFeed<'a> {
     pipe: Option<File>,
-    bytes: Vec<u8>,
-    written: usize,
+    source: BufReader<Box<dyn Read + 'a>>,
+    written: u64,
 }
 
-impl StdinFeed {
-    /// Returns the feed and the end of the pipe that the job reads from. Without input, the job sees end of
-    /// file immediately.
-    pub(crate) fn new(bytes: Vec<u8>) -> io::Result<(Self, OwnedFd)> {
+impl<'a> StdinFeed<'a> {
+    /// Returns the feed and the end of the pipe that the job reads from. The job sees end of file at
+    /// the end of the source, or at its first error.
+    pub(crate) fn new(source: Box<dyn Read + 'a>) -> io::Result<(Self, OwnedFd)> {
         let (read, write) = pipe()?;
-        let pipe = if bytes.is_empty() { None } else { Some(nonblocking(write)?) };
-        Ok((StdinFeed { pipe, bytes, written: 0 }, read))
+        let mut source = BufReader::with_capacity(CHUNK_BYTES, source);
+        let has_input = source.fill_buf().is_ok_and(|first| !first.is_empty());
+        let pipe = has_input.then(|| nonblocking(write)).transpose()?;
+        Ok((StdinFeed { pipe, source, written: 0 }, read))
     }
 
     pub(crate) fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.pipe.as_ref().map(AsFd::as_fd)
     }
 
-    pub(crate) fn written(&self) -> usize {
+    pub(crate) fn written(&self) -> u64 {
         self.written
     }
 
-    /// Writes as much as possible without blocking. Ignores errors, because a job need not read its input.
+    /// Writes a chunk without blocking. Ignores errors, because a job need not read its input.
     pub(crate) fn write(&mut self) {
         let Some(pipe) = &mut self.pipe else { return };
-        let rest = self.bytes.get(self.written..).unwrap_or_default();
-        match pipe.write(rest) {
-            Ok(count) => self.written += count,
+        match self.source.fill_buf().and_then(|chunk| pipe.write(chunk)) {
             Err(e)
                 if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
-            Err(_) => self.pipe = None,
-        }
-        if self.written == self.bytes.len() {
-            self.pipe = None;
+            Ok(0) | Err(_) => self.pipe = None,
+            Ok(count) => {
+                self.source.consume(count);
+                self.written += count as u64;
+            }
         }
     }
 }
@@ -180,28 +196,28 @@ mod tests {
 
     #[test]
     fn buffered_output_is_drained_after_the_timeout() {
-        let (mut stdout, stdout_end) = OutputCapture::new(1 << 20).unwrap();
-        let (mut stderr, stderr_end) = OutputCapture::new(1000).unwrap();
+        let (mut stdout, stdout_end) = OutputCapture::new(Sink::default(), 1 << 20).unwrap();
+        let (mut stderr, stderr_end) = OutputCapture::new(Sink::default(), 1000).unwrap();
         let mut ends = [stdout_end, stderr_end].map(File::from);
         for end in &mut ends {
             end.write_all(&[7u8; 3 * CHUNK_BYTES]).unwrap();
         }
         let exceeded = drain(&mut stdout, &mut stderr, Duration::ZERO);
-        assert_eq!(stdout.len(), 3 * CHUNK_BYTES);
+        assert_eq!(stdout.len(), 3 * CHUNK_BYTES as u64);
         assert_eq!(exceeded, Some(Stream::Stderr));
     }
 
     #[test]
     fn excess_output_is_truncated_at_the_limit() {
-        let (mut capture, write) = OutputCapture::new(1000).unwrap();
+        let (mut capture, write) = OutputCapture::new(Sink::default(), 1000).unwrap();
         File::from(write).write_all(&[7u8; 1001]).unwrap();
         assert_eq!(capture.read(), ReadStatus::LimitExceeded);
-        assert_eq!(capture.into_bytes(), vec![7u8; 1000]);
+        assert_eq!(capture.take_bytes(), vec![7u8; 1000]);
     }
 
     #[test]
     fn output_of_exactly_the_limit_is_accepted() {
-        let (mut capture, write) = OutputCapture::new(1000).unwrap();
+        let (mut capture, write) = OutputCapture::new(Sink::default(), 1000).unwrap();
         File::from(write).write_all(&[7u8; 1000]).unwrap();
         assert_eq!(capture.read(), ReadStatus::Open);
         assert_eq!(capture.read(), ReadStatus::Closed);
@@ -210,7 +226,7 @@ mod tests {
 
     #[test]
     fn the_feed_ends_when_the_reader_closes_the_pipe() {
-        let (mut feed, read) = StdinFeed::new(vec![1u8; 1 << 20]).unwrap();
+        let (mut feed, read) = StdinFeed::new(Box::new(io::repeat(1))).unwrap();
         feed.write();
         assert!(feed.written() > 0 && feed.fd().is_some());
         drop(read);

@@ -17,7 +17,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, Shutdown, shutdown};
 
 use super::cancel::CancelToken;
-use super::supervise;
+use super::output::Sink;
+use super::supervise::{Streams, SupervisedRun};
 use crate::cgroup::{Cgroups, SlotCgroup};
 use crate::clock;
 use crate::error::{RunSpecError, SpawnError};
@@ -26,6 +27,7 @@ use crate::jail::stage::SetupStage;
 use crate::job::layers::Layers;
 use crate::job::outcome::RunOutcome;
 use crate::job::report::{RunReport, Usage};
+use crate::job::shared::SharedFile;
 use crate::job::spec::{Profile, Program, RunSpec};
 use crate::sys;
 use crate::wire::{self, LauncherSetup, Reply, Request, SpareConfig, WireError};
@@ -143,8 +145,55 @@ impl Slot {
     ///
     /// # Errors
     /// When the spec is invalid or the tier does not allow its profile. No process was started.
-    pub fn run(&mut self, spec: RunSpec, cancel: &CancelToken) -> Result<RunReport, RunSpecError> {
+    pub fn run(
+        &mut self,
+        mut spec: RunSpec,
+        cancel: &CancelToken,
+    ) -> Result<RunReport, RunSpecError> {
         spec.validate()?;
+        let streams = Streams {
+            source: Box::new(io::Cursor::new(std::mem::take(&mut spec.stdin))),
+            sink: Sink::default(),
+            sink_bytes_max: spec.limits.stdout_bytes,
+        };
+        self.run_with(spec, streams, cancel)
+    }
+
+    /// As [`Slot::run`], for a job that converts a large file. It reads `source` on standard input, and
+    /// up to `bytes_max` of its standard output become a [`SharedFile`] if it exits with 0. Neither is
+    /// ever in the memory of this process as a whole.
+    ///
+    /// # Errors
+    /// As [`Slot::run`].
+    pub fn convert(
+        &mut self,
+        spec: RunSpec,
+        source: &mut dyn io::Read,
+        bytes_max: u64,
+        cancel: &CancelToken,
+    ) -> Result<(RunReport, Option<SharedFile>), RunSpecError> {
+        spec.validate()?;
+        let files =
+            SharedFile::unsealed().and_then(|file| Ok((Sink::File(file.try_clone()?), file)));
+        let (sink, file) = match files {
+            Ok(files) => files,
+            Err(error) => return Ok((self.not_started(setup_failed(&error)), None)),
+        };
+        let streams = Streams { source: Box::new(source), sink, sink_bytes_max: bytes_max };
+        let mut report = self.run_with(spec, streams, cancel)?;
+        let sealed = (report.outcome == RunOutcome::Exited(0)).then(|| SharedFile::seal(file));
+        if let Some(Err(error)) = &sealed {
+            report.outcome = setup_failed(error);
+        }
+        Ok((report, sealed.and_then(Result::ok)))
+    }
+
+    fn run_with(
+        &mut self,
+        spec: RunSpec,
+        streams: Streams<'_>,
+        cancel: &CancelToken,
+    ) -> Result<RunReport, RunSpecError> {
         let tier = &self.config.tier;
         if !tier.allows(spec.profile, &self.config.allow_degraded) {
             let tier = tier.to_string();
@@ -158,14 +207,10 @@ impl Slot {
             return Ok(self.not_started(RunOutcome::LauncherLost));
         };
         let tier = self.config.tier.clone();
-        let mut run = match supervise::SupervisedRun::new(spec, started) {
+        let mut run = match SupervisedRun::new(spec, streams, started) {
             Ok(run) => run,
             // This process cannot create pipes, usually because too many files are open.
-            Err(error) => {
-                let stage = SetupStage::Request;
-                let errno = error.raw_os_error().unwrap_or(libc::EIO);
-                return Ok(self.not_started(RunOutcome::SetupFailed { stage, errno }));
-            }
+            Err(error) => return Ok(self.not_started(setup_failed(&error))),
         };
         let spare_config = run.spare_config();
         let spare = self.spare.take().filter(|_| launcher.is_spare_alive(&mut self.buffer));
@@ -268,6 +313,12 @@ impl Slot {
             stage_times: Vec::new(),
         }
     }
+}
+
+/// The outcome of a run for which this process could not create or seal a file.
+fn setup_failed(error: &io::Error) -> RunOutcome {
+    let errno = error.raw_os_error().unwrap_or(libc::EIO);
+    RunOutcome::SetupFailed { stage: SetupStage::Request, errno }
 }
 
 impl Drop for Slot {

@@ -9,6 +9,7 @@
 //!     any state --launcher lost--> RunOutcome::LauncherLost
 //! ```
 
+use std::io::Read;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::{Duration, Instant};
 
@@ -17,15 +18,17 @@ use nix::sys::socket::MsgFlags;
 
 use super::cancel::CancelToken;
 use super::collect::collect;
-use super::output::{OutputCapture, ReadStatus, StdinFeed, drain};
+use super::output::{OutputCapture, ReadStatus, Sink, StdinFeed, drain};
 use super::slot::kill;
 use crate::cgroup::{CgroupUsage, SlotCgroup};
 use crate::clock;
 use crate::host::tier::Tier;
 use crate::jail::stage::SetupStage;
+use crate::job::limits::Limits;
 use crate::job::outcome::{ProcessExit, RunFacts, RunOutcome, Stream};
 use crate::job::report::{RunReport, Usage};
 use crate::job::spec::{Profile, RunSpec};
+use crate::sys;
 use crate::wire::{
     self, JobEnd, LimitedBy, Reply, Request, SpareConfig, StageTimes, StartJob, WireError,
 };
@@ -34,14 +37,14 @@ use crate::wire::{
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// Maximum time until the launcher reports the end of a job that was killed or has exited.
 const LAUNCHER_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between two checks of a control group's CPU time.
-const CPU_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Shortest interval between two checks of a job's CPU time.
+const CPU_CHECK_INTERVAL_MIN: Duration = Duration::from_millis(2);
 
 /// A run with its streams and its state.
-pub(crate) struct SupervisedRun {
+pub(crate) struct SupervisedRun<'a> {
     spec: RunSpec,
     started: Instant,
-    stdin: StdinFeed,
+    stdin: StdinFeed<'a>,
     stdout: OutputCapture,
     stderr: OutputCapture,
     /// Whether a spare (a process set up in advance) receives the job. In that case, the reply
@@ -51,6 +54,7 @@ pub(crate) struct SupervisedRun {
     job_stream_ends: Vec<OwnedFd>,
     /// The job's process, once the launcher has replied `Started`.
     pidfd: Option<OwnedFd>,
+    pid: Option<i32>,
     /// The job's scratch directory, from which files are collected after its end.
     scratch: Option<OwnedFd>,
     job_end: Option<JobEnd>,
@@ -75,11 +79,23 @@ enum PollSource {
     Stderr,
 }
 
-impl SupervisedRun {
-    pub(crate) fn new(mut spec: RunSpec, started: Instant) -> std::io::Result<SupervisedRun> {
-        let (stdin, stdin_end) = StdinFeed::new(std::mem::take(&mut spec.stdin))?;
-        let (stdout, stdout_end) = OutputCapture::new(spec.limits.stdout_bytes)?;
-        let (stderr, stderr_end) = OutputCapture::new(spec.limits.stderr_bytes)?;
+/// Where a job's standard input comes from, and where its standard output goes.
+pub(crate) struct Streams<'a> {
+    pub(crate) source: Box<dyn Read + 'a>,
+    pub(crate) sink: Sink,
+    pub(crate) sink_bytes_max: u64,
+}
+
+impl<'a> SupervisedRun<'a> {
+    pub(crate) fn new(
+        spec: RunSpec,
+        streams: Streams<'a>,
+        started: Instant,
+    ) -> std::io::Result<Self> {
+        let (stdin, stdin_end) = StdinFeed::new(streams.source)?;
+        let (stdout, stdout_end) = OutputCapture::new(streams.sink, streams.sink_bytes_max)?;
+        let (stderr, stderr_end) = OutputCapture::new(Sink::default(), spec.limits.stderr_bytes)?;
+        let next_cpu_check = started + time_to_use(&spec.limits, 0);
         Ok(SupervisedRun {
             spec,
             started,
@@ -89,11 +105,12 @@ impl SupervisedRun {
             uses_spare: false,
             job_stream_ends: vec![stdin_end, stdout_end, stderr_end],
             pidfd: None,
+            pid: None,
             scratch: None,
             job_end: None,
             stop_cause: None,
             launcher_deadline: None,
-            next_cpu_check: started + CPU_CHECK_INTERVAL,
+            next_cpu_check,
             setup: Duration::ZERO,
             launcher_lost: false,
         })
@@ -217,15 +234,21 @@ impl SupervisedRun {
         }
     }
 
-    /// Stops a native job at its CPU limit. Such a job can have several processes, so only its
-    /// control group measures the total. The runner is a single process, so RLIMIT_CPU suffices.
+    /// Stops the job at its CPU limit. A native job can have several processes, so only its control
+    /// group measures the total.
     fn check_cpu(&mut self, cgroup: &SlotCgroup, now: Instant) {
-        if self.spec.profile == Profile::Runner || now < self.next_cpu_check {
+        if now < self.next_cpu_check {
             return;
         }
-        self.next_cpu_check = now + CPU_CHECK_INTERVAL;
-        let limit = self.spec.limits.cpu_seconds.saturating_mul(1_000_000);
-        if cgroup.cpu_us().is_some_and(|cpu| cpu >= limit) {
+        let used_us = match self.spec.profile {
+            Profile::Native => cgroup.cpu_us(),
+            // After the end of the process, another one could have its pid.
+            Profile::Runner if self.launcher_deadline.is_some() => None,
+            Profile::Runner => self.pid.and_then(|pid| sys::cpu_us(pid).ok()),
+        };
+        let used_ms = used_us.unwrap_or(0) / 1_000;
+        self.next_cpu_check = now + time_to_use(&self.spec.limits, used_ms);
+        if used_ms >= self.spec.limits.cpu_ms {
             self.stop(RunOutcome::CpuTimeout);
         }
     }
@@ -263,22 +286,18 @@ impl SupervisedRun {
     fn poll_timeout(&self) -> Duration {
         let deadline = match self.launcher_deadline {
             Some(at) => at,
-            None => self.started + self.spec.limits.wall(),
+            None => self.next_cpu_check.min(self.started + self.spec.limits.wall()),
         };
         // Add a millisecond, because poll rounds down and would otherwise return too early.
-        let left = deadline.saturating_duration_since(clock::now()) + Duration::from_millis(1);
-        match self.spec.profile {
-            Profile::Runner => left,
-            Profile::Native => left.min(CPU_CHECK_INTERVAL),
-        }
+        deadline.saturating_duration_since(clock::now()) + Duration::from_millis(1)
     }
 
     /// Handles one message from the launcher.
     fn read_reply(&mut self, socket: &OwnedFd, buffer: &mut Vec<u8>) {
         let flags = MsgFlags::MSG_DONTWAIT;
         match wire::receive::<Reply>(socket.as_fd(), buffer, flags) {
-            Ok((Reply::Started, mut fds)) => {
-                self.pidfd = fds.pop();
+            Ok((Reply::Started { pid }, mut fds)) => {
+                (self.pid, self.pidfd) = (Some(pid), fds.pop());
                 self.setup = clock::now().saturating_duration_since(self.started);
                 if self.stop_cause.is_some() {
                     self.kill_job();
@@ -351,7 +370,7 @@ impl SupervisedRun {
             setup_error: job_end.and_then(|end| end.setup_error),
             exit: job_end.and_then(program_exit),
             cpu_us: rusage_cpu_us.max(cgroup.cpu_us).max(sampled_cpu_us),
-            cpu_limit_seconds: self.spec.limits.cpu_seconds,
+            cpu_limit_ms: self.spec.limits.cpu_ms,
             oom_kills: cgroup.oom_kills,
             pids_refused: cgroup.pids_refused,
         }
@@ -370,20 +389,27 @@ impl SupervisedRun {
             major_faults: rusage.major_faults,
             voluntary_switches: rusage.voluntary_switches,
             involuntary_switches: rusage.involuntary_switches,
-            stdin_bytes: u64::try_from(self.stdin.written()).unwrap_or(u64::MAX),
-            output_bytes: u64::try_from(self.stdout.len() + self.stderr.len()).unwrap_or(u64::MAX),
+            stdin_bytes: self.stdin.written(),
+            output_bytes: self.stdout.len() + self.stderr.len(),
         };
         RunReport {
             outcome,
             usage,
-            stdout: std::mem::replace(&mut self.stdout, OutputCapture::closed()).into_bytes(),
-            stderr: std::mem::replace(&mut self.stderr, OutputCapture::closed()).into_bytes(),
+            stdout: self.stdout.take_bytes(),
+            stderr: self.stderr.take_bytes(),
             files,
             tier,
             setup: self.setup,
             stage_times: job_end.map_or_else(Vec::new, |end| stage_times(&end.stage_times)),
         }
     }
+}
+
+/// The least time in which a job that has used `used_ms` of CPU time can reach its limit.
+fn time_to_use(limits: &Limits, used_ms: u64) -> Duration {
+    let left = Duration::from_millis(limits.cpu_ms.saturating_sub(used_ms));
+    let tasks = u32::try_from(limits.tasks).unwrap_or(u32::MAX);
+    (left / tasks).max(CPU_CHECK_INTERVAL_MIN)
 }
 
 /// How the program ended. A native job runs under an init process, which reports the program's

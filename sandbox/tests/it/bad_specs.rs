@@ -24,7 +24,7 @@ fn rejected_limit(change: impl FnOnce(&mut Limits)) -> &'static str {
 fn limits_out_of_range_are_rejected() {
     assert_eq!(rejected_limit(|l| l.wall_ms = 0), "wall_ms");
     assert_eq!(rejected_limit(|l| l.wall_ms = 30_001), "wall_ms");
-    assert_eq!(rejected_limit(|l| l.cpu_seconds = 0), "cpu_seconds");
+    assert_eq!(rejected_limit(|l| l.cpu_ms = 0), "cpu_ms");
     assert_eq!(rejected_limit(|l| l.memory_bytes = u64::MAX), "memory_bytes");
     assert_eq!(rejected_limit(|l| l.tasks = 33), "tasks");
     assert_eq!(rejected_limit(|l| l.open_files = 3), "open_files");
@@ -124,7 +124,7 @@ proptest! {
         let mut spec = setup::spec(profile, &["exit"]);
         spec.limits = Limits {
             wall_ms: pick(0, max.wall_ms),
-            cpu_seconds: pick(1, max.cpu_seconds),
+            cpu_ms: pick(1, max.cpu_ms),
             memory_bytes: pick(2, max.memory_bytes),
             address_space_bytes: max.address_space_bytes,
             tasks: pick(3, max.tasks),
@@ -135,7 +135,7 @@ proptest! {
             stderr_bytes: pick(8, max.stderr_bytes),
         };
         let l = &spec.limits;
-        let within = l.wall_ms <= max.wall_ms && l.cpu_seconds <= max.cpu_seconds
+        let within = l.wall_ms <= max.wall_ms && l.cpu_ms <= max.cpu_ms
             && l.memory_bytes <= max.memory_bytes && l.tasks <= max.tasks
             && l.open_files <= max.open_files && l.file_bytes <= max.file_bytes
             && l.stdin_bytes <= max.stdin_bytes && l.stdout_bytes <= max.stdout_bytes

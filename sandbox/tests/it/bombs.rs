@@ -13,7 +13,7 @@ use crate::{clock, setup};
 fn bombs_have_typed_outcomes() {
     let has_cgroup = setup::has_cgroup("bombs_have_typed_outcomes");
     let mut slot = setup::slot();
-    for attack in Attack::all().filter(|attack| attack.kind != AttackKind::Operation) {
+    for attack in Attack::all().filter(|attack| matches!(attack.kind, AttackKind::Bomb { .. })) {
         let native = attacks::run(&mut slot, attack.name, "").unwrap();
         assert!(native.blocked, "{native:?}");
         let runner = attacks::run_as_runner(&mut slot, attack.name, "").unwrap();
@@ -48,7 +48,7 @@ fn a_job_is_killed_soon_after_its_wall_clock_limit() {
 fn a_spinning_job_is_killed_at_its_cpu_limit() {
     for profile in [Profile::Runner, Profile::Native] {
         let mut spec = setup::probe(profile, "spin");
-        spec.limits.cpu_seconds = 1;
+        spec.limits.cpu_ms = 1_000;
         let report = setup::run(&mut setup::slot(), spec);
         assert_eq!(report.outcome, RunOutcome::CpuTimeout, "{profile:?}");
         // The kernel enforces the limit by sampled ticks, which overestimate the CPU time on a busy
@@ -67,4 +67,15 @@ fn a_daemon_dies_with_its_job() {
     assert!(started.elapsed() < setup::TIMEOUT);
     let next = setup::run(&mut slot, setup::spec(Profile::Native, &["exit", "0"]));
     assert_eq!(next.outcome, RunOutcome::Exited(0));
+}
+
+/// The kernel's own limit counts whole seconds.
+#[test]
+fn a_runner_is_stopped_at_a_cpu_limit_of_milliseconds() {
+    let mut spec = setup::probe(Profile::Runner, "spin", "");
+    spec.limits.cpu_ms = 50;
+    let report = setup::run(&mut setup::slot(), spec);
+    assert_eq!(report.outcome, RunOutcome::CpuTimeout);
+    let used_ms = report.usage.cpu.as_millis();
+    assert!((49..900).contains(&used_ms), "{used_ms} ms");
 }

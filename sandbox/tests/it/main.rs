@@ -17,6 +17,7 @@ mod leftovers;
 mod outcomes;
 mod scratch;
 mod setup;
+mod shared_files;
 mod spares;
 mod stages;
 mod starved;

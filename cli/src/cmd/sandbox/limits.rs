@@ -10,7 +10,6 @@ const NAMES: &str =
 /// The unit of a limit's value.
 enum Unit {
     Millis,
-    Seconds,
     Bytes,
     Count,
 }
@@ -23,7 +22,7 @@ pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
     };
     let (field, unit) = match name {
         "wall" | "wall_ms" => (&mut limits.wall_ms, Unit::Millis),
-        "cpu" | "cpu_seconds" => (&mut limits.cpu_seconds, Unit::Seconds),
+        "cpu" | "cpu_ms" => (&mut limits.cpu_ms, Unit::Millis),
         "memory" | "memory_bytes" => (&mut limits.memory_bytes, Unit::Bytes),
         "address_space" | "address_space_bytes" => {
             (limits.address_space_bytes.insert(0), Unit::Bytes)
@@ -39,7 +38,6 @@ pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
     let Some(number) = parse_value(value, &unit) else {
         let example = match unit {
             Unit::Millis => "2s or 500ms",
-            Unit::Seconds => "3s",
             Unit::Bytes => "64MiB, 8KiB or 4096",
             Unit::Count => "4",
         };
@@ -55,7 +53,7 @@ fn parse_value(value: &str, unit: &Unit) -> Option<u64> {
     let (number, suffix) = value.split_at(suffix_start);
     let number: u64 = number.parse().ok()?;
     let factor = match (unit, suffix) {
-        (_, "") | (Unit::Millis, "ms") | (Unit::Seconds, "s") | (Unit::Bytes, "B") => 1,
+        (_, "") | (Unit::Millis, "ms") | (Unit::Bytes, "B") => 1,
         (Unit::Millis, "s") => 1000,
         (Unit::Bytes, "K" | "KiB") => 1 << 10,
         (Unit::Bytes, "M" | "MiB") => 1 << 20,
@@ -75,7 +73,7 @@ mod tests {
         for text in ["wall=2s", "cpu=3s", "memory=64MiB", "tasks=2", "address_space=1K"] {
             set(&mut limits, text).unwrap();
         }
-        assert_eq!((limits.wall_ms, limits.cpu_seconds), (2000, 3));
+        assert_eq!((limits.wall_ms, limits.cpu_ms), (2000, 3000));
         assert_eq!((limits.memory_bytes, limits.tasks), (64 << 20, 2));
         assert_eq!(limits.address_space_bytes, Some(1024));
         for text in [
@@ -84,7 +82,7 @@ mod tests {
             "wall=2h",
             "wall=-1",
             "tasks=1s",
-            "cpu=500ms",
+            "cpu=500KiB",
             "speed=1",
             "memory=99999999999G",
         ] {
