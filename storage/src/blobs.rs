@@ -13,7 +13,7 @@
 //! - A chunk that was sent once is used once, so the work for a file is in proportion to the bytes
 //!   that were sent for it.
 //! - Reads never wait for a write. They check hashes, and delete a damaged file, so that it is
-//!   fetched again.
+//!   fetched again. Only [`BlobStore::open_file`] leaves the check to its caller.
 //! - No write takes the reserve of the disk.
 //!
 //! Reading order: `catalog`, `store` (reads), `assembly` (writes), `eviction`, `retention`.

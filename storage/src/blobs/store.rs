@@ -119,7 +119,7 @@ impl BlobStore {
             .collect()
     }
 
-    /// Reads a manifest.
+    /// Reads a manifest. Like every read, this counts as a use of its file for eviction.
     ///
     /// # Errors
     /// When it is not stored, damaged, or cannot be read.
@@ -137,6 +137,28 @@ impl BlobStore {
         let file = self.file_of(class, root)?;
         let bytes = fs::read(self.0.layout.file(class, &file.sha256));
         self.verified((class, root, &file), bytes, |bytes| file.matches(bytes))
+    }
+
+    /// Opens the file of a manifest for reading. Only its length is checked: the reader checks the
+    /// hash, and calls [`Self::verify_file`] if that is wrong. An open file outlives its eviction.
+    ///
+    /// # Errors
+    /// As [`Self::manifest`].
+    pub fn open_file(&self, class: BlobClass, root: Digest) -> Result<File, BlobError> {
+        let file = self.file_of(class, root)?;
+        let opened = File::open(self.0.layout.file(class, &file.sha256))
+            .and_then(|opened| Ok((opened.metadata()?.len(), opened)));
+        Ok(self.verified((class, root, &file), opened, |(size, _)| *size == file.size)?.1)
+    }
+
+    /// Hashes a file chunk by chunk, and deletes it if it is damaged. The word of a sandboxed reader
+    /// is not enough for that, because this may be the only copy of another client's upload.
+    ///
+    /// # Errors
+    /// As [`Self::manifest`].
+    pub fn verify_file(&self, class: BlobClass, root: Digest) -> Result<(), BlobError> {
+        let mut offsets = (0..self.file_of(class, root)?.size).step_by(CHUNK_BYTES);
+        offsets.try_for_each(|offset| self.chunk(class, root, offset).map(drop))
     }
 
     /// Reads the chunk of a manifest's file that starts at this offset in bytes.
@@ -186,16 +208,16 @@ impl BlobStore {
         Ok(file)
     }
 
-    /// Returns bytes that were read if they are intact, and otherwise deletes their file.
-    fn verified(
+    /// Returns what was read if it is intact, and otherwise deletes its file.
+    fn verified<T>(
         &self,
         (class, root, file): (BlobClass, Digest, &Arc<FileDigest>),
-        read: io::Result<Vec<u8>>,
-        is_intact: impl FnOnce(&[u8]) -> bool,
-    ) -> Result<Vec<u8>, BlobError> {
+        read: io::Result<T>,
+        is_intact: impl FnOnce(&T) -> bool,
+    ) -> Result<T, BlobError> {
         use io::ErrorKind::{NotFound, UnexpectedEof};
         match read {
-            Ok(bytes) if is_intact(&bytes) => return Ok(bytes),
+            Ok(read) if is_intact(&read) => return Ok(read),
             Err(error) if !matches!(error.kind(), NotFound | UnexpectedEof) => {
                 return Err(io_error("read")(error));
             }

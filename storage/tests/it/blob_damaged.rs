@@ -2,6 +2,7 @@
 //! chunks and manifests.
 
 use std::fs;
+use std::io::Read as _;
 
 use protocol::digest::sha256;
 use protocol::manifest::FileDigest;
@@ -50,6 +51,29 @@ fn a_damaged_file_is_deleted_and_never_returned() {
             assert_eq!(store.file(Model, root).unwrap(), bytes);
         }
     }
+}
+
+#[test]
+fn an_opened_file_is_deleted_only_once_the_store_has_seen_its_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut bytes) = (open(dir.path()), noise(3, CHUNK_BYTES + 10));
+    let root = upload_model(&store, client(1), &bytes);
+    store.verify_file(Model, root).unwrap();
+    let path = dir.path().join(format!("models/{}", sha256(&bytes)));
+    bytes[CHUNK_BYTES + 3] ^= 1;
+    fs::write(&path, &bytes).unwrap();
+    let mut opened = store.open_file(Model, root).unwrap();
+    assert!(matches!(store.verify_file(Model, root), Err(BlobError::Corrupt { .. })));
+    assert!(matches!(store.open_file(Model, root), Err(BlobError::Missing { .. })));
+    let mut read = Vec::new();
+    opened.read_to_end(&mut read).unwrap();
+    assert_eq!(read, bytes);
+
+    bytes[CHUNK_BYTES + 3] ^= 1;
+    upload_model(&store, client(1), &bytes);
+    fs::write(&path, &bytes[1..]).unwrap();
+    assert!(matches!(store.open_file(Model, root), Err(BlobError::Corrupt { .. })));
+    assert!(!store.contains(Model, root));
 }
 
 /// A directory in place of the file can be opened, but every read of it fails.
