@@ -75,7 +75,7 @@ pub enum BlobError {
     ManifestMismatch { root: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
     Offset { key: Digest, offset: u64 },
-    /// Another call of the same sender is assembling this file.
+    /// Another call of the same client is assembling this file.
     #[error("the file of manifest {root} is being assembled")]
     Assembling { root: Digest },
     #[error("{held} bytes not used by a job; the quota is {quota}")]

@@ -214,6 +214,15 @@ impl StorageHandle {
         enqueue(&self.blob_requests, StorageThread::Blobs, BlobRequest::Run(Box::new(work)))
     }
 
+    /// Runs `work` on a thread of its own, after what [`Self::with_blobs`] was given before. It is
+    /// for work on a whole file, which can take seconds.
+    pub fn spawn_with_blobs(
+        &self,
+        work: impl FnOnce(&BlobStore) + Send + 'static,
+    ) -> Result<(), QueueError> {
+        enqueue(&self.blob_requests, StorageThread::Blobs, BlobRequest::Spawn(Box::new(work)))
+    }
+
     fn enqueue_journal(&self, request: JournalRequest) -> Result<(), QueueError> {
         enqueue(&self.journal, StorageThread::Journal, request)
     }

@@ -130,7 +130,7 @@ impl BlobFetchEffects {
         self.storage.blobs().contains(artifact.class(), artifact.root())
     }
 
-    /// Runs `put` on the blob thread, or defers `intent`. `message` is given `None` if storage refuses
+    /// Runs `put` on a thread of storage, or defers `intent`. `message` is given `None` if storage refuses
     /// the data. A failure of this host is not the job's fault, so it is reported differently.
     fn write<T>(
         &mut self,
@@ -151,7 +151,12 @@ impl BlobFetchEffects {
             }
             outcome => own.tell(message(outcome.ok())),
         };
-        if self.storage.with_blobs(work).is_err() {
+        let queued = match intent {
+            // Joining and hashing a large file takes seconds.
+            Intent::PutManifest(..) => self.storage.spawn_with_blobs(work),
+            _ => self.storage.with_blobs(work),
+        };
+        if queued.is_err() {
             self.deferred.push(intent);
         }
     }

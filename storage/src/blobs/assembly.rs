@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use protocol::codec::decode_canonical;
 use protocol::digest::{Digest, sha256};
@@ -178,7 +178,7 @@ impl BlobStore {
 
     /// Stores a manifest with its file, and returns its root when both are durable. If the sender has
     /// not sent all chunks, also returns the missing ones, each as often as it has to be sent, and
-    /// stores nothing.
+    /// stores nothing. A second call for a file that is being assembled from peers waits for the first.
     ///
     /// # Errors
     /// When the manifest is invalid or does not match its file, there is no room, or writing fails.
@@ -191,8 +191,11 @@ impl BlobStore {
         let manifest = CheckedManifest::decode(bytes)?;
         let root = manifest.root;
         let mut catalog = self.catalog();
-        if catalog.assembling.contains(&(sender, root)) {
-            return Err(BlobError::Assembling { root });
+        while catalog.assembling.contains(&(sender, root)) {
+            if sender.account().is_some() {
+                return Err(BlobError::Assembling { root });
+            }
+            catalog = self.0.assembled.wait(catalog).unwrap_or_else(PoisonError::into_inner);
         }
         let has_file = catalog.has_file_for(sender, &manifest)?;
         let (sent, missing) = catalog.sent_and_missing(sender, &manifest);
@@ -216,11 +219,16 @@ impl BlobStore {
         if outcome.is_ok() {
             catalog.promised_bytes += needed;
             catalog.assembling.insert((sender, root));
+            let was_pinned = catalog.is_pinned(&root);
             drop(catalog);
             outcome = self.write(sender, &manifest, bytes, (!has_file).then_some(&chunks));
             catalog = self.catalog();
             catalog.promised_bytes -= needed;
             catalog.assembling.remove(&(sender, root));
+            self.0.assembled.notify_all();
+            if was_pinned && !catalog.is_pinned(&root) {
+                catalog.remove_fetched(root);
+            }
         }
         if outcome.is_err() {
             catalog.deleted_chunks += chunks.len();

@@ -71,13 +71,18 @@ impl Catalog {
             }
         }
         for root in before.into_keys().filter(|root| !pinned.contains_key(root)) {
-            self.remove_chunks_of(Sender::Peers(root));
-            let input = self.manifests.get(&(BlobClass::Input, root));
-            if input.is_some_and(|input| input.sender == Some(Sender::Peers(root))) {
-                self.remove(Key::Manifest(BlobClass::Input, root));
-            }
+            self.remove_fetched(root);
         }
         self.pinned = Some(pinned);
+    }
+
+    /// Removes what was fetched for a root that no job names any more, except a whole model.
+    pub(super) fn remove_fetched(&mut self, root: Digest) {
+        self.remove_chunks_of(Sender::Peers(root));
+        let input = self.manifests.get(&(BlobClass::Input, root));
+        if input.is_some_and(|input| input.sender == Some(Sender::Peers(root))) {
+            self.remove(Key::Manifest(BlobClass::Input, root));
+        }
     }
 
     fn sweep(&mut self, now: TimeMs) {

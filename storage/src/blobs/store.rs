@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
 
 use protocol::digest::{Digest, sha256};
@@ -52,6 +52,8 @@ pub(super) struct Shared {
     /// Measures the free space of a directory in bytes. Tests replace it.
     pub(super) free_space: fn(&Path) -> io::Result<u64>,
     catalog: Mutex<Catalog>,
+    /// Notified whenever an assembly has ended.
+    pub(super) assembled: Condvar,
 }
 
 /// A chunk of a file, or a whole manifest.
@@ -82,8 +84,14 @@ impl BlobStore {
         for class in [BlobClass::Model, BlobClass::Input] {
             load(&layout, class, &mut catalog).map_err(io_error("list"))?;
         }
-        let (upload_quota_bytes, catalog) = (config.upload_quota_bytes.into(), Mutex::new(catalog));
-        Ok(Self(Arc::new(Shared { config, upload_quota_bytes, layout, free_space, catalog })))
+        Ok(Self(Arc::new(Shared {
+            upload_quota_bytes: config.upload_quota_bytes.into(),
+            config,
+            layout,
+            free_space,
+            catalog: Mutex::new(catalog),
+            assembled: Condvar::new(),
+        })))
     }
 
     /// Changes the quota of further uploads.
@@ -129,7 +137,7 @@ impl BlobStore {
         self.verified((class, root, &file), bytes, |bytes| verify_manifest(&root, bytes).is_some())
     }
 
-    /// Reads the whole file of a manifest.
+    /// Reads the whole file of a manifest into memory, which suits inputs but not models.
     ///
     /// # Errors
     /// As [`Self::manifest`].

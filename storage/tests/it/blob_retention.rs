@@ -1,6 +1,9 @@
 //! Goal: inputs leave the disk on time, and nothing else does.
 
+use std::fs::{self, File};
+use std::io::Write as _;
 use std::path::Path;
+use std::process::Command;
 use std::time::UNIX_EPOCH;
 
 use protocol::digest::{Digest, JobId};
@@ -47,6 +50,33 @@ fn what_was_fetched_is_deleted_however_its_job_ends() {
     send_chunks(&store, Sender::Peers(roots[1]), &bundles[1]).unwrap();
     assert_eq!(store.retain(pinning(&[])), [roots[0].to_string(), "1 chunks".to_owned()]);
     assert_eq!((count_files(dir.path(), "inputs"), count_files(dir.path(), "tmp")), (0, 0));
+}
+
+/// Method: the only chunk is replaced by a named pipe, so that the assembly waits for this test.
+#[test]
+fn a_job_may_end_while_its_input_is_assembled() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, bundle) = (open(dir.path()), noise(1, 100));
+    let manifest = input(FileDigest::of(&bundle));
+    let (root, missing) = store.put_manifest(client(1), &manifest).unwrap();
+    store.retain(pinning(&[root]));
+    send_chunks(&store, Sender::Peers(root), &bundle).unwrap();
+    let chunk = fs::read_dir(dir.path().join("tmp")).unwrap().next().unwrap().unwrap().path();
+    fs::remove_file(&chunk).unwrap();
+    assert!(Command::new("mkfifo").arg(&chunk).status().unwrap().success());
+    let put = || store.put_manifest(Sender::Peers(root), &manifest).unwrap().1;
+    std::thread::scope(|scope| {
+        let first = scope.spawn(put);
+        let mut pipe = File::options().write(true).open(&chunk).unwrap();
+        // Another job with the same input waits. An error would count against that job.
+        let second = scope.spawn(put);
+        assert!(store.retain(pinning(&[])).is_empty());
+        pipe.write_all(&bundle).unwrap();
+        drop(pipe);
+        assert_eq!((first.join().unwrap(), second.join().unwrap()), (Vec::new(), missing));
+    });
+    assert_eq!((count_files(dir.path(), "inputs"), count_files(dir.path(), "tmp")), (0, 0));
+    assert_eq!(store.retain(pinning(&[])), [root.to_string()]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! of stored data. To make a thread fall behind, a test blocks it inside a reply callback.
 
 use std::sync::mpsc::{TryRecvError, channel};
+use std::time::Duration;
 
 use protocol::units::Height;
 use storage::blobs::BlobError;
@@ -72,6 +73,19 @@ fn a_full_queue_refuses_at_once() {
     storage.close().unwrap();
     let ended = handle.with_blobs(|_| {}).unwrap_err();
     assert_eq!(ended, QueueError::Ended(StorageThread::Blobs));
+}
+
+#[test]
+fn work_on_a_whole_file_does_not_occupy_the_blob_thread() {
+    let home = home();
+    let (storage, _) = open(home.path()).unwrap();
+    let (release, released) = channel();
+    let (end, ended) = channel();
+    let wait = move || released.recv_timeout(Duration::from_secs(60));
+    storage.handle().spawn_with_blobs(move |_| end.send(wait()).unwrap()).unwrap();
+    storage.handle().with_blobs(move |_| release.send(()).unwrap()).unwrap();
+    storage.close().unwrap();
+    assert_eq!(ended.try_recv(), Ok(Ok(())));
 }
 
 #[test]
