@@ -374,7 +374,7 @@ endpoints! {
     PutManifest = POST "/v1/blobs/manifests" -> ManifestResult in Files
         .see("transactions.md#manifests", "Encoding of manifests")
         .must_be_signed()
-        .bytes_body("The manifest of a model or an input, at most 96 KiB.")
+        .bytes_body("The manifest of a model or an input, at most 320 KiB.")
         .errors(UNAUTHORIZED)
         .errors(&[AuthRole, BlobMissing, ApiBodyTooLarge, ModelRefused, BlobQuota, StorageFailed])
         .errors(&[Internal, BlobNoRoom, ApiOverloaded]);

@@ -81,8 +81,8 @@ pub const OUTPUTS_MAX: usize = 64;
 pub const OUTPUT_NAME_BYTES_MAX: usize = 255;
 /// Upper bound of the parameter `output_bytes_max`.
 pub const OUTPUT_BYTES_MAX: u64 = 16 << 20;
-/// Upper bound of the parameter `model_bytes_max`.
-pub const MODEL_BYTES_MAX: u64 = 512 << 20;
+/// Upper bound of the parameter `model_bytes_max`, and the limit of Protocol Buffers.
+pub const MODEL_BYTES_MAX: u64 = 2 << 30;
 /// Upper bound of the parameter `input_bytes_max`.
 pub const INPUT_BYTES_MAX: u64 = 64 << 20;
 /// Upper bound of the parameter `job_mem_bytes_max`.

@@ -31,10 +31,10 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 pub const INPUT_TENSORS_MAX: usize = 256;
 /// Maximum length of a model's name, and of its licence.
 pub const LABEL_BYTES_MAX: usize = 64;
-/// Maximum length of a manifest. The chunk hashes of the largest model take two thirds of it.
-pub const MANIFEST_BYTES_MAX: usize = 96 << 10;
-// Those chunk hashes, 32 bytes for each `CHUNK_BYTES`, take at most 64 KiB.
-const _: () = assert!(MODEL_BYTES_MAX.div_ceil(256 << 10) * 32 <= 64 << 10);
+/// Maximum length of a manifest. The chunk hashes of the largest model take four fifths of it.
+pub const MANIFEST_BYTES_MAX: usize = 320 << 10;
+// Those chunk hashes, 32 bytes for each `CHUNK_BYTES`, take at most 256 KiB.
+const _: () = assert!(MODEL_BYTES_MAX.div_ceil(256 << 10) * 32 <= 256 << 10);
 
 /// Length and hashes of a file.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -485,6 +485,14 @@ mod tests {
     const INPUT_ROOT: &str = "d63c7ebb8c05d2a3efcf8795813d09b217941329c88b13feb7322b8007eef33e";
 
     #[test]
+    fn the_largest_model_has_a_valid_manifest() {
+        let mut model = model();
+        (model.file.size, model.file.chunks) = (2 << 30, vec![Digest::ZERO; 8_192]);
+        assert_eq!(model.check(), Ok(()));
+        assert_eq!(verify_manifest(&model.root(), &encode(&model)), Some(model.file));
+    }
+
+    #[test]
     fn invalid_model_manifests_are_rejected() {
         assert_eq!(model().check(), Ok(()));
         let check_error = |change: fn(&mut ModelManifest)| {
@@ -495,7 +503,8 @@ mod tests {
         assert_eq!(check_error(|m| m.version = 2), ManifestError::Version(2));
         assert_eq!(check_error(|m| m.name = "n".repeat(65)), ManifestError::Label);
         assert!(matches!(check_error(|m| m.file.size = 0), ManifestError::FileSize { .. }));
-        assert!(matches!(check_error(|m| m.file.size = 513 << 20), ManifestError::FileSize { .. }));
+        let too_long = check_error(|m| m.file.size = MODEL_BYTES_MAX + 1);
+        assert!(matches!(too_long, ManifestError::FileSize { .. }));
         assert!(matches!(check_error(|m| m.file.chunks.truncate(1)), ManifestError::Chunks { .. }));
         assert_eq!(check_error(|m| m.inputs.clear()), ManifestError::InputCount { count: 0 });
         assert!(matches!(check_error(|m| m.outputs.clear()), ManifestError::OutputCount { .. }));

@@ -171,7 +171,7 @@ params! {
     /// The highest fuel limit that a job may have; 1000000000 is about a second of computation.
     job_fuel_max: Fuel = 60_000_000_000, 10_000_000_000;
     /// Maximum length of a model file in bytes.
-    model_bytes_max: u64 = 512_u64 << 20, 512_u64 << 20;
+    model_bytes_max: u64 = 1_u64 << 30, 1_u64 << 30;
     /// Maximum total length of a job's inputs in bytes.
     input_bytes_max: u64 = 64_u64 << 20, 64_u64 << 20;
     /// Maximum total length of a job's outputs in bytes.

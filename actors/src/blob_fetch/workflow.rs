@@ -54,7 +54,7 @@ use crate::blob_fetch::Artifact;
 /// [`CHUNK_BYTES`] as `u64`, the type of offsets.
 const CHUNK_LEN: u64 = 256 << 10;
 const _: () = assert!(CHUNK_BYTES == 256 << 10);
-/// Maximum number of models that are prefetched at once. Together they take at most 2 GiB.
+/// Maximum number of models that are prefetched at once.
 const PREFETCHES_MAX: usize = 4;
 /// A stranger keeps a fetch alive only with one piece in this time, which is 1 MiB a second.
 const PIECE_TIME: Duration = Duration::from_millis(250);

@@ -145,7 +145,11 @@ impl Model {
     pub fn check_size(&self, params: &Params) -> Result<()> {
         let (bytes, max) = (self.manifest.file.size, params.model_bytes_max);
         if bytes > max {
-            refuse!(ErrorCode::ModelRefused, "a file of {bytes} bytes, this chain allows {max}");
+            let text = format!("a file of {bytes} bytes, but model_bytes_max is {max}");
+            return Err(Problem::new(ErrorCode::ModelRefused, text).hint(
+                "Quantise the model, or ask the validators to raise the parameter, up to 2 GiB: \
+                 palisade gov propose --help.",
+            ));
         }
         Ok(())
     }
@@ -340,6 +344,18 @@ mod tests {
         let missing = read_array(Path::new("nowhere.npy")).unwrap_err();
         assert_eq!(missing.code, ErrorCode::FileUnreadable);
         assert!(missing.detail.contains("nowhere.npy"), "{}", missing.detail);
+    }
+
+    #[test]
+    fn a_model_that_is_too_large_names_the_parameter() {
+        let mut model = Model::read("../../examples/demo/echo.onnx").unwrap();
+        for params in [Params::local(), Params::network()] {
+            model.manifest.file.size = 1 << 30;
+            model.check_size(&params).unwrap();
+            model.manifest.file.size += 1;
+            let detail = model.check_size(&params).unwrap_err().detail;
+            assert_eq!(detail, "a file of 1073741825 bytes, but model_bytes_max is 1073741824");
+        }
     }
 
     #[test]

@@ -364,7 +364,7 @@ fn every_field_of_the_spec_is_checked_at_submission() {
         ("job.bad_expiry", |s| s.expiry = Height(10_100)),
         ("job.bad_params", |s| s.params.out_bytes = 0),
         ("job.bad_params", |s| s.params.out_bytes = (16 << 20) + 1),
-        ("job.bad_params", |s| s.model.file_bytes = (512 << 20) + 1),
+        ("job.bad_params", |s| s.model.file_bytes = (1 << 30) + 1),
         ("job.bad_params", |s| s.input.file_bytes = 0),
         ("job.bad_params", |s| s.params.mem_bytes += 1),
         ("job.bad_params", |s| s.params.outputs = vec!["a".to_owned(); 65]),

@@ -156,7 +156,8 @@ pub trait PeerStore: Send + Sync + 'static {
 
 /// Files that peers may request, such as models and job inputs. Called on threads that may block.
 pub trait Blobs: Send + Sync + 'static {
-    /// Reads at most [`CHUNK_BYTES`](crate::CHUNK_BYTES) bytes of a blob from the requested offset.
+    /// Reads at most [`CHUNK_BYTES`](crate::CHUNK_BYTES) bytes of a blob from the requested offset,
+    /// or a whole manifest.
     /// `None` if this node does not have the blob, or the peer has no access to it.
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk>;
     /// Whether one of these validators has a seat in the job. Must not block.

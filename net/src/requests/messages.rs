@@ -10,6 +10,7 @@ mod voteset;
 
 use protocol::codec::Canonical as _;
 use protocol::digest::{BlockId, Digest, JobId};
+use protocol::manifest::MANIFEST_BYTES_MAX;
 use protocol::snapshot::SnapshotOffer;
 use protocol::units::Height;
 
@@ -32,8 +33,10 @@ pub const SYNC_BLOCKS_MAX: usize = 64;
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// Length of the fields before a chunk: the flag, the size of the blob and the length of the chunk.
 const CHUNK_HEADER_BYTES: usize = 1 + 8 + LENGTH_BYTES;
+// A manifest is sent whole, because a part of it could not be verified.
+const _: () = assert!(CHUNK_BYTES <= MANIFEST_BYTES_MAX);
 const _: () =
-    assert!(CHUNK_HEADER_BYTES + CHUNK_BYTES <= RequestProtocol::Blob.response_bytes_max());
+    assert!(CHUNK_HEADER_BYTES + MANIFEST_BYTES_MAX <= RequestProtocol::Blob.response_bytes_max());
 const _: () = assert!(SnapshotOffer::BYTES_MAX <= RequestProtocol::Snapshot.response_bytes_max());
 
 /// A node's last committed block, and the oldest one that it can serve.
@@ -180,7 +183,7 @@ pub struct BlobRequest {
 pub struct Chunk {
     /// Length of the whole blob.
     pub size: u64,
-    /// At most [`CHUNK_BYTES`] bytes from the requested offset.
+    /// At most [`CHUNK_BYTES`] bytes from the requested offset, or a whole manifest.
     pub bytes: Vec<u8>,
 }
 
@@ -228,7 +231,7 @@ pub(crate) fn decode_blob_response(bytes: &[u8]) -> Result<Option<Chunk>, WireEr
     let mut reader = Reader::new(bytes);
     let chunk = match reader.flag("blob flag")? {
         false => None,
-        true => Some(Chunk { size: reader.u64()?, bytes: reader.var_bytes(CHUNK_BYTES)? }),
+        true => Some(Chunk { size: reader.u64()?, bytes: reader.var_bytes(MANIFEST_BYTES_MAX)? }),
     };
     reader.end()?;
     Ok(chunk)
@@ -329,12 +332,12 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_block_and_chunk_fit_their_responses() {
+    fn the_largest_block_and_manifest_fit_their_responses() {
         let block = vec![7; 1 << 20];
         let response = encode_block_response(Some(&block));
         assert!(response.len() <= RequestProtocol::Block.response_bytes_max());
         assert_eq!(decode_block_response(&response), Ok(Some(block)));
-        let chunk = Chunk { size: 1 << 30, bytes: vec![7; CHUNK_BYTES] };
+        let chunk = Chunk { size: 1 << 30, bytes: vec![7; MANIFEST_BYTES_MAX] };
         let response = encode_blob_response(Some(&chunk));
         assert!(response.len() <= RequestProtocol::Blob.response_bytes_max());
         assert_eq!(decode_blob_response(&response), Ok(Some(chunk)));

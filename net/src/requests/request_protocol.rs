@@ -78,7 +78,8 @@ impl RequestProtocol {
     }
 
     /// Maximal length of a response, checked before anything is allocated. A block has at most
-    /// 1 MiB and a chunk 256 KiB; their limits add room for the other fields of the response.
+    /// 1 MiB, a chunk 256 KiB and a manifest 320 KiB; their limits add room for the other fields of
+    /// the response.
     #[must_use]
     pub const fn response_bytes_max(self) -> usize {
         match self {
@@ -88,7 +89,8 @@ impl RequestProtocol {
             Self::Voteset => 64 * KIB,
             Self::Block => MIB + KIB,
             Self::Sync | Self::Snapshot => 4 * MIB,
-            Self::Blob | Self::Output => 256 * KIB + 64,
+            Self::Blob => 320 * KIB + 64,
+            Self::Output => 256 * KIB + 64,
             Self::Peers => 16 * KIB,
         }
     }

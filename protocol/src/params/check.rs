@@ -292,7 +292,7 @@ mod tests {
         ("supported bytes fetched in a block >= fetched_per_block", |p| {
             p.fetched_per_block = u64::MAX
         }),
-        ("supported length of a model >= model_bytes_max", |p| p.model_bytes_max += 1),
+        ("supported length of a model >= model_bytes_max", |p| p.model_bytes_max = (2 << 30) + 1),
         ("supported length of inputs >= input_bytes_max", |p| p.input_bytes_max += 1),
         ("supported length of outputs >= output_bytes_max", |p| p.output_bytes_max += 1),
         ("supported memory of a job >= job_mem_bytes_max", |p| p.job_mem_bytes_max += 1),

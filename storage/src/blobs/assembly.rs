@@ -19,7 +19,7 @@ use super::store::chunk_length;
 use super::{BlobClass, BlobError, BlobStore, CHUNK_BYTES, Sender, io_error, is_chunk_with_key};
 use crate::clock;
 
-/// Number of chunks in all [`Announcements`]: those of eight of the largest models.
+/// Number of chunks in all [`Announcements`]: those of two of the largest models.
 const ANNOUNCED_CHUNKS_MAX: usize = 16_384;
 
 /// A manifest that follows the rules of its type.

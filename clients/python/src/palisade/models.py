@@ -6,6 +6,7 @@ import os
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Protocol
 
@@ -44,7 +45,7 @@ class File:
     data: bytes = field(repr=False)
     manifest: bytes = field(repr=False)
 
-    @property
+    @cached_property
     def reference(self) -> Reference:
         return reference(self.manifest, self.data)
 
@@ -85,6 +86,13 @@ class Model:
             raise PalisadeError("file.unreadable", error) from None
         except MalformedError as error:
             raise _refused(str(error)) from None
+
+    def check_size(self, bytes_max: int) -> None:
+        """Refuses a model that is larger than a chain allows."""
+        if len(self.file.data) > bytes_max:
+            detail = f"a file of {len(self.file.data)} bytes, but model_bytes_max is {bytes_max}"
+            hint = "Quantise the model, or ask the validators to raise the parameter, up to 2 GiB."
+            raise PalisadeError("model.refused", detail, hint)
 
     def named(self, arrays: Inputs) -> Mapping[str, ArrayLike]:
         """Returns arrays by name; `arrays` may also be the array of a model with one input."""

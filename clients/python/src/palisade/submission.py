@@ -31,7 +31,7 @@ def submit(node: Node, model: Model, file: File, fuel_limit: int | None) -> Job:
     params = node.params
     fuel_max = params["job_fuel_max"]
     fuel_limit = whole("fuel_limit", fuel_max if fuel_limit is None else fuel_limit, 1, fuel_max)
-    whole("bytes of the model", len(model.file.data), 1, params["model_bytes_max"])
+    model.check_size(params["model_bytes_max"])
     whole("bytes of inputs", len(file.data), 1, params["input_bytes_max"])
     terms = JobSpec(
         model=model.file.reference,

@@ -9,7 +9,7 @@ from palisade.protocol.digests import sha256, tagged
 from palisade.protocol.encoding import items, optional, text, u8, u32, u64
 
 CHUNK_BYTES = 256 << 10
-MODEL_BYTES_MAX = 512 << 20
+MODEL_BYTES_MAX = 2 << 30
 FREE_AXIS_MAX = 64 << 20
 LABEL_BYTES_MAX = 64
 SECRET_BYTES = 32
