@@ -207,6 +207,7 @@ registry! {
         ModelRefused "model.refused" 422 Rejected "The model cannot be run" "The detail names the graph node and the reason; docs/reference/models.md says what is supported and how to export it.";
         ModelUnknown "model.unknown" 404 NotFound "Unknown model" "palisade model list";
         NodeStopping "node.stopping" 503 Unavailable "The node is stopping" "Use another node: palisade --api URL.";
+        OutputRefused "output.refused" 422 Rejected "A job cannot return these outputs" "The detail lists the model's outputs. Choose up to 64 with one `--output-name NAME` each; `palisade chain params` shows output_bytes_max.";
         PortTaken "port.taken" 409 Unavailable "A port is already in use" "Stop the process that uses it, or choose another port in node.toml; palisade doctor shows all ports.";
         QuorumAtRisk "quorum.at_risk" 409 Rejected "This would stop the chain" "Nothing was changed. Wait until the missing validators vote again (palisade chain validators), or add --force.";
         ReceiptFalse "receipt.false" 422 CheckFailed "The receipt does not verify" "The detail names the failed check. Fetch it from another node: palisade receipt fetch JOB --api URL.";

@@ -11,7 +11,7 @@ use palisade_sdk::{Input as JobInput, Model};
 use protocol::codec::{decode_canonical, encode};
 use protocol::digest::JobId;
 use protocol::engine::ENGINE_ONNX;
-use protocol::job::{DeclineReason, JobParams};
+use protocol::job::{DeclineReason, JobParams, Outcome};
 use protocol::params::Params;
 use protocol::units::Fuel;
 use runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask};
@@ -44,7 +44,7 @@ impl Estimate {
     /// `fuel_exhausted`.
     pub(crate) fn apply_fuel_limit(&mut self, fuel_limit: Fuel) {
         if self.fuel > fuel_limit {
-            self.outcome = protocol::job::Outcome::FuelExhausted.name();
+            self.outcome = Outcome::FuelExhausted.name();
             self.remark = format!("it takes {} fuel, its limit is {fuel_limit}", self.fuel);
         }
     }
@@ -56,6 +56,7 @@ pub(crate) fn run(
     context: &Context,
     model: &Model,
     input: &JobInput,
+    outputs: &[String],
     params: &Params,
 ) -> Result<Estimate> {
     context.output.progress("running the model once in a sandbox on this machine");
@@ -64,9 +65,12 @@ pub(crate) fn run(
     // Estimates also work on hosts that lack isolation layers which a validator needs. The model
     // then runs without those layers, so it is less isolated than on a validator.
     config.allow_degraded = sandbox::Degradation::ALL.to_vec();
-    let (report, usage) = run_model(model, input, params, config)?;
+    let (report, usage) = run_model(model, input, outputs, params, config)?;
     // The remark can quote the model, which is untrusted.
-    let remark = printable(&report.remark);
+    let mut remark = printable(&report.remark);
+    if matches!(report.result, RunnerResult::Failed { outcome: Outcome::OutputTooLarge, .. }) {
+        remark += "; choose among them with --output-name NAME";
+    }
     let (outcome, fuel, blob) = match report.result {
         RunnerResult::Completed { fuel, blob } => ("ok", fuel, Some(blob)),
         RunnerResult::Failed { outcome, fuel, .. } => (outcome.name(), fuel, None),
@@ -103,15 +107,16 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
 fn run_model(
     model: &Model,
     input: &JobInput,
+    outputs: &[String],
     params: &Params,
     config: SandboxConfig,
 ) -> Result<(RunnerReport, Usage)> {
-    let JobParams { outputs, out_bytes, mem_bytes, .. } = JobParams::of(params);
+    let JobParams { out_bytes, mem_bytes, .. } = JobParams::of(params);
     let request = RunnerTask::Run(Box::new(RunRequest {
         job: JobId::ZERO,
         model: model.manifest.clone(),
         input: input.manifest.clone(),
-        outputs,
+        outputs: outputs.to_vec(),
         fuel_limit: params.job_fuel_max,
         out_bytes,
         mem_bytes,

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Build the two models that exercise the network rather than classify anything.
+"""Build the models that exercise the network rather than classify anything.
 
     pip install numpy onnx
     python3 build.py
 
 `echo.onnx` returns its input unchanged. `spin.onnx` burns about 10^9 units of fuel, one second of
-an average host, in a file of a few hundred bytes. Both are deterministic.
+an average host, in a file of a few hundred bytes. `wide.onnx` has an output that is too large for
+a job. All are deterministic.
 """
 
 import pathlib
@@ -29,6 +30,19 @@ def save(name, nodes, inputs, outputs, weights=()):
 def echo():
     value = lambda name: helper.make_tensor_value_info(name, TensorProto.FLOAT, ["N"])
     save("echo", [helper.make_node("Identity", ["x"], ["y"], "echo")], [value("x")], [value("y")])
+
+
+def wide():
+    """Returns its input as `y`, and five million copies of its maximum as `wide`."""
+    length = 5_000_000
+    nodes = [
+        helper.make_node("Identity", ["x"], ["y"], "echo"),
+        helper.make_node("ReduceMax", ["x"], ["most"], "most"),
+        helper.make_node("Expand", ["most", "length"], ["wide"], "spread"),
+    ]
+    value = lambda name, dim: helper.make_tensor_value_info(name, TensorProto.FLOAT, [dim])
+    weights = [numpy_helper.from_array(np.array([length], np.int64), "length")]
+    save("wide", nodes, [value("x", "N")], [value("y", "N"), value("wide", length)], weights)
 
 
 def spin():
@@ -58,6 +72,7 @@ def spin():
 def main():
     echo()
     spin()
+    wide()
     np.save(HERE / "echo-x.npy", np.array([1.0, -2.5, 0.0, 3.25], np.float32))
     np.save(HERE / "spin-x.npy", np.array([0.5], np.float32))
 

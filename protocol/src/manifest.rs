@@ -18,7 +18,7 @@ use thiserror::Error;
 use crate::codec::{Canonical, encode};
 use crate::digest::{Digest, sha256};
 use crate::job::JobSecret;
-use crate::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX, OUTPUTS_MAX};
+use crate::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
 use crate::result::{Dtype, TENSOR_NAME_BYTES_MAX, TENSOR_RANK_MAX};
 
 pub use reference::{ManifestRef, verify_manifest};
@@ -29,6 +29,8 @@ pub const MANIFEST_VERSION: u8 = 1;
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of inputs of a model. Models of tabular data have one for each column.
 pub const INPUT_TENSORS_MAX: usize = 256;
+/// Maximum number of outputs of a model. A job may request fewer ([`crate::limits::OUTPUTS_MAX`]).
+pub const MODEL_OUTPUTS_MAX: usize = 1_024;
 /// Maximum length of a model's name, and of its licence.
 pub const LABEL_BYTES_MAX: usize = 64;
 /// Maximum length of a manifest. The chunk hashes of the largest model take four fifths of it.
@@ -175,7 +177,7 @@ pub enum ManifestError {
     /// No job could run a model without inputs.
     #[error("{count} inputs, 1 to {INPUT_TENSORS_MAX} allowed")]
     InputCount { count: usize },
-    #[error("{count} outputs, 1 to {OUTPUTS_MAX} allowed")]
+    #[error("{count} outputs, 1 to {MODEL_OUTPUTS_MAX} allowed")]
     OutputCount { count: usize },
     /// An empty, overlong or repeated tensor name.
     #[error("tensor name {0:?} is empty, repeated or over {TENSOR_NAME_BYTES_MAX} bytes")]
@@ -295,7 +297,7 @@ impl ModelManifest {
             let count = self.inputs.len();
             return Err(ManifestError::InputCount { count });
         }
-        if self.outputs.is_empty() || self.outputs.len() > OUTPUTS_MAX {
+        if self.outputs.is_empty() || self.outputs.len() > MODEL_OUTPUTS_MAX {
             let count = self.outputs.len();
             return Err(ManifestError::OutputCount { count });
         }
@@ -508,6 +510,8 @@ mod tests {
         assert!(matches!(check_error(|m| m.file.chunks.truncate(1)), ManifestError::Chunks { .. }));
         assert_eq!(check_error(|m| m.inputs.clear()), ManifestError::InputCount { count: 0 });
         assert!(matches!(check_error(|m| m.outputs.clear()), ManifestError::OutputCount { .. }));
+        let too_many = check_error(|m| m.outputs = vec![m.outputs[0].clone(); 1_025]);
+        assert_eq!(too_many, ManifestError::OutputCount { count: 1_025 });
         assert!(matches!(check_error(|m| m.inputs[0].name.clear()), ManifestError::TensorName(_)));
         assert!(matches!(
             check_error(|m| m.outputs.push(m.outputs[0].clone())),

@@ -4,7 +4,7 @@
 //! ([`protocol::manifest`]).
 
 use onnx::{Dim, Limits, Model, ValueInfo};
-use protocol::limits::{INPUT_BYTES_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX, OUTPUTS_MAX};
+use protocol::limits::{INPUT_BYTES_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX};
 use protocol::manifest::{
     DimSpec, FileDigest, InputSpec, MANIFEST_VERSION, ManifestError, ModelKind, ModelManifest,
     OutputSpec,
@@ -38,8 +38,7 @@ pub enum DescribeError {
 
 /// Loads an ONNX file, which runs all checks that need no input, and creates its manifest.
 ///
-/// The manifest lists at most the first [`OUTPUTS_MAX`] outputs.
-/// It limits each input axis without a fixed length to `free_axis_max`.
+/// The manifest limits each input axis without a fixed length to `free_axis_max`.
 ///
 /// # Errors
 /// [`DescribeError`] if validators would refuse the model.
@@ -52,8 +51,7 @@ pub fn create_manifest(
     if file.len() as u64 > MODEL_BYTES_MAX {
         return Err(DescribeError::TooLong { bytes: file.len() });
     }
-    let limits = Limits { memory: JOB_MEM_BYTES_MAX, ..Limits::default() };
-    let model = Model::load(file.to_vec(), &limits)?;
+    let model = load(file)?;
     let inputs = model.inputs().iter();
     let manifest = ModelManifest {
         version: MANIFEST_VERSION,
@@ -62,10 +60,31 @@ pub fn create_manifest(
         licence: licence.to_owned(),
         file: FileDigest::of(file),
         inputs: inputs.map(|input| input_spec(input, free_axis_max)).collect::<Result<_, _>>()?,
-        outputs: model.outputs().iter().take(OUTPUTS_MAX).map(output_spec).collect(),
+        outputs: model.outputs().iter().map(output_spec).collect(),
     };
     manifest.check()?;
     Ok(manifest)
+}
+
+/// The length in bytes of each output whose type and shape an ONNX file declares, if each axis
+/// without a fixed length has one element. A run does not enforce these shapes.
+///
+/// # Errors
+/// If the engine refuses the model.
+pub fn declared_output_bytes(file: &[u8]) -> Result<Vec<(String, u64)>, DescribeError> {
+    let declared = |output: &ValueInfo| {
+        let fixed = output.dims.as_ref()?.iter().filter_map(|dim| match dim {
+            Dim::Fixed(length) => Some(*length as u64),
+            Dim::Free(_) => None,
+        });
+        let bytes = dtype_of(output.dtype?)?.tensor_bytes(&fixed.collect::<Vec<_>>())?;
+        Some((output.name.clone(), bytes))
+    };
+    Ok(load(file)?.outputs().iter().filter_map(declared).collect())
+}
+
+fn load(file: &[u8]) -> Result<Model, onnx::ModelError> {
+    Model::load(file.to_vec(), &Limits { memory: JOB_MEM_BYTES_MAX, ..Limits::default() })
 }
 
 fn input_spec(input: &ValueInfo, free_axis_max: u64) -> Result<InputSpec, DescribeError> {

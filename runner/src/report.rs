@@ -31,7 +31,7 @@ pub enum RefusalReason {
     ShapeMismatch,
     /// The model exceeds a size limit of the engine, or takes too much memory when it is read.
     LimitExceeded,
-    /// A requested output does not exist, is requested twice or cannot be encoded.
+    /// A requested output does not exist, is requested twice or cannot be encoded, or there are too many.
     OutputMismatch,
 }
 
@@ -138,6 +138,22 @@ impl RunnerReport {
         };
         Some(Answer { outcome, result_root, output_bytes, fuel, trace_hash: self.trace?.hash() })
     }
+}
+
+/// Lists outputs with their lengths in bytes: as many as leave room in a remark for a sentence.
+pub fn list_output_sizes<'a>(mut sizes: impl Iterator<Item = (&'a str, u64)>) -> String {
+    let mut entries = Vec::new();
+    let mut length = 0;
+    for (name, bytes) in sizes.by_ref() {
+        let entry = format!("{name:?} {bytes}");
+        length += entry.len() + ", ".len();
+        if length > REMARK_BYTES_MAX - 128 {
+            entries.push(format!("and {} more", sizes.count() + 1));
+            break;
+        }
+        entries.push(entry);
+    }
+    entries.join(", ")
 }
 
 #[cfg(test)]

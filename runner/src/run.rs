@@ -12,12 +12,14 @@ use onnx::{Budget, ErrorKind, Limits, Model, Tensor};
 use protocol::attestation::TraceHasher;
 use protocol::digest::Digest;
 use protocol::job::{DeclineReason, JobSecret, Outcome};
-use protocol::limits::OUTPUT_BYTES_MAX;
+use protocol::limits::{OUTPUT_BYTES_MAX, OUTPUTS_MAX};
 use protocol::manifest::{ManifestError, ModelKind};
 use protocol::result::{blob_len, encode_blob};
 use protocol::units::Fuel;
 
-use crate::report::{MEMORY_EXCEEDED, OPERATOR_FAILED, RefusalReason, RunnerReport, RunnerResult};
+use crate::report::{
+    MEMORY_EXCEEDED, OPERATOR_FAILED, RefusalReason, RunnerReport, RunnerResult, list_output_sizes,
+};
 use crate::request::RunRequest;
 use crate::tensor;
 
@@ -149,9 +151,10 @@ fn compute_outputs(
         let bytes = tensor::encoded_bytes(output);
         (*name, output.rank(), bytes)
     });
-    let (bytes, bytes_max) = (blob_len(sizes), request.out_bytes.min(OUTPUT_BYTES_MAX));
+    let (bytes, bytes_max) = (blob_len(sizes.clone()), request.out_bytes.min(OUTPUT_BYTES_MAX));
     if bytes > bytes_max {
-        let remark = format!("the outputs take {bytes} bytes, {bytes_max} allowed");
+        let each = list_output_sizes(sizes.map(|(name, _, bytes)| (name, bytes)));
+        let remark = format!("the outputs take {bytes} bytes, {bytes_max} allowed: {each}");
         return Err(RunFailure::without_code(Outcome::OutputTooLarge, remark));
     }
     let mismatch = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
@@ -216,6 +219,9 @@ fn requested_outputs<'r>(
         names => names.iter().collect(),
     };
     let refused = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
+    if names.len() > OUTPUTS_MAX {
+        return Err(refused(format!("{} outputs, at most {OUTPUTS_MAX} allowed", names.len())));
+    }
     let mut requested: Vec<(usize, &str)> = Vec::new();
     for name in names {
         let index = model

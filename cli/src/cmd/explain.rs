@@ -35,7 +35,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "output_too_large",
         "Outcome: the outputs exceed the job's size limit",
-        "Export the model with smaller outputs; palisade chain params shows output_bytes_max.",
+        "palisade model run FILE --input FILE lists their sizes; choose some with --output-name NAME.",
     ),
     (
         "engine_refused",

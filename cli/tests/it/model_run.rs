@@ -30,3 +30,25 @@ fn model_runs_without_a_node() {
     let stderr = String::from_utf8_lossy(&without_input.stderr).into_owned();
     assert!(!without_input.status.success() && stderr.contains("input.refused"), "{stderr}");
 }
+
+/// `wide` returns its input as `y`, and five million copies of its maximum as `wide`.
+#[test]
+fn outputs_can_be_chosen_and_errors_list_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let (model, input) = (format!("{EXAMPLES}/wide.onnx"), format!("{EXAMPLES}/spin-x.npy"));
+    let run_with = |options: &[&str]| {
+        run(dir.path(), &[&["model", "run", &model, "--input", &input], options].concat())
+    };
+    let too_large = r#""y" 4, "wide" 20000000; choose among them with --output-name NAME"#;
+    let unknown = r#"unknown output "z"; the model has "y", "wide""#;
+    for (options, expected) in [(&[][..], too_large), (&["--output-name", "z"], unknown)] {
+        let output = run_with(options);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && stderr.contains("output.refused"), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
+    }
+    let output = run_with(&["--output-name", "y", "--output-dir", "out", "--output", "json"]);
+    assert!(output.status.success(), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["files"], serde_json::json!(["out/y.npy"]));
+}

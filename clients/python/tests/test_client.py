@@ -33,6 +33,22 @@ def test_a_job_gives_arrays_and_a_receipt(node: FakeNode, client: Client) -> Non
     assert len(node.jobs) == 1
 
 
+def test_what_a_job_cannot_return_costs_nothing(node: FakeNode, client: Client) -> None:
+    wide = forge.REPOSITORY / "examples" / "demo" / "wide.onnx"
+    for outputs, why in [
+        ((), "more than 16777216 bytes, at least: 'y' 4, 'wide' 20000000"),
+        (["y", "z"], "unknown: 'z'. The model has 'y', 'wide'"),
+        (["y", "y"], "chosen twice"),
+        ("y", "must be a list"),
+    ]:
+        with pytest.raises(PalisadeError, match=why) as caught:
+            client.run(wide, [1.0], outputs=outputs)
+        assert caught.value.code == "output.refused"
+        assert "outputs=" in caught.value.hint
+    assert not node.jobs
+    assert not node.blobs
+
+
 def test_a_model_is_sent_once(node: FakeNode, client: Client) -> None:
     for _ in range(2):
         client.run(MODEL, IMAGE)

@@ -73,6 +73,28 @@ def test_examples_describe_themselves() -> None:
     assert repr(wine).startswith("Model(wine: X f32[N, 13] -> output_label string[N]")
 
 
+def test_no_output_is_left_out_silently() -> None:
+    def with_outputs(count: int) -> Model:
+        outputs = (message((12, message((1, b"y%d" % at)))) for at in range(1, count))
+        return Model(model_of(1, constants=b"".join(outputs)))
+
+    assert len(with_outputs(64).chosen([])) == 64
+    model = with_outputs(65)
+    assert b"y64" in model.file.manifest
+    assert [port.name for port in model.chosen(["y64", "x"])] == ["y64", "x"]
+    with pytest.raises(PalisadeError, match="65 outputs, but a job returns at most 64"):
+        model.chosen([])
+    with pytest.raises(PalisadeError, match="more than 1024 outputs"):
+        with_outputs(1_025)
+
+
+def test_a_model_that_is_too_large_names_the_parameter() -> None:
+    file = model_of(1)
+    Model(file).check_size(len(file))
+    with pytest.raises(PalisadeError, match=f"model_bytes_max is {len(file) - 1}"):
+        Model(file).check_size(len(file) - 1)
+
+
 def test_a_model_may_be_an_object_of_onnx() -> None:
     file = (EXAMPLES / "demo" / "echo.onnx").read_bytes()
     given = SimpleNamespace(SerializeToString=lambda: file)

@@ -223,6 +223,15 @@ def test_events_follow_a_job(client: Client) -> None:
     events.close()  # type: ignore[attr-defined]
 
 
+def test_outputs_are_chosen(client: Client) -> None:
+    image = np.load(DIGITS / "samples" / "digit-00.npy")
+    assert list(client.run(DIGITS / "digits.onnx", image, outputs=["label"]).outputs) == ["label"]
+    # The other output is too large, and has no free first axis.
+    wide = DIGITS.parent / "demo" / "wide.onnx"
+    results = client.map(wide, [[1.0], [2.0]], outputs=["y"], per_job=2)
+    assert [result.outputs["y"].tolist() for result in results] == [[1.0], [2.0]]
+
+
 def test_the_faucet_pays(client: Client) -> None:
     before = client.balance()
     client.faucet()

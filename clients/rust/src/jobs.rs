@@ -13,6 +13,7 @@ use std::sync::mpsc::channel;
 use api::jobs::Job;
 use api::{ErrorCode, Exit, Problem, refuse};
 use protocol::digest::JobId;
+use protocol::job::Outcome;
 use protocol::output_grant::OutputGrant;
 use protocol::units::{Amount, Fuel, TimeMs};
 
@@ -38,6 +39,8 @@ pub struct JobOrder<'a> {
     pub model: &'a Model,
     /// Its secret is not used: every job gets a fresh one.
     pub input: &'a Input,
+    /// Names of the outputs to return, in this order; all by default.
+    pub outputs: &'a [String],
     /// Maximum computation of the run. `palisade model run` shows how much a model needs.
     pub fuel_limit: Fuel,
     /// The amount to lock, of which the unspent part is refunded; [`Client::price`] by default.
@@ -48,10 +51,21 @@ pub struct JobOrder<'a> {
 }
 
 impl<'a> JobOrder<'a> {
-    /// An order with default price and expiry.
+    /// An order for all outputs, with default price and expiry.
     #[must_use]
     pub const fn new(model: &'a Model, input: &'a Input, fuel_limit: Fuel) -> Self {
-        Self { model, input, fuel_limit, max_price: None, expiry_blocks: None }
+        Self { model, input, outputs: &[], fuel_limit, max_price: None, expiry_blocks: None }
+    }
+
+    /// Adds the lengths of the model's outputs to the error of a job that they were too large for.
+    fn explain(&self, outcome: Option<Outcome>, mut problem: Problem) -> Problem {
+        if outcome != Some(Outcome::OutputTooLarge) {
+            return problem;
+        }
+        if let Some(sizes) = self.model.describe_output_sizes() {
+            problem.detail += &format!("; the model declares at least these bytes: {sizes}");
+        }
+        problem.hint("Choose smaller outputs with JobOrder::outputs.")
     }
 }
 
@@ -128,7 +142,9 @@ impl Client {
             }
             let end = job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))?;
             if let JobEnd::Proven(receipt) = end {
-                return self.result(&receipt, wallet).map_err(|problem| in_doubt(&job.id, problem));
+                let outcome = receipt.record().answer.map(|answer| answer.outcome);
+                let explain = |problem| order.explain(outcome, in_doubt(&job.id, problem));
+                return self.result(&receipt, wallet).map_err(explain);
             }
         }
     }
@@ -317,6 +333,19 @@ fn in_doubt(job: &JobId, problem: Problem) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn outputs_that_were_too_large_are_listed() {
+        let model = Model::read("../../examples/demo/echo.onnx").unwrap();
+        let input = Input::read(&model, "../../examples/demo/echo-x.npy").unwrap();
+        let order = JobOrder::new(&model, &input, Fuel(1));
+        let explain =
+            |outcome| order.explain(Some(outcome), Problem::new(ErrorCode::JobNotPaid, "no"));
+        assert_eq!(explain(Outcome::ModelTrap).detail, "no");
+        let problem = explain(Outcome::OutputTooLarge);
+        assert_eq!(problem.detail, r#"no; the model declares at least these bytes: "y" 4"#);
+        assert!(problem.hint.contains("JobOrder::outputs"), "{}", problem.hint);
+    }
 
     /// Goal: once a job is paid for, the exit code never suggests that it is safe to submit again.
     #[test]

@@ -13,9 +13,10 @@ use keystore::format::random;
 use protocol::codec::{decode_canonical, encode};
 use protocol::digest::{Digest, sha256};
 use protocol::job::JobSecret;
-use protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
+use protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX, OUTPUTS_MAX, SMALL_INPUT_BYTES_MAX};
 use protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest, InputSpec, ModelManifest};
 use protocol::params::Params;
+use runner::report::list_output_sizes;
 use runner::{describe, external, npy};
 
 use crate::{Result, Transport};
@@ -152,6 +153,34 @@ impl Model {
             ));
         }
         Ok(())
+    }
+
+    /// Checks that a job can return the outputs with these names. No name means all outputs.
+    ///
+    /// # Errors
+    /// `output.refused` if a name is unknown or repeated, or there are too many outputs.
+    pub fn check_outputs(&self, names: &[String]) -> Result<()> {
+        let known = || self.manifest.outputs.iter().map(|output| &output.name);
+        let count = if names.is_empty() { known().len() } else { names.len() };
+        let is_repeated = |name: &&String| names.iter().filter(|other| other == name).count() > 1;
+        let reason = if count > OUTPUTS_MAX {
+            format!("{count} outputs, but a job returns at most {OUTPUTS_MAX}")
+        } else if let Some(name) = names.iter().find(|name| !known().any(|known| known == *name)) {
+            format!("unknown output {name:?}")
+        } else if let Some(name) = names.iter().find(is_repeated) {
+            format!("output {name:?} is chosen twice")
+        } else {
+            return Ok(());
+        };
+        let known: Vec<String> = known().map(|name| format!("{name:?}")).collect();
+        refuse!(ErrorCode::OutputRefused, "{reason}; the model has {}", known.join(", "))
+    }
+
+    /// Lists the outputs with the lengths that the file declares. Loads the model, which is slow.
+    pub(crate) fn describe_output_sizes(&self) -> Option<String> {
+        let sizes = describe::declared_output_bytes(&self.file).ok()?;
+        let sizes = sizes.iter().map(|(name, bytes)| (name.as_str(), *bytes));
+        Some(list_output_sizes(sizes)).filter(|list| !list.is_empty())
     }
 
     /// Uploads the model to the current node. Anybody can then download it. Nodes accept uploads
@@ -296,7 +325,7 @@ fn upload(transport: &Transport, root: &Digest, manifest: &[u8], file: &[u8]) ->
 #[cfg(test)]
 mod tests {
     use api::Exit;
-    use protocol::manifest::DimSpec;
+    use protocol::manifest::{DimSpec, OutputSpec};
     use protocol::result::Dtype;
 
     use super::*;
@@ -356,6 +385,27 @@ mod tests {
             let detail = model.check_size(&params).unwrap_err().detail;
             assert_eq!(detail, "a file of 1073741825 bytes, but model_bytes_max is 1073741824");
         }
+    }
+
+    #[test]
+    fn a_choice_of_outputs_is_checked() {
+        let mut model = Model::read("../../examples/digits/digits.onnx").unwrap();
+        assert_eq!(model.describe_output_sizes().unwrap(), r#""probs" 40, "label" 8"#);
+        let check = |model: &Model, names: &[&str]| {
+            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+            model.check_outputs(&names).map_err(|problem| problem.detail)
+        };
+        assert_eq!((check(&model, &[]), check(&model, &["label", "probs"])), (Ok(()), Ok(())));
+        let unknown = check(&model, &["label", "lable"]).unwrap_err();
+        assert_eq!(unknown, r#"unknown output "lable"; the model has "probs", "label""#);
+        assert!(check(&model, &["label"; 2]).unwrap_err().contains("chosen twice"));
+        let output = |number| OutputSpec { name: format!("y{number}"), dtype: None, rank: None };
+        model.manifest.outputs = (1..=65).map(output).collect();
+        let all = check(&model, &[]).unwrap_err();
+        assert!(all.starts_with("65 outputs, but a job returns at most 64"), "{all}");
+        assert_eq!(check(&model, &["y65"]), Ok(()));
+        model.manifest.outputs.pop();
+        assert_eq!(check(&model, &[]), Ok(()));
     }
 
     #[test]

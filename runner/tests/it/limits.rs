@@ -54,6 +54,29 @@ fn output_limit_is_exact() {
     let expected =
         RunnerResult::Failed { outcome: Outcome::OutputTooLarge, code: 0, fuel: Fuel(fuel_used) };
     assert_eq!(report.result, expected);
+    assert_eq!(report.remark, r#"the outputs take 62 bytes, 61 allowed: "y" 16"#);
+}
+
+#[test]
+fn any_of_many_outputs_can_be_requested_and_none_is_left_out_silently() {
+    let names: Vec<String> = (0..65).map(|layer| format!("present.{layer}.value")).collect();
+    let graph = crate::onnx::Graph {
+        nodes: names.iter().map(|name| node("Neg", &["x"], &[name])).collect(),
+        inputs: vec![value_info("x", FLOAT, &[Dim::Is(2)])],
+        outputs: names.iter().map(|name| value_info(name, FLOAT, &[Dim::Is(2)])).collect(),
+        ..Default::default()
+    };
+    let file = graph.file();
+    let (mut request, bytes) = request(manifest_of(&file), vec![(None, floats(&[2], &[1.0; 2]))]);
+    assert_eq!(request.model.outputs.len(), 65);
+    let report = engine().run(&request, file.clone(), &bytes);
+    assert_eq!(refusal(&report), Ok(RefusalReason::OutputMismatch));
+    assert_eq!(report.remark, "65 outputs, at most 64 allowed");
+    request.outputs = names[1..].to_vec();
+    assert_eq!(outputs(&engine().run(&request, file.clone(), &bytes))[63].name, names[64]);
+    request.out_bytes = 100;
+    let remark = engine().run(&request, file, &bytes).remark;
+    assert!(remark.ends_with(r#""present.41.value" 8, and 23 more"#), "{remark}");
 }
 
 #[test]

@@ -32,6 +32,9 @@ pub(crate) struct SubmitArgs {
     /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
+    /// Name of an output to return; repeat for each. By default all outputs of the model.
+    #[arg(long, value_name = "NAME")]
+    output_name: Vec<String>,
     /// Maximum fuel that the job may use; by default the fuel of a trial run on this machine.
     #[arg(long)]
     fuel_limit: Option<u64>,
@@ -135,6 +138,7 @@ pub(super) fn submit(
     let order = JobOrder {
         model: &job.model,
         input: &job.input,
+        outputs: &args.output_name,
         fuel_limit: price.fuel_limit,
         max_price: Some(price.max_price),
         expiry_blocks: args.expiry,
@@ -199,6 +203,7 @@ fn prepare(
     let name = printable(&model.manifest.name);
     context.output.progress(&format!("model {name} ({} bytes)", model.file.len()));
     model.check_size(params)?;
+    model.check_outputs(&args.output_name)?;
     input.check_size(params)?;
     Ok(PreparedJob { engine: ENGINE_ONNX, model, input })
 }
@@ -229,7 +234,7 @@ fn compute_price(
     }
     let mut estimate = match job.engine {
         ENGINE_ONNX if !args.no_estimate => {
-            Some(estimate::run(context, &job.model, &job.input, params)?)
+            Some(estimate::run(context, &job.model, &job.input, &args.output_name, params)?)
         }
         _ => None,
     };

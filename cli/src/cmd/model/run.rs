@@ -7,6 +7,7 @@ use anyhow::Result;
 use api::amount::format_pal;
 use api::{ErrorCode, Exit, Problem, refuse};
 use palisade_sdk::Model;
+use protocol::job::Outcome;
 use protocol::params::Params;
 use protocol::result::{OutputTensor, decode_blob};
 use serde::Serialize;
@@ -23,6 +24,9 @@ pub(crate) struct RunArgs {
     /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
+    /// Name of an output to return; repeat for each. By default all outputs of the model.
+    #[arg(long, value_name = "NAME")]
+    output_name: Vec<String>,
     /// Directory for the outputs as .npy files.
     #[arg(long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
@@ -49,11 +53,14 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let dir = args.output_dir.as_deref();
     dir.map(outputs::create_writable_dir).transpose()?;
     let model = Model::read(&args.file)?;
+    model.check_outputs(&args.output_name)?;
     let input = inputs::read(&model.manifest, &args.input)?;
     let params = Params::network();
-    let estimate = estimate::run(context, &model, &input, &params)?;
+    let estimate = estimate::run(context, &model, &input, &args.output_name, &params)?;
     let Some(blob) = &estimate.blob else {
-        refuse!(ErrorCode::ModelRefused, "{}: {}", estimate.outcome, estimate.remark)
+        let is_too_large = estimate.outcome == Outcome::OutputTooLarge.name();
+        let code = if is_too_large { ErrorCode::OutputRefused } else { ErrorCode::ModelRefused };
+        refuse!(code, "{}: {}", estimate.outcome, estimate.remark)
     };
     let tensors = decode_blob(blob).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     let mut files = Vec::new();

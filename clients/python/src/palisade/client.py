@@ -105,28 +105,31 @@ class Client:
         model: ModelSource,
         inputs: Inputs,
         *,
+        outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> Result:
         """Submits a job, waits for it and verifies its receipt. See `submit` and `Job.result`."""
-        return self.submit(model, inputs, fuel_limit=fuel_limit).result(timeout)
+        return self.submit(model, inputs, outputs=outputs, fuel_limit=fuel_limit).result(timeout)
 
     def submit(
         self,
         model: ModelSource,
         inputs: Inputs,
         *,
+        outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
     ) -> Job:
         """Submits a job without waiting for it.
 
-        `model` is the path or bytes of an ONNX file, or an `onnx.ModelProto`. `inputs` are arrays
-        by name, or the array of a model with one input. `fuel_limit` bounds work and price; the
-        default is the chain's largest, which locks more money and costs no more. If an error has
-        no `transaction`, nothing was sent.
+        `model` is the path or bytes of an ONNX file, or an `onnx.ModelProto`; a `Model` is not read
+        and hashed again for each job. `inputs` are arrays by name, or the array of a model with one
+        input. `outputs` are the names of those to return, by default all. `fuel_limit` bounds work
+        and price; the default is the chain's largest, which locks more money and costs no more. If
+        an error has no `transaction`, nothing was sent.
         """
         model = Model.of(model)
-        return submit(self._node, model, model.input(inputs), fuel_limit)
+        return submit(self._node, model, model.input(inputs), outputs, fuel_limit)
 
     def map(
         self,
@@ -135,6 +138,7 @@ class Client:
         *,
         parallel: int = 16,
         per_job: int = 1,
+        outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> list[Result]:
@@ -149,10 +153,10 @@ class Client:
         errors. After Ctrl-C, the `results` of the `KeyboardInterrupt` have what there is.
         """
         model = Model.of(model)
-        jobs = groups(model, inputs, whole("per_job", per_job, 1, U64_MAX))
+        jobs = groups(model, inputs, outputs, whole("per_job", per_job, 1, U64_MAX))
 
         def start(file: File) -> Job:
-            return submit(self._node, model, file, fuel_limit).within(timeout)
+            return submit(self._node, model, file, outputs, fuel_limit).within(timeout)
 
         return Batch(self._node, start, jobs, parallel).run()
 

@@ -52,6 +52,7 @@ _HINTS = {
     "engine_refused": _WHY,
     "model_trap": _WHY,
     "fuel_exhausted": "Submit it with a larger fuel_limit.",
+    "output_too_large": "Choose some with outputs=[NAME, ...]; palisade model run lists the sizes.",
     "expired": "Too few validators took it: palisade chain validators lists them.",
     "not_attested": "Too few validators ran it; palisade job explain JOB says why.",
     "upgrade": "It still ran when the chain was upgraded. Submit it again.",

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import os
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -29,7 +30,9 @@ from palisade.protocol.manifests import (
     reference,
 )
 from palisade.protocol.onnx_file import ports
-from palisade.protocol.tensors import DTYPES, RANK_MAX, STRING, Array, elements_of
+from palisade.protocol.tensors import DTYPES, OUTPUTS_MAX, RANK_MAX, STRING, Array, elements_of
+
+CHOOSE_OUTPUTS = "Choose among them with outputs=[NAME, ...]; Model.of(model) shows their shapes."
 
 
 class Serializable(Protocol):
@@ -94,6 +97,31 @@ class Model:
             hint = "Quantise the model, or ask the validators to raise the parameter, up to 2 GiB."
             raise PalisadeError("model.refused", detail, hint)
 
+    def chosen(self, names: Sequence[str]) -> list[Port]:
+        """Returns the outputs with these names, or all if there is no name."""
+        by_name = {port.name: port for port in self.outputs}
+        count = len(names or self.outputs)
+        if isinstance(names, str):
+            why = f"outputs must be a list, such as [{names!r}]"
+        elif unknown := set(names) - set(by_name):
+            why = f"unknown: {_listed(unknown)}"
+        elif len(set(names)) < len(names):
+            why = "an output is chosen twice"
+        elif count > OUTPUTS_MAX:
+            why = f"{count} outputs, but a job returns at most {OUTPUTS_MAX}"
+        else:
+            return [by_name[name] for name in names] or self.outputs
+        detail = f"{why}. The model has {', '.join(map(repr, by_name))}"
+        raise PalisadeError("output.refused", detail, CHOOSE_OUTPUTS)
+
+    def check_outputs(self, names: Sequence[str], bytes_max: int) -> None:
+        """Refuses a choice of outputs that is invalid, or too large by the declared shapes."""
+        sizes = {port.name: _declared_bytes(port) for port in self.chosen(names)}
+        if sum(sizes.values()) > bytes_max:
+            each = ", ".join(f"{name!r} {size}" for name, size in sizes.items() if size)
+            detail = f"the outputs take more than {bytes_max} bytes, at least: {each}"
+            raise PalisadeError("output.refused", detail, CHOOSE_OUTPUTS)
+
     def named(self, arrays: Inputs) -> Mapping[str, ArrayLike]:
         """Returns arrays by name; `arrays` may also be the array of a model with one input."""
         if not isinstance(arrays, Mapping):
@@ -137,6 +165,14 @@ Inputs = Mapping[str, ArrayLike] | ArrayLike
 
 def _listed(names: set[str]) -> str:
     return ", ".join(sorted(map(repr, names))) or "none"
+
+
+def _declared_bytes(port: Port) -> int:
+    """The length of a tensor if each free axis has one element; 0 if it is not declared."""
+    if port.dtype is None or port.dtype == STRING or port.dims is None:
+        return 0
+    width = np.dtype(DTYPES[port.dtype][1]).itemsize
+    return width * math.prod(axis.length or 1 for axis in port.dims)
 
 
 def as_array(port: Port, value: ArrayLike) -> Array:

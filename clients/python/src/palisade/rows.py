@@ -51,10 +51,13 @@ class Group:
         ]
 
 
-def groups(model: Model, inputs: Iterable[Inputs], per_job: int) -> list[Group]:
+def groups(
+    model: Model, inputs: Iterable[Inputs], outputs: Sequence[str], per_job: int
+) -> list[Group]:
     """Encodes all inputs, `per_job` of them in each group. Raises unless all fit the model."""
+    chosen = model.chosen(outputs)
     if per_job > 1:
-        for port in (*model.inputs, *model.outputs):
+        for port in (*model.inputs, *chosen):
             if port.dims is not None and (not port.dims or port.dims[0].length is not None):
                 raise PalisadeError(
                     "model.refused", f"{describe(port)} has no free first axis", _APART

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 
 from palisade.amount import Amount
@@ -24,7 +25,9 @@ _EXPIRY_BLOCKS_MAX = 9_000
 _TERMS_SECONDS = 10
 
 
-def submit(node: Node, model: Model, file: File, fuel_limit: int | None) -> Job:
+def submit(
+    node: Node, model: Model, file: File, outputs: Sequence[str], fuel_limit: int | None
+) -> Job:
     """Checks the terms, uploads what the node needs, then signs and sends the transaction."""
     if time.monotonic() >= node.known.terms_until:
         node.repeat(lambda: refresh_params(node))
@@ -32,12 +35,13 @@ def submit(node: Node, model: Model, file: File, fuel_limit: int | None) -> Job:
     fuel_max = params["job_fuel_max"]
     fuel_limit = whole("fuel_limit", fuel_max if fuel_limit is None else fuel_limit, 1, fuel_max)
     model.check_size(params["model_bytes_max"])
+    model.check_outputs(outputs, params["output_bytes_max"])
     whole("bytes of inputs", len(file.data), 1, params["input_bytes_max"])
     terms = JobSpec(
         model=model.file.reference,
         input=file.reference,
         input_proof=input_proof(address_of(node.wallet.key.public), file.data),
-        outputs=(),
+        outputs=tuple(outputs),
         output_bytes=params["output_bytes_max"],
         memory_bytes=params["job_mem_bytes_max"],
         fuel_limit=fuel_limit,

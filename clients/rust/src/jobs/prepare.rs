@@ -103,7 +103,7 @@ impl Client {
             },
             input: input.manifest.reference(),
             input_proof: Digest::ZERO,
-            params: JobParams::of(params),
+            params: JobParams { outputs: order.outputs.to_vec(), ..JobParams::of(params) },
             fuel_limit: order.fuel_limit,
             max_price: Amount::ZERO,
             expiry: Height::ZERO,
@@ -118,6 +118,7 @@ impl Client {
     ) -> Result<PreparedJob<'a>> {
         let params = self.params()?;
         order.model.check_size(&params)?;
+        order.model.check_outputs(order.outputs)?;
         order.input.check_size(&params)?;
         let input = Arc::new(order.input.with_fresh_secret()?);
         let mut spec = Self::spec_of(order, &input, &params);

@@ -48,6 +48,20 @@ fn run_many(
     ends.into_iter().map(|(_, end)| end).collect()
 }
 
+#[test]
+fn outputs_are_chosen_and_an_unknown_one_costs_nothing() {
+    let net = Net::start();
+    let client = net.client(&[&net.nodes[0]]);
+    let submit = |name: &str| {
+        let outputs = [name.to_owned()];
+        with_order(|order| client.submit(&wallet(), &JobOrder { outputs: &outputs, ..order }))
+    };
+    assert_eq!(submit("x").unwrap_err().code, ErrorCode::OutputRefused);
+    assert!(net.included().is_empty());
+    let receipt = client.wait(&submit("y").unwrap().id, |_| {}).unwrap().receipt().clone();
+    assert_eq!(receipt.spec().params.outputs, ["y"]);
+}
+
 /// A client that believes that a block takes a minute. So within a test it never checks a job for
 /// which it expects a notice, and never asks again for a nonce that it knows.
 fn patient_client(net: &Net) -> Client {

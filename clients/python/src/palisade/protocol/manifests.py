@@ -80,7 +80,7 @@ def model_manifest(
         return text(port.name) + optional(dtype) + optional(rank)
 
     head = u8(_VERSION) + u32(0) + text(name) + text(licence)
-    return head + _file(file) + items(map(taken, inputs)) + items(map(given, outputs[:64]))
+    return head + _file(file) + items(map(taken, inputs)) + items(map(given, outputs))
 
 
 @dataclass(frozen=True)

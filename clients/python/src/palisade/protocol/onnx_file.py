@@ -7,9 +7,10 @@ from itertools import islice
 
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.manifests import Axis, Port
-from palisade.protocol.tensors import DTYPES, OUTPUTS_MAX, RANK_MAX
+from palisade.protocol.tensors import DTYPES, RANK_MAX
 
 INPUTS_MAX = 256
+MODEL_OUTPUTS_MAX = 1_024
 Value = int | memoryview | bytes
 
 
@@ -84,7 +85,7 @@ def _port(data: memoryview) -> Port:
 
 
 def ports(file: bytes) -> tuple[list[Port], list[Port]]:
-    """Returns the inputs and the first 64 outputs of an ONNX file in its order.
+    """Returns the inputs and outputs of an ONNX file in its order.
 
     Constants that old files list among the inputs are left out. Raises `MalformedError` if this is
     no ONNX file, keeps constants in other files, or has an input that is no tensor or too many.
@@ -106,4 +107,7 @@ def ports(file: bytes) -> tuple[list[Port], list[Port]]:
             raise MalformedError(
                 f"input {port.name!r} is declared without the element type of a tensor"
             )
-    return inputs, list(map(_port, islice(_all(graph, 12), OUTPUTS_MAX)))
+    outputs = list(map(_port, islice(_all(graph, 12), MODEL_OUTPUTS_MAX + 1)))
+    if len(outputs) > MODEL_OUTPUTS_MAX:
+        raise MalformedError(f"it has more than {MODEL_OUTPUTS_MAX} outputs")
+    return inputs, outputs
