@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Build the models that exercise the network rather than classify anything.
 
-    pip install numpy onnx
-    python3 build.py
+    pip install -c .ci/requirements.txt numpy onnx
+    python3 examples/demo/build.py
 
 `echo.onnx` returns its input unchanged. `spin.onnx` burns about 10^9 units of fuel, one second of
 an average host, in a file of a few hundred bytes. `wide.onnx` has an output that is too large for

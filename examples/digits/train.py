@@ -3,8 +3,8 @@
 
 Needs numpy, scikit-learn (for the data) and onnx (for the file format):
 
-    pip install numpy scikit-learn onnx
-    python3 train.py
+    pip install -c .ci/requirements.txt numpy scikit-learn onnx
+    python3 examples/digits/train.py
 
 Writes, beside this script, `digits.onnx`, twenty held-out images under `samples/` and their labels.
 Everything is seeded; on one machine with one numpy the files come out the same each time. The

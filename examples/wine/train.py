@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Train the wine example and export it as ONNX, as a user of scikit-learn would.
 
-    pip install scikit-learn skl2onnx
-    python3 train.py
+    pip install -c .ci/requirements.txt scikit-learn skl2onnx
+    python3 examples/wine/train.py
 
 Writes, beside this script, `wine.onnx`, twenty held-out wines as `samples.npy` and their cultivars as
 `labels.txt`. Everything is seeded. The committed files are what the tests refer to.

@@ -1,8 +1,8 @@
 """Opens every page of the explorer of a testnet in Chromium.
 
     apt-get install chromium chromium-driver
-    pip install pytest selenium
-    pip install --no-deps axe-playwright-python
+    pip install -c .ci/requirements.txt pytest selenium
+    pip install -c .ci/requirements.txt --no-deps axe-playwright-python
     PALISADE=target/x86_64-unknown-linux-gnu/release/palisade pytest testnet/suite/explorer.py
 
 Of the last package only the file of axe-core is used, which finds barriers for people with disabilities.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the HTTP API of a testnet against its description, docs/reference/openapi.json.
 
-    pip install openapi-python-client schemathesis ./clients/python
+    pip install -c .ci/requirements.txt openapi-python-client schemathesis ./clients/python
     python3 testnet/suite/openapi.py PALISADE [--minutes 10] [--seed N]
 
 PALISADE is the release binary. openapi-python-client generates a client, which reads blocks and jobs. Then

@@ -7,6 +7,7 @@
 mod actors;
 mod dashboards;
 mod edges;
+mod installs;
 mod links;
 mod lints;
 mod promises;
@@ -19,7 +20,7 @@ type Check = fn(&Tree) -> Vec<Violation>;
 
 /// The rules by name. `edges` is checked separately, because it needs the real repository, and
 /// `dashboards` has its own test.
-const RULES: [(&str, Check); 9] = [
+const RULES: [(&str, Check); 10] = [
     ("actix stays in actors and node", actors::actix_only_in_actors_and_node),
     ("actix's send family stays in the mailbox", actors::sends_only_in_mailbox),
     ("workflows are pure", actors::workflows_are_pure),
@@ -29,6 +30,7 @@ const RULES: [(&str, Check); 9] = [
     ("every promise has its test", promises::controls_name_tests),
     ("links lead somewhere", links::link_targets_exist),
     ("every seccomp entry has its reason", promises::syscalls_have_comments),
+    ("documented installs are pinned", installs::pip_installs_are_pinned),
 ];
 
 #[test]
@@ -46,7 +48,7 @@ fn the_tree_is_tidy() {
 /// rule. The rule on clippy files reports missing files, which every one-file tree has.
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
-    let fixtures: [(&str, &str, &str); 9] = [
+    let fixtures: [(&str, &str, &str); 11] = [
         ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
             "actix's send family stays in the mailbox",
@@ -76,6 +78,8 @@ fn each_fixture_violates_exactly_one_rule() {
             "sandbox/profiles/x86_64/runner.json",
             "{\"allow\":{\"filter\":[{\"syscall\":\"read\"}]}}\n",
         ),
+        ("documented installs are pinned", "examples/x.py", "pip install onnx\n"),
+        ("documented installs are pinned", "x.md", "`pip install -c .ci/requirements.txt none`\n"),
     ];
     for (expected, path, text) in fixtures {
         let tree = Tree::of_files([(path, text)]);

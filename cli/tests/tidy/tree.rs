@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// Folders with generated or third-party files.
 const SKIPPED_FOLDERS: [&str; 5] = ["target", ".git", ".venv", "palisade-testnet", "node_modules"];
-const EXTENSIONS: [&str; 5] = ["rs", "toml", "md", "json", "yml"];
+const EXTENSIONS: [&str; 7] = ["rs", "toml", "md", "json", "yml", "py", "txt"];
 
 /// A violation of a rule. `line` starts at 1, and is 0 for a missing file.
 #[derive(Debug)]

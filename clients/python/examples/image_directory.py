@@ -1,8 +1,8 @@
 """Classify the images of a directory, a job for each, and save the receipts beside them.
 
     palisade testnet up --detach
-    pip install pillow
-    python image_directory.py MODEL.onnx DIRECTORY
+    pip install -c .ci/requirements.txt pillow
+    python clients/python/examples/image_directory.py MODEL.onnx DIRECTORY
 
 The model takes an image as f32[N, 1, height, width], with grey levels from 0 to 1.
 """

@@ -1,8 +1,8 @@
 """Train a classifier, and let a Palisade network say what it thinks of flowers it has never seen.
 
 palisade testnet up --detach
-pip install scikit-learn skl2onnx
-python scikit_learn.py
+pip install -c .ci/requirements.txt scikit-learn skl2onnx
+python clients/python/examples/scikit_learn.py
 """
 
 import numpy as np

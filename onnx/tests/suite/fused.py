@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Compare operators of `com.microsoft` that stand for several others with onnxruntime.
 
-    pip install onnx onnxruntime
-    python3 fused.py [PROGRAM] [--keep FOLDER]
+    pip install -c .ci/requirements.txt onnx onnxruntime
+    python3 onnx/tests/suite/fused.py [PROGRAM] [--keep FOLDER]
 
 PROGRAM is the built example `run`; without it, cargo builds one. Each case is one node with the inputs that
 onnxruntime's optimiser, quantiser or model builder gives it. `--keep` writes the cases to FOLDER, as

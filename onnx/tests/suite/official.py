@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Run the operator tests that the `onnx` package carries on the engine.
 
-    pip install onnx
-    python3 official.py [PROGRAM] [--only TEXT]
+    pip install -c .ci/requirements.txt onnx
+    python3 onnx/tests/suite/official.py [PROGRAM] [--only TEXT]
 
 PROGRAM is the built example `run`; without it, cargo builds one. A test runs if the engine's table has
 its operators and the engine has its types. Tests of operator sets that are newer than the engine run as

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Compare the engine with onnxruntime on random graphs.
 
-    pip install onnx onnxruntime
-    python3 random_graphs.py [PROGRAM] [--graphs 3000] [--first 0] [--jobs 2] [--keep FOLDER]
+    pip install -c .ci/requirements.txt onnx onnxruntime
+    python3 onnx/tests/suite/random_graphs.py [PROGRAM] [--graphs 3000] [--first 0] [--jobs 2] [--keep FOLDER]
 
 PROGRAM is the built example `run`; without it, cargo builds one. A seed always gives the same graph, of 1
 to 12 nodes (`steps.py`). The engine runs it three times: with every value as an output, with the last ones
