@@ -147,9 +147,9 @@ def test_what_fails_before_the_transaction_says_so(node: FakeNode, client: Clien
     with pytest.raises(PalisadeError, match=r"has 0\.000005 PAL") as caught:
         client.run(MODEL, IMAGE)
     assert (caught.value.code, caught.value.transaction) == ("tx.insufficient_balance", None)
-    for terms in ({"fuel_limit": 0}, {"fuel_limit": 1 << 60}):
+    for fuel_limit in (0, 1 << 60):
         with pytest.raises(PalisadeError, match="this chain takes") as caught:
-            client.run(MODEL, IMAGE, **terms)
+            client.run(MODEL, IMAGE, fuel_limit=fuel_limit)
         assert caught.value.transaction is None
     assert not any(
         asked.startswith(("POST /v1/tx", "POST /v1/blobs", "PUT")) for asked in node.seen

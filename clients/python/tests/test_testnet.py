@@ -15,13 +15,15 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from onnx import TensorProto, helper
 from PIL import Image
 from test_models import message
 
 import forge
-from palisade import Action, Amount, Client, JobError, PalisadeError, Wallet, verify_receipt
+from palisade import Action, Amount, Client, JobError, Model, PalisadeError, Wallet, verify_receipt
 from palisade.payments import send_next
 from palisade.protocol.identifiers import address_text
+from palisade.protocol.manifests import CHUNK_BYTES
 from palisade.protocol.transactions import transfer
 from palisade.testnet import Testnet as NetFiles
 from palisade.transport import Transport
@@ -230,6 +232,20 @@ def test_outputs_are_chosen(client: Client) -> None:
     wide = DIGITS.parent / "demo" / "wide.onnx"
     results = client.map(wide, [[1.0], [2.0]], outputs=["y"], per_job=2)
     assert [result.outputs["y"].tolist() for result in results] == [[1.0], [2.0]]
+
+
+def test_the_last_of_many_outputs_is_chosen(client: Client) -> None:
+    """The long names make the manifest longer than a chunk, as that of a 2 GiB model is."""
+    names = [f"{number:0250}" for number in range(1_024)]
+    x, *outputs = (
+        helper.make_tensor_value_info(name, TensorProto.FLOAT, [1]) for name in ["x", *names]
+    )
+    nodes = [helper.make_node("Neg", ["x"], [name]) for name in names]
+    graph = helper.make_graph(nodes, "many", [x], outputs)
+    model = Model.of(helper.make_model(graph, opset_imports=[helper.make_opsetid("", 17)]))
+    assert len(model.file.manifest) > CHUNK_BYTES
+    result = client.run(model, [1.0], outputs=names[-1:])
+    assert {name: array.tolist() for name, array in result.outputs.items()} == {names[-1]: [-1.0]}
 
 
 def test_the_faucet_pays(client: Client) -> None:
