@@ -120,10 +120,11 @@ fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
     Ok(ProfileFilters { program, init })
 }
 
-/// Returns one filter for each system call that `noop` or `allow` decides by its arguments.
+/// Returns one filter for each system call that `absent`, `noop` or `allow` decides by its arguments.
 fn argument_rules(json: &str) -> Result<Vec<BpfProgram>, String> {
     let profile: Value = serde_json::from_str(json).map_err(|e| e.to_string())?;
-    let mut programs = argument_rules_in(&profile["noop"])?;
+    let mut programs = argument_rules_in(&profile["absent"])?;
+    programs.extend(argument_rules_in(&profile["noop"])?);
     programs.extend(argument_rules_in(&profile["allow"])?);
     Ok(programs)
 }

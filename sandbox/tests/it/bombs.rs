@@ -72,7 +72,7 @@ fn a_daemon_dies_with_its_job() {
 /// The kernel's own limit counts whole seconds.
 #[test]
 fn a_runner_is_stopped_at_a_cpu_limit_of_milliseconds() {
-    let mut spec = setup::probe(Profile::Runner, "spin", "");
+    let mut spec = setup::probe(Profile::Runner, "spin");
     spec.limits.cpu_ms = 50;
     let report = setup::run(&mut setup::slot(), spec);
     assert_eq!(report.outcome, RunOutcome::CpuTimeout);
