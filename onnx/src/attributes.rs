@@ -3,7 +3,7 @@
 
 use crate::constant::{tensor_of, text_of};
 use crate::error::{Result, bad_model, unsupported};
-use crate::graph::Subgraph;
+use crate::graph::{Graph, Subgraph};
 use crate::operator::{AttributeSpec, Kind};
 use crate::{Dtype, Tensor, proto};
 
@@ -69,6 +69,13 @@ impl Attributes {
     pub(crate) fn subgraphs(&self) -> impl Iterator<Item = &Subgraph> {
         self.0.iter().filter_map(|(_, value)| match value {
             AttributeValue::Graph(graph) => Some(graph.as_ref()),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn graphs_mut(&mut self) -> impl Iterator<Item = &mut Graph> {
+        self.0.iter_mut().filter_map(|(_, value)| match value {
+            AttributeValue::Graph(subgraph) => Some(&mut subgraph.graph),
             _ => None,
         })
     }

@@ -19,6 +19,10 @@ const REFERENCE_HOST_FACTOR: u64 = 2;
 const STRINGS_PER_GROUP: usize = 64;
 /// Price of reading the lengths of one group of strings.
 const STRING_GROUP_MILLIFUEL: u64 = 128_000;
+/// Price per byte of memory that the process touches for the first time: the kernel maps and clears it.
+const NEW_BYTE_MILLIFUEL: u64 = 125;
+/// Allocators return blocks from this size on to the kernel, so their memory is new each time.
+const UNPOOLED_BYTES: u64 = 32 << 20;
 
 /// The fuel and memory limits of one run, and the amounts used so far.
 #[derive(Debug)]
@@ -111,6 +115,14 @@ impl Budget {
         self.live_bytes.set(live);
         self.peak_bytes.set(self.peak_bytes.get().max(live));
         Ok(())
+    }
+
+    /// As [`Budget::claim`], and charges for the memory that is new: what raises the peak, or all of a large block.
+    pub(crate) fn allocate(&self, bytes: u64) -> Result<()> {
+        let peak = self.peak_bytes();
+        self.claim(bytes)?;
+        let new = if bytes < UNPOOLED_BYTES { self.peak_bytes() - peak } else { bytes };
+        self.charge(new, NEW_BYTE_MILLIFUEL)
     }
 
     pub(crate) fn iterations(&self) -> u64 {

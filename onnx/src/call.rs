@@ -152,7 +152,7 @@ impl Call<'_> {
     /// Counts memory that the operator needs besides its outputs, before it is allocated.
     pub(crate) fn reserve_scratch(&self, elements: usize, dtype: Dtype) -> Result<()> {
         let bytes = (elements as u64).saturating_mul(dtype.width() as u64);
-        self.budget().claim(bytes)
+        self.budget().allocate(bytes)
     }
 
     /// As [`Call::reserve_scratch`], for a `Vec<T>` of any type `T`.
@@ -276,6 +276,7 @@ impl Call<'_> {
             self.inputs.iter().flatten().map(Tensor::len).fold(0, usize::saturating_add);
         self.charge(1, NODE_MILLIFUEL)?;
         self.charge(self.inputs.len(), INPUT_MILLIFUEL)?;
+        self.charge(self.node.outputs.len().saturating_sub(1), OUTPUT_MILLIFUEL)?;
         self.charge(input_elements, operator.millifuel_per_read)
     }
 }
@@ -284,6 +285,8 @@ impl Call<'_> {
 const NODE_MILLIFUEL: u64 = 200 * crate::budget::MILLIFUEL;
 /// Price of fetching an input, even one without elements.
 const INPUT_MILLIFUEL: u64 = 20 * crate::budget::MILLIFUEL;
+/// Price of each output after the first, even one without a name or elements.
+const OUTPUT_MILLIFUEL: u64 = 100 * crate::budget::MILLIFUEL;
 
 /// Price of allocating a string.
 pub(crate) const TEXT_MILLIFUEL: u64 = 30_000;

@@ -159,7 +159,7 @@ mod tests {
         let read = |_: &ExternalData| -> Result<_, ModelError> { unreachable!() };
         assert_eq!(inline_external_data(inlined.clone(), read), Ok(None));
         let model = Model::load(inlined, &Limits::default()).unwrap();
-        let outputs = model.run(Vec::new(), &mut Budget::new(1, 16)).unwrap();
+        let outputs = model.run(Vec::new(), &mut Budget::new(1_000, 16)).unwrap();
         assert_eq!(outputs[0].elements::<f32>(), Ok(&[1.5, -2.0][..]));
     }
 

@@ -31,8 +31,7 @@ impl Builder<'_> {
             None => Some(None),
         };
         let inputs = node.inputs.iter().map(constant).collect::<Option<Vec<_>>>()?;
-        // Constants are live during a whole run, so folding must leave memory for it.
-        let memory = (self.limits.memory / 2).saturating_sub(self.bytes);
+        let memory = self.limits.folding_memory.min(self.limits.memory).saturating_sub(self.bytes);
         let budget = Budget::new(self.folding_fuel_left, memory);
         let outputs = run_alone(node, inputs, &budget);
         self.folding_fuel_left = self.folding_fuel_left.saturating_sub(budget.fuel_used());

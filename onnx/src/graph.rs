@@ -192,7 +192,6 @@ impl Builder<'_> {
         }
         scope.graph.outputs = outputs;
         mark_last_reads(&mut scope.graph);
-        self.pack_constants(&mut scope.graph);
         Ok(scope.graph)
     }
 
@@ -257,6 +256,7 @@ impl Builder<'_> {
             dead_slots: Vec::new(),
         };
         scope.check_4_bit_inputs(&node)?;
+        operator.check.map_or(Ok(()), |check| check(&node))?;
         if let Some(prepare) = operator.prepare {
             node.prepared = prepare(&node)?;
         }

@@ -12,8 +12,10 @@
 
 mod graph;
 
+use std::any::Any;
 use std::collections::HashMap;
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use zerocopy::{Immutable, IntoBytes, TryFromBytes};
 
@@ -99,6 +101,7 @@ impl Model {
             booleans: 0,
             description: Vec::new(),
             numbers: HashMap::new(),
+            shared: HashMap::new(),
         };
         image.write(self)?;
         let length = image.description.len();
@@ -123,11 +126,21 @@ pub(crate) struct ImageWriter<'a> {
     /// The number of each tensor's elements that were written, by address, type and length. Many
     /// subgraphs can capture one constant.
     numbers: HashMap<(usize, Dtype, usize), usize>,
+    /// The number of each value that `write_shared` has written, by address.
+    shared: HashMap<usize, usize>,
 }
 
 impl ImageWriter<'_> {
     pub(crate) fn write<T: Stored>(&mut self, value: &T) -> io::Result<()> {
         value.write(self)
+    }
+
+    /// Writes a value that many nodes can refer to, unless it has been written.
+    pub(crate) fn write_shared<T: Stored>(&mut self, value: &T) -> io::Result<()> {
+        let count = self.shared.len();
+        let number = *self.shared.entry(std::ptr::from_ref(value).addr()).or_insert(count);
+        self.write(&number)?;
+        if number == count { self.write(value) } else { Ok(()) }
     }
 
     fn write_text(&mut self, text: &str) -> io::Result<()> {
@@ -156,15 +169,29 @@ pub(crate) struct ImageReader {
     rest: &'static [u8],
     /// The elements of the tensors that were read, by their number.
     elements: Vec<Data>,
+    /// The values that `read_shared` has read, by their number.
+    shared: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 impl ImageReader {
     fn new(weights: &'static [u8], rest: &'static [u8]) -> Self {
-        Self { weights, rest, elements: Vec::new() }
+        Self { weights, rest, elements: Vec::new(), shared: Vec::new() }
     }
 
     pub(crate) fn read<T: Stored>(&mut self) -> Result<T> {
         T::read(self)
+    }
+
+    /// Reads what [`ImageWriter::write_shared`] has written.
+    pub(crate) fn read_shared<T: Stored + Send + Sync + 'static>(
+        &mut self,
+    ) -> Result<Arc<dyn Any + Send + Sync>> {
+        let number: usize = self.read()?;
+        if number == self.shared.len() {
+            let value = self.read::<T>()?;
+            self.shared.push(Arc::new(value));
+        }
+        self.shared.get(number).cloned().ok_or_else(damaged)
     }
 
     fn read_text(&mut self) -> Result<&'static str> {

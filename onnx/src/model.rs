@@ -20,6 +20,9 @@ use crate::samples::SampleSink;
 use crate::wire::check_size;
 use crate::{Dtype, Tensor, proto};
 
+/// Price of looking for a NaN in an element of an output.
+const NAN_MILLIFUEL: u64 = 250;
+
 /// Limits for loading a model. Exceeding a size limit fails with [`ErrorKind::LimitExceeded`].
 ///
 /// Validators use the defaults of `nodes` and `nesting`, so changing a default can change job results.
@@ -35,11 +38,20 @@ pub struct Limits {
     /// are not charged for them. When it is used up, the remaining nodes stay in the graph. The
     /// default, 0, disables folding and suits a model that runs once.
     pub folding_fuel: u64,
+    /// No node is folded if constants and attributes would then take more bytes than this. They count
+    /// against the memory of every run.
+    pub folding_memory: u64,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { nodes: 16_384, nesting: 8, memory: 2 << 30, folding_fuel: 0 }
+        Self {
+            nodes: 16_384,
+            nesting: 8,
+            memory: 2 << 30,
+            folding_fuel: 0,
+            folding_memory: 1 << 30,
+        }
     }
 }
 
@@ -92,7 +104,8 @@ impl Model {
             bytes: 0,
             folding_fuel_left: limits.folding_fuel,
         };
-        let built = builder.build_graph(graph, Vec::new(), 0)?;
+        let mut built = builder.build_graph(graph, Vec::new(), 0)?;
+        builder.pack_constants(&mut built);
         Ok(Self {
             graph: built,
             bytes: builder.bytes,
@@ -178,7 +191,12 @@ impl Model {
         budget.claim(live_bytes)?;
         let inputs = inputs.into_iter().map(Some).collect();
         let outputs = crate::run::run(&self.graph, inputs, budget, samples)?;
-        outputs.into_iter().map(|output| canonicalize_nans(stacked(output, budget)?)).collect()
+        let finish = |output| {
+            let output = stacked(output, budget)?;
+            budget.charge(output.len() as u64, NAN_MILLIFUEL)?;
+            canonicalize_nans(output)
+        };
+        outputs.into_iter().map(finish).collect()
     }
 }
 

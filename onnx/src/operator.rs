@@ -5,6 +5,7 @@
 
 use std::any::Any;
 use std::io;
+use std::sync::Arc;
 
 use crate::attributes::Attributes;
 use crate::call::Call;
@@ -80,17 +81,19 @@ impl AttributeSpec {
 pub(crate) type OperatorFn = fn(&mut Call<'_>) -> Result<Vec<Tensor>>;
 
 /// Data that a node derives once for all runs, such as packed weights or decision trees.
-pub(crate) type Prepared = Option<Box<dyn Any + Send + Sync>>;
+pub(crate) type Prepared = Option<Arc<dyn Any + Send + Sync>>;
 
 /// Checks a node when the model is loaded and derives the data for its runs ([`Call::prepared`]).
 /// It runs again whenever an image is opened, so its time must be linear in the size of the attributes.
 pub(crate) type PrepareFn = fn(node: &Node) -> Result<Prepared>;
 
-/// Converts the weights that only this node reads to the memory layout of the kernels, at load
-/// time. `constants` has one entry for each input, which is `Some` only for such weights. An entry
-/// that the function takes is dropped from the graph, and that input is `None` when the node runs.
-/// A weight stays unpacked if `claim` fails. The result replaces that of [`PrepareFn`], so a row
-/// must not have both.
+/// Checks a node when the model is loaded.
+pub(crate) type CheckFn = fn(node: &Node) -> Result<()>;
+
+/// Converts a node's weights to the memory layout of the kernels, at load time. `constants` has one
+/// entry for each input, which is `Some` for a constant. An input whose entry the function takes is
+/// `None` when the node runs. A weight stays unpacked if `claim` fails. The result replaces that of
+/// [`PrepareFn`], so a row must not have both.
 pub(crate) type PackFn =
     fn(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared;
 
@@ -109,15 +112,12 @@ fn write_packed<T: Stored + 'static>(
     image.write(&packed.is_some())?;
     packed.iter().try_for_each(|packed| {
         let wrong_type = || io::Error::other("the row names another type of packed weights");
-        image.write::<T>(packed.downcast_ref().ok_or_else(wrong_type)?)
+        image.write_shared::<T>(packed.downcast_ref().ok_or_else(wrong_type)?)
     })
 }
 
 fn read_packed<T: Stored + Send + Sync + 'static>(image: &mut ImageReader) -> Result<Prepared> {
-    Ok(match image.read::<Option<T>>()? {
-        Some(packed) => Some(Box::new(packed)),
-        None => None,
-    })
+    image.read::<bool>()?.then(|| image.read_shared::<T>()).transpose()
 }
 
 /// Reserves memory for packed elements (count, type) before they are allocated; fails beyond the memory limit.
@@ -147,6 +147,7 @@ pub(crate) struct Operator {
     /// Thousandths of fuel for each element of an output, charged when it is allocated.
     pub(crate) millifuel_per_write: u64,
     pub(crate) prepare: Option<PrepareFn>,
+    pub(crate) check: Option<CheckFn>,
     pub(crate) pack: Option<Packing>,
     /// Replaces the node by other nodes when the model is loaded, so `run` is never called.
     pub(crate) expand: Option<ExpandFn>,
@@ -167,6 +168,7 @@ pub(crate) const fn operator(name: &'static str, run: OperatorFn) -> Operator {
         millifuel_per_read: 0,
         millifuel_per_write: 250,
         prepare: None,
+        check: None,
         pack: None,
         expand: None,
         run,
@@ -244,6 +246,11 @@ impl Operator {
 
     pub(crate) const fn prepare(mut self, prepare: PrepareFn) -> Self {
         self.prepare = Some(prepare);
+        self
+    }
+
+    pub(crate) const fn check(mut self, check: CheckFn) -> Self {
+        self.check = Some(check);
         self
     }
 

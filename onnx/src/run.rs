@@ -17,6 +17,9 @@ pub(crate) const RANK_MAX: usize = 8;
 /// Price per value slot, charged each time a graph runs: a large subgraph in a loop sets up its slots every time.
 const SLOT_MILLIFUEL: u64 = 20 * MILLIFUEL;
 
+/// Price per output of a graph, for copying its shape and freeing it. A graph can return one value many times.
+const OUTPUT_MILLIFUEL: u64 = 40 * MILLIFUEL;
+
 /// The state of a graph's run while one of its nodes runs.
 pub(crate) struct Frame<'a> {
     values: &'a [Option<Tensor>],
@@ -54,6 +57,7 @@ pub(crate) fn run(
         return Err(bad_model(why));
     }
     budget.charge(graph.slots as u64, SLOT_MILLIFUEL)?;
+    budget.charge(graph.outputs.len() as u64, OUTPUT_MILLIFUEL)?;
     let live_at_start = budget.live_bytes();
     // The caller has counted the values it passes; only outputs of nodes are counted here.
     let mut slot_bytes = vec![0; graph.slots];

@@ -2,7 +2,7 @@
 //!
 //! Each case on standard input is a model followed by its packed inputs (see `unpack`), each
 //! prefixed with its u32 length. Each result on standard output is a status byte, the fuel used as
-//! a u64, a hash of the samples as a u64, and a payload prefixed with its u32 length. The payload is
+//! a u64, a hash of the samples as a u64, the nanoseconds of the run as a u64, and a payload prefixed with its u32 length. The payload is
 //! the packed outputs for status 0, or a message for status 1 (the model failed to load or run) and
 //! 2 (a panic). Integers are little-endian.
 
@@ -14,9 +14,10 @@ use std::sync::Mutex;
 use onnx::{Budget, Image, Limits, Model, Tensor, ValueInfo};
 
 use crate::pack::{pack, u32_bytes};
+use crate::repeat::now;
 use crate::unpack::{read_u32, unpack};
 
-const FUEL: u64 = 1_000_000_000_000;
+pub(crate) const FUEL: u64 = 1_000_000_000_000;
 const MEMORY: u64 = 4 << 30;
 
 /// Status bytes of a result.
@@ -29,6 +30,8 @@ pub(crate) struct CaseResult {
     pub(crate) outcome: Outcome,
     pub(crate) fuel: u64,
     pub(crate) samples: u64,
+    /// The time of the run, without loading.
+    pub(crate) nanoseconds: u64,
 }
 
 pub(crate) enum Outcome {
@@ -39,8 +42,8 @@ pub(crate) enum Outcome {
 }
 
 /// The budget of a run.
-pub(crate) fn budget(threads: usize) -> Budget {
-    Budget::new(FUEL, MEMORY).on_threads(threads)
+pub(crate) fn budget(threads: usize, fuel: u64) -> Budget {
+    Budget::new(fuel, MEMORY).on_threads(threads)
 }
 
 /// Sorts named inputs into the order in which the model takes them.
@@ -67,19 +70,30 @@ fn through_image(model: Model) -> io::Result<Model> {
 }
 
 /// Runs one model on packed inputs, which may come in any order.
-pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::Result<CaseResult> {
-    let mut budget = budget(threads);
+pub(crate) fn run_case(
+    file: Vec<u8>,
+    mut inputs: &[u8],
+    mut budget: Budget,
+) -> io::Result<CaseResult> {
     let named_inputs = unpack(&mut inputs)?;
     let model = match Model::load(file, &Limits::default()) {
         Ok(model) => model,
         Err(error) => {
-            return Ok(CaseResult { outcome: Outcome::Failed(error), fuel: 0, samples: 0 });
+            return Ok(CaseResult {
+                outcome: Outcome::Failed(error),
+                fuel: 0,
+                samples: 0,
+                nanoseconds: 0,
+            });
         }
     };
     let model = through_image(model)?;
     let inputs = order_inputs(&model, named_inputs)?;
     let mut samples = DefaultHasher::new();
-    let outcome = match model.run_sampled(inputs, &mut budget, &mut |bytes| samples.write(bytes)) {
+    let started = now();
+    let outputs = model.run_sampled(inputs, &mut budget, &mut |bytes| samples.write(bytes));
+    let nanoseconds = u64::try_from(started.elapsed().as_nanos()).map_err(io::Error::other)?;
+    let outcome = match outputs {
         Ok(outputs) => {
             let names = model.outputs().iter().map(|output| output.name.as_str());
             Outcome::Completed(pack(names.zip(&outputs))?)
@@ -87,11 +101,11 @@ pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::
         Err(error) => Outcome::Failed(error),
     };
     let fuel = budget.fuel_used();
-    Ok(CaseResult { outcome, fuel, samples: samples.finish() })
+    Ok(CaseResult { outcome, fuel, samples: samples.finish(), nanoseconds })
 }
 
 /// Runs cases from standard input until it ends, and writes their results to standard output.
-pub(crate) fn serve(threads: usize) -> io::Result<()> {
+pub(crate) fn serve(threads: usize, fuel: u64) -> io::Result<()> {
     static LAST_PANIC: Mutex<String> = Mutex::new(String::new());
     std::panic::set_hook(Box::new(|panic| {
         if let Ok(mut last) = LAST_PANIC.lock() {
@@ -105,26 +119,26 @@ pub(crate) fn serve(threads: usize) -> io::Result<()> {
             model => model?,
         };
         let inputs = read_bytes(&mut cases)?;
-        let (status, fuel, samples, bytes) = match catch_unwind(AssertUnwindSafe(|| {
-            run_case(model, &inputs, threads)
+        let (status, numbers, bytes) = match catch_unwind(AssertUnwindSafe(|| {
+            run_case(model, &inputs, budget(threads, fuel))
         })) {
             Ok(result) => {
-                let CaseResult { outcome, fuel, samples } = result?;
+                let CaseResult { outcome, fuel, samples, nanoseconds } = result?;
+                let numbers = [fuel, samples, nanoseconds];
                 match outcome {
-                    Outcome::Completed(packed) => (COMPLETED, fuel, samples, packed),
+                    Outcome::Completed(packed) => (COMPLETED, numbers, packed),
                     Outcome::Failed(error) => {
-                        (FAILED, fuel, samples, format!("{:?}: {error}", error.kind).into_bytes())
+                        (FAILED, numbers, format!("{:?}: {error}", error.kind).into_bytes())
                     }
                 }
             }
             Err(_) => {
                 let panic = LAST_PANIC.lock().map(|last| last.clone());
-                (PANICKED, 0, 0, panic.unwrap_or_default().into_bytes())
+                (PANICKED, [0; 3], panic.unwrap_or_default().into_bytes())
             }
         };
         results.write_all(&[status])?;
-        results.write_all(&fuel.to_le_bytes())?;
-        results.write_all(&samples.to_le_bytes())?;
+        results.write_all(numbers.map(u64::to_le_bytes).as_flattened())?;
         results.write_all(&u32_bytes(bytes.len())?)?;
         results.write_all(&bytes)?;
         results.flush()?;

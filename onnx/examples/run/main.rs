@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! run MODEL.onnx INPUTS OUTPUTS   one model; exit code 3 if it fails to load or run
-//! run --cases [THREADS]           many models: cases on standard input, results on standard output (`cases`)
+//! run --cases [THREADS [FUEL]]    many models: cases on standard input, results on standard output (`cases`)
 //! run --repeat MODEL.onnx INPUTS [THREADS]   one model, once for each line of standard input (`repeat`)
 //! run --operators                 prints the operator table (`onnx::operators`)
 //! ```
@@ -16,7 +16,7 @@ mod unpack;
 use std::error::Error;
 use std::process::ExitCode;
 
-use cases::{Outcome, run_case};
+use cases::{FUEL, Outcome, budget, run_case};
 
 /// Exit code if the model fails to load or run.
 const MODEL_FAILED: u8 = 3;
@@ -26,13 +26,14 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments.as_slice() {
         ["--operators"] => print!("{}", onnx::operators()),
-        ["--cases"] => cases::serve(1)?,
-        ["--cases", threads] => cases::serve(threads.parse()?)?,
+        ["--cases"] => cases::serve(1, FUEL)?,
+        ["--cases", threads] => cases::serve(threads.parse()?, FUEL)?,
+        ["--cases", threads, fuel] => cases::serve(threads.parse()?, fuel.parse()?)?,
         ["--repeat", model, inputs] => repeat::serve(model, inputs, 1)?,
         ["--repeat", model, inputs, threads] => repeat::serve(model, inputs, threads.parse()?)?,
         [model, inputs, outputs] => {
             let (model, inputs) = (std::fs::read(model)?, std::fs::read(inputs)?);
-            match run_case(model, &inputs, 1)?.outcome {
+            match run_case(model, &inputs, budget(1, FUEL))?.outcome {
                 Outcome::Completed(packed) => std::fs::write(outputs, packed)?,
                 Outcome::Failed(error) => {
                     eprintln!("{:?}: {error}", error.kind);
@@ -42,7 +43,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         }
         _ => {
             return Err(
-                "usage: run MODEL.onnx INPUTS OUTPUTS | --cases [THREADS] | --repeat MODEL.onnx INPUTS [THREADS] | --operators".into(),
+                "usage: run MODEL.onnx INPUTS OUTPUTS | --cases [THREADS [FUEL]] | --repeat MODEL.onnx INPUTS [THREADS] | --operators".into(),
             );
         }
     }

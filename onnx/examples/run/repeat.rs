@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use onnx::{Limits, Model};
 
-use crate::cases::{budget, order_inputs};
+use crate::cases::{FUEL, budget, order_inputs};
 use crate::unpack::unpack;
 
 /// Fuel for constant folding, about ten seconds of work. It is generous because the benchmarks
@@ -29,7 +29,7 @@ pub(crate) fn serve(file: &str, inputs: &str, threads: usize) -> Result<(), Box<
     for line in io::stdin().lock().lines() {
         line?;
         let inputs = inputs.clone();
-        let mut budget = budget(threads);
+        let mut budget = budget(threads, FUEL);
         let started = now();
         let outputs = model.run(inputs, &mut budget)?;
         let elapsed = started.elapsed().as_nanos();
@@ -48,6 +48,6 @@ fn peak_memory() -> io::Result<u64> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a measurement looks at the clock")]
-fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }

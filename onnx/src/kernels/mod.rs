@@ -11,6 +11,7 @@
 //! adjacent rows of `left`, a panel is 16 adjacent columns of `right`, and a tile is the block of `out` that one strip
 //! and a few panels produce.
 
+mod blockwise;
 mod byte_panels;
 mod byte_product;
 mod byte_strips;
@@ -27,6 +28,7 @@ mod threads;
 mod tile;
 mod windows;
 
+pub(crate) use blockwise::{BlockPanels, BlockShape};
 pub(crate) use byte_panels::{Byte, BytePanels, ByteRow, byte_rows, pack_bytes, scratch_rows};
 pub(crate) use byte_product::{ByteProduct, ConvertSums};
 pub(crate) use byte_strips::{ByteStrips, subtract_zero_point};

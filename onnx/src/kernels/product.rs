@@ -73,7 +73,7 @@ pub(crate) fn convolve(
     Product { left, right, bias }.write(Instructions::best(), out, threads);
 }
 
-fn write(left: Matrix<'_, f32>, right: &impl Columns, out: &mut [f32], threads: usize) {
+pub(super) fn write(left: Matrix<'_, f32>, right: &impl Columns, out: &mut [f32], threads: usize) {
     // With an empty output the inner dimension can be arbitrarily large, so do not pack anything.
     if out.is_empty() {
         return;

@@ -2,7 +2,9 @@
 //! processor has, and for several numbers of threads.
 
 use super::product::Product;
-use super::{Instructions, Matrix, Panels, Strips, Windows, multiply, slide};
+use super::{
+    BlockPanels, BlockShape, Instructions, Matrix, Panels, Strips, Windows, multiply, slide,
+};
 
 const THREADS: [usize; 3] = [1, 2, 7];
 
@@ -123,6 +125,48 @@ fn convolutions_match_the_reference() {
                     slide(windows, weights, Some(bias[at]), out);
                 }
                 assert_eq!(out, expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn blockwise_products_are_those_of_the_dequantised_weights() {
+    // Rows, inner dimension, columns and block size.
+    let sizes =
+        [(1, 1, 1, 16), (1, 300, 70, 32), (1, 64, 200, 128), (7, 523, 49, 16), (2, 32, 3, 512)];
+    for ((rows, steps, columns, block), bits) in
+        sizes.iter().flat_map(|size| [2, 4, 8].map(|bits| (*size, bits)))
+    {
+        let shape = BlockShape { steps, columns, bits, block };
+        let bytes = numbers(columns * shape.words() * 4).into_iter().map(|x| x.to_le_bytes()[1]);
+        let (bytes, scales) = (bytes.collect::<Vec<_>>(), numbers(columns * shape.blocks()));
+        let zeros: Vec<f32> = scales.iter().rev().map(|x| 9.0 * x).collect();
+        let left = numbers(rows * steps);
+        for zeros in [None, Some(&zeros[..])] {
+            let weight = |step: usize, column: usize| {
+                let (bit, at) = (
+                    column * shape.words() * 32 + step * bits,
+                    column * shape.blocks() + step / block,
+                );
+                let number = (bytes[bit / 8] >> (bit % 8)) & (u8::MAX >> (8 - bits));
+                let zero = zeros.map_or(f32::from(1_u8 << (bits - 1)), |zeros| zeros[at]);
+                (f32::from(number) - zero) * scales[at]
+            };
+            let element = |at: usize| {
+                dot(steps, |step| [left[at / columns * steps + step], weight(step, at % columns)])
+            };
+            let expected: Vec<f32> = (0..rows * columns).map(element).collect();
+            let panels = BlockPanels::new(shape, &bytes, &scales, zeros);
+            for threads in THREADS {
+                let mut out = vec![f32::NAN; rows * columns];
+                panels.multiply(Matrix::new(&left, rows, steps), &mut out, threads);
+                assert_eq!(out, expected, "{shape:?}");
+                for instructions in Instructions::available() {
+                    let mut out = vec![f32::NAN; columns];
+                    panels.multiply_row(instructions, &left[..steps], &mut out, threads);
+                    assert_eq!(out, expected[..columns], "{shape:?}");
+                }
             }
         }
     }

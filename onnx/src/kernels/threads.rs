@@ -6,7 +6,7 @@ use super::packed::{PANEL_WIDTH, STRIP_HEIGHT};
 
 /// Minimum multiplications per thread; for less work, starting a thread costs more than it saves.
 /// Tests use 1, so that small products are split too.
-const MULTIPLICATIONS_PER_THREAD: usize = if cfg!(test) { 1 } else { 1 << 20 };
+pub(super) const MULTIPLICATIONS_PER_THREAD: usize = if cfg!(test) { 1 } else { 1 << 20 };
 
 /// A range of an output's rows, or a range of columns in all rows.
 pub(super) struct Part<'o> {
@@ -85,6 +85,9 @@ pub(crate) fn share_pieces<P: Send>(
     threads: usize,
     work: impl Fn(Vec<P>) + Sync,
 ) {
+    if threads == 1 {
+        return work(pieces);
+    }
     let per_part = pieces.len().div_ceil(threads).max(1);
     std::thread::scope(|scope| {
         while pieces.len() > per_part {

@@ -17,6 +17,8 @@ mod quantized;
 mod sequence;
 mod weights;
 
+use std::sync::Arc;
+
 use crate::call::Call;
 use crate::dtype::Types;
 use crate::error::{Result, trap};
@@ -175,7 +177,7 @@ fn pack_constants(
         }
     }
     let packed: LayerWeights<f32> = packed;
-    Some(Box::new(packed))
+    Some(Arc::new(packed))
 }
 
 /// Packs the weights that `pack_constants` has not packed at load time.

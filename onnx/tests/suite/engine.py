@@ -38,6 +38,7 @@ class Answer:
     reason: str
     fuel: int
     samples: int = 0  # a hash of them
+    nanoseconds: int = 0
 
 
 def arguments(description):
@@ -153,8 +154,8 @@ def unpack(packed):
 class Engine:
     """A running engine. One that dies is started again for the next case."""
 
-    def __init__(self, program, threads=1, patience=60.0):
-        self.command = [*([program] if isinstance(program, str) else program), "--cases", str(threads)]
+    def __init__(self, program, threads=1, patience=60.0, fuel=10**12):
+        self.command = [*([program] if isinstance(program, str) else program), "--cases", str(threads), str(fuel)]
         self.patience = patience
         self.process = None
 
@@ -169,7 +170,7 @@ class Engine:
             for part in (model, pack(inputs)):
                 process.stdin.write(struct.pack("<I", len(part)) + part)
             process.stdin.flush()
-            code, fuel, samples, length = struct.unpack("<BQQI", self.read(21))
+            code, fuel, samples, nanoseconds, length = struct.unpack("<BQQQI", self.read(29))
             rest = self.read(length)
         except (BrokenPipeError, EOFError):
             self.process = None
@@ -177,8 +178,8 @@ class Engine:
         finally:
             watch.cancel()
         if code == 0:
-            return Answer("answered", unpack(rest), "", fuel, samples)
-        return Answer(STATES[code], {}, rest.decode(errors="replace"), fuel, samples)
+            return Answer("answered", unpack(rest), "", fuel, samples, nanoseconds)
+        return Answer(STATES[code], {}, rest.decode(errors="replace"), fuel, samples, nanoseconds)
 
     def read(self, length):
         found = self.process.stdout.read(length)

@@ -53,6 +53,7 @@ def cases():
     yield from quantised_tensors()
     yield from quantised_layers()
     yield from recurrent_states()
+    yield from narrow_products()
 
 
 def embeddings():
@@ -107,6 +108,20 @@ def grouped_attention():
     later = [noise(2, 1, 64), noise(2, 1, 32), noise(2, 1, 32), *cache]
     yield "grouped-later", "GroupQueryAttention", [*later, *angles], every, rotary | {"rotary_interleaved": 1}
     yield "grouped-window", "GroupQueryAttention", later, every, settings | {"local_window_size": 2, "softcap": 2.0}
+    ids = [*later, *angles, np.array([[9], [2]])]
+    yield "grouped-positions", "GroupQueryAttention", ids, every, rotary
+    ids = [*first, *angles, np.array([[4, 5, 6], [4, 5, 6]])]
+    yield "grouped-first-positions", "GroupQueryAttention", ids, every, rotary
+    yield "grouped-sinks", "GroupQueryAttention", [*later, None, None, None, None, noise(4, scale=3)], every, settings
+    yield "grouped-smooth", "GroupQueryAttention", later, every, settings | {"smooth_softmax": 1}
+    yield "grouped-both-ways", "GroupQueryAttention", first, every, settings | {"causal": 0}
+    defaults = {"causal": 1, "local_window_size": -1, "qk_output": 0, "sliding_window_cache": 0, "smooth_softmax": -1}
+    defaults |= {"k_quant_type": "NONE", "v_quant_type": "NONE", "qk_norm_epsilon": 1e-6, "softcap": 0.0}
+    yield "grouped-defaults", "GroupQueryAttention", later, every, settings | defaults
+    # A cache of five rows for a window of three is full after eleven tokens.
+    sliding = [noise(1, 4, 128), None, None, noise(1, 2, 5, 16), noise(1, 2, 5, 16), ints(10), ints(11), *angles]
+    window = rotary | {"local_window_size": 3, "sliding_window_cache": 1}
+    yield "grouped-sliding", "GroupQueryAttention", sliding, every, window
     positions = np.array([[1, 2, 3], [4, 5, 6]])
     yield "rotary", "RotaryEmbedding", [noise(2, 3, 32), positions, *angles], [0], {"interleaved": 1}
     yield "rotary-offset", "RotaryEmbedding", [noise(2, 2, 3, 16), positions[0, :1], *angles], [0], {}
@@ -152,6 +167,16 @@ def recurrent_states():
     yield "linear-attention-rows", "LinearAttention", [query, key, value, None, decay], [0, 1], linear
     channels = [noise(2, 3, 4), noise(3, 1, 3), noise(3), noise(2, 3, 2)]
     yield "causal-conv", "CausalConvWithState", channels, [0, 1], {"activation": "silu", "ndim": 1}
+
+
+def narrow_products():
+    sizes, scales = {"K": 96, "N": 70, "block_size": 32}, noise(70, 3, scale=0.1)
+    two, four = (RANDOM.integers(0, 256, (70, 3, 4 * bits), np.uint8) for bits in (2, 4))
+    zeros = RANDOM.integers(0, 256, (70, 1), np.uint8)
+    yield "matmul-2-bits", "MatMulNBits", [noise(1, 96), two, scales], [0], sizes | {"bits": 2}
+    yield "matmul-2-bits-zeros", "MatMulNBits", [noise(3, 96), two, scales, zeros], [0], sizes | {"bits": 2}
+    inputs = [noise(1, 1, 96), four, scales, 8 + noise(70, 3)]
+    yield "matmul-float-zeros", "MatMulNBits", inputs, [0], sizes
 
 
 def model_of(operator, inputs, outputs, attributes):

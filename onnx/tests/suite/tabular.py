@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Train small models of tables and texts, export them as people do, and compare the engine with onnxruntime.
 
-    pip install -c .ci/requirements.txt scikit-learn skl2onnx onnxmltools xgboost lightgbm catboost onnxruntime
+    pip install -c .ci/requirements.txt scikit-learn skl2onnx onnxmltools xgboost-cpu lightgbm catboost onnxruntime
     python3 onnx/tests/suite/tabular.py [PROGRAM] [--only TEXT]
 
 PROGRAM is the built example `run`; without it, cargo builds one. Numbers must agree within 1e-5, labels

@@ -1,26 +1,19 @@
-//! The attention operators that onnxruntime's optimiser and model builder emit: `MultiHeadAttention`, and
-//! `GroupQueryAttention` for decoders, which can apply rotary position embeddings and appends to a KV cache.
-//! Both prepare their inputs and then call [`attend`].
+//! `MultiHeadAttention`, which onnxruntime's optimiser emits. It prepares its inputs and then calls [`attend`].
 
-use std::ops::Range;
-
-use super::heads::{Heads, appended, count};
-use super::rotary::Angles;
+use super::heads::{Heads, count};
 use super::standard::{Attention, append_to_cache, attend};
-use crate::budget::collect_exact;
-use crate::call::{Call, to_i64, to_usize};
+use crate::call::Call;
 use crate::convert::Number;
 use crate::dtype::Types;
 use crate::error::{Result, bad_model, trap, unsupported};
 use crate::operator::{Kind, Operator, attribute, operator};
-use crate::ops::layout::view::copy_strided;
 use crate::tensor::{by_type, unshared};
 use crate::{Dtype, Tensor};
 
-const FLOATS: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
+pub(super) const FLOATS: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
 
-pub(crate) const OPERATORS: &[Operator] = &[
-    operator("MultiHeadAttention", |call| call.run_widened(multi_head))
+pub(crate) const OPERATORS: &[Operator] =
+    &[operator("MultiHeadAttention", |call| call.run_widened(multi_head))
         .microsoft()
         .types(FLOATS)
         .inputs(3, 8)
@@ -30,28 +23,12 @@ pub(crate) const OPERATORS: &[Operator] = &[
             attribute("num_heads", Kind::Int),
             attribute("scale", Kind::Float),
             attribute("unidirectional", Kind::Int),
-        ]),
-    operator("GroupQueryAttention", |call| call.run_widened(group_query))
-        .microsoft()
-        .types(FLOATS)
-        .inputs(7, 11)
-        .outputs(3)
-        .attributes(&[
-            attribute("do_rotary", Kind::Int),
-            attribute("kv_num_heads", Kind::Int),
-            attribute("local_window_size", Kind::Int),
-            attribute("num_heads", Kind::Int),
-            attribute("rotary_interleaved", Kind::Int),
-            attribute("scale", Kind::Float),
-            attribute("softcap", Kind::Float),
-        ]),
-];
+        ])];
 
 /// Price of adding the bias to an element.
 const BIAS_MILLIFUEL: u64 = 300;
-/// Prices per element of `key_padding_mask` and per element of `seqlens_k`.
+/// Price per element of `key_padding_mask`.
 const MASK_MILLIFUEL: u64 = 1_000;
-const LENGTH_MILLIFUEL: u64 = 3_000;
 
 /// Reads a required attribute that gives a number of heads.
 pub(crate) fn heads_of(call: &Call<'_>, name: &str) -> Result<usize> {
@@ -83,6 +60,7 @@ fn multi_head(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         value,
         scale: scale(call),
         softcap: 0.0,
+        sinks: None,
         masks,
         mask_length: keys,
         visible: &|_, query_index| match causal {
@@ -153,142 +131,9 @@ fn padding_mask(call: &Call<'_>, keys: usize) -> Result<Tensor> {
     Tensor::new([batch, 1, 1, keys], offsets)
 }
 
-/// Inputs: 0 query, 1 key, 2 value, 3 past key, 4 past value, 5 `seqlens_k`, 6 total sequence
-/// length, 7 cosines, 8 sines, 9 `position_ids` (unsupported), 10 attention bias. If the key is
-/// omitted, input 0 holds the query, key and value heads one after another.
-fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let [heads, kv_heads] = [heads_of(call, "num_heads")?, heads_of(call, "kv_num_heads")?];
-    if call.optional(9).is_some() {
-        return Err(unsupported("position_ids"));
-    }
-    let total_heads = heads + 2 * kv_heads;
-    let (mut query, mut key, value) = if call.optional(1).is_some() {
-        (
-            copy_heads(call, 0, heads, 0..heads)?,
-            copy_heads(call, 1, kv_heads, 0..kv_heads)?,
-            copy_heads(call, 2, kv_heads, 0..kv_heads)?,
-        )
-    } else {
-        (
-            copy_heads(call, 0, total_heads, 0..heads)?,
-            copy_heads(call, 0, total_heads, heads..heads + kv_heads)?,
-            copy_heads(call, 0, total_heads, heads + kv_heads..total_heads)?,
-        )
-    };
-    let past_lengths = cached_lengths(call, [&query, &key, &value])?;
-    let total_length = call.scalar::<i32>(6)?;
-    if call.flag("do_rotary", false) {
-        let angles = Angles {
-            cosines: call.input(7)?,
-            sines: call.input(8)?,
-            interleaved: call.flag("rotary_interleaved", false),
-        };
-        let position = |batch: usize, at: usize| Ok(past_lengths[batch] + at);
-        query = angles.rotated(call, query, None, position)?;
-        key = angles.rotated(call, key, None, position)?;
-    }
-    let past_capacity = call.optional(3).map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
-    // `past` may be a preallocated buffer that is only partly used; `present` then keeps its size.
-    let length = to_usize(total_length.into())?.max(past_capacity);
-    let [present_key, present_value] = [(3, key), (4, value)].map(|(past, new)| {
-        let new = Heads::new(&new, None)?;
-        let past_length = |batch: usize| past_lengths[batch];
-        appended(call, call.optional(past), &new, past_length, length)
-    });
-    let (present_key, present_value) = (present_key?, present_value?);
-    // The sliding window: how many of the latest keys a query can see, including the one at its own position.
-    let window =
-        call.int("local_window_size").filter(|size| *size > 0).map_or(Ok(usize::MAX), to_usize)?;
-    let attention = Attention {
-        query: Heads::new(&query, None)?,
-        key: Heads::new(&present_key, None)?,
-        value: Heads::new(&present_value, None)?,
-        scale: scale(call),
-        softcap: call.float("softcap").unwrap_or(0.0),
-        masks: call.optional(10).cloned().into_iter().collect(),
-        mask_length: length,
-        visible: &|batch, query_index| {
-            // Clamp to `length`: `appended` does not validate `past_lengths` for an empty cache.
-            let end = length.min(past_lengths[batch] + query_index + 1);
-            end.saturating_sub(window)..end
-        },
-        joined: true,
-        scores_mode: None,
-    };
-    let (output, _) = attend(call, attention)?;
-    Ok(vec![output, present_key, present_value])
-}
-
-/// Copies a range of heads from an input `[batch, length, total_heads · size]` to
-/// `[batch, heads, length, size]`.
-fn copy_heads(
-    call: &Call<'_>,
-    input: usize,
-    total_heads: usize,
-    heads: Range<usize>,
-) -> Result<Tensor> {
-    let input = call.input(input)?;
-    if input.rank() != 3 {
-        return Err(trap(format!(
-            "query, key and value must have rank 3, got shape {:?}",
-            input.dims()
-        )));
-    }
-    let Heads { dims, steps, .. } = Heads::new(input, Some(total_heads))?;
-    let [batch, _, length, size] = dims;
-    let dims = [batch, heads.len(), length, size];
-    copy_strided(call, input, &dims, heads.start * size, &steps)
-}
-
-/// Returns the number of cached keys of each sequence. `seqlens_k` is the length of each sequence
-/// minus 1, including the new tokens. `new` holds the query, key and value from [`copy_heads`].
-fn cached_lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
-    call.charge(call.input(5)?.len(), LENGTH_MILLIFUEL)?;
-    let (seqlens, total) = (call.ints(5)?, call.scalar::<i32>(6)?);
-    if new.iter().any(|new| new.dims()[0] != seqlens.len()) {
-        return Err(trap("query, key, value and seqlens_k must have the same batch size"));
-    }
-    let added = to_i64(new[0].dims()[2])?;
-    // If all tokens are new (the prompt), the cache is empty. `seqlens_k` may then be smaller because of padding.
-    let cached_length = |seqlen: &i64| match added == i64::from(total) {
-        true => Ok(0),
-        false => to_usize(seqlen.saturating_add(1).saturating_sub(added)),
-    };
-    call.reserve_scratch(seqlens.len(), Dtype::I64)?;
-    collect_exact(seqlens.iter().map(cached_length))
-}
-
 #[cfg(test)]
 mod tests {
-    use crate::Tensor;
-    use crate::error::{ErrorKind, Result};
     use crate::testing::{node, tensor};
-
-    /// Runs one token with the batch sizes `[query, key]`, a head size of `size`, and `seqlen` as
-    /// `seqlens_k`.
-    fn grouped(batches: [usize; 2], size: usize, seqlen: i32) -> Result<Vec<Tensor>> {
-        let new = |batch: usize| Some(tensor(&[batch, 1, size], vec![1.0_f32; batch * size]));
-        let [query, key] = batches.map(new);
-        let lengths = tensor(&[batches[0]], vec![seqlen; batches[0]]);
-        let total = tensor(&[1], [2_i32]);
-        let case = node("GroupQueryAttention")
-            .domain("com.microsoft")
-            .int("num_heads", 1)
-            .int("kv_num_heads", 1);
-        let inputs = vec![query, key.clone(), key, None, None, Some(lengths), Some(total)];
-        case.run(inputs)
-    }
-
-    #[test]
-    fn keys_and_lengths_must_fit_the_query() {
-        assert!(grouped([1, 1], 1, 0).is_ok());
-        for (batches, seqlen) in [([1, 2], 0), ([2, 1], 0), ([1, 1], 5)] {
-            let error = grouped(batches, 1, seqlen).unwrap_err();
-            assert_eq!(error.kind, ErrorKind::Trap, "{batches:?} {seqlen}");
-        }
-        // With a head size of 0 the cache is empty, so `seqlens_k` is not checked against it.
-        assert!(grouped([1, 1], 0, 5).unwrap()[0].is_empty());
-    }
 
     #[test]
     fn masks_are_charged_even_without_queries() {

@@ -1,6 +1,7 @@
 //! Attention and the position encodings that go with it.
 
 pub(crate) mod fused;
+pub(crate) mod grouped;
 pub(crate) mod heads;
 pub(crate) mod linear;
 pub(crate) mod rotary;

@@ -3,6 +3,8 @@
 //! This is the rotary position embedding of transformer attention heads. The model supplies
 //! the cosines and sines as inputs. The standard operator and onnxruntime's differ in input order.
 
+use half::slice::HalfFloatSliceExt;
+
 use super::heads::{Heads, count};
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
@@ -10,8 +12,7 @@ use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
 use crate::kernels::vectorised;
 use crate::operator::{AttributeSpec, Kind, Operator, attribute, operator};
-use crate::tensor::{by_type, unshared};
-use crate::{Dtype, Tensor};
+use crate::{Data, Dtype, Tensor};
 
 const FLOATS: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
 const INTERLEAVED: AttributeSpec = attribute("interleaved", Kind::Int);
@@ -21,12 +22,12 @@ const HEADS: AttributeSpec = attribute("num_heads", Kind::Int);
 const ROTARY_DIM: AttributeSpec = attribute("rotary_embedding_dim", Kind::Int);
 
 pub(crate) const OPERATORS: &[Operator] = &[
-    operator("RotaryEmbedding", |call| call.run_widened(|call| embedding(call, [1, 2], 3)))
+    operator("RotaryEmbedding", |call| run(call, [1, 2], 3))
         .since(23)
         .types(FLOATS)
         .inputs(3, 4)
         .attributes(&[INTERLEAVED, HEADS, ROTARY_DIM]),
-    operator("RotaryEmbedding", |call| call.run_widened(|call| embedding(call, [2, 3], 1)))
+    operator("RotaryEmbedding", |call| run(call, [2, 3], 1))
         .microsoft()
         .types(FLOATS)
         .inputs(4, 4)
@@ -46,7 +47,8 @@ const HEAD_MILLIFUEL: u64 = 20_000;
 /// Price of reading a position ID, charged for unused ones too.
 const POSITION_MILLIFUEL: u64 = 1_000;
 
-/// Cosines and sines: a row for each position, with a number for each pair of elements.
+/// Cosines and sines: a row for each position, with a number for each pair of elements. Tables
+/// of 16 bits are widened row by row, because a step of a decoder reads one row of thousands.
 pub(crate) struct Angles<'a> {
     pub(crate) cosines: &'a Tensor,
     pub(crate) sines: &'a Tensor,
@@ -56,11 +58,18 @@ pub(crate) struct Angles<'a> {
 
 /// Runs either variant of the operator. The `_at` arguments are the indices of the inputs that hold
 /// the cosines, the sines and the position IDs.
-fn embedding(
+fn run(
     call: &mut Call<'_>,
     [cosines_at, sines_at]: [usize; 2],
     positions_at: usize,
 ) -> Result<Vec<Tensor>> {
+    let (cosines, sines) = (call.take(cosines_at)?, call.take(sines_at)?);
+    let interleaved = call.flag("interleaved", false);
+    let angles = Angles { cosines: &cosines, sines: &sines, interleaved };
+    call.run_widened(|call| embedding(call, &angles, positions_at))
+}
+
+fn embedding(call: &mut Call<'_>, angles: &Angles<'_>, positions_at: usize) -> Result<Vec<Tensor>> {
     if call.flag("is_packed_batching", false) || call.float("scale").is_some_and(|x| x != 1.0) {
         return Err(unsupported("is_packed_batching or a scale other than 1"));
     }
@@ -72,11 +81,6 @@ fn embedding(
         None => None,
     };
     let input = call.take(0)?;
-    let angles = Angles {
-        cosines: call.input(cosines_at)?,
-        sines: call.input(sines_at)?,
-        interleaved: call.flag("interleaved", false),
-    };
     // Saturates, because the last axis of empty cosines may have any length.
     let rotary_dim = angles.pairs().saturating_mul(2);
     if count(call, "rotary_embedding_dim")?.is_some_and(|declared| declared != rotary_dim) {
@@ -131,25 +135,36 @@ impl Angles<'_> {
             return Ok(input);
         }
         call.charge(input.len() / size, HEAD_MILLIFUEL)?;
-        let (dims, data) = input.into_parts();
-        by_type!(data, [F32 F64], elements => {
-            let mut elements = unshared(elements);
-            let (cosines, sines) = (self.cosines.elements()?, self.sines.elements()?);
-            for at in 0..batches * length {
-                let (batch, token) = (at / length, at % length);
-                let from = angle_row(batch, token)?.saturating_mul(pairs);
-                let row = from..from.saturating_add(pairs);
-                let (Some(cosines), Some(sines)) = (cosines.get(row.clone()), sines.get(row)) else {
-                    return Err(trap("a position is out of range for cos_cache"));
-                };
-                for head in 0..heads {
-                    let first = batch * strides[0] + head * strides[1] + token * strides[2];
-                    rotate(&mut elements[first..][..2 * pairs], cosines, sines, self.interleaved);
-                }
+        let dims = input.dims().to_vec();
+        let mut elements = input.into_elements::<f32>()?;
+        call.reserve_scratch(2 * pairs, Dtype::F32)?;
+        let (mut cosines, mut sines) = (vec![0.0; pairs], vec![0.0; pairs]);
+        for at in 0..batches * length {
+            let (batch, token) = (at / length, at % length);
+            let row = angle_row(batch, token)?;
+            read_row(self.cosines, row, &mut cosines)?;
+            read_row(self.sines, row, &mut sines)?;
+            for head in 0..heads {
+                let first = batch * strides[0] + head * strides[1] + token * strides[2];
+                rotate(&mut elements[first..][..2 * pairs], &cosines, &sines, self.interleaved);
             }
-            Tensor::new(dims, elements)
-        })
+        }
+        Tensor::new(dims, elements)
     }
+}
+
+fn read_row(table: &Tensor, row: usize, to: &mut [f32]) -> Result<()> {
+    let from = row.saturating_mul(to.len());
+    let row = from..from.saturating_add(to.len());
+    if row.end > table.len() {
+        return Err(trap("a position is out of range for cos_cache"));
+    }
+    match table.data() {
+        Data::F16(table) => table[row].convert_to_f32_slice(to),
+        Data::BF16(table) => table[row].convert_to_f32_slice(to),
+        _ => to.copy_from_slice(&table.elements()?[row]),
+    }
+    Ok(())
 }
 
 /// Rotates the pairs of a head.

@@ -1,6 +1,6 @@
 //! `Attention`: for each head, `softmax(scale · query · keyᵀ + masks) · value`.
 //!
-//! [`attend`] does the computation; the `com.microsoft` operators in `fused_attention` call it too.
+//! [`attend`] does the computation; the `com.microsoft` operators in `fused` and `grouped` call it too.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use crate::math::Real;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::layout::view;
 use crate::ops::linear_algebra::contraction::{View, product};
-use crate::ops::reduction::softmax::{LINE_MILLIFUEL, largest, softmax};
+use crate::ops::reduction::softmax::{LINE_MILLIFUEL, largest, softmax_beside};
 use crate::shape::{broadcast, broadcast_strides};
 use crate::tensor::{by_type, unshared};
 use crate::{Data, Tensor};
@@ -55,6 +55,8 @@ pub(crate) struct Attention<'a> {
     pub(crate) scale: Option<f32>,
     /// If positive, each score becomes `softcap · tanh(score / softcap)`.
     pub(crate) softcap: f32,
+    /// For each head, the score of a further key whose value is zero (Xiao et al. 2023, "attention sink").
+    pub(crate) sinks: Option<&'a [f32]>,
     /// Tensors that broadcast to the scores `[batch, heads, queries, keys]` and are added to them; false is -∞.
     pub(crate) masks: Vec<Tensor>,
     /// The number of leading keys that the masks cover. `visible` must exclude all later keys.
@@ -92,6 +94,7 @@ fn attention(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         value,
         scale: call.float("scale"),
         softcap: call.float("softcap").unwrap_or(0.0),
+        sinks: None,
         masks: call.optional(3).cloned().into_iter().collect(),
         mask_length,
         visible: &|batch, query| visible.of(batch, query),
@@ -250,7 +253,9 @@ fn weights_in_place<T: Real>(
         // A query that sees no key gives zeros.
         match largest(row) == neg_infinity {
             true => row.fill(T::default()),
-            false => softmax(row),
+            false => {
+                softmax_beside(row, attention.sinks.map(|sinks| T::from_f64(sinks[head].into())))
+            }
         }
         save(3, row);
     }

@@ -7,6 +7,8 @@
 //! Two implementations follow this order: a matrix product of filters and windows (f32, see
 //! [`Group::is_product`]), and a kernel that slides each filter over its input (all other cases).
 
+use std::sync::Arc;
+
 use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
 use crate::graph::Node;
@@ -106,7 +108,7 @@ fn pack_filters(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>)
     let groups = group.pack(elements, steps).into_iter().map(Strips::into_owned).collect();
     let dims = tensor.dims().to_vec();
     *weights = None;
-    Some(Box::new(Filters { dims, groups }))
+    Some(Arc::new(Filters { dims, groups }))
 }
 
 /// The sizes of a convolution.

@@ -127,7 +127,7 @@ pub(crate) fn stack(
     let elements = volume(&dims)? as u64;
     budget.charge(elements, millifuel)?;
     let bytes: u64 = parts.iter().map(Tensor::bytes).sum();
-    budget.claim(bytes)?;
+    budget.allocate(bytes)?;
     if first.dtype() == Dtype::String {
         budget.charge(elements, TEXT_MILLIFUEL)?;
         budget.charge(bytes, BYTE_MILLIFUEL)?;

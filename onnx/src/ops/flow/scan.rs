@@ -5,6 +5,7 @@
 //! outputs: the body's other outputs, stacked over all iterations.
 
 use std::mem::take;
+use std::sync::Arc;
 
 use super::iteration::{Iterations, ScanAxis};
 use crate::attributes::Attributes;
@@ -82,7 +83,7 @@ fn prepare_plan(node: &Node) -> Result<Prepared> {
         false => "scan_input_directions",
     };
     let scan_outputs = outputs - states;
-    Ok(Some(Box::new(Plan {
+    Ok(Some(Arc::new(Plan {
         states,
         scan_inputs: scan_axes(attributes, "scan_input_axes", directions, scan_inputs)?,
         scan_outputs: scan_axes(

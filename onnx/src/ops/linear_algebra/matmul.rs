@@ -3,12 +3,16 @@
 //! This module checks shapes, broadcasts batches and charges fuel; `kernels` does the arithmetic. A
 //! constant right operand can be packed (copied into the kernel's layout) when the model is loaded.
 
+use std::sync::Arc;
+
 use crate::call::Call;
+use crate::convert::widen;
 use crate::dtype::{FLOATS, Types};
-use crate::error::{Result, trap, unsupported};
+use crate::error::{Result, trap, unsupported, unsupported_type};
 use crate::graph::Node;
+use crate::image::stored;
 use crate::kernels::{Matrix, MatrixElement, Panels, multiply, multiply_packed, vectorised};
-use crate::operator::{Claim, Kind, Operator, Prepared, attribute, operator};
+use crate::operator::{Claim, Kind, Operator, OperatorFn, Prepared, attribute, operator};
 use crate::shape::{Lines, Run, broadcast, broadcast_strides, strides, volume, walk};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
@@ -18,11 +22,11 @@ use super::product_cost::reserve_products;
 const TYPES: Types = FLOATS.union(Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]));
 
 pub(crate) const OPERATORS: &[Operator] = &[
-    operator("MatMul", |call| call.run_widened(matmul))
+    operator("MatMul", |call| run_widened(call, matmul))
         .types(TYPES)
         .inputs(2, 2)
-        .pack::<Panels>(pack_right),
-    operator("Gemm", |call| call.run_widened(gemm))
+        .pack::<PackedRight>(pack_right),
+    operator("Gemm", |call| run_widened(call, gemm))
         .types(TYPES)
         .inputs(2, 3)
         .attributes(&[
@@ -31,27 +35,44 @@ pub(crate) const OPERATORS: &[Operator] = &[
             attribute("transA", Kind::Int),
             attribute("transB", Kind::Int),
         ])
-        .pack::<Panels>(pack_right),
+        .pack::<PackedRight>(pack_right),
 ];
 
 /// Minimum number of columns for packing the right operand. Narrower matrices would be mostly padding.
 const PACKED_COLUMNS_MIN: usize = 8;
 
-/// Packs the right operand at load time, if it is an unshared constant f32 matrix.
+/// A constant right operand. Weights of 16 bits are widened here, once for all runs.
+struct PackedRight {
+    panels: Panels,
+    /// The type that the weights have in the model.
+    dtype: Dtype,
+}
+
+stored!(PackedRight { panels, dtype });
+
+/// Packs the right operand at load time, if it is a constant matrix of f32, f16 or bf16.
 fn pack_right(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
     let right = constants.get_mut(1)?;
     let transposed = node.attributes.int("transB").is_some_and(|flag| flag != 0);
     // Skip an empty matrix: its size does not bound its number of columns.
     let tensor = right.as_ref().filter(|tensor| !tensor.is_empty())?;
-    let matrix = matrix(tensor, tensor.elements::<f32>().ok()?, transposed).ok()?;
-    if matrix.columns < PACKED_COLUMNS_MIN {
+    let ([rows, columns], dtype) = (matrix_dims(tensor.dims(), transposed).ok()?, tensor.dtype());
+    if columns < PACKED_COLUMNS_MIN || !matches!(dtype, Dtype::F32 | Dtype::F16 | Dtype::BF16) {
         return None;
     }
-    let packed_len = Panels::elements(matrix.rows, matrix.columns);
-    claim(packed_len, Dtype::F32).ok()?;
-    let panels = Panels::new(matrix);
+    claim(Panels::elements(rows, columns), Dtype::F32).ok()?;
+    let wide = widen(tensor.clone()).ok()?;
+    let panels = Panels::new(matrix(&wide, wide.elements().ok()?, transposed).ok()?);
     *right = None;
-    Some(Box::new(panels))
+    Some(Arc::new(PackedRight { panels, dtype }))
+}
+
+/// As [`Call::run_widened`], which cannot check the type of packed weights.
+fn run_widened(call: &mut Call<'_>, run: OperatorFn) -> Result<Vec<Tensor>> {
+    match call.prepared::<PackedRight>() {
+        Ok(right) if right.dtype != call.input(0)?.dtype() => Err(unsupported_type(right.dtype)),
+        _ => call.run_widened(run),
+    }
 }
 
 /// One operand of a batched product, with the shape `[outer.., rows, columns]`.
@@ -124,7 +145,7 @@ impl<'a> Batch<'a> {
 
 fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let left = call.input(0)?;
-    let packed = call.prepared::<Panels>().ok();
+    let packed = call.prepared::<PackedRight>().ok().map(|right| &right.panels);
     let packed_dims = packed.map(|packed| [packed.rows(), packed.columns()]);
     let right_dims = match &packed_dims {
         Some(dims) => &dims[..],
@@ -187,7 +208,7 @@ fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let left = call.input(0)?;
     let left_transposed = call.flag("transA", false) && left.rank() > 1;
     let right_transposed = call.flag("transB", false);
-    let packed = call.prepared::<Panels>().ok();
+    let packed = call.prepared::<PackedRight>().ok().map(|right| &right.panels);
     let inner_axis = left.rank().checked_sub(if left_transposed { 2 } else { 1 });
     let inner_axis = inner_axis.ok_or_else(|| trap("A must not be a scalar"))?;
     let lines = Lines::along(left.dims(), inner_axis);

@@ -8,7 +8,7 @@
 use crate::Dtype;
 use crate::call::Call;
 use crate::error::Result;
-use crate::kernels::{Strips, padded_multiplications};
+use crate::kernels::{BlockShape, Strips, padded_multiplications};
 use crate::ops::convolution::window_layout::WindowLayout;
 
 /// Price of one multiply-add in the f32 kernel.
@@ -20,6 +20,9 @@ const WRITE_CHUNK: usize = 64;
 const WRITE_MILLIFUEL: u64 = 8_000;
 /// Price of starting a product, however small.
 const PRODUCT_MILLIFUEL: u64 = 300_000;
+
+/// Price of dequantising one blockwise quantised weight, and of multiplying it if there is only one row.
+const DEQUANTIZE_MILLIFUEL: u64 = 60;
 
 /// Prices for types without a packed kernel, which are multiplied row by row: per multiplication, and per element of
 /// the left operand (each starts a pass over one row of the right operand).
@@ -72,6 +75,22 @@ pub(crate) fn reserve_products(
         call.reserve_list::<&[f32]>(rows)?;
     }
     charge_products(call, dtype, count, [rows, steps, columns])
+}
+
+/// As [`reserve_products`], for one product with blockwise quantised weights.
+pub(crate) fn reserve_blockwise_product(
+    call: &Call<'_>,
+    rows: usize,
+    weights: BlockShape,
+) -> Result<()> {
+    let BlockShape { steps, columns, .. } = weights;
+    if rows == 1 {
+        call.reserve_scratch(columns, Dtype::U8)?;
+        call.charge(1, PRODUCT_MILLIFUEL)?;
+        return call.charge(steps * weights.padded_columns(), DEQUANTIZE_MILLIFUEL);
+    }
+    // This kernel pads a single column too.
+    reserve_products(call, Dtype::F32, 1, [rows, steps, columns.next_multiple_of(BLOCK)])
 }
 
 /// Charges for applying `count` filters of `steps` weights to every window directly, for a

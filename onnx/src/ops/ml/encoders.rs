@@ -1,5 +1,7 @@
 //! `LabelEncoder`, `CategoryMapper` and `OneHotEncoder`: map labels to other labels or to one-hot rows.
 
+use std::sync::Arc;
+
 use crate::attributes::Attributes;
 use crate::call::Call;
 use crate::convert::Number;
@@ -120,7 +122,7 @@ fn prepare_category_mapper(node: &Node) -> Result<Prepared> {
 
 /// Builds one [`Encoding`] for each direction; [`encode`] picks one by the type of its input.
 fn bidirectional(attributes: &Attributes, texts: &Tensor, numbers: &Tensor) -> Result<Prepared> {
-    Ok(Some(Box::new(vec![
+    Ok(Some(Arc::new(vec![
         Encoding::new(texts, numbers, &read_default(attributes, Dtype::I64)?)?,
         Encoding::new(numbers, texts, &read_default(attributes, Dtype::String)?)?,
     ])))
@@ -145,7 +147,7 @@ fn prepare_key_values(node: &Node) -> Result<Prepared> {
         None => read_default(attributes, values.dtype())?,
     };
     let encoding = Encoding::new(&keys, &values, &default_value)?;
-    Ok(Some(Box::new(vec![encoding])))
+    Ok(Some(Arc::new(vec![encoding])))
 }
 
 /// Reads a list attribute of any type as a tensor.
@@ -206,7 +208,7 @@ fn prepare_one_hot(node: &Node) -> Result<Prepared> {
     let lists = [list(attributes, "cats_int64s"), list(attributes, "cats_strings")];
     let mut lists = lists.into_iter().flatten().filter(|list| !list.is_empty());
     match (lists.next(), lists.next()) {
-        (Some(list), None) => Ok(Some(Box::new((Lookup::new(&list)?, list.len())))),
+        (Some(list), None) => Ok(Some(Arc::new((Lookup::new(&list)?, list.len())))),
         _ => Err(bad_model("either cats_int64s or cats_strings is needed")),
     }
 }

@@ -1,6 +1,8 @@
 //! Linear models: `LinearClassifier` and `LinearRegressor`. For each input row, both compute one
 //! score per target (a class or a regression output): `coefficients · features + intercept`.
 
+use std::sync::Arc;
+
 use crate::attributes::Attributes;
 use crate::call::{Call, to_usize};
 use crate::error::{Result, bad_model, trap, unsupported};
@@ -114,7 +116,7 @@ fn prepare_classifier(node: &Node) -> Result<Prepared> {
             "a classifier with {targets} scores for {classes} classes"
         )));
     }
-    Ok(Some(Box::new(linear)))
+    Ok(Some(Arc::new(linear)))
 }
 
 /// Returns the label with the highest score, and the transformed scores. A binary model may compute
@@ -146,7 +148,7 @@ fn prepare_regressor(node: &Node) -> Result<Prepared> {
     let unused_labels = Tensor::scalar(0_i64);
     let mut linear = Linear::of(&node.attributes, targets, unused_labels)?;
     linear.transform = linear.transform.for_targets(targets)?;
-    Ok(Some(Box::new(linear)))
+    Ok(Some(Arc::new(linear)))
 }
 
 fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {

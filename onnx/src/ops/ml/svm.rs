@@ -4,6 +4,8 @@
 //! bias `rho`. The regressor has one score per row. The classifier is one-vs-one, as in libsvm: it
 //! has one score for each pair of classes, and each pair votes for one of its two classes.
 
+use std::sync::Arc;
+
 use crate::attributes::Attributes;
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
@@ -102,7 +104,7 @@ fn prepare_classifier(node: &Node) -> Result<Prepared> {
     if !fits {
         return Err(bad_model(format!("the attribute lengths do not match {classes} classes")));
     }
-    Ok(Some(Box::new(Classifier {
+    Ok(Some(Arc::new(Classifier {
         kernel,
         labels,
         ends,
@@ -202,7 +204,7 @@ fn prepare_regressor(node: &Node) -> Result<Prepared> {
         let why = format!("expected {count} coefficients, got {}", coefficients.len());
         return Err(bad_model(why));
     }
-    Ok(Some(Box::new(Regressor {
+    Ok(Some(Arc::new(Regressor {
         kernel: SvmKernel::of(attributes, floats(attributes, "support_vectors"), count)?,
         coefficients: coefficients.to_vec(),
         rho: *rho,

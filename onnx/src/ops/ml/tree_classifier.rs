@@ -1,6 +1,8 @@
 //! `TreeEnsembleClassifier`: classification by an ensemble of decision trees. The score of a class
 //! is the sum of its weights (votes) in the leaves that an input row reaches.
 
+use std::sync::Arc;
+
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, unsupported};
@@ -73,7 +75,7 @@ pub(super) fn prepare_classifier(node: &Node) -> Result<Prepared> {
             false => FirstScore::Negated,
         },
     });
-    Ok(Some(Box::new(Classifier { forest, labels, base, transform, single_score })))
+    Ok(Some(Arc::new(Classifier { forest, labels, base, transform, single_score })))
 }
 
 /// Returns the label with the highest score, and the scores of all classes, with the shapes

@@ -1,6 +1,8 @@
 //! `TreeEnsembleRegressor` and its successor `TreeEnsemble`: regression by an ensemble of decision
 //! trees. The two encode their trees differently; both are read into a [`Regressor`] at load time.
 
+use std::sync::Arc;
+
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
@@ -48,7 +50,7 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &Node) -> Result<Prepared> {
         base,
         transform: Transform::of(attributes)?.for_targets(targets)?,
     };
-    Ok(Some(Box::new(regressor)))
+    Ok(Some(Arc::new(regressor)))
 }
 
 /// Reads the attributes of `TreeEnsemble`, then drops them to free their memory.
@@ -77,7 +79,7 @@ pub(super) fn prepare_tree_ensemble(node: &Node) -> Result<Prepared> {
         base: Vec::new(),
         transform: transform.for_targets(targets)?,
     };
-    Ok(Some(Box::new(regressor)))
+    Ok(Some(Arc::new(regressor)))
 }
 
 /// Returns the aggregated leaf weights, with the shape `[rows, targets]`. `TreeEnsemble` returns the type of its

@@ -12,6 +12,8 @@
 mod convolution;
 mod requantize;
 
+use std::sync::Arc;
+
 use crate::attributes::Attributes;
 use crate::call::Call;
 use crate::convert::Number;
@@ -196,7 +198,7 @@ fn pack_right(
     let right = constants.get_mut(operands.right)?;
     let packed = PackedRight::new(right.as_ref()?, &zeros, transposed, claim).ok()?;
     *right = None;
-    Some(Box::new(packed))
+    Some(Arc::new(packed))
 }
 
 /// Returns the zero points of the right operand at load time; `None` if the operand or its zero

@@ -4,6 +4,7 @@
 //! pool. They are put in a hash map at load time; a run looks up every n-gram of each input row.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use crate::attributes::Attributes;
 use crate::call::{BYTE_MILLIFUEL, Call, to_usize};
@@ -92,7 +93,7 @@ fn prepare_vocabulary(node: &Node) -> Result<Prepared> {
     }
     let last_column = columns.iter().map(|(column, _)| *column).max();
     let max_distance = size_attribute("max_skip_count")?.saturating_add(1);
-    Ok(Some(Box::new(Vocabulary {
+    Ok(Some(Arc::new(Vocabulary {
         items,
         ngrams,
         lengths,

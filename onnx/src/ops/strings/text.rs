@@ -2,6 +2,7 @@
 //! strings are in `tokens`.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use super::tokens::READ_BYTE_MILLIFUEL;
 use crate::call::Call;
@@ -25,6 +26,10 @@ pub(crate) const OPERATORS: &[Operator] = &[
         ])
         .prepare(prepare_stop_words),
 ];
+
+// Case conversion uses the tables of the standard library. A compiler with other tables would give
+// other results, so moving to one needs a new version of the engine.
+const _: () = assert!(matches!(char::UNICODE_VERSION, (17, 0, 0)), "the engine needs Unicode 17.0");
 
 /// `StringConcat`: concatenates the texts of two tensors element by element, with broadcasting.
 fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -66,7 +71,7 @@ fn prepare_stop_words(node: &Node) -> Result<Prepared> {
         .unwrap_or_default()
         .iter()
         .map(|word| if case_sensitive { word.clone() } else { word.to_lowercase() });
-    Ok(Some(Box::new(StopWords { words: words.collect(), case_sensitive })))
+    Ok(Some(Arc::new(StopWords { words: words.collect(), case_sensitive })))
 }
 
 /// `StringNormalizer`: removes stop words and applies `case_change_action` to the other texts. If
@@ -113,6 +118,22 @@ fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 #[cfg(test)]
 mod tests {
     use crate::testing::{node, tensor};
+
+    /// The first three pairs came with Unicode 17, 16 and 14. The others depend on context or grow.
+    #[test]
+    fn cases_are_those_of_unicode_17() {
+        for (action, text, expected) in [
+            ("LOWER", "\u{a7ce}\u{16ea0}", "\u{a7cf}\u{16ebb}"),
+            ("UPPER", "\u{19b}\u{10d70}", "\u{a7dc}\u{10d50}"),
+            ("LOWER", "\u{2c2f}", "\u{2c5f}"),
+            ("LOWER", "ΟΔΟΣ Σ İ", "οδος σ i\u{307}"),
+            ("UPPER", "ßŉﬃ", "SS\u{2bc}NFFI"),
+        ] {
+            let case = node("StringNormalizer").text("case_change_action", action);
+            let [text, expected] = [text, expected].map(|text| tensor(&[1], [text.to_owned()]));
+            assert_eq!(case.output(&[text]), expected);
+        }
+    }
 
     #[test]
     fn empty_input_gives_one_empty_string() {

@@ -3,6 +3,8 @@
 //! `Tokenizer` is specified with regular expressions, but this crate has no regex engine. It
 //! supports the expressions that reduce to a repeated character class ([`CharSet`]).
 
+use std::sync::Arc;
+
 use super::char_set::CharSet;
 use crate::call::{BYTE_MILLIFUEL, Call, TEXT_MILLIFUEL, to_i64, to_usize};
 use crate::dtype::STRING;
@@ -162,7 +164,7 @@ fn prepare_tokenizer(node: &Node) -> Result<Prepared> {
         return Err(unsupported("mark"));
     }
     let min_chars = to_usize(attributes.int("mincharnum").unwrap_or(1))?;
-    Ok(Some(Box::new(TokenizerSettings {
+    Ok(Some(Arc::new(TokenizerSettings {
         letters,
         allowed,
         joins_runs: min_repeats.is_some(),

@@ -8,6 +8,8 @@
 //! one channel and few filters (depthwise convolution), each filter slides over the channel
 //! instead.
 
+use std::sync::Arc;
+
 use super::requantize::{Requantization, ScaleInputs, read_zero_points, zero_at};
 use super::{
     Operands, PACK_MILLIFUEL, SCALED, UNSCALED, constant_zeros, run_time_claim, stored_zeros,
@@ -91,7 +93,7 @@ pub(super) fn pack_filters(
     }
     let filters = Filters::new(groups, tensor, &zeros, claim).ok()?;
     *weights = None;
-    Some(Box::new(filters))
+    Some(Arc::new(filters))
 }
 
 pub(super) fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {

@@ -1,0 +1,270 @@
+//! Products with a right operand whose elements have 2, 4 or 8 bits, quantised in blocks of steps.
+//!
+//! A weight is `(number − zero point) · scale` in f32, and the product is that of `product`, bit for
+//! bit. The weights never exist as a whole: a product with one row, which is what a decoder computes for
+//! each token, dequantises them in registers. Others dequantise a few panels at a time.
+
+use std::ops::Range;
+
+use super::instructions::{Instructions, vectorised_with, widest_with};
+use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Row, split_panels};
+use super::threads::{MULTIPLICATIONS_PER_THREAD, share_pieces};
+use super::{Matrix, product};
+use crate::Buffer;
+use crate::image::stored;
+
+/// The panels are padded to a multiple of this, the most that a product with one row reads at a time.
+const PANELS_PER_GROUP: usize = 4;
+const GROUP_WIDTH: usize = PANELS_PER_GROUP * PANEL_WIDTH;
+
+/// One word for each column of a panel. A word holds the numbers of consecutive steps, lowest bits first.
+type Words = [u32; PANEL_WIDTH];
+
+/// The sizes of a blockwise quantised `[steps, columns]` matrix.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BlockShape {
+    pub(crate) steps: usize,
+    pub(crate) columns: usize,
+    /// 2, 4 or 8.
+    pub(crate) bits: usize,
+    /// Steps per block, a multiple of 16. The last block of a column is padded.
+    pub(crate) block: usize,
+}
+
+stored!(BlockShape { steps, columns, bits, block });
+
+impl BlockShape {
+    /// The number of blocks in a column.
+    pub(crate) fn blocks(self) -> usize {
+        self.steps.div_ceil(self.block)
+    }
+
+    /// The number of columns after padding.
+    pub(crate) fn padded_columns(self) -> usize {
+        self.columns.next_multiple_of(GROUP_WIDTH)
+    }
+
+    /// The number of 32-bit words in a column.
+    pub(crate) fn words(self) -> usize {
+        self.blocks() * self.block * self.bits / 32
+    }
+
+    /// The number of 32-bit elements in the packed form.
+    pub(crate) fn packed_elements(self, has_zeros: bool) -> usize {
+        let per_column = self.words() + self.blocks() * (1 + usize::from(has_zeros));
+        per_column.saturating_mul(self.padded_columns())
+    }
+}
+
+/// A blockwise quantised matrix, packed in panels of sixteen columns.
+#[derive(Debug)]
+pub(crate) struct BlockPanels {
+    pub(crate) shape: BlockShape,
+    /// `[panels, words, 16]`.
+    words: Buffer<u32>,
+    /// `[panels, blocks, 16]`.
+    scales: Buffer<f32>,
+    /// As `scales`. Without them, the middle of the range has been subtracted from the numbers, which are signed.
+    zeros: Option<Buffer<f32>>,
+}
+
+stored!(BlockPanels { shape, words, scales, zeros });
+
+/// Calls a method whose first two constant parameters are the bits of a number, and whether there are zero points.
+macro_rules! by_format {
+    ($panels:ident.$method:ident $(::<$more:tt>)? ($($argument:expr),*)) => {
+        match ($panels.shape.bits, $panels.zeros.is_some()) {
+            (2, false) => $panels.$method::<2, false, $($more)?>($($argument),*),
+            (2, true) => $panels.$method::<2, true, $($more)?>($($argument),*),
+            (4, false) => $panels.$method::<4, false, $($more)?>($($argument),*),
+            (4, true) => $panels.$method::<4, true, $($more)?>($($argument),*),
+            (_, false) => $panels.$method::<8, false, $($more)?>($($argument),*),
+            (_, true) => $panels.$method::<8, true, $($more)?>($($argument),*),
+        }
+    };
+}
+
+impl BlockPanels {
+    /// `numbers` holds [`BlockShape::words`] little-endian words for each column, and `scales` and `zeros`
+    /// a value for each block of each column. The default zero point is the middle of the range.
+    pub(crate) fn new(
+        shape: BlockShape,
+        numbers: &[u8],
+        scales: &[f32],
+        zeros: Option<&[f32]>,
+    ) -> Self {
+        // Flipping the highest bit of a number subtracts the middle of its range, in two's complement.
+        let highest_bits = (u32::MAX / ((1 << shape.bits) - 1)) << (shape.bits - 1);
+        let flipped = if zeros.is_some() { 0 } else { highest_bits };
+        let word = |bytes: [u8; 4]| u32::from_le_bytes(bytes) ^ flipped;
+        let per_block = |values: &[f32]| interleaved(shape, values, shape.blocks(), |value| value);
+        Self {
+            shape,
+            words: interleaved(shape, numbers.as_chunks().0, shape.words(), word),
+            scales: per_block(scales),
+            zeros: zeros.map(per_block),
+        }
+    }
+
+    /// Writes `left × self` row by row.
+    pub(crate) fn multiply(&self, left: Matrix<'_, f32>, out: &mut [f32], threads: usize) {
+        if left.rows == 1 && left.column_stride == 1 {
+            self.multiply_row(Instructions::best(), &left.data[..left.columns], out, threads);
+        } else {
+            product::write(left, self, out, threads);
+        }
+    }
+
+    pub(super) fn multiply_row(
+        &self,
+        instructions: Instructions,
+        left: &[f32],
+        out: &mut [f32],
+        threads: usize,
+    ) {
+        let multiplications = left.len().saturating_mul(out.len());
+        let threads = threads.min(multiplications / MULTIPLICATIONS_PER_THREAD).max(1);
+        let groups = out.chunks_mut(GROUP_WIDTH).enumerate().collect();
+        share_pieces(groups, threads, |groups| {
+            for (group, out) in groups {
+                let first = group * PANELS_PER_GROUP;
+                // Four vectors of sums hide the latency of an addition, and leave registers for the rest.
+                if instructions == Instructions::Avx512 {
+                    let sums = widest_with(
+                        #[inline(always)]
+                        |first| by_format!(self.sums::<PANELS_PER_GROUP>(left, first)),
+                        first,
+                    );
+                    out.copy_from_slice(&sums.as_flattened()[..out.len()]);
+                    continue;
+                }
+                for (first, out) in (first..).step_by(2).zip(out.chunks_mut(2 * PANEL_WIDTH)) {
+                    let sums = vectorised_with(
+                        #[inline(always)]
+                        |first| by_format!(self.sums::<2>(left, first)),
+                        first,
+                    );
+                    out.copy_from_slice(&sums.as_flattened()[..out.len()]);
+                }
+            }
+        });
+    }
+
+    /// The product of one row and `P` panels.
+    #[inline(always)]
+    fn sums<const BITS: usize, const ZEROS: bool, const P: usize>(
+        &self,
+        left: &[f32],
+        first: usize,
+    ) -> [Row; P] {
+        let panels: [Panel<'_>; P] = std::array::from_fn(|at| self.panel(first + at));
+        let per_word = 32 / BITS;
+        let mut sums = [[0.0; PANEL_WIDTH]; P];
+        let mut word = 0;
+        for (block, left) in left.chunks(self.shape.block).enumerate() {
+            let scales: [&Row; P] = std::array::from_fn(|at| &panels[at].scales[block]);
+            let zeros: [&Row; P] = std::array::from_fn(|at| &panels[at].zeros[block]);
+            for factors in left.chunks(per_word) {
+                let words: [Words; P] = std::array::from_fn(|at| panels[at].words[word]);
+                word += 1;
+                for (nth, factor) in factors.iter().enumerate() {
+                    for at in 0..P {
+                        let row = weights::<BITS, ZEROS>(&words[at], nth, zeros[at], scales[at]);
+                        sums[at] = super::tile::add_row(*factor, &row, sums[at]);
+                    }
+                }
+            }
+        }
+        sums
+    }
+
+    /// Writes the weights of one panel, from step `first` on.
+    #[inline(always)]
+    fn dequantize<const BITS: usize, const ZEROS: bool>(
+        &self,
+        panel: usize,
+        first: usize,
+        rows: &mut [Row],
+    ) {
+        let (panel, per_word) = (self.panel(panel), 32 / BITS);
+        for (word, rows) in (first / per_word..).zip(rows.chunks_mut(per_word)) {
+            let block = word * per_word / self.shape.block;
+            let (zeros, scales) = (&panel.zeros[block], &panel.scales[block]);
+            for (nth, row) in rows.iter_mut().enumerate() {
+                *row = weights::<BITS, ZEROS>(&panel.words[word], nth, zeros, scales);
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn panel(&self, at: usize) -> Panel<'_> {
+        let (words, blocks) = (self.shape.words(), self.shape.blocks());
+        let zeros = self.zeros.as_ref().unwrap_or(&self.scales);
+        Panel {
+            words: &self.words.as_chunks().0[at * words..][..words],
+            scales: &self.scales.as_chunks().0[at * blocks..][..blocks],
+            zeros: &zeros.as_chunks().0[at * blocks..][..blocks],
+        }
+    }
+}
+
+struct Panel<'a> {
+    words: &'a [Words],
+    scales: &'a [Row],
+    /// Not read if the matrix has no zero points.
+    zeros: &'a [Row],
+}
+
+/// The weights of a panel at the `nth` step of these words.
+#[inline(always)]
+fn weights<const BITS: usize, const ZEROS: bool>(
+    words: &Words,
+    nth: usize,
+    zeros: &Row,
+    scales: &Row,
+) -> Row {
+    std::array::from_fn(|at| {
+        let highest = words[at] << ((32 - BITS - nth * BITS) % 32);
+        let centred = match ZEROS {
+            true => (highest >> (32 - BITS)).cast_signed() as f32 - zeros[at],
+            false => (highest.cast_signed() >> (32 - BITS)) as f32,
+        };
+        centred * scales[at]
+    })
+}
+
+/// Turns `[columns, length]` values into `[panels, length, 16]`. Padding columns are 0.
+fn interleaved<A: Copy, B: Copy + Default>(
+    shape: BlockShape,
+    values: &[A],
+    length: usize,
+    convert: impl Fn(A) -> B,
+) -> Buffer<B> {
+    let mut rows = vec![[B::default(); PANEL_WIDTH]; shape.padded_columns() / PANEL_WIDTH * length];
+    for (panel, columns) in rows.chunks_mut(length).zip(values.chunks(PANEL_WIDTH * length)) {
+        for (at, column) in columns.chunks(length).enumerate() {
+            panel.iter_mut().zip(column).for_each(|(row, value)| row[at] = convert(*value));
+        }
+    }
+    rows.into_flattened().into()
+}
+
+impl Columns for BlockPanels {
+    const IS_PACKED: bool = false;
+
+    #[inline(always)]
+    fn panels<'s>(
+        &'s self,
+        panels: Range<usize>,
+        rows: Range<usize>,
+        scratch: &'s mut [Row],
+    ) -> [&'s [Row]; PACKED_PANELS_MAX] {
+        // A block of steps of a product begins at a word.
+        debug_assert!(rows.start.is_multiple_of(16));
+        let steps = rows.len();
+        for (panel, scratch) in panels.zip(scratch.chunks_exact_mut(steps + 1)) {
+            by_format!(self.dequantize(panel, rows.start, &mut scratch[..steps]));
+        }
+        split_panels(scratch, steps)
+    }
+}
