@@ -28,7 +28,7 @@ x-sealed: &sealed
     - seccomp=deploy/seccomp-palisade.json
     - apparmor=unconfined
   pids_limit: 1024
-  mem_limit: 2g
+  mem_limit: 4g
   ulimits:
     core: 0
     nofile: 16384

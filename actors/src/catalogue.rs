@@ -16,12 +16,13 @@ use protocol::job::DeclineReason;
 use protocol::signed::Verified;
 use protocol::tx::Tx;
 use protocol::units::{Height, Round};
+use sandbox::SharedFile;
 use tokio::sync::oneshot;
 
 use crate::blob_fetch::Artifact;
 use crate::blob_fetch::job_files::JobRoots;
 use crate::engine::RunEnd;
-use crate::execution::workflow::RunOrder;
+use crate::execution::workflow::{ModelKey, RunOrder};
 use crate::mailbox::{ActorMessage, MessageClass};
 use crate::mempool::AdmissionResult;
 use crate::seat::SeatResult;
@@ -195,6 +196,8 @@ messages! {
         Vital Run(Box<RunOrder>),
         /// jobs -> execution; Vital
         Vital Stop(JobId),
+        /// slot -> execution; Vital
+        Vital LoadEnded { model: ModelKey, end: Result<SharedFile, DeclineReason> },
         /// slot -> execution; Vital
         Vital RunEnded { job: JobId, end: Box<RunEnd> },
     }

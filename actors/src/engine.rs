@@ -1,7 +1,7 @@
 //! Interface to the engine that runs the models of this validator's seats.
 //!
-//! A slot runs one model at a time on its own thread (`slots`). The execution actor requests the runs,
-//! and `sandboxed` performs them as long as the engine passes the check in `conformance`.
+//! A slot loads or runs one model at a time on its own thread (`slots`). The execution actor requests that,
+//! and `sandboxed` performs it as long as the engine passes the check in `conformance`.
 
 mod conformance;
 mod run_limits;
@@ -9,6 +9,7 @@ pub mod sandboxed;
 pub(crate) mod slots;
 
 use std::fmt;
+use std::io::Read;
 use std::sync::Arc;
 
 use protocol::attestation::{Answer, TraceHasher};
@@ -16,21 +17,24 @@ use protocol::digest::Digest;
 use protocol::job::{DeclineReason, JobSecret, Outcome};
 use protocol::manifest::{InputManifest, ModelManifest};
 use protocol::units::Fuel;
-use sandbox::CancelToken;
+use sandbox::{CancelToken, SharedFile};
 
 use crate::byzantine::ByzantineProfile;
-use crate::execution::workflow::RunOrder;
+use crate::execution::workflow::{Attempt, RunOrder};
 use crate::seat::SeatResult;
 
 pub use conformance::{EngineStatus, VectorResults, VectorsFailed};
+pub use run_limits::of_load as load_limits;
 
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
 #[derive(Clone)]
 pub struct SeatWork {
     pub order: RunOrder,
+    pub attempt: Attempt,
     pub model: ModelManifest,
     pub input: InputManifest,
-    pub model_file: Vec<u8>,
+    /// The result of [`RunSlot::load`].
+    pub loaded_model: SharedFile,
     /// The job secret and the encoded input tensors.
     pub bundle: Vec<u8>,
 }
@@ -95,8 +99,21 @@ impl RunEnd {
     }
 }
 
-/// Runs one model at a time, always on the thread that created it.
+/// Loads or runs one model at a time, always on the thread that created it.
 pub trait RunSlot {
+    /// Checks a model's file against its manifest, and converts it to the form that runs use. Blocks
+    /// until that has ended or is cancelled.
+    ///
+    /// # Errors
+    /// The reason to decline the seats that wait for the model.
+    fn load(
+        &mut self,
+        engine: u16,
+        model: &ModelManifest,
+        file: &mut dyn Read,
+        cancel: &CancelToken,
+    ) -> Result<SharedFile, DeclineReason>;
+
     /// Blocks until the run has ended or is cancelled.
     fn run(&mut self, work: &SeatWork, cancel: &CancelToken) -> RunEnd;
 }
@@ -105,6 +122,9 @@ pub trait RunSlot {
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Number of slots; zero if this host cannot run models.
     fn slots(&self) -> usize;
+
+    /// Bytes of memory for models that stay loaded.
+    fn model_memory(&self) -> u64;
 
     /// Creates a slot. Called on the slot's own thread, because the sandbox launcher dies with the thread
     /// that started it.
@@ -140,6 +160,10 @@ pub struct ClosedEngine {
 
 impl Engine for ClosedEngine {
     fn slots(&self) -> usize {
+        0
+    }
+
+    fn model_memory(&self) -> u64 {
         0
     }
 

@@ -14,9 +14,10 @@ use protocol::engine::ENGINE_ONNX;
 use protocol::job::{DeclineReason, JobParams, Outcome};
 use protocol::params::Params;
 use protocol::units::Fuel;
-use runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask};
+use runner::{LoadRequest, RunRequest, RunnerReport, RunnerResult, RunnerTask};
 use sandbox::{
-    CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, SandboxConfig, Slot, Usage,
+    CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, SandboxConfig, SharedFile,
+    Slot, Usage,
 };
 
 use crate::cmd::Context;
@@ -120,13 +121,17 @@ fn run_model(
         fuel_limit: params.job_fuel_max,
         out_bytes,
         mem_bytes,
+        threads: 1,
     }));
-    let engine = ENGINE_ONNX.to_string();
-    let args = ["palisade", node::modes::RUNNER_MODE, &engine];
-    let mut spec = RunSpec::new(Program::current()?, Profile::Runner, &args);
-    spec.inputs =
-        vec![Input::new(&encode(&request))?, Input::new(&model.file)?, Input::new(&input.bundle)?];
-    let run = run_in_sandbox(config, spec)?;
+    if let Err(error) = runner::check_cpu_features() {
+        return Err(declined(DeclineReason::UnsupportedCpu, &error.to_string()).into());
+    }
+    let (sandbox, _) =
+        Sandbox::open(config).map_err(|error| node::problem::from_sandbox_error(&error))?;
+    let mut slot = Slot::spawn(sandbox.slot(0)?)?;
+    let loaded = load(&mut slot, model)?;
+    let inputs = vec![Input::new(&encode(&request))?, loaded.input()?, Input::new(&input.bundle)?];
+    let run = slot.run(spec(node::modes::RUNNER_MODE, inputs)?, &CancelToken::new()?)?;
     match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
         (RunOutcome::Exited(0), Ok(report)) => Ok((report, run.usage)),
         (outcome, _) => {
@@ -135,11 +140,23 @@ fn run_model(
     }
 }
 
-fn run_in_sandbox(config: SandboxConfig, spec: RunSpec) -> Result<sandbox::RunReport> {
-    let (sandbox, _) =
-        Sandbox::open(config).map_err(|error| node::problem::from_sandbox_error(&error))?;
-    let mut slot = Slot::spawn(sandbox.slot(0)?)?;
-    Ok(slot.run(spec, &CancelToken::new()?)?)
+/// Loads a model within the limits that validators set.
+fn load(slot: &mut Slot, model: &Model) -> Result<SharedFile> {
+    let request = LoadRequest::of(&model.manifest);
+    let (limits, bytes_max) = node::modes::load_limits(request.file_bytes);
+    let loader = spec(node::modes::LOADER_MODE, vec![Input::new(&encode(&request))?])?;
+    let (loader, mut file) = (RunSpec { limits, ..loader }, &model.file[..]);
+    match slot.convert(loader, &mut file, bytes_max, &CancelToken::new()?)? {
+        (_, Some(loaded)) => Ok(loaded),
+        (run, None) => {
+            refuse!(ErrorCode::ModelRefused, "loading the model failed: {}", run.outcome)
+        }
+    }
+}
+
+fn spec(mode: &str, inputs: Vec<Input>) -> Result<RunSpec> {
+    let args = ["palisade", mode, &ENGINE_ONNX.to_string()];
+    Ok(RunSpec { inputs, ..RunSpec::new(Program::current()?, Profile::Runner, &args) })
 }
 
 #[cfg(test)]

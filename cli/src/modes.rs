@@ -1,5 +1,5 @@
 //! Internal modes in which the binary starts itself as a helper process: the sandbox's launcher and
-//! probe, the runner of a job, and the supervisor of a testnet. They are matched first in `main`,
+//! probe, the loader of a model, the runner of a job, and the supervisor of a testnet. They are matched first in `main`,
 //! before the command line parser, threads, logging and the panic hook are set up.
 
 use std::ffi::{CString, OsString};
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use api::Exit;
-use node::modes::{RUNNER_MODE, SUPERVISOR_MODE};
+use node::modes::{LOADER_MODE, RUNNER_MODE, SUPERVISOR_MODE};
 use runner::entry::{AttackResult, RunnerFiles};
 use sandbox::attacks::Attempt;
 
@@ -25,6 +25,7 @@ pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
         sandbox::probe_main();
     }
     match mode {
+        LOADER_MODE => Some(load_model(args.get(2))),
         RUNNER_MODE => Some(run_job(args.get(2))),
         SUPERVISOR_MODE => Some(supervise(args)),
         _ => None,
@@ -67,24 +68,42 @@ pub(crate) fn set_process_name(args: &[OsString]) {
     }
 }
 
-/// Runs one job with the given engine number. The task, the model and the input bundle are
+/// Loads one model with the given engine number. The task is an inherited file descriptor, the model's
+/// file is read from stdin, and the loaded model is written to stdout.
+fn load_model(engine: Option<&OsString>) -> ExitCode {
+    let (Some(engine), Some(task)) = (engine_number(engine), sandbox::inherited().pop()) else {
+        return ExitCode::from(Exit::Usage.code());
+    };
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    exit_code(runner::entry::load(engine, task.into(), io::stdin().lock(), &mut out, seal))
+}
+
+/// Runs one job with the given engine number. The task, the loaded model and the input bundle are
 /// inherited file descriptors, in this order, and the report is written to stdout.
 fn run_job(engine: Option<&OsString>) -> ExitCode {
     // If this fails, models only run more slowly.
     let _kept = node::heap::keep_for_tensors();
-    let engine = engine.and_then(|text| text.to_str()).and_then(|text| text.parse().ok());
-    let mut files = sandbox::inherited().into_iter().map(File::from);
-    let (Some(engine), Some(task)) = (engine, files.next()) else {
+    let mut files = sandbox::inherited().into_iter();
+    let (Some(engine), Some(task)) = (engine_number(engine), files.next()) else {
         return ExitCode::from(Exit::Usage.code());
     };
-    let files = RunnerFiles { task, model: files.next(), bundle: files.next() };
-    // The runner calls `seal` to tighten its seccomp filter before it reads untrusted data.
-    let seal = || sandbox::seal().map_err(io::Error::other);
-    let mut out = io::stdout().lock();
-    match runner::entry::serve(engine, files, &mut out, seal, attack) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(_) => ExitCode::FAILURE,
-    }
+    // Without its model, the runner declines.
+    let model = files.next().and_then(|file| sandbox::map_shared(file).ok());
+    let files = RunnerFiles { task: task.into(), model, bundle: files.next().map(File::from) };
+    exit_code(runner::entry::serve(engine, files, &mut io::stdout().lock(), seal, attack))
+}
+
+fn engine_number(argument: Option<&OsString>) -> Option<u16> {
+    argument?.to_str()?.parse().ok()
+}
+
+/// Tightens the seccomp filter. Loader and runner call this before they read untrusted data.
+fn seal() -> io::Result<()> {
+    sandbox::seal().map_err(io::Error::other)
+}
+
+fn exit_code(result: io::Result<()>) -> ExitCode {
+    result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
 /// Attempts an attack from inside the sandbox, to test its isolation, and describes the result.

@@ -256,7 +256,7 @@ fn clients() -> Chain {
 /// the node runs as root. Otherwise they run as the node's user, and this chain does not stop them.
 fn output(config: &Config) -> Chain {
     let first = config.sandbox.uid_base;
-    let last = first.saturating_add(u32::from(config.sandbox.slots).saturating_sub(1));
+    let last = first.saturating_add(actors::engine::sandboxed::sandboxes(config.sandbox.slots) - 1);
     let parts = [Part::of_users(first, last), Part::reject()];
     Chain {
         name: "output",

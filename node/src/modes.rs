@@ -1,5 +1,9 @@
 //! First arguments with which the binary starts itself as a helper process.
 
+pub use actors::engine::load_limits;
+
+/// Mode `__loader ENGINE`: loads one model inside the sandbox.
+pub const LOADER_MODE: &str = "__loader";
 /// Mode `__runner ENGINE`: runs one job inside the sandbox.
 pub const RUNNER_MODE: &str = "__runner";
 /// Mode `__supervise DIR`: the parent process of a testnet's nodes.

@@ -10,6 +10,7 @@
 //! would be slashed for wrong results.
 
 use crate::digest::Digest;
+use crate::limits::{JOB_MEM_BYTES_MAX, SEAT_WORK_MIN};
 
 /// Test engine that tries attacks from within the sandbox. Only available on local chains.
 pub const ENGINE_PROBE: u16 = 0;
@@ -18,6 +19,24 @@ pub const ENGINE_ONNX: u16 = 2;
 
 /// Digest of the conformance vectors of this release's [`ENGINE_ONNX`]. A new genesis names it.
 pub const CONFORMANCE_DIGEST: Digest = Digest([
-    0x73, 0x6d, 0x5c, 0x5e, 0x8f, 0x0a, 0x3b, 0x52, 0x63, 0xcc, 0x6a, 0x2f, 0x30, 0x43, 0x8c, 0xdd,
-    0xc4, 0xc0, 0x2d, 0x80, 0xfa, 0x77, 0xcb, 0x7d, 0xb8, 0x99, 0x98, 0xbf, 0x2e, 0x1f, 0x7d, 0x62,
+    0xd6, 0x7f, 0x37, 0x8c, 0xca, 0x13, 0xef, 0x47, 0xf0, 0x0d, 0xe7, 0x6e, 0x05, 0x1d, 0xc4, 0xbe,
+    0xe1, 0x7c, 0x4f, 0xe7, 0x4b, 0xbf, 0x7c, 0x92, 0xc2, 0xbe, 0xf3, 0xce, 0x18, 0x98, 0xcf, 0x45,
 ]);
+
+/// Nanoseconds of processor time for each unit of a job's fuel limit, after which a host stops the run.
+/// The reference host needs about one (ADR 47).
+pub const RUN_NS_PER_FUEL: u64 = 5;
+/// Processor time in milliseconds that every run gets.
+pub const RUN_MS_MIN: u64 = 30;
+/// A seat's deadline allows for this multiple of its holder's other work. With the margin of a half that
+/// every deadline has, that covers runs that end only at their limit.
+pub const OPEN_WORK_FACTOR: u64 = 4;
+const _: () = assert!(2 * RUN_NS_PER_FUEL <= 3 * OPEN_WORK_FACTOR);
+const _: () = assert!(2 * RUN_MS_MIN * 1_000_000 <= 3 * OPEN_WORK_FACTOR * SEAT_WORK_MIN);
+
+/// The most memory in bytes that the constants and attributes of a model may take, by the length of its
+/// file. The engine refuses a model that needs more.
+#[must_use]
+pub fn loaded_bytes_max(file_bytes: u64) -> u64 {
+    file_bytes.saturating_mul(16).saturating_add(64 << 20).min(JOB_MEM_BYTES_MAX)
+}

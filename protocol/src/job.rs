@@ -11,7 +11,7 @@ use bincode::{Decode, Encode};
 use crate::codec::{Canonical, CodecError, byte_enum, decode_canonical, encode};
 use crate::digest::{Address, ChainId, Digest, JobId, Tag, tagged_hash};
 use crate::keys::{PublicKey, Signature};
-use crate::limits::{JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
+use crate::limits::{OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use crate::manifest::ManifestRef;
 use crate::params::Params;
 use crate::tx::TxKind;
@@ -56,7 +56,7 @@ impl Default for JobParams {
             agreement: Agreement::Exact,
             outputs: Vec::new(),
             out_bytes: OUTPUT_BYTES_MAX,
-            mem_bytes: JOB_MEM_BYTES_MAX,
+            mem_bytes: Params::network().job_mem_bytes_max,
         }
     }
 }

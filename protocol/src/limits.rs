@@ -85,8 +85,8 @@ pub const OUTPUT_BYTES_MAX: u64 = 16 << 20;
 pub const MODEL_BYTES_MAX: u64 = 2 << 30;
 /// Upper bound of the parameter `input_bytes_max`.
 pub const INPUT_BYTES_MAX: u64 = 64 << 20;
-/// Upper bound of the parameter `job_mem_bytes_max`.
-pub const JOB_MEM_BYTES_MAX: u64 = 2 << 30;
+/// Upper bound of the parameter `job_mem_bytes_max`: the largest model, and as much for its tensors.
+pub const JOB_MEM_BYTES_MAX: u64 = 2 * MODEL_BYTES_MAX;
 /// Upper bound of the parameter `job_fuel_max`: about a minute of computation.
 pub const JOB_FUEL_MAX: u64 = 60_000_000_000;
 

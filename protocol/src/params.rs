@@ -10,6 +10,7 @@ use bincode::{Decode, Encode};
 use thiserror::Error;
 
 use crate::attestation::Answer;
+use crate::engine::OPEN_WORK_FACTOR;
 use crate::job::JobSpec;
 use crate::limits::SEAT_WORK_MIN;
 use crate::units::{Amount, Fuel, TimeMs};
@@ -382,10 +383,12 @@ impl Params {
             .saturating_add(self.seat_slack_blocks)
     }
 
-    /// Blocks from the call of a seat to its deadline. `open` is the holder's other work in that lane.
+    /// Blocks from the call of a seat to its deadline. `open` is the holder's other work in that lane,
+    /// which counts [`OPEN_WORK_FACTOR`] times.
     #[must_use]
     pub fn deadline_blocks(&self, work: Fuel, open: Fuel) -> u64 {
-        let open = open.min(self.capacity(self.lane(work)));
+        let open =
+            Fuel(open.min(self.capacity(self.lane(work))).0.saturating_mul(OPEN_WORK_FACTOR));
         self.work_blocks(work.saturating_add(open)).saturating_add(self.file_wait_blocks)
     }
 

@@ -6,7 +6,9 @@
 //! zeros of both signs and subnormal numbers. One digest covers all outputs, the samples and the fuel
 //! used. That of this release is [`protocol::engine::CONFORMANCE_DIGEST`].
 
-use onnx::{Budget, Limits, Model};
+use std::error::Error;
+
+use onnx::{Budget, Image, Limits, Model};
 use protocol::digest::{Digest, Tag, sha256, tagged_hash};
 use protocol::job::DeclineReason;
 
@@ -35,10 +37,14 @@ const MEMORY_BYTES_MAX: u64 = 1 << 28;
 ///
 /// # Errors
 /// If a model fails.
-pub fn run_vectors() -> Result<Vec<String>, onnx::ModelError> {
+pub fn run_vectors() -> Result<Vec<String>, Box<dyn Error>> {
     let mut lines = Vec::new();
     for (name, file) in VECTORS {
-        let model = Model::load(*file, &Limits::default())?;
+        // Jobs run from an image. Unlike theirs, this one has no folded nodes, which give no samples.
+        let mut image = Vec::new();
+        Model::load(*file, &Limits::default())?.write_image(&mut image)?;
+        let image = Image::new(Image::leak(&image))?;
+        let model = image.open()?;
         let mut budget = Budget::new(FUEL_MAX, MEMORY_BYTES_MAX);
         let mut samples = Vec::new();
         let mut sink = |bytes: &[u8]| samples.extend_from_slice(bytes);
@@ -49,7 +55,7 @@ pub fn run_vectors() -> Result<Vec<String>, onnx::ModelError> {
             lines.push(format!("{name}/{} {dtype}{dims:?} {hash}", info.name));
         }
         lines.push(format!("{name}/samples {} {}", samples.len(), sha256(&samples)));
-        lines.push(format!("{name}/fuel {}", budget.fuel_used()));
+        lines.push(format!("{name}/fuel {} {}", image.fuel(), budget.fuel_used()));
     }
     Ok(lines)
 }

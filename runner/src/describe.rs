@@ -4,7 +4,7 @@
 //! ([`protocol::manifest`]).
 
 use onnx::{Dim, Limits, Model, ValueInfo};
-use protocol::limits::{INPUT_BYTES_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX};
+use protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
 use protocol::manifest::{
     DimSpec, FileDigest, InputSpec, MANIFEST_VERSION, ManifestError, ModelKind, ModelManifest,
     OutputSpec,
@@ -84,7 +84,10 @@ pub fn declared_output_bytes(file: &[u8]) -> Result<Vec<(String, u64)>, Describe
 }
 
 fn load(file: &[u8]) -> Result<Model, onnx::ModelError> {
-    Model::load(file.to_vec(), &Limits { memory: JOB_MEM_BYTES_MAX, ..Limits::default() })
+    Model::load(
+        file.to_vec(),
+        &Limits { folding_fuel: 0, ..crate::load::limits(file.len() as u64) },
+    )
 }
 
 fn input_spec(input: &ValueInfo, free_axis_max: u64) -> Result<InputSpec, DescribeError> {

@@ -1,4 +1,4 @@
-//! Entry point of the runner process, which is a hidden mode of the node's binary.
+//! Entry points of the loader and the runner process, which are hidden modes of the node's binary.
 //!
 //! The runner catches and reports a panic of the engine. It must therefore not install the node's
 //! panic hook, which ends the process.
@@ -6,26 +6,22 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 
-use protocol::codec::{decode_canonical, encode};
+use protocol::codec::{Canonical as _, decode_canonical, encode};
 use protocol::job::DeclineReason;
 use protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
 
 use crate::ENGINE_PROBE;
 use crate::prepared::{PrepareError, prepare};
 use crate::report::RunnerReport;
-use crate::request::{RunnerTask, TASK_BYTES_MAX};
-
-/// Maximum length of the model file for [`ENGINE_PROBE`]. That file holds the name of an attack,
-/// optionally followed by a target.
-const ATTACK_BYTES_MAX: u64 = 256;
+use crate::request::{LoadRequest, RunnerTask, TASK_BYTES_MAX};
 
 /// The files that a runner process inherits.
 #[derive(Debug)]
 pub struct RunnerFiles {
     /// A [`RunnerTask`] in canonical encoding.
     pub task: File,
-    /// The ONNX file. Not needed for a conformance check.
-    pub model: Option<File>,
+    /// What [`load`] has written, mapped at a page boundary. Not needed for a conformance check.
+    pub model: Option<&'static [u8]>,
     /// The encoded input tensors. Not needed for a conformance check.
     pub bundle: Option<File>,
 }
@@ -36,6 +32,30 @@ pub enum AttackResult {
     Blocked(String),
     /// The attack succeeded, or no attack has the requested name.
     NotBlocked(String),
+}
+
+/// Loads the model in `file`, and writes it in the form that runners map. `task` holds a
+/// [`LoadRequest`], and `seal` is as for [`serve`]. A model that the engine refuses is no error.
+///
+/// # Errors
+/// If this host has failed, or the file is not that of the request. The output is then incomplete.
+pub fn load(
+    engine: u16,
+    task: File,
+    file: impl Read,
+    out: &mut impl Write,
+    seal: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let prepared = prepare(engine).map_err(io::Error::other)?;
+    seal()?;
+    let task = read(Some(task), LoadRequest::BYTES_MAX as u64);
+    let task = task.map_err(|(_, remark)| io::Error::other(remark))?;
+    let request: LoadRequest = decode_canonical(&task).map_err(io::Error::other)?;
+    let length = request.file_bytes.min(MODEL_BYTES_MAX);
+    let mut bytes = Vec::with_capacity(usize::try_from(length).map_err(io::Error::other)?);
+    file.take(length).read_to_end(&mut bytes)?;
+    prepared.load(&request, bytes, out)?;
+    out.flush()
 }
 
 /// Performs one task and writes one [`RunnerReport`]. If the host causes a failure, the report
@@ -71,11 +91,11 @@ fn perform_task(
 ) -> Result<RunnerReport, Declined> {
     let prepared = prepare(engine).map_err(prepare_failed)?;
     seal().map_err(|error| unavailable(format!("cannot seal the sandbox: {error}")))?;
+    let model = files.model.ok_or_else(|| unavailable("missing model".to_owned()));
     if engine == ENGINE_PROBE {
-        let name = read(files.model, ATTACK_BYTES_MAX)?;
         // There is nothing to sign, so the task is declined. The reason tells the client whether
         // the sandbox has contained the attack.
-        return Err(match attack(String::from_utf8_lossy(&name).trim()) {
+        return Err(match attack(String::from_utf8_lossy(model?).trim()) {
             AttackResult::Blocked(remark) => (DeclineReason::SandboxKilled, remark),
             AttackResult::NotBlocked(remark) => unavailable(remark),
         });
@@ -86,9 +106,8 @@ fn perform_task(
     match task {
         RunnerTask::CheckConformance => Ok(prepared.check_conformance()),
         RunnerTask::Run(request) => {
-            let model = read(files.model, MODEL_BYTES_MAX)?;
             let bundle = read(files.bundle, INPUT_BYTES_MAX)?;
-            Ok(prepared.run(&request, model, &bundle))
+            Ok(prepared.run_loaded(&request, model?, &bundle))
         }
     }
 }

@@ -1,14 +1,15 @@
-//! Runs one ONNX model on one input inside the sandbox.
+//! Loads an ONNX model, or runs it on one input, inside the sandbox.
 //!
 //! Every honest validator must get the same result, byte for byte, or the same error. Neither the model
-//! nor the input is trusted. The node starts a runner process for each job, which calls [`entry::serve`]:
+//! nor the input is trusted. The node loads a model once, in a process that calls [`entry::load`]. For each job
+//! it starts a runner process, which maps the loaded model and calls [`entry::serve`]:
 //!
 //! 1. [`prepare`] checks the CPU and the job's engine number ([`protocol::engine`]).
 //! 2. The sandbox installs a stricter seccomp filter. Only then are task, model and input read.
-//! 3. `run` loads and runs the model with the `onnx` crate.
+//! 3. `run` opens and runs the model with the `onnx` crate.
 //! 4. The [`RunnerReport`] with the outputs or the error, and the trace, is written to stdout.
 //!
-//! Reading order: [`request`], [`report`], [`entry`], `run`, `tensor`. [`describe`], [`external`] and
+//! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `tensor`. [`describe`], [`external`] and
 //! [`npy`] are for clients. [`conformance`] checks that a host computes correct results.
 //!
 //! Invariants: a validator signs only outcomes that follow from the model and the input. Errors that the
@@ -19,6 +20,7 @@ pub mod conformance;
 pub mod describe;
 pub mod entry;
 pub mod external;
+mod load;
 pub mod npy;
 mod prepared;
 pub mod report;
@@ -29,4 +31,4 @@ mod tensor;
 pub use prepared::{PrepareError, PreparedEngine, check_cpu_features, prepare};
 pub use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 pub use report::{RefusalReason, RunnerReport, RunnerResult};
-pub use request::{RunRequest, RunnerTask};
+pub use request::{LoadRequest, RunRequest, RunnerTask};

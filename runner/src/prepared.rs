@@ -1,12 +1,16 @@
 //! Checks that this release has a job's engine ([`protocol::engine`]) and that the processor can
 //! run it. The runner does this first, before it reads untrusted data.
 
+use std::io::{self, Write};
+
+use onnx::Image;
+use protocol::digest::sha256;
 use protocol::job::DeclineReason;
 use thiserror::Error;
 
 use crate::report::RunnerReport;
-use crate::request::RunRequest;
-use crate::{ENGINE_ONNX, ENGINE_PROBE, conformance, run};
+use crate::request::{LoadRequest, RunRequest};
+use crate::{ENGINE_ONNX, ENGINE_PROBE, conformance, load, run};
 
 /// Why this host cannot run jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -72,14 +76,42 @@ impl PreparedEngine {
         self.engine
     }
 
-    /// Runs the ONNX file `model` on `bundle`, the encoded input tensors. Never panics: a panic of
-    /// the engine is reported as declined.
+    /// Loads the ONNX file `model` and runs it on `bundle`, the encoded input tensors, as a loader and
+    /// a runner would. The loaded model is never freed, so this is for tests and short programs.
     #[must_use]
     pub fn run(&self, request: &RunRequest, model: Vec<u8>, bundle: &[u8]) -> RunnerReport {
-        if self.engine != ENGINE_ONNX {
-            let (reason, remark) = (DeclineReason::Unavailable, "this engine runs no models");
-            return RunnerReport::declined(self.engine, reason, remark);
+        let mut loaded = Vec::new();
+        match self.load(&LoadRequest::of(&request.model), model, &mut loaded) {
+            Ok(()) => self.run_loaded(request, Image::leak(&loaded), bundle),
+            Err(error) => {
+                RunnerReport::declined(self.engine, DeclineReason::Unavailable, &error.to_string())
+            }
         }
+    }
+
+    /// Checks a model's file, and writes what [`Self::run_loaded`] takes.
+    pub(crate) fn load(
+        &self,
+        request: &LoadRequest,
+        file: Vec<u8>,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        if sha256(&file) != request.sha256 {
+            return Err(io::Error::other("the model does not match its manifest"));
+        }
+        match self.engine {
+            ENGINE_ONNX => load::write(file, out),
+            _ => out.write_all(&file),
+        }
+    }
+
+    /// Never panics: a panic of the engine is reported as declined.
+    pub(crate) fn run_loaded(
+        &self,
+        request: &RunRequest,
+        model: &'static [u8],
+        bundle: &[u8],
+    ) -> RunnerReport {
         run::run(self.engine, request, model, bundle)
     }
 

@@ -112,11 +112,7 @@ impl RunnerReport {
     /// Creates a report without a trace, and truncates the remark to its maximal length.
     #[must_use]
     pub fn new(engine: u16, result: RunnerResult, remark: &str) -> Self {
-        let mut end = remark.len().min(REMARK_BYTES_MAX);
-        while !remark.is_char_boundary(end) {
-            end -= 1;
-        }
-        Self { engine, result, trace: None, remark: remark[..end].to_owned() }
+        Self { engine, result, trace: None, remark: truncated(remark) }
     }
 
     pub(crate) fn declined(engine: u16, reason: DeclineReason, remark: &str) -> Self {
@@ -138,6 +134,10 @@ impl RunnerReport {
         };
         Some(Answer { outcome, result_root, output_bytes, fuel, trace_hash: self.trace?.hash() })
     }
+}
+
+pub(crate) fn truncated(remark: &str) -> String {
+    remark[..remark.floor_char_boundary(REMARK_BYTES_MAX)].to_owned()
 }
 
 /// Lists outputs with their lengths in bytes: as many as leave room in a remark for a sentence.

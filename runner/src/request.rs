@@ -3,7 +3,7 @@
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
-use protocol::digest::JobId;
+use protocol::digest::{Digest, JobId};
 use protocol::limits::{OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use protocol::manifest::{InputManifest, MANIFEST_BYTES_MAX, ModelManifest};
 use protocol::units::Fuel;
@@ -13,7 +13,7 @@ use protocol::units::Fuel;
 pub(crate) const TASK_BYTES_MAX: usize =
     2 * MANIFEST_BYTES_MAX + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8) + 256;
 
-/// The manifests of a model and its input, and the limits of the run. The model file and the input
+/// The manifests of a model and its input, and the limits of the run. The loaded model and the input
 /// data are passed as separate files.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RunRequest {
@@ -28,6 +28,8 @@ pub struct RunRequest {
     pub out_bytes: u64,
     /// Maximal memory for the tensors of the model at one time.
     pub mem_bytes: u64,
+    /// Threads of the run, which change neither results nor fuel.
+    pub threads: u16,
 }
 
 /// The task of a runner process. Each process performs one task and exits.
@@ -41,4 +43,23 @@ pub enum RunnerTask {
 
 impl Canonical for RunnerTask {
     const BYTES_MAX: usize = TASK_BYTES_MAX;
+}
+
+/// The task of a loader process, which gets the file on standard input.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct LoadRequest {
+    pub file_bytes: u64,
+    pub sha256: Digest,
+}
+
+impl LoadRequest {
+    /// The request to load the file of this manifest.
+    #[must_use]
+    pub fn of(model: &ModelManifest) -> Self {
+        Self { file_bytes: model.file.size, sha256: model.file.sha256 }
+    }
+}
+
+impl Canonical for LoadRequest {
+    const BYTES_MAX: usize = 40;
 }

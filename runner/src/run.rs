@@ -8,7 +8,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use onnx::{Budget, ErrorKind, Limits, Model, Tensor};
+use bincode::{Decode, Encode};
+use onnx::{Budget, ErrorKind, Image, Model, Tensor};
 use protocol::attestation::TraceHasher;
 use protocol::digest::Digest;
 use protocol::job::{DeclineReason, JobSecret, Outcome};
@@ -21,13 +22,13 @@ use crate::report::{
     MEMORY_EXCEEDED, OPERATOR_FAILED, RefusalReason, RunnerReport, RunnerResult, list_output_sizes,
 };
 use crate::request::RunRequest;
-use crate::tensor;
+use crate::{load, tensor};
 
-/// Fuel for each byte of the model file, for hashing, decoding and checking it.
-const FUEL_PER_FILE_BYTE: u64 = 4;
+/// Fuel for each byte of the encoded outputs, which are copied several times on their way out.
+const FUEL_PER_OUTPUT_BYTE: u64 = 2;
 
 /// A failed run. Outcome and code follow from the model and the input alone.
-#[derive(Debug)]
+#[derive(Debug, Encode, Decode)]
 pub(crate) struct RunFailure {
     pub(crate) outcome: Outcome,
     pub(crate) code: u32,
@@ -71,18 +72,37 @@ struct Job<'a> {
     salt: Digest,
 }
 
-/// Runs a model on an input. Declines if the engine panics, or if the length or SHA-256 of the
-/// model or the bundle differs from that in its manifest: this host's copy may be damaged.
+/// The fuel of a job: that of the engine's run, and that for the work before and after it.
+struct Meter {
+    limit: u64,
+    used: u64,
+}
+
+impl Meter {
+    /// Work over the limit is not done, but uses up the remaining fuel.
+    fn charge(&mut self, fuel: u64, work: &str) -> Result<(), RunFailure> {
+        let left = self.limit - self.used;
+        self.used += fuel.min(left);
+        if fuel <= left {
+            return Ok(());
+        }
+        let remark = format!("{work} takes {fuel} fuel, and {left} is left");
+        Err(RunFailure::without_code(Outcome::FuelExhausted, remark))
+    }
+}
+
+/// Runs a loaded model on an input. Declines if the engine panics, or if the length or SHA-256 of the
+/// bundle differs from that in its manifest: this host's copy may be damaged.
 pub(crate) fn run(
     engine: u16,
     request: &RunRequest,
-    model: Vec<u8>,
+    model: &'static [u8],
     bundle: &[u8],
 ) -> RunnerReport {
-    if !request.model.file.matches(&model) || !request.input.bundle.matches(bundle) {
-        let remark = "the model or the input does not match its manifest";
+    let Some(model) = load::read(model).filter(|_| request.input.bundle.matches(bundle)) else {
+        let remark = "the loaded model is damaged, or the input does not match its manifest";
         return RunnerReport::declined(engine, DeclineReason::Unavailable, remark);
-    }
+    };
     // A shorter bundle is refused below, because its manifest cannot be valid.
     let secret = JobSecret::of_bundle(bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
     let job = Job {
@@ -109,17 +129,14 @@ pub(crate) fn run(
 
 /// Runs the model within the fuel limit. Returns the result and a remark for the log. The result
 /// includes the fuel used even if the run fails.
-fn run_metered(job: &Job<'_>, file: Vec<u8>, trace: &mut TraceHasher) -> (RunnerResult, String) {
-    let limit = job.request.fuel_limit.0;
-    let file_fuel = FUEL_PER_FILE_BYTE.saturating_mul(file.len() as u64);
-    let mut budget = Budget::new(limit.saturating_sub(file_fuel), job.request.mem_bytes);
-    let outputs = if file_fuel > limit {
-        let remark = format!("reading the model takes {file_fuel} fuel");
-        Err(RunFailure::without_code(Outcome::FuelExhausted, remark))
-    } else {
-        compute_outputs(job, file, &mut budget, trace)
-    };
-    let fuel = Fuel(file_fuel.saturating_add(budget.fuel_used()).min(limit));
+fn run_metered(
+    job: &Job<'_>,
+    model: Result<Image, RunFailure>,
+    trace: &mut TraceHasher,
+) -> (RunnerResult, String) {
+    let mut meter = Meter { limit: job.request.fuel_limit.0, used: 0 };
+    let outputs = model.and_then(|image| compute_outputs(job, image, &mut meter, trace));
+    let fuel = Fuel(meter.used);
     match outputs {
         Ok(blob) => (RunnerResult::Completed { fuel, blob }, String::new()),
         Err(failure) => {
@@ -133,18 +150,22 @@ fn run_metered(job: &Job<'_>, file: Vec<u8>, trace: &mut TraceHasher) -> (Runner
 /// Runs the model and encodes the requested outputs.
 fn compute_outputs(
     job: &Job<'_>,
-    file: Vec<u8>,
-    budget: &mut Budget,
+    image: Image,
+    meter: &mut Meter,
     trace: &mut TraceHasher,
 ) -> Result<Vec<u8>, RunFailure> {
     let Job { request, elements, salt } = job;
-    let limits = Limits { memory: request.mem_bytes, ..Limits::default() };
-    let model = Model::load(file, &limits)?;
+    meter.charge(image.fuel(), "opening the model")?;
+    let model = image.open()?;
     check_request(request, &model)?;
     let requested = requested_outputs(request, &model)?;
     check_memory(request, elements)?;
     let inputs = tensor::decode_inputs(&request.input.inputs, elements)?;
-    let outputs = model.run_sampled(inputs, budget, &mut |samples| trace.update(samples))?;
+    let mut budget =
+        Budget::new(meter.limit - meter.used, request.mem_bytes).on_threads(request.threads.into());
+    let outputs = model.run_sampled(inputs, &mut budget, &mut |samples| trace.update(samples));
+    meter.charge(budget.fuel_used(), "the run")?;
+    let outputs = outputs?;
     let outputs: Vec<(&str, &Tensor)> =
         requested.iter().map(|(index, name)| (*name, &outputs[*index])).collect();
     let sizes = outputs.iter().map(|(name, output)| {
@@ -157,6 +178,7 @@ fn compute_outputs(
         let remark = format!("the outputs take {bytes} bytes, {bytes_max} allowed: {each}");
         return Err(RunFailure::without_code(Outcome::OutputTooLarge, remark));
     }
+    meter.charge(bytes * FUEL_PER_OUTPUT_BYTE, "encoding the outputs")?;
     let mismatch = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
     let encoded = outputs.iter().map(|(name, output)| {
         // The engine has stacked every sequence that it could into one tensor.

@@ -21,6 +21,7 @@ from onnx import helper, numpy_helper
 
 HERE = pathlib.Path(__file__).resolve().parent
 ML = "ai.onnx.ml"
+MICROSOFT = "com.microsoft"
 F = np.float32
 SPECIAL = np.array(
     [
@@ -66,6 +67,8 @@ class Vector:
         outputs = [onnx.ValueInfoProto(name=output) for node in self.nodes for output in node.output]
         graph = helper.make_graph(self.nodes, name, [], outputs, self.constants)
         opsets = [helper.make_opsetid("", 21), helper.make_opsetid(ML, 3)]
+        if any(node.domain == MICROSOFT for node in self.nodes):
+            opsets.append(helper.make_opsetid(MICROSOFT, 1))
         model = helper.make_model(graph, opset_imports=opsets, ir_version=10, producer_name="")
         (HERE / f"{name}.onnx").write_bytes(model.SerializeToString(deterministic=True))
 
@@ -174,6 +177,10 @@ def quantized(v):
     v("MatMulInteger", x, w, zero)
     v("QLinearMatMul", x, scale, zero, w, scale, np.array(0, np.int8), np.array(0.1, F), zero)
     v("DynamicQuantizeLinear", noise(72, 4, 32), outputs=3)
+    for bits, rows, zeros in [(4, 1, None), (8, 1, noise(73, 20, 2)), (2, 3, None)]:
+        numbers = np.random.default_rng(74).integers(0, 256, (20, 2, 2 * bits)).astype(np.uint8)
+        sizes = {"K": 32, "N": 20, "bits": bits, "block_size": 16}
+        v("MatMulNBits", noise(75, rows, 32), numbers, noise(76, 20, 2), zeros, domain=MICROSOFT, **sizes)
 
 
 def types(v):
@@ -184,6 +191,8 @@ def types(v):
     v("Add", half, half)
     v("Exp", half)
     v("Softmax", half)
+    # The first two letters have had a lower case since Unicode 17.
+    v("StringNormalizer", np.array(["\ua7ce\U00016ea0", "ΟΔΟΣ İ"], object), case_change_action="LOWER")
 
 
 def control(v):

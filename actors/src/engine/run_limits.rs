@@ -1,31 +1,103 @@
-//! Computes the memory and processor time that the sandbox allows for a job's *runner*, the process
-//! that executes the model. `sandboxed` applies these limits to each run.
+//! The memory and processor time that the sandbox allows for loading a model and for running it.
 
+use protocol::engine::{RUN_MS_MIN, RUN_NS_PER_FUEL, loaded_bytes_max};
 use protocol::job::JobSpec;
 use sandbox::{Limits, Profile};
 
-/// Memory of a runner in addition to the tensors that a job's `mem_bytes` covers: the encoded input and output, and
-/// overhead of the allocator. With less, the sandbox could kill runs that the engine would end with a
-/// result.
-const RUNNER_MEMORY_BYTES: u64 = 128 << 20;
-/// Copies of the model in memory: the file, its constants, and the constants in the layout of the kernels.
-const MODEL_COPIES: u64 = 3;
-/// Fuel per second of processor time on the slowest supported host. One unit of fuel is a
-/// nanosecond on the reference host (ADR 47), so a host may be four times slower than that.
-const FUEL_PER_SECOND: u64 = 250_000_000;
-/// Processor time that every run may use, in addition to the time for its fuel.
-const START_SECONDS: u64 = 10;
+use crate::execution::workflow::Attempt;
 
-/// Resource limits of a job. The wall-clock limit stays at the maximum of the sandbox's runner profile, because the
-/// run is cancelled when its seat ends.
-pub(super) fn sandbox_limits(spec: &JobSpec) -> Limits {
+/// Memory of a process in addition to tensors and model: the encoded input and output, and overhead of
+/// the allocator. With less, the sandbox could kill runs that the engine would end with a result.
+const PROCESS_MEMORY_BYTES: u64 = 128 << 20;
+/// Memory for the graph, per byte of a loaded model: decoded, and in the form that its operators use.
+const GRAPH_COPIES: u64 = 3;
+/// The work of reading, hashing and decoding a byte of input, which is paid by the byte, in fuel.
+const FUEL_PER_INPUT_BYTE: u64 = 4;
+/// Processor time of a trial. A small model takes a few milliseconds, most of them to start.
+const TRIAL_MS: u64 = 10;
+/// Processor time for loading any file, and for each of its bytes. Published models take a tenth.
+const LOAD_MS: u64 = 250;
+const LOAD_NS_PER_BYTE: u64 = 100;
+/// An unoptimised build computes this many times as slowly.
+const BUILD_FACTOR: u64 = if cfg!(debug_assertions) { 30 } else { 1 };
+
+/// Limits of a run. `model_bytes` is the length of the loaded model. The wall-clock limit stays at the
+/// maximum, because the run is cancelled when its seat ends.
+pub(super) fn of_run(spec: &JobSpec, attempt: Attempt, model_bytes: u64) -> Limits {
+    let input = spec.input.file_bytes.saturating_mul(FUEL_PER_INPUT_BYTE);
+    let nanoseconds = spec.fuel_limit.0.saturating_add(input).saturating_mul(RUN_NS_PER_FUEL);
+    let cpu_ms = match attempt {
+        Attempt::Trial => TRIAL_MS,
+        Attempt::Full => nanoseconds.div_ceil(1_000_000).max(RUN_MS_MIN),
+    };
+    limits(cpu_ms, spec.params.mem_bytes.saturating_add(model_bytes.saturating_mul(GRAPH_COPIES)))
+}
+
+/// Limits of the loader of a file of this length, and the most bytes that it may write.
+#[must_use]
+pub fn of_load(file_bytes: u64) -> (Limits, u64) {
+    let cpu_ms = LOAD_MS + file_bytes.saturating_mul(LOAD_NS_PER_BYTE) / 1_000_000;
+    let loaded = loaded_bytes_max(file_bytes);
+    // An image also holds padding and the nodes, which the engine does not count.
+    (limits(cpu_ms, file_bytes.saturating_add(loaded * GRAPH_COPIES)), 2 * loaded)
+}
+
+fn limits(cpu_ms: u64, memory_bytes: u64) -> Limits {
     let ceiling = Limits::ceiling(Profile::Runner);
-    let seconds = spec.fuel_limit.0.div_ceil(FUEL_PER_SECOND);
-    let model = spec.model.file_bytes.saturating_mul(MODEL_COPIES);
-    let memory = spec.params.mem_bytes.saturating_add(model);
     Limits {
-        cpu_seconds: seconds.saturating_add(START_SECONDS).min(ceiling.cpu_seconds),
-        memory_bytes: memory.saturating_add(RUNNER_MEMORY_BYTES).min(ceiling.memory_bytes),
+        cpu_ms: cpu_ms.saturating_mul(BUILD_FACTOR).min(ceiling.cpu_ms),
+        memory_bytes: memory_bytes.saturating_add(PROCESS_MEMORY_BYTES).min(ceiling.memory_bytes),
         ..ceiling
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::limits::{JOB_FUEL_MAX, MODEL_BYTES_MAX};
+    use protocol::params::{Lane, Params};
+    use protocol::units::Fuel;
+
+    use super::*;
+    use crate::jobs::tests::order;
+
+    fn spec(fuel: u64, input_bytes: u64) -> JobSpec {
+        let mut spec = order(1, Lane::Long, 1).spec;
+        (spec.fuel_limit, spec.input.file_bytes) = (Fuel(fuel), input_bytes);
+        spec
+    }
+
+    fn run_ms(spec: &JobSpec) -> u64 {
+        of_run(spec, Attempt::Full, 0).cpu_ms.div_ceil(BUILD_FACTOR)
+    }
+
+    #[test]
+    fn the_time_of_a_run_follows_its_fuel_limit_and_that_of_a_load_its_file() {
+        let run = |fuel, input_bytes| run_ms(&spec(fuel, input_bytes));
+        assert_eq!([run(1, 0), run(100_000_000, 0), run(1, 50_000_000)], [30, 500, 1_001]);
+        let load = |bytes| of_load(bytes).0.cpu_ms / BUILD_FACTOR;
+        assert_eq!([load(1), load(50_000_000)], [250, 5_250]);
+    }
+
+    #[test]
+    fn the_sandbox_allows_the_time_of_the_largest_job() {
+        let ceiling_ns = Limits::ceiling(Profile::Runner).cpu_ms * 1_000_000;
+        assert!(JOB_FUEL_MAX * RUN_NS_PER_FUEL <= ceiling_ns);
+        assert!(MODEL_BYTES_MAX * LOAD_NS_PER_BYTE + LOAD_MS * 1_000_000 <= ceiling_ns);
+    }
+
+    /// Goal: runs that are stopped only by their limit make no later seat miss its deadline.
+    #[test]
+    fn a_deadline_covers_the_longest_time_of_all_earlier_seats() {
+        for params in [Params::local(), Params::network()] {
+            for (fuel, input_bytes) in [(1, 0), (5_000_000, 0), (7_000_000, 100), (1, 1 << 20)] {
+                let hostile = spec(fuel, input_bytes);
+                let work = params.work_of(&hostile);
+                let count = params.capacity(Lane::Short).0 / work.0;
+                let blocks = |open| params.deadline_blocks(work, Fuel(open));
+                // One block is lost to rounding.
+                let extension = blocks(count * work.0) - blocks(0) + 1;
+                assert!(extension * params.block_interval_ms.0 >= count * run_ms(&hostile));
+            }
+        }
     }
 }

@@ -1,27 +1,36 @@
 //! The engine that runs models in the sandbox. Each run starts a *runner*: a sandboxed process of
-//! the node's own binary, with a hidden subcommand that executes one model.
+//! the node's own binary, with a hidden subcommand that executes one model. A *loader* is such a
+//! process too, and prepares a model for all runners.
 //!
 //! This crate does not depend on the `runner` crate, so the binary passes in a [`RunnerCodec`] that
 //! encodes requests to the runner and decodes its reports.
 
+use std::io::Read;
 use std::sync::Arc;
 use std::{fmt, io};
 
 use protocol::digest::Digest;
 use protocol::engine::ENGINE_ONNX;
 use protocol::job::DeclineReason;
-use sandbox::{CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, Slot};
+use protocol::manifest::ModelManifest;
+use protocol::params::Lane;
+use sandbox::{
+    CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, SharedFile, Slot,
+};
 
 use crate::byzantine::ByzantineProfile;
 use crate::engine::conformance::{ConformanceCheck, SharedStatus};
-use crate::engine::run_limits::sandbox_limits;
+use crate::engine::run_limits;
 use crate::engine::{
     Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults, VectorsFailed,
 };
+use crate::execution::workflow::{Attempt, EXTRA_SANDBOXES};
 use crate::seat::SeatResult;
 
 /// Minimum number of slots, because one is kept for short jobs.
 pub const SLOTS_MIN: u16 = 2;
+/// Maximum number of threads of a run.
+pub const THREADS_MAX: u16 = 8;
 /// Wall-clock limit of the conformance vectors, which take a fraction of a second.
 const VECTORS_WALL_MS: u64 = 60_000;
 
@@ -32,8 +41,11 @@ const SIGSEGV: i32 = 11;
 
 /// Encodes and decodes the messages of the runner.
 pub trait RunnerCodec: Send + Sync + fmt::Debug + 'static {
+    /// Encodes the request to load a model, which is the loader's input.
+    fn load_request(&self, model: &ModelManifest) -> Vec<u8>;
+
     /// Encodes the request, which is the runner's first input.
-    fn request(&self, work: &SeatWork) -> Vec<u8>;
+    fn request(&self, work: &SeatWork, threads: u16) -> Vec<u8>;
 
     /// Decodes the report that the runner wrote to `stdout`. The report must name the engine
     /// version of the job, `engine`.
@@ -57,8 +69,9 @@ pub trait RunnerCodec: Send + Sync + fmt::Debug + 'static {
 pub struct Runner {
     pub sandbox: Sandbox,
     pub program: Program,
-    /// The hidden subcommand of `program` that runs models.
-    pub mode: &'static str,
+    /// The hidden subcommands of `program` that load and run models.
+    pub loader_mode: &'static str,
+    pub runner_mode: &'static str,
     pub codec: Box<dyn RunnerCodec>,
 }
 
@@ -68,14 +81,12 @@ impl Runner {
         Slot::spawn(config).map_err(|error| error.to_string())
     }
 
-    /// Describes a runner process. It identifies its inputs by their order.
-    fn spec(&self, engine: u16, inputs: &[&[u8]]) -> io::Result<RunSpec> {
-        let engine = engine.to_string();
-        let process_name = self.mode;
-        let args = [process_name, self.mode, engine.as_str()];
-        let mut spec = RunSpec::new(self.program.clone(), Profile::Runner, &args);
-        spec.inputs = inputs.iter().copied().map(Input::new).collect::<Result<_, _>>()?;
-        Ok(spec)
+    /// Describes a loader or runner process. It identifies its inputs by their order.
+    fn spec(&self, mode: &str, engine: u16, request: &[u8]) -> io::Result<RunSpec> {
+        let process_name = mode;
+        let args = [process_name, mode, &engine.to_string()];
+        let spec = RunSpec::new(self.program.clone(), Profile::Runner, &args);
+        Ok(RunSpec { inputs: vec![Input::new(request)?], ..spec })
     }
 
     /// Runs the conformance vectors in a new slot of this index.
@@ -90,7 +101,8 @@ impl Runner {
         let failed = |error: &dyn fmt::Display| VectorsFailed::Sandbox(error.to_string());
         let mut slot = self.spawn_slot(slot).map_err(VectorsFailed::Sandbox)?;
         let request = self.codec.vectors_request();
-        let mut spec = self.spec(ENGINE_ONNX, &[&request]).map_err(|error| failed(&error))?;
+        let mut spec =
+            self.spec(self.runner_mode, ENGINE_ONNX, &request).map_err(|error| failed(&error))?;
         spec.limits.wall_ms = VECTORS_WALL_MS;
         let run = slot.run(spec, cancel).map_err(|error| failed(&error))?;
         let ended = || format!("the run of the conformance vectors ended as {:?}", run.outcome);
@@ -102,42 +114,72 @@ impl Runner {
     }
 }
 
+/// What the jobs of a host may use.
+#[derive(Clone, Copy, Debug)]
+pub struct Resources {
+    /// Runs at once, at least [`SLOTS_MIN`].
+    pub slots: u16,
+    /// Threads of a long job, 1 to [`THREADS_MAX`].
+    pub threads: u16,
+    /// Bytes for models that stay loaded.
+    pub model_memory: u64,
+}
+
+/// The number of sandboxes of a host with this many slots. Each has a user id of its own, and the last
+/// one runs the conformance vectors.
+#[must_use]
+pub fn sandboxes(slots: u16) -> u32 {
+    u32::from(slots) + u32::from(EXTRA_SANDBOXES) + 1
+}
+
 /// Runs models in the sandbox.
 #[derive(Debug)]
 pub struct SandboxEngine {
     runner: Arc<Runner>,
-    slots: u16,
+    resources: Resources,
     check: Option<ConformanceCheck>,
 }
 
 impl SandboxEngine {
-    /// `slots` is the number of runs at once, and is raised to [`SLOTS_MIN`]. A validator passes the
-    /// `conformance` digest against which the engine checks itself until [`Engine::require`] is called.
+    /// A validator passes the `conformance` digest against which the engine checks itself until
+    /// [`Engine::require`] is called.
     ///
     /// # Errors
     /// If the thread of the check cannot be started.
-    pub fn start(runner: Runner, slots: u16, conformance: Option<Digest>) -> io::Result<Self> {
-        let (runner, slots) = (Arc::new(runner), slots.max(SLOTS_MIN));
+    pub fn start(
+        runner: Runner,
+        resources: Resources,
+        conformance: Option<Digest>,
+    ) -> io::Result<Self> {
+        let runner = Arc::new(runner);
         let check = conformance.map(|expected| {
             let runner = runner.clone();
-            // The first index that no job uses, and so a user id of its own.
             ConformanceCheck::start(expected, move |cancel| {
-                runner.run_vectors(slots.into(), cancel)
+                runner.run_vectors(sandboxes(resources.slots) - 1, cancel)
             })
         });
-        Ok(Self { check: check.transpose()?, runner, slots })
+        Ok(Self { check: check.transpose()?, runner, resources })
     }
 }
 
 impl Engine for SandboxEngine {
     fn slots(&self) -> usize {
-        if self.runner.sandbox.allows(Profile::Runner) { self.slots.into() } else { 0 }
+        if self.runner.sandbox.allows(Profile::Runner) { self.resources.slots.into() } else { 0 }
+    }
+
+    fn model_memory(&self) -> u64 {
+        self.resources.model_memory
     }
 
     fn slot(&self, index: u32) -> Result<Box<dyn RunSlot>, String> {
         let status = self.check.as_ref().ok_or("only validators run jobs")?.status.clone();
         let slot = self.runner.spawn_slot(index)?;
-        Ok(Box::new(SandboxSlot { slot, runner: self.runner.clone(), status }))
+        Ok(Box::new(SandboxSlot {
+            slot,
+            runner: self.runner.clone(),
+            status,
+            threads: self.resources.threads,
+        }))
     }
 
     fn tier(&self) -> String {
@@ -165,19 +207,46 @@ struct SandboxSlot {
     slot: Slot,
     runner: Arc<Runner>,
     status: Arc<SharedStatus>,
+    threads: u16,
 }
 
 impl SandboxSlot {
     /// Describes the runner process for this work: arguments, limits and inputs.
     fn spec(&self, work: &SeatWork) -> io::Result<RunSpec> {
-        let (job, request) = (&work.order.spec, self.runner.codec.request(work));
-        let mut spec = self.runner.spec(job.engine, &[&request, &work.model_file, &work.bundle])?;
-        spec.limits = sandbox_limits(job);
+        let (job, model) = (&work.order.spec, &work.loaded_model);
+        let is_long = work.order.lane == Lane::Long && work.attempt == Attempt::Full;
+        let threads = if is_long { self.threads } else { 1 };
+        let request = self.runner.codec.request(work, threads);
+        let mut spec = self.runner.spec(self.runner.runner_mode, job.engine, &request)?;
+        spec.inputs.extend([model.input()?, Input::new(&work.bundle)?]);
+        spec.limits = run_limits::of_run(job, work.attempt, model.bytes());
         Ok(spec)
     }
 }
 
 impl RunSlot for SandboxSlot {
+    fn load(
+        &mut self,
+        engine: u16,
+        model: &ModelManifest,
+        file: &mut dyn Read,
+        cancel: &CancelToken,
+    ) -> Result<SharedFile, DeclineReason> {
+        if let Some(reason) = self.status.checked().decline_reason() {
+            return Err(reason);
+        }
+        let refused = |error: &dyn fmt::Display| {
+            tracing::warn!(%error, "load_refused");
+            DeclineReason::Unavailable
+        };
+        let (runner, (limits, bytes_max)) = (&self.runner, run_limits::of_load(model.file.size));
+        let spec = runner.spec(runner.loader_mode, engine, &runner.codec.load_request(model));
+        let spec = RunSpec { limits, ..spec.map_err(|error| refused(&error))? };
+        let (load, loaded) =
+            self.slot.convert(spec, file, bytes_max, cancel).map_err(|error| refused(&error))?;
+        loaded.ok_or_else(|| decline_reason(&load.outcome).unwrap_or(DeclineReason::Unavailable))
+    }
+
     fn run(&mut self, work: &SeatWork, cancel: &CancelToken) -> RunEnd {
         if let Some(reason) = self.status.checked().decline_reason() {
             return RunEnd::declined(reason, "setup_failed");
@@ -197,9 +266,14 @@ impl RunSlot for SandboxSlot {
             None => self.runner.codec.report(work.order.spec.engine, &run.stdout),
             Some(reason) => Err(reason),
         };
+        // A trial that is out of time is repeated, and nothing is wrong with it.
+        let outcome = match (work.attempt, run.outcome) {
+            (Attempt::Trial, RunOutcome::CpuTimeout) => RunOutcome::Cancelled,
+            (_, outcome) => outcome,
+        };
         RunEnd {
             result,
-            outcome: run.outcome.label(),
+            outcome: outcome.label(),
             tier: run.tier.to_string(),
             wall_seconds: run.usage.wall.as_secs_f64(),
             setup_seconds: run.setup.as_secs_f64(),

@@ -1,8 +1,8 @@
-//! The slot threads: each takes the next order, loads its files, runs the model, and reports the end.
+//! The slot threads: each takes the next task, loads or runs a model, and reports the end.
 //!
-//! A slot runs one model at a time, and has a *launcher*: the helper process that starts its
-//! sandboxed processes. The execution actor queues one `RunOrder` per seat through
-//! `Slots`, and receives the result by a callback.
+//! A slot performs one task at a time, and has a *launcher*: the helper process that starts its
+//! sandboxed processes. The execution actor queues the tasks through `Slots`, never more than there are
+//! threads, and receives their ends as messages.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,83 +12,96 @@ use std::thread::Builder;
 use std::time::Duration;
 
 use protocol::codec::decode_canonical;
-use protocol::digest::JobId;
+use protocol::digest::{Digest, JobId};
 use protocol::job::DeclineReason;
 use protocol::manifest::ModelManifest;
-use sandbox::CancelToken;
+use sandbox::{CancelToken, SharedFile};
 use storage::blobs::BlobClass;
 use storage::handle::StorageHandle;
 
 use crate::blob_fetch::Inputs;
+use crate::catalogue::ExecutionMessage;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
-use crate::execution::workflow::RunOrder;
+use crate::execution::workflow::{Attempt, EXTRA_SANDBOXES, ModelKey, RunOrder};
+use crate::mailbox::Outbox;
 
-/// Maximum number of runs that wait for a slot. The execution actor starts no more runs than there
-/// are slots, so this is only a precaution.
-const QUEUE_MAX: usize = 256;
 /// Maximum time to wait for the slot threads at shutdown. A slot gives its launcher one second to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 const LOG_TARGET: &str = "sandbox";
 
-struct QueuedRun {
-    order: RunOrder,
-    cancel: CancelToken,
+enum Task {
+    Load(ModelKey),
+    Run { order: Box<RunOrder>, attempt: Attempt, model: SharedFile },
 }
 
-/// Receives the end of each run. It is called on the slot's thread, or from [`Slots::start_run`] if
-/// the run cannot be queued.
-pub(crate) type RunCallback = Arc<dyn Fn(JobId, RunEnd) + Send + Sync>;
-
-/// Starts and stops runs on the slot threads.
+/// Starts and stops tasks on the slot threads.
 pub(crate) struct Slots {
     /// Set to `None` at shutdown: the threads end when this sender is dropped.
-    orders: Option<SyncSender<QueuedRun>>,
+    tasks: Option<SyncSender<(Task, CancelToken)>>,
     /// Closed when the last thread has ended. Never receives a value.
     ended: Receiver<()>,
     running: HashMap<JobId, CancelToken>,
-    on_end: RunCallback,
+    /// Cancels all loads at shutdown. Until then a load goes on, because other jobs may follow.
+    loads: CancelToken,
+    execution: Outbox<ExecutionMessage>,
 }
 
 impl Slots {
-    /// Starts a thread for each slot of the engine. Dropping `Self` ends the threads, and waits until their
-    /// launchers and control groups are removed.
+    /// Starts the threads. Dropping `Self` ends them, and waits until their launchers and control groups
+    /// are removed.
     pub(crate) fn start(
         engine: &Arc<dyn Engine>,
         storage: &StorageHandle,
         inputs: &Inputs,
-        on_end: RunCallback,
+        execution: Outbox<ExecutionMessage>,
     ) -> std::io::Result<Self> {
-        let (orders, queue) = sync_channel(QUEUE_MAX);
+        let threads =
+            if engine.slots() == 0 { 0 } else { engine.slots() + usize::from(EXTRA_SANDBOXES) };
+        let (tasks, queue) = sync_channel(threads);
         let queue = Arc::new(Mutex::new(queue));
         let (alive, ended) = sync_channel(0);
-        for index in 0..u32::try_from(engine.slots()).unwrap_or(u32::MAX) {
+        for index in (0..).take(threads) {
             let thread = SlotThread {
                 engine: engine.clone(),
                 storage: storage.clone(),
                 inputs: inputs.clone(),
-                on_end: on_end.clone(),
+                execution: execution.clone(),
                 queue: queue.clone(),
                 index,
                 _alive: alive.clone(),
             };
             Builder::new().name(format!("slot-{index}")).spawn(move || thread.run())?;
         }
-        Ok(Self { orders: Some(orders), ended, running: HashMap::new(), on_end })
+        let (running, loads) = (HashMap::new(), CancelToken::new()?);
+        Ok(Self { tasks: Some(tasks), ended, running, loads, execution })
     }
 
-    pub(crate) fn start_run(&mut self, order: RunOrder) {
-        let job = order.job;
-        let Ok(cancel) = CancelToken::new() else {
-            (self.on_end)(job, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
-            return;
-        };
-        self.running.insert(job, cancel.clone());
-        let run = QueuedRun { order, cancel };
-        let queue = self.orders.as_ref();
-        if queue.is_none_or(|queue| queue.try_send(run).is_err()) {
-            self.running.remove(&job);
-            (self.on_end)(job, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
+    pub(crate) fn start_load(&self, model: ModelKey) {
+        if !self.queue(Task::Load(model), self.loads.clone()) {
+            let end = Err(DeclineReason::Unavailable);
+            self.execution.tell(ExecutionMessage::LoadEnded { model, end });
         }
+    }
+
+    pub(crate) fn start_run(
+        &mut self,
+        order: Box<RunOrder>,
+        attempt: Attempt,
+        model: Option<SharedFile>,
+    ) {
+        let job = order.job;
+        if let (Some(model), Ok(cancel)) = (model, CancelToken::new())
+            && self.queue(Task::Run { order, attempt, model }, cancel.clone())
+        {
+            self.running.insert(job, cancel);
+        } else {
+            let end = Box::new(RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
+            self.execution.tell(ExecutionMessage::RunEnded { job, end });
+        }
+    }
+
+    fn queue(&self, task: Task, cancel: CancelToken) -> bool {
+        self.tasks.as_ref().is_some_and(|tasks| tasks.try_send((task, cancel)).is_ok())
     }
 
     pub(crate) fn stop(&mut self, job: &JobId) {
@@ -110,10 +123,10 @@ impl Slots {
 
 impl Drop for Slots {
     fn drop(&mut self) {
-        for cancel in self.running.values() {
+        for cancel in self.running.values().chain([&self.loads]) {
             cancel.cancel();
         }
-        self.orders = None;
+        self.tasks = None;
         if self.ended.recv_timeout(SHUTDOWN_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             tracing::warn!(target: LOG_TARGET, "slots_still_running");
         }
@@ -124,8 +137,8 @@ struct SlotThread {
     engine: Arc<dyn Engine>,
     storage: StorageHandle,
     inputs: Inputs,
-    on_end: RunCallback,
-    queue: Arc<Mutex<Receiver<QueuedRun>>>,
+    execution: Outbox<ExecutionMessage>,
+    queue: Arc<Mutex<Receiver<(Task, CancelToken)>>>,
     index: u32,
     /// Dropped when the thread ends, after its slot.
     _alive: SyncSender<()>,
@@ -136,69 +149,103 @@ impl SlotThread {
         let mut slot: Option<Box<dyn RunSlot>> = None;
         loop {
             let next = self.queue.lock().unwrap_or_else(PoisonError::into_inner).recv();
-            let Ok(QueuedRun { order, cancel }) = next else {
+            let Ok((task, cancel)) = next else {
                 return;
             };
-            let job = order.job;
-            // A node's panic hook ends the process. Without such a hook, the thread must survive, or its
-            // seats would get no result. The state of the old slot is unknown, so a new one is created.
-            let run = AssertUnwindSafe(|| self.serve(&mut slot, order, &cancel));
-            let end = catch_unwind(run).unwrap_or_else(|_| {
-                tracing::error!(target: LOG_TARGET, slot = self.index, %job, "slot_panicked");
-                slot = None;
-                RunEnd::declined(DeclineReason::Unavailable, "launcher_lost")
+            self.execution.tell(match task {
+                Task::Load(model) => {
+                    let end = self.with_slot(&mut slot, |slot| self.load(slot, model, &cancel));
+                    let end = end.unwrap_or(Err(DeclineReason::Unavailable));
+                    ExecutionMessage::LoadEnded { model, end }
+                }
+                Task::Run { order, attempt, model } => {
+                    let job = order.job;
+                    let end = self
+                        .with_slot(&mut slot, |slot| {
+                            self.serve(slot, *order, attempt, model, &cancel)
+                        })
+                        .unwrap_or_else(|label| {
+                            RunEnd::declined(DeclineReason::Unavailable, label)
+                        });
+                    ExecutionMessage::RunEnded { job, end: Box::new(end) }
+                }
             });
-            (self.on_end)(job, end);
         }
     }
 
-    /// Loads the files of an order and runs it. The job fails without a run if the client has not
+    /// Calls `work` with the thread's slot, which is created if there is none yet. The error is a label
+    /// for metrics.
+    fn with_slot<T>(
+        &self,
+        slot: &mut Option<Box<dyn RunSlot>>,
+        work: impl FnOnce(&mut dyn RunSlot) -> T,
+    ) -> Result<T, &'static str> {
+        // A node's panic hook ends the process. Without such a hook, the thread must survive, or its
+        // seats would get no result. The state of the old slot is unknown, so it is not put back.
+        let attempt = AssertUnwindSafe(|| {
+            let taken = slot.take().map_or_else(|| self.engine.slot(self.index), Ok);
+            let mut taken = taken.map_err(|reason| {
+                tracing::warn!(target: LOG_TARGET, reason, "slot_failed");
+                "setup_failed"
+            })?;
+            let result = work(taken.as_mut());
+            *slot = Some(taken);
+            Ok(result)
+        });
+        catch_unwind(attempt).unwrap_or_else(|_| {
+            tracing::error!(target: LOG_TARGET, slot = self.index, "slot_panicked");
+            Err("launcher_lost")
+        })
+    }
+
+    /// Streams the file of a model to a loader, which checks its hash.
+    fn load(
+        &self,
+        slot: &mut dyn RunSlot,
+        ModelKey { engine, root }: ModelKey,
+        cancel: &CancelToken,
+    ) -> Result<SharedFile, DeclineReason> {
+        let blobs = self.storage.blobs();
+        let file = blobs.open_file(BlobClass::Model, root).ok();
+        let Some((model, mut file)) = self.manifest(root).zip(file) else {
+            tracing::warn!(target: LOG_TARGET, %root, "model_file_missing");
+            return Err(DeclineReason::Unavailable);
+        };
+        slot.load(engine, &model, &mut file, cancel).map_err(|reason| {
+            tracing::warn!(target: LOG_TARGET, %root, reason = reason.name(), "load_failed");
+            // A loader that fails looks the same whether the engine or the disk is at fault. Storage
+            // deletes a damaged file, so that the next job fetches it again.
+            let is_damaged = reason == DeclineReason::EnginePanic
+                && blobs.verify_file(BlobClass::Model, root).is_err();
+            if is_damaged { DeclineReason::Unavailable } else { reason }
+        })
+    }
+
+    /// Reads the input of an order and runs it. The job fails without a run if the client has not
     /// proved that it had the input's bytes and not only their hash (`JobSpec::proves_input`).
     fn serve(
         &self,
-        slot: &mut Option<Box<dyn RunSlot>>,
+        slot: &mut dyn RunSlot,
         order: RunOrder,
+        attempt: Attempt,
+        loaded_model: SharedFile,
         cancel: &CancelToken,
     ) -> RunEnd {
         let job = order.job;
-        let Some(slot) = self.slot(slot) else {
+        let input = self.inputs.load(&self.storage, &job, &order.spec);
+        let Some((model, (input, bundle))) = self.manifest(order.spec.model_root()).zip(input)
+        else {
+            tracing::warn!(target: LOG_TARGET, %job, "run_files_missing");
             return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
         };
-        match self.load(order) {
-            Ok(work) => {
-                let is_proven = work.order.spec.proves_input(&work.order.client, &work.bundle);
-                self.inputs.note_proof(job, is_proven);
-                if is_proven { slot.run(&work, cancel) } else { RunEnd::input_not_shown(&work) }
-            }
-            Err(missing) => {
-                tracing::warn!(target: LOG_TARGET, %job, missing, "run_files_missing");
-                RunEnd::declined(DeclineReason::Unavailable, "setup_failed")
-            }
-        }
+        let is_proven = order.spec.proves_input(&order.client, &bundle);
+        self.inputs.note_proof(job, is_proven);
+        let work = SeatWork { order, attempt, model, input, loaded_model, bundle };
+        if is_proven { slot.run(&work, cancel) } else { RunEnd::input_not_shown(&work) }
     }
 
-    /// Returns the thread's slot, and creates it if there is none yet.
-    fn slot<'a>(&self, slot: &'a mut Option<Box<dyn RunSlot>>) -> Option<&'a mut Box<dyn RunSlot>> {
-        if slot.is_none() {
-            match self.engine.slot(self.index) {
-                Ok(created) => *slot = Some(created),
-                Err(reason) => tracing::warn!(target: LOG_TARGET, reason, "slot_failed"),
-            }
-        }
-        slot.as_mut()
-    }
-
-    /// Reads manifests and files. Storage verifies their hashes. The error names the missing item.
-    fn load(&self, order: RunOrder) -> Result<SeatWork, &'static str> {
-        let (blobs, root) = (self.storage.blobs(), order.spec.model_root());
-        let model = blobs
-            .manifest(BlobClass::Model, root)
-            .ok()
-            .and_then(|bytes| decode_canonical::<ModelManifest>(&bytes).ok())
-            .ok_or("model manifest")?;
-        let (input, bundle) =
-            self.inputs.load(&self.storage, &order.job, &order.spec).ok_or("input")?;
-        let model_file = blobs.file(BlobClass::Model, root).or(Err("model file"))?;
-        Ok(SeatWork { order, model, input, model_file, bundle })
+    /// Reading a model's manifest also keeps its file from being evicted.
+    fn manifest(&self, root: Digest) -> Option<ModelManifest> {
+        decode_canonical(&self.storage.blobs().manifest(BlobClass::Model, root).ok()?).ok()
     }
 }

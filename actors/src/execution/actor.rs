@@ -1,8 +1,8 @@
 //! The execution actor, which runs the models of jobs in the sandbox.
 //!
-//! Owns: the sandbox slots, which are threads that run one model at a time, and their queue. Consumes: requests of
-//! the jobs actor to start and stop runs, and the slots' reports of finished runs. Emits: the
-//! results of runs to the jobs actor.
+//! Owns: the sandbox slots, which are threads that load or run one model at a time, their queue, and the
+//! loaded models. Consumes: requests of the jobs actor to start and stop runs, and the slots' reports.
+//! Emits: the results of runs to the jobs actor.
 
 use crate::catalogue::ExecutionMessage;
 use crate::execution::effects::ExecutionEffects;
@@ -22,6 +22,9 @@ impl Receive for ExecutionActor {
         let input = match message {
             ExecutionMessage::Run(order) => Input::Run(order),
             ExecutionMessage::Stop(job) => Input::Stop(job),
+            ExecutionMessage::LoadEnded { model, end } => {
+                Input::LoadEnded { model, end: self.effects.load_ended(model, end) }
+            }
             ExecutionMessage::RunEnded { job, end } => {
                 self.effects.ended(&job, &end);
                 Input::RunEnded { job, end: end.result.map(Box::new) }

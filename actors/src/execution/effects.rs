@@ -1,15 +1,19 @@
-//! Effects of the execution actor: starts and stops runs, and records how they ended.
+//! Effects of the execution actor: keeps the loaded models, starts and stops runs, and
+//! records how they ended.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use palisade_metrics::{Histogram, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use protocol::digest::{JobId, sha256};
+use protocol::job::DeclineReason;
+use sandbox::SharedFile;
 
 use crate::audit::AuditTrail;
 use crate::catalogue::JobsMessage;
 use crate::engine::RunEnd;
 use crate::engine::slots::Slots;
-use crate::execution::workflow::Intent;
+use crate::execution::workflow::{Attempt, Intent, ModelKey};
 use crate::mailbox::Outbox;
 
 /// Values of the `outcome` label: every way in which a sandboxed process can end.
@@ -37,6 +41,9 @@ pub(crate) struct ExecutionMetrics {
     running: IntGauge,
     slots: IntGauge,
     tier: IntGaugeVec,
+    loads: IntCounterVec,
+    models: IntGauge,
+    model_bytes: IntGauge,
 }
 
 impl ExecutionMetrics {
@@ -65,6 +72,14 @@ impl ExecutionMetrics {
             )?,
             running: registry.gauge("palisade_sandbox_running", "Runs in progress")?,
             slots: registry.gauge("palisade_sandbox_slots", "Maximum concurrent runs")?,
+            loads: registry.counters(
+                "palisade_sandbox_model_loads_total",
+                "Loads of models by result",
+                &[("result", &["loaded", "failed"])],
+            )?,
+            models: registry.gauge("palisade_sandbox_loaded_models", "Models that are loaded")?,
+            model_bytes: registry
+                .gauge("palisade_sandbox_loaded_model_bytes", "Memory of the loaded models")?,
             tier: registry.gauges(
                 "palisade_sandbox_tier",
                 "1 for the isolation tier in use",
@@ -102,6 +117,7 @@ fn abnormal_end(run: &RunEnd) -> Option<String> {
 
 pub(crate) struct ExecutionEffects {
     pub(crate) slots: Slots,
+    pub(crate) models: BTreeMap<ModelKey, SharedFile>,
     pub(crate) jobs: Outbox<JobsMessage>,
     pub(crate) audit: AuditTrail,
     pub(crate) metrics: ExecutionMetrics,
@@ -125,15 +141,45 @@ impl ExecutionEffects {
         }
     }
 
+    /// Keeps a model that was loaded, and returns its length.
+    pub(crate) fn load_ended(
+        &mut self,
+        model: ModelKey,
+        end: Result<SharedFile, DeclineReason>,
+    ) -> Result<u64, DeclineReason> {
+        self.metrics
+            .loads
+            .with_label_values(&[if end.is_ok() { "loaded" } else { "failed" }])
+            .inc();
+        let bytes = end.as_ref().map(SharedFile::bytes).map_err(|reason| *reason);
+        self.models.extend(end.map(|loaded| (model, loaded)));
+        self.update_models();
+        bytes
+    }
+
+    fn update_models(&self) {
+        let bytes: u64 = self.models.values().map(SharedFile::bytes).sum();
+        self.metrics.models.set(i64::try_from(self.models.len()).unwrap_or(i64::MAX));
+        self.metrics.model_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+    }
+
     fn update_running(&self) {
         self.metrics.running.set(i64::try_from(self.slots.running()).unwrap_or(i64::MAX));
     }
 
     pub(crate) fn perform(&mut self, intent: Intent) {
         match intent {
-            Intent::Start(order) => {
-                self.jobs.tell(JobsMessage::RunStarted(order.job));
-                self.slots.start_run(*order);
+            Intent::Load(model) => self.slots.start_load(model),
+            Intent::Unload(model) => {
+                self.models.remove(&model);
+                self.update_models();
+            }
+            Intent::Start(order, attempt) => {
+                if attempt == Attempt::Full {
+                    self.jobs.tell(JobsMessage::RunStarted(order.job));
+                }
+                let model = self.models.get(&ModelKey::of(&order.spec)).cloned();
+                self.slots.start_run(order, attempt, model);
                 self.update_running();
             }
             Intent::Kill(job) => {
@@ -148,7 +194,7 @@ impl ExecutionEffects {
 #[cfg(test)]
 mod tests {
     use protocol::attestation::{Answer, TraceHasher};
-    use protocol::job::{DeclineReason, JobSecret, Outcome};
+    use protocol::job::{JobSecret, Outcome};
     use protocol::units::Fuel;
 
     use super::*;

@@ -1,30 +1,83 @@
-//! Tests of the execution workflow. Jobs are named by a number.
+//! Tests of the execution workflow. Jobs, models and clients are named by numbers.
 
-use protocol::job::DeclineReason;
+use protocol::digest::{Address, sha256};
+use protocol::job::DeclineReason::{self, HostTimeout};
+use protocol::manifest::ManifestRef;
 use protocol::params::Lane::{self, Long, Short};
 
-use super::workflow::{Execution, Input, Intent};
+use super::workflow::Attempt::{self, Full, Trial};
+use super::workflow::{Execution, Input, Intent, ModelKey, RunOrder};
 use crate::jobs::tests::{job, order};
 
 const FAILURE: DeclineReason = DeclineReason::OutOfMemory;
+const MIB: u64 = 1 << 20;
+/// Models below this number have 1 MiB, and the others 100 MiB.
+const LARGE: u8 = 100;
+const MEMORY: u64 = 256 * MIB;
+
+fn with_model(mut order: RunOrder, model: u8) -> Box<RunOrder> {
+    let bytes = if model < LARGE { MIB } else { 100 * MIB };
+    order.spec.model = ManifestRef::new(bytes, sha256(&[model]));
+    order.spec.input.file_bytes = 100;
+    Box::new(order)
+}
+
+fn key(model: u8) -> ModelKey {
+    ModelKey::of(&with_model(order(0, Long, 0), model).spec)
+}
 
 fn run(number: u16, lane: Lane, deadline: u64) -> Input {
-    Input::Run(Box::new(order(number, lane, deadline)))
+    Input::Run(with_model(order(number, lane, deadline), LARGE))
+}
+
+/// A long job whose deadline is its number.
+fn run_model(number: u16, model: u8) -> Input {
+    Input::Run(with_model(order(number, Long, number.into()), model))
+}
+
+fn loaded(model: u8, mib: u64) -> Input {
+    Input::LoadEnded { model: key(model), end: Ok(mib * MIB) }
 }
 
 fn ended(number: u16) -> Input {
     Input::RunEnded { job: job(number), end: Err(FAILURE) }
 }
 
+fn timed_out(number: u16) -> Input {
+    Input::RunEnded { job: job(number), end: Err(HostTimeout) }
+}
+
+fn start(number: u16, model: u8, attempt: Attempt) -> Intent {
+    Intent::Start(with_model(order(number, Long, number.into()), model), attempt)
+}
+
+fn report(number: u16, reason: DeclineReason) -> Intent {
+    Intent::Report { job: job(number), end: Err(reason) }
+}
+
+/// An idle host that has loaded the models 1 and [`LARGE`].
+fn warm(slots: usize) -> Execution {
+    let mut execution = Execution::new(slots, MEMORY);
+    execution.step(loaded(1, 1));
+    execution.step(loaded(LARGE, 100));
+    execution
+}
+
 /// Asserts that each input starts exactly the given job.
 fn assert_starts<const N: usize>(slots: usize, steps: [(Input, Option<u16>); N]) {
-    let mut execution = Execution::new(slots);
+    let mut execution = warm(slots);
     for (index, (input, expected)) in steps.into_iter().enumerate() {
         let started = execution.step(input).into_iter().filter_map(|intent| match intent {
-            Intent::Start(order) => Some(order.job),
+            Intent::Start(order, _) => Some(order.job),
             _ => None,
         });
         assert!(started.eq(expected.map(job)), "step {index}");
+    }
+}
+
+fn assert_steps<const N: usize>(mut execution: Execution, steps: [(Input, Vec<Intent>); N]) {
+    for (index, (input, expected)) in steps.into_iter().enumerate() {
+        assert_eq!(execution.step(input), expected, "step {index}");
     }
 }
 
@@ -61,19 +114,109 @@ fn long_jobs_leave_one_slot_to_short_ones() {
 
 #[test]
 fn a_stopped_run_keeps_its_slot_until_it_ends_and_is_not_reported() {
-    let mut execution = Execution::new(1);
-    for number in 1..=3 {
-        execution.step(run(number, Short, 10));
-    }
-    assert_eq!(execution.step(Input::Stop(job(1))), [Intent::Kill(job(1))]);
-    assert_eq!(execution.step(Input::Stop(job(1))), []);
-    assert_eq!(execution.step(Input::Stop(job(2))), [], "it has not started");
-    assert_eq!(execution.step(ended(1)), [Intent::Start(Box::new(order(3, Short, 10)))]);
-    assert_eq!(execution.step(ended(3)), [Intent::Report { job: job(3), end: Err(FAILURE) }]);
+    let steps = [
+        (run_model(1, LARGE), vec![start(1, LARGE, Full)]),
+        (run_model(2, LARGE), vec![]),
+        (run_model(3, LARGE), vec![]),
+        (Input::Stop(job(1)), vec![Intent::Kill(job(1))]),
+        (Input::Stop(job(1)), vec![]),
+        (Input::Stop(job(2)), vec![]),
+        (ended(1), vec![start(3, LARGE, Full)]),
+        (ended(3), vec![report(3, FAILURE)]),
+    ];
+    assert_steps(warm(1), steps);
 }
 
 #[test]
 fn a_host_without_slots_declines() {
-    let declined = Intent::Report { job: job(1), end: Err(DeclineReason::Unavailable) };
-    assert_eq!(Execution::new(0).step(run(1, Short, 10)), [declined]);
+    assert_steps(warm(0), [(run_model(1, 1), vec![report(1, DeclineReason::Unavailable)])]);
+}
+
+#[test]
+fn a_small_job_is_tried_once_while_the_slots_are_busy() {
+    let steps = [
+        (run_model(1, LARGE), vec![start(1, LARGE, Full)]),
+        (run_model(2, 1), vec![start(2, 1, Trial)]),
+        (run_model(3, 1), vec![]),
+        (timed_out(2), vec![start(3, 1, Trial)]),
+        (ended(3), vec![report(3, FAILURE)]),
+        (ended(1), vec![report(1, FAILURE), start(2, 1, Full)]),
+        (timed_out(2), vec![report(2, HostTimeout)]),
+    ];
+    assert_steps(warm(1), steps);
+}
+
+#[test]
+fn a_client_whose_trial_has_failed_is_tried_after_the_others() {
+    let of_another_client = RunOrder { client: Address([9; 20]), ..order(5, Long, 5) };
+    let steps = [
+        (run_model(1, LARGE), Some(1)),
+        (run_model(2, 1), Some(2)),
+        (run_model(3, 1), None),
+        (run_model(4, 1), None),
+        (Input::Run(with_model(of_another_client, 1)), None),
+        (timed_out(2), Some(5)),
+        (ended(5), Some(3)),
+    ];
+    assert_starts(1, steps);
+}
+
+#[test]
+fn a_model_is_loaded_once_and_holds_up_neither_loaded_nor_small_models() {
+    let steps = [
+        (run_model(1, 101), vec![Intent::Load(key(101))]),
+        (run_model(2, 101), vec![]),
+        (run_model(3, LARGE), vec![start(3, LARGE, Full)]),
+        (run_model(4, 2), vec![Intent::Load(key(2))]),
+        (loaded(2, 1), vec![start(4, 2, Full)]),
+        (loaded(101, 100), vec![start(1, 101, Full), start(2, 101, Full)]),
+    ];
+    assert_steps(warm(9), steps);
+}
+
+#[test]
+fn a_failed_load_ends_the_jobs_that_wait_for_it() {
+    let failed = Input::LoadEnded { model: key(2), end: Err(HostTimeout) };
+    let steps = [
+        (run_model(1, 2), vec![Intent::Load(key(2))]),
+        (run_model(2, 3), vec![]),
+        (run_model(3, 2), vec![]),
+        (failed, vec![report(1, HostTimeout), report(3, HostTimeout), Intent::Load(key(3))]),
+    ];
+    assert_steps(warm(2), steps);
+}
+
+#[test]
+fn the_model_that_was_used_least_recently_makes_room() {
+    let steps = [
+        (loaded(101, 100), vec![]),
+        (run_model(1, LARGE), vec![start(1, LARGE, Full)]),
+        (ended(1), vec![report(1, FAILURE)]),
+        (run_model(2, 102), vec![Intent::Unload(key(101)), Intent::Load(key(102))]),
+    ];
+    assert_steps(warm(2), steps);
+}
+
+/// The second model turns out larger than its file, and must not be loaded again and again.
+#[test]
+fn a_model_without_room_waits_for_its_turn() {
+    let steps = [
+        (run_model(1, LARGE), vec![start(1, LARGE, Full)]),
+        (run_model(2, LARGE), vec![]),
+        (run_model(3, 101), vec![Intent::Load(key(101))]),
+        (loaded(101, 300), vec![Intent::Unload(key(101))]),
+        (
+            ended(1),
+            vec![
+                report(1, FAILURE),
+                start(2, LARGE, Full),
+                Intent::Unload(key(1)),
+                Intent::Load(key(101)),
+            ],
+        ),
+        (loaded(101, 300), vec![]),
+        (ended(2), vec![report(2, FAILURE), start(3, 101, Full), Intent::Unload(key(LARGE))]),
+        (ended(3), vec![report(3, FAILURE), Intent::Unload(key(101))]),
+    ];
+    assert_steps(warm(1), steps);
 }

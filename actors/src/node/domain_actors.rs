@@ -1,8 +1,7 @@
 //! Creates the staking, escrow, jobs, execution and evidence actors, as a step of [`super::start`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 
 use protocol::events::Domain;
 use protocol::units::Height;
@@ -11,7 +10,7 @@ use tokio::sync::watch;
 
 use super::parts::{Node, Startup};
 use crate::audit::actor_id;
-use crate::catalogue::{DomainEvents, ExecutionMessage};
+use crate::catalogue::DomainEvents;
 use crate::engine::slots::Slots;
 use crate::escrow::workflow::Escrow;
 use crate::escrow::{EscrowActor, EscrowEffects};
@@ -100,13 +99,11 @@ pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionA
     let metrics = &startup.metrics.execution;
     metrics.set_host(engine.slots(), &engine.tier());
     let outbox = node.actors.execution.clone();
-    let report = Arc::new(move |job, end| {
-        outbox.tell(ExecutionMessage::RunEnded { job, end: Box::new(end) });
-    });
     Ok(ExecutionActor {
-        workflow: Execution::new(engine.slots()),
+        workflow: Execution::new(engine.slots(), engine.model_memory()),
         effects: ExecutionEffects {
-            slots: Slots::start(engine, &node.storage, &node.inputs, report)?,
+            slots: Slots::start(engine, &node.storage, &node.inputs, outbox)?,
+            models: BTreeMap::new(),
             jobs: node.actors.jobs.clone(),
             audit: node.audit.clone(),
             metrics: startup.metrics.execution.clone(),

@@ -1,15 +1,17 @@
 //! A fake model engine for the cluster tests. It replaces the sandbox and runs no model: the output
 //! of a job is the sum of the bytes of its input tensor.
 
+use std::io::Read;
 use std::sync::{Arc, Condvar, Mutex};
 
 use actors::engine::{Engine, RunEnd, RunSlot, SeatWork};
 use actors::seat::SeatResult;
 use protocol::attestation::{Answer, TraceHasher};
-use protocol::job::{JobSecret, Outcome};
+use protocol::job::{DeclineReason, JobSecret, Outcome};
+use protocol::manifest::ModelManifest;
 use protocol::result::{Dtype, OutputTensor, encode_blob, root_of_blob};
 use protocol::units::Fuel;
-use sandbox::CancelToken;
+use sandbox::{CancelToken, SharedFile};
 
 /// An input that begins with this byte makes the slot's thread panic.
 pub(crate) const PANIC_BYTE: u8 = 254;
@@ -47,6 +49,10 @@ impl Engine for FakeEngine {
         1
     }
 
+    fn model_memory(&self) -> u64 {
+        1 << 30
+    }
+
     fn slot(&self, _: u32) -> Result<Box<dyn RunSlot>, String> {
         Ok(Box::new(FakeSlot(self.0.clone())))
     }
@@ -57,6 +63,19 @@ impl Engine for FakeEngine {
 }
 
 impl RunSlot for FakeSlot {
+    fn load(
+        &mut self,
+        _: u16,
+        model: &ModelManifest,
+        file: &mut dyn Read,
+        _: &CancelToken,
+    ) -> Result<SharedFile, DeclineReason> {
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes).unwrap();
+        let loaded = model.file.matches(&bytes).then(|| SharedFile::new(&bytes).unwrap());
+        loaded.ok_or(DeclineReason::EnginePanic)
+    }
+
     fn run(&mut self, work: &SeatWork, _: &CancelToken) -> RunEnd {
         self.0.wait_until_open();
         let (secret, tensor) = work.bundle.split_first_chunk().unwrap();

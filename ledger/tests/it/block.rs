@@ -112,8 +112,8 @@ fn golden_roots() {
     assert_eq!(world.state.root().to_string(), ROOT_AFTER_JOB);
 }
 
-const GENESIS_ROOT: &str = "35a5a29336695ee132a1b2efc496bd5f33c046c18ee1a1fc3932cd6cfefe1e2b";
-const ROOT_AFTER_JOB: &str = "10a593a6343ff40f5b85719acc38e50a1e2f303394d64a04c857f12ca2461017";
+const GENESIS_ROOT: &str = "44fdf500545e860222683f247ceee3955f0dd511c86a4c0988982a89d0d88f5a";
+const ROOT_AFTER_JOB: &str = "79487017b3b93cd792bdad86e4a99c97d81cedbc4b899a1b52fedca90c3d6f24";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

@@ -55,8 +55,8 @@ fn deadlines_follow_the_files_and_the_other_open_work() {
     let jobs = world.submit_many("client-0", &largest(&world), 2);
     let mut blocks: Vec<_> = jobs.iter().map(|job| world.seat(*job, "a").deadline.0 - 1).collect();
     blocks.sort_unstable();
-    // The fuel takes 100 blocks, and the files 460.8.
-    assert_eq!(blocks, [842 + 56, 1_683 + 56]);
+    // The fuel takes 100 blocks, and the files 870.4. Other open work counts four times.
+    assert_eq!(blocks, [1_456 + 56, 7_278 + 56]);
 }
 
 #[test]

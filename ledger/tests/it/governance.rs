@@ -203,7 +203,7 @@ fn a_bad_proposal_is_refused_with_its_reason() {
         (set("seat_base", 4_999), "5000 to 20000"),
         (set("unbonding_blocks", 101), "cannot change unbonding_blocks"),
         (set(&"x".repeat(30_000), 1), "cannot change xxx"),
-        (set("model_bytes_max", (2 << 30) + 1), "supported length of a model"),
+        (set("input_bytes_max", (64 << 20) + 1), "supported length of inputs"),
         (set("validators_max", 3), "the 4 validators"),
         (Action::SetParams { changes: Vec::new() }, "no parameter"),
         (Action::SetParams { changes: vec![("seat_base".to_owned(), 9_000); 2] }, "twice"),

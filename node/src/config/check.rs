@@ -6,7 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use actix_web::http::uri::Authority;
-use actors::engine::sandboxed::SLOTS_MIN;
+use actors::engine::sandboxed::{SLOTS_MIN, THREADS_MAX};
 use api::{ErrorCode, Problem};
 use net::{Multiaddr, NODE_ADDRESSES_MAX};
 use protocol::genesis::{is_local_name, moniker_is_valid};
@@ -102,6 +102,10 @@ impl Config {
         if !(SLOTS_MIN..=SLOTS_MAX).contains(&slots) {
             let text = format!("{slots}, {SLOTS_MIN} to {SLOTS_MAX} allowed");
             return Err(InvalidValue::new("sandbox.slots", text));
+        }
+        if self.sandbox.threads > THREADS_MAX {
+            let text = format!("{}, at most {THREADS_MAX} allowed", self.sandbox.threads);
+            return Err(InvalidValue::new("sandbox.threads", text));
         }
         check_each("sandbox.allow_degraded", &self.sandbox.allow_degraded, |name| {
             let layers = sandbox::Degradation::ALL.map(sandbox::Degradation::allow_name);
@@ -445,6 +449,7 @@ mod tests {
             ("[limits]\nconsensus_factor = 1001", "limits.consensus_factor"),
             ("[sandbox]\nslots = 1", "sandbox.slots"),
             ("[sandbox]\nslots = 17", "sandbox.slots"),
+            ("[sandbox]\nthreads = 9", "sandbox.threads"),
             ("[sandbox]\nallow_degraded = [\"nope\"]", "sandbox.allow_degraded[0]"),
             ("[sandbox]\nuid_base = 0", "sandbox.uid_base"),
             ("[sandbox]\nuid_base = 4294967295", "sandbox.uid_base"),

@@ -16,6 +16,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
+use actors::engine::sandboxed::{Resources, THREADS_MAX};
 use protocol::light_client::{BadCheckpoint, Checkpoint};
 use protocol::params::Params;
 use serde::{Deserialize, Serialize};
@@ -170,8 +171,14 @@ pub struct KeysSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SandboxSection {
-    /// Maximum number of concurrent jobs, 2 to 16. One slot is kept for short jobs.
+    /// Maximum number of concurrent jobs, 2 to 16. One slot is kept for short jobs. Loading a model, and
+    /// a job that ends within milliseconds, need no slot.
     pub slots: u16,
+    /// Threads of a long job, 1 to 8. With 0, the slots share all cores but two.
+    pub threads: u16,
+    /// Memory for models that stay loaded. The least recently used one makes room. Jobs that run or are
+    /// next get their models even beyond this.
+    pub model_memory: Size,
     /// Sandbox layers that may be missing: `cgroup`, `landlock-abi`, `namespaces`.
     pub allow_degraded: Vec<String>,
     /// First user id for jobs, used if the node runs as root.
@@ -338,7 +345,18 @@ impl Default for LimitsSection {
 
 impl Default for SandboxSection {
     fn default() -> Self {
-        Self { slots: 2, allow_degraded: Vec::new(), uid_base: 700_000 }
+        let (model_memory, allow_degraded) = (Size(2 * GIB), Vec::new());
+        Self { slots: 2, threads: 0, model_memory, allow_degraded, uid_base: 700_000 }
+    }
+}
+
+impl SandboxSection {
+    /// What jobs may use on a host with this many cores.
+    pub(crate) fn resources(&self, cores: usize) -> Resources {
+        let spare = cores.saturating_sub(2) / usize::from(self.slots.max(1));
+        let shared = u16::try_from(spare).unwrap_or(THREADS_MAX).clamp(1, THREADS_MAX);
+        let threads = if self.threads == 0 { shared } else { self.threads };
+        Resources { slots: self.slots, threads, model_memory: self.model_memory.0 }
     }
 }
 

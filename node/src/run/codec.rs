@@ -6,13 +6,16 @@ use actors::engine::{SeatWork, VectorResults, VectorsFailed};
 use actors::seat::SeatResult;
 use protocol::codec::{decode_canonical, encode};
 use protocol::job::DeclineReason;
-use runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask};
+use protocol::manifest::ModelManifest;
+use runner::{LoadRequest, RunRequest, RunnerReport, RunnerResult, RunnerTask};
 use sandbox::{Program, Sandbox};
+
+use crate::modes::{LOADER_MODE, RUNNER_MODE};
 
 /// Starts this binary as the runner in `sandbox`.
 pub(crate) fn own_runner(sandbox: Sandbox) -> std::io::Result<Runner> {
-    let (program, mode) = (Program::current()?, crate::modes::RUNNER_MODE);
-    Ok(Runner { sandbox, program, mode, codec: Box::new(CanonicalCodec) })
+    let (program, codec) = (Program::current()?, Box::new(CanonicalCodec));
+    Ok(Runner { sandbox, program, loader_mode: LOADER_MODE, runner_mode: RUNNER_MODE, codec })
 }
 
 /// The remark of a declined run, unless it is the text of a panic, which can quote the input.
@@ -25,7 +28,11 @@ fn loggable(reason: DeclineReason, remark: &str) -> Option<&str> {
 struct CanonicalCodec;
 
 impl RunnerCodec for CanonicalCodec {
-    fn request(&self, work: &SeatWork) -> Vec<u8> {
+    fn load_request(&self, model: &ModelManifest) -> Vec<u8> {
+        encode(&LoadRequest::of(model))
+    }
+
+    fn request(&self, work: &SeatWork, threads: u16) -> Vec<u8> {
         let spec = &work.order.spec;
         // The fault for the drill of docs/operations/engine-fault.md, which no conformance vector shows: runs
         // with one particular limit are short of fuel.
@@ -42,6 +49,7 @@ impl RunnerCodec for CanonicalCodec {
             fuel_limit: spec.fuel_limit,
             out_bytes: spec.params.out_bytes,
             mem_bytes: spec.params.mem_bytes,
+            threads,
         })))
     }
 

@@ -152,8 +152,12 @@ pub(super) fn open_sandbox(
         Ok((sandbox, _)) => {
             let is_validator = config.node.role == NodeRole::Validator;
             let conformance = is_validator.then_some(chain.likely_conformance());
-            let engine =
-                SandboxEngine::start(own_runner(sandbox)?, config.sandbox.slots, conformance)?;
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            let engine = SandboxEngine::start(
+                own_runner(sandbox)?,
+                config.sandbox.resources(cores),
+                conformance,
+            )?;
             Ok((Arc::new(engine), HostInfo { tier, sandbox_error: None, cpu_error, data }))
         }
         Err(error) => {

@@ -295,7 +295,9 @@ mod tests {
         ("supported length of a model >= model_bytes_max", |p| p.model_bytes_max = (2 << 30) + 1),
         ("supported length of inputs >= input_bytes_max", |p| p.input_bytes_max += 1),
         ("supported length of outputs >= output_bytes_max", |p| p.output_bytes_max += 1),
-        ("supported memory of a job >= job_mem_bytes_max", |p| p.job_mem_bytes_max += 1),
+        ("supported memory of a job >= job_mem_bytes_max", |p| {
+            p.job_mem_bytes_max = JOB_MEM_BYTES_MAX + 1
+        }),
         ("deadline of the largest job in ms >= its run time", |p| p.block_interval_ms.0 = 40),
         ("supported fuel of a block >= fuel_per_block", |p| p.fuel_per_block.0 = u64::MAX),
         ("supported blocks >= job_record_blocks", |p| p.job_record_blocks = u64::MAX),

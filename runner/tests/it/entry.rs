@@ -7,8 +7,8 @@ use std::io::{self, Seek, SeekFrom, Write};
 
 use protocol::codec::{decode_canonical, encode};
 use protocol::job::DeclineReason;
-use runner::entry::{AttackResult, RunnerFiles, serve};
-use runner::{ENGINE_ONNX, ENGINE_PROBE, RunnerReport, RunnerResult, RunnerTask};
+use runner::entry::{AttackResult, RunnerFiles, load, serve};
+use runner::{ENGINE_ONNX, ENGINE_PROBE, LoadRequest, RunnerReport, RunnerResult, RunnerTask};
 
 use crate::support::{declined, floats, manifest_of, outputs, request};
 
@@ -39,11 +39,39 @@ fn serve_task(
     decode_canonical(&out).expect("a canonical report")
 }
 
+/// Calls `load` with the request for the echo model.
+fn load_as_echo(model: &[u8], seal: impl FnOnce() -> io::Result<()>) -> io::Result<Vec<u8>> {
+    let (task, mut out) = (encode(&LoadRequest::of(&manifest_of(ECHO))), Vec::new());
+    load(ENGINE_ONNX, file(&task), model, &mut out, seal).map(|()| out)
+}
+
+fn loaded(model: &[u8]) -> &'static [u8] {
+    ::onnx::Image::leak(&load_as_echo(model, || Ok(())).expect("a loaded model"))
+}
+
+#[test]
+fn a_loader_takes_only_the_requested_file_and_only_under_its_filter() {
+    let cut = load_as_echo(&ECHO[1..], || Ok(())).unwrap_err();
+    assert_eq!(cut.to_string(), "the model does not match its manifest");
+    let unsealed = load_as_echo(ECHO, || Err(io::Error::other("no filter"))).unwrap_err();
+    assert_eq!(unsealed.to_string(), "no filter");
+}
+
+#[test]
+fn a_model_that_was_loaded_before_gives_the_same_report() {
+    let model = Some(loaded(ECHO));
+    let cold = serve_task(ENGINE_ONNX, echo_files(), || Ok(()));
+    assert!(cold.answer().is_some());
+    for _ in 0..2 {
+        assert_eq!(serve_task(ENGINE_ONNX, RunnerFiles { model, ..echo_files() }, || Ok(())), cold);
+    }
+}
+
 /// The files of a valid task that runs the echo model.
 fn echo_files() -> RunnerFiles {
     let (request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[2], &[1.0, 2.0]))]);
     let task = encode(&RunnerTask::Run(Box::new(request)));
-    RunnerFiles { task: file(&task), model: Some(file(ECHO)), bundle: Some(file(&bytes)) }
+    RunnerFiles { task: file(&task), model: Some(loaded(ECHO)), bundle: Some(file(&bytes)) }
 }
 
 #[test]
@@ -74,7 +102,8 @@ fn garbage_tasks_and_missing_files_are_declined() {
     let garbage = RunnerFiles { task: file(b"garbage"), ..echo_files() };
     let missing = RunnerFiles { model: None, ..echo_files() };
     let long = RunnerFiles { task: file(&vec![0; 1 << 20]), ..echo_files() };
-    for files in [garbage, missing, long] {
+    let unloaded = RunnerFiles { model: Some(ECHO), ..echo_files() };
+    for files in [garbage, missing, long, unloaded] {
         let report = serve_task(ENGINE_ONNX, files, || Ok(()));
         assert_eq!(declined(&report), Some(DeclineReason::Unavailable), "{}", report.remark);
     }
@@ -93,7 +122,7 @@ fn conformance_needs_no_model() {
 
 #[test]
 fn the_probe_engine_performs_attacks_and_always_declines() {
-    let files = RunnerFiles { model: Some(file(b"open_socket\n")), ..echo_files() };
+    let files = RunnerFiles { model: Some(b"open_socket\n"), ..echo_files() };
     let report = serve_task(ENGINE_PROBE, files, || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::SandboxKilled));
     assert_eq!(report.remark, "open_socket: refused");
@@ -101,7 +130,7 @@ fn the_probe_engine_performs_attacks_and_always_declines() {
 
 #[test]
 fn a_successful_attack_is_not_reported_as_contained() {
-    let files = RunnerFiles { model: Some(file(b"read_secret")), ..echo_files() };
+    let files = RunnerFiles { model: Some(b"read_secret"), ..echo_files() };
     let report = serve_task(ENGINE_PROBE, files, || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }

@@ -1,6 +1,7 @@
 //! Tests of the limits on fuel (the metered cost of a run), memory and output length, of the
 //! selection of outputs, and of requests that do not match their files.
 
+use ::onnx::{Image, Limits, Model};
 use protocol::job::{DeclineReason, Outcome};
 use protocol::result::Dtype;
 use protocol::units::Fuel;
@@ -14,6 +15,13 @@ use crate::support::{declined, engine, floats, fuel, manifest_of, outputs, refus
 const ECHO: &[u8] = include_bytes!("../../../examples/demo/echo.onnx");
 const SPIN: &[u8] = include_bytes!("../../../examples/demo/spin.onnx");
 const SPIN_X: &[u8] = include_bytes!("../../../examples/demo/spin-x.npy");
+
+/// The fuel of a job that ends before its first node.
+fn opening_fuel(file: &[u8]) -> u64 {
+    let mut image = Vec::new();
+    Model::load(file.to_vec(), &Limits::default()).unwrap().write_image(&mut image).unwrap();
+    Image::new(Image::leak(&image)).unwrap().fuel()
+}
 
 /// The demo model `spin` uses about 10^9 fuel, which takes about one second on an average host.
 #[test]
@@ -50,7 +58,8 @@ fn output_limit_is_exact() {
     assert_eq!(outputs(&completed)[0].dims, [4]);
     request.out_bytes -= 1;
     let report = engine().run(&request, ECHO.to_vec(), &bytes);
-    let fuel_used = fuel(&completed);
+    // Outputs that are too long are not encoded.
+    let fuel_used = fuel(&completed) - 2 * 62;
     let expected =
         RunnerResult::Failed { outcome: Outcome::OutputTooLarge, code: 0, fuel: Fuel(fuel_used) };
     assert_eq!(report.result, expected);
@@ -130,7 +139,7 @@ fn the_memory_limit_is_checked_before_inputs_are_decoded() {
     let expected = RunnerResult::Failed {
         outcome: Outcome::ModelTrap,
         code: MEMORY_EXCEEDED,
-        fuel: Fuel(4 * file.len() as u64),
+        fuel: Fuel(opening_fuel(&file)),
     };
     assert_eq!(report.result, expected);
 }
@@ -167,9 +176,7 @@ fn invalid_requests_are_refused() {
         change(&mut request);
         let report = engine().run(&request, ECHO.to_vec(), &bytes);
         assert_eq!(refusal(&report), Ok(expected), "change {index}");
-        // Only reading the model is charged, at 4 fuel per byte.
-        let file_fuel = 4 * ECHO.len() as u64;
-        assert_eq!(fuel(&report), file_fuel, "change {index}");
+        assert_eq!(fuel(&report), opening_fuel(ECHO), "change {index}");
     }
 }
 

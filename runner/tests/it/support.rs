@@ -43,6 +43,7 @@ pub(crate) fn request(
             fuel_limit: Fuel(u64::MAX),
             out_bytes: 1 << 20,
             mem_bytes: JOB_MEM_BYTES_MAX,
+            threads: 1,
         },
         bytes,
     )

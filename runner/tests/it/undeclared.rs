@@ -57,7 +57,7 @@ fn names_of_axes_are_ignored() {
 
 /// Transformers with a key-value cache have more outputs than the 64 that a job may request.
 #[test]
-fn only_the_first_64_outputs_are_returned() {
+fn more_than_64_outputs_are_refused_and_none_is_dropped() {
     let names: Vec<String> = (0..70).map(|index| format!("y{index}")).collect();
     let nodes = names.iter().map(|name| node("Relu", &["x"], &[name]));
     let graph = Graph {
@@ -66,9 +66,8 @@ fn only_the_first_64_outputs_are_returned() {
         outputs: names.iter().map(|name| shapeless(name)).collect(),
         ..Graph::default()
     };
-    let tensors = outputs(&run(&graph.file(), &[floats(&[1], &[1.0])]));
-    let output_names = tensors.iter().map(|output| &output.name);
-    assert!(output_names.eq(&names[..64]));
+    let report = run(&graph.file(), &[floats(&[1], &[1.0])]);
+    assert_eq!(refusal(&report), Ok(RefusalReason::OutputMismatch));
 }
 
 /// Multi-target classifiers return their probabilities as a sequence of tensors.

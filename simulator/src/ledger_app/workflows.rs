@@ -107,7 +107,7 @@ impl Workflows {
             staking: Staking::new(start),
             escrow: Escrow::new(start),
             jobs: Jobs::new(),
-            execution: Execution::new(plan.slots),
+            execution: Execution::new(plan.slots, u64::MAX),
             evidence: Evidence::new(None, start),
             attestations: Attestations::read(files.records(ATTESTATIONS_FILE)),
             pairs: StoredPairs::read(files.records(PAIRS_FILE)),

@@ -47,6 +47,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
             fuel_limit: spec.fuel_limit,
             out_bytes: spec.params.out_bytes,
             mem_bytes: spec.params.mem_bytes,
+            threads: 1,
         };
         let report = engine.run(&request, model.file.clone(), &input.bundle);
         let (answer, trace) = (report.answer().unwrap(), report.trace.unwrap());

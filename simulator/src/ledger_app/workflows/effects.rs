@@ -120,7 +120,18 @@ impl LedgerApp {
     ) {
         let workflows = &mut self.workflows;
         match intent {
-            execution::Intent::Start(order) => {
+            // Simulated models load at once, and their runs are too long for a trial.
+            execution::Intent::Load(model) => {
+                let loaded = execution::Input::LoadEnded { model, end: Ok(0) };
+                queue.push_back(WorkflowMessage::Execution(loaded));
+            }
+            execution::Intent::Unload(_) => {}
+            execution::Intent::Start(order, execution::Attempt::Trial) => {
+                let (job, end) = (order.job, Err(DeclineReason::HostTimeout));
+                queue
+                    .push_back(WorkflowMessage::Execution(execution::Input::RunEnded { job, end }));
+            }
+            execution::Intent::Start(order, execution::Attempt::Full) => {
                 let job = order.job;
                 let (duration_ms, end) = sandbox::run(&job, &order.spec, &workflows.plan, cx.rng);
                 cx.log(|| format!("runs job {job} for {duration_ms} ms"));
