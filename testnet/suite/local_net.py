@@ -1,0 +1,63 @@
+"""A testnet in a temporary folder, for the scripts beside this file."""
+
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import tempfile
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+
+
+class LocalNet:
+    """Four validators of one binary."""
+
+    def __init__(self, program, folder):
+        self.program, self.folder = program, folder
+
+    def palisade(self, *args):
+        """Runs a command in the testnet's folder, and returns what it has printed."""
+        done = subprocess.run([self.program, "--quiet", *args], cwd=self.folder, capture_output=True, text=True)
+        if done.returncode:
+            raise SystemExit(f"{args[:2]}: exit {done.returncode}\n{done.stdout}{done.stderr}")
+        return done.stdout
+
+    def json(self, *args):
+        return json.loads(self.palisade("--output", "json", *args))
+
+    def nodes(self):
+        """The process ids of the nodes."""
+        (endpoints,) = self.folder.glob("*/*/endpoints.json")
+        return [node["pid"] for node in json.loads(endpoints.read_text())["nodes"]]
+
+    def cpu_seconds(self):
+        """The CPU time of all nodes, their launchers, and all sandboxed processes so far."""
+        stats = {}
+        for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
+            with contextlib.suppress(OSError):
+                stats[int(path.parent.name)] = path.read_text().rsplit(")", 1)[1].split()
+        family, ticks = self.nodes(), 0
+        while family:
+            pid = family.pop()
+            # The fields 14 to 17 of proc_pid_stat(5): its own time, and that of the children that have ended.
+            ticks += sum(map(int, stats[pid][11:15]))
+            family += [child for child, stat in stats.items() if int(stat[1]) == pid]
+        return ticks / os.sysconf("SC_CLK_TCK")
+
+    def peak_mib(self):
+        """The most memory that any node has had."""
+        lines = (line for pid in self.nodes() for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines())
+        return max(int(line.split()[1]) for line in lines if line.startswith("VmHWM:")) / 1024
+
+
+@contextlib.contextmanager
+def running(program, *options):
+    """Starts a testnet with these options of `testnet up`, and stops it at the end."""
+    with tempfile.TemporaryDirectory() as folder:
+        net = LocalNet(program.resolve(), pathlib.Path(folder))
+        net.palisade("testnet", "up", "--detach", *options)
+        try:
+            yield net
+        finally:
+            net.palisade("testnet", "down")

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""Checks that honest jobs hardly wait while hostile jobs overrun their fuel on every validator.
+
+    PYTHONPATH=clients/python/src python3 testnet/suite/overruns.py PALISADE [--long FUEL]
+
+The hostile jobs are runners that spin until the sandbox stops them: a long one, which also extends the
+deadlines, and a stream of short ones. PALISADE is the release binary.
+"""
+
+import argparse
+import pathlib
+import statistics
+import time
+
+import local_net
+import numpy as np
+from palisade import Client, Model
+
+DIGITS = local_net.ROOT / "examples/digits"
+SHORT_FUEL = [100_000_000, 1_000_000]
+# The fuel limits of honest jobs: one near what they use, and the client's default, which makes them long jobs.
+HONEST_FUEL = [1_000_000, None]
+ROUNDS = 5
+MORE_BLOCKS_MAX = 10
+TIMEOUT_SECONDS = 300
+
+
+def spin(net, fuel):
+    options = ["--engine=probe", "--probe-attack=spin", f"--fuel-limit={fuel}", "--key=client-1"]
+    return net.json("job", "submit", *options)["id"]
+
+
+def ended(net, job):
+    """Waits for the end of a job, and returns its record."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while (record := net.json("job", "show", job))["state"] in ("queued", "running", "final"):
+        assert time.monotonic() < deadline, record
+        time.sleep(0.1)
+    return record
+
+
+def honest_jobs(net, before_round):
+    """Runs digits jobs. Returns the blocks from inclusion to the final result, and the seconds, of each."""
+    client, model = Client.testnet(directory=net.folder), Model.of(DIGITS / "digits.onnx")
+    image, blocks, seconds = np.load(DIGITS / "samples/digit-00.npy"), [], []
+    for _ in range(ROUNDS):
+        before_round()
+        for fuel in HONEST_FUEL:
+            start = time.monotonic()
+            result = client.run(model, image, fuel_limit=fuel)
+            seconds.append(time.monotonic() - start)
+            record = ended(net, result.receipt.job)
+            assert record["state"] == "settled" and result.outputs["label"] == [4], record
+            blocks.append(record["end_height"] - record["inclusion_height"])
+    return blocks, seconds
+
+
+def describe(name, blocks, seconds):
+    print(f"{name}: {len(blocks)} jobs settled, median {statistics.median(blocks)} blocks and", end=" ")
+    print(f"{statistics.median(seconds):.2f} s, at most {max(blocks)} and {max(seconds):.2f} s", flush=True)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("palisade", type=pathlib.Path)
+    parser.add_argument("--long", type=int, default=1_000_000_000, help="fuel limit of the long hostile job")
+    given = parser.parse_args()
+    with local_net.running(given.palisade) as net:
+        usual = honest_jobs(net, lambda: None)
+        describe("usual", *usual)
+        # With two, every validator has one early.
+        hostile = [spin(net, given.long) for _ in range(2)]
+        attacked = honest_jobs(net, lambda: hostile.extend(spin(net, fuel) for fuel in SHORT_FUEL))
+        describe("attacked", *attacked)
+        records = [ended(net, job) for job in hostile]
+    for record in records:
+        assert (record["state"], record["reason"]) == ("failed", "time_exceeded"), record
+        assert len(record["seats"]) == 4 and int(record["burned"]) > 0, record
+    print(f"{len(records)} hostile jobs ran on all validators, and burned {sum(int(r['burned']) for r in records)} upal")
+    assert max(attacked[0]) <= statistics.median(usual[0]) + MORE_BLOCKS_MAX, attacked
+
+
+if __name__ == "__main__":
+    main()
