@@ -61,6 +61,6 @@ fn prices_and_deadlines_of_the_local_preset() {
     assert_eq!(params.lane(Fuel(250_000_001)), Lane::Long);
     assert_eq!(params.work_blocks(Fuel(SEAT_WORK_MIN)), 1 + 6);
     assert_eq!(params.deadline_blocks(params.job_fuel_max, Fuel(0)), 150 + 6 + 50);
-    // Other work counts up to the capacity of the lane, which is 20 blocks.
-    assert_eq!(params.deadline_blocks(Fuel(200_000_000), Fuel(u64::MAX)), 33 + 6 + 50);
+    // Other work counts up to the capacity of the lane, which is 20 blocks, and four times.
+    assert_eq!(params.deadline_blocks(Fuel(200_000_000), Fuel(u64::MAX)), 123 + 6 + 50);
 }
