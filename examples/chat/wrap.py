@@ -29,9 +29,21 @@ def empty_cache(port, head_size):
     return np.zeros(shape, helper.tensor_dtype_to_np_dtype(tensor.elem_type))
 
 
+def positions():
+    """Nodes that number the new tokens, which are the last ones of the mask."""
+    return [
+        make_node("CumSum", ["attention_mask", "last"], ["all_positions"], exclusive=1),
+        make_node("Shape", ["input_ids"], ["added"], start=1),
+        make_node("Neg", ["added"], ["first_new"]),
+        make_node("Shape", ["attention_mask"], ["total"], start=1),
+        make_node("Slice", ["all_positions", "first_new", "total", "token_axis"], ["position_ids"]),
+    ]
+
+
 def step(decoder, caches):
     """The body of the loop: the decoder, and the choice of the next token. It captures the weights."""
     nodes = [
+        *(positions() if any(port.name == "position_ids" for port in decoder.input) else []),
         *decoder.node,
         make_node("Gather", ["logits", "last"], ["scores"], axis=1),
         make_node("ArgMax", ["scores"], ["next_ids"], axis=-1, keepdims=1),
@@ -51,7 +63,11 @@ def step(decoder, caches):
 def wrap(model, head_size, stop):
     decoder = model.graph
     caches = [port for port in decoder.input if port.name.startswith("past_key_values")]
-    constants = {"last": -1, "one": [[1]], "stop": stop, "yes": True, "empty": empty_cache(caches[0], head_size)}
+    known = {"input_ids", "attention_mask", "position_ids", *(port.name for port in caches)}
+    if unknown := [port.name for port in decoder.input if port.name not in known]:
+        raise SystemExit(f"the loop cannot supply these inputs of the decoder: {', '.join(unknown)}")
+    constants = {"last": -1, "token_axis": [1], "one": [[1]], "stop": stop, "yes": True}
+    constants["empty"] = empty_cache(caches[0], head_size)
     states = ["prompt", "mask", *["empty"] * len(caches)]
     finals = [f"final_{at}" for at in range(len(states))]
     nodes = [
