@@ -308,9 +308,14 @@ def test_a_lying_validator_changes_no_result(net: Testnet, client: Client) -> No
     assert json.loads(later.receipt.data)["trust_path"] == []
 
 
+def honest_validator(client: Client) -> str:
+    """The id of one that no test has made lie. Ids are random, and the list is in their order."""
+    return str(next(it["id"] for it in client.stake.validators() if it["moniker"] == "alice"))
+
+
 def test_a_delegator_bonds_claims_and_unbonds(net: Testnet) -> None:
     client = Client.testnet(account="client-3", directory=net.directory)
-    validator = client.stake.validators()[0]["id"]
+    validator = honest_validator(client)
     client.stake.bond(validator, Amount.pal(50))
     next(_ for _ in client.events("chain") if client.stake.delegations()[validator].rewards)
     client.stake.claim(validator)
@@ -326,7 +331,7 @@ def test_the_chain_reads_every_action(net: Testnet) -> None:
     first, addresses = operators[0], [operator.address for operator in operators]
     for action, reason in [
         (Action.cancel_upgrade(), "no upgrade is pending"),
-        (Action.cancel_slashes(first.stake.validators()[0]["id"]), "has no held slash"),
+        (Action.cancel_slashes(honest_validator(first)), "has no held slash"),
         (Action.set_pause(601), "at most 600 blocks"),
         (Action.set_guardian(addresses, 2, 7_201), "1 to 7200 blocks"),
         (Action.schedule_upgrade(1 << 40, 1, ["ab" * 32], "cd" * 32), "must be newer"),
