@@ -9,6 +9,8 @@ use crate::{Dtype, Tensor};
 
 /// Price per f16 or bf16 input element. It also covers converting the outputs back.
 const WIDEN_MILLIFUEL: u64 = 300;
+/// Price per converted input, even one without elements.
+const INPUT_MILLIFUEL: u64 = 100_000;
 
 impl Call<'_> {
     /// Converts f16 or bf16 inputs to f32, calls `run`, and rounds its f32 outputs back to that
@@ -58,6 +60,7 @@ impl Call<'_> {
             let Some(input) = self.inputs[at].take_if(|input| input.dtype() == half) else {
                 continue;
             };
+            self.charge(1, INPUT_MILLIFUEL)?;
             self.charge(input.len(), WIDEN_MILLIFUEL)?;
             self.reserve_scratch(input.len(), Dtype::F32)?;
             if wide != Dtype::F32 {

@@ -69,11 +69,21 @@ fn through_image(model: Model) -> io::Result<Model> {
     Image::new(Image::leak(&bytes)).and_then(|image| image.open()).map_err(io::Error::other)
 }
 
+/// When the inputs of a case are freed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Freed {
+    /// As in a job. Operators can then work in place.
+    ByTheRun,
+    /// After the time was taken: a job pays for that with the price of its input, not with fuel.
+    Afterwards,
+}
+
 /// Runs one model on packed inputs, which may come in any order.
 pub(crate) fn run_case(
     file: Vec<u8>,
     mut inputs: &[u8],
     mut budget: Budget,
+    freed: Freed,
 ) -> io::Result<CaseResult> {
     let named_inputs = unpack(&mut inputs)?;
     let model = match Model::load(file, &Limits::default()) {
@@ -89,6 +99,7 @@ pub(crate) fn run_case(
     };
     let model = through_image(model)?;
     let inputs = order_inputs(&model, named_inputs)?;
+    let _kept = (freed == Freed::Afterwards).then(|| inputs.clone());
     let mut samples = DefaultHasher::new();
     let started = now();
     let outputs = model.run_sampled(inputs, &mut budget, &mut |bytes| samples.write(bytes));
@@ -105,7 +116,7 @@ pub(crate) fn run_case(
 }
 
 /// Runs cases from standard input until it ends, and writes their results to standard output.
-pub(crate) fn serve(threads: usize, fuel: u64) -> io::Result<()> {
+pub(crate) fn serve(threads: usize, fuel: u64, freed: Freed) -> io::Result<()> {
     static LAST_PANIC: Mutex<String> = Mutex::new(String::new());
     std::panic::set_hook(Box::new(|panic| {
         if let Ok(mut last) = LAST_PANIC.lock() {
@@ -120,7 +131,7 @@ pub(crate) fn serve(threads: usize, fuel: u64) -> io::Result<()> {
         };
         let inputs = read_bytes(&mut cases)?;
         let (status, numbers, bytes) = match catch_unwind(AssertUnwindSafe(|| {
-            run_case(model, &inputs, budget(threads, fuel))
+            run_case(model, &inputs, budget(threads, fuel), freed)
         })) {
             Ok(result) => {
                 let CaseResult { outcome, fuel, samples, nanoseconds } = result?;

@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! run MODEL.onnx INPUTS OUTPUTS   one model; exit code 3 if it fails to load or run
-//! run --cases [THREADS [FUEL]]    many models: cases on standard input, results on standard output (`cases`)
+//! run --cases [THREADS]           many models: cases on standard input, results on standard output (`cases`)
+//! run --timed-cases FUEL          the same with a limit, to compare time and fuel
 //! run --repeat MODEL.onnx INPUTS [THREADS]   one model, once for each line of standard input (`repeat`)
 //! run --operators                 prints the operator table (`onnx::operators`)
 //! ```
@@ -16,7 +17,7 @@ mod unpack;
 use std::error::Error;
 use std::process::ExitCode;
 
-use cases::{FUEL, Outcome, budget, run_case};
+use cases::{FUEL, Freed, Outcome, budget, run_case};
 
 /// Exit code if the model fails to load or run.
 const MODEL_FAILED: u8 = 3;
@@ -26,14 +27,14 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments.as_slice() {
         ["--operators"] => print!("{}", onnx::operators()),
-        ["--cases"] => cases::serve(1, FUEL)?,
-        ["--cases", threads] => cases::serve(threads.parse()?, FUEL)?,
-        ["--cases", threads, fuel] => cases::serve(threads.parse()?, fuel.parse()?)?,
+        ["--cases"] => cases::serve(1, FUEL, Freed::ByTheRun)?,
+        ["--cases", threads] => cases::serve(threads.parse()?, FUEL, Freed::ByTheRun)?,
+        ["--timed-cases", fuel] => cases::serve(1, fuel.parse()?, Freed::Afterwards)?,
         ["--repeat", model, inputs] => repeat::serve(model, inputs, 1)?,
         ["--repeat", model, inputs, threads] => repeat::serve(model, inputs, threads.parse()?)?,
         [model, inputs, outputs] => {
             let (model, inputs) = (std::fs::read(model)?, std::fs::read(inputs)?);
-            match run_case(model, &inputs, budget(1, FUEL))?.outcome {
+            match run_case(model, &inputs, budget(1, FUEL), Freed::ByTheRun)?.outcome {
                 Outcome::Completed(packed) => std::fs::write(outputs, packed)?,
                 Outcome::Failed(error) => {
                     eprintln!("{:?}: {error}", error.kind);
@@ -43,7 +44,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         }
         _ => {
             return Err(
-                "usage: run MODEL.onnx INPUTS OUTPUTS | --cases [THREADS [FUEL]] | --repeat MODEL.onnx INPUTS [THREADS] | --operators".into(),
+                "usage: run MODEL.onnx INPUTS OUTPUTS | --cases [THREADS] | --timed-cases FUEL | --repeat MODEL.onnx INPUTS [THREADS] | --operators".into(),
             );
         }
     }

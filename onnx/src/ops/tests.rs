@@ -80,6 +80,29 @@ fn error_messages_stay_short_for_long_input_lists() {
     }
 }
 
+/// What `benches/fuel.py` has found: work for each line or input, which the elements did not pay for.
+#[test]
+fn short_lines_and_empty_inputs_cost_fuel() {
+    const COUNT: usize = 1_000;
+    let last = || tensor(&[1], [-1_i64]);
+    let half = Tensor::new([0], Vec::<crate::f16>::new()).unwrap();
+    // The fuel for each of `COUNT` parts, at least.
+    for (case, inputs, least) in [
+        (node("Min"), vec![empty(&[0]); COUNT], 400),
+        (node("Sum"), vec![half; COUNT], 600),
+        (node("ReduceSum"), vec![ones(&[COUNT, 2]), last()], 8),
+        (node("ReduceSum"), vec![ones(&[COUNT, 2, 2]), tensor(&[1], [1_i64])], 30),
+        (node("ArgMin").int("axis", -1), vec![ones(&[COUNT, 1])], 10),
+        (node("GlobalMaxPool"), vec![ones(&[1, COUNT, 1])], 8),
+        (node("LRN").int("size", 1), vec![ones(&[1, COUNT, 1])], 80),
+        (node("Trilu"), vec![ones(&[COUNT, 1])], 8),
+        (node("ArrayFeatureExtractor").ml(), vec![ones(&[COUNT, 1]), tensor(&[1], [0_i64])], 6),
+    ] {
+        let fuel = case.fuel(inputs.into_iter().map(Some).collect());
+        assert!(fuel >= least * COUNT as u64, "{fuel} is less than {least} for each part");
+    }
+}
+
 #[test]
 fn rnn_accepts_an_input_size_of_zero() {
     let inputs = [empty(&[1, 1, 0]), empty(&[1, 1, 0]), ones(&[1, 1, 1])];

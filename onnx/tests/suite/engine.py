@@ -154,8 +154,9 @@ def unpack(packed):
 class Engine:
     """A running engine. One that dies is started again for the next case."""
 
-    def __init__(self, program, threads=1, patience=60.0, fuel=10**12):
-        self.command = [*([program] if isinstance(program, str) else program), "--cases", str(threads), str(fuel)]
+    def __init__(self, program, threads=1, patience=60.0, fuel=None):
+        mode = ["--timed-cases", str(fuel)] if fuel else ["--cases", str(threads)]
+        self.command = [*([program] if isinstance(program, str) else program), *mode]
         self.patience = patience
         self.process = None
 

@@ -38,6 +38,8 @@ pub(crate) const OPERATORS: &[Operator] =
             attribute("softmax_precision", Kind::Int),
         ])];
 
+/// Price of arranging the heads and planning both products, even without any score.
+const SETUP_MILLIFUEL: u64 = 2_000_000;
 /// Price per score of scaling, masking and the exponential.
 const SCORE_MILLIFUEL: u64 = 2_000;
 /// Price per score of the softcap.
@@ -181,6 +183,7 @@ fn weights(
     attention: &Attention<'_>,
 ) -> Result<(Tensor, Option<Tensor>)> {
     let (elements, keys) = (products.len(), dims[3]);
+    call.charge(1, SETUP_MILLIFUEL)?;
     call.charge(elements, SCORE_MILLIFUEL)?;
     call.charge(elements / keys.max(1), LINE_MILLIFUEL)?;
     if attention.softcap > 0.0 {

@@ -14,6 +14,8 @@ use crate::{Dtype, Tensor};
 
 /// Price of a row of broadcast tensors, besides its elements.
 const ROW_MILLIFUEL: u64 = 10_000;
+/// Price of each input after the second, for broadcasting it and for one more intermediate tensor.
+const EXTRA_INPUT_MILLIFUEL: u64 = 200_000;
 
 /// Splits an output of the shape `dims` into rows: contiguous ranges along which each of the two
 /// inputs has stride 1, or stride 0 if its element is repeated.
@@ -220,6 +222,7 @@ pub(crate) fn combine(
         let elements = call.reserve_output(&dims, to.unwrap_or(dtype))?;
         let extra_inputs = call.inputs.len().saturating_sub(2);
         if extra_inputs > 0 {
+            call.charge(extra_inputs, EXTRA_INPUT_MILLIFUEL)?;
             call.reserve_scratch(elements, dtype)?;
             call.charge(
                 elements.saturating_mul(extra_inputs),

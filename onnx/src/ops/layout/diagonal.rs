@@ -20,6 +20,9 @@ pub(crate) const OPERATORS: &[Operator] = &[
         .attributes(&[attribute("upper", Kind::Int)]),
 ];
 
+/// Price of finding the diagonal in a row.
+const ROW_MILLIFUEL: u64 = 4_000;
+
 fn eye_like(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let dtype = call.dtype("dtype")?.unwrap_or(input.dtype());
@@ -67,6 +70,7 @@ fn trilu(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             input.dims()
         )));
     };
+    call.charge(input.len() / columns.max(1), ROW_MILLIFUEL)?;
     let (dims, data) = input.into_parts();
     by_type!(data, any, elements => {
         let mut elements = unshared(elements);

@@ -28,6 +28,8 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
 
 /// Fuel price per column index that is checked, and per input row that is copied.
 const STEP_MILLIFUEL: u64 = 1_000;
+/// Price per selected element, which can be far from the one before.
+const SELECTED_MILLIFUEL: u64 = 3_000;
 
 /// Selects the columns (indices of the last axis) that the second input lists. A tensor with one
 /// axis counts as one row.
@@ -45,6 +47,7 @@ fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     dims.push(selected.len());
     let len = call.reserve_copies(&dims, input)?;
+    call.charge(len, SELECTED_MILLIFUEL)?;
     by_type!(input.data(), [F32 F64 I32 I64 String], elements => {
         let mut chosen = Vec::with_capacity(len);
         // If no column is selected, `len` is 0 and `take` skips all rows.

@@ -12,7 +12,8 @@ use crate::error::{Result, trap, unsupported};
 use crate::kernels::{fold, sum_of, vectorised};
 use crate::operator::{AttributeSpec, Kind, Operator, attribute, operator};
 use crate::ops::convolution::window::{Axis, Window, kernel_shape};
-use crate::shape::{strides, volume};
+use crate::ops::reduction::merged_axes::charge_folds;
+use crate::shape::{Lines, strides, volume};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
@@ -305,6 +306,7 @@ fn reduce_channels<T: Number>(
     let dims = [leading_dims, &vec![1; spatial.len()]].concat();
     let channels = call.reserve_output(&dims, T::DTYPE)?;
     let length = volume(spatial)?;
+    charge_folds(call, Lines { outer: channels, length, inner: 1 })?;
     let reduced = vectorised(
         #[inline(always)]
         || {

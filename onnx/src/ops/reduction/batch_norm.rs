@@ -140,6 +140,7 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let elements = call.reserve_output(dims, input.dtype())?;
     call.charge(elements.saturating_mul(size.min(channels)), SQUARE_MILLIFUEL)?;
     let inner = Lines::along(dims, 1).inner;
+    call.charge(elements / inner.max(1), CHANNEL_MILLIFUEL)?;
     // Reserve the sums of squares for one channel.
     call.reserve_scratch(inner.min(elements), input.dtype())?;
     let neighbours = (size.saturating_sub(1) / 2, size / 2);
@@ -151,6 +152,8 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Price of adding one square to a sum.
 const SQUARE_MILLIFUEL: u64 = 200;
+/// Price of allocating and combining the sums of one channel.
+const CHANNEL_MILLIFUEL: u64 = 40_000;
 
 /// Computes LRN on `[batch, channels, inner]`. Each sum covers the channel itself, `before`
 /// earlier channels and `after` later channels.

@@ -8,6 +8,17 @@ use crate::shape::{Lines, normalize_axis, strides, volume};
 
 use crate::ops::layout::view::copy_strided;
 
+/// Prices of combining the lanes of one contiguous line, and of one block of strided lines.
+const LINE_FOLD_MILLIFUEL: u64 = 4_000;
+const BLOCK_FOLD_MILLIFUEL: u64 = 15_000;
+
+/// Charges for what a reduction does besides reading elements, which is most of its work if lines are
+/// short. The price of the node covers the first line or block.
+pub(crate) fn charge_folds(call: &Call<'_>, lines: Lines) -> Result<()> {
+    let price = if lines.inner == 1 { LINE_FOLD_MILLIFUEL } else { BLOCK_FOLD_MILLIFUEL };
+    call.charge(lines.outer.min(lines.count()).saturating_sub(1), price)
+}
+
 /// Returns a flag for each axis of a tensor of `rank`: true (marked) if `axes` lists the axis.
 pub(crate) fn marked_axes(axes: &[i64], rank: usize) -> Result<Vec<bool>> {
     let mut marked = vec![false; rank];

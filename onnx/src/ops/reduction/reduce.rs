@@ -14,7 +14,7 @@ use crate::shape::Lines;
 use crate::tensor::{Data, Element, by_type};
 use crate::{Dtype, Tensor};
 
-use super::merged_axes::{marked_axes, merge_axes};
+use super::merged_axes::{charge_folds, marked_axes, merge_axes};
 use super::softmax::{LINE_MILLIFUEL, exponentiate_and_sum, largest};
 
 const INTEGERS: Types = Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]);
@@ -42,8 +42,12 @@ pub(crate) const OPERATORS: &[Operator] = &[
     axes_as_attribute("ReduceSumSquare", |call| call.run_widened(sum_square)),
     axes_as_input("ReduceSumSquare", |call| call.run_widened(sum_square)),
     // The standard lists integer types, too, but ONNX's `Log` is defined only for floats.
-    axes_as_attribute("ReduceLogSum", |call| call.run_widened(log_sum)).types(FLOATS),
-    axes_as_input("ReduceLogSum", |call| call.run_widened(log_sum)).types(FLOATS),
+    axes_as_attribute("ReduceLogSum", |call| call.run_widened(log_sum))
+        .types(FLOATS)
+        .millifuel_per_write(3_000),
+    axes_as_input("ReduceLogSum", |call| call.run_widened(log_sum))
+        .types(FLOATS)
+        .millifuel_per_write(3_000),
     axes_as_attribute("ReduceLogSumExp", |call| call.run_widened(log_sum_exp))
         .types(FLOATS)
         .millifuel_per_read(1_500)
@@ -214,6 +218,7 @@ fn reduce(call: &Call<'_>, f: impl FnOnce(&Data, Lines) -> Result<Data>) -> Resu
     let dims: Vec<usize> = dims.collect();
     call.reserve_output(&dims, input.dtype())?;
     let (input, lines) = merge_axes(call, input, &reduced)?;
+    charge_folds(call, lines)?;
     Ok(vec![Tensor::from_data(dims, f(input.data(), lines)?)?])
 }
 

@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 
+use super::merged_axes::charge_folds;
 use crate::call::{Call, to_i64, to_usize};
 use crate::convert::Number;
 use crate::dtype::NUMBERS;
@@ -65,6 +66,8 @@ fn arg_extremum(call: &mut Call<'_>, largest: bool) -> Result<Vec<Tensor>> {
         return Err(trap(format!("cannot reduce the empty axis {axis}")));
     }
     call.reserve_scratch(lines.scratch_elements(), input.dtype())?;
+    // Each line is searched by itself, as if it were contiguous.
+    charge_folds(call, Lines { outer: count, inner: 1, ..lines })?;
     let select_last = call.flag("select_last_index", false);
     let mut indices = Vec::with_capacity(count);
     by_type!(input.data(), numbers, elements => {
