@@ -46,6 +46,10 @@ need_python() {
         cannot_run "the pinned Python packages are missing; see .ci/run setup"
 }
 
+# The Python that has PyTorch and the model builder of onnxruntime-genai.
+builder_python() { LD_LIBRARY_PATH=$tools/builder/lib "$tools/builder/bin/python" "$@"; }
+need_builder() { [ -e "$tools/builder/pin" ] || cannot_run "the model builder is missing; see .ci/run setup"; }
+
 # What the machines of testnet/suite/operations are made of.
 need_machines() {
     [ "$(id -u)" = 0 ] || cannot_run "only root can make the machines"
