@@ -35,8 +35,8 @@ import official
 RATIO_MAX = 10
 # Limits of a case, which should end within some milliseconds.
 ELEMENTS, TEXT_BYTES, FUEL = 1 << 22, 1 << 22, 100_000_000
-# A case is repeated until it takes this long, so that the start of a run does not count.
-NANOSECONDS_MIN = 400_000
+# A case is repeated until it takes this many nanoseconds and fuel, so that the start of a run does not count.
+WORK_MIN = 400_000
 ANY_RUN_NANOSECONDS = 30_000_000
 # The engine never frees the image of a case.
 CASES_PER_PROCESS = 300
@@ -325,15 +325,15 @@ class Search:
         self.elites, self.deaths, self.tried, self.ran = {}, [], 0, 0
 
     def ratio(self, model, inputs, trips):
-        """Nanoseconds for a unit of fuel, and the nanoseconds of one trip."""
+        """Nanoseconds for a unit of fuel, and the less of both for one trip."""
         answer = self.engine.answer(model, inputs | {"fuzz.trips": np.array(trips)})
         if answer.state in ("died", "panicked"):
             raise ChildProcessError(answer.reason)
         if answer.state == "answered":
-            return answer.nanoseconds / answer.fuel, answer.nanoseconds / trips
+            return answer.nanoseconds / answer.fuel, min(answer.nanoseconds, answer.fuel) / trips
         # A failure cannot be repeated, so it counts only if it takes longer than any run may.
         is_late = answer.nanoseconds > ANY_RUN_NANOSECONDS
-        return is_late * answer.nanoseconds / answer.fuel if answer.fuel else 0, is_late * answer.nanoseconds
+        return answer.nanoseconds / max(answer.fuel, 1) if is_late else 0, answer.nanoseconds
 
     def offer(self, case):
         """Keeps a case if it is the slowest of its niche, by the fastest of three runs."""
@@ -348,11 +348,11 @@ class Search:
             return
         best = getattr(self.elites.get(case.niche()), "ratio", 0)
         try:
-            ratio, nanoseconds = self.ratio(model, inputs, 1)
+            ratio, each = self.ratio(model, inputs, 1)
             if not ratio:
                 return
             self.ran += 1
-            trips = math.ceil(NANOSECONDS_MIN / nanoseconds)
+            trips = math.ceil(WORK_MIN / each)
             case.ratio = ratio
             for _ in range(3):
                 if not case.ratio > best:

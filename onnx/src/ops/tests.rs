@@ -96,7 +96,8 @@ fn short_lines_and_empty_inputs_cost_fuel() {
         (node("GlobalMaxPool"), vec![ones(&[1, COUNT, 1])], 8),
         (node("LRN").int("size", 1), vec![ones(&[1, COUNT, 1])], 80),
         (node("Trilu"), vec![ones(&[COUNT, 1])], 8),
-        (node("ArrayFeatureExtractor").ml(), vec![ones(&[COUNT, 1]), tensor(&[1], [0_i64])], 6),
+        (node("ArrayFeatureExtractor").ml(), vec![ones(&[COUNT, 1]), tensor(&[1], [0_i64])], 12),
+        (node("Tanh"), vec![tensor(&[COUNT], vec![1.0_f64; COUNT])], 10),
     ] {
         let fuel = case.fuel(inputs.into_iter().map(Some).collect());
         assert!(fuel >= least * COUNT as u64, "{fuel} is less than {least} for each part");

@@ -11,6 +11,10 @@ use crate::{Buffer, Dtype, Tensor};
 
 /// Extra price per element of an indirect call, compared with a vectorised loop.
 const CALL_MILLIFUEL: u64 = 1_500;
+/// In f64, a function comes from `libm` and is not vectorised. Its extra price per element is a multiple of that in
+/// f32, up to a limit: the functions with the highest prices use `libm` for all types.
+const F64_FACTOR: u64 = 4;
+const F64_MILLIFUEL_MAX: u64 = 6_000;
 /// Number of elements processed at a time. A piece of this size stays in the L1 cache between being
 /// copied and being modified.
 pub(crate) const PIECE: usize = 4_096;
@@ -110,7 +114,11 @@ fn map_float_pieces(
 ) -> Result<Vec<Tensor>> {
     call.run_widened(|call| match take_input(call)? {
         (dims, Data::F32(elements)) => map_pieces(dims, elements, single),
-        (dims, Data::F64(elements)) => map_elements(dims, elements, double),
+        (dims, Data::F64(elements)) => {
+            let price = call.node.operator.millifuel_per_write * F64_FACTOR;
+            call.charge(elements.len(), price.min(F64_MILLIFUEL_MAX))?;
+            map_elements(dims, elements, double)
+        }
         (_, other) => Err(unsupported_type(other.dtype())),
     })
 }

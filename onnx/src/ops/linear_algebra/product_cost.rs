@@ -50,13 +50,14 @@ pub(crate) fn charge_products(
 ) -> Result<()> {
     let total = |lengths: &[usize]| lengths.iter().copied().fold(count, usize::saturating_mul);
     call.charge(count, PRODUCT_MILLIFUEL)?;
+    // Also without any row, the right operand may be copied.
+    call.charge(total(&[steps, columns]), PACK_MILLIFUEL)?;
     if dtype != Dtype::F32 {
         call.charge(total(&[rows, steps]), ROW_MILLIFUEL)?;
         return call.charge(total(&[rows, steps, columns]), PLAIN_MILLIFUEL);
     }
     call.charge(total(&[steps, padded_multiplications(rows, columns)]), MULTIPLY_MILLIFUEL)?;
     call.charge(total(&[rows, steps]), PACK_MILLIFUEL)?;
-    call.charge(total(&[steps, columns]), PACK_MILLIFUEL)?;
     call.charge(total(&[rows, columns.div_ceil(WRITE_CHUNK)]), WRITE_MILLIFUEL)
 }
 

@@ -29,7 +29,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
 /// Fuel price per column index that is checked, and per input row that is copied.
 const STEP_MILLIFUEL: u64 = 1_000;
 /// Price per selected element, which can be far from the one before.
-const SELECTED_MILLIFUEL: u64 = 3_000;
+const SELECTED_MILLIFUEL: u64 = 6_000;
 
 /// Selects the columns (indices of the last axis) that the second input lists. A tensor with one
 /// axis counts as one row.
