@@ -17,15 +17,14 @@ use testnet::clock;
 
 use super::honest::{HonestNet, timed_net};
 use super::honest_jobs::settle_during;
-use super::witness::{RESPONSE_TIME_MAX, get, head, p95, response_time};
+use super::witness::{MIN_RESPONSES, RESPONSE_TIME_MAX, get, head, p95, response_time};
 use crate::cli::number;
 use crate::client::{Client, JobFiles};
 use crate::flood::{Flooder, GROWTH_MIB_MAX, MemoryPeak, fill_listener};
 use crate::http::{connect_from, http_exchange};
 use crate::signing::{Signing, node_id_in};
 
-/// Responses that the witness measures during each attack, and the pause between them.
-const SAMPLES: usize = 40;
+/// Pause between the responses that the witness measures during an attack.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(25);
 /// Pause of the attackers, who share the processor with the nodes.
 const STEP_PAUSE: Duration = Duration::from_millis(50);
@@ -127,7 +126,7 @@ fn response_times_during(net: &HonestNet, attack: &Attack, subnet: &str) -> [Dur
             }
         });
         let mut times = [Vec::new(), Vec::new()];
-        for _ in 0..SAMPLES {
+        for _ in 0..MIN_RESPONSES {
             std::thread::sleep(SAMPLE_PAUSE);
             for (api, times) in apis.iter().zip(&mut times) {
                 times.push(response_time(api, WITNESS));

@@ -10,7 +10,7 @@ use super::honest::HonestNet;
 use crate::http::{connect_from, http_exchange};
 
 /// Minimum number of measured responses from each node.
-const MIN_RESPONSES: usize = 100;
+pub(super) const MIN_RESPONSES: usize = 100;
 /// Limit for the 95th percentile of the response time during an attack.
 pub(super) const RESPONSE_TIME_MAX: Duration = Duration::from_millis(300);
 
