@@ -27,7 +27,7 @@ TIMEOUT_SECONDS = 300
 
 def spin(net, fuel):
     options = ["--engine=probe", "--probe-attack=spin", f"--fuel-limit={fuel}", "--key=client-1"]
-    return net.json("job", "submit", *options)["id"]
+    return net.json("job", "submit", *options)["job"]
 
 
 def ended(net, job):

@@ -14,12 +14,12 @@ import argparse
 import io
 import json
 import pathlib
-import subprocess
 import sys
 import tempfile
 import time
 import zipfile
 
+import local_net
 import numpy as np
 import onnx
 import onnxruntime
@@ -32,7 +32,6 @@ from sklearn.datasets import load_digits
 from sklearn.ensemble import RandomForestClassifier
 from xgboost import XGBClassifier
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 TOLERANCE = 1e-4
 # Whisper's outputs reach 20, and its attention sums over 1,500 positions.
 SPEECH_TOLERANCE = 2e-3
@@ -189,7 +188,7 @@ def boosted(_):
 
 def quantised(_):
     """The digits example, quantised with onnxruntime's static quantiser."""
-    folder = ROOT / "examples/digits"
+    folder = local_net.ROOT / "examples/digits"
     samples = [np.load(path) for path in sorted(folder.glob("samples/*.npy"))]
     model = onnx.load(folder / "digits.onnx")
     name = model.graph.input[0].name
@@ -244,42 +243,34 @@ def differences(found, wanted, tolerance):
             yield f"{name}: differs by {np.abs(found[name] - array).max()}"
 
 
+def agrees(net, make, downloads):
+    """Runs one of `MODELS` as a job, and prints how it went."""
+    model, inputs, *chosen = make(downloads)
+    folder = net.folder / make.__name__
+    folder.mkdir()
+    start = time.monotonic()
+    found = run(net.palisade, folder, model, inputs, chosen)
+    seconds = time.monotonic() - start
+    size = (folder / "model.onnx").stat().st_size / 2**20
+    tolerance = SPEECH_TOLERANCE if make is speech_encoder else TOLERANCE
+    reasons = list(differences(found, expected(model, inputs, chosen), tolerance))
+    print(f"{make.__name__}: {size:.1f} MiB, {seconds:.1f} s, {'; '.join(reasons) or 'as onnxruntime'}", flush=True)
+    return not reasons
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("--only", default="")
     given = parser.parse_args()
-    program, wheels = given.palisade.resolve(), given.folder.resolve()
     wrong = 0
-    with tempfile.TemporaryDirectory() as work:
-
-        def palisade(*args):
-            command = [program, "--quiet", *args]
-            done = subprocess.run(command, cwd=work, capture_output=True, text=True)
-            if done.returncode:
-                raise SystemExit(f"{args[:2]}: exit {done.returncode}\n{done.stdout}{done.stderr}")
-
-        pathlib.Path(work, "net.toml").write_text(NET)
-        palisade("testnet", "up", "--detach", "-f", "net.toml")
-        try:
+    with tempfile.NamedTemporaryFile("w") as manifest:
+        print(NET, file=manifest, flush=True)
+        with local_net.running(given.palisade, "-f", manifest.name) as net:
             for make in MODELS:
-                if given.only not in make.__name__:
-                    continue
-                model, inputs, *chosen = make(wheels)
-                folder = pathlib.Path(work, make.__name__)
-                folder.mkdir()
-                start = time.monotonic()
-                found = run(palisade, folder, model, inputs, chosen)
-                seconds = time.monotonic() - start
-                size = (folder / "model.onnx").stat().st_size / 2**20
-                tolerance = SPEECH_TOLERANCE if make is speech_encoder else TOLERANCE
-                reasons = list(differences(found, expected(model, inputs, chosen), tolerance))
-                wrong += bool(reasons)
-                verdict = "; ".join(reasons) or "as onnxruntime"
-                print(f"{make.__name__}: {size:.1f} MiB, {seconds:.1f} s, {verdict}", flush=True)
-        finally:
-            palisade("testnet", "down")
+                if given.only in make.__name__:
+                    wrong += not agrees(net, make, given.folder.resolve())
     sys.exit(wrong > 0)
 
 

@@ -19,9 +19,8 @@ from palisade import Client, Model
 
 TOKENS = 16
 ROUNDS = 3
-JOBS = 24
-# Jobs at a time. Several share the cost of their blocks.
-PARALLEL = [1, 8]
+# The jobs of a round, by the number at a time. Several share the cost of their blocks; 16 is the client's default.
+PARALLEL = {1: 8, 16: 48}
 
 
 def inputs_of(session):
@@ -62,7 +61,7 @@ def measure(program, path):
             peer.append(session_ms(session, inputs))
             for parallel, times in seats.items():
                 before = net.cpu_seconds()
-                results = client.map(model, [inputs] * JOBS, parallel=parallel, fuel_limit=fuel)
+                results = client.map(model, [inputs] * PARALLEL[parallel], parallel=parallel, fuel_limit=fuel)
                 count = sum(len(result.receipt.validators) for result in results)
                 times.append(1_000 * (net.cpu_seconds() - before) / count)
         peer, seats = statistics.median(peer), [statistics.median(times) for times in seats.values()]

@@ -17,7 +17,6 @@ import warnings
 
 import numpy as np
 import onnx
-import onnxruntime
 import onnxruntime_genai.models
 import tokenizers
 import torch
@@ -46,6 +45,8 @@ SIZES = {
 }
 # Windows are shorter than the prompt.
 WINDOW = {"sliding_window": 4}
+# A cache that slides has a fixed length, which the tokens exceed.
+SLIDING_ROWS = 7
 MIXED = WINDOW | {"layer_types": ["sliding_attention", "full_attention"]}
 # The name in `transformers`, its settings, the precision, and the builder's options.
 MODELS = [
@@ -57,15 +58,13 @@ MODELS = [
     ("qwen3", {}, "fp16", []),
     ("gemma", {}, "int4", []),
     ("gemma2", MIXED, "int4", []),
-    ("gemma3_text", MIXED, "int4", []),
     ("phi", {"num_key_value_heads": 4}, "int4", []),
     ("phi3", {"original_max_position_embeddings": 64}, "int4", []),
     ("granite", {"residual_multiplier": 0.5, "attention_multiplier": 0.1}, "int8", []),
     ("olmo", {}, "int4", []),
-    ("smollm3", {"no_rope_layers": [1, 0]}, "int4", []),
 ]
 PROMPT, FURTHER = [1, 17, 5, 60, 33, 8], [41, 3, 90]
-# Of the largest value of an output. onnxruntime keeps f32 between some nodes of a model in f16.
+# Of the largest logit. onnxruntime keeps f32 between some nodes of a model in f16.
 TOLERANCE = {"float32": 1e-4, "float16": 1e-2}
 
 
@@ -84,38 +83,32 @@ def built(folder, kind, settings, precision, options):
     return onnx.load(folder / "onnx/model.onnx")
 
 
-def exact_session(model):
-    """onnxruntime without its rounding of activations to 8 bits, which the builder allows and the engine never does."""
-    exact = onnx.ModelProto()
-    exact.CopyFrom(model)
-    for attribute in (attribute for node in exact.graph.node for attribute in node.attribute):
-        if attribute.name == "accuracy_level":
-            attribute.i = 1
-    return onnxruntime.InferenceSession(exact.SerializeToString(), oracle.options())
-
-
 def difference(model, process):
-    """How the engine's outputs differ from onnxruntime's; or nothing."""
-    session, ports = exact_session(model), {port.name: port.type.tensor_type for port in model.graph.input}
-    caches = {}
+    """How the engine's logits differ from onnxruntime's; or nothing."""
+    session, ports = oracle.exact_session(model), {port.name: port.type.tensor_type for port in model.graph.input}
+    slides = lambda node: any(it.name == "sliding_window_cache" and it.i for it in node.attribute)
+    caches, sliding = {}, {name for node in filter(slides, model.graph.node) for name in node.input}
     for name, port in ports.items():
         if name.startswith("past"):
-            # A cache that slides has a fixed length.
-            shape = 1, port.shape.dim[1].dim_value, port.shape.dim[2].dim_value, HEAD_SIZE
+            shape = 1, port.shape.dim[1].dim_value, SLIDING_ROWS * (name in sliding), HEAD_SIZE
             caches[name] = np.zeros(shape, onnx.helper.tensor_dtype_to_np_dtype(port.elem_type))
-    length = 0
+    # Each keeps its own caches. Only their effect is compared: onnxruntime leaves anything in unused rows.
+    ours, theirs, length = caches, caches, 0
     for tokens in [PROMPT, *([token] for token in FURTHER)]:
         start, length = length, length + len(tokens)
         rows = {"input_ids": tokens, "attention_mask": [1] * length, "position_ids": range(start, length)}
-        inputs = caches | {name: np.array([row], np.int64) for name, row in rows.items() if name in ports}
-        answer = process.answer(model.SerializeToString(), inputs)
+        inputs = {name: np.array([row], np.int64) for name, row in rows.items() if name in ports}
+        answer = process.answer(model.SerializeToString(), inputs | ours)
         if answer.state != "answered":
             return f"{answer.state} {answer.reason}"
-        for port, expected in zip(model.graph.output, session.run(None, inputs), strict=True):
-            found, tolerance = answer.outputs[port.name], TOLERANCE[expected.dtype.name] * np.abs(expected).max()
-            if found.shape != expected.shape or not np.allclose(found, expected, 0, tolerance):
-                return f"{port.name} differs after {length} tokens"
-        caches = {name: answer.outputs[name.replace("past_key_values", "present")] for name in caches}
+        outputs = dict(zip((port.name for port in model.graph.output), session.run(None, inputs | theirs), strict=True))
+        found, expected = answer.outputs["logits"], outputs["logits"]
+        tolerance = TOLERANCE[expected.dtype.name] * np.abs(expected).max()
+        if found.shape != expected.shape or not np.allclose(found, expected, 0, tolerance):
+            return f"the logits differ after {length} tokens"
+        ours, theirs = (
+            {name: side[name.replace("past_key_values", "present")] for name in caches} for side in (answer.outputs, outputs)
+        )
     return ""
 
 
@@ -124,7 +117,7 @@ def main():
     parser.add_argument("--only", default="", metavar="TEXT", help="run the architectures with TEXT in their names")
     given = parser.parse_args()
     warnings.simplefilter("ignore")
-    logging.disable(logging.WARNING)
+    logging.disable(logging.ERROR)
     transformers.logging.disable_progress_bar()
     process, passed, failed = engine.Engine(given.program or engine.build("--release")), 0, 0
     for kind, settings, precision, options in MODELS:

@@ -22,6 +22,21 @@ def options():
     return options
 
 
+def exact_session(model):
+    """A session that does not round the activations of `MatMulNBits` to 8 bits, which the engine never does."""
+    exact = onnx.ModelProto()
+    exact.CopyFrom(model)
+    # The model builder declares wrong shapes for some values, by which onnxruntime would share their memory.
+    del exact.graph.value_info[:]
+    graphs = [exact.graph]
+    for graph in graphs:
+        for attribute in (attribute for node in graph.node for attribute in node.attribute):
+            graphs += [attribute.g] * attribute.HasField("g")
+            if attribute.name == "accuracy_level":
+                attribute.i = 1
+    return onnxruntime.InferenceSession(exact.SerializeToString(), options())
+
+
 class Onnxruntime:
     """Runs nodes one by one, without any optimisation; sessions are kept for nodes of the same kind."""
 
