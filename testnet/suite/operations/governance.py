@@ -40,6 +40,11 @@ def metric(host, name):
     return float(re.search(f"(?m)^{name} (.*)", host.must("curl -s localhost:9464/metrics"))[1])
 
 
+def metric_becomes(host, name, value):
+    """Actors set their metrics after the API shows the block."""
+    wait(f"{name} {value}", lambda: metric(host, name) == value)
+
+
 def installed(host):
     return host.must("sha256sum /usr/local/bin/palisade")[:64]
 
@@ -50,12 +55,17 @@ def stops(host):
     return [json.loads(line)["detail"] for line in lines]
 
 
+def settled(host, job):
+    """The record of a job, once it has been paid."""
+    return wait("the payment", lambda: (record := get(host, f"/v1/jobs/{job}"))["state"] == "settled" and record)
+
+
 def decide(proposer, voters):
     """Submits the proposal that the proposer has written, and votes it through."""
     proposer.follow("governing", "Submit it")
     number = get(proposer.host, "/v1/proposals")["proposals"][0]["id"]
+    metric_becomes(proposer.host, "palisade_governance_proposals_to_vote", 1)
     assert f"palisade gov show {number}" in proposer.host.must("palisade status")
-    assert metric(proposer.host, "palisade_governance_proposals_to_vote") == 1
     each(voters, lambda it: get(it.host, f"/v1/proposals/{number}"))
     each(voters, lambda it: it.follow("governing", "Vote", PROPOSAL=number))
     state = lambda host: get(host, f"/v1/proposals/{number}")["state"]
@@ -84,7 +94,7 @@ def a_parameter_changes(ada, bob, cyd, _):
     def cost():
         job = ada.host.ask(f"{JOB} --watch")["job"]
         ada.host.must(f"palisade {WALLET} receipt fetch {job} --to {job}.receipt")
-        return int(get(ada.host, f"/v1/jobs/{job}")["cost"])
+        return int(settled(ada.host, job)["cost"])
 
     before = cost()
     ada.follow("governing", "Write a proposal")
@@ -102,7 +112,7 @@ def the_guardian_pauses(ada, *others):
     assert not pause()
     ada.guardian.gov.pause()
     each(others, lambda it: it.host.must("palisade drain --off"))
-    assert metric(ada.host, "palisade_governance_paused") == 1
+    metric_becomes(ada.host, "palisade_governance_paused", 1)
     assert "job.paused" in ada.host.run(f"palisade {JOB}").stderr
     before = balance(ada.host, ada.variables["CLIENT"])
     ada.host.ask(f"{WALLET} job cancel {job}")
@@ -113,11 +123,17 @@ def the_guardian_pauses(ada, *others):
 
 def a_faulty_engine_costs_its_delegators_nothing(ada, bob, cyd, dan):
     held = lambda: validators(ada.host)["dan"]["held_slashes"]
+
+    def slashes_after_a_job():
+        # This limit triggers the fault of that release. The others outvote it.
+        settled(ada.host, ada.host.ask(f"{JOB} --fuel-limit 73000000 --watch")["job"])
+        return held()
+
     dan.run_release(NEXT)
-    # This limit triggers the fault of that release. The others outvote it.
-    (slash,) = wait("the verdict", lambda: ada.host.ask(f"{JOB} --fuel-limit 73000000 --watch") and held())
-    assert slash["amount"] == str(530 * PAL) and "check.held_slash" in book.failing(dan.host)
-    assert metric(ada.host, "palisade_slashing_held") == 1
+    (slash,) = wait("the verdict", slashes_after_a_job)
+    assert slash["amount"] == str(530 * PAL)
+    wait("the warning", lambda: "check.held_slash" in book.failing(dan.host))
+    metric_becomes(ada.host, "palisade_slashing_held", 1)
     assert "wrong result" in dan.follow("engine-fault", "1. Contain it", JOB=slash["job"])
     dan.follow("engine-fault", "2. Remove the cause")
     ada.follow("engine-fault", "3. Cancel the slash")
@@ -140,7 +156,8 @@ def upgrade(ada, bob, cyd, dan):
     assert "upgrade.wrong_binary" in bob.host.type("palisade upgrade prepare palisade", code=5)
     each([ada, bob, dan], lambda it: it.follow("upgrades", "2. Prepare"))
     bob.host.must("echo tampered >> /usr/local/bin/palisade.next")
-    assert [metric(it.host, "palisade_upgrade_unprepared") for it in (ada, bob, cyd)] == [0, 1, 0]
+    for operator, is_unprepared in [(ada, 0), (bob, 1), (cyd, 0)]:
+        metric_becomes(operator.host, "palisade_upgrade_unprepared", is_unprepared)
     for command in ("status", "doctor"):
         assert "not prepared" in bob.host.run(f"palisade {command}").stdout
     ada.host.must("systemctl restart palisade")
