@@ -73,7 +73,7 @@ fn a_constant_that_many_subgraphs_capture_is_stored_once() {
 #[test]
 fn weights_that_many_nodes_share_are_packed_once() {
     let mut graph = graph();
-    graph.initializer = vec![constant("w", &[512, 512], &vec![1.0; 1 << 18])];
+    graph.initializer.push(constant("w", &[512, 512], &vec![1.0; 1 << 18]));
     graph.node.extend((0..20).map(|at| node("MatMul", &["x", "w"], &[&format!("product{at}")])));
     let length = image_of(graph).len();
     assert!(length < (1 << 20) + 20_000, "{length}");
