@@ -121,7 +121,9 @@ impl Client {
     }
 
     pub(crate) fn get(&self, path: &str) -> ApiResponse {
-        read_response(self.agent.get(format!("{}{path}", self.api)).call().unwrap())
+        let call = || self.agent.get(format!("{}{path}", self.api)).call();
+        // A full listener may close an idle connection just as it is used again (RFC 9112, section 9.3.1).
+        read_response(call().or_else(|_| call()).unwrap())
     }
 
     pub(crate) fn height(&self) -> u64 {
