@@ -34,7 +34,8 @@ use crate::server::transport::connections::ConnectionHandle;
 /// An idle stream gets a comment line this often, so that proxies keep the connection open.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Size at which a part of the response is complete. The next is made when the client has read it.
-const PART_BYTES: usize = 8 << 10;
+/// A request on the same worker can wait for one part of every stream that catches up.
+const PART_BYTES: usize = 1 << 10;
 /// Number of blocks whose frames are cached. Streams that keep up read only the newest.
 const CACHED_BLOCKS: usize = 4;
 
