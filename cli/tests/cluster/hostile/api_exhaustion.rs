@@ -17,7 +17,7 @@ use testnet::clock;
 
 use super::honest::{HonestNet, timed_net};
 use super::honest_jobs::settle_during;
-use super::witness::{get, head, p95, response_time};
+use super::witness::{RESPONSE_TIME_MAX, get, head, p95, response_time};
 use crate::cli::number;
 use crate::client::{Client, JobFiles};
 use crate::flood::{Flooder, GROWTH_MIB_MAX, MemoryPeak, fill_listener};
@@ -27,9 +27,6 @@ use crate::signing::{Signing, node_id_in};
 /// Responses that the witness measures during each attack, and the pause between them.
 const SAMPLES: usize = 40;
 const SAMPLE_PAUSE: Duration = Duration::from_millis(25);
-/// Limit for the 95th percentile of the witness. A response waits for one turn of each attacker's connection. In
-/// an unoptimised build that takes up to half a second while event streams replay the jobs of this test.
-const RESPONSE_TIME_MAX: Duration = Duration::from_secs(1);
 /// Pause of the attackers, who share the processor with the nodes.
 const STEP_PAUSE: Duration = Duration::from_millis(50);
 const WITNESS: &str = "127.4.20.1";

@@ -12,7 +12,7 @@ use crate::http::{connect_from, http_exchange};
 /// Minimum number of measured responses from each node.
 const MIN_RESPONSES: usize = 100;
 /// Limit for the 95th percentile of the response time during an attack.
-const RESPONSE_TIME_MAX: Duration = Duration::from_millis(300);
+pub(super) const RESPONSE_TIME_MAX: Duration = Duration::from_millis(300);
 
 /// Runs `attack` against the first validator. Meanwhile the witness, at the IP address
 /// `witness_ip`, polls the status of that node and of one that is not attacked. Checks the response
