@@ -123,7 +123,11 @@ impl Client {
     pub(crate) fn get(&self, path: &str) -> ApiResponse {
         let call = || self.agent.get(format!("{}{path}", self.api)).call();
         // A full listener may close an idle connection just as it is used again (RFC 9112, section 9.3.1).
-        read_response(call().or_else(|_| call()).unwrap())
+        let response = match call() {
+            Err(ureq::Error::Io(_)) => call(),
+            response => response,
+        };
+        read_response(response.unwrap())
     }
 
     pub(crate) fn height(&self) -> u64 {
