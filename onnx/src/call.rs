@@ -58,6 +58,7 @@ impl Call<'_> {
     pub(crate) fn ints(&self, at: usize) -> Result<Vec<i64>> {
         let input = self.input(at)?;
         self.reserve_scratch(input.len(), Dtype::I64)?;
+        self.charge(input.len(), LISTED_MILLIFUEL)?;
         by_type!(input.data(), [I64 I32], elements => {
             Ok(elements.iter().map(|element| element.to_i64()).collect())
         })
@@ -287,6 +288,8 @@ const NODE_MILLIFUEL: u64 = 200 * crate::budget::MILLIFUEL;
 const INPUT_MILLIFUEL: u64 = 20 * crate::budget::MILLIFUEL;
 /// Price of each output after the first, even one without a name or elements.
 const OUTPUT_MILLIFUEL: u64 = 100 * crate::budget::MILLIFUEL;
+/// Price of copying an integer of a list, and of the check that every operator makes of it.
+const LISTED_MILLIFUEL: u64 = 1_000;
 
 /// Price of allocating a string.
 pub(crate) const TEXT_MILLIFUEL: u64 = 30_000;

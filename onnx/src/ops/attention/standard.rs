@@ -14,7 +14,7 @@ use crate::math::Real;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::layout::view;
 use crate::ops::linear_algebra::contraction::{View, product};
-use crate::ops::reduction::softmax::{LINE_MILLIFUEL, largest, softmax_beside};
+use crate::ops::reduction::softmax::{LINE_MILLIFUEL, charge_exponentials, largest, softmax_beside};
 use crate::shape::{broadcast, broadcast_strides};
 use crate::tensor::{by_type, unshared};
 use crate::{Data, Tensor};
@@ -185,6 +185,7 @@ fn weights(
     let (elements, keys) = (products.len(), dims[3]);
     call.charge(1, SETUP_MILLIFUEL)?;
     call.charge(elements, SCORE_MILLIFUEL)?;
+    charge_exponentials(call, products.dtype(), elements)?;
     call.charge(elements / keys.max(1), LINE_MILLIFUEL)?;
     if attention.softcap > 0.0 {
         call.charge(elements, CAP_MILLIFUEL)?;

@@ -19,9 +19,9 @@ pub(crate) const OPERATORS: &[Operator] = &[
     operator("Tanh", |call| map_floats(call, math::tanh, libm::tanh)).millifuel_per_write(900),
     operator("Erf", erf).since(9).until(12).types(NUMBERS).millifuel_per_write(1_200),
     operator("Erf", erf).since(13).millifuel_per_write(1_200),
-    libm_operator("Sin", |call| map_in_f64(call, libm::sin)),
-    libm_operator("Cos", |call| map_in_f64(call, libm::cos)),
-    libm_operator("Tan", |call| map_in_f64(call, libm::tan)),
+    periodic("Sin", |call| map_in_f64(call, libm::sin)),
+    periodic("Cos", |call| map_in_f64(call, libm::cos)),
+    periodic("Tan", |call| map_in_f64(call, libm::tan)),
     libm_operator("Asin", |call| map_in_f64(call, libm::asin)),
     libm_operator("Acos", |call| map_in_f64(call, libm::acos)),
     libm_operator("Atan", |call| map_in_f64(call, libm::atan)),
@@ -36,6 +36,11 @@ pub(crate) const OPERATORS: &[Operator] = &[
 
 const fn libm_operator(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run).millifuel_per_write(20_000)
+}
+
+/// The price covers huge arguments, which take many times as long to reduce to one period.
+const fn periodic(name: &'static str, run: OperatorFn) -> Operator {
+    operator(name, run).millifuel_per_write(45_000)
 }
 
 /// Applies `f` to each element in f64, and rounds the result once to the input's type.

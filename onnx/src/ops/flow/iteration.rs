@@ -16,6 +16,9 @@ use crate::{Data, Dim, Dtype, Element, Tensor, ValueInfo};
 /// matters because a loop can collect many tiny tensors.
 const TENSOR_BYTES: u64 = Dtype::Sequence.width() as u64;
 
+/// Slices are copied as runs of contiguous elements. This is the price of each run after a slice's first.
+pub(super) const RUN_MILLIFUEL: u64 = 4_000;
+
 /// The axis along which a scan input is sliced or a scan output is stacked.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ScanAxis {
@@ -126,6 +129,8 @@ pub(crate) fn stack(
     dims.insert(axis, parts.len());
     let elements = volume(&dims)? as u64;
     budget.charge(elements, millifuel)?;
+    let runs = outer.min(first.len()).saturating_sub(1).saturating_mul(parts.len());
+    budget.charge(runs as u64, RUN_MILLIFUEL)?;
     let bytes: u64 = parts.iter().map(Tensor::bytes).sum();
     budget.allocate(bytes)?;
     if first.dtype() == Dtype::String {

@@ -7,7 +7,7 @@
 use std::mem::take;
 use std::sync::Arc;
 
-use super::iteration::{Iterations, ScanAxis};
+use super::iteration::{Iterations, RUN_MILLIFUEL, ScanAxis};
 use crate::attributes::Attributes;
 use crate::call::{Call, to_i64, to_usize};
 use crate::dtype::{ANY, Types};
@@ -47,9 +47,6 @@ pub(crate) const OPERATORS: &[Operator] = &[
         ])
         .prepare(prepare_plan),
 ];
-
-/// A slice is copied as runs of contiguous elements. This is the price of each run after the first.
-const RUN_MILLIFUEL: u64 = 4_000;
 
 /// The attributes of a node, checked at load time and with defaults filled in.
 struct Plan {

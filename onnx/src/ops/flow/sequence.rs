@@ -131,6 +131,9 @@ fn check_body(node: &Node) -> Result<Prepared> {
     Ok(None)
 }
 
+/// Price of taking a tensor from a sequence for the body, or of adding one of its results to a sequence.
+const PASS_MILLIFUEL: u64 = 50_000;
+
 /// `SequenceMap`: runs the body once for each index of the first sequence, on the tensor at that index of every
 /// sequence. Inputs that are plain tensors are passed unchanged to every iteration.
 fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -138,6 +141,8 @@ fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let length = call.input(0)?.len();
     let mut outputs = vec![Vec::new(); call.node.outputs.len()];
     call.reserve_output(&[length, outputs.len()], Dtype::Sequence)?;
+    let passed = call.inputs.len().saturating_add(outputs.len());
+    call.charge(length.saturating_mul(passed), PASS_MILLIFUEL)?;
     for output in &mut outputs {
         output.reserve_exact(length);
     }

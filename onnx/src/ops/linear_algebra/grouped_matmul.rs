@@ -1,7 +1,7 @@
 //! `GroupedMatMul`: multiplies each input row by the matrices that an index tensor chooses for it,
 //! as in a mixture-of-experts layer. A choice is one pair of a row and a matrix.
 
-use super::product_cost::reserve_products;
+use super::product_cost::{charge_transposed, reserve_products};
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, trap};
@@ -55,7 +55,11 @@ fn run(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     call.charge(copied, COPY_MILLIFUEL)?;
     call.reserve_scratch(copied, input.dtype())?;
     for group in groups() {
-        reserve_products(call, input.dtype(), 1, [group.len(), inner, columns])?;
+        let sizes = [group.len(), inner, columns];
+        reserve_products(call, input.dtype(), 1, sizes)?;
+        if transposed {
+            charge_transposed(call, input.dtype(), 1, sizes)?;
+        }
     }
     by_type!(input.data(), [F32 F64], input => {
         let bias = bias.map(Tensor::elements).transpose()?;

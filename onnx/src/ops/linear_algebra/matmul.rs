@@ -17,7 +17,7 @@ use crate::shape::{Lines, Run, broadcast, broadcast_strides, strides, volume, wa
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
-use super::product_cost::reserve_products;
+use super::product_cost::{charge_transposed, reserve_products};
 
 const TYPES: Types = FLOATS.union(Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]));
 
@@ -232,6 +232,9 @@ fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     // An empty output may have a huge `count`, but needs no products.
     let count = count.min(elements);
     reserve_products(call, left.dtype(), count, [rows, inner, columns])?;
+    if right_transposed && packed.is_none() {
+        charge_transposed(call, left.dtype(), count, [rows, inner, columns])?;
+    }
     let threads = call.budget().threads();
     let product_len = rows.saturating_mul(columns).max(1);
     if let Some(packed) = packed {

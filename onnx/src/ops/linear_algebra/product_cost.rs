@@ -29,6 +29,10 @@ const DEQUANTIZE_MILLIFUEL: u64 = 60;
 const PLAIN_MILLIFUEL: u64 = 150;
 const ROW_MILLIFUEL: u64 = 5_000;
 
+/// Further price of a multiplication without a packed kernel if the right operand is transposed: each may
+/// read another cache line.
+const STRIDED_MILLIFUEL: u64 = 1_500;
+
 /// The smallest number of adjacent windows to which the kernel applies a sliding filter at once.
 const BLOCK: usize = 16;
 /// Price of starting one block of windows.
@@ -76,6 +80,21 @@ pub(crate) fn reserve_products(
         call.reserve_list::<&[f32]>(rows)?;
     }
     charge_products(call, dtype, count, [rows, steps, columns])
+}
+
+/// Charges, in addition to [`charge_products`], for reading a right operand that is transposed and not packed.
+pub(crate) fn charge_transposed(
+    call: &Call<'_>,
+    dtype: Dtype,
+    count: usize,
+    [rows, steps, columns]: [usize; 3],
+) -> Result<()> {
+    let steps = count.saturating_mul(steps);
+    match dtype {
+        // Whole panels are transposed, including their padding.
+        Dtype::F32 => call.charge(steps.saturating_mul(columns.max(BLOCK)), PACK_MILLIFUEL),
+        _ => call.charge(steps.saturating_mul(rows).saturating_mul(columns), STRIDED_MILLIFUEL),
+    }
 }
 
 /// As [`reserve_products`], for one product with blockwise quantised weights.

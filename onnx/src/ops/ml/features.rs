@@ -30,7 +30,8 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
     operator("Binarizer", binarize)
         .ml()
         .types(NUMBERS)
-        .attributes(&[attribute("threshold", Kind::Float)]),
+        .attributes(&[attribute("threshold", Kind::Float)])
+        .millifuel_per_write(1_500),
 ];
 
 /// Computes `(x - offset) · scale`. Each attribute has one value for all features or one per

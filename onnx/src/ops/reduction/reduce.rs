@@ -15,7 +15,7 @@ use crate::tensor::{Data, Element, by_type};
 use crate::{Dtype, Tensor};
 
 use super::merged_axes::{charge_folds, marked_axes, merge_axes};
-use super::softmax::{LINE_MILLIFUEL, exponentiate_and_sum, largest};
+use super::softmax::{LINE_MILLIFUEL, charge_exponentials, exponentiate_and_sum, largest};
 
 const INTEGERS: Types = Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]);
 const BYTES: Types = Types::of(&[Dtype::I8, Dtype::U8]);
@@ -44,10 +44,10 @@ pub(crate) const OPERATORS: &[Operator] = &[
     // The standard lists integer types, too, but ONNX's `Log` is defined only for floats.
     axes_as_attribute("ReduceLogSum", |call| call.run_widened(log_sum))
         .types(FLOATS)
-        .millifuel_per_write(3_000),
+        .millifuel_per_write(6_000),
     axes_as_input("ReduceLogSum", |call| call.run_widened(log_sum))
         .types(FLOATS)
-        .millifuel_per_write(3_000),
+        .millifuel_per_write(6_000),
     axes_as_attribute("ReduceLogSumExp", |call| call.run_widened(log_sum_exp))
         .types(FLOATS)
         .millifuel_per_read(1_500)
@@ -198,6 +198,7 @@ fn log_sum_exp(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     reduce(call, |data, lines| {
         call.reserve_scratch(lines.scratch_elements().saturating_add(lines.length), data.dtype())?;
         call.charge(lines.count(), LINE_MILLIFUEL)?;
+        charge_exponentials(call, data.dtype(), lines.count().saturating_mul(lines.length))?;
         by_type!(data, [F32 F64], elements => log_sum_exp(elements, lines))
     })
 }

@@ -1,7 +1,6 @@
 //! `Softmax`, `LogSoftmax` and `Hardmax`. Each transforms the lines of its input independently. A
 //! line is the elements whose indices differ only along `axis` (see [`Lines`]).
 
-use crate::Tensor;
 use crate::call::Call;
 use crate::error::{Result, unsupported_type};
 use crate::kernels::{change_lines, fold, sum_of, vectorised};
@@ -9,6 +8,7 @@ use crate::math::Real;
 use crate::operator::{AttributeSpec, Kind, Operator, OperatorFn, attribute, operator};
 use crate::shape::{Lines, normalize_axis};
 use crate::tensor::{Data, unshared};
+use crate::{Dtype, Tensor};
 
 use super::top_k::arg_max;
 
@@ -26,6 +26,14 @@ pub(crate) const OPERATORS: &[Operator] = &[
 
 /// Fixed price of normalising or reducing one line, in thousandths of a unit of fuel.
 pub(crate) const LINE_MILLIFUEL: u64 = 40_000;
+
+/// Further price of an exponential in f64, which is not vectorised.
+const F64_EXP_MILLIFUEL: u64 = 5_000;
+
+/// Charges for calling [`exponentiate_and_sum`] on `count` elements, beyond the price in f32.
+pub(crate) fn charge_exponentials(call: &Call<'_>, dtype: Dtype, count: usize) -> Result<()> {
+    call.charge(count, if dtype == Dtype::F64 { F64_EXP_MILLIFUEL } else { 0 })
+}
 
 const fn along_axis(name: &'static str, run: OperatorFn) -> Operator {
     const ATTRIBUTES: &[AttributeSpec] = &[attribute("axis", Kind::Int)];
@@ -57,6 +65,7 @@ fn change_lines_of_opset(
     let lines = lines(call, opset, input.dims())?;
     call.reserve_output(input.dims(), input.dtype())?;
     call.charge(lines.count(), LINE_MILLIFUEL)?;
+    charge_exponentials(call, input.dtype(), input.len())?;
     // The extra `lines.length` elements are for the copy of a line that `log_softmax` makes.
     call.reserve_scratch(lines.scratch_elements().saturating_add(lines.length), input.dtype())?;
     let (dims, data) = input.into_parts();

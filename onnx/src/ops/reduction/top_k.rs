@@ -48,7 +48,7 @@ const fn arg_operator(name: &'static str, run: OperatorFn) -> Operator {
         .types(NUMBERS)
         .attributes(ATTRIBUTES)
         .millifuel_per_read(700)
-        .millifuel_per_write(1_000)
+        .millifuel_per_write(10_000)
 }
 
 /// `ArgMax` if `largest`, else `ArgMin`: the index of the largest or smallest element of each line.
