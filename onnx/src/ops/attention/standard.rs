@@ -14,7 +14,9 @@ use crate::math::Real;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::layout::view;
 use crate::ops::linear_algebra::contraction::{View, product};
-use crate::ops::reduction::softmax::{LINE_MILLIFUEL, charge_exponentials, largest, softmax_beside};
+use crate::ops::reduction::softmax::{
+    LINE_MILLIFUEL, charge_exponentials, largest, softmax_beside,
+};
 use crate::shape::{broadcast, broadcast_strides};
 use crate::tensor::{by_type, unshared};
 use crate::{Data, Tensor};
