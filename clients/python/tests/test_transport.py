@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import socket
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from fake_node import IMAGE, MODEL, FakeNode, Request
 from palisade import (
     Client,
     PalisadeError,
+    UnavailableError,
 )
 from palisade.transport import Transport
 
@@ -23,6 +29,25 @@ def test_more_slowly_is_obeyed(node: FakeNode, client: Client) -> None:
     node.replaced["POST /v1/tx"] = busy
     client.run(MODEL, IMAGE)
     assert (node.seen.count("POST /v1/tx"), len(node.jobs)) == (3, 1)
+
+
+def test_a_request_that_is_read_slowly_is_given_up() -> None:
+    """Each part is read in time for the socket; the whole would take a minute."""
+
+    def sip() -> None:
+        with server.accept()[0] as accepted:
+            while accepted.recv(1 << 20) and not ended.wait(0.1):
+                pass
+
+    ended = threading.Event()
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as threads:
+        threads.submit(sip)
+        transport = Transport(f"http://127.0.0.1:{server.getsockname()[1]}")
+        start = time.monotonic()
+        with pytest.raises(UnavailableError, match="timed out"):
+            transport.exchange("PUT", "/v1/blobs/0", bytes(600 << 20), seconds=1)
+        ended.set()
+    assert time.monotonic() < start + 30
 
 
 def test_a_request_is_signed_again_for_a_restarted_node(node: FakeNode, client: Client) -> None:

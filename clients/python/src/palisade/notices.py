@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import http.client
 import os
+import socket
 import threading
 import time
 from collections.abc import Collection
@@ -15,7 +16,7 @@ from contextlib import suppress
 from palisade.errors import PalisadeError
 from palisade.protocol.documents import read_json
 from palisade.protocol.encoding import MalformedError
-from palisade.transport import Transport, shut_down
+from palisade.transport import Transport
 
 # The node sends a comment every 15 seconds.
 _SILENCE_SECONDS = 45
@@ -37,7 +38,7 @@ class Notices:
         self._is_open, self._used, self._process = True, time.monotonic(), os.getpid()
         connection = transport.connect(_ANSWER_SECONDS)
         self._socket = connection.sock
-        watchdog = threading.Timer(_ANSWER_SECONDS, shut_down, [self._socket])
+        watchdog = threading.Timer(_ANSWER_SECONDS, _shut_down, [self._socket])
         watchdog.daemon = True
         watchdog.start()
         try:
@@ -70,7 +71,7 @@ class Notices:
 
     def close(self) -> None:
         if self._process == os.getpid():
-            shut_down(self._socket)
+            _shut_down(self._socket)
 
     def _read(
         self, connection: http.client.HTTPConnection, answer: http.client.HTTPResponse
@@ -95,3 +96,10 @@ class Notices:
             if len(self._decided) > _NOTICES_MAX:
                 del self._decided[next(iter(self._decided))]
             self._changed.notify_all()
+
+
+def _shut_down(opened: socket.socket) -> None:
+    """Ends the reads of another thread."""
+    with suppress(OSError):
+        # Of the plain socket: that of TLS would change under the thread that reads.
+        socket.socket.shutdown(opened, socket.SHUT_RDWR)

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import contextlib
 import http.client
 import json
 import os
 import re
 import selectors
-import socket
 import ssl
-import threading
 import time
 import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from palisade.deadline import Deadline
 from palisade.errors import TRY_AGAIN, PalisadeError, UnavailableError, UnprovenError, problem
 from palisade.protocol.documents import read_json
 from palisade.protocol.encoding import MalformedError
@@ -162,33 +160,26 @@ class Transport:
         """Returns the status, the seconds of Retry-After and the body."""
 
         def ask(connection: http.client.HTTPConnection) -> tuple[int, float, bytes]:
-            connection.request(method, path, body or None, {"Host": self.authority, **headers})
-            answer = connection.getresponse()
+            deadline = Deadline(connection, seconds)
+            answer = deadline.ask(method, path, body, {"Host": self.authority, **headers})
             if _NODE_ID.fullmatch(node_id := answer.headers.get("Palisade-Node", "")):
                 self._node_id = node_id
             wait = answer.headers.get("Retry-After", "1")
             return answer.status, float(wait) if wait.isdecimal() else 1.0, _read(answer, limit)
 
-        connection = self._reuse(seconds) or self.connect(seconds)
-        opened = connection.sock
-        # A socket's own timeout begins anew with every byte that trickles in.
-        watchdog = threading.Timer(seconds, shut_down, [opened])
-        watchdog.daemon = True
-        watchdog.start()
+        connection = self._reuse() or self.connect(seconds)
         try:
             answer = self.guarded(lambda: ask(connection))
         except BaseException:
             connection.close()
             raise
-        finally:
-            watchdog.cancel()
         if connection.sock is not None and len(self._idle) < _IDLE_CONNECTIONS_MAX:
             self._idle.append(_Idle(connection, time.monotonic(), os.getpid()))
         else:
             connection.close()
         return answer
 
-    def _reuse(self, timeout: float) -> http.client.HTTPConnection | None:
+    def _reuse(self) -> http.client.HTTPConnection | None:
         """Returns an open connection that no other thread or process uses."""
         while True:
             try:
@@ -196,7 +187,6 @@ class Transport:
             except IndexError:
                 return None
             if idle.is_usable():
-                idle.connection.sock.settimeout(timeout)
                 return idle.connection
             idle.connection.close()
 
@@ -252,13 +242,6 @@ def _tls_context(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
     except OSError as error:
         hint = "ca is a PEM file, as palisade certs init writes to HOME/tls/ca.pem."
         raise PalisadeError("tls.certificate", f"{ca}: {error}", hint) from None
-
-
-def shut_down(opened: socket.socket) -> None:
-    """Ends the reads of another thread."""
-    with contextlib.suppress(OSError):
-        # Of the plain socket: that of TLS would change under the thread that reads.
-        socket.socket.shutdown(opened, socket.SHUT_RDWR)
 
 
 def _read(answer: http.client.HTTPResponse, limit: int) -> bytes:
