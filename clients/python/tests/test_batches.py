@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import pickle
 import queue
+import threading
 import time
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import numpy as np
 import pytest
@@ -19,6 +22,8 @@ from palisade import (
     UnavailableError,
     Wallet,
 )
+from palisade.jobs import Job, pause
+from palisade.node import Node
 from palisade.protocol.encoding import u64
 
 
@@ -145,6 +150,30 @@ def test_no_result_depends_on_the_stream(
     )
     assert job.result(timeout=60).receipt.job == job.id
     announced.put(None)
+
+
+def test_a_map_fetches_results_side_by_side(
+    node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Both jobs are announced before the first is fetched, and their requests must meet."""
+
+    def pause_for_all(asked: Node, jobs: Iterable[Job]) -> None:
+        for job in jobs:
+            pause(asked, [job])
+
+    monkeypatch.setattr("palisade.jobs._PAUSE_SECONDS", 60)
+    monkeypatch.setattr("palisade.batch.pause", pause_for_all)
+    node.stream, meeting = queue.SimpleQueue(), threading.Barrier(2, timeout=10)
+
+    def meet(request: Request) -> None:
+        with suppress(threading.BrokenBarrierError):
+            meeting.wait()
+        node.honest(request)
+
+    node.replaced["GET /v1/jobs/"] = meet
+    results = client.map(MODEL, [IMAGE] * 2)
+    assert [result.receipt.job for result in results] == list(node.jobs)
+    assert not meeting.broken
 
 
 def test_several_inputs_in_one_job(node: FakeNode, client: Client) -> None:

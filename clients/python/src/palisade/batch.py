@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 
 from palisade.errors import MapError, PalisadeError, resume_hint
-from palisade.jobs import Job, Result, pause
+from palisade.jobs import Job, Result, announced, pause
 from palisade.models import File
 from palisade.node import Node
 from palisade.progress import Progress
 from palisade.rows import Group
+
+# Threads that fetch results while further jobs are submitted.
+_FETCHERS = 3
 
 
 class Batch:
@@ -26,6 +30,7 @@ class Batch:
 
     def run(self) -> list[Result]:
         """Submits jobs and fetches their results, until all have ended."""
+        fetchers = ThreadPoolExecutor(_FETCHERS, "palisade-fetch")
         try:
             with Progress() as progress:
                 self._send()
@@ -33,13 +38,16 @@ class Batch:
                     done, running = len(self._ended), len(self._running)
                     progress.show(f"{done} of {len(self._groups)} jobs done, {running} running")
                     pause(self._node, self._running.values())
-                    for at, job in list(self._running.items()):
-                        if job.is_due():
-                            self._poll(at, job)
-                    self._send()
+                    due = [(at, job) for at, job in self._running.items() if job.is_due()]
+                    fetches = [fetchers.submit(announced, job) for _, job in due]
+                    for (at, job), fetch in zip(due, fetches, strict=True):
+                        self._poll(at, job, fetch)
+                        self._send()
         except KeyboardInterrupt as error:
             self._describe(error)
             raise
+        finally:
+            fetchers.shutdown(wait=False, cancel_futures=True)
         found = self._by_input()
         results = [result for result in found if isinstance(result, Result)]
         if len(results) < len(found):
@@ -67,9 +75,9 @@ class Batch:
             except PalisadeError as error:
                 self._fail(at, error)
 
-    def _poll(self, at: int, job: Job) -> None:
+    def _poll(self, at: int, job: Job, fetch: Future[Result | None]) -> None:
         try:
-            if result := job.poll():
+            if result := fetch.result() or job.poll():
                 self._ended[at] = self._groups[at].split(result)
                 del self._running[at]
         except PalisadeError as error:

@@ -296,6 +296,15 @@ class Job:
         return f"Job({self.id[:12]} {self.state})"
 
 
+def announced(job: Job) -> Result | None:
+    """Returns the result if the event stream has announced it. Raises what `Job.result` raises.
+
+    Unlike `Job.poll`, this never changes the node that is asked, so it may run beside a payment.
+    """
+    with after_sending(job.sent, job.id):
+        return job._announced()
+
+
 def pause(node: Node, jobs: Collection[Job]) -> None:
     """Waits until one of these jobs may be due: for the event stream, or else for a block."""
     streams = {job._notices for job in jobs}
