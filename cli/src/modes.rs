@@ -17,18 +17,21 @@ use sandbox::attacks::Attempt;
 /// Runs an internal mode if the arguments select one.
 pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
     let mode = args.get(1)?.to_str()?;
-    // The sandbox's own modes do not return.
-    if mode == sandbox::LAUNCHER_MODE {
-        sandbox::launcher_main();
-    }
-    if mode == sandbox::PROBE_MODE {
-        sandbox::probe_main();
-    }
     match mode {
-        LOADER_MODE => Some(load_model(args.get(2))),
-        RUNNER_MODE => Some(run_job(args.get(2))),
+        sandbox::LAUNCHER_MODE => sandbox::launcher_main(run_sandboxed),
+        sandbox::PROBE_MODE | LOADER_MODE | RUNNER_MODE => Some(run_sandboxed(args).into()),
         SUPERVISOR_MODE => Some(supervise(args)),
         _ => None,
+    }
+}
+
+/// Runs a mode that is the program of a sandbox, and returns its exit code.
+fn run_sandboxed(args: &[OsString]) -> u8 {
+    match args.get(1).and_then(|mode| mode.to_str()) {
+        Some(sandbox::PROBE_MODE) => sandbox::probe_main(args),
+        Some(LOADER_MODE) => load_model(args.get(2)),
+        Some(RUNNER_MODE) => run_job(args.get(2)),
+        _ => Exit::Usage.code(),
     }
 }
 
@@ -70,9 +73,9 @@ pub(crate) fn set_process_name(args: &[OsString]) {
 
 /// Loads one model with the given engine number. The task is an inherited file descriptor, the model's
 /// file is read from stdin, and the loaded model is written to stdout.
-fn load_model(engine: Option<&OsString>) -> ExitCode {
+fn load_model(engine: Option<&OsString>) -> u8 {
     let (Some(engine), Some(task)) = (engine_number(engine), sandbox::inherited().pop()) else {
-        return ExitCode::from(Exit::Usage.code());
+        return Exit::Usage.code();
     };
     let mut out = io::BufWriter::new(io::stdout().lock());
     exit_code(runner::entry::load(engine, task.into(), io::stdin().lock(), &mut out, seal))
@@ -80,12 +83,12 @@ fn load_model(engine: Option<&OsString>) -> ExitCode {
 
 /// Runs one job with the given engine number. The task, the loaded model and the input bundle are
 /// inherited file descriptors, in this order, and the report is written to stdout.
-fn run_job(engine: Option<&OsString>) -> ExitCode {
+fn run_job(engine: Option<&OsString>) -> u8 {
     // If this fails, models only run more slowly.
     let _kept = node::heap::keep_for_tensors();
     let mut files = sandbox::inherited().into_iter();
     let (Some(engine), Some(task)) = (engine_number(engine), files.next()) else {
-        return ExitCode::from(Exit::Usage.code());
+        return Exit::Usage.code();
     };
     // Without its model, the runner declines.
     let model = files.next().and_then(|file| sandbox::map_shared(file).ok());
@@ -102,8 +105,8 @@ fn seal() -> io::Result<()> {
     sandbox::seal().map_err(io::Error::other)
 }
 
-fn exit_code(result: io::Result<()>) -> ExitCode {
-    result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+fn exit_code(result: io::Result<()>) -> u8 {
+    result.map_or(1, |()| 0)
 }
 
 /// Attempts an attack from inside the sandbox, to test its isolation, and describes the result.

@@ -13,9 +13,11 @@
 //!         time limits, output,      no keys,            namespaces, empty root, rlimits,
 //!         cancellation, RunOutcome  own user            Landlock, no capabilities, seccomp
 //! ```
-//! The node never forks. Each slot has a small *launcher* process that clones the job processes.
-//! The launcher is killed when the slot's thread ends, and every job is killed when its launcher
-//! ends. Setup that does not depend on the job is done in advance by a *spare*: a cloned process
+//! The node never forks. Each slot has a small *launcher* process that starts the job processes,
+//! as clones of a *template* that knows no job. The launcher is killed when the slot's thread ends,
+//! and every job is killed when its launcher ends.
+//!
+//! Setup that does not depend on the job is done in advance by a *spare*: a cloned process
 //! that waits for the next job and runs at most one. In [`Profile::Runner`] the program is pid 1 of
 //! the job; in [`Profile::Native`] it is the child of a small init process.
 //!
@@ -31,7 +33,7 @@
 //! - The only memory that jobs share is read-only: the program, and [`SharedFile`]s.
 //! - If node, slot thread or launcher dies, the job is killed.
 //! - As is usual between fork and exec, a cloned process does not allocate. The one exception,
-//!   `request.rs`, is sound because the launcher has a single thread.
+//!   `request.rs`, is sound because the template has a single thread.
 //!
 //! # Limitations
 //! This crate is not a container runtime or a scheduler, and does not depend on `protocol`.
@@ -61,6 +63,7 @@ pub use host::selftest::{SelfTest, SelfTestAttack};
 pub use host::tier::{Degradation, Tier};
 pub use inherited::inherited;
 pub use jail::launcher::launcher_main;
+pub use jail::request::JobMain;
 pub use jail::stage::SetupStage;
 pub use job::input::{INPUT_BYTES_MAX, Input};
 pub use job::layers::Layers;

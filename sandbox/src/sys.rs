@@ -342,6 +342,30 @@ pub(crate) fn map_sealed(fd: BorrowedFd<'_>) -> SysResult<&'static [u8]> {
     Ok(unsafe { std::slice::from_raw_parts(start.cast(), length) })
 }
 
+/// Forks this process, which must have one thread. Returns `None` in the child.
+pub(crate) fn fork() -> SysResult<Option<nix::unistd::Pid>> {
+    // SAFETY: with one thread, the child has no lock that it cannot release.
+    let pid = unsafe { libc::fork() };
+    check_result(pid.into())?;
+    Ok((pid > 0).then(|| nix::unistd::Pid::from_raw(pid)))
+}
+
+/// Overwrites the command line that `ps` shows, as far as the one that this process started with
+/// reaches. The process must have one thread, and must not use `std::env::args` afterwards.
+pub(crate) fn set_process_title(arguments: &[Vec<u8>]) {
+    unsafe extern "C" {
+        /// `argv[0]`, see program_invocation_name(3).
+        static program_invocation_name: *mut u8;
+    }
+    let length: usize = std::env::args_os().map(|argument| argument.len() + 1).sum();
+    let mut title = arguments.join(&0);
+    title.truncate(length.saturating_sub(1));
+    title.resize(length, 0);
+    // SAFETY: the kernel has put the arguments one after another into `length` writable bytes, each
+    // followed by a NUL. Rust holds no reference to them. Linux has no call that sets them without privileges.
+    unsafe { program_invocation_name.copy_from_nonoverlapping(title.as_ptr(), length) };
+}
+
 /// Asks the kernel to keep a memory file in huge pages, which a process maps ten times as fast. It
 /// can refuse. One page is mapped at a time, so that the file does not count as memory of this process.
 pub(crate) fn collapse_to_huge_pages(fd: BorrowedFd<'_>, bytes: u64) {
@@ -424,16 +448,12 @@ pub(crate) fn process_cpu_time() -> std::time::Duration {
 
 /// Runs `work` in a forked child and returns its pid at once. The caller must be single-threaded.
 pub(crate) fn run_in_fork(work: impl FnOnce() -> u8) -> SysResult<i32> {
-    // SAFETY: the attacking process has one thread, so the child may run ordinary code; it ends
-    // with `_exit` and never returns from this function.
-    let pid = unsafe { libc::fork() };
-    check_result(libc::c_long::from(pid))?;
-    if pid == 0 {
+    let Some(pid) = fork()? else {
         let code = work();
         // SAFETY: `_exit` ends the child without running exit handlers.
         unsafe { libc::_exit(i32::from(code)) }
-    }
-    Ok(pid)
+    };
+    Ok(pid.as_raw())
 }
 
 /// Runs `work` in a forked child and returns its wait status. The caller must be single-threaded.

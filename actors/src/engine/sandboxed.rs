@@ -222,6 +222,13 @@ impl SandboxSlot {
         spec.limits = run_limits::of_run(job, work.attempt, model.bytes());
         Ok(spec)
     }
+
+    /// A crash may be a wrong guess at the memory layout, which the runners of one launcher share.
+    fn renew_after_crash(&mut self, outcome: &RunOutcome) {
+        if matches!(outcome, RunOutcome::Signaled(_) | RunOutcome::SeccompViolation) {
+            self.slot.renew();
+        }
+    }
 }
 
 impl RunSlot for SandboxSlot {
@@ -244,6 +251,7 @@ impl RunSlot for SandboxSlot {
         let spec = RunSpec { limits, ..spec.map_err(|error| refused(&error))? };
         let (load, loaded) =
             self.slot.convert(spec, file, bytes_max, cancel).map_err(|error| refused(&error))?;
+        self.renew_after_crash(&load.outcome);
         loaded.ok_or_else(|| decline_reason(&load.outcome).unwrap_or(DeclineReason::Unavailable))
     }
 
@@ -262,6 +270,7 @@ impl RunSlot for SandboxSlot {
                 return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
             }
         };
+        self.renew_after_crash(&run.outcome);
         let result = match decline_reason(&run.outcome) {
             None => self.runner.codec.report(work.order.spec.engine, &run.stdout),
             Some(reason) => Err(reason),

@@ -7,6 +7,7 @@
 //! suite                all single forbidden operations, each in its own child process
 //! ```
 
+use std::ffi::OsString;
 use std::io::Write;
 
 use super::{Attack, AttackKind, Attempt};
@@ -23,17 +24,16 @@ pub(super) const EXIT_ALLOWED: u8 = 11;
 /// Exit code of the probe if its arguments are invalid or `seal` fails.
 const EXIT_USAGE: u8 = 12;
 
-/// Main function of the hidden mode [`PROBE_MODE`]. Never returns.
-pub fn probe_main() -> ! {
-    let arguments: Vec<String> = std::env::args().skip(2).collect();
-    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let code = match words.as_slice() {
+/// Main function of the hidden mode [`PROBE_MODE`], a [`JobMain`](crate::JobMain).
+#[must_use]
+pub fn probe_main(arguments: &[OsString]) -> u8 {
+    let words: Vec<&str> = arguments.iter().skip(2).filter_map(|word| word.to_str()).collect();
+    match words.as_slice() {
         ["one", name, target] => run_one(name, target),
         ["sealed", name, target] if confine_like_a_runner(name) => run_one(name, target),
         ["suite"] => run_suite(),
         _ => EXIT_USAGE,
-    };
-    std::process::exit(i32::from(code))
+    }
 }
 
 /// Maps the shared file, if the attack has one, and installs the second filter.

@@ -7,6 +7,7 @@
 //! that only identifies the step that failed.
 #![forbid(unsafe_code)]
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read};
 use std::process::exit;
@@ -25,17 +26,21 @@ const NO_PIPES_SLOT: u32 = 10;
 const SLEEPING_JOB: &[&str] = &["job", sandbox::PROBE_MODE, "one", "sleep", ""];
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().collect();
-    match arguments.get(1).map(String::as_str) {
-        Some(sandbox::LAUNCHER_MODE) => {
-            install_filters(arguments.first().map_or("", String::as_str));
-            sandbox::launcher_main()
-        }
-        Some(sandbox::PROBE_MODE) => sandbox::probe_main(),
-        _ => {}
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    if arguments.get(1).is_some_and(|mode| mode == sandbox::LAUNCHER_MODE) {
+        install_filters(arguments[0].to_str().unwrap_or_default());
+        sandbox::launcher_main(run);
     }
-    let words: Vec<&str> = arguments.iter().skip(1).map(String::as_str).collect();
-    exit(run_command(&words));
+    exit(run(&arguments).into());
+}
+
+fn run(arguments: &[OsString]) -> u8 {
+    let words: Vec<&str> = arguments.iter().skip(1).filter_map(|word| word.to_str()).collect();
+    match words[..] {
+        [sandbox::PROBE_MODE, ..] => sandbox::probe_main(arguments),
+        ["identity"] => print_identity(arguments),
+        _ => u8::try_from(run_command(&words)).unwrap_or(u8::MAX),
+    }
 }
 
 fn run_command(words: &[&str]) -> i32 {
@@ -50,7 +55,6 @@ fn run_command(words: &[&str]) -> i32 {
         ["inputs"] => print_inputs(),
         ["sum-shared"] => exit_code(print_sum_of_shared_file()),
         ["mark-input"] => modify_input(),
-        ["identity"] => print_identity(),
         ["seal"] => i32::from(sandbox::seal().is_err()),
         ["seal", "then", attack] => attack_sealed(attack),
         ["threads", count] => sum_in_threads(count.parse().unwrap_or(1)),
@@ -148,10 +152,10 @@ fn modify_input() -> i32 {
 }
 
 /// Prints what the job can learn about itself.
-fn print_identity() -> i32 {
+fn print_identity(arguments: &[OsString]) -> u8 {
     println!("pid {}", std::process::id());
     println!("environment {}", std::env::vars_os().count());
-    println!("arguments {}", std::env::args().count());
+    println!("arguments {}", arguments.len());
     println!("root {:?}", std::fs::read_dir("/").map(Iterator::count));
     0
 }

@@ -166,7 +166,7 @@ impl SlotCgroup {
 }
 
 /// Task limit of a group: the tasks of the job, the init process of a native job, and
-/// `launcher_tasks`, which is 1 if the launcher shares the group (version 1) and otherwise 0.
+/// `launcher_tasks`, those of the launcher if it shares the group (version 1).
 pub(crate) fn task_limit(limits: &Limits, profile: Profile, launcher_tasks: u64) -> u64 {
     let init = u64::from(profile == Profile::Native);
     let job_tasks = limits.tasks.saturating_add(init);

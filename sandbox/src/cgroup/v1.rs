@@ -150,9 +150,9 @@ impl V1SlotCgroup {
     }
 
     pub(crate) fn start_job(&mut self, limits: &Limits, profile: Profile) -> io::Result<()> {
-        // The launcher shares the groups, so the limits include its memory and its one task.
+        // The launcher and its template share the groups, so the limits include them.
         let wanted =
-            (limits.memory_bytes.saturating_add(LAUNCHER_BYTES), task_limit(limits, profile, 1));
+            (limits.memory_bytes.saturating_add(LAUNCHER_BYTES), task_limit(limits, profile, 2));
         if self.current_limits != Some(wanted) {
             self.current_limits = None;
             self.write_limits(wanted)?;

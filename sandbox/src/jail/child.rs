@@ -1,9 +1,9 @@
 //! Clones a process and sets up the job in it, up to `execveat`. `stage.rs` lists the steps.
 //!
-//! The launcher (`launcher.rs`) calls [`spawn`]. The new process runs [`prepare`], waits for a job
+//! The template (`template.rs`) calls [`spawn`]. The new process runs [`prepare`], waits for a job
 //! (`request.rs`) and runs [`become_job`]. `prepare` and `become_job` call the kernel directly and
 //! must not allocate, format, lock or run destructors, as is usual between fork and exec. Only
-//! `request.rs` allocates, to build the [`ExecPlan`]; that is sound because the launcher has one
+//! `request.rs` allocates, to build the [`ExecPlan`]; that is sound because the template has one
 //! thread. The process reports to the launcher on a *status socket*, the parameter `status`.
 //!
 //! ```text
@@ -11,9 +11,10 @@
 //!              -> root directory -> no privilege gain (`privilege.rs`) -> fork of init (`init.rs`)
 //! become_job   scratch -> rlimits -> Landlock -> capabilities -> descriptors -> seccomp -> execveat
 //! ```
+//! A runner of this binary calls its main function in place of `execveat`, see [`enter`].
 #![allow(unsafe_code)]
 
-use std::ffi::{c_int, c_long};
+use std::ffi::{OsString, c_int, c_long};
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,6 +23,7 @@ use seccompiler::sock_filter;
 use super::init;
 use super::plan::ExecPlan;
 use super::privilege;
+use super::request::JobMain;
 use super::root;
 use super::stage::SetupStage;
 use crate::job::layers::Layers;
@@ -94,7 +96,7 @@ const INTO_CGROUP: u64 = 0x2_0000_0000;
 pub(crate) type AtomicStageTimes = [AtomicU64; SetupStage::ALL.len()];
 
 /// A memory page in which cloned processes record the setup stages that they have completed.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct SharedStageTimes {
     page: &'static AtomicStageTimes,
 }
@@ -122,22 +124,32 @@ impl SharedStageTimes {
         Ok(SharedStageTimes { page })
     }
 
-    /// Clears all times and returns the page for a new process.
-    pub(crate) fn reset(&self) -> &AtomicStageTimes {
+    /// Clears all times for a new process.
+    pub(crate) fn reset(self) {
         for time in self.page {
             time.store(0, Ordering::Relaxed);
         }
-        self.page
+    }
+
+    /// Records the completion time of a stage.
+    pub(crate) fn record(self, stage: SetupStage) {
+        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: a live timespec.
+        unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
+        let nanos = time.tv_sec.wrapping_mul(1_000_000_000).wrapping_add(time.tv_nsec);
+        if let Some(entry) = self.page.get(usize::from(stage.code()) - 1) {
+            entry.store(nanos.cast_unsigned(), Ordering::Relaxed);
+        }
     }
 
     /// Whether a completion time has been recorded for this stage. Stage codes start at 1.
-    pub(crate) fn passed(&self, stage: SetupStage) -> bool {
+    pub(crate) fn passed(self, stage: SetupStage) -> bool {
         let time = self.page.get(usize::from(stage.code()) - 1);
         time.is_some_and(|time| time.load(Ordering::Relaxed) > 0)
     }
 
     /// Copies all completion times.
-    pub(crate) fn read(&self) -> StageTimes {
+    pub(crate) fn read(self) -> StageTimes {
         self.page.each_ref().map(|time| time.load(Ordering::Relaxed))
     }
 }
@@ -152,39 +164,33 @@ pub(crate) struct ChildContext<'a> {
     pub(crate) init_filter: Option<&'a [sock_filter]>,
     /// The child's end of the status socket.
     pub(crate) status: RawFd,
-    /// The launcher's end of the status socket, which the child closes.
-    pub(crate) launcher_end: RawFd,
+    /// The template's socket, which the child closes.
+    pub(crate) template_end: RawFd,
     /// Memory shared with the launcher.
-    pub(crate) stage_times: &'a AtomicStageTimes,
+    pub(crate) stage_times: SharedStageTimes,
 }
 
 /// Records the completion time of a stage.
 pub(crate) fn record_stage(context: &ChildContext<'_>, stage: SetupStage) {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: a live timespec.
-    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
-    let nanos = time.tv_sec.wrapping_mul(1_000_000_000).wrapping_add(time.tv_nsec);
-    if let Some(entry) = context.stage_times.get(usize::from(stage.code()) - 1) {
-        entry.store(nanos.cast_unsigned(), Ordering::Relaxed);
-    }
+    context.stage_times.record(stage);
 }
 
-/// Clones a process and returns its pid and pidfd. Falls back to `clone` if `clone3` is missing and
-/// `cgroup` is `None`. The new process runs [`prepare`] and then calls `serve`.
+/// Clones a sibling of this process and returns its pid and pidfd. Falls back to `clone` if `clone3` is
+/// missing and `cgroup` is `None`. The new process runs [`prepare`] and then calls `serve`.
 pub(crate) fn spawn(
     context: &ChildContext<'_>,
     cgroup: Option<BorrowedFd<'_>>,
     serve: impl FnOnce(&ChildContext<'_>),
 ) -> sys::SysResult<(libc::pid_t, OwnedFd)> {
     let namespaces = if context.layers.namespaces { NAMESPACES } else { 0 };
+    let flags = namespaces | libc::CLONE_PARENT | libc::CLONE_PIDFD;
     let mut pidfd: i32 = -1;
     let into_cgroup = if cgroup.is_some() { INTO_CGROUP } else { 0 };
     let mut arguments = libc::clone_args {
-        flags: u64::from((namespaces | libc::CLONE_PIDFD).cast_unsigned())
-            | CLEAR_SIGHAND
-            | into_cgroup,
+        flags: u64::from(flags.cast_unsigned()) | CLEAR_SIGHAND | into_cgroup,
         pidfd: (&raw mut pidfd).expose_provenance() as u64,
-        exit_signal: u64::from(libc::SIGCHLD.unsigned_abs()),
+        // A sibling inherits the signal, SIGCHLD.
+        exit_signal: 0,
         child_tid: 0,
         parent_tid: 0,
         stack: 0,
@@ -201,7 +207,6 @@ pub(crate) fn spawn(
         libc::syscall(libc::SYS_clone3, &raw mut arguments, size_of::<libc::clone_args>())
     };
     if pid < 0 && sys::errno() == libc::ENOSYS && cgroup.is_none() {
-        let flags = namespaces | libc::CLONE_PIDFD | libc::SIGCHLD;
         // SAFETY: as above; the older call stores the pidfd through its third argument.
         pid = unsafe { libc::syscall(libc::SYS_clone, flags, 0, &raw mut pidfd, 0, 0) };
     }
@@ -215,8 +220,8 @@ pub(crate) fn spawn(
     Ok((libc::pid_t::try_from(pid).map_err(|_| libc::EOVERFLOW)?, sys::own_fd(pidfd)))
 }
 
-/// Ends the process when dropped: a panic in a cloned process must not unwind into the launcher.
-struct ExitOnDrop;
+/// Ends the process when dropped: a panic in a cloned process must not unwind into its parent's code.
+pub(crate) struct ExitOnDrop;
 
 impl Drop for ExitOnDrop {
     fn drop(&mut self) {
@@ -265,16 +270,19 @@ pub(crate) fn become_job(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> ! {
         install_filter(plan.filter, status);
         record_stage(context, SetupStage::Seccomp);
     }
-    execute(plan, program, status)
+    match plan.job_main {
+        Some((job_main, arguments)) => enter(context, job_main, arguments, [program, status]),
+        None => execute(plan, program, status),
+    }
 }
 
 /// Waits for the byte that the launcher sends after writing `uid_map` and `gid_map`. Also restores
 /// the default action of SIGPIPE, which the launcher ignores like every Rust program.
 fn wait_for_id_maps(context: &ChildContext<'_>) {
     let mut byte = 0u8;
-    // SAFETY: this process does not use its copy of `launcher_end`; the buffer is one live byte.
+    // SAFETY: this process does not use its copy of `template_end`; the buffer is one live byte.
     let bytes_read = unsafe {
-        libc::close(context.launcher_end);
+        libc::close(context.template_end);
         libc::signal(libc::SIGPIPE, libc::SIG_DFL);
         libc::read(context.status, (&raw mut byte).cast(), 1)
     };
@@ -403,4 +411,24 @@ fn execute(plan: &ExecPlan<'_>, program: RawFd, status: RawFd) -> ! {
         );
     }
     fail(status, SetupStage::Exec)
+}
+
+/// Runs a job of this binary without executing it. First gives up what `execveat` would take away
+/// and is not the template's private memory: the descriptors in `setup_fds`, and the page of stage times.
+fn enter(
+    context: &ChildContext<'_>,
+    job_main: JobMain,
+    arguments: &[OsString],
+    setup_fds: [RawFd; 2],
+) -> ! {
+    let [program, status] = setup_fds;
+    let page = std::ptr::from_ref(context.stage_times.page).cast_mut();
+    // SAFETY: this function does not return, so nothing uses the page or the descriptors again.
+    unsafe {
+        let unmapped = libc::munmap(page.cast(), size_of::<AtomicStageTimes>());
+        require(status, SetupStage::Exec, c_long::from(unmapped));
+        libc::close(program);
+        libc::close(status);
+    }
+    std::process::exit(i32::from(job_main(arguments)))
 }

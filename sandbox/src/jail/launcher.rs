@@ -1,4 +1,4 @@
-//! The launcher: a small single-threaded process for each slot, which clones the job processes.
+//! The launcher: a small single-threaded process for each slot, which starts and watches its jobs.
 //!
 //! A `Slot` is the node's handle for running one job at a time. It exchanges these messages with
 //! its launcher (see `wire.rs`):
@@ -10,8 +10,8 @@
 //! process that waits inside its namespaces and receives the next `Start` itself. If the spare is
 //! discarded or dies before that, the launcher receives the `Start` and clones another process.
 //!
-//! The launcher holds no keys or files of the node, only its socket and the two root directories of
-//! jobs. It exits on an invalid message; the slot then reports `LauncherLost` and starts another.
+//! The launcher holds no keys or files of the node. It exits on an invalid message, or if its
+//! template (`template.rs`) is lost; the slot then reports `LauncherLost` and starts another.
 
 use std::fs::{self, File};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -19,24 +19,27 @@ use std::path::Path;
 
 use nix::sys::socket::MsgFlags;
 
-use super::child::{self, ChildContext, JOB_UID, SharedStageTimes};
-use super::request::{self, FD_FLOOR, Job};
+use super::child::{JOB_UID, SharedStageTimes};
+use super::request::{FD_FLOOR, Job, JobMain, OwnProgram};
 use super::running::RunningProcess;
 use super::stage::{SetupError, SetupStage};
+use super::template::{Template, TemplateProcess};
 use crate::job::layers::Layers;
-use crate::seccomp::{self, CompiledFilters};
+use crate::seccomp;
 use crate::sys::{self, RawUsage};
 use crate::wire::{
-    self, JOB_FDS, JobEnd, LauncherSetup, LimitedBy, MESSAGE_BYTES_MAX, Reply, Request,
-    SpareConfig, WireError,
+    self, JOB_FDS, JobEnd, LauncherSetup, LimitedBy, Reply, Request, SpareConfig, WireError,
 };
 
 /// Namespaces whose removal by the kernel noticeably delays the end of a process.
 const SLOW_TO_REMOVE: [&str; 2] = ["mnt", "net"];
 
 /// Main function of a process started with the argument [`crate::LAUNCHER_MODE`]. Never returns.
-pub fn launcher_main() -> ! {
-    let code = match run() {
+///
+/// A job of the profile `runner` whose program is this binary, and which has no environment, calls
+/// `job_main` instead of executing the binary again. It must do what `main` does with these arguments.
+pub fn launcher_main(job_main: JobMain) -> ! {
+    let code = match run(job_main) {
         Ok(()) | Err(WireError::Closed) => 0,
         Err(_) => 1,
     };
@@ -46,11 +49,8 @@ pub fn launcher_main() -> ! {
 struct Launcher {
     /// Connection to the slot.
     socket: OwnedFd,
-    empty_root: OwnedFd,
-    /// Root directory for jobs with a scratch directory; all others get `empty_root`.
-    scratch_root: OwnedFd,
+    template: TemplateProcess,
     layers: Layers,
-    filters: &'static CompiledFilters,
     stage_times: SharedStageTimes,
     /// Control group for the next job, if each job has its own.
     job_cgroup: Option<OwnedFd>,
@@ -58,7 +58,7 @@ struct Launcher {
 }
 
 /// Receives requests until the slot closes the socket.
-fn run() -> Result<(), WireError> {
+fn run(job_main: JobMain) -> Result<(), WireError> {
     sys::close_from(3).map_err(WireError::Os)?;
     sys::prctl(libc::PR_SET_PDEATHSIG, kill_signal()).map_err(WireError::Os)?;
     // The slot passes the socket as standard input. Move it away, and put `/dev/null` in its place.
@@ -66,7 +66,8 @@ fn run() -> Result<(), WireError> {
     let null = File::open("/dev/null").map_err(|_| WireError::Invalid("no /dev/null"))?;
     sys::replace_stdio(null.as_fd(), 0).map_err(WireError::Os)?;
     drop(null);
-    let mut launcher = set_up(socket)?;
+    let program = OwnProgram::new(job_main).map_err(WireError::Os)?;
+    let mut launcher = set_up(socket, program)?;
     loop {
         let flags = MsgFlags::empty();
         let (request, fds) =
@@ -86,7 +87,7 @@ fn kill_signal() -> libc::c_ulong {
 }
 
 /// Receives the first message, drops privileges, and replies whether jobs can be started.
-fn set_up(socket: OwnedFd) -> Result<Launcher, WireError> {
+fn set_up(socket: OwnedFd, program: OwnProgram) -> Result<Launcher, WireError> {
     let mut buffer = Vec::new();
     let (request, fds) = wire::receive::<Request>(socket.as_fd(), &mut buffer, MsgFlags::empty())?;
     let Request::Setup(setup) = request else {
@@ -104,17 +105,11 @@ fn set_up(socket: OwnedFd) -> Result<Launcher, WireError> {
     sys::change_directory(empty_root.as_fd()).map_err(WireError::Os)?;
     let filters = seccomp::compiled().map_err(|_| WireError::Invalid("profiles"))?;
     let stage_times = SharedStageTimes::new().map_err(WireError::Os)?;
+    let layers = setup.layers;
+    let template = Template { empty_root, scratch_root, layers, filters, stage_times, program };
+    let (template, socket) = template.start(socket)?;
     wire::send(socket.as_fd(), &Reply::Ready, &[])?;
-    Ok(Launcher {
-        socket,
-        empty_root,
-        scratch_root,
-        layers: setup.layers,
-        filters,
-        stage_times,
-        job_cgroup: None,
-        buffer,
-    })
+    Ok(Launcher { socket, template, layers, stage_times, job_cgroup: None, buffer })
 }
 
 /// Switches to the user of the slot if the node runs as root. The switch clears the parent-death
@@ -133,13 +128,8 @@ fn drop_privileges(setup: &LauncherSetup) -> sys::SysResult<()> {
 impl Launcher {
     /// Creates a spare and waits until its process has ended, with or without a job.
     fn run_spare(&mut self, config: SpareConfig, mut fds: Vec<OwnedFd>) -> Result<(), WireError> {
-        // Allocate before the clone, so that the spare copies only the pages that a message uses.
-        let mut buffer = vec![0u8; MESSAGE_BYTES_MAX];
         self.job_cgroup = fds.pop();
-        let launched = self.spawn_child(config, |launcher, context| {
-            let job = request::receive_job(context, &launcher.socket, &mut buffer);
-            request::execute_job(context, launcher.filters, job)
-        });
+        let launched = self.spawn_child(config, None)?;
         // Without a spare, `run_job` clones again and reports the error if it persists.
         let Ok(mut running) = launched else {
             return Ok(());
@@ -176,9 +166,12 @@ impl Launcher {
             self.job_cgroup = fds.pop();
         }
         let deadline = RunningProcess::backup_deadline(start.limits.wall());
-        let launched = self.spawn_child(config, |launcher, context| {
-            request::execute_job(context, launcher.filters, (start, fds))
-        });
+        let (jobs, child_end) = wire::socket_pair()?;
+        let forwarded: Vec<_> = fds.iter().map(AsFd::as_fd).collect();
+        wire::send(jobs.as_fd(), &Request::Start(start), &forwarded)?;
+        drop(fds);
+        let launched = self.spawn_child(config, Some(child_end))?;
+        drop(jobs);
         let mut running = match launched {
             Ok(running) => running,
             Err(setup_error) => {
@@ -195,7 +188,6 @@ impl Launcher {
             }
         };
         running.deadline = Some(deadline);
-        running.send_started(&self.socket)?;
         self.watch(&mut running)?;
         let ended = self.reap(&running)?;
         wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
@@ -221,31 +213,26 @@ impl Launcher {
         })
     }
 
-    /// Clones a process and writes its id maps (the stages `Clone` and `IdMap`). The new process
-    /// performs the setup that does not depend on the job, and then calls `serve`.
+    /// Has a process cloned, and writes its id maps (the stages `Clone` and `IdMap`). The process
+    /// performs the setup that does not depend on the job, and then reads its job from `jobs`, or
+    /// else from the slot. The outer error ends the launcher.
     fn spawn_child(
-        &self,
+        &mut self,
         config: SpareConfig,
-        serve: impl FnOnce(&Launcher, &ChildContext<'_>),
-    ) -> Result<RunningProcess, SetupError> {
-        let (launcher_end, child_end) =
-            status_pair().map_err(|errno| (SetupStage::Clone, errno))?;
-        // The child inherits the working directory, which `root::enter` makes its root.
-        let root = if config.scratch { &self.scratch_root } else { &self.empty_root };
-        sys::change_directory(root.as_fd()).map_err(|e| (SetupStage::Root, e))?;
-        let context = ChildContext {
-            layers: self.layers,
-            has_scratch: config.scratch,
-            init_filter: config.init.then_some(self.filters.init()),
-            status: child_end.as_raw_fd(),
-            launcher_end: launcher_end.as_raw_fd(),
-            stage_times: self.stage_times.reset(),
+        jobs: Option<OwnedFd>,
+    ) -> Result<Result<RunningProcess, SetupError>, WireError> {
+        self.stage_times.reset();
+        let Ok((launcher_end, child_end)) = wire::small_socket_pair() else {
+            return Ok(Err((SetupStage::Clone, libc::EMFILE)));
         };
+        let sockets = [child_end.as_fd(), jobs.as_ref().unwrap_or(&self.socket).as_fd()];
         let cgroup = self.job_cgroup.as_ref().map(AsFd::as_fd);
-        let cloned = child::spawn(&context, cgroup, |context| serve(self, context));
-        let (pid, pidfd) = cloned.map_err(|e| (SetupStage::Clone, e))?;
-        child::record_stage(&context, SetupStage::Clone);
-        drop(child_end);
+        let (pid, pidfd) = match self.template.clone_process(config, sockets, cgroup)? {
+            Ok(cloned) => cloned,
+            Err(setup_error) => return Ok(Err(setup_error)),
+        };
+        self.stage_times.record(SetupStage::Clone);
+        drop((child_end, jobs));
         let mut running = RunningProcess {
             pid,
             pidfd,
@@ -258,13 +245,13 @@ impl Launcher {
         };
         if let Err(setup_error) = self.release_child(&running) {
             running.kill();
-            return Err(setup_error);
+            return Ok(Err(setup_error));
         }
-        child::record_stage(&context, SetupStage::IdMap);
+        self.stage_times.record(SetupStage::IdMap);
         if self.layers.namespaces {
             running.namespaces = open_namespaces(pid);
         }
-        Ok(running)
+        Ok(Ok(running))
     }
 
     /// Writes the id maps, then sends the byte that the child waits for.
@@ -286,15 +273,6 @@ impl Launcher {
             .map(|_| ())
             .map_err(|e| (SetupStage::IdMap, e as i32))
     }
-}
-
-/// Creates the socket pair on which a child reports to the launcher. Returns the end of the
-/// launcher and that of the child, both above the descriptor numbers that a job uses.
-fn status_pair() -> Result<(OwnedFd, OwnedFd), i32> {
-    let (launcher_end, child_end) = wire::small_socket_pair().map_err(|_| libc::EMFILE)?;
-    let launcher_end = sys::duplicate_above(launcher_end.as_fd(), FD_FLOOR)?;
-    let child_end = sys::duplicate_above(child_end.as_fd(), FD_FLOOR)?;
-    Ok((launcher_end, child_end))
 }
 
 /// Opens the [`SLOW_TO_REMOVE`] namespaces of a process, which keeps them alive until the end of

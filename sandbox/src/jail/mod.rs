@@ -11,3 +11,4 @@ pub(crate) mod request;
 pub(crate) mod root;
 pub(crate) mod running;
 pub(crate) mod stage;
+pub(crate) mod template;

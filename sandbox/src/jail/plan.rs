@@ -3,12 +3,13 @@
 //! The last setup steps before `execveat` (`child::become_job`) must not allocate, so `request.rs`
 //! prepares all their data with the functions of this module.
 
-use std::ffi::{CStr, CString, c_char};
+use std::ffi::{CStr, CString, OsString, c_char};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::ptr;
 
 use seccompiler::sock_filter;
 
+use super::request::JobMain;
 use crate::job::limits::{Limits, PENDING_SIGNALS_MAX, STACK_BYTES};
 use crate::job::spec::Profile;
 use crate::wire::{LimitedBy, StartJob};
@@ -35,6 +36,8 @@ pub(crate) struct ExecPlan<'a> {
     pub(crate) program: RawFd,
     /// Path of the program below `/old`, the mount point of the host's root; `None` if unknown.
     pub(crate) program_path: Option<&'a CStr>,
+    /// What to call, and with which arguments, if the program need not be executed.
+    pub(crate) job_main: Option<(JobMain, &'a [OsString])>,
     /// Seccomp filter of the program.
     pub(crate) filter: &'a [sock_filter],
 }

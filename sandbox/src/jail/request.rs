@@ -2,11 +2,13 @@
 //! passes it to `child::become_job`. This is the only code of the cloned process that allocates.
 //!
 //! A *slot* runs one job at a time, and sends each job over a socket to its *launcher*, the process
-//! that clones the jobs. A *spare* is a process that the launcher has cloned in advance. It reads
+//! that starts the jobs. A *spare* is a process that was cloned in advance. It reads
 //! the job from that socket itself, so the job starts without waiting for the launcher.
 
 use std::convert::Infallible;
+use std::ffi::OsString;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStringExt as _;
 
 use nix::sys::socket::MsgFlags;
 
@@ -14,6 +16,7 @@ use super::child::{self, ChildContext, EXIT_SETUP_FAILED, STATUS_FAILED, STATUS_
 use super::landlock;
 use super::plan::{self, CStringArray, ExecPlan};
 use super::stage::{SetupError, SetupStage};
+use crate::job::spec::Profile;
 use crate::seccomp::CompiledFilters;
 use crate::sys;
 use crate::wire::{self, JOB_FDS, Request, StartJob};
@@ -30,7 +33,33 @@ const EXIT_UNUSED: i32 = 0;
 /// A job with its descriptors: program, three streams, inputs.
 pub(crate) type Job = (StartJob, Vec<OwnedFd>);
 
-/// Waits for a job on the slot's socket. Ends the process if something else arrives.
+/// The main function of a job. It gets the arguments, including the name of the program, and returns
+/// the exit code.
+pub type JobMain = fn(&[OsString]) -> u8;
+
+/// The binary of this process, which a runner need not execute again.
+pub(crate) struct OwnProgram {
+    /// Device and inode of its file.
+    file: (u64, u64),
+    job_main: JobMain,
+}
+
+impl OwnProgram {
+    pub(crate) fn new(job_main: JobMain) -> sys::SysResult<Self> {
+        let status = nix::sys::stat::stat("/proc/self/exe").map_err(|errno| errno as i32)?;
+        Ok(Self { file: (status.st_dev, status.st_ino), job_main })
+    }
+
+    /// The function that runs this job, unless its program must be executed.
+    fn main_of(&self, start: &StartJob, program: &OwnedFd) -> Option<JobMain> {
+        let status = nix::sys::stat::fstat(program).ok()?;
+        let is_own = (status.st_dev, status.st_ino) == self.file;
+        (is_own && start.profile == Profile::Runner && start.env.is_empty())
+            .then_some(self.job_main)
+    }
+}
+
+/// Waits for a job on `socket`. Ends the process if something else arrives.
 pub(crate) fn receive_job(
     context: &ChildContext<'_>,
     socket: &OwnedFd,
@@ -49,8 +78,13 @@ pub(crate) fn receive_job(
 }
 
 /// Executes the job. If that fails, reports the reason and ends the process.
-pub(crate) fn execute_job(context: &ChildContext<'_>, filters: &CompiledFilters, job: Job) -> ! {
-    let Err((stage, errno)) = prepare_and_execute(context, filters, job);
+pub(crate) fn execute_job(
+    context: &ChildContext<'_>,
+    filters: &CompiledFilters,
+    own: &OwnProgram,
+    job: Job,
+) -> ! {
+    let Err((stage, errno)) = prepare_and_execute(context, filters, own, job);
     child::report(context.status, STATUS_FAILED, stage.code(), errno);
     child::exit_now(EXIT_SETUP_FAILED)
 }
@@ -58,6 +92,7 @@ pub(crate) fn execute_job(context: &ChildContext<'_>, filters: &CompiledFilters,
 fn prepare_and_execute(
     context: &ChildContext<'_>,
     filters: &CompiledFilters,
+    own: &OwnProgram,
     (start, fds): Job,
 ) -> Result<Infallible, SetupError> {
     let failed = |errno: i32| (SetupStage::Request, errno);
@@ -73,6 +108,11 @@ fn prepare_and_execute(
     let envp = CStringArray::new(&start.env).map_err(failed)?;
     let scratch = start.scratch.map(plan::scratch_options).transpose().map_err(failed)?;
     let program_path = plan::program_path(&start.program_path).map_err(failed)?;
+    let job_main = own.main_of(&start, &program);
+    let arguments: Vec<_> = start.args.iter().cloned().map(OsString::from_vec).collect();
+    if job_main.is_some() {
+        sys::set_process_title(&start.args);
+    }
     child::record_stage(context, SetupStage::Request);
     let ruleset = landlock::ruleset(program.as_fd()).map_err(|e| (SetupStage::Landlock, e))?;
     let filters = filters.filters_for(start.profile, &start.limits);
@@ -86,6 +126,7 @@ fn prepare_and_execute(
         moves: &plan::moves(&fds),
         program: program.as_raw_fd(),
         program_path: program_path.as_deref(),
+        job_main: job_main.map(|job_main| (job_main, &arguments[..])),
         filter: &filters.program,
     };
     child::become_job(context, &plan)

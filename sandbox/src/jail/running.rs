@@ -146,7 +146,7 @@ impl RunningProcess {
     }
 
     /// Tells the slot that the job has started, and sends the pidfd of its process.
-    pub(crate) fn send_started(&self, slot: &OwnedFd) -> Result<(), WireError> {
+    fn send_started(&self, slot: &OwnedFd) -> Result<(), WireError> {
         wire::send(slot.as_fd(), &Reply::Started { pid: self.pid }, &[self.pidfd.as_fd()])
     }
 }

@@ -58,6 +58,8 @@ pub(crate) struct ProfileFilters {
     pub(crate) program: BpfProgram,
     /// Filter of the init process; empty for the runner profile, which has no init.
     pub(crate) init: BpfProgram,
+    /// The second filter of the program; empty for the native profile.
+    seal: BpfProgram,
 }
 
 /// The filters of all profiles.
@@ -110,6 +112,7 @@ fn compile(json: &str) -> Result<HashMap<String, BpfProgram>, String> {
 fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
     let mut map = compile(json)?;
     let init = map.remove("init").unwrap_or_default();
+    let seal = map.remove("seal").unwrap_or_default();
     let part =
         |name: &str| map.get(name).map(Vec::as_slice).ok_or(format!("profile lacks filter {name}"));
     let parts = ProfileParts {
@@ -117,7 +120,7 @@ fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
         by_arguments: &argument_rules(json)?,
     };
     let program = merge::merge(&parts)?;
-    Ok(ProfileFilters { program, init })
+    Ok(ProfileFilters { program, init, seal })
 }
 
 /// Returns one filter for each system call that `absent`, `noop` or `allow` decides by its arguments.
@@ -173,16 +176,8 @@ pub(crate) fn with_processes(json: &str) -> Result<String, String> {
 /// # Errors
 /// When the filter cannot be installed. The caller must then end the process.
 pub fn seal() -> Result<(), SealError> {
-    let filter = compile_seal().map_err(SealError)?;
-    seccompiler::apply_filter_all_threads(&filter).map_err(|e| SealError(e.to_string()))
-}
-
-/// Compiles the list `seal`, which is the last of its profile. Every run does this, and compiling
-/// the other lists as well would take longer than a small model.
-fn compile_seal() -> Result<BpfProgram, String> {
-    const MISSING: &str = "profile lacks seal";
-    let (_, list) = RUNNER_JSON.split_once(r#""seal":"#).ok_or(MISSING)?;
-    Ok(compile(&format!(r#"{{"seal":{list}"#))?.remove("seal").ok_or(MISSING)?)
+    let filter = &compiled().map_err(SealError)?.runner.seal;
+    seccompiler::apply_filter_all_threads(filter).map_err(|e| SealError(e.to_string()))
 }
 
 /// Compiles a profile. If that succeeds, checks that the merged filter makes the same decisions as

@@ -248,8 +248,3 @@ fn the_strictest_action_wins_and_among_errnos_the_last() {
     assert_eq!(merge::strictest(&[allow, errno(38), errno(1)]), errno(1));
     assert_eq!(merge::strictest(&[allow, errno(1), kill]), kill);
 }
-
-#[test]
-fn the_seal_compiles_alone_as_within_its_profile() {
-    assert_eq!(compile_seal().unwrap(), compile(RUNNER_JSON).unwrap()["seal"]);
-}

@@ -249,6 +249,12 @@ impl Slot {
         }
     }
 
+    /// Ends the launcher. The runners of the next one have another random memory layout, so that a
+    /// model cannot guess addresses by crashing one runner after another.
+    pub fn renew(&mut self) {
+        self.launcher = None;
+    }
+
     /// Process id of the launcher, if it runs.
     #[must_use]
     pub fn launcher_pid(&self) -> Option<u32> {

@@ -21,7 +21,7 @@ fn is_running(pid: i32) -> bool {
     }
 }
 
-/// The current children of a process.
+/// The current children of a launcher: its template, and then the process of a job if there is one.
 pub(crate) fn children_now(pid: u32) -> Vec<i32> {
     let path = format!("/proc/{pid}/task/{pid}/children");
     let text = std::fs::read_to_string(path).unwrap_or_default();
@@ -29,11 +29,11 @@ pub(crate) fn children_now(pid: u32) -> Vec<i32> {
     words.filter_map(|word| word.parse().ok()).collect()
 }
 
-/// The children of a process. Waits until there are some.
-fn wait_for_children(pid: u32) -> Vec<i32> {
+/// The processes of a launcher's jobs. Waits until there are some.
+fn wait_for_jobs(pid: u32) -> Vec<i32> {
     let deadline = clock::now() + setup::TIMEOUT;
     loop {
-        let found = children_now(pid);
+        let found: Vec<i32> = children_now(pid).into_iter().skip(1).collect();
         if !found.is_empty() || clock::now() > deadline {
             return found;
         }
@@ -59,7 +59,7 @@ fn kill_a_launcher(profile: Profile) -> Duration {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
     let killer = thread::spawn(move || {
-        let jobs = wait_for_children(launcher);
+        let jobs = wait_for_jobs(launcher);
         assert_eq!(jobs.len(), 1, "one job of launcher {launcher}");
         kill(Pid::from_raw(launcher.cast_signed()), Signal::SIGKILL).unwrap();
         wait_while(|| is_running(jobs[0]))
@@ -105,7 +105,7 @@ fn start_node(mode: &str, work: &Path) -> (Child, u32) {
 fn kill_a_node() -> Duration {
     let work = tempfile::tempdir().unwrap();
     let (mut node, launcher) = start_node("run-forever", work.path());
-    let jobs = wait_for_children(launcher);
+    let jobs = wait_for_jobs(launcher);
     assert_eq!(jobs.len(), 1, "one job of launcher {launcher}");
     node.kill().unwrap();
     node.wait().unwrap();
@@ -205,7 +205,7 @@ fn cancel_ends_a_run_from_another_thread() {
     let cancel = CancelToken::new().unwrap();
     let token = cancel.clone();
     let thread = thread::spawn(move || {
-        wait_for_children(launcher);
+        wait_for_jobs(launcher);
         token.cancel();
     });
     let started = clock::now();

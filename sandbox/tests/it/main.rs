@@ -22,4 +22,5 @@ mod spares;
 mod stages;
 mod starved;
 mod streams;
+mod template;
 mod tools;

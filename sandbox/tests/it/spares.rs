@@ -16,7 +16,7 @@ fn spare_of(launcher: u32) -> i32 {
     let deadline = clock::now() + setup::TIMEOUT;
     loop {
         assert!(clock::now() < deadline, "no spare");
-        let Some(pid) = children_now(launcher).first().copied() else {
+        let Some(pid) = children_now(launcher).get(1).copied() else {
             std::thread::yield_now();
             continue;
         };

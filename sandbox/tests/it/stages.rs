@@ -51,7 +51,7 @@ fn stage_syscalls() -> Vec<(SetupStage, &'static str, Value)> {
         (SetupStage::Landlock, "landlock_add_rule", Value::Null),
         (SetupStage::Landlock, "landlock_restrict_self", Value::Null),
         (SetupStage::Descriptors, "dup3", Value::Null),
-        (SetupStage::Init, "clone", Value::Null),
+        (SetupStage::Init, "clone", arg_equals(0, u64::from(libc::SIGCHLD.unsigned_abs()))),
         (SetupStage::Seccomp, "seccomp", arg_equals(0, u64::from(libc::SECCOMP_SET_MODE_FILTER))),
         (SetupStage::Exec, "execveat", Value::Null),
     ]

@@ -32,7 +32,7 @@ fn outcome_of_a_starved_node(profile: &str) -> String {
     wait_while(|| !children_now(launcher).into_iter().any(runs_sleep_job));
     let pid = Pid::from_raw(node.id().cast_signed());
     kill(pid, Signal::SIGSTOP).unwrap();
-    wait_while(|| !children_now(launcher).is_empty());
+    wait_while(|| children_now(launcher).len() > 1);
     kill(pid, Signal::SIGCONT).unwrap();
     let outcome = lines.next().unwrap().unwrap();
     assert!(node.wait().unwrap().success());
