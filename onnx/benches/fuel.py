@@ -57,6 +57,8 @@ class Operand:
 
     def array(self):
         count, dtype = math.prod(self.shape), self.values.dtype
+        if dtype == object and not self.values.size:
+            return np.full(self.shape, "", object)
         if self.spread is None:
             return np.resize(self.values, self.shape)
         order, scale = self.spread
