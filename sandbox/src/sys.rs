@@ -36,6 +36,13 @@ pub(crate) fn own_fd(fd: RawFd) -> OwnedFd {
     unsafe { OwnedFd::from_raw_fd(fd) }
 }
 
+/// Opens a pidfd, which becomes readable when the process has ended.
+pub(crate) fn pidfd_open(pid: nix::unistd::Pid) -> SysResult<OwnedFd> {
+    // SAFETY: the arguments are integers. nix 0.31 lacks this call.
+    let fd = check_result(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.as_raw(), 0) })?;
+    to_i32(fd).map(own_fd)
+}
+
 /// Sends `signal` to the process behind a pidfd. A process that has ended is not an error.
 pub(crate) fn pidfd_send_signal(pidfd: BorrowedFd<'_>, signal: i32) -> SysResult<()> {
     // SAFETY: the arguments are integers, and the siginfo may be null. nix 0.31 lacks this call.

@@ -6,7 +6,7 @@
 //! ```text
 //! slot                                launcher
 //!  | -- Setup [two root directories] ---> |   once
-//!  | <- Ready --------------------------- |
+//!  | <- Ready [pidfd of the template] --- |
 //!  | -- Prepare [cgroup] ---------------> |   creates a spare, which reads the next message
 //!  | -- Start [program, stdio, inputs] -> |   per job; read by the spare, else by the launcher
 //!  | <- Started [pidfd] ----------------- |

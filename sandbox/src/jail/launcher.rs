@@ -108,7 +108,7 @@ fn set_up(socket: OwnedFd, program: OwnProgram) -> Result<Launcher, WireError> {
     let layers = setup.layers;
     let template = Template { empty_root, scratch_root, layers, filters, stage_times, program };
     let (template, socket) = template.start(socket)?;
-    wire::send(socket.as_fd(), &Reply::Ready, &[])?;
+    wire::send(socket.as_fd(), &Reply::Ready, &[template.pidfd()?.as_fd()])?;
     Ok(Launcher { socket, template, layers, stage_times, job_cgroup: None, buffer })
 }
 

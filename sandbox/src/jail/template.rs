@@ -104,6 +104,10 @@ pub(crate) struct TemplateProcess {
 }
 
 impl TemplateProcess {
+    pub(crate) fn pidfd(&self) -> Result<OwnedFd, WireError> {
+        sys::pidfd_open(self.pid).map_err(WireError::Os)
+    }
+
     /// Clones a process that reports on `status` and reads its job from `jobs`. The outer error
     /// means that the template is lost.
     pub(crate) fn clone_process(

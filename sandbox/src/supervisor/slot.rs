@@ -112,6 +112,8 @@ pub struct Slot {
 pub(crate) struct LauncherProcess {
     child: Child,
     socket: OwnedFd,
+    /// The pidfd of its template, once it is ready.
+    template: Option<OwnedFd>,
 }
 
 impl Slot {
@@ -200,6 +202,7 @@ impl Slot {
             return Err(RunSpecError::Tier { profile: spec.profile.name(), tier });
         }
         let started = clock::now();
+        self.launcher.take_if(LauncherProcess::has_ended);
         if self.launcher.is_none() && !self.restart_launcher() {
             return Ok(self.not_started(RunOutcome::LauncherLost));
         }
@@ -353,9 +356,9 @@ impl LauncherProcess {
                 program: config.launcher.display().to_string(),
                 source,
             })?;
-        let launcher = LauncherProcess { child, socket };
+        let mut launcher = LauncherProcess { child, socket, template: None };
         cgroup.add_process(launcher.child.id()).map_err(|source| SpawnError::Cgroup { source })?;
-        launcher.set_up(config, &roots)?;
+        launcher.template = launcher.set_up(config, &roots)?.pop();
         Ok(launcher)
     }
 
@@ -366,7 +369,18 @@ impl LauncherProcess {
         !matches!(reply, Ok((Reply::SpareLost, _)))
     }
 
-    fn set_up(&self, config: &SlotConfig, roots: &[OwnedFd; 2]) -> Result<(), SpawnError> {
+    /// Whether the launcher or its template has ended.
+    fn has_ended(&mut self) -> bool {
+        let has_ended = |pidfd| wait_readable(pidfd, Duration::ZERO).is_ok();
+        matches!(self.child.try_wait(), Ok(Some(_))) || self.template.as_ref().is_none_or(has_ended)
+    }
+
+    /// Returns the descriptors that come with `Ready`.
+    fn set_up(
+        &self,
+        config: &SlotConfig,
+        roots: &[OwnedFd; 2],
+    ) -> Result<Vec<OwnedFd>, SpawnError> {
         let not_ready = |text: String| SpawnError::NotReady(text);
         let setup = Request::Setup(LauncherSetup { uid: config.uid, layers: config.layers });
         let fds = roots.each_ref().map(AsFd::as_fd);
@@ -375,7 +389,7 @@ impl LauncherProcess {
         let mut buffer = Vec::new();
         let flags = MsgFlags::MSG_DONTWAIT;
         match wire::receive::<Reply>(self.socket.as_fd(), &mut buffer, flags) {
-            Ok((Reply::Ready, _)) => Ok(()),
+            Ok((Reply::Ready, fds)) => Ok(fds),
             Ok((Reply::Refused { stage, errno }, _)) => {
                 Err(not_ready(format!("stage {stage:?} failed, errno {errno}")))
             }

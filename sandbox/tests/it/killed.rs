@@ -13,7 +13,7 @@ use sandbox::{CancelToken, Profile, RunOutcome, Slot};
 
 use crate::{clock, setup};
 
-fn is_running(pid: i32) -> bool {
+pub(crate) fn is_running(pid: i32) -> bool {
     // A zombie counts as ended.
     match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
         Ok(stat) => !stat.contains(") Z "),

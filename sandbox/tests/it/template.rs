@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use sandbox::{CancelToken, Profile, RunOutcome, Slot};
 
-use crate::killed::{children_now, wait_while};
+use crate::killed::{children_now, is_running, wait_while};
 use crate::setup;
 
 /// Starts a runner that waits, and calls `look` with its pid.
@@ -85,13 +85,17 @@ fn runners_share_their_layout_until_the_slot_is_renewed() {
 }
 
 #[test]
-fn a_lost_template_is_replaced_with_its_launcher() {
+fn no_job_fails_for_a_launcher_or_template_that_was_lost_before_it() {
     let mut slot = setup::slot();
-    let template = children_now(slot.launcher_pid().unwrap())[0];
-    kill(Pid::from_raw(template), Signal::SIGKILL).unwrap();
-    let mut run = || setup::run(&mut slot, setup::spec(Profile::Runner, &["exit", "4"])).outcome;
-    // The first job may still find its spare.
-    let outcomes = [run(), run(), run()];
-    assert!(outcomes[..2].contains(&RunOutcome::LauncherLost), "{outcomes:?}");
-    assert_eq!(outcomes[2], RunOutcome::Exited(4));
+    for is_template in [true, false, true] {
+        let launcher = slot.launcher_pid().unwrap();
+        let lost = if is_template { children_now(launcher)[0] } else { launcher.cast_signed() };
+        kill(Pid::from_raw(lost), Signal::SIGKILL).unwrap();
+        wait_while(|| is_running(lost));
+        for _ in 0..3 {
+            let report = setup::run(&mut slot, setup::spec(Profile::Runner, &["exit", "4"]));
+            assert_eq!(report.outcome, RunOutcome::Exited(4));
+        }
+        assert_ne!(slot.launcher_pid(), Some(launcher));
+    }
 }
