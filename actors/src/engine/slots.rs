@@ -212,11 +212,12 @@ impl SlotThread {
             return Err(DeclineReason::Unavailable);
         };
         slot.load(engine, &model, &mut file, cancel).map_err(|reason| {
-            tracing::warn!(target: LOG_TARGET, %root, reason = reason.name(), "load_failed");
             // A loader that fails looks the same whether the engine or the disk is at fault. Storage
             // deletes a damaged file, so that the next job fetches it again.
             let is_damaged = reason == DeclineReason::EnginePanic
                 && blobs.verify_file(BlobClass::Model, root).is_err();
+            let cause = if is_damaged { "file_damaged" } else { reason.name() };
+            tracing::warn!(target: LOG_TARGET, %root, reason = cause, "load_failed");
             if is_damaged { DeclineReason::Unavailable } else { reason }
         })
     }

@@ -130,12 +130,13 @@ impl fmt::Debug for ExecutionEffects {
 }
 
 impl ExecutionEffects {
-    /// Removes a finished run from the slots, updates the metrics, and audits an abnormal end.
+    /// Removes a finished run from the slots, updates the metrics, and reports an abnormal end.
     pub(crate) fn ended(&mut self, job: &JobId, run: &RunEnd) {
         self.slots.ended(job);
         self.update_running();
         self.metrics.ended(run);
         if let Some(end) = abnormal_end(run) {
+            tracing::warn!(target: "sandbox", %job, end, "run_failed");
             let body = sha256(run.tier.as_bytes());
             self.audit.record("execution", "sandbox_outcome", format!("{job} {end}"), body);
         }
