@@ -24,7 +24,7 @@ use crate::execution::workflow::{Attempt, RunOrder};
 use crate::seat::SeatResult;
 
 pub use conformance::{EngineStatus, VectorResults, VectorsFailed};
-pub use run_limits::of_load as load_limits;
+pub use run_limits::{fuel_limit_for, of_load as load_limits};
 
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
 #[derive(Clone)]

@@ -28,6 +28,8 @@ use crate::cmd::sandbox::TempDir;
 pub(crate) struct Estimate {
     /// Fuel used. It is deterministic, so every host gets the same value.
     pub(crate) fuel: Fuel,
+    /// The fuel limit that a job needs. It is above `fuel` if the run was slow for its fuel.
+    pub(crate) fuel_limit: Fuel,
     /// `ok`, or the name of the outcome that validators would sign.
     pub(crate) outcome: &'static str,
     /// Explanation of a failure.
@@ -80,8 +82,17 @@ pub(crate) fn run(
             refuse!(ErrorCode::Internal, "the runner sent an unexpected report")
         }
     };
+    let for_time = node::modes::fuel_limit_for(usage.cpu, input.bundle.len() as u64);
+    let fuel_limit = for_time.min(params.job_fuel_max).max(fuel);
+    if blob.is_some() && for_time > fuel {
+        context.output.notice(&format!(
+            "this run is slow for its {fuel} fuel: with a fuel limit below {for_time}, validators may \
+             stop it, and the client pays all the same"
+        ));
+    }
     Ok(Estimate {
         fuel,
+        fuel_limit,
         outcome,
         remark,
         blob,

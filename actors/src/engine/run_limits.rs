@@ -1,7 +1,10 @@
 //! The memory and processor time that the sandbox allows for loading a model and for running it.
 
+use std::time::Duration;
+
 use protocol::engine::{RUN_MS_MIN, RUN_NS_PER_FUEL, loaded_bytes_max};
 use protocol::job::JobSpec;
+use protocol::units::Fuel;
 use sandbox::{Limits, Profile};
 
 use crate::execution::workflow::Attempt;
@@ -33,6 +36,18 @@ pub(super) fn of_run(spec: &JobSpec, attempt: Attempt, model_bytes: u64) -> Limi
     limits(cpu_ms, spec.params.mem_bytes.saturating_add(model_bytes.saturating_mul(GRAPH_COPIES)))
 }
 
+/// The fuel limit with which a run that took `cpu` would also end in time on a host of half the speed.
+/// It is 0 for a run within the time that every job gets.
+#[must_use]
+pub fn fuel_limit_for(cpu: Duration, input_bytes: u64) -> Fuel {
+    let nanoseconds = u64::try_from(cpu.as_nanos()).unwrap_or(u64::MAX) / BUILD_FACTOR;
+    if nanoseconds <= RUN_MS_MIN * 1_000_000 {
+        return Fuel(0);
+    }
+    let fuel = nanoseconds / RUN_NS_PER_FUEL * 2;
+    Fuel(fuel.saturating_sub(input_bytes.saturating_mul(FUEL_PER_INPUT_BYTE)))
+}
+
 /// Limits of the loader of a file of this length, and the most bytes that it may write.
 #[must_use]
 pub fn of_load(file_bytes: u64) -> (Limits, u64) {
@@ -55,7 +70,6 @@ fn limits(cpu_ms: u64, memory_bytes: u64) -> Limits {
 mod tests {
     use protocol::limits::{JOB_FUEL_MAX, MODEL_BYTES_MAX};
     use protocol::params::{Lane, Params};
-    use protocol::units::Fuel;
 
     use super::*;
     use crate::jobs::tests::order;
@@ -76,6 +90,15 @@ mod tests {
         assert_eq!([run(1, 0), run(100_000_000, 0), run(1, 50_000_000)], [30, 500, 1_001]);
         let load = |bytes| of_load(bytes).0.cpu_ms / BUILD_FACTOR;
         assert_eq!([load(1), load(50_000_000)], [250, 5_250]);
+    }
+
+    #[test]
+    fn the_fuel_limit_for_a_slow_run_allows_twice_its_time() {
+        let limit = |ms, input| fuel_limit_for(Duration::from_millis(ms * BUILD_FACTOR), input).0;
+        for input_bytes in [0, 1_000_000] {
+            assert_eq!(run_ms(&spec(limit(700, input_bytes), input_bytes)), 1_400);
+        }
+        assert_eq!(limit(30, 0), 0);
     }
 
     #[test]

@@ -241,9 +241,9 @@ fn compute_price(
     if let (Some(estimate), Some(limit)) = (&mut estimate, args.fuel_limit) {
         estimate.apply_fuel_limit(Fuel(limit));
     }
-    let fuel_used = estimate.as_ref().map(|estimate| estimate.fuel);
+    let needed = estimate.as_ref().map(|estimate| estimate.fuel_limit);
     // Only jobs for the probe engine have neither a limit nor an estimate.
-    let fuel_limit = args.fuel_limit.map(Fuel).or(fuel_used).unwrap_or(PROBE_FUEL).max(Fuel(1));
+    let fuel_limit = args.fuel_limit.map(Fuel).or(needed).unwrap_or(PROBE_FUEL).max(Fuel(1));
     let min = price_min(fuel_limit)?;
     let max_price = args.max_price.map_or(min, Amount);
     // Skip the price check after a failed run, so that the caller reports that failure instead.
