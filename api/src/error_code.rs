@@ -180,9 +180,9 @@ registry! {
         InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` lists the names, types and shapes of its inputs; save arrays with numpy.save and give one --input [NAME=]FILE each.";
         Internal "internal" 500 Unexpected "Unexpected error" "This is a bug: report it with the request id and the log.";
         JobBlobMissing "job.blob_missing" 422 Rejected "The node does not store the job's model or input" "palisade model put FILE, then submit again.";
-        JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. `palisade job submit --no-estimate --fuel-limit N` submits it anyway.";
+        JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. Nothing was sent; validators would be paid for the same failure.";
         JobInDoubt "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
-        JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a paid result" "palisade job show JOB";
+        JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a result" "palisade job show JOB";
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a job that has not started can be. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
         JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers go on.";

@@ -63,7 +63,11 @@ class Batch:
     def _describe(self, error: KeyboardInterrupt) -> None:
         """Adds to an interrupt how to resume the jobs that run, and what there is so far."""
         hints = [resume_hint(job.sent, job.id) for job in self._running.values()]
-        lines = dict.fromkeys(line for line in (str(error), *hints) if line)
+        summary = (
+            f"{len(self._ended)} jobs have ended, {len(self._running)} run, {len(self._waiting)} "
+            "were not sent; the attribute results has an entry for each input."
+        )
+        lines = dict.fromkeys(line for line in (str(error), *hints, summary) if line)
         error.args = ("\n".join(lines),)
         vars(error)["results"] = self._by_input()
 

@@ -213,6 +213,6 @@ def describe(port: Port) -> str:
 
 def _refused(why: str) -> PalisadeError:
     hint = (
-        "palisade model put FILE says whether a model can run; docs/reference/models.md what can."
+        "palisade model run FILE says whether a model can run; docs/reference/models.md what can."
     )
     return PalisadeError("model.refused", why, hint)
