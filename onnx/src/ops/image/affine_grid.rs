@@ -40,7 +40,7 @@ fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     by_type!(theta.data(), [F32 F64 F16 BF16], theta => {
         let mut out = Vec::with_capacity(elements);
         // Skip an empty output: the product of its other axis lengths could overflow.
-        for matrix in theta.chunks_exact(axes * (axes + 1)).filter(|_| elements > 0) {
+        for matrix in theta.chunks_exact(axes * (axes + 1)).take_while(|_| elements > 0) {
             transform_pixels(matrix, lengths, aligned, &mut out);
         }
         Ok(vec![Tensor::new(dims, out)?])
