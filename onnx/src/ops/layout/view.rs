@@ -12,6 +12,8 @@ use crate::tensor::by_type;
 const RUN_MILLIFUEL: u64 = 4_000;
 /// Additional price of an element if consecutive reads are not adjacent.
 const STRIDED_MILLIFUEL: u64 = 1_000;
+/// A transposed matrix is charged for at least this many elements: each may miss the cache.
+const MATRIX_ELEMENTS_MIN: usize = 32;
 /// Rows and columns of a block for transposing: a cache line of 32-bit elements.
 const BLOCK: usize = 16;
 
@@ -39,15 +41,17 @@ pub(crate) fn copy_strided(
     let skips_forward = steps[inner] > 1 && steps[inner] < tensor.len();
     let unit_axis = steps.iter().position(|step| *step == 1);
     let abs_inner_step = steps[inner].min(steps[inner].wrapping_neg());
-    if abs_inner_step > 1 {
+    let transposed_axis = unit_axis.filter(|_| skips_forward);
+    if let Some(axis) = transposed_axis {
+        let matrix = lengths[axis] * lengths[inner];
+        call.charge(elements / matrix * matrix.max(MATRIX_ELEMENTS_MIN), STRIDED_MILLIFUEL)?;
+    } else if abs_inner_step > 1 {
         call.charge(elements, STRIDED_MILLIFUEL)?;
     }
     by_type!(tensor.data(), any, source => {
-        let copied = match unit_axis {
-            Some(axis) if skips_forward => {
-                gather_transposed(source, &lengths, offset, &steps, axis)
-            }
-            _ => gather(source, &lengths, offset, &steps),
+        let copied = match transposed_axis {
+            Some(axis) => gather_transposed(source, &lengths, offset, &steps, axis),
+            None => gather(source, &lengths, offset, &steps),
         };
         Tensor::new(dims, copied)
     })
