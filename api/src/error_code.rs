@@ -180,7 +180,7 @@ registry! {
         InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` lists the names, types and shapes of its inputs; save arrays with numpy.save and give one --input [NAME=]FILE each.";
         Internal "internal" 500 Unexpected "Unexpected error" "This is a bug: report it with the request id and the log.";
         JobBlobMissing "job.blob_missing" 422 Rejected "The node does not store the job's model or input" "palisade model put FILE, then submit again.";
-        JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. Nothing was sent; validators would be paid for the same failure.";
+        JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. Nothing was sent. `palisade model run FILE` tries a model for free.";
         JobInDoubt "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
         JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a result" "palisade job show JOB";
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a job that has not started can be. palisade job show JOB shows its state and what it costs.";
