@@ -29,16 +29,19 @@ pub(crate) fn children_now(pid: u32) -> Vec<i32> {
     words.filter_map(|word| word.parse().ok()).collect()
 }
 
-/// The processes of a launcher's jobs. Waits until there are some.
-fn wait_for_jobs(pid: u32) -> Vec<i32> {
-    let deadline = clock::now() + setup::TIMEOUT;
-    loop {
-        let found: Vec<i32> = children_now(pid).into_iter().skip(1).collect();
-        if !found.is_empty() || clock::now() > deadline {
-            return found;
-        }
-        thread::yield_now();
-    }
+/// Whether this process or a descendant executes the sleeping job.
+fn runs_sleep_job(pid: i32) -> bool {
+    let cmdline = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let cmdline = String::from_utf8_lossy(&cmdline);
+    let children = children_now(pid.unsigned_abs());
+    cmdline.contains("sleep") || children.into_iter().any(runs_sleep_job)
+}
+
+/// Waits until a launcher runs the sleeping job, and returns its children other than the template.
+/// Until then such a child may be a spare, which exists before any job is submitted.
+pub(crate) fn wait_for_jobs(launcher: u32) -> Vec<i32> {
+    wait_while(|| !children_now(launcher).into_iter().any(runs_sleep_job));
+    children_now(launcher).split_off(1)
 }
 
 /// Maximum time until a job has ended after its launcher or node was killed.

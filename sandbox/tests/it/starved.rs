@@ -8,16 +8,8 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::killed::{children_now, wait_while};
+use crate::killed::{children_now, wait_for_jobs, wait_while};
 use crate::setup;
-
-/// Whether this process or a descendant executes the sleeping job.
-fn runs_sleep_job(pid: i32) -> bool {
-    let cmdline = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let cmdline = String::from_utf8_lossy(&cmdline);
-    let children = children_now(pid.unsigned_abs());
-    cmdline.contains("sleep") || children.into_iter().any(runs_sleep_job)
-}
 
 fn outcome_of_a_starved_node(profile: &str) -> String {
     let work = tempfile::tempdir().unwrap();
@@ -29,7 +21,7 @@ fn outcome_of_a_starved_node(profile: &str) -> String {
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines();
     let launcher: u32 =
         lines.next().unwrap().unwrap().strip_prefix("launcher ").unwrap().parse().unwrap();
-    wait_while(|| !children_now(launcher).into_iter().any(runs_sleep_job));
+    wait_for_jobs(launcher);
     let pid = Pid::from_raw(node.id().cast_signed());
     kill(pid, Signal::SIGSTOP).unwrap();
     wait_while(|| children_now(launcher).len() > 1);
