@@ -95,6 +95,7 @@ fn short_lines_and_empty_inputs_cost_fuel() {
         (node("ArgMin").int("axis", -1), vec![ones(&[COUNT, 1])], 10),
         (node("GlobalMaxPool"), vec![ones(&[1, COUNT, 1])], 8),
         (node("LRN").int("size", 1), vec![ones(&[1, COUNT, 1])], 80),
+        (node("LRN").int("size", 1).float("beta", 0.1), vec![ones(&[1, 1, COUNT])], 30),
         (node("Trilu"), vec![ones(&[COUNT, 1])], 8),
         (node("ArrayFeatureExtractor").ml(), vec![ones(&[COUNT, 1]), tensor(&[1], [0_i64])], 12),
         (node("Tanh"), vec![tensor(&[COUNT], vec![1.0_f64; COUNT])], 10),

@@ -141,6 +141,9 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     call.charge(elements.saturating_mul(size.min(channels)), SQUARE_MILLIFUEL)?;
     let inner = Lines::along(dims, 1).inner;
     call.charge(elements / inner.max(1), CHANNEL_MILLIFUEL)?;
+    if call.float("beta").is_some_and(|beta| beta != BETA_DEFAULT) {
+        call.charge(elements, POWER_MILLIFUEL)?;
+    }
     // Reserve the sums of squares for one channel.
     call.reserve_scratch(inner.min(elements), input.dtype())?;
     let neighbours = (size.saturating_sub(1) / 2, size / 2);
@@ -154,6 +157,9 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 const SQUARE_MILLIFUEL: u64 = 200;
 /// Price of allocating and combining the sums of one channel.
 const CHANNEL_MILLIFUEL: u64 = 40_000;
+/// Price of a power with another exponent than [`BETA_DEFAULT`], which `libm` computes.
+const POWER_MILLIFUEL: u64 = 30_000;
+const BETA_DEFAULT: f32 = 0.75;
 
 /// Computes LRN on `[batch, channels, inner]`. Each sum covers the channel itself, `before`
 /// earlier channels and `after` later channels.
@@ -164,7 +170,7 @@ fn divide_by_neighbours<T: Number>(
     (before, after): (usize, usize),
 ) -> Vec<T> {
     let parameter = |name, default| f64::from(call.float(name).unwrap_or(default));
-    let (bias, beta) = (parameter("bias", 1.0), parameter("beta", 0.75));
+    let (bias, beta) = (parameter("bias", 1.0), parameter("beta", BETA_DEFAULT));
     let alpha = parameter("alpha", 1e-4) / (before + after + 1) as f64;
     let mut out = Vec::with_capacity(elements.len());
     for sample in elements.chunks_exact(channels.saturating_mul(inner).max(1)) {
@@ -191,7 +197,7 @@ fn divide_by_neighbours<T: Number>(
 /// `base^exponent`, by square roots for the usual exponent 0.75.
 #[inline(always)]
 fn power(base: f64, exponent: f64) -> f64 {
-    if exponent == 0.75 {
+    if exponent == f64::from(BETA_DEFAULT) {
         let root = base.sqrt();
         return root * root.sqrt();
     }
