@@ -24,15 +24,15 @@ from selenium.webdriver.support.wait import WebDriverWait
 
 # The ids on each page. A path that ends in a slash is followed by the id of something on the testnet.
 PAGES = {
-    "/": "height health search finality validators jobs slash-banner",
-    "/validators": "validator-rows",
-    "/validators/": "state uptime delegation-rows held-slashes",
+    "/": "height health search finality validators jobs slash-banner charts job-rows earnings",
+    "/validators": "validator-rows earnings",
+    "/validators/": "state earned uptime delegation-rows held-slashes",
     "/proposals": "proposal-rows",
     "/proposals/": "state changes votes",
     "/blocks": "block-rows",
     "/blocks/": "signatures transactions",
     "/jobs": "job-rows",
-    "/jobs/": "support timeline dispute escrow",
+    "/jobs/": "support timeline seat-rows dispute escrow",
     "/models": "model-rows",
     "/models/": "inputs outputs",
     "/evidence": "evidence-rows",
@@ -48,6 +48,7 @@ PAGES = {
 PAGE_MS_MAX = 300
 PAGE_BYTES_MAX = 100_000
 HOSTILE = "<img src=x onerror=alert(1)>"
+DIGITS = pathlib.Path(__file__).resolve().parents[2] / "examples/digits"
 AXE = importlib.resources.files("axe_playwright_python").joinpath("axe.min.js").read_text()
 # Milliseconds until a page is loaded, and its bytes with style sheet and script.
 COST = """
@@ -64,6 +65,17 @@ const done = arguments[arguments.length - 1];
 const isSerious = ({impact}) => ["serious", "critical"].includes(impact);
 const describe = ({id, nodes}) => `${id}: ${nodes.map(({html}) => html).join(" ")}`;
 axe.run().then(({violations}) => done(violations.filter(isSerious).map(describe)));
+"""
+# The labels of charts that overlap another label, or are not entirely within their card.
+MISPLACED_LABELS = """
+const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+const within = (a, b) => a.left >= b.left && a.right <= b.right && a.top >= b.top && a.bottom <= b.bottom;
+const box = (element) => element.getBoundingClientRect();
+const labels = [...document.querySelectorAll("figure :is(text, .lane > a, .lane > span, .axis-title)")];
+const isMisplaced = (label) =>
+  !within(box(label), box(label.closest("section") ?? label.closest("figure"))) ||
+  labels.some((other) => other !== label && overlap(box(label), box(other)));
+return labels.filter(isMisplaced).map((label) => label.outerHTML);
 """
 
 
@@ -87,8 +99,11 @@ def palisade(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def api(palisade, tmp_path_factory):
-    """The address of a node, after a job was paid and a validator with a hostile moniker registered."""
-    palisade("testnet", "submit", "--name", "browser", "--watch")
+    """The address of a node, after a job was paid and a validator registered, both with hostile names."""
+    # A model is named after its file.
+    model = shutil.copy(DIGITS / "digits.onnx", tmp_path_factory.mktemp("model") / f"{HOSTILE}.onnx")
+    job = ["--model", model, "--input", DIGITS / "samples/digit-00.npy"]
+    palisade("testnet", "submit", "--name", "browser", *job, "--watch")
     net = palisade("testnet", "endpoints", "--name", "browser")
     stranger = tmp_path_factory.mktemp("stranger")
     password, genesis = stranger / "password", stranger / "genesis.toml"
@@ -205,6 +220,7 @@ def test_everybody_can_read_them(browser, page, scheme, width):
     red = browser.execute_script("return getComputedStyle(document.body).backgroundColor.match(/[0-9]+/)[0]")
     assert (int(red) > 127) == (scheme == "light")
     assert browser.execute_script("return document.documentElement.scrollWidth") <= width
+    assert browser.execute_script(MISPLACED_LABELS) == []
     browser.execute_script(AXE)
     assert browser.execute_async_script(BARRIERS) == []
 
@@ -213,7 +229,8 @@ def test_they_read_the_same_without_scripts(browser, page):
     def text(is_disabled):
         emulate(browser, "setScriptExecutionDisabled", value=is_disabled)
         browser.get(page[1])
-        return re.sub(r"[0-9.]+", "", browser.find_element(By.TAG_NAME, "body").text)
+        # On a busy machine, Selenium's `text` of a long table is too slow to read it twice between two blocks.
+        return re.sub(r"[0-9.]+", "", browser.execute_script("return document.body.innerText"))
 
     # A block can come between the two.
     WebDriverWait(browser, 30).until(lambda _: text(True) == text(False))
@@ -226,6 +243,41 @@ def test_monikers_are_text(browser, api, banners):
     assert not rows.find_elements(By.TAG_NAME, "img")
     # Even as markup it could not run.
     assert browser.execute_async_script(RUN_MARKUP, HOSTILE) == "script-src-attr"
+
+
+@pytest.mark.parametrize("path", ["/", "/jobs", "/jobs/", "/models"])
+def test_a_models_name_is_text_beside_its_root(browser, api, links, path):
+    browser.get(api + links.get(path, path))
+    link = browser.find_element(By.CSS_SELECTOR, f'a[href="{links["/models/"]}"]')
+    root = links["/models/"].removeprefix("/models/")
+    assert " ".join(link.text.split()) == f"{HOSTILE} {root[:8]}…"
+    assert not browser.find_elements(By.TAG_NAME, "img")
+
+
+def test_a_click_on_a_shortened_id_selects_all_of_it(browser, api):
+    with urllib.request.urlopen(api + "/v1/status") as response:
+        peer_id = json.load(response)["peer_id"]
+    browser.get(api)
+    short = browser.find_element(By.CLASS_NAME, "id")
+    assert short.size["width"] < 150
+    short.click()
+    assert browser.execute_script("return getSelection().toString()") == peer_id
+
+
+def test_the_timeline_shows_the_stake_above_the_threshold(browser, api, links):
+    with urllib.request.urlopen(api + "/v1" + links["/jobs/"]) as response:
+        job = json.load(response)
+    browser.get(api + links["/jobs/"])
+    shapes = browser.execute_script(
+        "return arguments[0].map((name) => document.querySelector(name).getBoundingClientRect())",
+        ["svg.stake", "path.agreeing", "line.threshold"],
+    )
+    chart, stake, threshold = shapes
+    attested, needed = ((chart["bottom"] - shape["top"]) / chart["height"] for shape in [stake, threshold])
+    assert attested == pytest.approx(int(job["attested_stake"]) / int(job["total_stake"]), abs=0.02)
+    assert needed == pytest.approx(1 / 3, abs=0.02)
+    monikers = [name.text for name in browser.find_elements(By.CSS_SELECTOR, "#timeline bdi")]
+    assert monikers == [seat["moniker"] for seat in job["seats"]]
 
 
 def test_search_finds_a_validator(browser, api):

@@ -30,8 +30,8 @@ const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
 const ELEMENT_IDS: [(&str, &str); 15] = [
-    ("/", "height finality validators jobs slash-banner health"),
-    ("/validators", "validator-rows"),
+    ("/", "height finality validators jobs slash-banner health charts job-rows earnings"),
+    ("/validators", "validator-rows earnings"),
     ("/proposals", "proposal-rows"),
     ("/blocks", "block-rows"),
     ("/jobs", "job-rows"),
@@ -95,7 +95,9 @@ pub(crate) fn assert_all_pages_are_complete(node: &Node) {
     for (path, ids) in ELEMENT_IDS {
         checked_page(node, path, 200, ids);
     }
-    for (kind, ids) in [("validators", "state uptime"), ("jobs", "timeline escrow")] {
+    for (kind, ids) in
+        [("validators", "state uptime earned"), ("jobs", "timeline seat-rows escrow")]
+    {
         let list = node.json(&format!("/v1/{kind}"));
         for row in list[kind].as_array().unwrap().iter().take(1) {
             checked_page(node, &format!("/{kind}/{}", row["id"].as_str().unwrap()), 200, ids);
@@ -154,7 +156,8 @@ fn untrusted_names_are_escaped() {
     register_validator(node);
     let list = checked_page(node, "/validators", 200, "validator-rows");
     let model = checked_page(node, &format!("/models/{root}"), 200, "inputs outputs");
-    for text in [list, model] {
+    let overview = checked_page(node, "/", 200, "earnings");
+    for text in [list, model, overview] {
         assert!(text.contains(ESCAPED) && !text.contains("<img"), "{text}");
     }
     let operator = node.account("client-1").0.public().address();

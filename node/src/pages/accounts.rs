@@ -4,8 +4,8 @@ use api::accounts::{Account, AccountTransactionList};
 use api::txs::Transaction;
 use maud::{Markup, html};
 
-use super::format::{Id, Text};
-use super::table::{cell, fields, next_page_link, table};
+use super::format::{Format as _, FullId, State, Text};
+use super::table::{cell, fields, next_page_link, table, tile, tiles};
 
 /// Renders an account with one page of its transactions, or with the reason why the node cannot
 /// list them yet.
@@ -21,30 +21,37 @@ pub(crate) fn account(account: &Account, txs: Result<&AccountTransactionList, &s
             cell("error", tx.error.as_ref().map(Text)),
         ]
     });
+    let empty = txs.err().unwrap_or("None in the blocks that this node has.");
+    let next_nonce = html! { "the next transaction needs " (account.next_nonce) };
     html! {
-        (fields(&[
-            cell("address", Text(account.address)),
-            cell("balance", account.balance),
-            cell("nonce", account.nonce),
-            cell("next nonce", account.next_nonce),
+        (FullId(account.address).format())
+        (tiles(&[
+            tile("balance", "Balance", account.balance, ""),
+            tile("nonce", "Nonce", account.nonce, next_nonce),
         ]))
-        h2 { "Transactions" }
-        (table("transactions", rows, txs.err().unwrap_or("None in the blocks that this node has.")))
-        (next_page_link(txs.ok().and_then(|list| list.after)))
+        section {
+            h2 { "Transactions" }
+            (table("transactions", rows, empty))
+            (next_page_link(txs.ok().and_then(|list| list.after)))
+        }
     }
 }
 
 /// Renders the status of a transaction and its position in the chain.
 pub(crate) fn transaction(tx: &Transaction) -> Markup {
     let result = tx.result.as_ref().and_then(|result| serde_json::to_string(result).ok());
-    fields(&[
-        cell("id", Id(tx.id)),
-        cell("status", Text(tx.status)),
-        cell("height", tx.height),
-        cell("index", tx.index),
-        cell("result", result),
-        cell("job", tx.job),
-    ])
+    html! {
+        (FullId(tx.id).format())
+        section #transaction {
+            (fields(&[
+                cell("status", State(tx.status.name())),
+                cell("height", tx.height),
+                cell("index", tx.index),
+                cell("result", result),
+                cell("job", tx.job),
+            ]))
+        }
+    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,11 @@
 use api::audit::AuditRecord;
 use maud::{Markup, html};
 
-use super::format::Id;
+use super::format::{Format as _, Id};
 use super::table::{cell, table};
+
+/// Length from which a word in a record is taken for an id.
+const ID_BYTES_MIN: usize = 40;
 
 /// Renders one page of records, newest first, and reports whether their hashes link up. `records`
 /// are in ascending order.
@@ -19,9 +22,9 @@ pub(crate) fn show(records: &[AuditRecord], gaps: u32) -> Markup {
         [
             cell("index", record.index),
             cell("time", record.time_ms),
-            cell("actor", &record.actor),
+            cell("actor", with_short_ids(&record.actor)),
             cell("action", &record.action),
-            cell("subject", &record.subject),
+            cell("subject", with_short_ids(&record.subject)),
             cell("hash", Id(record.hash)),
         ]
     });
@@ -39,9 +42,26 @@ pub(crate) fn show(records: &[AuditRecord], gaps: u32) -> Markup {
             }
         }
         p #verify { code { "palisade audit verify" } " checks the whole log with its signatures, and compares it with the chain." }
-        (table("audit-rows", rows, "None."))
-        @if let Some(first) = records.first().filter(|first| first.index > 0) {
-            p { a href={ "?before=" (first.index) } { "More" } }
+        section {
+            (table("audit-rows", rows, "None."))
+            @if let Some(first) = records.first().filter(|first| first.index > 0) {
+                p.more { a href={ "?before=" (first.index) } { "More" } }
+            }
+        }
+    }
+}
+
+/// Text in which each word that has the form of a hash, an address or a peer id is an [`Id`].
+fn with_short_ids(text: &str) -> Markup {
+    let is_separator = |letter: char| !letter.is_ascii_alphanumeric();
+    html! {
+        @for part in text.split_inclusive(is_separator) {
+            @let word = part.trim_end_matches(is_separator);
+            @if word.len() >= ID_BYTES_MIN {
+                (Id(word).format()) (part[word.len()..].format())
+            } @else {
+                (part.format())
+            }
         }
     }
 }
@@ -82,6 +102,13 @@ mod tests {
         assert!(later < earlier, "{last}");
         assert!(last.contains("href=\"?before=7\""), "{last}");
         assert!(!page(0).contains("?before"));
+    }
+
+    #[test]
+    fn ids_within_text_are_shortened() {
+        let hash = "ab".repeat(32);
+        let expected = format!("job={}, &lt;ä&gt;", Id(&hash).format().0);
+        assert_eq!(with_short_ids(&format!("job={hash}, <ä>")).into_string(), expected);
     }
 
     #[test]

@@ -7,11 +7,12 @@ use protocol::digest::ValidatorId;
 use protocol::units::Height;
 
 use super::chart::signatures;
-use super::format::Id;
+use super::format::{Format as _, FullId, Id};
+use super::names::Names;
 use super::table::{cell, fields, next_page_link, table};
 
 /// Renders one page of blocks, newest first.
-pub(crate) fn list(blocks: &[Block]) -> Markup {
+pub(crate) fn list(blocks: &[Block], names: &Names) -> Markup {
     let rows = blocks.iter().map(|block| {
         [
             cell("height", block.height),
@@ -19,7 +20,7 @@ pub(crate) fn list(blocks: &[Block]) -> Markup {
             cell("transactions", block.txs.len()),
             cell("signatures", block.signers.len()),
             cell("round", block.round.0),
-            cell("builder", block.builder),
+            cell("builder", names.validator(block.builder)),
             cell("id", Id(block.id)),
         ]
     });
@@ -28,35 +29,45 @@ pub(crate) fn list(blocks: &[Block]) -> Markup {
     let empty = html! {
         "No block yet: " code { "palisade status --why" } " says what the chain waits for."
     };
-    html! { (table("block-rows", rows, empty)) (next_page_link(after)) }
+    html! { section { (table("block-rows", rows, empty)) (next_page_link(after)) } }
 }
 
 /// Renders one block. `validators` are the ids of the validator set at its height, or empty if
 /// the chain index does not have that set. In that case the page knows only the signers, so it
 /// shows no validator as missing, even if some did not sign.
-pub(crate) fn show(block: &Block, validators: &[ValidatorId]) -> Markup {
+pub(crate) fn show(block: &Block, validators: &[ValidatorId], names: &Names) -> Markup {
     let signers = &block.signers;
     let signed: Vec<bool> = validators.iter().map(|id| signers.contains(id)).collect();
     let missing = validators.iter().filter(|id| !signers.contains(id));
+    let missing = missing.map(|id| [cell("validator", names.validator(*id))]);
     html! {
-        (fields(&[
-            cell("height", block.height),
-            cell("id", Id(block.id)),
-            cell("time", block.time_ms),
-            cell("builder", block.builder),
-            cell("round", block.round.0),
-            cell("parent", Id(block.parent)),
-            cell("state root", Id(block.state_root)),
-        ]))
-        h2 { "Signatures" }
-        div #signatures {
-            (signatures(&signed))
-            p { (signers.len()) " of " (validators.len().max(signers.len())) " validators." }
+        (FullId(block.id).format())
+        div.columns {
+            section {
+                h2 { "Header" }
+                (fields(&[
+                    cell("height", block.height),
+                    cell("time", block.time_ms),
+                    cell("builder", names.validator(block.builder)),
+                    cell("round", block.round.0),
+                    cell("parent", Id(block.parent)),
+                    cell("state root", Id(block.state_root)),
+                ]))
+            }
+            section {
+                h2 { "Signatures" }
+                div #signatures {
+                    p { (signers.len()) " of " (validators.len().max(signers.len())) " validators." }
+                    (signatures(&signed))
+                }
+                h3 { "Missing" }
+                (table("missing", missing, "None."))
+            }
         }
-        h3 { "Missing" }
-        (table("missing", missing.map(|id| [cell("validator", id)]), "None."))
-        h2 { "Transactions" }
-        (table("transactions", block.txs.iter().map(|id| [cell("transaction", id)]), "None."))
+        section {
+            h2 { "Transactions" }
+            (table("transactions", block.txs.iter().map(|id| [cell("transaction", id)]), "None."))
+        }
     }
 }
 
@@ -71,10 +82,10 @@ mod tests {
     fn validators_that_did_not_sign_are_listed() {
         let [a, b, c] = [1, 2, 3].map(samples::validator_id);
         let block = Block { signers: vec![a, c], txs: vec![TxId::ZERO], ..samples::block(7) };
-        let page = show(&block, &[a, b, c]).into_string();
+        let page = show(&block, &[a, b, c], &Names::default()).into_string();
         assert!(page.contains("2 of 3 validators") && page.contains(&b.to_text()), "{page}");
         assert!(!page.contains(&a.to_text()) && page.contains("/tx/0000"), "{page}");
-        let list = |height| list(&[samples::block(height)]).into_string();
+        let list = |height| list(&[samples::block(height)], &Names::default()).into_string();
         assert!(list(7).contains("?after=7") && !list(1).contains("?after"));
     }
 }

@@ -1,6 +1,6 @@
 //! Explorer page that lists the routes of the HTTP API, as its OpenAPI document describes them.
 
-use maud::Markup;
+use maud::{Markup, html};
 
 use super::table::{cell, table};
 
@@ -9,9 +9,9 @@ pub(crate) fn show() -> Markup {
     let rows = api::openapi::routes().into_iter().map(|route| {
         [
             cell("method", route.method.as_str()),
-            cell("path", route.path),
+            cell("path", html! { code { (route.path) } }),
             cell("summary", route.summary),
         ]
     });
-    table("routes", rows, "None.")
+    html! { section { (table("routes", rows, "None.")) } }
 }

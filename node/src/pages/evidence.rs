@@ -4,24 +4,27 @@ use api::evidence::{Evidence, EvidenceMessages, Slash};
 use maud::{Markup, html};
 use protocol::evidence::{Equivocation, EvidenceKind};
 
-use super::format::Text;
+use super::format::{Format as _, FullId, Text};
+use super::names::Names;
 use super::table::{cell, fields, table};
 
 /// Evidence and slashes of the whole chain, newest first.
-pub(crate) fn list(evidence: &[Evidence], slashes: &[Slash]) -> Markup {
+pub(crate) fn list(evidence: &[Evidence], slashes: &[Slash], names: &Names) -> Markup {
     html! {
-        (evidence_table(evidence.iter().rev()))
-        h2 { "Slashes" }
-        (slash_table(slashes.iter().rev()))
+        section { h2 { "Double signing" } (evidence_table(evidence.iter().rev(), names)) }
+        section { h2 { "Slashes" } (slash_table(slashes.iter().rev(), names)) }
     }
 }
 
-pub(super) fn evidence_table<'a>(evidence: impl Iterator<Item = &'a Evidence>) -> Markup {
+pub(super) fn evidence_table<'a>(
+    evidence: impl Iterator<Item = &'a Evidence>,
+    names: &Names,
+) -> Markup {
     let rows = evidence.map(|evidence| {
         [
             cell("evidence", evidence.id),
             cell("kind", Text(evidence.kind)),
-            cell("validator", evidence.validator),
+            cell("validator", names.validator(evidence.validator)),
             cell("height", evidence.height),
             cell("included at", evidence.included_at),
             cell("reporter", evidence.reporter),
@@ -34,11 +37,11 @@ pub(super) fn evidence_table<'a>(evidence: impl Iterator<Item = &'a Evidence>) -
     table("evidence-rows", rows, empty)
 }
 
-pub(super) fn slash_table<'a>(slashes: impl Iterator<Item = &'a Slash>) -> Markup {
+pub(super) fn slash_table<'a>(slashes: impl Iterator<Item = &'a Slash>, names: &Names) -> Markup {
     let rows = slashes.map(|slash| {
         [
             cell("height", slash.height),
-            cell("validator", slash.validator),
+            cell("validator", names.validator(slash.validator)),
             cell("offence", Text(slash.offence)),
             cell("amount", slash.amount),
             cell("burned", slash.burned),
@@ -50,24 +53,37 @@ pub(super) fn slash_table<'a>(slashes: impl Iterator<Item = &'a Slash>) -> Marku
 
 /// Renders one piece of evidence with its two conflicting messages. `messages` is `None` if the
 /// node has pruned the block that contains them.
-pub(crate) fn show(evidence: &Evidence, messages: Option<&EvidenceMessages>) -> Markup {
+pub(crate) fn show(
+    evidence: &Evidence,
+    messages: Option<&EvidenceMessages>,
+    names: &Names,
+) -> Markup {
     let (first, second) = messages.map(|pair| (&*pair.first, &*pair.second)).unwrap_or_default();
     let [first_summary, second_summary] = describe_messages(first, second).unwrap_or_default();
     html! {
-        (fields(&[
-            cell("kind", Text(evidence.kind)),
-            cell("validator", evidence.validator),
-            cell("height", evidence.height),
-            cell("round", evidence.round.map(|round| round.0)),
-            cell("included at", evidence.included_at),
-            cell("reporter", evidence.reporter),
-        ]))
-        h2 { "First message" }
-        p { (first_summary) }
-        pre #message-a { (hex::encode(first)) }
-        h2 { "Second message" }
-        p { (second_summary) }
-        pre #message-b { (hex::encode(second)) }
+        (FullId(evidence.id).format())
+        section {
+            (fields(&[
+                cell("kind", Text(evidence.kind)),
+                cell("validator", names.validator(evidence.validator)),
+                cell("height", evidence.height),
+                cell("round", evidence.round.map(|round| round.0)),
+                cell("included at", evidence.included_at),
+                cell("reporter", evidence.reporter),
+            ]))
+        }
+        div.columns {
+            section {
+                h2 { "First message" }
+                p { (first_summary) }
+                pre #message-a { (hex::encode(first)) }
+            }
+            section {
+                h2 { "Second message" }
+                p { (second_summary) }
+                pre #message-b { (hex::encode(second)) }
+            }
+        }
         p { a href={ "/v1/evidence/" (evidence.id) "/raw" } { "Both messages as JSON" } }
     }
 }
@@ -122,7 +138,7 @@ mod tests {
             first: vote(Some(block)),
             second: vote(None),
         };
-        let page = show(&evidence, Some(&messages)).into_string();
+        let page = show(&evidence, Some(&messages), &Names::default()).into_string();
         let (first, second) = (hex::encode(messages.first), hex::encode(messages.second));
         for part in [
             format!("<p>Precommit for block {block}</p><pre id=\"message-a\">{first}</pre>"),

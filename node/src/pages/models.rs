@@ -2,33 +2,40 @@
 
 use api::models::{ModelDetails, ModelList};
 use maud::{Markup, html};
+use protocol::units::ByteLen;
 
-use super::format::{Id, Link, Text};
+use super::format::{Format as _, FullId, Id, Text};
+use super::names::model_link;
 use super::table::{cell, fields, next_page_link, table};
+
+const CLAIMS: &str =
+    "A model's name and licence are its uploader's claims. Only its root identifies it.";
 
 /// Renders one page of the model list.
 pub(crate) fn list(list: &ModelList) -> Markup {
     let rows = list.models.iter().map(|model| {
         [
-            cell("name", &model.name),
-            cell("model", Link("/models/", model.root)),
+            cell("model", model_link(model.root, Some(&model.name))),
             cell("kind", Text(model.kind)),
             cell("licence", &model.licence),
-            cell("size", model.size),
+            cell("size", ByteLen(model.size)),
         ]
     });
     let empty = html! {
         "This node has no model: " code { "palisade model put FILE" } " uploads one."
     };
-    html! { (table("model-rows", rows, empty)) (next_page_link(list.after)) }
+    html! {
+        p.note { (CLAIMS) }
+        section { (table("model-rows", rows, empty)) (next_page_link(list.after)) }
+    }
 }
 
 /// Renders one model with its input and output tensors.
 pub(crate) fn show(details: &ModelDetails) -> Markup {
     let model = &details.model;
     let inputs = details.inputs.iter().map(|input| {
-        let dims: Vec<String> = input.dims.iter().map(|dim| format!("\"{dim}\"")).collect();
-        let dims = format!("[{}]", dims.join(","));
+        let dims: Vec<String> = input.dims.iter().map(ToString::to_string).collect();
+        let dims = format!("[{}]", dims.join(", "));
         [cell("name", &input.name), cell("dtype", Text(input.dtype)), cell("dims", dims)]
     });
     let outputs = details.outputs.iter().map(|output| {
@@ -39,17 +46,20 @@ pub(crate) fn show(details: &ModelDetails) -> Markup {
         ]
     });
     html! {
-        (fields(&[
-            cell("name", &model.name),
-            cell("id", Id(model.root)),
-            cell("kind", Text(model.kind)),
-            cell("licence", &model.licence),
-            cell("size", model.size),
-            cell("sha256", Id(model.sha256)),
-        ]))
-        h2 { "Inputs" }
-        (table("inputs", inputs, "None."))
-        h2 { "Outputs" }
-        (table("outputs", outputs, "None."))
+        (FullId(model.root).format())
+        section {
+            (fields(&[
+                cell("name", &model.name),
+                cell("kind", Text(model.kind)),
+                cell("licence", &model.licence),
+                cell("size", ByteLen(model.size)),
+                cell("SHA-256", Id(model.sha256)),
+            ]))
+            p.note { (CLAIMS) }
+        }
+        div.columns {
+            section { h2 { "Inputs" } (table("inputs", inputs, "None.")) }
+            section { h2 { "Outputs" } (table("outputs", outputs, "None.")) }
+        }
     }
 }

@@ -1,22 +1,25 @@
 //! Explorer page for this node's connected and banned peers.
 
+use std::f64::consts::TAU;
+
 use api::network::{Network, Peer, PeerList};
 use maud::{Markup, html};
 
-use super::format::{Id, State, Text};
+use super::format::{Id, State, Text, shortened};
+use super::names::Names;
 use super::table::{cell, fields, table};
 
 /// Maximum number of peers in the drawing.
-const DRAWN_MAX: usize = 64;
-/// Horizontal space for each peer in the drawing, in SVG units.
-const PEER_WIDTH: usize = 20;
+const DRAWN_MAX: u8 = 64;
+/// Maximum number of peers at which the drawing has room for labels.
+const LABELLED_MAX: u8 = 8;
 
 /// Renders the page from the API's documents on the network and on the peers.
-pub(crate) fn show(network: &Network, list: &PeerList) -> Markup {
+pub(crate) fn show(network: &Network, list: &PeerList, names: &Names) -> Markup {
     let peers = list.peers.iter().map(|peer| {
         [
             cell("peer id", Id(&peer.peer_id)),
-            cell("validator", peer.validator),
+            cell("validator", peer.validator.map(|id| names.validator(id))),
             cell("role", Text(peer.role)),
             cell("direction", Text(peer.direction)),
             cell("state", State(peer.state.name())),
@@ -38,37 +41,52 @@ pub(crate) fn show(network: &Network, list: &PeerList) -> Markup {
         ]
     });
     html! {
-        (fields(&[
-            cell("peer id", Id(&network.peer_id)),
-            cell("role", Text(network.role)),
-            cell("highest", network.highest.0),
-        ]))
-        p {
-            (network.validators.reached) " of " (network.validators.total)
-            " validators are this node or direct peers."
+        div.columns {
+            section {
+                h2 { "This node" }
+                (fields(&[
+                    cell("peer id", Id(&network.peer_id)),
+                    cell("role", Text(network.role)),
+                    cell("highest block", network.highest.0),
+                ]))
+                p {
+                    (network.validators.reached) " of " (network.validators.total)
+                    " validators are this node or direct peers."
+                }
+            }
+            section { h2 { "Connections" } div #graph { (graph(&list.peers, names)) } }
         }
-        div #graph { (graph(&list.peers)) }
-        h2 { "Peers" }
-        (table("peer-rows", peers, no_peers))
-        h2 { "Bans" }
-        (table("ban-rows", bans, "None."))
+        section { h2 { "Peers" } (table("peer-rows", peers, no_peers)) }
+        section { h2 { "Bans" } (table("ban-rows", bans, "None.")) }
     }
 }
 
-/// Draws this node above a row of its peers, with a line to each peer.
-fn graph(peers: &[Peer]) -> Markup {
-    let width = PEER_WIDTH * peers.len().clamp(1, DRAWN_MAX);
+/// Draws this node amid a ring of its peers, with a line to each peer.
+fn graph(peers: &[Peer], names: &Names) -> Markup {
+    let count = u8::try_from(peers.len()).unwrap_or(u8::MAX).min(DRAWN_MAX);
     html! {
-        svg viewBox={ "0 0 " (width) " 60" } aria-hidden="true" {
-            @for (index, peer) in peers.iter().take(DRAWN_MAX).enumerate() {
-                @let x = PEER_WIDTH * index + PEER_WIDTH / 2;
+        svg aria-hidden="true" {
+            @for (index, peer) in (0..count).zip(peers) {
+                @let (sin, cos) = (TAU * f64::from(index) / f64::from(count)).sin_cos();
+                @let (x, y) = (percent(0.35 * sin), percent(-0.35 * cos));
                 g class=(peer.state) {
                     title { (peer.direction) " " (peer.peer_id) }
-                    line x1=(width / 2) y1="10" x2=(x) y2="50" {}
-                    circle cx=(x) cy="50" r="6" {}
+                    line x1="50%" y1="50%" x2=(x) y2=(y) {}
+                    circle cx=(x) cy=(y) r="6" {}
+                    @if count <= LABELLED_MAX {
+                        @let moniker = peer.validator.and_then(|id| names.moniker(id));
+                        text.x x=(x) y=(y) dy=(if cos > 0.0 { -12 } else { 20 }) {
+                            @if let Some(moniker) = moniker { (moniker) } @else { (shortened(&peer.peer_id)) }
+                        }
+                    }
                 }
             }
-            circle cx=(width / 2) cy="10" r="8" {}
+            circle cx="50%" cy="50%" r="10" { title { "This node" } }
         }
     }
+}
+
+/// The SVG coordinate at `offset` times the drawing's size from its centre.
+fn percent(offset: f64) -> String {
+    format!("{:.1}%", 50.0 + 100.0 * offset)
 }

@@ -1,4 +1,4 @@
-//! The explorer's start page: block production, validators, jobs, and this node's failed checks.
+//! The explorer's start page: block production, jobs, earnings, and this node's failed checks.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,16 @@ use api::jobs::Job;
 use api::status::Status;
 use api::validators::Validator;
 use maud::{Markup, html};
+use protocol::units::{Amount, Height};
 
-use super::chart::bars;
-use super::format::{Format as _, Id, duration};
-use super::table::{cell, fields, table};
+use super::chart::per_block;
+use super::format::{Format as _, Id, State, duration};
+use super::names::Names;
+use super::table::{cell, fields, table, tile, tiles};
+use super::{earnings, jobs};
+
+/// Number of rows in the table of jobs and in the chart of earnings.
+const ROWS_MAX: usize = 6;
 
 /// What the page shows.
 #[derive(Debug)]
@@ -24,43 +30,77 @@ pub(crate) struct Overview<'a> {
     pub(crate) jobs: &'a [Job],
     /// Oldest first.
     pub(crate) slashes: &'a [Slash],
+    pub(crate) names: &'a Names,
 }
 
 impl Overview<'_> {
-    /// Renders the page body. The tile "Finality" shows the median time between recent blocks,
-    /// because a block is final as soon as it is committed.
+    /// Renders the page body.
     pub(crate) fn show(&self) -> Markup {
-        let Self { status, blocks, validators, jobs, .. } = *self;
+        let Self { status, blocks, validators, names, .. } = *self;
         let intervals = intervals_ms(blocks);
-        let finality = median(&intervals).map_or_else(|| "no block yet".to_owned(), duration);
-        let validators = count_states(validators.iter().map(|row| row.state.name()));
-        let last_jobs = match jobs.len() {
-            0 => "none recently".to_owned(),
-            count => {
-                format!("{} (last {count})", count_states(jobs.iter().map(|job| job.state.name())))
-            }
-        };
         html! {
             div #slash-banner role="status" { (self.last_slash()) }
-            dl.tiles {
-                div { dt { "Finality" } dd #finality { (finality) } }
-                div { dt { "Validators" } dd #validators { (validators) } }
-                div { dt { "Jobs" } dd #jobs { (last_jobs) } }
-            }
+            (self.summary(&intervals))
             div #charts {
-                (bars("Time between the last blocks", &intervals))
-                (bars("Transactions per block", &counts(blocks, |block| block.txs.len())))
-                (bars("Signatures per block", &counts(blocks, |block| block.signers.len())))
+                (per_block("Block interval", "in ms", &intervals))
+                (per_block("Transactions", "per block", &counts(blocks, |block| block.txs.len())))
+                (per_block("Signatures", "per block", &counts(blocks, |block| block.signers.len())))
             }
-            h2 { "This node" }
-            (fields(&[
-                cell("moniker", &status.moniker),
-                cell("validator", status.validator),
-                cell("peer id", Id(&status.peer_id)),
-                cell("version", &status.version),
-            ]))
-            (self.failed_checks())
+            div.columns {
+                section { h2 { a href="/jobs" { "Latest jobs" } } (self.latest_jobs()) }
+                section {
+                    h2 { a href="/validators" { "Earnings per validator" } }
+                    (earnings::chart(validators, ROWS_MAX))
+                }
+            }
+            section.this-node {
+                h2 { "This node" }
+                (fields(&[
+                    cell("moniker", &status.moniker),
+                    cell("validator", status.validator.map(|id| names.validator(id))),
+                    cell("peer id", Id(&status.peer_id)),
+                    cell("version", &status.version),
+                ]))
+                (self.failed_checks())
+            }
         }
+    }
+
+    /// The tile "Finality" shows the median time between recent blocks, because a block is final as
+    /// soon as it is committed.
+    fn summary(&self, intervals: &[(Height, u64)]) -> Markup {
+        let Self { validators, jobs, .. } = *self;
+        let finality = median(intervals).map_or_else(|| "no block yet".to_owned(), duration);
+        let states = count_states(validators.iter().map(|row| row.state.name()));
+        let sum = |stake: fn(&Validator) -> Amount| {
+            validators.iter().map(stake).fold(Amount::ZERO, Amount::saturating_add)
+        };
+        let bonded = html! { "of " (sum(|row| row.stake).format()) " bonded" };
+        let (job_states, job_note) = match jobs.len() {
+            0 => ("none recently".to_owned(), String::new()),
+            count => (
+                count_states(jobs.iter().map(|job| job.state.name())),
+                format!("of the last {count}"),
+            ),
+        };
+        tiles(&[
+            tile("finality", "Finality", finality, "median time between blocks"),
+            tile("jobs", "Jobs", job_states, job_note),
+            tile("validators", "Validators", states, format!("of {} registered", validators.len())),
+            tile("stake", "Active stake", sum(|row| row.active_stake), bonded),
+        ])
+    }
+
+    fn latest_jobs(&self) -> Markup {
+        let rows = self.jobs.iter().take(ROWS_MAX).map(|job| {
+            [
+                cell("job", job.id),
+                cell("model", self.names.model(job.model_root)),
+                cell("state", State(job.state.name())),
+                cell("attested stake", jobs::attested_share(job)),
+            ]
+        });
+        table("job-rows", rows, jobs::none_yet())
     }
 
     fn last_slash(&self) -> Markup {
@@ -68,7 +108,8 @@ impl Overview<'_> {
             self.validators.iter().flat_map(|row| row.held_slashes.iter().map(|it| (row.id, it)));
         if let Some((validator, held)) = held.max_by_key(|(_, held)| held.until) {
             return html! {
-                strong { "Slash held:" } " " (validator.format()) " is to lose " (held.amount.format())
+                strong { "Slash held:" } " " (self.names.validator(validator))
+                " is to lose " (held.amount.format())
                 " for " (held.offence) ", at height " (held.until.0) " at the earliest."
             };
         }
@@ -76,7 +117,8 @@ impl Overview<'_> {
             return html! { "No validator was slashed." };
         };
         html! {
-            strong { "Slashed:" } " " (slash.validator.format()) " lost " (slash.amount.format())
+            strong { "Slashed:" } " " (self.names.validator(slash.validator))
+            " lost " (slash.amount.format())
             " for " (slash.offence) " at height " (slash.height.format()) "."
         }
     }
@@ -89,20 +131,22 @@ impl Overview<'_> {
     }
 }
 
-/// The times between blocks in milliseconds, oldest first.
-fn intervals_ms(blocks: &[Block]) -> Vec<u64> {
-    blocks.windows(2).rev().map(|pair| pair[0].time_ms.saturating_sub(pair[1].time_ms).0).collect()
+/// The time in milliseconds from its parent to each block, oldest first.
+fn intervals_ms(blocks: &[Block]) -> Vec<(Height, u64)> {
+    let pairs = blocks.windows(2).rev();
+    pairs.map(|pair| (pair[0].height, pair[0].time_ms.saturating_sub(pair[1].time_ms).0)).collect()
 }
 
-fn median(values: &[u64]) -> Option<u64> {
-    let mut sorted = values.to_vec();
+fn median(values: &[(Height, u64)]) -> Option<u64> {
+    let mut sorted: Vec<u64> = values.iter().map(|(_, value)| *value).collect();
     sorted.sort_unstable();
     sorted.get(sorted.len() / 2).copied()
 }
 
 /// A count for each block, oldest first.
-fn counts(blocks: &[Block], count: fn(&Block) -> usize) -> Vec<u64> {
-    blocks.iter().rev().map(|block| u64::try_from(count(block)).unwrap_or(u64::MAX)).collect()
+fn counts(blocks: &[Block], count: fn(&Block) -> usize) -> Vec<(Height, u64)> {
+    let point = |block: &Block| (block.height, u64::try_from(count(block)).unwrap_or(u64::MAX));
+    blocks.iter().rev().map(point).collect()
 }
 
 /// How often each state occurs, such as `3 active, 1 jailed`.
@@ -119,7 +163,7 @@ fn count_states(states: impl Iterator<Item = &'static str>) -> String {
 mod tests {
     use api::evidence::Offence;
     use api::validators::ValidatorState::{Active, Jailed};
-    use protocol::units::{Amount, Height, TimeMs};
+    use protocol::units::TimeMs;
 
     use super::*;
     use crate::pages::samples;
@@ -135,6 +179,7 @@ mod tests {
             height: Height(height),
             job: None,
         };
+        let slashed = Validator { moniker: "mallory".to_owned(), ..samples::validator(1) };
         let overview = Overview {
             status: &samples::status("<b>", &[("keys", true), ("peers", false)]),
             blocks: &[2_500, 1_500, 1_000].map(block),
@@ -142,12 +187,16 @@ mod tests {
                 .map(|state| Validator { state, ..samples::validator(1) }),
             jobs: &[samples::job()],
             slashes: &[3, 7].map(slash),
+            names: &Names::new(&[slashed], &[samples::model(0, "digits")]),
         };
         let page = overview.show().into_string();
         for part in [
             "id=\"finality\">1.0 s<",
             "id=\"validators\">2 active, 1 jailed<",
-            "id=\"jobs\">1 settled (last 1)<",
+            "id=\"jobs\">1 settled</dd><dd class=\"note\">of the last 1<",
+            "<bdi>mallory</bdi>",
+            "<bdi>digits</bdi> <code>00000000…<",
+            ": 1,000<",
             "lost 50 PAL for double_vote at height <a href=\"/blocks/7\">",
             "&lt;b&gt;",
             ">peers<",

@@ -3,6 +3,7 @@
 use api::blocks::{Block, BlockSchema};
 use api::evidence::{Evidence, EvidenceKind};
 use api::jobs::{Answer, Job, JobSchema, JobState, Seat, SeatState};
+use api::models::{Model, ModelKind};
 use api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
 use api::validators::{Validator, ValidatorState, ValidatorStateDetail};
 use protocol::digest::{Address, BlockId, ChainId, Digest, EvidenceId, JobId, ValidatorId};
@@ -135,6 +136,27 @@ pub(super) fn seat(validator: u8) -> Seat {
         wrong: false,
         declined: None,
         paid: Amount::ZERO,
+    }
+}
+
+/// A [`seat`] that has attested the [`answer`] with this number at height 14.
+pub(super) fn attested(validator: u8, number: u8) -> Seat {
+    Seat {
+        state: SeatState::Attested,
+        attested_height: Some(Height(14)),
+        answer: Some(answer(number)),
+        ..seat(validator)
+    }
+}
+
+pub(super) fn model(number: u8, name: &str) -> Model {
+    Model {
+        root: Digest([number; 32]),
+        name: name.to_owned(),
+        kind: ModelKind::Onnx,
+        licence: String::new(),
+        size: 0,
+        sha256: Digest::ZERO,
     }
 }
 

@@ -11,16 +11,23 @@ pub(crate) fn show(sandbox: &Sandbox) -> Markup {
     let kills =
         sandbox.kills.iter().map(|(cause, runs)| [cell("cause", cause), cell("runs", runs)]);
     html! {
-        (fields(&[
-            cell("tier", &sandbox.tier),
-            cell("open", Text(sandbox.open)),
-            cell("closed because", &sandbox.closed_because),
-            cell("runs models", Text(sandbox.runs_models)),
-            cell("unfit because", &sandbox.unfit_because),
-            cell("slots", sandbox.slots),
-            cell("running", sandbox.running),
-        ]))
-        h2 { "Runs that the sandbox ended" }
-        (table("kill-rows", kills, "None since the node started."))
+        div.columns {
+            section {
+                h2 { "Status" }
+                (fields(&[
+                    cell("tier", &sandbox.tier),
+                    cell("open", Text(sandbox.open)),
+                    cell("closed because", &sandbox.closed_because),
+                    cell("runs models", Text(sandbox.runs_models)),
+                    cell("unfit because", &sandbox.unfit_because),
+                    cell("slots", sandbox.slots),
+                    cell("running", sandbox.running),
+                ]))
+            }
+            section {
+                h2 { "Runs that the sandbox ended" }
+                (table("kill-rows", kills, "None since the node started."))
+            }
+        }
     }
 }

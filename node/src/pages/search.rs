@@ -2,8 +2,10 @@
 
 use api::search::SearchResult;
 use maud::{Markup, html};
+use protocol::digest::ValidatorId;
 
 use super::format::Text;
+use super::names::Names;
 use super::table::{cell, table};
 
 /// Returns the explorer path for a search result, which is its API path without `/v1`.
@@ -12,9 +14,13 @@ pub(crate) fn page_of(result: &SearchResult) -> &str {
 }
 
 /// Renders the matches for `query`, or a usage hint if `query` is empty.
-pub(crate) fn results(query: &str, found: &[SearchResult]) -> Markup {
+pub(crate) fn results(query: &str, found: &[SearchResult], names: &Names) -> Markup {
     let rows = found.iter().map(|result| {
-        let link = html! { a href=(page_of(result)) { (result.id) } };
+        let link = match ValidatorId::from_text(&result.id) {
+            Ok(id) => names.validator(id),
+            // The matches of a prefix begin alike, so they are not shortened.
+            Err(_) => html! { a href=(page_of(result)) { code { (result.id) } } },
+        };
         [cell("kind", Text(result.kind)), cell("id", link)]
     });
     html! {
@@ -22,7 +28,7 @@ pub(crate) fn results(query: &str, found: &[SearchResult]) -> Markup {
             p { "Search for a height, an id or its first eight digits, an address, or a moniker." }
         } @else {
             p { "Results for " b { (query) } }
-            (table("results", rows, "No matching id or name."))
+            section { (table("results", rows, "No matching id or name.")) }
         }
     }
 }

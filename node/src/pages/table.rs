@@ -1,4 +1,4 @@
-//! Tables and definition lists of the explorer.
+//! Tables, definition lists and tiles of the explorer.
 
 use std::fmt::Display;
 
@@ -57,10 +57,20 @@ pub(super) fn fields(cells: &[Cell]) -> Markup {
     html! { dl { @for cell in cells { dt { (cell.heading) } dd { (cell.html) } } } }
 }
 
+/// Renders the row of [`tile`]s at the top of a page.
+pub(super) fn tiles(tiles: &[Markup]) -> Markup {
+    html! { dl.tiles #summary { @for tile in tiles { (tile) } } }
+}
+
+/// Renders a key figure, whose element has the HTML id `id`, above a note that explains it.
+pub(super) fn tile(id: &str, heading: &str, value: impl Format, note: impl Render) -> Markup {
+    html! { div { dt { (heading) } dd id=(id) { (value.format()) } dd.note { (note) } } }
+}
+
 /// A link to the next page of a list, unless this is the last. That page starts after the last row
 /// of the JSON document, so rows that [`table`] leaves out appear only there.
 pub(super) fn next_page_link(after: Option<impl Display>) -> Markup {
-    html! { @if let Some(after) = after { p { a href={ "?after=" (after) } { "More" } } } }
+    html! { @if let Some(after) = after { p.more { a href={ "?after=" (after) } { "More" } } } }
 }
 
 #[cfg(test)]

@@ -10,51 +10,70 @@ use api::validators::{Validator, ValidatorDetails};
 use maud::{Markup, html};
 use protocol::units::Amount;
 
-use super::chart::signatures;
+use super::chart::{Meter, legend, signatures};
+use super::earnings;
 use super::evidence::{evidence_table, slash_table};
-use super::format::{Format as _, Id, State, Text};
-use super::table::{cell, fields, next_page_link, table};
+use super::format::{Format as _, FullId, Id, State, Text};
+use super::names::{Names, validator_link};
+use super::scale::Fraction;
+use super::table::{cell, fields, next_page_link, table, tile, tiles};
+
+/// Number of validators in the chart of earnings.
+const EARNERS_MAX: usize = 20;
 
 /// Renders all validators, largest stake first. `misses` counts missed deadlines in recent jobs,
 /// not missed blocks.
 pub(crate) fn list(validators: &[Validator]) -> Markup {
     let mut sorted: Vec<&Validator> = validators.iter().collect();
     sorted.sort_by_key(|validator| Reverse(validator.stake));
+    let active = validators.iter().map(|validator| validator.active_stake);
+    let active = active.fold(Amount::ZERO, Amount::saturating_add);
     let rows = sorted.into_iter().map(|validator| {
         let held = validator.held_slashes.iter().map(|slash| slash.amount);
+        let share = Fraction::of(validator.active_stake.0, active.0);
         [
-            cell("moniker", &validator.moniker),
-            cell("validator", validator.id),
-            cell("state", State(validator.state.name())),
+            cell("validator", validator_link(validator.id, Some(&validator.moniker))),
+            cell("state", state(validator)),
             cell("stake", validator.stake),
-            cell("active stake", validator.active_stake),
+            cell("share of active stake", Meter { value: share, threshold: None }),
             cell("commission", format_rate(validator.commission_bps)),
             cell("availability", State(validator.availability.state.name())),
             cell("open seats", validator.open_seats),
             cell("misses", validator.misses),
             cell("held slash", held.reduce(Amount::saturating_add)),
-            cell("jailed until", validator.jailed_until.map(|height| height.0)),
         ]
     });
-    table("validator-rows", rows, "None.")
+    html! {
+        section { (table("validator-rows", rows, "None.")) }
+        section { h2 { "Earnings per validator" } (earnings::chart(validators, EARNERS_MAX)) }
+    }
+}
+
+fn state(validator: &Validator) -> Markup {
+    html! {
+        (State(validator.state.name()).format())
+        @if let Some(height) = validator.jailed_until { " " small { "until " (height.0) } }
+    }
 }
 
 /// Renders the delegations to a validator, or those of an account.
-pub(crate) fn delegations(list: &DelegationList) -> Markup {
+pub(crate) fn delegations(list: &DelegationList, names: &Names) -> Markup {
     let rows = list.delegations.iter().map(|row| {
         let unbonding = row.unbonding.iter().map(|entry| entry.amount);
         [
             cell("delegator", row.delegator),
+            cell("validator", names.validator(row.validator)),
             cell("stake", row.stake),
             cell("rewards", row.rewards),
             cell("unbonding", unbonding.reduce(Amount::saturating_add)),
-            cell("validator", row.validator),
         ]
     });
     html! {
-        h2 { "Delegations" }
-        (table("delegation-rows", rows, "None."))
-        @if list.after.is_some() { (next_page_link(list.after)) }
+        section {
+            h2 { "Delegations" }
+            (table("delegation-rows", rows, "None."))
+            (next_page_link(list.after))
+        }
     }
 }
 
@@ -68,7 +87,7 @@ pub(crate) fn show(
     slashes: &[Slash],
 ) -> Markup {
     let validator = &details.validator;
-    let signed = is_signed.iter().filter(|is_signed| **is_signed).count();
+    let names = Names::new(std::slice::from_ref(validator), &[]);
     let unbonding = details.unbonding.iter();
     let unbonding =
         unbonding.map(|row| [cell("amount", row.amount), cell("matures", row.matures.0)]);
@@ -80,47 +99,89 @@ pub(crate) fn show(
             cell("held until", slash.until.0),
         ]
     });
+    let slashes = slashes.iter().filter(|slash| slash.validator == validator.id);
+    let evidence = evidence.iter().filter(|evidence| evidence.validator == validator.id);
     html! {
-        p #state { (State(validator.state.name()).format()) }
-        div #uptime {
-            (signatures(is_signed))
-            p { "Signed " (signed) " of the last " (is_signed.len()) " blocks." }
+        (FullId(validator.id.to_text()).format())
+        (summary(validator))
+        section #uptime { h2 { "Signatures" } (uptime(is_signed)) }
+        (properties(validator))
+        (delegations(delegators, &names))
+        div.columns {
+            section { h2 { "Unbonding by the operator" } (table("unbonding", unbonding, "Nothing.")) }
+            section { h2 { "Held slashes" } (table("held-slashes", held, "None.")) }
         }
-        (fields(&[
-            cell("moniker", &validator.moniker),
-            cell("id", Id(validator.id.to_text())),
-            cell("operator", validator.operator),
-            cell("stake", validator.stake),
-            cell("active stake", validator.active_stake),
-            cell("commission", format_rate(validator.commission_bps)),
-            cell("next commission", validator.commission_increase.as_ref().map(|next| html! {
-                (format_rate(next.rate_bps)) " from " (next.from.format())
-            })),
-            cell("operator's stake", validator.self_bond),
-            cell("delegations", validator.delegations),
-            cell("earned in seats", validator.earnings.seats),
-            cell("earned as commission", validator.earnings.commission),
-            cell("earned for all stake", validator.earnings.shared),
-            cell("missed turns", validator.missed_turns),
-            cell("availability", State(validator.availability.state.name())),
-            cell("suspended until", validator.availability.until.map(|height| height.0)),
-            cell("open seats", validator.open_seats),
-            cell("open work", validator.open_work.0),
-            cell("misses", validator.misses),
-            cell("jailed until", validator.jailed_until.map(|height| height.0)),
-            cell("peer id", Id(&validator.peer_id)),
-            cell("consensus pk", Id(validator.consensus_pk)),
-            cell("session pk", Id(validator.session_pk)),
-        ]))
-        (delegations(delegators))
-        h2 { "Unbonding by the operator" }
-        (table("unbonding", unbonding, "Nothing."))
-        h2 { "Held slashes" }
-        (table("held-slashes", held, "None."))
-        h2 { "Slashes" }
-        (slash_table(slashes.iter().filter(|slash| slash.validator == validator.id)))
-        h2 { "Evidence" }
-        (evidence_table(evidence.iter().filter(|evidence| evidence.validator == validator.id)))
+        section { h2 { "Slashes" } (slash_table(slashes, &names)) }
+        section { h2 { "Evidence" } (evidence_table(evidence, &names)) }
+    }
+}
+
+fn summary(validator: &Validator) -> Markup {
+    let active = html! { (validator.active_stake.format()) " of it is active" };
+    let next_commission = html! {
+        @if let Some(next) = &validator.commission_increase {
+            (format_rate(next.rate_bps)) " from " (next.from.format())
+        } @else {
+            "of the rewards of blocks"
+        }
+    };
+    let earned = earnings::total(&validator.earnings);
+    tiles(&[
+        tile("state", "State", state(validator), ""),
+        tile("stake", "Stake", validator.stake, active),
+        tile("earned", "Earned", earned, "for its operator and its delegators"),
+        tile("commission", "Commission", format_rate(validator.commission_bps), next_commission),
+    ])
+}
+
+fn uptime(is_signed: &[bool]) -> Markup {
+    let signed = is_signed.iter().filter(|is_signed| **is_signed).count();
+    html! {
+        p {
+            "Signed " (signed) " of the last " (is_signed.len()) " blocks. "
+            small { "A block does not wait for all signatures, so late ones are missing too." }
+        }
+        (legend(&[("signed", "signed"), ("missing", "missing")]))
+        (signatures(is_signed))
+        p.axis-ends { span { (is_signed.len()) " blocks ago" } " " span { "now" } }
+    }
+}
+
+fn properties(validator: &Validator) -> Markup {
+    html! {
+        div.columns #properties {
+            section {
+                h2 { "Earnings and stake" }
+                (fields(&[
+                    cell("earned in seats", validator.earnings.seats),
+                    cell("earned as commission", validator.earnings.commission),
+                    cell("earned for all stake", validator.earnings.shared),
+                    cell("operator's stake", validator.self_bond),
+                    cell("delegations", validator.delegations),
+                ]))
+            }
+            section {
+                h2 { "Work" }
+                (fields(&[
+                    cell("availability", State(validator.availability.state.name())),
+                    cell("suspended until", validator.availability.until.map(|height| height.0)),
+                    cell("open seats", validator.open_seats),
+                    cell("open work in fuel", validator.open_work),
+                    cell("missed seats", validator.misses),
+                    cell("missed turns", validator.missed_turns),
+                ]))
+            }
+            section {
+                h2 { "Identity" }
+                (fields(&[
+                    cell("moniker", &validator.moniker),
+                    cell("operator", validator.operator),
+                    cell("peer id", Id(&validator.peer_id)),
+                    cell("consensus key", Id(validator.consensus_pk)),
+                    cell("session key", Id(validator.session_pk)),
+                ]))
+            }
+        }
     }
 }
 
@@ -175,7 +236,8 @@ mod tests {
             [1, 2].map(|id| format!("/validators/{}", samples::validator_id(id).to_text()));
         let page = list(&[row(1, 5), row(2, 30)]).into_string();
         let escaped = "&lt;img src=x onerror=alert(1)&gt;";
-        assert_eq!((page.matches(escaped).count(), page.contains("<img")), (2, false));
+        // Each validator is in the table and in the chart of earnings.
+        assert_eq!((page.matches(escaped).count(), page.contains("<img")), (4, false));
         assert!(page.find(&b).unwrap() < page.find(&a).unwrap(), "{page}");
 
         let details = ValidatorDetails {

@@ -1,6 +1,6 @@
 //! Routes under `/v1/models`. A model is identified by its root, the hash of its manifest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -78,6 +78,15 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<M
         ModelList { schema: ModelListSchema, models, after: roots.pop().filter(|_| has_more) }
     });
     Ok(listed.await)
+}
+
+/// The rows of [`list`] for those of `roots` that this node stores.
+pub(super) async fn summaries(shared: Arc<ApiState>, roots: BTreeSet<Digest>) -> Vec<Model> {
+    run_blocking(move || {
+        let blobs = shared.node.storage().blobs();
+        roots.into_iter().filter_map(|root| shared.models.get(root, blobs)).collect()
+    })
+    .await
 }
 
 /// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model.

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use api::jobs::Job;
+use api::models::Model;
 use api::{ErrorCode, Problem};
 use maud::Markup;
 use protocol::keys::PublicKey;
@@ -14,7 +16,7 @@ use super::{
     sandbox, search, txs, validators,
 };
 use crate::history::index_problem;
-use crate::pages::{self, Asset, Overview};
+use crate::pages::{self, Asset, Names, Overview, shortened};
 use crate::server::api_state::ApiState;
 use crate::server::request::{ApiRequest, parse_query};
 use crate::server::response::{ApiResponse, ApiResult};
@@ -38,15 +40,30 @@ fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Markup
     page_with_source(shared, request, title, &source, body)
 }
 
+/// The monikers of all validators.
+fn monikers(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Names, Problem> {
+    Ok(Names::new(&validators::list(shared, request)?.validators, &[]))
+}
+
+/// The models of `jobs`, as far as this node stores them.
+async fn models_of(shared: &Arc<ApiState>, jobs: &[Job]) -> Vec<Model> {
+    models::summaries(shared.clone(), jobs.iter().map(|job| job.model_root).collect()).await
+}
+
 /// `GET /`: the state of the chain and of this node.
 pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let status = chain::status(&shared, &request)?;
+    let blocks = blocks::list(shared.clone(), request.clone()).await?.blocks;
+    let validators = validators::list(&shared, &request)?.validators;
+    let jobs = jobs::list(shared.clone(), request.clone()).await?.jobs;
+    let models = models_of(&shared, &jobs).await;
     let body = Overview {
         status: &status,
-        blocks: &blocks::list(shared.clone(), request.clone()).await?.blocks,
-        validators: &validators::list(&shared, &request)?.validators,
-        jobs: &jobs::list(shared.clone(), request.clone()).await?.jobs,
+        blocks: &blocks,
+        validators: &validators,
+        jobs: &jobs,
         slashes: &evidence::slashes(&shared, &request)?.slashes,
+        names: &Names::new(&validators, &models),
     }
     .show();
     Ok(ApiResponse::Page(pages::page("Overview", "/v1/status", Some(&status), &body)))
@@ -66,7 +83,7 @@ pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> Api
     let slashes = evidence::slashes(&shared, &request)?.slashes;
     let delegations = delegations::to_validator(&shared, &request)?;
     let body = pages::validators::show(&details, &delegations, &signed, &evidence, &slashes);
-    page(&shared, &request, "Validator", &body)
+    page(&shared, &request, &format!("Validator {}", details.validator.moniker), &body)
 }
 
 pub(crate) async fn proposal_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -77,13 +94,15 @@ pub(crate) async fn proposal_list(shared: Arc<ApiState>, request: ApiRequest) ->
 
 pub(crate) async fn proposal(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let details = governance::proposal(&shared, &request)?;
-    let body = pages::governance::show(&details, &chain::params(&shared, &request)?);
+    let names = monikers(&shared, &request)?;
+    let body = pages::governance::show(&details, &chain::params(&shared, &request)?, &names);
     page(&shared, &request, &format!("Proposal {}", details.proposal.id), &body)
 }
 
 pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = blocks::list(shared.clone(), request.clone()).await?;
-    page(&shared, &request, "Blocks", &pages::blocks::list(&list.blocks))
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Blocks", &pages::blocks::list(&list.blocks, &names))
 }
 
 pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -95,12 +114,14 @@ pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
     let set = shared.history.index().validator_set(block.height).map_err(index_problem)?;
     let members: Vec<_> =
         set.unwrap_or_default().members().iter().map(|member| member.id).collect();
-    page(&shared, &request, "Block", &pages::blocks::show(&block, &members))
+    let body = pages::blocks::show(&block, &members, &monikers(&shared, &request)?);
+    page(&shared, &request, &format!("Block {}", block.height), &body)
 }
 
 pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = jobs::list(shared.clone(), request.clone()).await?;
-    page(&shared, &request, "Jobs", &pages::jobs::list(&list))
+    let names = Names::new(&[], &models_of(&shared, &list.jobs).await);
+    page(&shared, &request, "Jobs", &pages::jobs::list(&list, &names))
 }
 
 pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -108,26 +129,32 @@ pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     // A node that has joined from a snapshot may have the job's record, but none of its events.
     let events = jobs::events(shared.clone(), request.clone()).await;
     let events = events.map(|list| list.events).unwrap_or_default();
-    page(&shared, &request, "Job", &pages::jobs::show(&job, &events))
+    let models = models_of(&shared, std::slice::from_ref(&job)).await;
+    let names = Names::new(&validators::list(&shared, &request)?.validators, &models);
+    let title = format!("Job {}", shortened(&job.id.to_string()));
+    page(&shared, &request, &title, &pages::jobs::show(&job, &events, &names))
 }
 
 pub(crate) async fn evidence_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let evidence = evidence::list(&shared, &request)?.evidence;
     let slashes = evidence::slashes(&shared, &request)?.slashes;
-    page(&shared, &request, "Evidence", &pages::evidence::list(&evidence, &slashes))
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Evidence", &pages::evidence::list(&evidence, &slashes, &names))
 }
 
 pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let evidence = evidence::show(&shared, &request)?.evidence;
     // The block that contains the two conflicting messages may have been pruned.
     let messages = evidence::raw(shared.clone(), request.clone()).await.ok();
-    page(&shared, &request, "Evidence", &pages::evidence::show(&evidence, messages.as_ref()))
+    let body = pages::evidence::show(&evidence, messages.as_ref(), &monikers(&shared, &request)?);
+    page(&shared, &request, "Evidence", &body)
 }
 
 pub(crate) async fn peers(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let network = network::network(&shared, &request)?;
     let peers = network::peers(&shared, &request)?;
-    page(&shared, &request, "Network", &pages::network::show(&network, &peers))
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Network", &pages::network::show(&network, &peers, &names))
 }
 
 pub(crate) async fn sandbox_runs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -159,7 +186,7 @@ pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> Ap
 
 pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let model = models::show(shared.clone(), request.clone()).await?;
-    page(&shared, &request, "Model", &pages::models::show(&model))
+    page(&shared, &request, &format!("Model {}", model.model.name), &pages::models::show(&model))
 }
 
 pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -172,7 +199,8 @@ pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiRe
         }
         Err(problem) => return Err(problem),
     };
-    let delegations = pages::validators::delegations(&delegations::of_account(&shared, &request)?);
+    let delegations = delegations::of_account(&shared, &request)?;
+    let delegations = pages::validators::delegations(&delegations, &monikers(&shared, &request)?);
     page(&shared, &request, "Account", &maud::html! { (body) (delegations) })
 }
 
@@ -194,7 +222,8 @@ pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiReques
     if let [only] = found.as_slice() {
         return Ok(ApiResponse::SeeOther(pages::search::page_of(only).to_owned()));
     }
-    page(&shared, &request, "Search", &pages::search::results(&text, &found))
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Search", &pages::search::results(&text, &found, &names))
 }
 
 /// `GET /docs`: the routes of the API.
