@@ -57,6 +57,14 @@ need_machines() {
     need_python
 }
 
+# What deploy/release builds and tests the packages with.
+need_packaging() {
+    docker version >/dev/null 2>&1 || cannot_run "no Docker engine answers"
+    [ -e "$tools/debian/root.tar" ] || cannot_run "the Debian system is missing; see .ci/run setup"
+    need dh lintian
+    need_python
+}
+
 # Runs a command unless it has succeeded in this run. Even with nothing to do, cargo would wait for
 # a build in the background.
 once() {

@@ -1,9 +1,9 @@
-# The image of one static binary and nothing else.
+# The image of the two static binaries, without a shell or a C library.
 #
 #   docker build -f deploy/docker/Dockerfile -t palisade:local .
-#       builds the binary from this tree in a Rust image, then makes the image.
-#   docker build -f deploy/docker/Dockerfile -t palisade:local --target prebuilt [--build-arg BINARY=PATH] .
-#       takes a binary that is already there: no image is pulled and nothing is downloaded.
+#       builds the binaries from this tree in a Rust image, then makes the image.
+#   docker build -f deploy/docker/Dockerfile -t palisade:local --target prebuilt [--build-arg BINARIES=FOLDER] .
+#       takes binaries that are already there: no image is pulled and nothing is downloaded.
 #
 # The order of the stages matters: an engine without BuildKit builds every stage above its target,
 # so `prebuilt` stands above the stage that needs an image to be pulled.
@@ -11,7 +11,9 @@
 FROM scratch AS base
 # A volume that is new gets its owner from the image's directory below its mount point.
 COPY --chown=10001:10001 deploy/docker/skeleton/ /
-ENV PALISADE_HOME=/home/palisade XDG_STATE_HOME=/home/palisade/state
+# Certificate authorities for HTTPS. The folder is empty in the repository; a release fills it.
+COPY deploy/docker/certs/ /etc/ssl/certs/
+ENV PALISADE_HOME=/home/palisade XDG_STATE_HOME=/home/palisade/state XDG_DATA_HOME=/home/palisade/share
 WORKDIR /home/palisade
 USER 10001:10001
 ENTRYPOINT ["/usr/local/bin/palisade"]
@@ -20,14 +22,16 @@ CMD ["node", "run"]
 HEALTHCHECK --interval=5s --timeout=5s --start-period=120s CMD ["/usr/local/bin/palisade", "health", "--ready"]
 
 FROM base AS prebuilt
-ARG BINARY=target/x86_64-unknown-linux-gnu/release/palisade
-COPY ${BINARY} /usr/local/bin/palisade
+ARG BINARIES=target/x86_64-unknown-linux-gnu/release
+COPY ${BINARIES}/palisade ${BINARIES}/palisade-gateway /usr/local/bin/
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 # Operators' binaries have no byzantine profiles: the feature `byzantine` is off.
-RUN cargo build --release --locked --package palisade-cli --no-default-features
+RUN cargo build --release --locked --package palisade-cli --package palisade-gateway --no-default-features
 
 FROM base AS palisade
-COPY --from=build /src/target/x86_64-unknown-linux-gnu/release/palisade /usr/local/bin/palisade
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /src/target/x86_64-unknown-linux-gnu/release/palisade \
+    /src/target/x86_64-unknown-linux-gnu/release/palisade-gateway /usr/local/bin/

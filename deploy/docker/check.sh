@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
 # What deploy/ promises about containers, tried on this machine's Docker engine:
 #
-#   deploy/docker/check.sh BINARY SUITE TESTBED
+#   deploy/docker/check.sh BINARY GATEWAY SUITE TESTBED
 #
 # SUITE and TESTBED are the sandbox's integration tests and their launcher. `.ci/run containers`
-# builds all three and calls this script.
+# builds all four and calls this script.
 #
-# 1 the image builds from the binary alone; 2 `doctor` in a default container says what is missing;
+# 1 the image builds from the binaries alone; 2 `doctor` in a default container says what is missing;
 # 3 every attack is blocked, and 4 the sandbox's own suite passes, in a container started exactly as
 # docker-compose.yml says; 5 `up` brings four validators past height 20 and a paid job.
 # Nothing is pulled. Exit 3: there is no engine or no Compose here, nothing was checked.
 set -euo pipefail
 binary=$(realpath "${1:?which binary}")
-suite=$(realpath "${2:?which suite}")
-testbed=$(realpath "${3:?which testbed}")
+gateway=$(realpath "${2:?which gateway}")
+suite=$(realpath "${3:?which suite}")
+testbed=$(realpath "${4:?which testbed}")
 cd "$(dirname "$0")/../.."
 
 if ! docker version >/dev/null 2>&1; then
@@ -47,9 +48,10 @@ sealed() { "${compose[@]}" -p "$project" run --rm -T "$@"; }
 
 step "image from $binary"
 mkdir -p "$context/deploy/docker"
-cp -a deploy/docker/skeleton "$context/deploy/docker/"
+cp -a deploy/docker/{skeleton,certs} "$context/deploy/docker/"
 cp "$binary" "$context/palisade"
-docker build --quiet --file deploy/docker/Dockerfile --target prebuilt --build-arg BINARY=palisade \
+cp "$gateway" "$context/palisade-gateway"
+docker build --quiet --file deploy/docker/Dockerfile --target prebuilt --build-arg BINARIES=. \
     --tag "$project" "$context" >/dev/null
 
 step "doctor in a default container"

@@ -1,0 +1,131 @@
+#!/usr/bin/env bash
+# Installs the files of a release as docs/start/install.md says, and uses them:
+#
+#   deploy/release/check.sh DIST DEBIAN
+#
+# DIST is the output of release.sh, and DEBIAN a tar file of a Debian system with the package's
+# dependencies. The package is installed only in a container of it. `.ci/run packages` calls this script.
+set -euo pipefail
+shopt -s inherit_errexit
+dist=$(realpath "${1:?which release}")
+debian=$(realpath "${2:?which Debian system}")
+cd "$(dirname "$0")/../.."
+root=$PWD
+
+ANSWER_SECONDS_MAX=30
+version=$("$dist/palisade" --version | cut -d' ' -f2)
+name=palisade-release-check-$$
+work=$(mktemp -d)
+# Neither the sources of the client nor the user's own files may stand in for the release.
+unset PYTHONPATH PYTHONPYCACHEPREFIX PALISADE PALISADE_HOME
+export XDG_STATE_HOME=$work/state XDG_DATA_HOME=$work/data
+
+clean_up() {
+    (cd "$work/wheel" && "$dist/palisade" testnet down) >/dev/null 2>&1 || true
+    docker rm --force "$name" >/dev/null 2>&1 || true
+    docker image rm "$name" "palisade:$version" >/dev/null 2>&1 || true
+    wait
+    rm -rf "$work"
+}
+trap clean_up EXIT
+
+step() { printf -- '-- %s\n' "$*"; }
+fail() { printf 'FAILED: %s\n' "$*" >&2 && exit 1; }
+
+# Prints the blocks in one language of a section of the install page.
+documented() {
+    awk -v heading="## $1" -v fence="\`\`\`$2" '
+        /^## / { in_section = $0 == heading }
+        /^```/ { in_block = $0 == fence; next }
+        in_section && in_block' "$root/docs/start/install.md" | grep . || fail "the install page has no $2 under \"$1\""
+}
+
+same_binaries() {
+    cmp "$dist/palisade" "$1/palisade"
+    cmp "$dist/palisade-gateway" "$1/palisade-gateway"
+}
+
+# Makes a folder with one file of the release, and changes to it.
+enter_with() {
+    mkdir "$work/$1"
+    cd "$work/$1"
+    cp "$2" .
+}
+
+step "checksums and bill of materials"
+(cd "$dist" && sha256sum --check --quiet SHA256SUMS)
+[ "$(wc -l <"$dist/SHA256SUMS")" = "$(find "$dist" -type f ! -name SHA256SUMS | wc -l)" ] || fail "a file has no checksum"
+for crate in libp2p tokenizers glibc; do
+    grep -q "\"name\": \"$crate\"" "$dist"/*.cdx.json || fail "the bill of materials lacks $crate"
+done
+if grep -q '"name": "proptest"' "$dist"/*.cdx.json; then fail "the bill of materials has a crate for tests"; fi
+
+step "wheel: from a new venv to a verified answer"
+enter_with wheel "$dist"/*x86_64.whl
+install -Dm644 "$root/.ci/requirements.txt" .ci/requirements.txt
+# The speed of the network is not the release's, so the dependencies are fetched before the clock starts.
+python3 -m pip download --quiet --constraint .ci/requirements.txt --dest "$work/dependencies" ./*.whl
+export PIP_NO_INDEX=1 PIP_FIND_LINKS=$work/dependencies
+documented "The wheel" sh >steps.sh
+documented "The wheel" python >example.py
+start=$SECONDS
+bash -e steps.sh >log 2>&1 || fail "the documented steps: $(<log)"
+seconds=$((SECONDS - start))
+grep 'output label .* = 4$' log || fail "no answer: $(<log)"
+grep 'it verifies' log || fail "no receipt: $(<log)"
+echo "$seconds s"
+[ $seconds -le $ANSWER_SECONDS_MAX ] || fail "that is more than $ANSWER_SECONDS_MAX s"
+.venv/bin/python example.py | grep '^\[4\]' || fail "the documented Python gave no answer"
+same_binaries .venv/bin
+
+# It takes the longest, and so runs beside all that is not timed.
+lintian --allow-root --fail-on error,warning "$dist"/*.deb >"$work/lintian" 2>&1 &
+lintian=$!
+
+step "pure wheel: the same answer without binaries"
+.venv/bin/pip install --quiet --force-reinstall --no-deps "$dist"/*-py3-none-any.whl
+[ ! -e .venv/bin/palisade ] || fail "the pure wheel has a binary"
+.venv/bin/python example.py | grep '^\[4\]' || fail "the pure wheel gave no answer"
+"$dist/palisade" testnet down >/dev/null
+
+step "archive"
+enter_with archive "$dist"/*-linux.tar.gz
+documented "The archive" sh >steps.sh
+bash -e steps.sh
+same_binaries palisade-*/bin
+
+step "Debian package: a node in a container"
+enter_with debian "$dist"/*.deb
+documented "The Debian package" sh >steps.sh
+cat >>steps.sh <<'END'
+systemd-analyze verify --man=no /lib/systemd/system/palisade*
+test "$(systemctl is-enabled palisade)" = disabled
+palisade testnet init --dir /net --names alice --addr 127.0.0.1 --keys random
+export PALISADE_HOME=/net/nodes/alice
+$(sed -n 's/^ExecStart=//p' /lib/systemd/system/palisade.service) &
+until palisade status --output json | grep -qE '"height":([3-9]|[1-9][0-9])'; do kill -0 $! && sleep 0.5 || exit; done
+kill $!
+wait $!
+cp /usr/bin/palisade /usr/bin/palisade-gateway /tmp
+dpkg --purge palisade
+test ! -e /usr/bin/palisade
+END
+docker import "$debian" "$name" >/dev/null
+docker run --name "$name" --network none --volume "$PWD:/release:ro" --workdir /release "$name" \
+    timeout 120 bash -ex steps.sh >log 2>&1 || fail "in the container: $(tail -40 log)"
+for program in palisade palisade-gateway; do docker cp "$name:/tmp/$program" . >/dev/null; done
+same_binaries .
+docker rm "$name" >/dev/null
+
+step "image"
+enter_with image "$dist"/*-image.tar.gz
+documented "The container image" sh >steps.sh
+bash -e steps.sh
+docker run --name "$name" --entrypoint palisade-gateway "palisade:$version" --help >/dev/null
+docker export "$name" | tar --extract usr/local/bin etc/ssl/certs
+same_binaries usr/local/bin
+grep -q 'BEGIN CERTIFICATE' etc/ssl/certs/ca-certificates.crt || fail "the image has no certificate authorities"
+
+step "Debian package: lintian"
+wait $lintian || fail "lintian: $(<"$work/lintian")"
+echo "release $version: all checks passed"

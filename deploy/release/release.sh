@@ -1,0 +1,170 @@
+#!/usr/bin/env bash
+# Builds the files of a release (docs/internals/releasing.md). It publishes nothing.
+#
+#   deploy/release/release.sh                       both steps, into target/dist
+#   deploy/release/release.sh build                 compiles the binaries, and prints their folder
+#   deploy/release/release.sh package BINARIES OUT  packs the two binaries of a folder into a new one
+#
+# PYTHON names a Python that has hatchling. Without it, the pinned version is installed in a venv.
+set -euo pipefail
+shopt -s inherit_errexit
+export LC_ALL=C.UTF-8 TZ=UTC
+umask 022
+
+TRIPLE=x86_64-unknown-linux-gnu
+PROGRAMS=(palisade palisade-gateway)
+# Without the default feature, there are no byzantine profiles and no demo.
+SELECTION=(--locked --target "$TRIPLE" --package palisade-cli --package palisade-gateway --no-default-features)
+# Mozilla's list. The bundle in /etc/ssl would add the private authorities of this host.
+AUTHORITIES=/usr/share/ca-certificates/mozilla
+
+caller=$PWD
+cd -P "$(dirname "$0")/../.."
+root=$PWD
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+export SOURCE_DATE_EPOCH
+
+step() { printf -- '-- %s\n' "$*" >&2; }
+fail() { printf 'release: %s\n' "$*" >&2 && exit 1; }
+version_in() { sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' "$1"; }
+absolute() { (cd "$caller" && realpath -m "$1"); }
+
+build() {
+    # Other flags than those of `cargo build`: in one folder, each would replace the other's work.
+    local folder=$target/dist-build commit registry map
+    step "binaries"
+    # Also unpacks the sources, whose folders must exist below.
+    cargo tree --quiet "${SELECTION[@]}" >/dev/null
+
+    # Panic messages and C's __FILE__ name source files. Of several matching prefixes, the last counts.
+    commit=$(rustc -vV | sed -n 's/^commit-hash: //p')
+    local maps=("$root=/palisade" "$folder=/target" "$(rustc --print sysroot)/lib/rustlib/src/rust=/rustc/$commit")
+    for registry in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/; do maps+=("${registry%/}=/crates"); done
+    # These flags replace those of .cargo/config.toml.
+    local rust_flags=-Ctarget-feature=+crt-static c_flags=
+    for map in "${maps[@]}"; do
+        [[ $map != *[[:space:]]* ]] || fail "CFLAGS cannot hold a path with a space: ${map%=*}"
+        rust_flags+=$'\x1f'--remap-path-prefix=$map
+        c_flags+=" -ffile-prefix-map=$map"
+    done
+
+    # The linker strips, so that the build id does not depend on what is removed.
+    CARGO_ENCODED_RUSTFLAGS=$rust_flags CFLAGS=$c_flags CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_STRIP=symbols \
+        cargo build --release --target-dir "$folder" "${SELECTION[@]}" >&2
+    echo "$folder/$TRIPLE/release"
+}
+
+# Fills `$prefix` with bin/ and share/. Every package takes its files from there, so that a binary has
+# one hash: validators vote on it in an upgrade.
+lay_out() {
+    local binaries=$1 share=$prefix/share program
+    step "files, bill of materials and licences"
+    for program in "${PROGRAMS[@]}"; do install -D --strip "$binaries/$program" "$prefix/bin/$program"; done
+    [ "$("$prefix/bin/palisade" --version)" = "palisade $version" ] || fail "the binary is not of version $version"
+    install -Dm644 -t "$share/palisade/digits" examples/digits/{digits.onnx,README.md}
+    install -Dm644 -t "$share/palisade/digits/samples" examples/digits/samples/*
+    install -Dm644 -t "$share/man/man1" deploy/release/palisade-gateway.1
+    mkdir -p "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
+    "$prefix/bin/palisade" man "$share/man/man1" >/dev/null
+    "$prefix/bin/palisade" completions bash >"$share/bash-completion/completions/palisade"
+    "$prefix/bin/palisade" completions zsh >"$share/zsh/vendor-completions/_palisade"
+    "$prefix/bin/palisade" completions fish >"$share/fish/vendor_completions.d/palisade.fish"
+    "$PYTHON" deploy/release/sbom.py "$out/palisade-$version.cdx.json" "$share/palisade/THIRD-PARTY.txt" \
+        "${SELECTION[@]}"
+}
+
+archive() {
+    local name=palisade-$version-x86_64-linux
+    step "archive"
+    cp -r "$prefix" "$work/$name"
+    install -m644 LICENSE "$work/$name"
+    install -Dm644 -t "$work/$name/systemd" deploy/systemd/*
+    tar --create --directory "$work" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 \
+        --numeric-owner --format=gnu "$name" | gzip --no-name >"$out/$name.tar.gz"
+}
+
+wheels() (
+    step "wheels"
+    cd clients/python
+    PALISADE_WHEEL_PREFIX='' "$PYTHON" -m hatchling build --target wheel --directory "$out"
+    PALISADE_WHEEL_PREFIX=$prefix "$PYTHON" -m hatchling build --target wheel --directory "$out"
+)
+
+debian_package() (
+    step "Debian package"
+    mkdir -p "$work/deb/source/units"
+    cd "$work/deb/source"
+    cp -r "$root/deploy/release/debian" .
+    cp -r "$prefix" usr
+    for unit in "$root"/deploy/systemd/*; do sed s,/usr/local/bin/,/usr/bin/, "$unit" >"units/${unit##*/}"; done
+    cp "$root/CHANGELOG.md" NEWS.md
+    printf 'palisade (%s) stable; urgency=medium\n\n  * NEWS.md.gz lists the changes.\n\n -- %s  %s\n' "$version" \
+        "$(sed -n 's/^Maintainer: //p' debian/control)" "$(date -R -d "@$SOURCE_DATE_EPOCH")" >debian/changelog
+    find . -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+    dpkg-buildpackage --build=binary --no-sign --no-pre-clean >"$work/log" 2>&1 || fail "$(<"$work/log")"
+    mv ../*.deb "$out"
+)
+
+image() {
+    local context=$work/image tag=palisade:$version
+    step "image"
+    mkdir -p "$context/deploy"
+    cp -r deploy/docker "$context/deploy"
+    cp -r "$prefix/bin" "$context"
+    cat "$AUTHORITIES"/*.crt >"$context/deploy/docker/certs/ca-certificates.crt"
+    install -Dm644 -t "$context/deploy/docker/skeleton/licenses" LICENSE "$prefix/share/palisade/THIRD-PARTY.txt"
+    docker build --quiet --file "$context/deploy/docker/Dockerfile" --target prebuilt --build-arg BINARIES=bin \
+        --label "org.opencontainers.image.version=$version" --tag "$tag" "$context" >/dev/null
+    docker save "$tag" | gzip --no-name >"$out/palisade-$version-image.tar.gz"
+    docker image rm "$tag" >/dev/null
+}
+
+package() {
+    out=$2 version=$(version_in Cargo.toml)
+    [ "$(version_in clients/python/pyproject.toml)" = "$version" ] || fail "the Python client is not of version $version"
+    mkdir "$out"
+    work=$(mktemp -d)
+    trap 'wait; rm -rf "$work"' EXIT
+    prefix=$work/prefix
+    if [ -z "${PYTHON:-}" ]; then
+        PYTHON=$work/venv/bin/python
+        python3 -m venv "$work/venv"
+        "$PYTHON" -m pip install --quiet --constraint .ci/requirements.txt hatchling
+    fi
+
+    lay_out "$1"
+    # Docker mostly waits for the disk.
+    image &
+    local imaging=$!
+    archive
+    wheels
+    debian_package
+    wait $imaging
+    cp "$prefix"/bin/* "$out"
+    (cd "$out" && sha256sum -- * >"$work/SHA256SUMS")
+    cp "$work/SHA256SUMS" "$out"
+    cat "$out/SHA256SUMS"
+}
+
+# Before the long build, not after it.
+check_tools() {
+    command -v dh >/dev/null || fail "debhelper is missing"
+    [ -d "$AUTHORITIES" ] || fail "ca-certificates is missing"
+    docker version >/dev/null || fail "no Docker engine answers"
+}
+
+case ${1:-all}:$# in
+all:0)
+    check_tools
+    binaries=$(build)
+    rm -rf "$target/dist"
+    package "$binaries" "$target/dist"
+    ;;
+build:1) build ;;
+package:3)
+    check_tools
+    package "$(absolute "$2")" "$(absolute "$3")"
+    ;;
+*) sed -n '2,/^set /s/^# \?//p' deploy/release/release.sh >&2 && exit 2 ;;
+esac
