@@ -95,13 +95,20 @@ build_rehearsal() {
     cargo build --release --quiet
 }
 
-# These two name the binary's package too. That keeps the features of all other dependencies, which
+# These three name the binary's package too. That keeps the features of all other dependencies, which
 # are then not compiled again.
 #
 # `$built/release/simulator` has features that the node must not have. It never runs `net`.
 build_simulator() {
     once simulator cargo build --release --quiet -p palisade-cli -p palisade-simulator --bin simulator \
         --config profile.release.package.palisade-net.opt-level=0
+}
+# Sets `$gateway` to the release binary of the gateway.
+build_gateway() {
+    if [ -z "${PALISADE_GATEWAY:-}" ]; then
+        once gateway cargo build --release --quiet -p palisade-cli -p palisade-gateway --bin palisade-gateway
+    fi
+    gateway=$(realpath "${PALISADE_GATEWAY:-$built/release/palisade-gateway}")
 }
 # `$built/release/examples/run` is the engine for the Python suites.
 build_engine() { once engine cargo build --release --quiet -p palisade-cli -p palisade-onnx --example run; }

@@ -60,7 +60,7 @@ pub(crate) enum Command {
     /// Jobs: estimate, submit, watch, show, list, explain, cancel.
     #[command(subcommand)]
     Job(cmd::job::JobCommand),
-    /// Models: run, put, list, show.
+    /// Models: import, run, put, list, show.
     #[command(subcommand)]
     Model(cmd::model::ModelCommand),
     /// Accounts, their balances and transactions: show, txs, transfer.
@@ -80,9 +80,8 @@ pub(crate) enum Command {
     /// Download the receipt of a job.
     #[command(subcommand)]
     Receipt(cmd::receipt::ReceiptCommand),
-    /// Verify a receipt offline.
-    #[command(subcommand)]
-    Verify(cmd::receipt::VerifyCommand),
+    /// Verify a proof file offline, and say which model gave which answer.
+    Verify(Box<cmd::proof::VerifyArgs>),
     /// Check that the audit log was not changed.
     #[command(subcommand)]
     Audit(cmd::audit::AuditCommand),

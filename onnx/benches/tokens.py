@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Times a further token of decoders that `examples/chat/wrap.py` has wrapped, beside onnxruntime on one thread.
+"""Times a further token of decoders that `palisade model import` has wrapped, beside onnxruntime on one thread.
 
     tokens.py PROGRAM MODEL.onnx...
 
-A further token is the difference between a long and a short answer. Prints a Markdown table.
+MODEL.onnx is the `file` in the JSON output of that command. A further token is the difference between a long and a short answer. Prints a Markdown table.
 """
 
 import pathlib
@@ -39,7 +39,7 @@ def theirs(session, inputs):
         start = time.perf_counter()
         (tokens,) = session.run(None, inputs)
         times.append(time.perf_counter() - start)
-        assert len(tokens) == inputs["limit"][0], "the answer has ended early"
+        assert len(tokens) == len(inputs["random"]), "the answer has ended early"
     return 1e3 * min(times)
 
 
@@ -49,13 +49,14 @@ def main():
     given = parser.parse_args()
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads, options.log_severity_level = 1, 3
-    short, long = ({"prompt": PROMPT, "limit": np.array([limit])} for limit in (SHORT, LONG))
+    greedy = {"temperature": np.float32([0]), "top_p": np.float32([1]), "stop": np.array([-1])}
+    short, long = ({"prompt": PROMPT, "random": np.zeros(limit, np.float32), **greedy} for limit in (SHORT, LONG))
     print("|model|ms|onnxruntime|ratio|million fuel|\n" + "|---" * 5 + "|")
     for path in given.models:
         ms, fuel = (ours(given.program, path, long) - ours(given.program, path, short)) / (LONG - SHORT)
         session = onnxruntime.InferenceSession(path, options)
         peer = (theirs(session, long) - theirs(session, short)) / (LONG - SHORT)
-        print(f"|{path.stem}|{ms:.1f}|{peer:.1f}|{ms / peer:.2f}|{fuel:.1f}|", flush=True)
+        print(f"|{path.parent.name:.12}|{ms:.1f}|{peer:.1f}|{ms / peer:.2f}|{fuel:.1f}|", flush=True)
 
 
 if __name__ == "__main__":

@@ -9,8 +9,8 @@
 //! 3. `run` opens and runs the model with the `onnx` crate.
 //! 4. The [`RunnerReport`] with the outputs or the error, and the trace, is written to stdout.
 //!
-//! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `tensor`. [`describe`], [`external`] and
-//! [`npy`] are for clients. [`conformance`] checks that a host computes correct results.
+//! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `tensor`. [`describe`], [`external`],
+//! [`npy`] and [`Trial`] are for clients. [`conformance`] checks that a host computes correct results.
 //!
 //! Invariants: a validator signs only outcomes that follow from the model and the input. Errors that the
 //! host may have caused are reported as [`RunnerResult::Declined`] and not signed.
@@ -27,8 +27,10 @@ pub mod report;
 pub mod request;
 mod run;
 mod tensor;
+mod trial;
 
 pub use prepared::{PrepareError, PreparedEngine, check_cpu_features, prepare};
 pub use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 pub use report::{RefusalReason, RunnerReport, RunnerResult};
 pub use request::{LoadRequest, RunRequest, RunnerTask};
+pub use trial::Trial;

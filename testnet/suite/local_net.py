@@ -26,10 +26,17 @@ class LocalNet:
     def json(self, *args):
         return json.loads(self.palisade("--output", "json", *args))
 
+    def endpoints(self):
+        (file,) = self.folder.glob("*/*/endpoints.json")
+        return json.loads(file.read_text())["nodes"]
+
     def nodes(self):
         """The process ids of the nodes."""
-        (endpoints,) = self.folder.glob("*/*/endpoints.json")
-        return [node["pid"] for node in json.loads(endpoints.read_text())["nodes"]]
+        return [node["pid"] for node in self.endpoints()]
+
+    def api(self):
+        """The URL of the first node."""
+        return self.endpoints()[0]["api"]
 
     def cpu_seconds(self):
         """The CPU time of all nodes, their launchers, and all sandboxed processes so far."""

@@ -87,6 +87,12 @@ pub(crate) struct SaveArgs {
     /// --output-dir, or to the current directory.
     #[arg(long)]
     no_receipt: bool,
+    /// Also write one file with the receipt and the outputs, for `palisade verify FILE`.
+    #[arg(long, value_name = "FILE")]
+    proof: Option<PathBuf>,
+    /// Put the input into the proof too, which only `job submit` knows.
+    #[arg(long, requires = "proof")]
+    disclose_input: bool,
 }
 
 impl JobCommand {
@@ -112,7 +118,7 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
             if let Some(Err(error)) = save_input.as_ref().map(|to| write_input(to, &job.input)) {
                 context.output.progress(&format!("warning: input not saved: {error:#}"));
             }
-            if !watch && save.output_dir.is_none() {
+            if !watch && save.output_dir.is_none() && save.proof.is_none() {
                 context
                     .output
                     .document(&document, || format!("{id}\nnext: palisade job watch {id}"));
@@ -123,6 +129,12 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
                 .map_err(|error| job.in_doubt(node::problem::from_error(&error)).into())
         }
         JobCommand::Watch { job, save } => {
+            if save.disclose_input {
+                api::refuse!(
+                    api::ErrorCode::Usage,
+                    "--disclose-input: only job submit has the input"
+                );
+            }
             watch::run(context, &node, job.full_id(&node.transport)?, None, save)
         }
         JobCommand::Show(job) => {

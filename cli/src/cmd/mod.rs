@@ -19,6 +19,7 @@ pub(crate) mod man;
 pub(crate) mod model;
 pub(crate) mod net;
 pub(crate) mod node;
+pub(crate) mod proof;
 mod quorum;
 pub(crate) mod receipt;
 mod registration;
@@ -115,7 +116,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Evidence(command) => evidence::run(context, &command),
         Command::Slash(command) => evidence::slashes(context, &command),
         Command::Receipt(command) => receipt::run(context, &command),
-        Command::Verify(command) => receipt::verify(context, &command),
+        Command::Verify(args) => proof::verify(context, &args),
         Command::Audit(command) => audit::run(context, &command),
         Command::Chain(command) => chain::run(context, &command),
         Command::Net(command) => net::run(context, &command),

@@ -1,13 +1,15 @@
-//! `palisade model …`: runs ONNX models locally, uploads them to a node and lists stored models.
+//! `palisade model …`: imports ONNX models, runs them locally, uploads them to a node and lists stored models.
 
+mod import;
 mod run;
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use anyhow::Result;
 use api::models::{ModelDetails, ModelListSchema};
 use api::{Exit, printable};
 use clap::Subcommand;
+use models::Store;
 use palisade_sdk::{LICENCE_UNKNOWN, Model};
 use serde::Serialize;
 
@@ -15,16 +17,25 @@ use super::Context;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ModelCommand {
-    /// Run an ONNX file on this machine as a validator would, without a node or a chain.
+    /// Import a model from Hugging Face or a folder, and give it a name on this machine.
+    Import(import::ImportArgs),
+    /// List the names of imported models.
+    Names,
+    /// Forget the name of an imported model, and delete its files unless it has another.
+    Remove {
+        /// Name of the model.
+        name: String,
+    },
+    /// Run a model on this machine as a validator would, without a node or a chain.
     Run(run::RunArgs),
     /// Upload an ONNX file with its external data to a node. Anybody can then download it.
     Put {
-        /// ONNX file to upload.
-        file: PathBuf,
-        /// Display name of the model; the file name by default.
+        /// ONNX file to upload, or the name of an imported model.
+        file: String,
+        /// Label of an ONNX file, which is part of its root; the file name by default.
         #[arg(long)]
         name: Option<String>,
-        /// Licence of the model as an SPDX expression.
+        /// Licence of an ONNX file as an SPDX expression.
         #[arg(long, default_value = LICENCE_UNKNOWN)]
         licence: String,
     },
@@ -32,7 +43,7 @@ pub(crate) enum ModelCommand {
     List,
     /// Show inputs, outputs and licence of a model.
     Show {
-        /// Root of the model, a prefix of it, or its name.
+        /// Name of an imported model, or the root of one that the node stores.
         model: String,
     },
 }
@@ -56,8 +67,12 @@ struct ListDocument<'a> {
 pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
     match command {
         ModelCommand::Run(args) => return run::run(context, args),
+        ModelCommand::Import(args) => return import::import(context, args),
+        ModelCommand::Names => return Ok(import::names(context)),
+        ModelCommand::Remove { name } => return import::remove(context, name),
         ModelCommand::Put { file, name, licence } => {
-            put(context, &Model::read_as(file, name.as_deref(), licence)?)?;
+            let read = || Model::read_as(Path::new(file), name.as_deref(), licence);
+            put(context, &imported(file).unwrap_or_else(read)?)?;
         }
         ModelCommand::List => {
             let models = context.node_client()?.transport.models()?;
@@ -66,13 +81,26 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
         }
         ModelCommand::Show { model } => {
             // Everything that is shown comes from the manifest, which the root authenticates.
-            let details =
-                ModelDetails::from(&Model::find(&context.node_client()?.transport, model)?);
+            let store = Store::of_user();
+            let root = store.root_of(model)?;
+            let manifest = if store.contains(&root) {
+                store.manifest(&root)?
+            } else {
+                Model::find(&context.node_client()?.transport, &root)?
+            };
+            let details = ModelDetails::from(&manifest);
             let text = format_model(&details)?;
             context.output.document(&details, || text);
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The imported model with this name or root, if there is one.
+pub(super) fn imported(name: &str) -> Option<palisade_sdk::Result<Model>> {
+    let store = Store::of_user();
+    let root = store.root_of(name).ok().filter(|root| store.contains(root))?;
+    Some(store.load(&root).map(|stored| stored.model))
 }
 
 fn put(context: &Context, model: &Model) -> Result<()> {

@@ -15,6 +15,7 @@ use api::receipt::{RECEIPT_BYTES_MAX, Receipt};
 use api::{ErrorCode, Exit, Problem, printable, refuse};
 use clap::Subcommand;
 use keystore::file::read_user_file;
+use models::Store;
 use node::home::Chain;
 use palisade_sdk::{
     CheckResult, Client, Demand, LICENCE_UNKNOWN, Model, ReceiptChecks, VerifiedReceipt,
@@ -71,9 +72,9 @@ pub(crate) struct VerifyArgs {
     /// Id of the job that the receipt must be for.
     #[arg(long, value_name = "ID")]
     job: Option<JobId>,
-    /// Model that the job must have run: its root, or an .onnx file with the name that it was
-    /// submitted under.
-    #[arg(long, value_name = "ROOT|FILE")]
+    /// Model that the job must have run: an imported name, a root, or an .onnx file with the name that
+    /// it was submitted under.
+    #[arg(long, value_name = "NAME|ROOT|FILE")]
     model: Option<String>,
     /// Name that the file of --model was uploaded with; the file name by default.
     #[arg(long, requires = "model")]
@@ -230,7 +231,7 @@ fn demanded_roots(
     args: &VerifyArgs,
     secret: Option<JobSecret>,
 ) -> Result<(Option<Digest>, Option<Digest>)> {
-    let model_root = args.model.as_ref().and_then(|text| text.parse().ok());
+    let model_root = args.model.as_ref().and_then(|text| Store::of_user().root_of(text).ok());
     let file = args.model.as_ref().filter(|_| model_root.is_none());
     let read = |file| Model::read_as(Path::new(file), args.name.as_deref(), &args.licence);
     let model = file.map(read).transpose()?;
@@ -293,36 +294,40 @@ fn format_proven(
     demand: &Demand<'_>,
     known: Option<Checkpoint>,
 ) -> String {
-    let trusted = known.map_or_else(
-        || "the genesis alone: without --checkpoint, retired keys could have signed".to_owned(),
-        |known| format!("the genesis, and the validators after block {known}"),
-    );
     let state = receipt.record().phase.name();
     let mut lines = vec![
         format!("true: all checks of the receipt passed; job state: {state}"),
-        format!("trusts {trusted}"),
+        format!("trusts {}", trusted(known)),
         format!("job    {}", receipt.job()),
         format!("model  {}", receipt.spec().model_root()),
         format!("input  {}", receipt.spec().input_root()),
         format!("cost   {}", format_pal(receipt.cost().0)),
     ];
     if let Some(answer) = receipt.answer() {
-        // Offline, only the names of the founders are known.
-        let name = |id: &ValidatorId| {
-            let founder = chain.genesis.validators.iter().find(|row| row.id(&chain.id) == *id);
-            founder.map_or_else(|| id.to_text(), |founder| printable(&founder.moniker))
-        };
-        let names: Vec<String> = receipt.attesters().iter().map(name).collect();
-        let (attested, total) = receipt.stake();
         lines.push(format!("run    {}, {} fuel", answer.outcome.name(), answer.fuel));
-        lines.push(format!(
-            "attested by {}, with {}",
-            names.join(", "),
-            stake_share(attested, total)
-        ));
+        lines.push(attested_by(receipt, chain));
     }
     let result = demand.result.and_then(|blob| receipt.with_output(blob.to_vec()).ok());
     let tensors = result.iter().flat_map(|result| result.outputs());
     lines.extend(tensors.map(|output| format!("output {}", outputs::to_text(output))));
     lines.join("\n")
+}
+
+/// What a verdict rests on.
+pub(super) fn trusted(known: Option<Checkpoint>) -> String {
+    known.map_or_else(
+        || "the genesis alone: without --checkpoint, retired keys could have signed".to_owned(),
+        |known| format!("the genesis, and the validators after block {known}"),
+    )
+}
+
+/// Names the attesters and their stake. Offline, only the names of the founders are known.
+pub(super) fn attested_by(receipt: &VerifiedReceipt, chain: &Chain) -> String {
+    let name = |id: &ValidatorId| {
+        let founder = chain.genesis.validators.iter().find(|row| row.id(&chain.id) == *id);
+        founder.map_or_else(|| id.to_text(), |founder| printable(&founder.moniker))
+    };
+    let names: Vec<String> = receipt.attesters().iter().map(name).collect();
+    let (attested, total) = receipt.stake();
+    format!("attested by {}, with {}", names.join(", "), stake_share(attested, total))
 }

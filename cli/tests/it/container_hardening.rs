@@ -109,7 +109,7 @@ fn every_container_is_hardened() {
             "{name} is not hardened: {first_line}"
         );
     }
-    assert_eq!(service_count, 8, "services");
+    assert_eq!(service_count, 10, "services");
     for line in [
         "cap_drop: [ALL]",
         "read_only: true",

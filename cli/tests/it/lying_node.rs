@@ -243,14 +243,16 @@ fn the_id_of_a_sent_transaction_is_computed_locally() {
 }
 
 #[test]
-fn another_model_under_a_name_fails_the_command() {
+fn a_node_cannot_say_what_a_name_stands_for() {
     let setup = Setup::new();
-    let show = ["model", "show", "echo"];
+    let root = example_model("demo/echo").root().to_string();
     setup.node.edit("palisade.model/1", |model| model["licence"] = json!("forged"));
-    assert_eq!(setup.json(&show)["licence"], "NOASSERTION", "the manifest is shown");
-    let digits = example_model("digits/digits").root().to_string();
-    setup.node.edit("palisade.models/1", move |list| list["models"][1]["root"] = json!(digits));
-    setup.assert_refused(&show, "api.bad_request", 2, "different model");
+    assert_eq!(setup.json(&["model", "show", &root])["licence"], "NOASSERTION");
+    for name in ["echo", &root[..12]] {
+        for command in [&["model", "show", name][..], &["job", "estimate", "--model", name]] {
+            setup.assert_refused(command, "model.unknown", 3, "is imported on this machine");
+        }
+    }
 }
 
 #[test]

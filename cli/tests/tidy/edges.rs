@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 18] = [
+const ALLOWED: [(&str, &str); 20] = [
     ("protocol", ""),
     ("sandbox", ""),
     ("onnx", ""),
@@ -26,12 +26,17 @@ const ALLOWED: [(&str, &str); 18] = [
     ("api", "protocol"),
     ("keystore", "protocol api"),
     ("sdk", "protocol ledger runner api keystore"),
+    ("models", "protocol api keystore sdk"),
+    ("gateway", "protocol runner api keystore sdk models"),
     (
         "node",
         "protocol ledger consensus net storage sandbox runner actors clock metrics api keystore",
     ),
     ("testnet", "protocol ledger net storage actors metrics api keystore sdk node"),
-    ("cli", "protocol ledger net storage sandbox runner actors api keystore sdk node testnet"),
+    (
+        "cli",
+        "protocol ledger net storage sandbox runner actors api keystore sdk models node testnet",
+    ),
     ("simulator", "protocol ledger consensus storage actors"),
 ];
 
@@ -45,6 +50,9 @@ pub(crate) fn check() -> Vec<Violation> {
     let mut found = forbidden_edges(&edges());
     found.extend(node_only_dependencies("sdk"));
     found.extend(simulator_features("cli"));
+    if dependency_tree("cli").lines().any(|line| line.starts_with("tokenizers ")) {
+        found.push(manifest_violation("cli", "a validator carries no tokenizer".into()));
+    }
     found
 }
 

@@ -7,6 +7,7 @@ mod many;
 mod notices;
 mod pending;
 mod prepare;
+mod recorded;
 
 use std::sync::mpsc::channel;
 
@@ -21,6 +22,7 @@ pub use self::many::IN_FLIGHT_MAX;
 pub(crate) use self::notices::Notices;
 use self::pending::{JobEnd, PendingJob};
 pub(crate) use self::prepare::{JobFiles, Preparations};
+pub use self::recorded::SignedJob;
 use crate::clock::{self, Deadline};
 use crate::payments::is_retryable;
 use crate::transport::POLL_INTERVAL;
@@ -37,7 +39,7 @@ pub const EXPIRY_BLOCKS: u64 = 500;
 #[derive(Clone, Copy, Debug)]
 pub struct JobOrder<'a> {
     pub model: &'a Model,
-    /// Its secret is not used: every job gets a fresh one.
+    /// Its secret is replaced by a fresh one for every job, except by [`Client::run_recorded`].
     pub input: &'a Input,
     /// Names of the outputs to return, in this order; all by default.
     pub outputs: &'a [String],
@@ -124,29 +126,11 @@ impl Client {
     /// Those of [`Self::submit`], [`Self::wait`] and [`Self::result`]. After `tx.in_doubt`,
     /// `job.in_doubt` or an error of the receipt, the job may be paid for: do not submit it again.
     pub fn run(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<JobResult> {
-        let prepared = self.prepare(wallet, order)?;
-        let (wake, woken) = channel();
-        loop {
-            let mut pending = None;
-            let sent = self.send_one(wallet, |nonce, height| {
-                let (id, payment) = prepared.sign(self, nonce, height);
-                pending = Some(PendingJob::new(self, id, Some(payment.clone()), &wake));
-                Ok(payment)
-            });
-            let sent = sent.inspect_err(|_| self.forget_prices())?;
-            let Some(mut job) = pending else {
-                refuse!(ErrorCode::Internal, "a job was sent without being signed");
-            };
-            if !sent.is_accepted {
-                job.check_at_once();
-            }
-            let end = job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))?;
-            if let JobEnd::Proven(receipt) = end {
-                let outcome = receipt.record().answer.map(|answer| answer.outcome);
-                let explain = |problem| order.explain(outcome, in_doubt(&job.id, problem));
-                return self.result(&receipt, wallet).map_err(explain);
-            }
-        }
+        let input = &order.input.with_fresh_secret()?;
+        let receipt = self.run_recorded(wallet, &JobOrder { input, ..*order }, None, |_| Ok(()))?;
+        let outcome = receipt.answer().map(|answer| answer.outcome);
+        let explain = |problem| order.explain(outcome, in_doubt(&receipt.job(), problem));
+        self.result(&receipt, wallet).map_err(explain)
     }
 
     /// Pays for a job, and waits until a block includes it. This publishes the model. The nodes that

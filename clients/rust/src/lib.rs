@@ -9,6 +9,7 @@ mod jobs;
 mod models;
 mod params;
 mod payments;
+mod proof;
 mod receipt;
 mod staking;
 pub mod testnet;
@@ -23,10 +24,13 @@ pub use ledger::jobs::{JobHead, Phase};
 pub use protocol;
 pub use runner::npy;
 
-pub use self::client::Client;
-pub use self::jobs::{EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, SubmittedJob};
+pub use self::client::{Client, user_state_dir};
+pub use self::jobs::{EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, SignedJob, SubmittedJob};
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};
+pub use self::proof::{
+    Base64, Message, PROOF_BYTES_MAX, Prompt, Proof, Sampling, Text, TokenizerProof, VerifiedProof,
+};
 pub use self::receipt::{CheckResult, Demand, JobResult, ReceiptChecks, VerifiedReceipt};
 pub use self::transport::{
     Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,

@@ -23,8 +23,6 @@ use crate::{Result, Transport};
 
 /// SPDX's expression for a licence that is not stated.
 pub const LICENCE_UNKNOWN: &str = "NOASSERTION";
-/// Minimum number of digits to select a model by the start of its root.
-const ROOT_PREFIX_MIN: usize = 4;
 /// Maximum size of an input file: the elements and a header.
 const NPY_BYTES_MAX: u64 = INPUT_BYTES_MAX + (64 << 10);
 /// Bytes between two progress messages of an upload; must be a multiple of `CHUNK_BYTES`.
@@ -70,47 +68,35 @@ impl Model {
         let file = external::inline_external_data(path, file)
             .map_err(|error| refused(error.to_string()))?;
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        let name = name.unwrap_or(&stem);
+        Self::from_bytes(file, name.unwrap_or(&stem), licence)
+    }
+
+    /// As [`Self::read_as`], for an ONNX file without external data.
+    pub fn from_bytes(file: Vec<u8>, name: &str, licence: &str) -> Result<Self> {
         let manifest = describe::create_manifest(&file, name, licence, describe::FREE_AXIS_MAX)
-            .map_err(|error| refused(error.to_string()))?;
+            .map_err(|error| {
+                Problem::new(ErrorCode::ModelRefused, printable(&error.to_string()))
+            })?;
         Ok(Self { manifest, file })
     }
 
-    /// Downloads the manifest of a stored model, by its root, the first digits of the root, or its
-    /// name. The manifest is verified to have that root or name.
-    ///
-    /// Only a whole root identifies a model. Anybody can upload a model under any name, so with a
-    /// name or a prefix the node chooses among the models that match.
-    ///
-    /// # Errors
-    /// `model.unknown` unless the node lists exactly one such model.
-    pub fn find(transport: &Transport, wanted: &str) -> Result<ModelManifest> {
-        if let Ok(root) = wanted.parse() {
-            return fetch_manifest(transport, &root);
+    /// Downloads the manifest of a stored model, and verifies it against the root. There is no search
+    /// by name, because anybody can upload a model under any name.
+    pub fn find(transport: &Transport, root: &Digest) -> Result<ModelManifest> {
+        let manifest: ModelManifest =
+            decode_canonical(&transport.model(root)?.manifest).map_err(|error| {
+                Problem::new(ErrorCode::ApiBadRequest, format!("manifest: {error}"))
+            })?;
+        if manifest.root() != *root {
+            refuse!(ErrorCode::ApiBadRequest, "the node sent the wrong manifest for {root}");
         }
-        let mut listed = transport.models()?;
-        listed.retain(|model| matches(&model.name, &model.root, wanted));
-        let root = match &listed[..] {
-            [only] => only.root,
-            [] => refuse!(ErrorCode::ModelUnknown, "{wanted}"),
-            _ => refuse!(ErrorCode::ModelUnknown, "{wanted} matches several models; give the root"),
-        };
-        let manifest = fetch_manifest(transport, &root)?;
-        if !matches(&manifest.name, &root, wanted) {
-            refuse!(
-                ErrorCode::ApiBadRequest,
-                "the node returned a different model for {wanted}: {root}"
-            );
-        }
-        transport
-            .progress(&format!("{wanted} is {root} on this node; only a root names one model"));
         Ok(manifest)
     }
 
-    /// Finds a stored model as [`Self::find`] does, downloads its file and verifies the hash.
-    pub fn download(transport: &Transport, wanted: &str) -> Result<Self> {
+    /// Downloads a stored model, and verifies it against the root.
+    pub fn download(transport: &Transport, root: &Digest) -> Result<Self> {
         // A node keeps a bounded set of public files, and the request for a manifest adds its file.
-        let manifest = Self::find(transport, wanted)?;
+        let manifest = Self::find(transport, root)?;
         let (size, hash) = (manifest.file.size, manifest.file.sha256);
         if size > MODEL_BYTES_MAX {
             refuse!(
@@ -274,22 +260,6 @@ fn describe_inputs(model: &ModelManifest) -> String {
     if inputs.is_empty() { "no input".to_owned() } else { inputs.join(", ") }
 }
 
-/// Whether a model has the name `wanted`, or a root that starts with these digits.
-fn matches(name: &str, root: &Digest, wanted: &str) -> bool {
-    let is_prefix = || root.to_string().starts_with(&wanted.to_ascii_lowercase());
-    name == wanted || (wanted.len() >= ROOT_PREFIX_MIN && is_prefix())
-}
-
-/// Downloads the manifest of a model and verifies it against its root.
-fn fetch_manifest(transport: &Transport, root: &Digest) -> Result<ModelManifest> {
-    let manifest: ModelManifest = decode_canonical(&transport.model(root)?.manifest)
-        .map_err(|error| Problem::new(ErrorCode::ApiBadRequest, format!("manifest: {error}")))?;
-    if manifest.root() != *root {
-        refuse!(ErrorCode::ApiBadRequest, "the node sent the wrong manifest for {root}");
-    }
-    Ok(manifest)
-}
-
 /// Uploads a file and its manifest. The node stores a manifest only if it has all chunks, so the
 /// manifest is sent again after the missing ones. A node loses them if it restarts or is full.
 fn upload(transport: &Transport, root: &Digest, manifest: &[u8], file: &[u8]) -> Result<()> {
@@ -329,21 +299,6 @@ mod tests {
     use protocol::result::Dtype;
 
     use super::*;
-
-    #[test]
-    fn models_are_found_by_exact_name_or_case_insensitive_root_prefix() {
-        let root = format!("{:0<64}", "ab12cd34").parse().unwrap();
-        for (wanted, expected) in [
-            ("Digits", true),
-            ("digits", false),
-            ("ab12", true),
-            ("AB12C", true),
-            ("ab1", false),
-            ("b12c", false),
-        ] {
-            assert_eq!(matches("Digits", &root, wanted), expected, "{wanted}");
-        }
-    }
 
     #[test]
     fn invalid_npy_files_are_rejected() {

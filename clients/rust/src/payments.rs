@@ -23,7 +23,7 @@ use protocol::tx::{Transfer, Tx, TxBody};
 use protocol::units::{Amount, Height};
 
 use self::decisions::is_refusal;
-pub(crate) use self::decisions::is_retryable;
+pub(crate) use self::decisions::{SendError, after_send_error, is_retryable};
 pub(crate) use self::follower::{Follower, TxOutcome};
 pub(crate) use self::sending::Payment;
 pub(crate) use self::sent_txs::SentDir;

@@ -199,7 +199,7 @@ impl Transport {
     }
 
     /// A pinned clone for each known node, beginning with this one.
-    pub(crate) fn each_node(&self) -> impl Iterator<Item = Self> + use<> {
+    pub fn each_node(&self) -> impl Iterator<Item = Self> + use<> {
         let first = self.pinned();
         (0..self.node_count()).map(move |steps| first.following(steps))
     }

@@ -6,6 +6,7 @@
 use anyhow::Result;
 use api::amount::{format_pal, parse_amount};
 use api::{ErrorCode, Exit, Problem, printable, refuse};
+use models::Store;
 use node::home::Chain;
 use palisade_sdk::{Client, Input, JobOrder, Model, SubmittedJob};
 use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
@@ -16,8 +17,8 @@ use serde::Serialize;
 use super::limits::{HELP, check_limits, check_max_price};
 use super::{inputs, probe};
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
+use crate::cmd::{Context, model};
 use crate::estimate::{self, Estimate};
 
 /// Default fuel limit of a job for the probe engine, which gives its attack time to start.
@@ -26,7 +27,8 @@ const PROBE_FUEL: Fuel = Fuel(500_000_000);
 /// Arguments of `job estimate` and `job submit`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SubmitArgs {
-    /// Root or name of an uploaded model, or an .onnx file, which `submit` uploads and publishes.
+    /// An .onnx file or the name of an imported model, which `submit` publishes; or the root of an
+    /// uploaded model.
     #[arg(long, required_unless_present = "probe_attack")]
     model: Option<String>,
     /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
@@ -197,7 +199,9 @@ fn prepare(
     let model = if name_or_file.ends_with(".onnx") {
         Model::read(name_or_file)?
     } else {
-        Model::download(&node.transport, name_or_file)?
+        let download =
+            || Model::download(&node.transport, &Store::of_user().root_of(name_or_file)?);
+        model::imported(name_or_file).unwrap_or_else(download)?
     };
     let input = inputs::read(&model.manifest, &args.input)?;
     let name = printable(&model.manifest.name);

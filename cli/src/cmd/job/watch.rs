@@ -5,7 +5,8 @@
 use anyhow::Result;
 use api::jobs::Job;
 use api::{ErrorCode, Exit, Problem};
-use palisade_sdk::{EndedJob, Input, JobResult, VerifiedReceipt};
+use keystore::file::write_private;
+use palisade_sdk::{EndedJob, Input, JobResult, Model, Proof, VerifiedReceipt};
 use protocol::digest::JobId;
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
@@ -70,9 +71,17 @@ pub(super) fn run(
     // Anybody may watch a job, but only its client gets the outputs.
     let result = match node.client_key(&chain, proof)? {
         Some(wallet) => Some(client.result(proof, &wallet)?),
-        None if save.output_dir.is_some() => return Err(not_the_client(proof).into()),
+        None if save.output_dir.is_some() || save.proof.is_some() => {
+            return Err(not_the_client(proof).into());
+        }
         None => None,
     };
+    if let (Some(result), Some(path)) = (&result, &save.proof) {
+        let model = Model::find(&node.transport, &proof.spec().model_root())?;
+        let file = Proof::new(result, &model, input.filter(|_| save.disclose_input))?;
+        write_private(path, &file.to_bytes())?;
+        context.output.progress(&format!("proof written: palisade verify {}", path.display()));
+    }
     finish(context, &job, result.as_ref(), input, save)?;
     Ok(Exit::Ok)
 }

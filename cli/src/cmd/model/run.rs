@@ -19,8 +19,8 @@ use crate::estimate::{self, Estimate};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RunArgs {
-    /// ONNX file to run. Its external data is read from the same folder.
-    file: PathBuf,
+    /// ONNX file with its external data in the same folder, or the name of an imported model.
+    file: String,
     /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
@@ -52,7 +52,7 @@ struct RunDocument<'a> {
 pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let dir = args.output_dir.as_deref();
     dir.map(outputs::create_writable_dir).transpose()?;
-    let model = Model::read(&args.file)?;
+    let model = super::imported(&args.file).unwrap_or_else(|| Model::read(&args.file))?;
     model.check_outputs(&args.output_name)?;
     let input = inputs::read(&model.manifest, &args.input)?;
     let params = Params::network();

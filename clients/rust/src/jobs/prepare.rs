@@ -30,14 +30,16 @@ type JobSize = (Fuel, u64, u64);
 pub(crate) struct Preparations {
     /// The URL of a node, and the root of a model that it has.
     uploaded: Mutex<BTreeSet<(String, Digest)>>,
+    /// Held during the upload of a model, which a node accepts only once at a time.
+    uploading: Mutex<()>,
     prices: Mutex<BTreeMap<JobSize, (JobPrice, Deadline)>>,
 }
 
 /// The files of a job, and the key that may upload them.
 #[derive(Clone, Debug)]
 pub(crate) struct JobFiles<'a> {
-    wallet: &'a Wallet,
-    model: &'a Model,
+    pub(super) wallet: &'a Wallet,
+    pub(super) model: &'a Model,
     /// With the secret of this job.
     pub(crate) input: Arc<Input>,
 }
@@ -51,6 +53,10 @@ pub(super) struct PreparedJob<'a> {
 }
 
 impl<'a> PreparedJob<'a> {
+    pub(super) const fn max_price(&self) -> Amount {
+        self.spec.max_price
+    }
+
     pub(super) fn sign(&self, client: &Client, nonce: u64, height: Height) -> (JobId, Payment<'a>) {
         let (chain, wallet) = (&client.genesis.chain_id, self.files.wallet);
         let spec = JobSpec { expiry: height.plus(self.expiry_blocks), ..self.spec.clone() };
@@ -116,14 +122,22 @@ impl Client {
         wallet: &'a Wallet,
         order: &JobOrder<'a>,
     ) -> Result<PreparedJob<'a>> {
-        let params = self.params()?;
+        let input = Arc::new(order.input.with_fresh_secret()?);
+        self.prepare_files(JobFiles { wallet, model: order.model, input }, order)
+    }
+
+    /// As [`Self::prepare`], for an input that has its secret.
+    pub(super) fn prepare_files<'a>(
+        &self,
+        files: JobFiles<'a>,
+        order: &JobOrder<'a>,
+    ) -> Result<PreparedJob<'a>> {
+        let (params, wallet) = (self.params()?, files.wallet);
         order.model.check_size(&params)?;
         order.model.check_outputs(order.outputs)?;
         order.input.check_size(&params)?;
-        let input = Arc::new(order.input.with_fresh_secret()?);
-        let mut spec = Self::spec_of(order, &input, &params);
-        spec.input_proof = input_proof(&wallet.address(), &input.bundle);
-        let files = JobFiles { wallet, model: order.model, input };
+        let mut spec = Self::spec_of(order, &files.input, &params);
+        spec.input_proof = input_proof(&wallet.address(), &files.input.bundle);
         let has_model = || {
             let stored = (self.transport.url().to_owned(), spec.model_root());
             lock(&self.preparations.uploaded).contains(&stored)
@@ -133,7 +147,10 @@ impl Client {
             let (node, status) = self.transport.ready_node()?;
             self.height_in(&status)?;
             if !has_model() {
-                self.upload_model(&node, &files)?;
+                let _turn = lock(&self.preparations.uploading);
+                if !has_model() {
+                    self.upload_model(&node, &files)?;
+                }
             }
             self.upload_large_input(&node, &files)?;
         }
@@ -154,7 +171,9 @@ impl Client {
 
     /// Uploads the files to a node that says that it lacks one of them.
     pub(crate) fn upload_again(&self, node: &Transport, files: &JobFiles<'_>) -> Result<()> {
+        let turn = lock(&self.preparations.uploading);
         self.upload_model(node, files)?;
+        drop(turn);
         self.upload_large_input(node, files)
     }
 

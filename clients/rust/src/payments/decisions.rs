@@ -96,7 +96,7 @@ pub(super) fn after_unknown(tx: &SignedTx, view: &AccountView) -> SentStep {
 
 /// Classification of an error from sending a transaction, by whether it can still be included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SendError {
+pub(crate) enum SendError {
     /// The node rejected the transaction. Unless the node is faulty, nothing is paid.
     Refused,
     /// The node may have accepted the transaction, or another transaction may have its nonce.
@@ -111,7 +111,7 @@ pub(super) fn is_refusal(problem: &Problem) -> bool {
 
 /// Classifies an error from sending a transaction. A nonce conflict is not a final rejection,
 /// because the transaction that holds the nonce has to be identified first.
-pub(super) fn after_send_error(problem: &Problem) -> SendError {
+pub(crate) fn after_send_error(problem: &Problem) -> SendError {
     let is_conflict =
         [ErrorCode::TxStaleNonce, ErrorCode::MempoolReplaceFee].contains(&problem.code);
     if is_refusal(problem) && !is_conflict { SendError::Refused } else { SendError::InDoubt }

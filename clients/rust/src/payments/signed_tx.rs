@@ -59,7 +59,7 @@ impl SignedTx {
 
     /// Decodes a signed transaction without verifying the signature; `None` if the bytes are
     /// malformed or the signer is not an account's key.
-    pub(super) fn decode(chain: &ChainId, bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(chain: &ChainId, bytes: &[u8]) -> Option<Self> {
         let signed = Signed::<Tx>::from_bytes(bytes).ok()?;
         (signed.message.key_kind == KeyKind::Wallet).then(|| Self::of(chain, &signed))
     }

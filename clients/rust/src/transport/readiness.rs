@@ -22,7 +22,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);
 impl Transport {
     /// Returns the status of the current node. Fails if it does not answer, is not in sync with the
     /// chain, or is below the height at which a transaction of this client was included.
-    pub(crate) fn check_ready(&self) -> Result<Status> {
+    pub fn check_ready(&self) -> Result<Status> {
         let (status, body) = self.get_any_status("/readyz")?;
         let url = self.url();
         if status != 200 {

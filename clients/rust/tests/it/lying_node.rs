@@ -180,9 +180,9 @@ fn a_transaction_cannot_be_said_to_have_submitted_another_job() {
 }
 
 #[test]
-fn another_model_is_refused_for_a_root_or_a_name() {
+fn another_model_is_refused_for_a_root() {
     let (echo, digits) = (example_model("demo/echo"), example_model("digits/digits"));
-    let (root, digits_root) = (echo.root().to_string(), digits.root().to_string());
+    let root = echo.root();
     let by_root = |client: &Client| Model::download(client.transport(), &root);
     let (_, other) = json_response(200, &api::models::ModelDetails::from(&digits.manifest));
     let lie = |node: &FakeNode| node.replace("/v1/models/", 200, &other);
@@ -190,10 +190,4 @@ fn another_model_is_refused_for_a_root_or_a_name() {
 
     let lie = |node: &FakeNode| node.replace("/v1/blobs/", 200, &vec![0; echo.file.len()]);
     assert_refused(by_root, lie, ErrorCode::BlobDigest, "wrong file");
-
-    let by_name = |client: &Client| Model::download(client.transport(), "echo");
-    let lie = |node: &FakeNode| {
-        node.edit("palisade.models/1", move |list| list["models"][1]["root"] = json!(digits_root))
-    };
-    assert_refused(by_name, lie, ErrorCode::ApiBadRequest, "different model");
 }

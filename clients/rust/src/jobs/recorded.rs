@@ -1,0 +1,114 @@
+//! Jobs that are paid once, even if the program is killed and repeats its order.
+
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+
+use api::txs::TransactionStatus;
+use api::{ErrorCode, refuse};
+use protocol::digest::JobId;
+use protocol::signed::Signed;
+use protocol::tx::{Tx, TxBody};
+use protocol::units::Amount;
+
+use super::pending::{JobEnd, PendingJob};
+use super::{JobFiles, JobOrder};
+use crate::payments::{Payment, SendError, after_send_error};
+use crate::{Client, Result, SignedTx, VerifiedReceipt, Wallet};
+
+/// A job that is about to be sent.
+#[derive(Clone, Copy, Debug)]
+pub struct SignedJob<'a> {
+    pub id: JobId,
+    pub tx: &'a SignedTx,
+    /// The most that the job and its transaction can cost.
+    pub cost_max: Amount,
+}
+
+impl Client {
+    /// Runs a job to its end, and returns its receipt. Unlike [`Self::run`], this uses the secret of
+    /// the order's input, which must be unpredictable and belong to this order alone.
+    ///
+    /// `record` is called before each transaction is sent, and must store its bytes durably. If it
+    /// fails, nothing is sent. A call that repeats the order passes the last recorded bytes as
+    /// `earlier`. That job is then awaited, and another is signed only with proof that the chain
+    /// can never include it.
+    ///
+    /// # Errors
+    /// As [`Self::run`], and `usage` if `earlier` is not a job of this wallet for this order.
+    pub fn run_recorded(
+        &self,
+        wallet: &Wallet,
+        order: &JobOrder<'_>,
+        earlier: Option<&[u8]>,
+        mut record: impl FnMut(SignedJob<'_>) -> Result<()>,
+    ) -> Result<VerifiedReceipt> {
+        let input = Arc::new(order.input.clone());
+        let files = JobFiles { wallet, model: order.model, input };
+        if let Some(bytes) = earlier {
+            match self.await_earlier(bytes, &files) {
+                Ok(JobEnd::Proven(receipt)) => return Ok(*receipt),
+                Ok(JobEnd::Replaced) => {}
+                Err(problem) if problem.code == ErrorCode::TxExpired => {}
+                Err(problem) => return Err(problem),
+            }
+        }
+        let prepared = self.prepare_files(files, order)?;
+        let (wake, woken) = channel();
+        loop {
+            let mut pending = None;
+            let sent = self.send_one(wallet, |nonce, height| {
+                let (id, payment) = prepared.sign(self, nonce, height);
+                let cost_max = prepared.max_price().saturating_add(payment.tx.fee);
+                record(SignedJob { id, tx: &payment.tx, cost_max })?;
+                pending = Some(PendingJob::new(self, id, Some(payment.clone()), &wake));
+                Ok(payment)
+            });
+            let sent = sent.inspect_err(|_| self.forget_prices())?;
+            let Some(mut job) = pending else {
+                refuse!(ErrorCode::Internal, "a job was sent without being signed");
+            };
+            if !sent.is_accepted {
+                job.check_at_once();
+            }
+            let end = job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))?;
+            if let JobEnd::Proven(receipt) = end {
+                return Ok(*receipt);
+            }
+        }
+    }
+
+    /// Waits for a job that may or may not have been sent. `tx.expired` is proven by certified blocks.
+    fn await_earlier(&self, bytes: &[u8], files: &JobFiles<'_>) -> Result<JobEnd> {
+        let Some((id, tx)) = self.decode_job(bytes, files) else {
+            refuse!(ErrorCode::Usage, "the recorded transaction is not a job for this order");
+        };
+        let payment = Payment::of_job(tx, files.clone());
+        // The wait would repeat a rejected transaction until its timeout.
+        let node = self.transport.pinned();
+        let found = node.tx(&payment.tx.id.to_string());
+        if found.is_ok_and(|found| found.status == TransactionStatus::Unknown)
+            && let Err(problem) = self.send_to(&node, &payment)
+            && problem.code != ErrorCode::TxExpired
+            && after_send_error(&problem) == SendError::Refused
+        {
+            node.leave();
+            return Err(problem);
+        }
+        let (wake, woken) = channel();
+        let mut job = PendingJob::new(self, id, Some(payment), &wake);
+        job.check_at_once();
+        job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))
+    }
+
+    fn decode_job(&self, bytes: &[u8], files: &JobFiles<'_>) -> Option<(JobId, SignedTx)> {
+        let (chain, client) = (&self.genesis.chain_id, files.wallet.address());
+        let TxBody::SubmitJob(job) = Signed::<Tx>::from_bytes(bytes).ok()?.message.body else {
+            return None;
+        };
+        let tx = SignedTx::decode(chain, bytes)?;
+        let is_of_order = tx.signer.address() == client
+            && job.spec.model_root() == files.model.root()
+            && job.spec.input_root() == files.input.root();
+        is_of_order.then(|| (job.spec.job_id(chain, &client, tx.nonce), tx))
+    }
+}

@@ -1,0 +1,88 @@
+//! A local server that speaks the OpenAI API and the Open Inference Protocol, pays for a job for each
+//! request, and answers only with what a receipt has proven.
+//!
+//! ```text
+//! server -> openai | inference -> catalog: the model, its text and its fuel
+//!                              -> payer:   limits, one payment for a repeated request, stored proofs
+//!                                          -> SDK -> nodes
+//! ```
+//! Reading order: `server`, `openai`, `text`, `payer`, `inference`.
+//!
+//! Invariants: status 200 is sent only after all outputs are verified. A transaction is on disk, and counted
+//! against the limits, before any node sees it. A request that is refused costs nothing.
+//!
+//! It is not a service for others: whoever has the token spends its one wallet.
+#![forbid(unsafe_code)]
+
+mod catalog;
+mod clock;
+mod error;
+mod fields;
+mod fuel;
+mod inference;
+mod metrics;
+mod openai;
+mod options;
+mod payer;
+mod routes;
+mod server;
+mod text;
+
+use std::io::{IsTerminal as _, Read as _};
+use std::process::ExitCode;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use api::{ErrorCode, Problem};
+use clap::Parser as _;
+use palisade_sdk::{PROOF_BYTES_MAX, Proof};
+
+use crate::catalog::Catalog;
+use crate::metrics::Metrics;
+use crate::options::{Command, Options};
+use crate::payer::Payer;
+
+/// What all requests share.
+struct Gateway {
+    catalog: Catalog,
+    payer: Payer,
+    metrics: Metrics,
+}
+
+fn main() -> ExitCode {
+    let options = Options::parse();
+    let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
+    log.with_ansi(std::io::stderr().is_terminal()).with_env_filter("warn,palisade=info").init();
+    let result = match options.command {
+        None => serve(&options),
+        Some(Command::Token) => options.token().map(|token| println!("{token}")),
+        Some(Command::CheckText) => check_text(),
+    };
+    let Err(problem) = result else {
+        return ExitCode::SUCCESS;
+    };
+    eprintln!("error: {problem}\nnext:  {}\n{}", problem.hint, problem.to_json_line());
+    ExitCode::from(problem.exit_code)
+}
+
+fn serve(options: &Options) -> Result<(), Problem> {
+    let (tls, client) = (options.tls()?, options.client()?);
+    let limits = options.limits(client.genesis())?;
+    let models = options.models(client.genesis())?;
+    let wallet = options.wallet(client.genesis())?;
+    let (token, metrics) = (options.token()?, Metrics::new());
+    let catalog = Catalog::open(models, &client.genesis().params)?;
+    let payer = Payer::open(client, wallet, &options.state_dir(), limits, metrics.clone())?;
+    server::run(Gateway { catalog, payer, metrics }, options, &token, tls)
+}
+
+fn check_text() -> Result<(), Problem> {
+    let mut file = Vec::new();
+    let read = std::io::stdin().take(PROOF_BYTES_MAX).read_to_end(&mut file);
+    read.map_err(|error| Problem::new(ErrorCode::FileUnreadable, error))?;
+    text::check(&Proof::parse(&file)?)
+}
+
+/// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,234 @@
+//! The command line, and what follows from it.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::amount::parse_amount;
+use api::{ErrorCode, Problem, refuse};
+use keystore::file::{self, as_file_problem, read_user_file};
+use keystore::format::random;
+use palisade_sdk::testnet::{NETS, node_urls};
+use palisade_sdk::{Client, Result, Timeouts, Tls, Transport, Trust, Wallet, user_state_dir};
+use protocol::genesis::Genesis;
+use protocol::limits::GENESIS_BYTES_MAX;
+use protocol::units::Amount;
+use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::clock::DAY_SECONDS;
+use crate::payer::Limits;
+
+/// The daily limit on a local chain.
+const LOCAL_DAILY_LIMIT: u64 = 100_000_000;
+const TOKEN_BYTES_MIN: usize = 16;
+const TOKEN_BYTES_MAX: u64 = 1024;
+const HELP: &str = "palisade-gateway --help";
+
+/// Serve imported models to clients of the OpenAI API and the Open Inference Protocol. Every answer is a
+/// paid job, and is verified before it is returned.
+///
+/// Without options, this uses the testnet in the working directory and its development account.
+#[derive(clap::Parser, Debug)]
+#[command(name = "palisade-gateway", version, disable_help_subcommand = true)]
+pub(crate) struct Options {
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+    /// Address to listen on. Any but loopback needs --tls-cert or --allow-plain.
+    #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS")]
+    pub(crate) listen: SocketAddr,
+    /// PEM file with the certificate to serve HTTPS with.
+    #[arg(long, requires = "tls_key", value_name = "FILE")]
+    tls_cert: Option<PathBuf>,
+    /// PEM file with the private key of --tls-cert, mode 0600.
+    #[arg(long, requires = "tls_cert", value_name = "FILE")]
+    tls_key: Option<PathBuf>,
+    /// Serve plain HTTP beyond loopback, as behind a TLS proxy or in a container's own network.
+    #[arg(long, conflicts_with = "tls_cert")]
+    allow_plain: bool,
+    /// File with the bearer token, mode 0600. By default one is created in the state directory.
+    #[arg(long, global = true, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Folder for the token, spending, open requests and proofs; $XDG_STATE_HOME/palisade/gateway by
+    /// default.
+    #[arg(long, global = true, value_name = "DIR")]
+    state_dir: Option<PathBuf>,
+    /// Name of an imported model to serve; repeat for each. On a local chain, all by default.
+    #[arg(long, value_name = "NAME")]
+    model: Vec<String>,
+    /// Serve every model that is imported, now or later.
+    #[arg(long, conflicts_with = "model")]
+    all_models: bool,
+    /// The most that one request may lock, such as 0.5PAL.
+    #[arg(long, default_value = "10PAL", value_name = "AMOUNT", value_parser = parse_amount)]
+    request_limit: u64,
+    /// The most to spend from midnight to midnight, UTC. On a local chain, 100PAL by default.
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+    daily_limit: Option<u64>,
+    /// A request that is repeated within this time after its last answer gets that answer, for free.
+    #[arg(long, default_value_t = 120, value_name = "SECONDS")]
+    repeat_seconds: u32,
+    /// Delete stored proofs, with their inputs and text, after this time.
+    #[arg(long, default_value_t = 30, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
+    keep_days: u32,
+    /// Name of the testnet under ./palisade-testnet.
+    #[arg(long, default_value = "default", value_name = "NAME")]
+    net: String,
+    /// URLs of nodes, separated by commas; the testnet's by default.
+    #[arg(long, value_delimiter = ',', value_name = "URL")]
+    api: Vec<String>,
+    /// How long to wait for nodes that are down or withhold a receipt, before answering 503.
+    #[arg(long, default_value_t = Timeouts::default().retry.as_secs(), value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    node_timeout: u64,
+    /// PEM file with the CA certificates to trust for the nodes, instead of the system's.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Genesis file of the chain; the testnet's by default.
+    #[arg(long, value_name = "FILE")]
+    genesis: Option<PathBuf>,
+    /// File of `palisade chain checkpoint --to`, whose validators must have signed.
+    #[arg(long, value_name = "FILE")]
+    checkpoint: Option<PathBuf>,
+    /// Key file of the wallet that pays. On a local chain, the development account client-0 by default.
+    #[arg(long, value_name = "FILE")]
+    wallet: Option<PathBuf>,
+    /// File with the password of --wallet, mode 0600.
+    #[arg(long, requires = "wallet", value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Format of what is printed once the gateway listens.
+    #[arg(long, value_enum, default_value_t, value_name = "FMT")]
+    pub(crate) output: Format,
+}
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Command {
+    /// Print the bearer token, and create it if there is none.
+    Token,
+    /// For `palisade verify`: check that the tensors of the proof on standard input are its text.
+    #[command(hide = true)]
+    CheckText,
+}
+
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub(crate) enum Format {
+    #[default]
+    Human,
+    Json,
+}
+
+impl Options {
+    pub(crate) fn state_dir(&self) -> PathBuf {
+        self.state_dir.clone().unwrap_or_else(|| user_state_dir().join("gateway"))
+    }
+
+    pub(crate) fn token_path(&self) -> PathBuf {
+        self.token_file.clone().unwrap_or_else(|| self.state_dir().join("token"))
+    }
+
+    pub(crate) fn token(&self) -> Result<String> {
+        let path = self.token_path();
+        if self.token_file.is_none() && !path.exists() {
+            file::private_dir(&self.state_dir())?;
+            file::write_private(&path, format!("{}\n", hex::encode(random::<24>()?)).as_bytes())?;
+        }
+        file::check_mode(&path).map_err(as_file_problem)?;
+        let token = read_user_file(&path, TOKEN_BYTES_MAX, ErrorCode::ConfigInvalid)?;
+        let token = token.trim_ascii();
+        if token.len() < TOKEN_BYTES_MIN || !token.iter().all(u8::is_ascii_graphic) {
+            let why = format!("a token has at least {TOKEN_BYTES_MIN} visible ASCII characters");
+            return Err(invalid(&path, &why));
+        }
+        Ok(String::from_utf8_lossy(token).into_owned())
+    }
+
+    pub(crate) fn client(&self) -> Result<Client> {
+        let testnet = Path::new(NETS).join(&self.net);
+        let no_testnet = |problem: Problem| {
+            problem
+                .hint("Start one with palisade testnet up --detach, or give --api and --genesis.")
+        };
+        let urls = match &self.api[..] {
+            [] => node_urls(&testnet).map_err(no_testnet)?,
+            urls => urls.to_vec(),
+        };
+        let path = self.genesis.clone().unwrap_or_else(|| testnet.join("genesis.toml"));
+        let bytes = read_user_file(&path, GENESIS_BYTES_MAX as u64, ErrorCode::ConfigInvalid);
+        let bytes = bytes.map_err(|problem| problem.hint("Give the chain's file as --genesis."))?;
+        let trust = Trust::of_user(Genesis::parse(&bytes).map_err(|error| invalid(&path, &error))?);
+        if let Some(checkpoint) = &self.checkpoint {
+            trust.pin_file(checkpoint)?;
+        }
+        let tls =
+            Tls { authority: self.ca.clone(), system_roots: self.ca.is_none(), ..Tls::default() };
+        let timeouts =
+            Timeouts { retry: Duration::from_secs(self.node_timeout), ..Timeouts::default() };
+        let options = palisade_sdk::Options { timeouts, tls, ..palisade_sdk::Options::default() };
+        Ok(Client::trusting(Transport::new(&urls, options)?, trust))
+    }
+
+    pub(crate) fn wallet(&self, genesis: &Genesis) -> Result<Wallet> {
+        let Some(path) = &self.wallet else {
+            return if genesis.is_local() {
+                Wallet::dev("client-0")
+            } else {
+                Err(needed("--wallet"))
+            };
+        };
+        let key_file = file::load(path)?;
+        if key_file.label.dev && !genesis.is_local() {
+            refuse!(ErrorCode::KeyDev, "{} on a chain that is not local", key_file.name);
+        }
+        let password = keystore::password::read(self.password_file.as_deref())?;
+        key_file.decrypt(&password).map(Wallet::new)
+    }
+
+    /// The names of the allowed models; none stands for all.
+    pub(crate) fn models(&self, genesis: &Genesis) -> Result<&[String]> {
+        if self.model.is_empty() && !self.all_models && !genesis.is_local() {
+            return Err(needed("--model or --all-models"));
+        }
+        Ok(&self.model)
+    }
+
+    pub(crate) fn limits(&self, genesis: &Genesis) -> Result<Limits> {
+        let daily = self.daily_limit.or(genesis.is_local().then_some(LOCAL_DAILY_LIMIT));
+        Ok(Limits {
+            request: Amount(self.request_limit),
+            daily: Amount(daily.ok_or_else(|| needed("--daily-limit"))?),
+            repeat: Duration::from_secs(self.repeat_seconds.into()),
+            keep: Duration::from_secs(u64::from(self.keep_days) * DAY_SECONDS),
+        })
+    }
+
+    /// The settings for HTTPS; `None` where plain HTTP is allowed.
+    pub(crate) fn tls(&self) -> Result<Option<ServerConfig>> {
+        let (Some(cert), Some(key)) = (&self.tls_cert, &self.tls_key) else {
+            if self.listen.ip().is_loopback() || self.allow_plain {
+                return Ok(None);
+            }
+            return Err(Problem::new(ErrorCode::ConfigPlain, format!("--listen {}", self.listen))
+                .hint("Add --tls-cert and --tls-key, or --allow-plain behind a TLS proxy."));
+        };
+        let chain = CertificateDer::pem_file_iter(cert).and_then(Iterator::collect);
+        let chain = chain.map_err(|error| invalid(cert, &error))?;
+        file::check_mode(key).map_err(as_file_problem)?;
+        let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| invalid(key, &error))?;
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .and_then(|config| config.with_no_client_auth().with_single_cert(chain, secret))
+            .map(Some)
+            .map_err(|error| invalid(cert, &error))
+    }
+}
+
+/// The error for an option that has a default only on local chains.
+fn needed(option: &str) -> Problem {
+    Problem::new(ErrorCode::Usage, format!("a chain that is not local needs {option}")).hint(HELP)
+}
+
+fn invalid(path: &Path, why: &dyn std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::ConfigInvalid, format!("{}: {why}", path.display())).hint(HELP)
+}

@@ -1,0 +1,326 @@
+//! [`Payer`]: runs the jobs of a request within the spending limits, pays once however often the request
+//! is repeated, and stores the proofs.
+//!
+//! ```text
+//! <state>/<chain>-<account>/lock             held by the running gateway
+//!                          /spending/<day>   what each nonce has cost, or may cost
+//!                          /requests/<key>   the salt and the signed jobs of a request
+//!                          /proofs/<job>     with input and text
+//! ```
+
+mod journal;
+mod requests;
+mod spending;
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use api::amount::format_pal;
+use api::{ErrorCode, Problem};
+use keystore::file::{private_dir, write_private};
+use palisade_sdk::{Client, Input, JobOrder, Proof, SignedJob, Text, VerifiedReceipt, Wallet};
+use protocol::digest::{Address, Digest, JobId, sha256};
+use protocol::params::Params;
+use protocol::result::{OutputTensor, decode_blob};
+use protocol::tx::fee_for;
+use protocol::units::{Amount, Fuel};
+use tokio::sync::Semaphore;
+
+use self::requests::{Record, Requests};
+use self::spending::{Reservation, Spending};
+use crate::catalog::Served;
+use crate::error::{Refusal, Result};
+use crate::metrics::Metrics;
+use crate::{clock, lock};
+
+/// The most jobs that run at once, and the most of one request.
+const JOBS_MAX: usize = 32;
+const REQUEST_JOBS_MAX: usize = 8;
+/// More than the bytes of a job's transaction, without the names of its outputs.
+const TX_BYTES: usize = 512;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) request: Amount,
+    pub(crate) daily: Amount,
+    /// How long after its last answer a request is still taken for a repetition.
+    pub(crate) repeat: Duration,
+    /// How long proofs are stored.
+    pub(crate) keep: Duration,
+}
+
+/// Unpredictable, and the same for all repetitions of a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Salt([u8; 32]);
+
+impl Salt {
+    /// Random bytes that reveal nothing about those for another purpose.
+    pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {
+        sha256(&[&self.0, purpose.as_bytes()].concat()).0
+    }
+}
+
+/// One job of a request. Its input has its secret, which follows from the [`Salt`].
+pub(crate) struct Job {
+    pub(crate) input: Input,
+    pub(crate) outputs: Vec<String>,
+    pub(crate) fuel_limit: Fuel,
+    pub(crate) text: Option<Text>,
+}
+
+/// The verified outputs of a job.
+pub(crate) struct Proven {
+    pub(crate) id: JobId,
+    pub(crate) outputs: Vec<OutputTensor>,
+}
+
+pub(crate) struct Payer {
+    client: Client,
+    wallet: Wallet,
+    limits: Limits,
+    spending: Spending,
+    requests: Requests,
+    proofs: PathBuf,
+    places: Semaphore,
+    metrics: Metrics,
+    _lock: File,
+}
+
+/// A request whose jobs are running.
+struct Run<'a> {
+    payer: &'a Payer,
+    served: &'a Served,
+    record: &'a Record<'a>,
+    reservation: Reservation<'a>,
+}
+
+impl Payer {
+    pub(crate) fn open(
+        client: Client,
+        wallet: Wallet,
+        state: &Path,
+        limits: Limits,
+        metrics: Metrics,
+    ) -> Result<Self, Problem> {
+        let dir = state.join(format!("{:.16}-{}", client.genesis().chain_id, wallet.address()));
+        let [spending, requests, proofs] =
+            ["spending", "requests", "proofs"].map(|sub| dir.join(sub));
+        [&spending, &requests, &proofs].into_iter().try_for_each(|dir| private_dir(dir))?;
+        let _lock =
+            File::create(dir.join("lock")).map_err(|error| journal::failed(&dir, &error))?;
+        _lock.try_lock().map_err(|_| {
+            let text = format!("another gateway uses {}", dir.display());
+            Problem::new(ErrorCode::ConfigInvalid, text)
+                .hint("Stop it, or give this one its own --state-dir, and so its own limits.")
+        })?;
+        Ok(Self {
+            spending: Spending::open(spending, limits.daily, clock::today)?,
+            requests: Requests::new(requests, limits.repeat),
+            places: Semaphore::new(JOBS_MAX),
+            client,
+            wallet,
+            limits,
+            proofs,
+            metrics,
+            _lock,
+        })
+    }
+
+    pub(crate) fn account(&self) -> Address {
+        self.wallet.address()
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        self.limits
+    }
+
+    pub(crate) fn params(&self) -> Result<Params> {
+        Ok(self.client.params()?)
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.client.transport().each_node().any(|node| node.check_ready().is_ok())
+    }
+
+    pub(crate) fn update_metrics(&self) {
+        let gauge = |amount: Amount| i64::try_from(amount.0).unwrap_or(i64::MAX);
+        self.metrics.spent.set(gauge(self.spending.today()));
+        self.metrics.daily_limit.set(gauge(self.limits.daily));
+    }
+
+    /// The stored proof of a job, with its input.
+    pub(crate) fn proof(&self, job: &str) -> Result<Proof> {
+        let stored = job.parse().ok().map(|job| self.stored(&job)).transpose()?.flatten();
+        stored.ok_or_else(|| {
+            let text = "no proof of this job is stored; palisade receipt fetch JOB asks a node";
+            Refusal::new(404, "proof_not_found", text)
+        })
+    }
+
+    fn stored(&self, job: &JobId) -> Result<Option<Proof>, Problem> {
+        let path = self.proofs.join(job.to_string());
+        path.exists().then(|| Proof::read(&path)).transpose()
+    }
+
+    /// Deletes what has expired, from time to time.
+    pub(crate) fn sweep_for_ever(&self) -> ! {
+        loop {
+            self.requests.sweep();
+            let is_old = |path: &PathBuf| age(path, clock::now()) > self.limits.keep;
+            for path in files_in(&self.proofs).filter(is_old) {
+                drop(std::fs::remove_file(path));
+            }
+            std::thread::sleep(SWEEP_INTERVAL);
+        }
+    }
+
+    /// Runs the jobs that `plan` makes, and returns their outputs in the same order. If a request with this
+    /// key is running or has just ended, its jobs are used instead of new ones.
+    pub(crate) fn run(
+        &self,
+        key: &Digest,
+        served: &Served,
+        plan: impl FnOnce(&Salt) -> Result<Vec<Job>>,
+    ) -> Result<Vec<Proven>> {
+        let record = self.requests.open(sha256(&[key.0, served.model.root().0].concat()))?;
+        let jobs = plan(record.salt())?;
+        let (mut orders, mut total) = (Vec::new(), Amount::ZERO);
+        for (part, job) in jobs.iter().enumerate() {
+            let mut order = JobOrder::new(&served.model, &job.input, job.fuel_limit);
+            order.outputs = &job.outputs;
+            if record.earlier(part).is_none() {
+                let price = self.client.price(&order)?;
+                let names: usize = job.outputs.iter().map(|name| name.len() + 8).sum();
+                total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
+                order.max_price = Some(price);
+            }
+            orders.push((order, job.text.as_ref()));
+        }
+        if total > self.limits.request {
+            let (total, limit) = (format_pal(total.0), format_pal(self.limits.request.0));
+            let text = format!("this request would lock {total}, and --request-limit is {limit}");
+            return Err(Refusal::new(402, "request_limit", text));
+        }
+        let run = Run {
+            payer: self,
+            served,
+            record: &record,
+            reservation: self.spending.reserve(total)?,
+        };
+        let result = run.all(&orders);
+        if result.as_ref().err().is_none_or(|refusal| refusal.status == 422) {
+            record.end();
+        }
+        result
+    }
+}
+
+impl Run<'_> {
+    /// Runs the jobs on a few threads, of which this is one. After a failure no further job begins.
+    fn all(&self, orders: &[(JobOrder<'_>, Option<&Text>)]) -> Result<Vec<Proven>> {
+        let waiting = Mutex::new(0..orders.len());
+        let results = Mutex::new(Vec::new());
+        let next = || lock(&waiting).next();
+        let work = || {
+            while let Some(part) = next() {
+                let (order, text) = &orders[part];
+                let result = self.one(part, order, *text);
+                if result.is_err() {
+                    *lock(&waiting) = 0..0;
+                }
+                lock(&results).push((part, result));
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 1..REQUEST_JOBS_MAX.min(orders.len()) {
+                scope.spawn(work);
+            }
+            work();
+        });
+        let mut results = std::mem::take(&mut *lock(&results));
+        results.sort_by_key(|(part, _)| *part);
+        results.into_iter().map(|(_, result)| result).collect()
+    }
+
+    fn one(&self, part: usize, order: &JobOrder<'_>, text: Option<&Text>) -> Result<Proven> {
+        let Self { payer, record, .. } = self;
+        if let Some(earlier) = record.earlier(part) {
+            payer.metrics.joined.inc();
+            if let Some(proof) = payer.stored(&earlier.job)? {
+                let outputs = decode_blob(proof.claimed_result());
+                let outputs =
+                    outputs.map_err(|error| Problem::new(ErrorCode::StorageFailed, error))?;
+                return Ok(Proven { id: earlier.job, outputs });
+            }
+        }
+        let _place = futures::executor::block_on(payer.places.acquire());
+        let proven = self.pay(part, order).and_then(|receipt| self.keep(&receipt, order, text));
+        proven.map_err(|refusal| Refusal {
+            job: record.earlier(part).map(|last| last.job),
+            ..refusal
+        })
+    }
+
+    fn pay(&self, part: usize, order: &JobOrder<'_>) -> Result<VerifiedReceipt> {
+        let Self { payer, record, reservation, .. } = self;
+        let (earlier, mut over_limit) = (record.earlier(part), None);
+        let on_signed = |job: SignedJob<'_>| {
+            if let Err(refusal) = reservation.hold(job.tx.nonce, job.cost_max) {
+                let problem = Problem::new(ErrorCode::Internal, &refusal.message);
+                over_limit = Some(refusal);
+                return Err(problem);
+            }
+            payer.metrics.signed.inc();
+            record.add(part, &job)
+        };
+        let earlier = earlier.as_ref().map(|earlier| &earlier.tx.0[..]);
+        let receipt = payer.client.run_recorded(&payer.wallet, order, earlier, on_signed);
+        let receipt = receipt.map_err(|problem| over_limit.unwrap_or_else(|| problem.into()))?;
+        if let Some(signed) = record.earlier(part) {
+            let cost = receipt.cost().saturating_add(Amount(signed.fee));
+            payer.spending.settle(signed.nonce, cost);
+            tracing::info!(job = %receipt.job(), cost = format_pal(cost.0), "verified");
+        }
+        Ok(receipt)
+    }
+
+    /// Fetches the outputs that a receipt proves, and stores the proof.
+    fn keep(
+        &self,
+        receipt: &VerifiedReceipt,
+        order: &JobOrder<'_>,
+        text: Option<&Text>,
+    ) -> Result<Proven> {
+        let (Self { payer, served, .. }, id) = (self, receipt.job());
+        if !receipt.has_outputs() {
+            served.meter.distrust_shapes();
+            let state = receipt.record().phase.name();
+            let outcome = receipt.answer().map_or(state, |answer| answer.outcome.name());
+            let cost = format_pal(receipt.cost().0);
+            let text =
+                format!("the job has ended as {outcome}, for {cost}: palisade job explain {id}");
+            return Err(Refusal::new(422, "job_failed", text));
+        }
+        let result = payer.client.result(receipt, &payer.wallet)?;
+        let mut proof = Proof::new(&result, &served.model.manifest, Some(order.input))?;
+        if let (Some(text), Some((codec, _))) = (text, &served.text) {
+            let answer = codec.answer_to(&text.prompt, result.outputs())?;
+            proof.text = Some(Text { answer, ..text.clone() });
+        }
+        write_private(&payer.proofs.join(id.to_string()), &proof.to_bytes())?;
+        Ok(Proven { id, outputs: result.outputs().to_vec() })
+    }
+}
+
+fn files_in(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// The time from the last change of a file until `now`; zero if that is not known.
+fn age(path: &Path, now: SystemTime) -> Duration {
+    let changed = path.metadata().and_then(|data| data.modified());
+    changed.ok().and_then(|changed| now.duration_since(changed).ok()).unwrap_or_default()
+}

@@ -1,0 +1,47 @@
+//! Files of JSON lines that are only appended to.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use api::{ErrorCode, Problem};
+use palisade_sdk::Result;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// All lines of a file; none if it does not exist. A torn line was never acknowledged, and is skipped.
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>> {
+    let bytes = match std::fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        read => read.map_err(|error| failed(path, &error))?,
+    };
+    let lines = bytes.split(|byte| *byte == b'\n');
+    Ok(lines.filter_map(|line| serde_json::from_slice(line).ok()).collect())
+}
+
+/// Appends a line that a crash of the machine may lose.
+pub(super) fn note(path: &Path, line: &impl Serialize) -> io::Result<(File, bool)> {
+    let mut file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
+    let is_new = file.metadata()?.len() == 0;
+    // The first line break separates it from a torn line.
+    file.write_all(format!("\n{}\n", serde_json::to_string(line)?).as_bytes())?;
+    Ok((file, is_new))
+}
+
+/// Appends a line durably.
+pub(super) fn commit(path: &Path, line: &impl Serialize) -> Result<()> {
+    let commit = || {
+        let (file, is_new) = note(path, line)?;
+        file.sync_data()?;
+        match path.parent().filter(|_| is_new) {
+            Some(dir) => File::open(dir)?.sync_all(),
+            None => Ok(()),
+        }
+    };
+    commit().map_err(|error| failed(path, &error))
+}
+
+pub(super) fn failed(path: &Path, error: &io::Error) -> Problem {
+    Problem::new(ErrorCode::StorageFailed, format!("{}: {error}", path.display()))
+}

@@ -1,0 +1,194 @@
+//! [`Spending`]: keeps what is signed on one day within the daily limit.
+//!
+//! A job counts with the most that it can cost from the moment it is signed, and with its real cost only
+//! once a receipt proves that. A node's word that it has rejected a job changes nothing. Amounts are kept
+//! by nonce, because the chain includes one transaction for each: a job that was truly rejected stops
+//! counting when the next one takes its nonce.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard};
+
+use api::Problem;
+use api::amount::format_pal;
+use protocol::units::Amount;
+use serde::{Deserialize, Serialize};
+
+use super::journal;
+use crate::error::{Refusal, Result};
+use crate::lock;
+
+/// A line of a day's file. The last one for a nonce holds.
+#[derive(Serialize, Deserialize)]
+struct Charge {
+    nonce: u64,
+    upal: u64,
+}
+
+pub(super) struct Spending {
+    dir: PathBuf,
+    limit: Amount,
+    clock: fn() -> u64,
+    state: Mutex<State>,
+}
+
+struct State {
+    day: u64,
+    charges: BTreeMap<u64, Amount>,
+    /// The sum of `charges`.
+    spent: Amount,
+    /// What requests may still sign.
+    reserved: Amount,
+}
+
+/// Room for the jobs of one request, so that it does not run out of money halfway.
+pub(super) struct Reservation<'a> {
+    spending: &'a Spending,
+    left: Mutex<Amount>,
+}
+
+impl State {
+    fn set(&mut self, nonce: u64, amount: Amount) {
+        let before = self.charges.insert(nonce, amount).unwrap_or_default();
+        self.spent = self.spent.saturating_sub(before).saturating_add(amount);
+    }
+}
+
+impl Spending {
+    /// `clock` gives the number of the day.
+    pub(super) fn open(dir: PathBuf, limit: Amount, clock: fn() -> u64) -> Result<Self, Problem> {
+        // A clock that was set back does not begin a new day.
+        let days =
+            super::files_in(&dir).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
+        let day = days.fold(clock(), u64::max);
+        let (spent, reserved) = (Amount::ZERO, Amount::ZERO);
+        let mut state = State { day, charges: BTreeMap::new(), spent, reserved };
+        for Charge { nonce, upal } in journal::read(&dir.join(day.to_string()))? {
+            state.set(nonce, Amount(upal));
+        }
+        Ok(Self { dir, limit, clock, state: Mutex::new(state) })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        let (mut state, day) = (lock(&self.state), (self.clock)());
+        if day > state.day {
+            *state = State { day, charges: BTreeMap::new(), spent: Amount::ZERO, ..*state };
+        }
+        state
+    }
+
+    pub(super) fn today(&self) -> Amount {
+        self.state().spent
+    }
+
+    pub(super) fn reserve(&self, amount: Amount) -> Result<Reservation<'_>> {
+        let mut state = self.state();
+        self.check_room(&state, amount)?;
+        state.reserved = state.reserved.saturating_add(amount);
+        Ok(Reservation { spending: self, left: Mutex::new(amount) })
+    }
+
+    fn check_room(&self, state: &State, amount: Amount) -> Result<()> {
+        let room = self.limit.saturating_sub(state.spent).saturating_sub(state.reserved);
+        if amount <= room {
+            return Ok(());
+        }
+        let [amount, room, limit] = [amount, room, self.limit].map(|one| format_pal(one.0));
+        let text = format!(
+            "this request would lock {amount}, and {room} of the --daily-limit of {limit} is neither \
+             spent nor locked"
+        );
+        Err(Refusal::new(402, "daily_limit", text))
+    }
+
+    /// Replaces the amount of a nonce that was signed today by its proven cost.
+    pub(super) fn settle(&self, nonce: u64, cost: Amount) {
+        let mut state = self.state();
+        if state.charges.contains_key(&nonce) {
+            state.set(nonce, cost);
+            // If this is lost, the job counts with more than it has cost.
+            let file = self.dir.join(state.day.to_string());
+            drop(journal::note(&file, &Charge { nonce, upal: cost.0 }));
+        }
+    }
+}
+
+impl Reservation<'_> {
+    /// Counts a signed job, durably.
+    pub(super) fn hold(&self, nonce: u64, cost_max: Amount) -> Result<()> {
+        let (mut state, mut left) = (self.spending.state(), lock(&self.left));
+        let before = state.charges.get(&nonce).copied().unwrap_or_default();
+        let (amount, added) = (before.max(cost_max), cost_max.saturating_sub(before));
+        let covered = added.min(*left);
+        self.spending.check_room(&state, added.saturating_sub(covered))?;
+        let file = self.spending.dir.join(state.day.to_string());
+        journal::commit(&file, &Charge { nonce, upal: amount.0 })?;
+        *left = left.saturating_sub(covered);
+        state.reserved = state.reserved.saturating_sub(covered);
+        state.set(nonce, amount);
+        Ok(())
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        let mut state = self.spending.state();
+        state.reserved = state.reserved.saturating_sub(*lock(&self.left));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(dir: &tempfile::TempDir, clock: fn() -> u64) -> Spending {
+        Spending::open(dir.path().to_owned(), Amount(100), clock).unwrap()
+    }
+
+    fn sign(spending: &Spending, nonce: u64, upal: u64) -> Result<(), u16> {
+        let held = spending.reserve(Amount(upal)).and_then(|room| room.hold(nonce, Amount(upal)));
+        held.map_err(|refusal| refusal.status)
+    }
+
+    #[test]
+    fn jobs_count_in_full_until_they_are_proven_and_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let spending = open(&dir, || 7);
+        assert_eq!((sign(&spending, 0, 60), sign(&spending, 1, 41)), (Ok(()), Err(402)));
+        spending.settle(0, Amount(10));
+        assert_eq!(sign(&spending, 1, 50), Ok(()));
+        for (clock, spent) in [((|| 7) as fn() -> u64, 60), (|| 6, 60), (|| 8, 0)] {
+            assert_eq!(open(&dir, clock).today(), Amount(spent));
+        }
+    }
+
+    #[test]
+    fn a_nonce_counts_once_with_its_dearest_job() {
+        let dir = tempfile::tempdir().unwrap();
+        let spending = open(&dir, || 7);
+        for upal in [30, 40, 20] {
+            assert_eq!(sign(&spending, 5, upal), Ok(()));
+        }
+        assert_eq!(spending.today(), Amount(40));
+    }
+
+    #[test]
+    fn a_reservation_keeps_others_out_and_is_no_licence_to_exceed_the_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let spending = open(&dir, || 7);
+        let reservation = spending.reserve(Amount(80)).unwrap();
+        assert_eq!(sign(&spending, 0, 21), Err(402));
+        assert!(reservation.hold(0, Amount(101)).is_err());
+        reservation.hold(0, Amount(30)).unwrap();
+        drop(reservation);
+        assert_eq!((sign(&spending, 1, 71), sign(&spending, 1, 70)), (Err(402), Ok(())));
+    }
+
+    #[test]
+    fn a_torn_line_does_not_hide_the_next() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("7"), r#"{"nonce":0,"upal":1"#).unwrap();
+        sign(&open(&dir, || 7), 1, 60).unwrap();
+        assert_eq!(open(&dir, || 7).today(), Amount(60));
+    }
+}

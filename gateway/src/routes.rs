@@ -1,0 +1,170 @@
+//! All routes, and those handlers that belong to neither protocol.
+
+use actix_web::http::Method;
+use palisade_sdk::Proof;
+use percent_encoding::percent_decode_str;
+use protocol::limits::INPUT_BYTES_MAX;
+use serde_json::json;
+
+use crate::error::{Refusal, Result};
+use crate::server::{Request, Response};
+use crate::{Gateway, inference, openai};
+
+/// The most JSON in a request. Decoded, it takes up to sixteen times as much memory.
+pub(crate) const JSON_BYTES_MAX: usize = 16 << 20;
+
+/// A method and a path. The texts are the name of a model, or the id of a job.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    Models,
+    Model(String),
+    Embeddings,
+    Chat,
+    Completions,
+    Receipt(String),
+    Proof(String),
+    Metrics,
+    Live,
+    Ready,
+    ServerMetadata,
+    ModelMetadata(String),
+    ModelReady(String),
+    Infer(String),
+}
+
+impl Route {
+    pub(crate) fn of(method: &Method, path: &str) -> Result<Self> {
+        // Clients send the slash of a model's name as it is, or as %2F.
+        let path = percent_decode_str(path).decode_utf8_lossy();
+        let Some(route) = Self::at(path.trim_end_matches('/')) else {
+            return Err(Refusal::new(404, "unknown_url", format!("no route {path:.100}")));
+        };
+        let allowed = if route.body_bytes_max() > 0 { Method::POST } else { Method::GET };
+        if *method != allowed {
+            return Err(Refusal::new(405, "method_not_allowed", format!("use {allowed} here")));
+        }
+        Ok(route)
+    }
+
+    fn at(path: &str) -> Option<Self> {
+        let after = |prefix| path.strip_prefix(prefix).map(str::to_owned);
+        Some(match path {
+            "/v1/models" => Self::Models,
+            "/v1/embeddings" => Self::Embeddings,
+            "/v1/chat/completions" => Self::Chat,
+            "/v1/completions" => Self::Completions,
+            "/metrics" => Self::Metrics,
+            "/v2" => Self::ServerMetadata,
+            "/v2/health/live" => Self::Live,
+            "/v2/health/ready" => Self::Ready,
+            _ => (after("/v1/models/").map(Self::Model))
+                .or_else(|| after("/v1/receipts/").map(Self::Receipt))
+                .or_else(|| after("/v1/proofs/").map(Self::Proof))
+                .or_else(|| path.strip_prefix("/v2/models/").map(Self::of_model))?,
+        })
+    }
+
+    /// A path below `/v2/models/`. Every model has one version.
+    fn of_model(path: &str) -> Self {
+        let name = |path: &str| {
+            let version = format!("/versions/{}", inference::VERSION);
+            path.strip_suffix(&version).unwrap_or(path).to_owned()
+        };
+        match path.rsplit_once('/') {
+            Some((model, "infer")) => Self::Infer(name(model)),
+            Some((model, "ready")) => Self::ModelReady(name(model)),
+            _ => Self::ModelMetadata(name(path)),
+        }
+    }
+
+    /// The label in metrics.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Models | Self::Model(_) => "models",
+            Self::Embeddings => "embeddings",
+            Self::Chat => "chat",
+            Self::Completions => "completions",
+            Self::Receipt(_) | Self::Proof(_) => "proofs",
+            Self::Metrics => "metrics",
+            Self::Live | Self::Ready => "health",
+            Self::ServerMetadata | Self::ModelMetadata(_) | Self::ModelReady(_) => "metadata",
+            Self::Infer(_) => "infer",
+        }
+    }
+
+    /// Whether it needs no token, because orchestrators send none with their probes.
+    pub(crate) fn is_public(&self) -> bool {
+        matches!(self, Self::Live | Self::Ready)
+    }
+
+    pub(crate) fn body_bytes_max(&self) -> usize {
+        match self {
+            Self::Embeddings | Self::Chat | Self::Completions => JSON_BYTES_MAX,
+            Self::Infer(_) => usize::try_from(INPUT_BYTES_MAX).unwrap_or(0) + (1 << 20),
+            _ => 0,
+        }
+    }
+
+    pub(crate) fn answer(&self, gateway: &Gateway, request: &Request) -> Result<Response> {
+        match self {
+            Self::Models => Ok(openai::models(gateway)),
+            Self::Model(name) => openai::model(gateway, name),
+            Self::Embeddings => openai::embeddings(gateway, request),
+            Self::Chat => openai::chat(gateway, request),
+            Self::Completions => openai::completions(gateway, request),
+            Self::Receipt(job) => Ok(json_file(gateway.payer.proof(job)?.receipt_bytes())),
+            Self::Proof(job) => Ok(json_file(proof(gateway, job, &request.query)?.to_bytes())),
+            Self::Metrics => {
+                gateway.payer.update_metrics();
+                Ok(Response::new(prometheus::TEXT_FORMAT, gateway.metrics.to_text().into_bytes()))
+            }
+            Self::Live => Ok(Response::json(&json!({ "live": true }))),
+            Self::Ready if gateway.payer.is_ready() => {
+                Ok(Response::json(&json!({ "ready": true })))
+            }
+            Self::Ready => Err(Refusal::new(503, "not_ready", "no node is in sync with the chain")),
+            Self::ServerMetadata => Ok(inference::server_metadata()),
+            Self::ModelMetadata(name) => inference::model_metadata(gateway, name),
+            Self::ModelReady(name) => inference::model_ready(gateway, name),
+            Self::Infer(name) => inference::infer(gateway, name, request),
+        }
+    }
+}
+
+fn json_file(bytes: Vec<u8>) -> Response {
+    Response::new("application/json", bytes)
+}
+
+/// The proof of a job. Its input and text are in it only on request.
+fn proof(gateway: &Gateway, job: &str, query: &str) -> Result<Proof> {
+    let mut proof = gateway.payer.proof(job)?;
+    match query {
+        "" | "input=false" => return Ok(proof.without_input()),
+        "input=true" => {}
+        _ => return Err(Refusal::invalid("input", "the query is input=true or input=false")),
+    }
+    if proof.text.is_some() {
+        proof.tokenizer = Some(gateway.catalog.tokenizer_proof(&proof.claimed_model()?.root())?);
+    }
+    Ok(proof)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_models_have_slashes_and_an_optional_version() {
+        let name = || "org/name".to_owned();
+        for (method, path, expected) in [
+            (Method::GET, "/v1/models/org%2Fname", Ok(Route::Model(name()))),
+            (Method::GET, "/v2/models/org/name", Ok(Route::ModelMetadata(name()))),
+            (Method::GET, "/v2/models/org/name/versions/1/ready", Ok(Route::ModelReady(name()))),
+            (Method::POST, "/v2/models/org%2Fname/infer", Ok(Route::Infer(name()))),
+            (Method::GET, "/v2/models/org/name/infer", Err(405)),
+            (Method::POST, "/v1/responses", Err(404)),
+        ] {
+            assert_eq!(Route::of(&method, path).map_err(|refusal| refusal.status), expected);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+"""One testnet and one gateway for all tests. `.ci/run gateway` sets the variables that are read here."""
+
+import contextlib
+import os
+import pathlib
+import shlex
+import subprocess
+import sys
+
+import httpx
+import proxy
+import pytest
+from harness import CHAT, DIGITS, MINILM, ROOT, Gateway, Palisade
+
+sys.path.append(str(ROOT / "testnet/suite"))
+import local_net
+
+MINILM_COMMIT = "751bff37182d3f1213fa05d7196b954e230abad9"
+
+
+@pytest.fixture(scope="session")
+def listener():
+    with proxy.listening() as server:
+        yield server
+
+
+@pytest.fixture
+def node(listener, node_url):
+    """A node that tells the truth until a test sets its `lie`."""
+    listener.client, listener.lie = httpx.Client(base_url=node_url, timeout=60), proxy.truth
+    return listener
+
+
+@pytest.fixture(scope="session")
+def palisade(tmp_path_factory, listener):
+    """The command line, in the folder of a running testnet, for a user who has imported nothing else."""
+    home = tmp_path_factory.mktemp("home")
+    os.environ |= {"XDG_DATA_HOME": str(home / "data"), "XDG_STATE_HOME": str(home / "state")}
+    os.environ["PALISADE__API__AUTHORITIES"] = f'["{listener.authority}"]'
+    program = pathlib.Path(os.environ["PALISADE"])
+    with local_net.running(program) as net:
+        palisade = Palisade(program, net.folder)
+        palisade.net = net
+        palisade.json("model", "import", DIGITS)
+        yield palisade
+
+
+@pytest.fixture(scope="session")
+def minilm(palisade):
+    return palisade.json("model", "import", MINILM, "--revision", MINILM_COMMIT)
+
+
+@pytest.fixture(scope="session")
+def smollm(palisade):
+    """Imports SmolLM2 by the commands that the error for its folder gives, except for the installation."""
+    refusal = palisade.fails("model", "import", pathlib.Path(os.environ["MODELS"]) / CHAT)
+    _, export, then = refusal["hint"].split(" && ")
+    builder = os.environ["BUILDER"]
+    env = os.environ | {"PATH": f"{builder}/bin", "LD_LIBRARY_PATH": f"{builder}/lib"}
+    done = subprocess.run(shlex.split(export), cwd=palisade.folder, env=env, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    palisade.json(*shlex.split(then)[1:])
+    return palisade.json("model", "import", "exported", "--name", CHAT)
+
+
+@pytest.fixture(scope="session")
+def gateway(palisade):
+    """A gateway as a developer starts it. Only its port is not the default."""
+    with Gateway(palisade) as gateway:
+        yield gateway
+
+
+@pytest.fixture
+def start(palisade, tmp_path):
+    """Starts gateways that share a state directory of their own."""
+    with contextlib.ExitStack() as stack:
+        yield lambda *options: stack.enter_context(Gateway(palisade, "--state-dir", tmp_path / "state", *options))
+
+
+@pytest.fixture(scope="session")
+def node_url(palisade):
+    return palisade.net.api()

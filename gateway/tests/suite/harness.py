@@ -1,0 +1,81 @@
+"""The programs under test."""
+
+import json
+import os
+import pathlib
+import re
+import subprocess
+import uuid
+
+import httpx
+import numpy as np
+import openai
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+MINILM = "Xenova/all-MiniLM-L6-v2"
+CHAT = "HuggingFaceTB/SmolLM2-135M-Instruct"
+DIGITS = ROOT / "examples/digits/digits.onnx"
+IMAGE = np.load(ROOT / "examples/digits/samples/digit-00.npy")
+LABEL = 4
+
+
+class Palisade:
+    def __init__(self, program, folder, **env):
+        self.program, self.folder, self.env = program, folder, env
+
+    def run(self, *args):
+        env = os.environ | {name: str(value) for name, value in self.env.items()}
+        return subprocess.run([self.program, *args], cwd=self.folder, env=env, capture_output=True, text=True)
+
+    def json(self, *args):
+        done = self.run("--output", "json", *args)
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    def fails(self, *args):
+        """The problem of a command that must fail."""
+        done = self.run(*args)
+        assert done.returncode != 0, done.stdout
+        return json.loads(done.stderr.splitlines()[-1])
+
+
+class Gateway:
+    def __init__(self, palisade, *options):
+        program = palisade.program.with_name("palisade-gateway")
+        command = [program, "--listen", "127.0.0.1:0", "--output", "json", *options]
+        self.process = subprocess.Popen(command, cwd=palisade.folder, stdout=subprocess.PIPE)
+        started = json.loads(self.process.stdout.readline())
+        self.url, self.account = started["url"], started["account"]
+        self.token = pathlib.Path(started["token_file"]).read_text().strip()
+        self.http = httpx.Client(base_url=self.url, headers=self.headers, timeout=300, limits=httpx.Limits())
+        self.openai = openai.OpenAI(base_url=f"{self.url}/v1", api_key=self.token)
+
+    @property
+    def headers(self):
+        """A new dictionary each time, because tritonclient adds to it."""
+        return {"Authorization": f"Bearer {self.token}"}
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.kill()
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def metric(self, name):
+        return int(re.search(f"^palisade_gateway_{name} (.*)$", self.http.get("/metrics").text, re.M)[1])
+
+    def classify(self, request_id=None):
+        """Sends the sample digit. Requests with the same id are repetitions."""
+        image = {"name": "image", "datatype": "FP32", "shape": IMAGE.shape, "data": IMAGE.ravel().tolist()}
+        body = {"id": request_id or str(uuid.uuid4()), "inputs": [image], "outputs": [{"name": "label"}]}
+        return self.http.post("/v2/models/digits/infer", json=body)
+
+
+def account(node_url, address):
+    """The nonce and the balance of an account."""
+    found = httpx.get(f"{node_url}/v1/accounts/{address}").json()
+    return int(found["next_nonce"]), int(found["balance"])

@@ -1,0 +1,50 @@
+"""A node that can lie: a proxy in front of an honest one."""
+
+import contextlib
+import http.server
+import threading
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def forward(self):
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        # Requests are signed for the node that these name.
+        own_headers = {}
+
+        def honest():
+            answer = self.server.client.request(self.command, self.path, headers=self.headers.items(), content=body)
+            own_headers.update((name, value) for name, value in answer.headers.items() if "palisade" in name)
+            return answer.status_code, answer.content
+
+        # Without its event stream, a client polls.
+        status, answer = (404, b"") if self.path.startswith("/v1/events") else self.server.lie(self, honest)
+        with contextlib.suppress(OSError):
+            self.send_response(status)
+            self.send_header("content-length", len(answer))
+            for name, value in own_headers.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(answer)
+
+    do_GET = do_POST = do_PUT = forward
+
+    def log_message(self, *_):
+        pass
+
+
+def truth(_request, honest):
+    return honest()
+
+
+@contextlib.contextmanager
+def listening():
+    """Its `lie(request, honest)` returns status and body; `honest()` asks the node of its `client`."""
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.authority = f"127.0.0.1:{server.server_port}"
+        server.url = f"http://{server.authority}"
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield server
+        server.shutdown()

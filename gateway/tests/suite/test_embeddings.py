@@ -1,0 +1,118 @@
+"""Goal: stock clients get the embeddings of the model as its authors use it."""
+
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+
+import numpy as np
+import onnxruntime
+import openai
+import pytest
+import tokenizers
+from conftest import MINILM_COMMIT
+from harness import MINILM, ROOT, Palisade
+from langchain_openai import OpenAIEmbeddings
+from langchain_tests.integration_tests import EmbeddingsIntegrationTests
+from llama_index.embeddings.openai_like import OpenAILikeEmbedding
+
+pytestmark = pytest.mark.usefixtures("minilm")
+SNAPSHOT = pathlib.Path(os.environ["HF_HOME"], "hub", f"models--{MINILM.replace('/', '--')}", "snapshots", MINILM_COMMIT)
+# The longest is beyond the 128 tokens at which tokenizer.json cuts, and at the model's limit of 256.
+TEXTS = ["a sentence", "", "Größere Straßen, 東京 and 🙂!", "word " * 254, "Two dogs run over a wide, green field."]
+
+
+def reference(texts, pooling="mean"):
+    """The published ONNX file in onnxruntime, one text at a time."""
+    tokenizer = tokenizers.Tokenizer.from_file(str(SNAPSHOT / "tokenizer.json"))
+    tokenizer.no_padding()
+    tokenizer.no_truncation()
+    session, vectors = onnxruntime.InferenceSession(SNAPSHOT / "onnx/model.onnx"), []
+    for text in texts:
+        ids = np.array([tokenizer.encode(text).ids])
+        inputs = {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": np.zeros_like(ids)}
+        ((hidden,),) = session.run(["last_hidden_state"], inputs)
+        pooled = hidden.mean(axis=0) if pooling == "mean" else hidden[0]
+        vectors.append(pooled / np.linalg.norm(pooled))
+    return np.array(vectors)
+
+
+def embed(gateway, texts, model=MINILM, **options):
+    answer = gateway.openai.embeddings.create(model=model, input=texts, **options)
+    assert [one.index for one in answer.data] == list(range(len(texts)))
+    return np.array([one.embedding for one in answer.data], np.float32)
+
+
+def test_the_snippet_of_the_readme(gateway):
+    (snippet,) = re.findall(r"```python\n(from openai .*?)```", (ROOT / "README.md").read_text(), re.S)
+    exec(snippet.replace("http://127.0.0.1:8650", gateway.url), {"token": gateway.token})
+
+
+@pytest.mark.parametrize("options", [{}, {"encoding_format": "float"}])
+def test_embeddings_are_those_of_onnxruntime(gateway, options):
+    np.testing.assert_allclose(embed(gateway, TEXTS, **options), reference(TEXTS), rtol=0, atol=1e-5)
+
+
+def test_the_first_token_can_be_the_embedding(palisade, gateway):
+    palisade.json("model", "import", SNAPSHOT, "--pooling", "cls", "--name", "first")
+    texts = TEXTS[:3]
+    together = embed(gateway, texts, "first")
+    np.testing.assert_allclose(together, reference(texts, "cls"), rtol=0, atol=1e-5)
+    assert together[0].tobytes() == embed(gateway, texts[:1], "first").tobytes()
+
+
+def test_the_bits_of_a_row_do_not_depend_on_its_batch(gateway):
+    texts = ["word " * count for count in (1, 7, 15, 30, 62)]
+    assert embed(gateway, texts).tobytes() == b"".join(embed(gateway, [text]).tobytes() for text in texts)
+
+
+def test_a_thousand_texts_are_split_into_jobs(gateway):
+    texts = [f"number {number} " + "a " * random.Random(number).randrange(4) for number in range(1000)]
+    answer = gateway.openai.embeddings.create(model=MINILM, input=texts)
+    assert 1 < len({one.job for one in answer.data}) < 10
+    found = np.array([one.embedding for one in answer.data[::97]])
+    np.testing.assert_allclose(found, reference(texts[::97]), rtol=0, atol=1e-5)
+
+
+def test_job_and_model_are_named(gateway, minilm):
+    answer = gateway.openai.embeddings.create(model=MINILM, input="who")
+    assert answer._request_id == answer.id and answer.system_fingerprint == minilm["root"]
+    assert json.loads(gateway.http.get(f"/v1/receipts/{answer.id}").text)["job_id"] == answer.id
+    assert MINILM in [model.id for model in gateway.openai.models.list()]
+    assert gateway.openai.models.retrieve(MINILM).root == minilm["root"]
+
+
+def test_a_copy_of_the_source_has_the_same_root(palisade, minilm, tmp_path):
+    shutil.copytree(SNAPSHOT, tmp_path / "copy")
+    elsewhere = Palisade(palisade.program, tmp_path, XDG_DATA_HOME=tmp_path / "data")
+    imported = elsewhere.json("model", "import", "copy", "--name", "mine")
+    assert (imported["root"], imported["task"], imported["tokens_max"]) == (minilm["root"], "embedding", 256)
+    # The root must not change with the machine or the release.
+    assert minilm["root"] == "c4e038a1dbd48b1ce0b3b6dd8a39d1c53e58a305feb5b175d7e92ed32468f2df"
+
+
+def test_llama_index(gateway):
+    model = OpenAILikeEmbedding(model_name=MINILM, api_base=f"{gateway.url}/v1", api_key=gateway.token)
+    np.testing.assert_allclose(model.get_text_embedding_batch(TEXTS[::4]), reference(TEXTS[::4]), rtol=0, atol=1e-5)
+
+
+def test_langchain_is_told_not_to_send_token_ids(gateway):
+    with pytest.raises(openai.BadRequestError, match="check_embedding_ctx_length=False"):
+        gateway.openai.embeddings.create(model=MINILM, input=[[64, 11914]])
+
+
+class TestLangChain(EmbeddingsIntegrationTests):
+    @pytest.fixture(autouse=True)
+    def connect(self, gateway):
+        self.gateway = gateway
+
+    @property
+    def embeddings_class(self):
+        return OpenAIEmbeddings
+
+    @property
+    def embedding_model_params(self):
+        url, token = f"{self.gateway.url}/v1", self.gateway.token
+        return {"model": MINILM, "base_url": url, "api_key": token, "check_embedding_ctx_length": False}

@@ -1,0 +1,242 @@
+"""Goal: a request is paid once, within the limits, and only for an answer that is proven.
+
+Method: count the nonces of the account on the chain, while clients repeat themselves, the gateway is killed,
+and its only node lies.
+"""
+
+import base64
+import json
+import ssl
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+from harness import CHAT, LABEL, MINILM, account
+from proxy import truth
+
+
+def problem(status, code):
+    members = {"type": "", "title": "No", "status": status, "code": code, "detail": "no", "hint": "", "exit_code": 5}
+    return status, json.dumps(members).encode()
+
+
+def is_submission(request):
+    return request.command == "POST" and request.path.split("?")[0] in ("/v1/jobs", "/v1/tx")
+
+
+def jobs_of(answers):
+    assert [answer.text for answer in answers if answer.status_code != 200] == []
+    assert all(answer.json()["outputs"][0]["data"] == [LABEL] for answer in answers)
+    return {answer.headers["x-request-id"] for answer in answers}
+
+
+def test_ninety_nine_repetitions_pay_once(start, node_url):
+    gateway = start()
+    before, _ = account(node_url, gateway.account)
+    with ThreadPoolExecutor(50) as pool:
+        answers = list(pool.map(gateway.classify, ["same"] * 50))
+    gateway.kill()
+    gateway = start()
+    answers += [gateway.classify("same") for _ in range(50)]
+    assert len(jobs_of(answers)) == 1 and account(node_url, gateway.account)[0] == before + 1
+
+
+@pytest.mark.parametrize("moment", ["before the node has it", "after the node has it", "receipt", "output"])
+def test_a_gateway_that_is_killed_with_a_job_in_flight_pays_once(start, node, node_url, moment):
+    gateway = start("--api", node.url)
+    before, _ = account(node_url, gateway.account)
+
+    def kill(request, honest):
+        if is_submission(request) if moment.endswith("has it") else request.path.split("?")[0].endswith(moment):
+            if moment == "after the node has it":
+                honest()
+            gateway.kill()
+            return 500, b""
+        return honest()
+
+    node.lie = kill
+    with pytest.raises(httpx.TransportError):
+        gateway.classify("same")
+    restarted = start()
+    assert len(jobs_of([restarted.classify("same") for _ in range(99)])) == 1
+    assert restarted.metric("jobs_signed_total") == 0 and account(node_url, gateway.account)[0] == before + 1
+
+
+def test_a_request_is_new_after_the_time_for_repetitions_or_with_a_key_of_its_own(start, gateway):
+    forgetful = start("--repeat-seconds", "0")
+    assert len(jobs_of([forgetful.classify("same"), forgetful.classify("same")])) == 2
+    first = gateway.classify()
+    again = lambda key: gateway.http.post(first.url, content=first.request.content, headers={"Idempotency-Key": key})  # noqa: E731
+    assert len(jobs_of([first, again("a"), again("b"), again("a")])) == 3
+
+
+def test_the_daily_limit_holds_under_parallel_requests_and_after_a_restart(start, node_url):
+    gateway, limit = start("--daily-limit", "300000upal"), 300_000
+    nonce, balance = account(node_url, gateway.account)
+    answers = []
+    with ThreadPoolExecutor(64) as pool:
+        while paid := [one for one in pool.map(gateway.classify, [None] * 64) if one.status_code != 402]:
+            answers += paid
+    after = account(node_url, gateway.account)
+    assert len(jobs_of(answers)) == after[0] - nonce > 5
+    spent = gateway.metric("spent_today_upal")
+    # Refunds of earlier tests may have arrived meanwhile.
+    assert balance - after[1] <= spent <= limit
+    gateway.kill()
+    gateway = start("--daily-limit", "300000upal")
+    refused = gateway.classify()
+    assert (refused.status_code, refused.headers["x-should-retry"], gateway.metric("spent_today_upal")) == (402, "false", spent)
+
+
+def test_many_different_requests_at_once_all_succeed(gateway):
+    with ThreadPoolExecutor(100) as pool:
+        assert len(jobs_of(list(pool.map(gateway.classify, [None] * 100)))) == 100
+
+
+def test_a_node_that_rejects_jobs_and_includes_them_cannot_exceed_the_limit(start, node, node_url):
+    gateway = start("--api", node.url, "--daily-limit", "150000upal", "--node-timeout", "2")
+    before, _ = account(node_url, gateway.account)
+
+    def reject(request, honest):
+        answer = honest()
+        return problem(422, "job.paused") if is_submission(request) else answer
+
+    node.lie = reject
+    statuses = [gateway.classify().status_code for _ in range(10)]
+    assert 200 not in statuses and statuses[-1] == 402
+    assert 0 < account(node_url, gateway.account)[0] - before <= 3
+
+
+def edit(suffix, change):
+    """A lie that changes the true answers for some paths."""
+
+    def lie(request, honest):
+        status, body = honest()
+        if status != 200 or not request.path.split("?")[0].endswith(suffix):
+            return status, body
+        lie.was_told = True
+        return change(body)
+
+    lie.was_told = False
+    return lie
+
+
+def lies(other_receipt, other_output):
+    """Those of the SDK's tests that concern a job's result, a payment or the parameters."""
+
+    def member(name, value):
+        return lambda body: (200, json.dumps(json.loads(body) | {name: value}, separators=(",", ":")).encode() + b"\n")
+
+    def other_params(body):
+        params = json.loads(body)
+        params["params"]["seat_base"] = type(params["params"]["seat_base"])(10**9)
+        return 200, json.dumps(params).encode()
+
+    other = json.loads(other_receipt)
+    return {
+        "the receipt of another job": edit("/receipt", lambda _: (200, other_receipt)),
+        "a forged certificate": edit("/receipt", member("certificate", other["certificate"])),
+        "the record of another job": edit("/receipt", member("record", other["record"])),
+        "the specification of another job": edit("/receipt", member("spec", other["spec"])),
+        "a receipt of another chain": edit("/receipt", member("chain_id", "0" * 64)),
+        "a receipt without a field": edit("/receipt", lambda body: (200, body.replace(b'"proof"', b'"other"'))),
+        "no receipt": edit("/receipt", lambda _: problem(409, "receipt.not_ended")),
+        "no trust path": edit("/receipt", lambda _: problem(404, "receipt.no_path")),
+        "a changed output": edit("/output", lambda body: (200, body[:-1] + bytes([body[-1] ^ 1]))),
+        "the output of another job": edit("/output", lambda _: (200, other_output)),
+        "parameters without a proof": edit("/params", other_params),
+    }
+
+
+@pytest.mark.parametrize("name", lies(b'{"certificate": 0, "record": 0, "spec": 0}', b""))
+def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
+    other = gateway.openai.embeddings.create(model=MINILM, input="another job").id
+    output = base64.b64decode(gateway.http.get(f"/v1/proofs/{other}").json()["result"])
+    node.lie = lies(gateway.http.get(f"/v1/receipts/{other}").content, output)[name]
+    deceived = start("--api", node.url, "--node-timeout", "2")
+    before, _ = account(node_url, deceived.account)
+    refused = deceived.classify("same")
+    assert node.lie.was_told and refused.status_code in (502, 503), refused.text
+    node.lie = truth
+    assert len(jobs_of([deceived.classify("same")])) == 1
+    assert account(node_url, deceived.account)[0] == before + 1
+
+
+def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, smollm):
+    node.lie = edit("/output", lambda body: (200, body[:-8] + bytes(8)))
+    gateway = start("--api", node.url)
+    body = {"model": CHAT, "prompt": "one, two,", "max_tokens": 1, "temperature": 0, "stream": True}
+    refused = gateway.http.post("/v1/completions", json=body)
+    assert (refused.status_code, refused.json()["error"]["code"]) == (502, "receipt.false")
+
+
+def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, node_url, minilm, smollm):
+    before = account(node_url, gateway.account)[0], gateway.metric("jobs_signed_total")
+    embed, chat = {"model": MINILM, "input": "a"}, {"model": CHAT, "messages": [{"role": "user", "content": "a"}]}
+    for path, body, status, param in [
+        ("embeddings", b"{", 400, None),
+        ("embeddings", b"[" * 100_000, 400, None),
+        ("embeddings", b" " * (17 << 20), 413, None),
+        ("embeddings", {"model": MINILM}, 400, "input"),
+        ("embeddings", embed | {"input": []}, 400, "input"),
+        ("embeddings", embed | {"input": ["a"] * 2049}, 400, "input"),
+        ("embeddings", embed | {"input": ["a", "word " * 255]}, 400, "input[1]"),
+        ("embeddings", embed | {"input": "a " * 10**6}, 400, "input[0]"),
+        ("embeddings", embed | {"dimensions": 64}, 400, "dimensions"),
+        ("embeddings", embed | {"encoding_format": "hex"}, 400, "encoding_format"),
+        ("embeddings", embed | {"model": "digits"}, 400, "model"),
+        ("embeddings", embed | {"model": "../digits"}, 404, "model"),
+        ("chat/completions", chat | {"model": MINILM}, 400, "model"),
+        ("chat/completions", chat | {"n": 2}, 400, "n"),
+        ("chat/completions", chat | {"tools": [{"type": "function"}]}, 400, "tools"),
+        ("chat/completions", chat | {"temperature": -1}, 400, "temperature"),
+        ("chat/completions", chat | {"max_tokens": 0}, 400, "max_tokens"),
+        ("chat/completions", chat | {"messages": [{"role": "user", "content": [{"type": "image_url"}]}]}, 400, "messages[0].content"),
+        ("chat/completions", chat | {"messages": [{"role": "user", "content": "word " * 9000}]}, 400, "messages"),
+        ("completions", {"model": CHAT, "prompt": ["a", "b"]}, 400, "prompt"),
+        ("completions", {"model": CHAT, "prompt": ""}, 400, "prompt"),
+        ("responses", {}, 404, None),
+    ]:
+        answer = gateway.http.post(f"/v1/{path}", content=body if isinstance(body, bytes) else json.dumps(body))
+        error = answer.json()["error"]
+        assert (answer.status_code, error["param"], error["type"]) == (status, param, "invalid_request_error"), error
+    image = {"name": "image", "datatype": "FP32", "shape": [1, 1, 8, 8], "data": [0] * 64}
+    binary = {"inputs": [{"name": "image", "datatype": "FP32", "shape": [1], "parameters": {"binary_data_size": 2**63}}]}
+    for body, headers, status in [
+        (b"[]", {}, 400),
+        ({"inputs": []}, {}, 400),
+        ({"inputs": [image, image]}, {}, 400),
+        ({"inputs": [image | {"shape": [2**63, 2**63]}]}, {}, 400),
+        ({"inputs": [image], "outputs": [{"name": "other"}]}, {}, 400),
+        ({"inputs": [image], "parameters": {"sequence_id": 1}}, {}, 400),
+        ({"inputs": [image]}, {"Inference-Header-Content-Length": "9999"}, 400),
+        ({"inputs": [image]}, {"Content-Encoding": "gzip"}, 400),
+        ({"inputs": [image]}, {"Authorization": "Bearer other"}, 401),
+        (binary, {}, 400),
+        (bytes(66 << 20), {}, 413),
+    ]:
+        answer = gateway.http.post("/v2/models/digits/infer", content=body if isinstance(body, bytes) else json.dumps(body), headers=headers)
+        assert (answer.status_code, type(answer.json()["error"])) == (status, str), answer.text
+    assert (account(node_url, gateway.account)[0], gateway.metric("jobs_signed_total")) == before
+
+
+@pytest.mark.parametrize("path", ["/v1/models", "/v2", "/v2/models/digits", "/metrics", f"/v1/proofs/{'0' * 64}"])
+def test_nothing_but_health_is_told_without_the_token(gateway, path):
+    assert httpx.get(gateway.url + path).status_code == 401
+
+
+def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, minilm):
+    gateway = start("--model", "digits", "--request-limit", "1000upal")
+    assert gateway.http.post("/v1/embeddings", json={"model": minilm["root"], "input": "a"}).status_code == 404
+    assert gateway.classify().status_code == 402 and gateway.metric("jobs_signed_total") == 0
+
+
+def test_other_addresses_than_loopback_need_tls(palisade, start, tmp_path):
+    program = type(palisade)(palisade.program.with_name("palisade-gateway"), palisade.folder)
+    assert program.fails("--listen", "0.0.0.0:0")["code"] == "config.plain"
+    cert, key = tmp_path / "cert.pem", tmp_path / "key.pem"
+    request = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=gateway"]
+    subprocess.run([*request, "-addext", "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key], check=True, capture_output=True)
+    gateway = start("--tls-cert", cert, "--tls-key", key)
+    assert httpx.get(f"{gateway.url}/v2", headers=gateway.headers, verify=ssl.create_default_context(cafile=cert)).status_code == 200

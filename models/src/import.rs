@@ -1,0 +1,161 @@
+//! Turns the files of a repository or folder into a model that runs as a job.
+
+mod embedding;
+mod generation;
+mod graph;
+mod hub;
+mod source;
+
+use std::path::Path;
+
+use api::{ErrorCode, Problem, refuse};
+use palisade_sdk::{LICENCE_UNKNOWN, Model, Progress, Result};
+use protocol::digest::sha256;
+use protocol::manifest::{CHUNK_BYTES, LABEL_BYTES_MAX};
+use serde_json::Value;
+
+pub use self::embedding::Pooling;
+use self::graph::ModelProto;
+pub use self::source::Source;
+use crate::Card;
+
+/// Maximum size of a tokenizer or a configuration file.
+pub(crate) const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// What a model is imported as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Embedding,
+    Generation,
+    /// The ONNX file as it is.
+    Onnx,
+}
+
+impl Kind {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Embedding => "embedding",
+            Self::Generation => "generation",
+            Self::Onnx => "onnx",
+        }
+    }
+}
+
+/// Choices that otherwise follow from the source.
+#[derive(Clone, Debug, Default)]
+pub struct ImportOptions {
+    pub kind: Option<Kind>,
+    /// Path of the ONNX file within the source.
+    pub file: Option<String>,
+    /// Replaces the configuration of sentence-transformers. The embeddings get length 1.
+    pub pooling: Option<Pooling>,
+    /// A repository or folder with the configuration of sentence-transformers, which exports lack.
+    pub pooling_from: Option<String>,
+    /// Replaces the most tokens of one text.
+    pub tokens_max: Option<u32>,
+}
+
+/// A model, with the tokenizer that its [`Card`] names.
+#[derive(Clone, Debug)]
+pub struct ImportedModel {
+    pub model: Model,
+    /// `tokenizer.json`; `None` for a model of [`Kind::Onnx`].
+    pub tokenizer: Option<Vec<u8>>,
+}
+
+impl ImportedModel {
+    #[must_use]
+    pub fn card(&self) -> Option<Card> {
+        self.tokenizer.as_ref().and_then(|_| Card::of_file(&self.model.file))
+    }
+
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        self.card().map_or(Kind::Onnx, |card| match card.task {
+            crate::Task::Embedding { .. } => Kind::Embedding,
+            crate::Task::Generation { .. } => Kind::Generation,
+        })
+    }
+}
+
+/// Imports a model.
+///
+/// # Errors
+/// `model.unknown` if the source has no ONNX file, with the command that exports one, and
+/// `model.refused` if the engine cannot run the model or its configuration is not supported.
+pub fn import(
+    source: &Source,
+    options: &ImportOptions,
+    progress: &Progress,
+) -> Result<ImportedModel> {
+    let config = source.json("config.json")?;
+    let file = source.choose_onnx(options.file.as_deref(), &config)?;
+    let path = source.onnx_path(&file)?;
+    progress(&format!("reading {file}"));
+    let stem = Path::new(&file).file_stem().unwrap_or_default().to_string_lossy();
+    let origin = origin(&config);
+    let plain = Model::read_as(&path, Some(label(origin.unwrap_or(&stem))), LICENCE_UNKNOWN)?;
+    let kind = options.kind.unwrap_or_else(|| kind_of(&plain, source, options));
+    if kind == Kind::Onnx {
+        return Ok(ImportedModel { model: plain, tokenizer: None });
+    }
+    let Some(tokenizer) = source.read("tokenizer.json")? else {
+        refuse!(ErrorCode::ModelRefused, "{source} has no tokenizer.json");
+    };
+    let mut proto = ModelProto::parse(plain.file)?;
+    let (task, tokens_max) = match kind {
+        Kind::Generation => generation::wrap(&mut proto, source, &config)?,
+        _ => embedding::wrap(&mut proto, source, &config, options, progress)?,
+    };
+    let Some(tokens_max) = options.tokens_max.or(tokens_max) else {
+        let text = format!("{source} does not say how many tokens the model takes");
+        return Err(Problem::new(ErrorCode::ModelRefused, text).hint("Add --tokens-max N."));
+    };
+    let head = Card { tokenizer: sha256(&tokenizer).to_string(), tokens_max, task }.to_head();
+    if head.len() > CHUNK_BYTES {
+        refuse!(ErrorCode::ModelRefused, "the chat template is over {CHUNK_BYTES} bytes long");
+    }
+    let family = source.json("genai_config.json")?["model"]["type"].as_str().map(str::to_owned);
+    let family = config["model_type"].as_str().or(family.as_deref()).unwrap_or("text");
+    let name = origin.map_or_else(|| format!("{family} {}", kind.name()), str::to_owned);
+    progress(&format!("checking the {} model", kind.name()));
+    let model = Model::from_bytes(proto.encode_after(head), label(&name), LICENCE_UNKNOWN)?;
+    Ok(ImportedModel { model, tokenizer: Some(tokenizer) })
+}
+
+/// The repository that a model was exported from, if its `config.json` says so.
+fn origin(config: &Value) -> Option<&str> {
+    config["_name_or_path"].as_str().filter(|name| hub::is_repository(name))
+}
+
+fn label(name: &str) -> &str {
+    &name[..name.floor_char_boundary(LABEL_BYTES_MAX)]
+}
+
+/// Recognises a model of text by its tokenizer, and by the names that exporters give its tensors.
+fn kind_of(model: &Model, source: &Source, options: &ImportOptions) -> Kind {
+    let takes = |start| model.manifest.inputs.iter().any(|input| input.name.starts_with(start));
+    let gives = |name: &&str| model.manifest.outputs.iter().any(|output| output.name == *name);
+    if options.pooling.is_some() || options.pooling_from.is_some() {
+        Kind::Embedding
+    } else if !source.has("tokenizer.json") || !takes("input_ids") {
+        Kind::Onnx
+    } else if takes(generation::CACHE) {
+        Kind::Generation
+    } else if embedding::HIDDEN_STATES.iter().any(gives) {
+        Kind::Embedding
+    } else {
+        Kind::Onnx
+    }
+}
+
+/// A positive number of a configuration file. Tokenizers write 10³⁰ for "no limit".
+fn count(value: &Value) -> Option<u32> {
+    u32::try_from(value.as_u64()?).ok().filter(|count| *count > 0)
+}
+
+fn unsupported(why: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::ModelRefused, why)
+        .hint("--task onnx imports the file as it is, for tensors instead of text.")
+}

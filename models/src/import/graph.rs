@@ -1,0 +1,271 @@
+//! The messages of `onnx.proto` that an import changes, and a builder for further nodes.
+//!
+//! Weights, attributes and functions are passed on as bytes. What the engine ignores is dropped.
+
+use api::{ErrorCode, Problem};
+use palisade_sdk::Result;
+use prost::Message;
+use prost::bytes::Bytes;
+
+/// Element types.
+pub(super) const F32: i32 = 1;
+pub(super) const I64: i32 = 7;
+pub(super) const BOOL: i32 = 9;
+pub(super) const F64: i32 = 11;
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ModelProto {
+    #[prost(int64, tag = "1")]
+    ir_version: i64,
+    #[prost(message, required, tag = "7")]
+    pub(super) graph: Graph,
+    #[prost(message, repeated, tag = "8")]
+    opset_import: Vec<OperatorSet>,
+    #[prost(bytes = "bytes", repeated, tag = "25")]
+    functions: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct OperatorSet {
+    #[prost(string, tag = "1")]
+    domain: String,
+    #[prost(int64, tag = "2")]
+    version: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Graph {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) node: Vec<Node>,
+    #[prost(string, tag = "2")]
+    pub(super) name: String,
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub(super) initializer: Vec<Bytes>,
+    #[prost(message, repeated, tag = "11")]
+    pub(super) input: Vec<Port>,
+    #[prost(message, repeated, tag = "12")]
+    pub(super) output: Vec<Port>,
+    #[prost(bytes = "bytes", repeated, tag = "15")]
+    pub(super) sparse_initializer: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Node {
+    #[prost(string, repeated, tag = "1")]
+    pub(super) input: Vec<String>,
+    #[prost(string, repeated, tag = "2")]
+    pub(super) output: Vec<String>,
+    #[prost(string, tag = "3")]
+    name: String,
+    #[prost(string, tag = "4")]
+    pub(super) op_type: String,
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    attribute: Vec<Bytes>,
+    #[prost(string, tag = "7")]
+    domain: String,
+    #[prost(string, tag = "8")]
+    overload: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Attribute {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(int64, optional, tag = "3")]
+    int: Option<i64>,
+    #[prost(message, optional, tag = "6")]
+    graph: Option<Graph>,
+    #[prost(int32, tag = "20")]
+    kind: i32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Tensor {
+    #[prost(int64, repeated, packed = "false", tag = "1")]
+    dims: Vec<i64>,
+    #[prost(int32, tag = "2")]
+    data_type: i32,
+    #[prost(string, tag = "8")]
+    name: String,
+    #[prost(bytes = "vec", tag = "9")]
+    raw_data: Vec<u8>,
+}
+
+/// `ValueInfoProto`: an input or output of a graph.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Port {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(message, required, tag = "2")]
+    value: ValueType,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ValueType {
+    #[prost(message, required, tag = "1")]
+    tensor: TensorType,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TensorType {
+    #[prost(int32, tag = "1")]
+    element: i32,
+    #[prost(message, optional, tag = "2")]
+    shape: Option<Shape>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Shape {
+    #[prost(message, repeated, tag = "1")]
+    dim: Vec<Dim>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Dim {
+    #[prost(int64, optional, tag = "1")]
+    length: Option<i64>,
+    #[prost(string, optional, tag = "2")]
+    name: Option<String>,
+}
+
+impl ModelProto {
+    pub(super) fn parse(file: Vec<u8>) -> Result<Self> {
+        Self::decode(Bytes::from(file))
+            .map_err(|error| Problem::new(ErrorCode::ModelRefused, error))
+    }
+
+    /// The version of the standard operators.
+    pub(super) fn opset(&self) -> i64 {
+        let is_standard = |set: &&OperatorSet| matches!(set.domain.as_str(), "" | "ai.onnx");
+        self.opset_import.iter().find(is_standard).map_or(0, |set| set.version)
+    }
+
+    /// The file that begins with the fields in `head`.
+    pub(super) fn encode_after(self, mut head: Vec<u8>) -> Vec<u8> {
+        head.reserve_exact(self.encoded_len());
+        self.encode(&mut head).expect("a vector takes all bytes");
+        head
+    }
+}
+
+impl Port {
+    /// A tensor whose axes have these lengths, or `None` for any.
+    pub(super) fn new(name: &str, element: i32, dims: &[Option<i64>]) -> Self {
+        let dim = dims.iter().map(|length| Dim { length: *length, name: None }).collect();
+        let mut port = Self::shapeless(name, element);
+        port.value.tensor.shape = Some(Shape { dim });
+        port
+    }
+
+    pub(super) fn shapeless(name: &str, element: i32) -> Self {
+        let value = ValueType { tensor: TensorType { element, shape: None } };
+        Self { name: name.to_owned(), value }
+    }
+
+    pub(super) fn element(&self) -> i32 {
+        self.value.tensor.element
+    }
+
+    /// The length of an axis, if it is fixed.
+    pub(super) fn length(&self, axis: usize) -> Option<i64> {
+        self.value.tensor.shape.as_ref()?.dim.get(axis)?.length
+    }
+}
+
+pub(super) fn int(name: &str, value: impl Into<i64>) -> Attribute {
+    Attribute { name: name.to_owned(), int: Some(value.into()), graph: None, kind: 2 }
+}
+
+pub(super) fn subgraph(name: &str, graph: Graph) -> Attribute {
+    Attribute { name: name.to_owned(), int: None, graph: Some(graph), kind: 5 }
+}
+
+/// Makes nodes and constants, and names their values.
+#[derive(Default)]
+pub(super) struct Builder {
+    nodes: Vec<Node>,
+    /// They belong into the main graph, where all subgraphs can read them.
+    pub(super) constants: Vec<Bytes>,
+    values: usize,
+}
+
+impl Builder {
+    pub(super) fn fresh_name(&mut self) -> String {
+        self.values += 1;
+        format!("palisade/{}", self.values)
+    }
+
+    /// Takes the nodes that were made since the last call.
+    pub(super) fn take_nodes(&mut self) -> Vec<Node> {
+        std::mem::take(&mut self.nodes)
+    }
+
+    pub(super) fn node(
+        &mut self,
+        operator: &str,
+        inputs: &[&str],
+        outputs: &[&str],
+        attributes: &[Attribute],
+    ) {
+        let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        self.nodes.push(Node {
+            input: owned(inputs),
+            output: owned(outputs),
+            op_type: operator.to_owned(),
+            attribute: attributes.iter().map(|one| one.encode_to_vec().into()).collect(),
+            ..Node::default()
+        });
+    }
+
+    /// Adds a node with one output, and returns the name of that.
+    pub(super) fn apply_with(
+        &mut self,
+        operator: &str,
+        inputs: &[&str],
+        attributes: &[Attribute],
+    ) -> String {
+        let output = self.fresh_name();
+        self.node(operator, inputs, &[&output], attributes);
+        output
+    }
+
+    pub(super) fn apply(&mut self, operator: &str, inputs: &[&str]) -> String {
+        self.apply_with(operator, inputs, &[])
+    }
+
+    pub(super) fn cast(&mut self, value: &str, element: i32) -> String {
+        self.apply_with("Cast", &[value], &[int("to", element)])
+    }
+
+    pub(super) fn reshape(&mut self, value: &str, shape: &[i64]) -> String {
+        let shape = self.ints(shape);
+        self.apply("Reshape", &[value, &shape])
+    }
+
+    /// The slice at `index` along `axis`, without that axis.
+    pub(super) fn pick(&mut self, value: &str, axis: i64, index: i64) -> String {
+        let index = self.scalar(index);
+        self.apply_with("Gather", &[value, &index], &[int("axis", axis)])
+    }
+
+    /// A constant with little-endian elements.
+    pub(super) fn constant(&mut self, data_type: i32, dims: &[i64], raw_data: Vec<u8>) -> String {
+        let name = self.fresh_name();
+        let tensor = Tensor { dims: dims.to_vec(), data_type, name: name.clone(), raw_data };
+        self.constants.push(tensor.encode_to_vec().into());
+        name
+    }
+
+    pub(super) fn ints(&mut self, values: &[i64]) -> String {
+        let length = i64::try_from(values.len()).unwrap_or(i64::MAX);
+        self.constant(I64, &[length], values.iter().flat_map(|value| value.to_le_bytes()).collect())
+    }
+
+    pub(super) fn scalar(&mut self, value: i64) -> String {
+        self.constant(I64, &[], value.to_le_bytes().to_vec())
+    }
+
+    pub(super) fn float(&mut self, value: f32) -> String {
+        self.constant(F32, &[], value.to_le_bytes().to_vec())
+    }
+}

@@ -1,0 +1,255 @@
+//! [`Store`]: the models that this user has imported, and their names.
+//!
+//! ```text
+//! $XDG_DATA_HOME/palisade/models/<root>/model.onnx
+//!                               /<root>/manifest.bin
+//!                               /<root>/tokenizer.json    for models of text
+//!                               /names/<name>             a root; the name is percent-encoded
+//! ```
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use api::{ErrorCode, Problem, refuse};
+use keystore::file::read_user_file;
+use palisade_sdk::{Model, Result};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use protocol::codec::{decode_canonical, encode};
+use protocol::digest::Digest;
+use protocol::limits::MODEL_BYTES_MAX;
+use protocol::manifest::{MANIFEST_BYTES_MAX, ModelManifest};
+
+use crate::import::TEXT_FILE_BYTES_MAX;
+use crate::{Card, ImportedModel};
+
+const MODEL: &str = "model.onnx";
+const MANIFEST: &str = "manifest.bin";
+const TOKENIZER: &str = "tokenizer.json";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+const NAME_BYTES_MAX: usize = 128;
+
+/// A folder of imported models. Several processes can use it at the same time.
+#[derive(Clone, Debug)]
+pub struct Store {
+    dir: PathBuf,
+}
+
+/// A name, and the model that it stands for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub name: String,
+    pub root: Digest,
+}
+
+impl Store {
+    /// `$XDG_DATA_HOME/palisade/models`, by default in `~/.local/share`.
+    #[must_use]
+    pub fn of_user() -> Self {
+        let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
+        let base = variable("XDG_DATA_HOME").map(PathBuf::from);
+        let base = base.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
+        Self::at(base.unwrap_or_default().join("palisade/models"))
+    }
+
+    #[must_use]
+    pub fn at(dir: impl Into<PathBuf>) -> Self {
+        Self { dir: dir.into() }
+    }
+
+    /// Rejects a name that could be taken for a root or a file, or that a URL cannot carry.
+    pub fn check_name(name: &str) -> Result<()> {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        let is_part = |part: &str| {
+            part.starts_with(|c: char| c.is_ascii_alphanumeric()) && part.chars().all(is_allowed)
+        };
+        let is_valid = name.len() <= NAME_BYTES_MAX
+            && name.splitn(2, '/').all(is_part)
+            && !name.ends_with(".onnx")
+            && name.parse::<Digest>().is_err();
+        if !is_valid {
+            let text = format!(
+                "{name:?} is no name for a model: NAME or OWNER/NAME, of letters, digits and -_."
+            );
+            return Err(Problem::new(ErrorCode::Usage, text)
+                .hint("Choose one: palisade model import SOURCE --name NAME"));
+        }
+        Ok(())
+    }
+
+    /// Stores a model, and lets `name` stand for it from now on.
+    pub fn add(&self, name: &str, imported: &ImportedModel) -> Result<()> {
+        Self::check_name(name)?;
+        let ImportedModel { model, tokenizer } = imported;
+        let dir = self.dir.join(model.root().to_string());
+        write(&dir.join(MODEL), &model.file)?;
+        if let Some(tokenizer) = tokenizer {
+            write(&dir.join(TOKENIZER), tokenizer)?;
+        }
+        write(&dir.join(MANIFEST), &encode(&model.manifest))?;
+        write(&self.name_file(name), format!("{}\n", model.root()).as_bytes())
+    }
+
+    /// Forgets a name. The model's files are deleted unless it has another name.
+    pub fn remove(&self, name: &str) -> Result<Digest> {
+        let (root, file) = (self.root_of(name)?, self.name_file(name));
+        if !file.exists() {
+            return Err(unknown(name));
+        }
+        fs::remove_file(&file).map_err(|error| failed(&file, &error))?;
+        if self.list().iter().all(|entry| entry.root != root) {
+            let dir = self.dir.join(root.to_string());
+            fs::remove_dir_all(&dir).map_err(|error| failed(&dir, &error))?;
+        }
+        Ok(root)
+    }
+
+    /// All names, in alphabetical order.
+    #[must_use]
+    pub fn list(&self) -> Vec<Entry> {
+        let files = fs::read_dir(self.dir.join("names")).into_iter().flatten().flatten();
+        let entry = |file: fs::DirEntry| {
+            let name = percent_decode_str(file.file_name().to_str()?).decode_utf8().ok()?.into();
+            let name: String = name;
+            Some(Entry { root: self.root_of(&name).ok()?, name })
+        };
+        let mut entries: Vec<Entry> = files.filter_map(entry).collect();
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries
+    }
+
+    /// The root that a name stands for. A root stands for itself, even if it is not stored.
+    ///
+    /// # Errors
+    /// `model.unknown` if no model was imported under this name.
+    pub fn root_of(&self, name: &str) -> Result<Digest> {
+        let stored = || {
+            Self::check_name(name).ok()?;
+            fs::read_to_string(self.name_file(name)).ok()?.trim().parse().ok()
+        };
+        name.parse().ok().or_else(stored).ok_or_else(|| unknown(name))
+    }
+
+    #[must_use]
+    pub fn contains(&self, root: &Digest) -> bool {
+        self.dir.join(root.to_string()).join(MANIFEST).exists()
+    }
+
+    /// The ONNX file of a stored model.
+    #[must_use]
+    pub fn file_of(&self, root: &Digest) -> PathBuf {
+        self.dir.join(root.to_string()).join(MODEL)
+    }
+
+    /// Reads the manifest of a model, and verifies it against the root.
+    pub fn manifest(&self, root: &Digest) -> Result<ModelManifest> {
+        if !self.contains(root) {
+            return Err(unknown(&root.to_string()));
+        }
+        let path = self.dir.join(root.to_string()).join(MANIFEST);
+        let bytes = read_user_file(&path, MANIFEST_BYTES_MAX as u64, ErrorCode::ModelRefused)?;
+        let manifest = decode_canonical::<ModelManifest>(&bytes).ok();
+        manifest.filter(|manifest| manifest.root() == *root).ok_or_else(|| damaged(&path))
+    }
+
+    /// Reads a model and its tokenizer, and verifies them against the root.
+    pub fn load(&self, root: &Digest) -> Result<ImportedModel> {
+        let (manifest, path) = (self.manifest(root)?, self.file_of(root));
+        let file = read_user_file(&path, MODEL_BYTES_MAX, ErrorCode::ModelRefused)?;
+        if !manifest.file.matches(&file) {
+            return Err(damaged(&path));
+        }
+        let path = path.with_file_name(TOKENIZER);
+        let read_tokenizer = |card: Card| {
+            let bytes = read_user_file(&path, TEXT_FILE_BYTES_MAX, ErrorCode::ModelRefused)?;
+            if card.has_tokenizer(&bytes) { Ok(bytes) } else { Err(damaged(&path)) }
+        };
+        let card = Card::of_file(&file).filter(|_| path.exists());
+        let tokenizer = card.map(read_tokenizer).transpose()?;
+        Ok(ImportedModel { model: Model { manifest, file }, tokenizer })
+    }
+
+    fn name_file(&self, name: &str) -> PathBuf {
+        self.dir.join("names").join(utf8_percent_encode(name, ESCAPED).to_string())
+    }
+}
+
+/// Replaces a file atomically and durably.
+fn write(path: &Path, bytes: &[u8]) -> Result<()> {
+    let Some(dir) = path.parent() else {
+        refuse!(ErrorCode::Internal, "{} has no folder", path.display());
+    };
+    let replace = || {
+        fs::create_dir_all(dir)?;
+        let mut file = tempfile::NamedTempFile::new_in(dir)?;
+        file.write_all(bytes)?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        fs::File::open(dir)?.sync_all()
+    };
+    replace().map_err(|error| failed(path, &error))
+}
+
+pub(crate) fn failed(path: &Path, error: &io::Error) -> Problem {
+    Problem::new(ErrorCode::StorageFailed, format!("{}: {error}", path.display()))
+        .hint("Check the permissions and the free space of that folder, and repeat the command.")
+}
+
+fn damaged(path: &Path) -> Problem {
+    Problem::new(ErrorCode::ModelRefused, format!("{} is damaged", path.display()))
+        .hint("Import the model again: palisade model import SOURCE")
+}
+
+fn unknown(name: &str) -> Problem {
+    Problem::new(ErrorCode::ModelUnknown, format!("no model {name:?} is imported on this machine"))
+        .hint(
+            "palisade model import SOURCE imports one, and palisade model names lists those that \
+             are. A model on a node is selected by its whole root, because anybody can upload \
+             under any name.",
+        )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn example(path: &str) -> ImportedModel {
+        let model = Model::read(format!("../examples/{path}.onnx")).unwrap();
+        ImportedModel { model, tokenizer: None }
+    }
+
+    #[test]
+    fn names_stand_for_the_last_import_and_share_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::at(dir.path());
+        let (echo, digits) = (example("demo/echo"), example("digits/digits"));
+        store.add("org/a", &echo).unwrap();
+        store.add("org/a", &digits).unwrap();
+        store.add("b", &digits).unwrap();
+        let root = digits.model.root();
+        assert_eq!(store.list(), ["b", "org/a"].map(|name| Entry { name: name.into(), root }));
+        store.remove("b").unwrap();
+        assert_eq!(store.load(&root).unwrap().model.file, digits.model.file);
+        store.remove("org/a").unwrap();
+        assert_eq!(store.load(&root).unwrap_err().code, ErrorCode::ModelUnknown);
+        assert_eq!(store.root_of("b").unwrap_err().code, ErrorCode::ModelUnknown);
+    }
+
+    #[test]
+    fn a_changed_file_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, echo) = (Store::at(dir.path()), example("demo/echo"));
+        store.add("echo", &echo).unwrap();
+        fs::write(store.file_of(&echo.model.root()), example("digits/digits").model.file).unwrap();
+        assert!(store.load(&echo.model.root()).unwrap_err().detail.ends_with("is damaged"));
+    }
+
+    #[test]
+    fn names_cannot_be_paths_files_or_roots() {
+        let root = Digest::ZERO.to_string();
+        for name in ["", ".", "..", "../a", "/a", "a/", "a/b/c", "a b", "a.onnx", "ä", &root] {
+            assert!(Store::check_name(name).is_err(), "{name}");
+        }
+        assert!(Store::check_name("Xenova/all-MiniLM-L6-v2").is_ok());
+    }
+}
