@@ -1,11 +1,13 @@
-# Four validators that trust each other no further than the rules, and a client that pays for a job.
+# Four validators that trust each other no further than the rules, a client that pays for a job, and a gateway.
 #
-#   cargo build --release        the image takes this binary; nothing is pulled or downloaded
-#   docker compose up --build    four validators, and a job that is paid for
+#   cargo build --release -p palisade-cli -p palisade-gateway
+#                                the image takes these binaries; nothing is pulled or downloaded
+#   docker compose up --build    four validators, a job that is paid for, and the gateway
 #   docker compose down -v       ends the net and forgets it, keys included
 #
-# Without a Rust toolchain, PALISADE_TARGET=palisade builds the binary in a container, too
-# (docs/operations/containers.md). Host ports: PALISADE_API_PORT, 8645 by default, on loopback only.
+# Without a Rust toolchain, PALISADE_TARGET=palisade builds the binaries in a container, too
+# (docs/operations/containers.md). Host ports, on loopback only: PALISADE_API_PORT, 8645 by default, and
+# PALISADE_GATEWAY_PORT, 8650.
 # For test networks: all keys are made on this machine by `setup`.
 
 x-sealed: &sealed
@@ -142,6 +144,47 @@ services:
       - net:/net
       - ./examples:/examples:ro
 
+  # Imports the sample model for the gateway. More of them:
+  #   docker compose run --rm import Xenova/all-MiniLM-L6-v2
+  import:
+    <<: *sealed
+    entrypoint: [/usr/local/bin/palisade, model, import]
+    command: [/examples/digits/digits.onnx]
+    healthcheck: { disable: true }
+    restart: "no"
+    networks: [edge]
+    volumes:
+      - gateway:/home/palisade
+      - ./examples:/examples:ro
+
+  # Pays with the client's wallet. Its token: docker compose exec gateway palisade-gateway token
+  gateway:
+    <<: *sealed
+    entrypoint: [/usr/local/bin/palisade-gateway]
+    command:
+      # Plain HTTP inside the network `edge` and, published, on the host's loopback.
+      - --listen=0.0.0.0:8650
+      - --allow-plain
+      - --api=http://10.77.3.11:8645
+      - --genesis=/net/clients/client/genesis.toml
+      - --wallet=/net/clients/client/keys/wallet-client.json
+      - --password-file=/net/clients/client/password
+      - --daily-limit=100PAL
+      - --all-models
+    # It runs no sandbox, so the engine's own profiles apply.
+    security_opt: [no-new-privileges]
+    environment: { XDG_STATE_HOME: /net/clients/client/state }
+    healthcheck: { disable: true }
+    restart: "no"
+    ports: ["127.0.0.1:${PALISADE_GATEWAY_PORT:-8650}:8650"]
+    depends_on:
+      import: { condition: service_completed_successfully }
+      alice: { condition: service_healthy }
+    networks: [edge]
+    volumes:
+      - net:/net
+      - gateway:/home/palisade
+
   # docker compose --profile monitoring up: pulls Prometheus, which finds deploy/prometheus.
   prometheus:
     profiles: [monitoring]
@@ -206,4 +249,5 @@ volumes:
   bob: {}
   carol: {}
   dave: {}
+  gateway: {}
   prometheus: {}

@@ -13,7 +13,7 @@ FROM scratch AS base
 COPY --chown=10001:10001 deploy/docker/skeleton/ /
 # Certificate authorities for HTTPS. The folder is empty in the repository; a release fills it.
 COPY deploy/docker/certs/ /etc/ssl/certs/
-ENV PALISADE_HOME=/home/palisade XDG_STATE_HOME=/home/palisade/state XDG_DATA_HOME=/home/palisade/share
+ENV HOME=/home/palisade PALISADE_HOME=/home/palisade XDG_STATE_HOME=/home/palisade/state XDG_DATA_HOME=/home/palisade/share
 WORKDIR /home/palisade
 USER 10001:10001
 ENTRYPOINT ["/usr/local/bin/palisade"]

@@ -32,6 +32,7 @@ fi
 
 project=palisade-check-$$
 export PALISADE_IMAGE=$project PALISADE_TARGET=prebuilt PALISADE_API_PORT=${PALISADE_API_PORT:-28645}
+export PALISADE_GATEWAY_PORT=${PALISADE_GATEWAY_PORT:-28650}
 context=$(mktemp -d)
 
 tidy() {
@@ -113,6 +114,15 @@ code=0
 if [ "$code" != 6 ] || ! grep -q auth.role "$context/asked"; then
     fail "a stranger's request for job $job ended with $code: $(cat "$context/asked")"
 fi
+
+step "the gateway gives a verified answer"
+token=$("${compose[@]}" -p "$project" exec -T gateway palisade-gateway token)
+pixels=$(printf '0,%.0s' {1..63})0
+curl --silent --show-error --fail-with-body --noproxy '*' --header "Authorization: Bearer $token" \
+    --data '{"inputs":[{"name":"image","datatype":"FP32","shape":[1,1,8,8],"data":['"$pixels"']}]}' \
+    "http://127.0.0.1:$PALISADE_GATEWAY_PORT/v2/models/digits/infer" >"$context/answer" ||
+    fail "gateway: $(cat "$context/answer")"
+grep -o '"job":"[0-9a-f]*"' "$context/answer"
 
 step "nothing is privileged"
 for container in $("${compose[@]}" -p "$project" ps -q); do

@@ -1,0 +1,101 @@
+//! Routes under `/v1/models`. A model is identified by its root, the hash of its manifest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use api::id_prefix::{IdRange, LISTED_MAX};
+use api::models::{Model, ModelDetails, ModelList, ModelListSchema};
+use api::{ErrorCode, Problem};
+use protocol::codec::decode_canonical;
+use protocol::digest::Digest;
+use protocol::manifest::{ModelKind, ModelManifest};
+use runner::describe::begins_like_model;
+use storage::blobs::{BlobClass, BlobStore};
+
+use crate::panic::run_blocking;
+use crate::server::api_state::ApiState;
+use crate::server::request::ApiRequest;
+
+/// Maximum number of cached summaries, because anybody may upload models. A full cache is cleared.
+const SUMMARIES_MAX: usize = 4_096;
+
+/// Cache of the rows of the list of models. A client can upload any file with a model's manifest;
+/// such a file has no row, and jobs for it end as `engine_refused`.
+#[derive(Debug, Default)]
+pub(crate) struct ModelSummaries(Mutex<BTreeMap<Digest, Option<Model>>>);
+
+impl ModelSummaries {
+    /// The models that match an id prefix, for the search. Only the first [`LISTED_MAX`] matches
+    /// are considered. Blocks.
+    pub(super) fn stored_in(&self, range: &IdRange, blobs: &BlobStore) -> Vec<Digest> {
+        let mut roots = blobs.models(Bound::Included(range.first), LISTED_MAX);
+        roots.retain(|root| range.contains(root) && self.get(*root, blobs).is_some());
+        roots
+    }
+
+    fn get(&self, root: Digest, blobs: &BlobStore) -> Option<Model> {
+        let lock_cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = lock_cache().get(&root) {
+            return cached.clone();
+        }
+        let model = manifest(blobs, root)?;
+        let is_model = match model.kind {
+            ModelKind::Onnx => {
+                let start = blobs.chunk(BlobClass::Model, root, 0).ok()?;
+                begins_like_model(&start.bytes, start.size)
+            }
+            // A probe tests the sandbox. Its file is only the name of an attack to try.
+            ModelKind::Probe => true,
+        };
+        let summary = is_model.then(|| Model::from(&model));
+        let mut cache = lock_cache();
+        if cache.len() >= SUMMARIES_MAX {
+            cache.clear();
+        }
+        cache.insert(root, summary.clone());
+        summary
+    }
+}
+
+fn manifest(blobs: &BlobStore, root: Digest) -> Option<ModelManifest> {
+    decode_canonical(&blobs.manifest(BlobClass::Model, root).ok()?).ok()
+}
+
+/// `GET /v1/models`: a page of the models of this node, ordered by root.
+pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<ModelList, Problem> {
+    let after = request.query.get("after").map(|text| text.parse());
+    let after = after
+        .transpose()
+        .map_err(|_| Problem::new(ErrorCode::ApiBadRequest, "?after is not a model root"))?;
+    let limit = request.page_limit()?;
+    let listed = run_blocking(move || {
+        let blobs = shared.node.storage().blobs();
+        let mut roots = blobs.models(after.map_or(Bound::Unbounded, Bound::Excluded), limit + 1);
+        let has_more = roots.len() > limit;
+        roots.truncate(limit);
+        let models = roots.iter().filter_map(|root| shared.models.get(*root, blobs)).collect();
+        ModelList { schema: ModelListSchema, models, after: roots.pop().filter(|_| has_more) }
+    });
+    Ok(listed.await)
+}
+
+/// The rows of [`list`] for those of `roots` that this node stores.
+pub(super) async fn summaries(shared: Arc<ApiState>, roots: BTreeSet<Digest>) -> Vec<Model> {
+    run_blocking(move || {
+        let blobs = shared.node.storage().blobs();
+        roots.into_iter().filter_map(|root| shared.models.get(root, blobs)).collect()
+    })
+    .await
+}
+
+/// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model.
+pub(crate) async fn show(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<ModelDetails, Problem> {
+    let root: Digest = request.parse_param(0, ErrorCode::ModelUnknown)?;
+    let found = run_blocking(move || manifest(shared.node.storage().blobs(), root)).await;
+    let model = found.ok_or_else(|| Problem::new(ErrorCode::ModelUnknown, root))?;
+    Ok(ModelDetails::from(&model))
+}

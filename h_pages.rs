@@ -1,0 +1,245 @@
+//! Route handlers of the explorer, the node's web interface.
+//!
+//! Most handlers call handlers of the JSON API and render their documents with [`crate::pages`].
+//! The pages of a validator and of a block also read the node's history.
+
+use std::sync::Arc;
+
+use api::jobs::Job;
+use api::models::Model;
+use api::{ErrorCode, Problem};
+use maud::Markup;
+use protocol::keys::PublicKey;
+
+use super::{
+    accounts, audit, blocks, chain, delegations, evidence, governance, jobs, models, network,
+    sandbox, search, txs, validators,
+};
+use crate::history::index_problem;
+use crate::pages::{self, Asset, Names, Overview, shortened};
+use crate::server::api_state::ApiState;
+use crate::server::request::{ApiRequest, parse_query};
+use crate::server::response::{ApiResponse, ApiResult};
+
+/// Renders a page with the status of the chain in its header. `source` is the API path of the JSON
+/// that the page shows.
+fn page_with_source(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+    title: &str,
+    source: &str,
+    body: &Markup,
+) -> ApiResult {
+    let status = chain::status(shared, request)?;
+    Ok(ApiResponse::Page(pages::page(title, source, Some(&status), body)))
+}
+
+/// Renders a page whose JSON source has the same path with the prefix `/v1`.
+fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Markup) -> ApiResult {
+    let source = format!("/v1{}", request.target);
+    page_with_source(shared, request, title, &source, body)
+}
+
+/// The monikers of all validators.
+fn monikers(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Names, Problem> {
+    Ok(Names::new(&validators::list(shared, request)?.validators, &[]))
+}
+
+/// The models of `jobs`, as far as this node stores them.
+async fn models_of(shared: &Arc<ApiState>, jobs: &[Job]) -> Vec<Model> {
+    models::summaries(shared.clone(), jobs.iter().map(|job| job.model_root).collect()).await
+}
+
+/// `GET /`: the state of the chain and of this node.
+pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let status = chain::status(&shared, &request)?;
+    let blocks = blocks::list(shared.clone(), request.clone()).await?.blocks;
+    let validators = validators::list(&shared, &request)?.validators;
+    let jobs = jobs::list(shared.clone(), request.clone()).await?.jobs;
+    let models = models_of(&shared, &jobs).await;
+    let body = Overview {
+        status: &status,
+        blocks: &blocks,
+        validators: &validators,
+        jobs: &jobs,
+        slashes: &evidence::slashes(&shared, &request)?.slashes,
+        names: &Names::new(&validators, &models),
+    }
+    .show();
+    Ok(ApiResponse::Page(pages::page("Overview", "/v1/status", Some(&status), &body)))
+}
+
+pub(crate) async fn validator_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = validators::list(&shared, &request)?;
+    page(&shared, &request, "Validators", &pages::validators::list(&list.validators))
+}
+
+pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let details = validators::show(&shared, &request)?;
+    let (id, snapshot) = (details.validator.id, shared.snapshot());
+    let is_validator_key = |key: &PublicKey| snapshot.state.key_holder(key) == Some(id);
+    let signed = shared.history.signed_blocks(is_validator_key);
+    let evidence = evidence::list(&shared, &request)?.evidence;
+    let slashes = evidence::slashes(&shared, &request)?.slashes;
+    let delegations = delegations::to_validator(&shared, &request)?;
+    let body = pages::validators::show(&details, &delegations, &signed, &evidence, &slashes);
+    page(&shared, &request, &format!("Validator {}", details.validator.moniker), &body)
+}
+
+pub(crate) async fn proposal_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = governance::proposals(&shared, &request)?;
+    let body = pages::governance::list(&governance::show(&shared, &request)?, &list.proposals);
+    page(&shared, &request, "Proposals", &body)
+}
+
+pub(crate) async fn proposal(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let details = governance::proposal(&shared, &request)?;
+    let names = monikers(&shared, &request)?;
+    let body = pages::governance::show(&details, &chain::params(&shared, &request)?, &names);
+    page(&shared, &request, &format!("Proposal {}", details.proposal.id), &body)
+}
+
+pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = blocks::list(shared.clone(), request.clone()).await?;
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Blocks", &pages::blocks::list(&list.blocks, &names))
+}
+
+pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    // The page needs the block as a document, whatever the `Accept` header asks for.
+    let request = ApiRequest { wants_bytes: false, ..request };
+    let block = blocks::show(shared.clone(), request.clone()).await?.document();
+    let block =
+        block.ok_or_else(|| Problem::new(ErrorCode::Internal, "no document of the block"))?;
+    let set = shared.history.index().validator_set(block.height).map_err(index_problem)?;
+    let members: Vec<_> =
+        set.unwrap_or_default().members().iter().map(|member| member.id).collect();
+    let body = pages::blocks::show(&block, &members, &monikers(&shared, &request)?);
+    page(&shared, &request, &format!("Block {}", block.height), &body)
+}
+
+pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = jobs::list(shared.clone(), request.clone()).await?;
+    let names = Names::new(&[], &models_of(&shared, &list.jobs).await);
+    page(&shared, &request, "Jobs", &pages::jobs::list(&list, &names))
+}
+
+pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let job = jobs::show(shared.clone(), request.clone()).await?;
+    // A node that has joined from a snapshot may have the job's record, but none of its events.
+    let events = jobs::events(shared.clone(), request.clone()).await;
+    let events = events.map(|list| list.events).unwrap_or_default();
+    let models = models_of(&shared, std::slice::from_ref(&job)).await;
+    let names = Names::new(&validators::list(&shared, &request)?.validators, &models);
+    let title = format!("Job {}", shortened(&job.id.to_string()));
+    page(&shared, &request, &title, &pages::jobs::show(&job, &events, &names))
+}
+
+pub(crate) async fn evidence_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let evidence = evidence::list(&shared, &request)?.evidence;
+    let slashes = evidence::slashes(&shared, &request)?.slashes;
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Evidence", &pages::evidence::list(&evidence, &slashes, &names))
+}
+
+pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let evidence = evidence::show(&shared, &request)?.evidence;
+    // The block that contains the two conflicting messages may have been pruned.
+    let messages = evidence::raw(shared.clone(), request.clone()).await.ok();
+    let body = pages::evidence::show(&evidence, messages.as_ref(), &monikers(&shared, &request)?);
+    page(&shared, &request, "Evidence", &body)
+}
+
+pub(crate) async fn peers(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let network = network::network(&shared, &request)?;
+    let peers = network::peers(&shared, &request)?;
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Network", &pages::network::show(&network, &peers, &names))
+}
+
+pub(crate) async fn sandbox_runs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let sandbox = sandbox::sandbox(&shared, &request)?;
+    page(&shared, &request, "Sandbox", &pages::sandbox::show(&sandbox))
+}
+
+/// `GET /audit`: the newest records, or those before the index `?before`.
+pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) -> ApiResult {
+    let log = audit::checkpoint(&shared, &request)?;
+    let before = request.query_number("before", log.records)?.min(log.records);
+    let query = audit::query_before(before, request.page_limit()?);
+    request.query = parse_query(&query)?;
+    let records = audit::records(shared.clone(), request.clone()).await?.records;
+    let source = format!("/v1/audit/records?{query}");
+    page_with_source(
+        &shared,
+        &request,
+        "Audit log",
+        &source,
+        &pages::audit::show(&records, log.gaps),
+    )
+}
+
+pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let list = models::list(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Models", &pages::models::list(&list))
+}
+
+pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let model = models::show(shared.clone(), request.clone()).await?;
+    page(&shared, &request, &format!("Model {}", model.model.name), &pages::models::show(&model))
+}
+
+pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let account = accounts::account(shared.clone(), request.clone()).await?;
+    let body = match accounts::txs(shared.clone(), request.clone()).await {
+        Ok(txs) => pages::accounts::account(&account, Ok(&txs)),
+        // Transactions cannot be listed yet. The balance is still shown.
+        Err(problem) if problem.code == ErrorCode::CheckSync => {
+            pages::accounts::account(&account, Err(&problem.detail))
+        }
+        Err(problem) => return Err(problem),
+    };
+    let delegations = delegations::of_account(&shared, &request)?;
+    let delegations = pages::validators::delegations(&delegations, &monikers(&shared, &request)?);
+    page(&shared, &request, "Account", &maud::html! { (body) (delegations) })
+}
+
+pub(crate) async fn transaction(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let tx = txs::show(shared.clone(), request.clone()).await?;
+    page(&shared, &request, "Transaction", &pages::accounts::transaction(&tx))
+}
+
+/// `GET /search?q=TEXT`: redirects to the page of the only match, or lists all matches.
+pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiRequest) -> ApiResult {
+    // HTML forms encode spaces as `+`.
+    let text = request.query.remove("q").unwrap_or_default();
+    let text = text.replace('+', " ").trim().to_owned();
+    let mut found = Vec::new();
+    if !text.is_empty() {
+        request.query.insert("q".to_owned(), text.clone());
+        found = search::search(shared.clone(), request.clone()).await?.results;
+    }
+    if let [only] = found.as_slice() {
+        return Ok(ApiResponse::SeeOther(pages::search::page_of(only).to_owned()));
+    }
+    let names = monikers(&shared, &request)?;
+    page(&shared, &request, "Search", &pages::search::results(&text, &found, &names))
+}
+
+/// `GET /docs`: the routes of the API.
+pub(crate) async fn docs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    page_with_source(&shared, &request, "HTTP API", "/openapi.json", &pages::docs::show())
+}
+
+/// `GET /assets/{name}`: the style sheet or the script of the pages.
+pub(crate) async fn asset(_: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let name = request.path_param(0);
+    let asset = Asset::find(name).ok_or_else(|| Problem::new(ErrorCode::ApiNotFound, name))?;
+    Ok(ApiResponse::Asset(asset))
+}
+
+/// `GET /openapi.json`: the description of this API.
+pub(crate) fn openapi(_: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+    let document = api::openapi::json().to_owned();
+    Ok(ApiResponse::Text("application/json", document))
+}

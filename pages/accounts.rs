@@ -1,0 +1,102 @@
+//! Explorer pages for an account and for a transaction.
+
+use api::accounts::{Account, AccountTransactionList};
+use api::txs::Transaction;
+use maud::{Markup, html};
+
+use super::format::{Format as _, FullId, State, Text};
+use super::table::{cell, fields, next_page_link, table, tile, tiles};
+
+/// Renders an account with one page of its transactions, or with the reason why the node cannot
+/// list them yet.
+pub(crate) fn account(account: &Account, txs: Result<&AccountTransactionList, &str>) -> Markup {
+    let rows = txs.iter().flat_map(|list| &list.txs).map(|tx| {
+        [
+            cell("height", tx.height),
+            cell("transaction", tx.id),
+            cell("kind", tx.kind.name()),
+            cell("from", tx.from),
+            cell("to", tx.to),
+            cell("amount", tx.amount),
+            cell("error", tx.error.as_ref().map(Text)),
+        ]
+    });
+    let empty = txs.err().unwrap_or("None in the blocks that this node has.");
+    let next_nonce = html! { "the next transaction needs " (account.next_nonce) };
+    html! {
+        (FullId(account.address).format())
+        (tiles(&[
+            tile("balance", "Balance", account.balance, ""),
+            tile("nonce", "Nonce", account.nonce, next_nonce),
+        ]))
+        section {
+            h2 { "Transactions" }
+            (table("transactions", rows, empty))
+            (next_page_link(txs.ok().and_then(|list| list.after)))
+        }
+    }
+}
+
+/// Renders the status of a transaction and its position in the chain.
+pub(crate) fn transaction(tx: &Transaction) -> Markup {
+    let result = tx.result.as_ref().and_then(|result| serde_json::to_string(result).ok());
+    html! {
+        (FullId(tx.id).format())
+        section #transaction {
+            (fields(&[
+                cell("status", State(tx.status.name())),
+                cell("height", tx.height),
+                cell("index", tx.index),
+                cell("result", result),
+                cell("job", tx.job),
+            ]))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::accounts::{AccountSchema, AccountTransaction, AccountTransactionListSchema};
+    use protocol::digest::{Address, TxId};
+    use protocol::tx::TxKind;
+    use protocol::units::{Amount, Height};
+
+    use super::*;
+
+    #[test]
+    fn an_account_lists_its_transactions() {
+        let (address, sender) = (Address([1; 20]), Address([2; 20]));
+        let owner =
+            Account { schema: AccountSchema, address, balance: Amount(5), nonce: 0, next_nonce: 0 };
+        let row = AccountTransaction {
+            id: TxId::ZERO,
+            height: Height(7),
+            index: 0,
+            kind: TxKind::Transfer,
+            from: Some(sender),
+            to: Some(address),
+            amount: Some(Amount(1_500_000)),
+            error: None,
+        };
+        let page = |txs, after| {
+            let list = AccountTransactionList {
+                schema: AccountTransactionListSchema,
+                address,
+                txs,
+                after,
+            };
+            account(&owner, Ok(&list)).into_string()
+        };
+        let listed = page(vec![row], Some(TxId::ZERO));
+        for part in
+            ["/tx/0000", "/blocks/7", &format!("/accounts/{sender}"), "1.5 PAL", "?after=0000"]
+        {
+            assert!(listed.contains(part), "{part}: {listed}");
+        }
+        let empty = page(Vec::new(), None);
+        assert!(empty.contains("None in the blocks") && !empty.contains("?after"));
+        let unavailable = account(&owner, Err("the index is being built")).into_string();
+        assert!(unavailable.contains("the index is being built"));
+        assert!(!unavailable.contains("None in the blocks"));
+    }
+}

@@ -1,0 +1,99 @@
+//! Explorer pages for proposals: what they change, who has voted, and when they are decided.
+
+use api::chain::ChainParams;
+use api::governance::{Action, Deadline, Governance, Proposal, ProposalDetails};
+use maud::{Markup, html};
+
+use super::chart::Meter;
+use super::format::{Format, Link, State, Text};
+use super::names::{Names, validator_link};
+use super::scale::Fraction;
+use super::table::{cell, fields, table};
+
+impl Format for Deadline {
+    fn format(&self) -> Markup {
+        html! { "height " (self.height.0) ", " (self.time_ms.format()) }
+    }
+}
+
+pub(crate) fn list(governance: &Governance, proposals: &[Proposal]) -> Markup {
+    let rows = proposals.iter().map(|proposal| {
+        [
+            cell("proposal", Link("/proposals/", proposal.id)),
+            cell("state", State(proposal.state.name())),
+            cell("approval", approval(proposal)),
+            cell("yes", proposal.yes),
+            cell("needed", proposal.needed),
+            cell("decided", &proposal.due),
+            cell("action", Text(&proposal.action)),
+        ]
+    });
+    let guardian = governance.guardian.as_ref().map(|guardian| {
+        html! {
+            (guardian.threshold) " of "
+            @for address in &guardian.addresses { (address.format()) " " }
+            "until " (guardian.until.format())
+        }
+    });
+    let empty = html! { "None. Operators use " code { "palisade gov propose" } "." };
+    html! {
+        section { (table("proposal-rows", rows, empty)) }
+        section {
+            h2 { "Governance" }
+            (fields(&[
+                cell("protocol", governance.protocol),
+                cell("coming upgrade", governance.upgrade.as_ref().map(Text)),
+                cell("paused until", &governance.paused_until),
+                cell("guardian", guardian),
+            ]))
+        }
+    }
+}
+
+/// The power that has voted yes, against the power that is needed.
+fn approval(proposal: &Proposal) -> Meter {
+    let [value, needed] =
+        [proposal.yes, proposal.needed].map(|power| Fraction::of(power.0, proposal.total.0));
+    Meter { value, threshold: Some(needed) }
+}
+
+pub(crate) fn show(
+    ProposalDetails { proposal, voters, .. }: &ProposalDetails,
+    current: &ChainParams,
+    names: &Names,
+) -> Markup {
+    let votes = voters.iter().map(|voter| {
+        [
+            cell("validator", validator_link(voter.validator, Some(&voter.moniker))),
+            cell("vote", voter.vote()),
+            cell("power", voter.power),
+        ]
+    });
+    html! {
+        p #state {
+            (State(proposal.state.name()).format()) ": " (proposal.outlook()) " " (proposal.due.format())
+        }
+        section #proposal {
+            (fields(&[
+                cell("action", Text(&proposal.action)),
+                cell("proposer", names.validator(proposal.proposer)),
+                cell("submitted", proposal.submitted),
+                cell("text hash", html! { code { (proposal.text_hash) } }),
+                cell("approval", approval(proposal)),
+                cell("yes", proposal.yes),
+                cell("no", proposal.no),
+                cell("needed", proposal.needed),
+                cell("all power", proposal.total),
+            ]))
+        }
+        @if let Action::SetParams { changes } = &proposal.action {
+            @let rows = changes.iter().map(|change| [
+                cell("parameter", &change.name),
+                cell("now", current.params.get(&change.name)),
+                cell("proposed", change.value),
+            ]);
+            section { h2 { "Changes" } (table("changes", rows, "None.")) }
+        }
+        section { h2 { "Votes" } (table("votes", votes, "None.")) }
+    }
+}

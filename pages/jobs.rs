@@ -1,0 +1,286 @@
+//! Explorer pages for the list of recent jobs, and for one job with its calls, attestations,
+//! escrow and events.
+
+use api::events::{EscrowEvent, Event, EventFields, ExecutionEvent, JobEvent, StakingEvent};
+use api::jobs::{Job, JobList};
+use maud::{Markup, html};
+use protocol::units::ByteLen;
+
+use super::chart::Meter;
+use super::format::{Format as _, FullId, Id, State};
+use super::names::{Names, validator_link};
+use super::scale::Fraction;
+use super::table::{Cell, cell, fields, next_page_link, table, tile, tiles};
+use super::timeline::{self, seat_state, tally, threshold};
+
+/// Renders one page of the job list.
+pub(crate) fn list(list: &JobList, names: &Names) -> Markup {
+    let rows = list.jobs.iter().map(|job| {
+        [
+            cell("job", job.id),
+            cell("model", names.model(job.model_root)),
+            cell("state", State(job.state.name())),
+            cell("attested stake", attested_share(job)),
+            cell("client", job.client),
+            cell("cost", job.cost),
+            cell("included", job.inclusion_height),
+            cell("ended", job.end_height),
+        ]
+    });
+    html! { section { (table("job-rows", rows, none_yet())) (next_page_link(list.after)) } }
+}
+
+/// The message in place of an empty list of jobs.
+pub(super) fn none_yet() -> Markup {
+    html! {
+        "No recent job: "
+        code {
+            "palisade job submit --model examples/digits/digits.onnx "
+            "--input examples/digits/samples/digit-00.npy"
+        }
+        " runs one."
+    }
+}
+
+/// The attested stake against the threshold; `None` before the job starts.
+pub(super) fn attested_share(job: &Job) -> Option<Meter> {
+    let value = Fraction::of(job.attested_stake.0, job.total_stake.0);
+    (!job.seats.is_empty()).then(|| Meter { value, threshold: Some(threshold(job)) })
+}
+
+/// Renders one job with its events.
+pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
+    html! {
+        (FullId(job.id).format())
+        (summary(job, names))
+        section {
+            h2 { "Timeline" }
+            p #support { (support(job)) }
+            div #timeline {
+                @if job.seats.is_empty() {
+                    p { "No validator was called." }
+                } @else {
+                    (timeline::show(job, events))
+                }
+            }
+        }
+        section { h2 { "Seats" } (seats(job, events)) }
+        div #dispute {
+            @if job.contested { section { h2 { "Dispute" } (answers(job)) } }
+        }
+        div.columns {
+            section #result { h2 { "Request and result" } (request_and_result(job)) }
+            section #escrow {
+                h2 { "Escrow" }
+                (fields(&[
+                    cell("payer", job.payer),
+                    cell("locked", job.locked),
+                    cell("paid", job.paid),
+                    cell("fee", job.fee),
+                    cell("burned", job.burned),
+                    cell("refunded", job.refunded),
+                    cell("cost", job.cost),
+                ]))
+            }
+        }
+        section {
+            h2 { "Events" }
+            (table("events", events.iter().map(|event| event_row(event, names)), "None."))
+        }
+    }
+}
+
+fn summary(job: &Job, names: &Names) -> Markup {
+    let progress = html! {
+        @if let Some(reason) = &job.reason { (reason) ", " }
+        "included at " (job.inclusion_height.format())
+        @if let Some(end) = job.end_height { ", ended at " (end.format()) }
+    };
+    let share = attested_share(job).map(|meter| meter.value.text());
+    let needed = html! { "needs more than " (threshold(job).text()) };
+    tiles(&[
+        tile("state", "State", State(job.state.name()), progress),
+        tile("model", "Model", names.model(job.model_root), "a name is its uploader's claim"),
+        tile("attested", "Attested stake", share, needed),
+        tile("cost", "Cost", job.cost, html! { "of " (job.locked.format()) " locked" }),
+    ])
+}
+
+fn request_and_result(job: &Job) -> Markup {
+    fields(&[
+        cell("client", job.client),
+        cell("input", Id(job.input)),
+        cell("outcome", job.answer.map(|answer| answer.outcome.name())),
+        cell("result root", job.answer.map(|answer| Id(answer.result_root))),
+        cell("output", job.answer.map(|answer| ByteLen(answer.output_bytes.into()))),
+        cell("fuel", job.answer.map(|answer| answer.fuel)),
+        cell("fuel limit", job.fuel_limit),
+    ])
+}
+
+/// How much stake has attested, and how much is needed.
+fn support(job: &Job) -> Markup {
+    let answer = if job.answer.is_some() { "final" } else { "leading" };
+    let needed = if job.contested { "half, because attestations differ" } else { "a third" };
+    let leading = tally(job).into_iter().map(|(_, support)| support).max();
+    html! {
+        @if !job.seats.is_empty() {
+            "Validators with " (job.attested_stake.format()) " of " (job.total_stake.format())
+            " have attested the " (answer) " answer. It needs more than " (needed) "."
+            @if leading.is_some_and(|support| support.validators == 1) {
+                " One validator alone needs more than two thirds."
+            }
+        }
+    }
+}
+
+fn seats(job: &Job, events: &[Event]) -> Markup {
+    let rows = job.seats.iter().map(|seat| {
+        let result = match seat.declined {
+            Some(reason) => reason.name().format(),
+            None => seat.answer.map(|answer| Id(answer.result_root)).format(),
+        };
+        [
+            cell("validator", validator_link(seat.validator, seat.moniker.as_deref())),
+            cell("stake", seat.stake),
+            cell("call", if seat.first_call { "first" } else { "later" }),
+            cell("called", seat.called_height),
+            cell("attested", seat.attested_height),
+            cell("deadline", seat.deadline.0),
+            cell("state", State(seat_state(seat, events))),
+            cell("result", result),
+            cell("paid", seat.paid),
+        ]
+    });
+    table("seat-rows", rows, "None.")
+}
+
+/// Renders a table with one row for each answer that was attested.
+fn answers(job: &Job) -> Markup {
+    let rows = tally(job).into_iter().map(|(answer, support)| {
+        let verdict = job.answer.map(|last| State(if last == answer { "final" } else { "wrong" }));
+        [
+            cell("verdict", verdict),
+            cell("seats", support.validators),
+            cell("stake", support.stake),
+            cell("outcome", answer.outcome.name()),
+            cell("result root", Id(answer.result_root)),
+            cell("fuel", answer.fuel),
+            cell("trace hash", Id(answer.trace_hash)),
+        ]
+    });
+    table("answers", rows, "All attestations were dropped.")
+}
+
+fn event_row(event: &Event, names: &Names) -> [Cell; 5] {
+    let (validator, amount, tx) = match event.fields {
+        EventFields::Staking(
+            StakingEvent::SlashHeld { validator, amount, .. }
+            | StakingEvent::SlashCancelled { validator, amount, .. }
+            | StakingEvent::Slashed { validator, amount, .. },
+        )
+        | EventFields::Escrow(EscrowEvent::Released { validator, amount, .. }) => {
+            (Some(validator), Some(amount), None)
+        }
+        EventFields::Escrow(
+            EscrowEvent::Locked { amount, .. } | EscrowEvent::Refunded { amount, .. },
+        ) => (None, Some(amount), None),
+        EventFields::Escrow(EscrowEvent::Burned { amount, tx, .. }) => (None, Some(amount), tx),
+        EventFields::Jobs(JobEvent::Queued { tx, .. }) => (None, None, Some(tx)),
+        EventFields::Execution(
+            ExecutionEvent::Attested { validator, tx, .. }
+            | ExecutionEvent::TraceRevealed { validator, tx, .. },
+        ) => (Some(validator), None, Some(tx)),
+        EventFields::Execution(
+            ExecutionEvent::Declined { validator, .. }
+            | ExecutionEvent::Missed { validator, .. }
+            | ExecutionEvent::Dropped { validator, .. },
+        ) => (Some(validator), None, None),
+        _ => (None, None, None),
+    };
+    [
+        cell("height", event.height),
+        cell("name", event.fields.name()),
+        cell("validator", validator.map(|id| names.validator(id))),
+        cell("amount", amount),
+        cell("transaction", tx),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use api::jobs::{JobListSchema, Seat, SeatState};
+    use protocol::job::DeclineReason;
+    use protocol::units::{Amount, Height};
+
+    use super::*;
+    use crate::pages::samples::{self, attested};
+
+    /// Nodes delete the blocks of old jobs, so the page must not claim that no job ever ran.
+    #[test]
+    fn an_empty_list_has_no_recent_job() {
+        let jobs = JobList { schema: JobListSchema, jobs: Vec::new(), after: None };
+        let page = list(&jobs, &Names::default());
+        assert!(page.0.contains("No recent job"), "{page:?}");
+    }
+
+    fn assert_shows(job: &Job, parts: &[&str]) {
+        let page = show(job, &[], &Names::new(&[], &[samples::model(0, "<i>")])).into_string();
+        for part in parts {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+    }
+
+    #[test]
+    fn seats_have_lanes_from_call_to_attestation() {
+        let paid = Seat { moniker: Some("<b>".to_owned()), paid: Amount(10_000), ..attested(1, 1) };
+        let declined = Seat {
+            first_call: false,
+            called_height: Height(13),
+            state: SeatState::Declined,
+            declined: Some(DeclineReason::FileMissing),
+            ..samples::seat(2)
+        };
+        let job = Job {
+            inclusion_height: Height(10),
+            height: Height(90),
+            end_height: Some(Height(19)),
+            answer: paid.answer,
+            attested_stake: Amount::pal(2),
+            total_stake: Amount::pal(4),
+            seats: vec![paid, declined],
+            ..samples::job()
+        };
+        let parts = [
+            "2 PAL of 4 PAL have attested the final answer. It needs more than a third.",
+            "One validator alone needs more than two thirds.",
+            "id=\"attested\">50 %<",
+            "<bdi>&lt;i&gt;</bdi> <code>00000000…<",
+            "class=\"runs\" x=\"0%\" width=\"40%\"",
+            "class=\"waits\" x=\"30%\" width=\"60%\"",
+            ">later<",
+            "file_missing",
+            "0.01 PAL",
+            "&lt;b&gt;",
+            "<div id=\"dispute\"></div>",
+        ];
+        assert_shows(&job, &parts);
+    }
+
+    #[test]
+    fn a_dispute_lists_each_answer_with_its_stake() {
+        let job = Job {
+            contested: true,
+            answer: Some(samples::answer(1)),
+            seats: vec![attested(1, 1), Seat { wrong: true, ..attested(2, 9) }, attested(3, 1)],
+            ..samples::job()
+        };
+        let parts = [
+            "more than half",
+            ">final</b></td><td class=\"n\">2</td><td class=\"n\">2 PAL<",
+            ">wrong</b></td><td class=\"n\">1</td><td class=\"n\">1 PAL<",
+            ">wrong</b></td><td><code class=\"id\" title=\"0909",
+        ];
+        assert_shows(&job, &parts);
+    }
+}

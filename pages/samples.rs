@@ -1,0 +1,200 @@
+//! Responses of the API for the tests of the pages, which replace the members that matter to them.
+
+use api::blocks::{Block, BlockSchema};
+use api::evidence::{Evidence, EvidenceKind};
+use api::jobs::{Answer, Job, JobSchema, JobState, Seat, SeatState};
+use api::models::{Model, ModelKind};
+use api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
+use api::validators::{Validator, ValidatorState, ValidatorStateDetail};
+use protocol::digest::{Address, BlockId, ChainId, Digest, EvidenceId, JobId, ValidatorId};
+use protocol::events::Availability;
+use protocol::job::Outcome;
+use protocol::keys::SecretKey;
+use protocol::units::{Amount, Fuel, Height, Round, TimeMs};
+use protocol::vrf::VrfSecretKey;
+
+pub(super) fn validator_id(number: u8) -> ValidatorId {
+    ValidatorId(Digest([number; 32]))
+}
+
+pub(super) fn validator(number: u8) -> Validator {
+    let key = SecretKey::from_bytes(&[number; 32]).unwrap().public();
+    Validator {
+        id: validator_id(number),
+        moniker: String::new(),
+        operator: key.address(),
+        state: ValidatorState::Active,
+        detail: ValidatorStateDetail::Active,
+        stake: Amount::ZERO,
+        active_stake: Amount::ZERO,
+        eligible_stake: Amount::ZERO,
+        self_bond: Amount::ZERO,
+        delegations: 1,
+        commission_bps: 0,
+        commission_increase: None,
+        earnings: api::validators::Earnings::default(),
+        missed_turns: 0,
+        jailed_for: None,
+        jailed_until: None,
+        availability: Availability::Available.into(),
+        held_slashes: Vec::new(),
+        misses: 0,
+        active_from: Height::ZERO,
+        open_seats: 0,
+        open_work: Fuel::ZERO,
+        peer_id: String::new(),
+        consensus_pk: key,
+        session_pk: key,
+        vrf_pk: VrfSecretKey::from_bytes(&[number; 32]).public(),
+        next_keys_from: None,
+        payout: Address([0; 20]),
+        rotations: 0,
+        last_vote: None,
+    }
+}
+
+/// Evidence against the validator with this number.
+pub(super) fn evidence(validator: u8) -> Evidence {
+    Evidence {
+        id: EvidenceId::ZERO,
+        kind: EvidenceKind::DoubleVote,
+        validator: validator_id(validator),
+        height: Height(2),
+        round: Some(Round::ZERO),
+        included_at: Height(3),
+        reporter: Address::default(),
+    }
+}
+
+pub(super) fn block(height: u64) -> Block {
+    Block {
+        schema: BlockSchema,
+        height: Height(height),
+        id: BlockId::ZERO,
+        parent: Digest::ZERO,
+        state_root: Digest::ZERO,
+        time_ms: TimeMs::ZERO,
+        builder: ValidatorId::ZERO,
+        round: Round::ZERO,
+        txs: Vec::new(),
+        signers: Vec::new(),
+    }
+}
+
+pub(super) fn job() -> Job {
+    Job {
+        schema: JobSchema,
+        id: JobId::ZERO,
+        height: Height::ZERO,
+        client: Address::default(),
+        payer: Address::default(),
+        state: JobState::Settled,
+        reason: None,
+        answer: None,
+        contested: false,
+        attested_stake: Amount::ZERO,
+        total_stake: Amount::ZERO,
+        engine: 2,
+        model_root: Digest::ZERO,
+        input: Digest::ZERO,
+        fuel_limit: Fuel::ZERO,
+        cost: None,
+        locked: Amount::ZERO,
+        paid: Amount::ZERO,
+        refunded: Amount::ZERO,
+        fee: Amount::ZERO,
+        burned: Amount::ZERO,
+        inclusion_height: Height::ZERO,
+        expiry: Height::ZERO,
+        end_height: None,
+        seats: Vec::new(),
+    }
+}
+
+pub(super) fn answer(number: u8) -> Answer {
+    Answer {
+        outcome: Outcome::Ok,
+        result_root: Digest([number; 32]),
+        output_bytes: 0,
+        fuel: Fuel::ZERO,
+        trace_hash: Digest::ZERO,
+    }
+}
+
+/// An open seat with 1 PAL of stake, called at height 10.
+pub(super) fn seat(validator: u8) -> Seat {
+    Seat {
+        validator: validator_id(validator),
+        moniker: None,
+        stake: Amount::pal(1),
+        first_call: true,
+        called_height: Height(10),
+        deadline: Height(60),
+        state: SeatState::Open,
+        attested_height: None,
+        answer: None,
+        wrong: false,
+        declined: None,
+        paid: Amount::ZERO,
+    }
+}
+
+/// A [`seat`] that has attested the [`answer`] with this number at height 14.
+pub(super) fn attested(validator: u8, number: u8) -> Seat {
+    Seat {
+        state: SeatState::Attested,
+        attested_height: Some(Height(14)),
+        answer: Some(answer(number)),
+        ..seat(validator)
+    }
+}
+
+pub(super) fn model(number: u8, name: &str) -> Model {
+    Model {
+        root: Digest([number; 32]),
+        name: name.to_owned(),
+        kind: ModelKind::Onnx,
+        licence: String::new(),
+        size: 0,
+        sha256: Digest::ZERO,
+    }
+}
+
+/// The status of a node. `checks` are names, each with whether that check passes.
+pub(super) fn status(moniker: &str, checks: &[(&str, bool)]) -> Status {
+    let check = |&(name, ok): &(&str, bool)| Check {
+        check: name.to_owned(),
+        scope: CheckScope::Votes,
+        ok,
+        code: None,
+        detail: String::new(),
+        fix: None,
+    };
+    Status {
+        schema: StatusSchema,
+        height: Height::ZERO,
+        block_id: BlockId::ZERO,
+        state_root: Digest::ZERO,
+        chain_id: ChainId::ZERO,
+        chain_name: String::new(),
+        moniker: moniker.to_owned(),
+        validator: None,
+        standing: None,
+        peer_id: String::new(),
+        signing: false,
+        sync: SyncStatus::Synced { height: Height::ZERO, lag: 0 },
+        can_earn: false,
+        votes: false,
+        seats: false,
+        reason: None,
+        checks: checks.iter().map(check).collect(),
+        sandbox: SandboxStatus { tier: String::new(), open: true },
+        byzantine: None,
+        quiet: false,
+        drained: false,
+        output_retention_seconds: 0,
+        governance: api::status::GovernanceStatus::default(),
+        plain_off_loopback: false,
+        version: String::new(),
+    }
+}

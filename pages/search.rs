@@ -1,0 +1,34 @@
+//! Explorer page for the results of a search.
+
+use api::search::SearchResult;
+use maud::{Markup, html};
+use protocol::digest::ValidatorId;
+
+use super::format::Text;
+use super::names::Names;
+use super::table::{cell, table};
+
+/// Returns the explorer path for a search result, which is its API path without `/v1`.
+pub(crate) fn page_of(result: &SearchResult) -> &str {
+    result.path.trim_start_matches("/v1")
+}
+
+/// Renders the matches for `query`, or a usage hint if `query` is empty.
+pub(crate) fn results(query: &str, found: &[SearchResult], names: &Names) -> Markup {
+    let rows = found.iter().map(|result| {
+        let link = match ValidatorId::from_text(&result.id) {
+            Ok(id) => names.validator(id),
+            // The matches of a prefix begin alike, so they are not shortened.
+            Err(_) => html! { a href=(page_of(result)) { code { (result.id) } } },
+        };
+        [cell("kind", Text(result.kind)), cell("id", link)]
+    });
+    html! {
+        @if query.is_empty() {
+            p { "Search for a height, an id or its first eight digits, an address, or a moniker." }
+        } @else {
+            p { "Results for " b { (query) } }
+            section { (table("results", rows, "No matching id or name.")) }
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Explorer pages for the list of validators, and for one validator with its recent signatures,
+//! earnings, delegators, slashes and evidence.
+
+use std::cmp::Reverse;
+
+use api::amount::format_rate;
+use api::delegations::DelegationList;
+use api::evidence::{Evidence, Slash};
+use api::validators::{Validator, ValidatorDetails};
+use maud::{Markup, html};
+use protocol::units::Amount;
+
+use super::chart::{Meter, legend, signatures};
+use super::earnings;
+use super::evidence::{evidence_table, slash_table};
+use super::format::{Format as _, FullId, Id, State, Text};
+use super::names::{Names, validator_link};
+use super::scale::Fraction;
+use super::table::{cell, fields, next_page_link, table, tile, tiles};
+
+/// Number of validators in the chart of earnings.
+const EARNERS_MAX: usize = 20;
+
+/// Renders all validators, largest stake first. `misses` counts missed deadlines in recent jobs,
+/// not missed blocks.
+pub(crate) fn list(validators: &[Validator]) -> Markup {
+    let mut sorted: Vec<&Validator> = validators.iter().collect();
+    sorted.sort_by_key(|validator| Reverse(validator.stake));
+    let active = validators.iter().map(|validator| validator.active_stake);
+    let active = active.fold(Amount::ZERO, Amount::saturating_add);
+    let rows = sorted.into_iter().map(|validator| {
+        let held = validator.held_slashes.iter().map(|slash| slash.amount);
+        let share = Fraction::of(validator.active_stake.0, active.0);
+        [
+            cell("validator", validator_link(validator.id, Some(&validator.moniker))),
+            cell("state", state(validator)),
+            cell("stake", validator.stake),
+            cell("share of active stake", Meter { value: share, threshold: None }),
+            cell("commission", format_rate(validator.commission_bps)),
+            cell("availability", State(validator.availability.state.name())),
+            cell("open seats", validator.open_seats),
+            cell("misses", validator.misses),
+            cell("held slash", held.reduce(Amount::saturating_add)),
+        ]
+    });
+    html! {
+        section { (table("validator-rows", rows, "None.")) }
+        section { h2 { "Earnings per validator" } (earnings::chart(validators, EARNERS_MAX)) }
+    }
+}
+
+fn state(validator: &Validator) -> Markup {
+    html! {
+        (State(validator.state.name()).format())
+        @if let Some(height) = validator.jailed_until { " " small { "until " (height.0) } }
+    }
+}
+
+/// Renders the delegations to a validator, or those of an account.
+pub(crate) fn delegations(list: &DelegationList, names: &Names) -> Markup {
+    let rows = list.delegations.iter().map(|row| {
+        let unbonding = row.unbonding.iter().map(|entry| entry.amount);
+        [
+            cell("delegator", row.delegator),
+            cell("validator", names.validator(row.validator)),
+            cell("stake", row.stake),
+            cell("rewards", row.rewards),
+            cell("unbonding", unbonding.reduce(Amount::saturating_add)),
+        ]
+    });
+    html! {
+        section {
+            h2 { "Delegations" }
+            (table("delegation-rows", rows, "None."))
+            (next_page_link(list.after))
+        }
+    }
+}
+
+/// Renders one validator. `is_signed` says for each recent block, oldest first, whether the
+/// validator signed it. `evidence` and `slashes` cover all validators and are filtered here.
+pub(crate) fn show(
+    details: &ValidatorDetails,
+    delegators: &DelegationList,
+    is_signed: &[bool],
+    evidence: &[Evidence],
+    slashes: &[Slash],
+) -> Markup {
+    let validator = &details.validator;
+    let names = Names::new(std::slice::from_ref(validator), &[]);
+    let unbonding = details.unbonding.iter();
+    let unbonding =
+        unbonding.map(|row| [cell("amount", row.amount), cell("matures", row.matures.0)]);
+    let held = validator.held_slashes.iter().map(|slash| {
+        [
+            cell("offence", Text(slash.offence)),
+            cell("job", slash.job),
+            cell("amount", slash.amount),
+            cell("held until", slash.until.0),
+        ]
+    });
+    let slashes = slashes.iter().filter(|slash| slash.validator == validator.id);
+    let evidence = evidence.iter().filter(|evidence| evidence.validator == validator.id);
+    html! {
+        (FullId(validator.id.to_text()).format())
+        (summary(validator))
+        section #uptime { h2 { "Signatures" } (uptime(is_signed)) }
+        (properties(validator))
+        (delegations(delegators, &names))
+        div.columns {
+            section { h2 { "Unbonding by the operator" } (table("unbonding", unbonding, "Nothing.")) }
+            section { h2 { "Held slashes" } (table("held-slashes", held, "None.")) }
+        }
+        section { h2 { "Slashes" } (slash_table(slashes, &names)) }
+        section { h2 { "Evidence" } (evidence_table(evidence, &names)) }
+    }
+}
+
+fn summary(validator: &Validator) -> Markup {
+    let active = html! { (validator.active_stake.format()) " of it is active" };
+    let next_commission = html! {
+        @if let Some(next) = &validator.commission_increase {
+            (format_rate(next.rate_bps)) " from " (next.from.format())
+        } @else {
+            "of the rewards of blocks"
+        }
+    };
+    let earned = earnings::total(&validator.earnings);
+    tiles(&[
+        tile("state", "State", state(validator), ""),
+        tile("stake", "Stake", validator.stake, active),
+        tile("earned", "Earned", earned, "for its operator and its delegators"),
+        tile("commission", "Commission", format_rate(validator.commission_bps), next_commission),
+    ])
+}
+
+fn uptime(is_signed: &[bool]) -> Markup {
+    let signed = is_signed.iter().filter(|is_signed| **is_signed).count();
+    html! {
+        p { "Signed " (signed) " of the last " (is_signed.len()) " blocks." }
+        (legend(&[("signed", "signed"), ("missing", "missing")]))
+        (signatures(is_signed))
+        p.axis-ends { span { (is_signed.len()) " blocks ago" } " " span { "now" } }
+    }
+}
+
+fn properties(validator: &Validator) -> Markup {
+    html! {
+        div.columns #properties {
+            section {
+                h2 { "Earnings and stake" }
+                (fields(&[
+                    cell("earned in seats", validator.earnings.seats),
+                    cell("earned as commission", validator.earnings.commission),
+                    cell("earned for all stake", validator.earnings.shared),
+                    cell("operator's stake", validator.self_bond),
+                    cell("delegations", validator.delegations),
+                ]))
+            }
+            section {
+                h2 { "Work" }
+                (fields(&[
+                    cell("availability", State(validator.availability.state.name())),
+                    cell("suspended until", validator.availability.until.map(|height| height.0)),
+                    cell("open seats", validator.open_seats),
+                    cell("open work in fuel", validator.open_work),
+                    cell("missed seats", validator.misses),
+                    cell("missed turns", validator.missed_turns),
+                ]))
+            }
+            section {
+                h2 { "Identity" }
+                (fields(&[
+                    cell("moniker", &validator.moniker),
+                    cell("operator", validator.operator),
+                    cell("peer id", Id(&validator.peer_id)),
+                    cell("consensus key", Id(validator.consensus_pk)),
+                    cell("session key", Id(validator.session_pk)),
+                ]))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::validators::{HeldSlash, ValidatorDetailsSchema};
+    use protocol::digest::JobId;
+    use protocol::events::Availability;
+    use protocol::units::Height;
+
+    use super::*;
+    use crate::pages::samples;
+
+    const NO_DELEGATIONS: DelegationList = DelegationList {
+        schema: api::delegations::DelegationListSchema,
+        delegations: Vec::new(),
+        after: None,
+    };
+
+    #[test]
+    fn availability_and_held_slashes_are_shown() {
+        let slash = HeldSlash {
+            offence: api::evidence::Offence::WrongResult,
+            job: Some(JobId::ZERO),
+            amount: Amount::pal(5),
+            until: Height(700),
+        };
+        let validator = Validator {
+            availability: Availability::Suspended { until: Height(90) }.into(),
+            held_slashes: vec![slash],
+            ..samples::validator(1)
+        };
+        let page = list(std::slice::from_ref(&validator)).into_string();
+        assert!(page.contains(">suspended<") && page.contains(">5 PAL<"), "{page}");
+        let details =
+            ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
+        let page = show(&details, &NO_DELEGATIONS, &[], &[], &[]).into_string();
+        for part in [">suspended<", ">90<", "/jobs/0000", ">5 PAL<", ">700<"] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+    }
+
+    /// Goal: a moniker cannot change anything else on the page.
+    #[test]
+    fn hostile_monikers_are_text() {
+        let row = |id, stake| Validator {
+            moniker: "<img src=x onerror=alert(1)>".to_owned(),
+            stake: Amount(stake),
+            ..samples::validator(id)
+        };
+        let [a, b] =
+            [1, 2].map(|id| format!("/validators/{}", samples::validator_id(id).to_text()));
+        let page = list(&[row(1, 5), row(2, 30)]).into_string();
+        let escaped = "&lt;img src=x onerror=alert(1)&gt;";
+        // Each validator is in the table and in the chart of earnings.
+        assert_eq!((page.matches(escaped).count(), page.contains("<img")), (4, false));
+        assert!(page.find(&b).unwrap() < page.find(&a).unwrap(), "{page}");
+
+        let details = ValidatorDetails {
+            schema: ValidatorDetailsSchema,
+            validator: row(1, 5),
+            unbonding: Vec::new(),
+        };
+        let evidence = [1, 2].map(samples::evidence);
+        let page =
+            show(&details, &NO_DELEGATIONS, &[true, false, true], &evidence, &[]).into_string();
+        assert!(page.contains("Signed 2 of the last 3") && page.contains(escaped), "{page}");
+        assert!(page.contains(&a) && !page.contains(&b), "{page}");
+    }
+}
