@@ -18,6 +18,8 @@ use super::{Instructions, Matrix, Windows, vectorised};
 
 /// Steps (indices of the inner dimension) per block, chosen so that a block stays in the L1 and L2 caches.
 const STEPS_PER_BLOCK: usize = 256;
+/// The same for a right operand that is already packed. Each further block reads the output again.
+const PACKED_STEPS_PER_BLOCK: usize = 384;
 /// Maximum number of strips in a block; they are read again for every group of panels.
 const STRIPS_PER_BLOCK: usize = 100;
 
@@ -103,7 +105,8 @@ impl<C: Columns> Product<'_, C> {
     fn write_part(&self, mut part: Part<'_>, instructions: Instructions) {
         let panels = part.rows.first().map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
         let strips = part.rows.len().div_ceil(STRIP_HEIGHT);
-        let block_steps = self.left.steps.min(STEPS_PER_BLOCK);
+        let steps_max = if C::IS_PACKED { PACKED_STEPS_PER_BLOCK } else { STEPS_PER_BLOCK };
+        let block_steps = self.left.steps.min(steps_max);
         let group_size = panels.clamp(1, PACKED_PANELS_MAX);
         // `Columns::panels` needs one spare row per panel.
         let scratch_rows = group_size * (block_steps + 1);
@@ -112,8 +115,8 @@ impl<C: Columns> Product<'_, C> {
         // nearly equal size.
         let block_strips = strips.div_ceil(strips.div_ceil(STRIPS_PER_BLOCK).max(1)).max(1);
         // Without steps, one empty block still has to write the zeros and the bias.
-        for start in (0..self.left.steps.max(1)).step_by(STEPS_PER_BLOCK) {
-            let steps = start..self.left.steps.min(start + STEPS_PER_BLOCK);
+        for start in (0..self.left.steps.max(1)).step_by(steps_max) {
+            let steps = start..self.left.steps.min(start + steps_max);
             let blocks = part.rows.chunks_mut(block_strips * STRIP_HEIGHT);
             for (at, rows) in blocks.enumerate() {
                 let strip = part.first_strip + at * block_strips;
