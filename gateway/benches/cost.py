@@ -26,7 +26,7 @@ sys.path += [str(HERE.parent / "tests/suite"), str(HERE.parents[1] / "testnet/su
 import local_net
 from harness import DIGITS, MINILM, Gateway, Palisade
 
-JOBS, SENTENCES, ROUNDS = 100, 1000, 3
+JOBS, SENTENCES, ROUNDS = 100, 1000, 5
 WORDS = "a validator runs the model in its sandbox and signs what comes out before any client pays for that answer".split()
 
 

@@ -14,9 +14,10 @@ use crate::text::TextCodec;
 
 /// The most texts of a request, as at OpenAI.
 const TEXTS_MAX: usize = 2048;
-/// The most tokens of a job with several texts, and the most of them that are padding.
-const JOB_TOKENS_MAX: usize = 2048;
-const PADDING_MAX: usize = 256;
+/// The most tokens of a job with several texts, and the most of them that are padding. Larger jobs
+/// would save base fees, but their activations leave the processor's caches.
+const JOB_TOKENS_MAX: usize = 1024;
+const PADDING_MAX: usize = 64;
 
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -155,7 +156,7 @@ mod tests {
         let batches = split(&[500, 3, 499, 4, 3000], |_, _| true).unwrap();
         assert_eq!(batches, [vec![1, 3], vec![2, 0], vec![4]]);
         let sizes = |batches: Vec<Vec<usize>>| batches.iter().map(Vec::len).collect::<Vec<_>>();
-        assert_eq!(sizes(split(&[16; 300], |_, _| true).unwrap()), [128, 128, 44]);
+        assert_eq!(sizes(split(&[16; 300], |_, _| true).unwrap()), [64, 64, 64, 64, 44]);
         assert_eq!(sizes(split(&[16; 5], |rows, _| rows <= 2).unwrap()), [2, 2, 1]);
         let refused = split(&[3, 9], |_, length| length < 9).unwrap_err();
         assert_eq!(refused.param.unwrap(), "input[1]");

@@ -64,7 +64,8 @@ def test_the_first_token_can_be_the_embedding(palisade, gateway):
 
 
 def test_the_bits_of_a_row_do_not_depend_on_its_batch(gateway):
-    texts = ["word " * count for count in (1, 7, 15, 30, 62)]
+    texts = ["word " * count for count in (1, 7, 15, 20)]
+    assert len({one.job for one in gateway.openai.embeddings.create(model=MINILM, input=texts).data}) == 1
     assert embed(gateway, texts).tobytes() == b"".join(embed(gateway, [text]).tobytes() for text in texts)
 
 
