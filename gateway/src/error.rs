@@ -45,15 +45,27 @@ impl Refusal {
     pub(crate) fn is_temporary(&self) -> bool {
         self.status == 429 || self.status >= 500
     }
+
+    /// Whether another node may answer differently, and has not been waited for yet.
+    pub(crate) fn is_word_of_one_node(&self) -> bool {
+        let waits = [ErrorCode::ApiUnreachable, ErrorCode::JobInDoubt, ErrorCode::TxInDoubt];
+        let is_of_node =
+            matches!(self.status, 502 | 503) || self.code == ErrorCode::AuthRole.as_str();
+        is_of_node && waits.iter().all(|code| code.as_str() != self.code)
+    }
 }
 
 impl From<Problem> for Refusal {
     fn from(problem: Problem) -> Self {
         let status = match problem.code {
             ErrorCode::InputRefused | ErrorCode::OutputRefused | ErrorCode::ModelRefused => 400,
-            ErrorCode::TxInsufficientBalance => 402,
+            ErrorCode::TxInsufficientBalance | ErrorCode::AuthRole => 402,
             ErrorCode::JobNotPaid => 422,
             ErrorCode::Internal | ErrorCode::StorageFailed | ErrorCode::StorageDenied => 500,
+            // The SDK's own requests are well-formed, so the node or its answer is at fault.
+            ErrorCode::ApiBadRequest => {
+                return Self::new(502, problem.code.as_str(), problem.detail);
+            }
             _ if problem.exit_code == Exit::CheckFailed.code() => 502,
             _ => 503,
         };

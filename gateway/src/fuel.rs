@@ -12,6 +12,7 @@ use api::{ErrorCode, Problem, refuse};
 use models::Task;
 use palisade_sdk::{Input, Model, Result, Sampling};
 use protocol::params::Params;
+use protocol::result::decode_blob;
 use protocol::units::Fuel;
 use runner::{RunnerResult, Trial};
 
@@ -66,11 +67,17 @@ impl Meter {
         self.depends_on_values.store(true, Ordering::Relaxed);
     }
 
-    /// The fuel of a run, and the bytes of its outputs.
+    /// The fuel of a run, and the length of the last axis of its first output.
     fn run(&self, input: &Input, outputs: &[String], params: &Params) -> Result<(Fuel, u64)> {
         let report = self.trial.run(&input.manifest, &input.bundle, outputs, params);
         match report.result {
-            RunnerResult::Completed { fuel, blob } => Ok((fuel, blob.len() as u64)),
+            RunnerResult::Completed { fuel, blob } => {
+                let outputs = decode_blob(&blob).unwrap_or_default();
+                Ok((
+                    fuel,
+                    outputs.first().and_then(|first| first.dims.last().copied()).unwrap_or(0),
+                ))
+            }
             RunnerResult::Failed { outcome, .. } => {
                 refuse!(ErrorCode::InputRefused, "{}: {}", outcome.name(), report.remark)
             }
@@ -106,8 +113,8 @@ pub(crate) struct TextFuel {
     row: Quadratic,
     /// Of a further generated token, by the tokens before it.
     token: Quadratic,
-    /// At least the bytes of the output for one text.
-    pub(crate) row_bytes: u64,
+    /// The length of an embedding.
+    pub(crate) dimensions: u64,
 }
 
 impl TextFuel {
@@ -115,15 +122,15 @@ impl TextFuel {
         let unit = (codec.card.tokens_max / 5).clamp(1, 32);
         let lengths = [unit, 2 * unit, 4 * unit];
         let run = |input: Result<Input>| {
-            let (fuel, bytes) = meter.run(&input?, &[], params)?;
-            Ok::<_, Problem>((fuel.0 as f64, bytes))
+            let (fuel, length) = meter.run(&input?, &[], params)?;
+            Ok::<_, Problem>((fuel.0 as f64, length))
         };
         let fit =
             |fuel: [f64; 3]| Quadratic::through([0, 1, 2].map(|at| (lengths[at].into(), fuel[at])));
         let ids = |length: u32| vec![0; length as usize];
         if let Task::Embedding { .. } = codec.card.task {
             let embed = |rows, length| run(codec.embedding_input(&vec![ids(length); rows]));
-            let (single, row_bytes) = embed(1, unit)?;
+            let (single, dimensions) = embed(1, unit)?;
             let pairs = [embed(2, lengths[0])?.0, embed(2, lengths[1])?.0, embed(2, lengths[2])?.0];
             let shared = (2.0 * pairs[0] - embed(4, unit)?.0).max(0.0);
             let row = fit(pairs.map(|fuel| (fuel - shared) / 2.0));
@@ -131,7 +138,7 @@ impl TextFuel {
                 fixed: single.max(shared),
                 row,
                 token: Quadratic([0.0; 3]),
-                row_bytes,
+                dimensions,
             });
         }
         // A `top_p` below 1 costs more.
@@ -144,7 +151,7 @@ impl TextFuel {
         let early = generate(lengths[0], 2)? - first[0];
         let slope = (generate(lengths[2], 2)? - first[2] - early).max(0.0) / f64::from(3 * unit);
         let token = Quadratic([early - slope * f64::from(unit), slope, 0.0]);
-        Ok(Self { fixed: first[0], row: fit(first), token, row_bytes: 0 })
+        Ok(Self { fixed: first[0], row: fit(first), token, dimensions: 0 })
     }
 
     /// The limit for `rows` texts that are padded to `length` tokens.

@@ -105,7 +105,11 @@ impl Payer {
         limits: Limits,
         metrics: Metrics,
     ) -> Result<Self, Problem> {
-        let dir = state.join(format!("{:.16}-{}", client.genesis().chain_id, wallet.address()));
+        let dir = state.join(format!(
+            "{:.16}-{}",
+            client.genesis().chain_id.to_string(),
+            wallet.address()
+        ));
         let [spending, requests, proofs] =
             ["spending", "requests", "proofs"].map(|sub| dir.join(sub));
         [&spending, &requests, &proofs].into_iter().try_for_each(|dir| private_dir(dir))?;
@@ -138,11 +142,39 @@ impl Payer {
     }
 
     pub(crate) fn params(&self) -> Result<Params> {
-        Ok(self.client.params()?)
+        self.on_any_node(|| self.client.params().map_err(|problem| self.explain(problem)))
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        self.client.transport().each_node().any(|node| node.check_ready().is_ok())
+        let chain = self.client.genesis().chain_id;
+        let mut nodes = self.client.transport().each_node();
+        nodes.any(|node| node.check_ready().is_ok_and(|status| status.chain_id == chain))
+    }
+
+    /// Repeats a step at the other nodes if one refuses it, because that may be a lie. A wait that has
+    /// timed out has asked them all already.
+    fn on_any_node<T>(&self, mut step: impl FnMut() -> Result<T>) -> Result<T> {
+        let transport = self.client.transport();
+        for node in transport.each_node().take(transport.each_node().count() - 1) {
+            match step() {
+                Err(refusal) if refusal.is_word_of_one_node() => node.leave(),
+                result => return result,
+            }
+        }
+        step()
+    }
+
+    /// Adds what the gateway's owner can do about an error of the SDK.
+    fn explain(&self, problem: Problem) -> Refusal {
+        let advice = match problem.code {
+            // Nodes take uploads only from accounts with a balance.
+            ErrorCode::AuthRole | ErrorCode::TxInsufficientBalance => {
+                format!("; the gateway's account {} needs more PAL", self.account())
+            }
+            ErrorCode::ChainOther => "; after a new testnet, start the gateway again".to_owned(),
+            _ => String::new(),
+        };
+        Problem { detail: problem.detail.clone() + &advice, ..problem }.into()
     }
 
     pub(crate) fn update_metrics(&self) {
@@ -192,7 +224,8 @@ impl Payer {
             let mut order = JobOrder::new(&served.model, &job.input, job.fuel_limit);
             order.outputs = &job.outputs;
             if record.earlier(part).is_none() {
-                let price = self.client.price(&order)?;
+                let ask = || self.client.price(&order).map_err(|problem| self.explain(problem));
+                let price = self.on_any_node(ask)?;
                 let names: usize = job.outputs.iter().map(|name| name.len() + 8).sum();
                 total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
                 order.max_price = Some(price);
@@ -257,14 +290,16 @@ impl Run<'_> {
             }
         }
         let _place = futures::executor::block_on(payer.places.acquire());
-        let proven = self.pay(part, order).and_then(|receipt| self.keep(&receipt, order, text));
+        let paid = payer.on_any_node(|| self.pay(part, order));
+        let proven = paid.and_then(|(receipt, cost)| self.keep(&receipt, cost, order, text));
         proven.map_err(|refusal| Refusal {
             job: record.earlier(part).map(|last| last.job),
             ..refusal
         })
     }
 
-    fn pay(&self, part: usize, order: &JobOrder<'_>) -> Result<VerifiedReceipt> {
+    /// The receipt of a job, and its cost with the fee of its transaction.
+    fn pay(&self, part: usize, order: &JobOrder<'_>) -> Result<(VerifiedReceipt, Amount)> {
         let Self { payer, record, reservation, .. } = self;
         let (earlier, mut over_limit) = (record.earlier(part), None);
         let on_signed = |job: SignedJob<'_>| {
@@ -278,19 +313,22 @@ impl Run<'_> {
         };
         let earlier = earlier.as_ref().map(|earlier| &earlier.tx.0[..]);
         let receipt = payer.client.run_recorded(&payer.wallet, order, earlier, on_signed);
-        let receipt = receipt.map_err(|problem| over_limit.unwrap_or_else(|| problem.into()))?;
+        let receipt =
+            receipt.map_err(|problem| over_limit.unwrap_or_else(|| payer.explain(problem)))?;
+        let mut cost = receipt.cost();
         if let Some(signed) = record.earlier(part) {
-            let cost = receipt.cost().saturating_add(Amount(signed.fee));
+            cost = cost.saturating_add(Amount(signed.fee));
             payer.spending.settle(signed.nonce, cost);
-            tracing::info!(job = %receipt.job(), cost = format_pal(cost.0), "verified");
         }
-        Ok(receipt)
+        tracing::info!(job = %receipt.job(), cost_with_fee = format_pal(cost.0), "verified");
+        Ok((receipt, cost))
     }
 
     /// Fetches the outputs that a receipt proves, and stores the proof.
     fn keep(
         &self,
         receipt: &VerifiedReceipt,
+        cost: Amount,
         order: &JobOrder<'_>,
         text: Option<&Text>,
     ) -> Result<Proven> {
@@ -299,7 +337,7 @@ impl Run<'_> {
             served.meter.distrust_shapes();
             let state = receipt.record().phase.name();
             let outcome = receipt.answer().map_or(state, |answer| answer.outcome.name());
-            let cost = format_pal(receipt.cost().0);
+            let cost = format_pal(cost.0);
             let text =
                 format!("the job has ended as {outcome}, for {cost}: palisade job explain {id}");
             return Err(Refusal::new(422, "job_failed", text));

@@ -57,6 +57,8 @@ impl Route {
             "/v2" => Self::ServerMetadata,
             "/v2/health/live" => Self::Live,
             "/v2/health/ready" => Self::Ready,
+            // Triton's own extensions.
+            _ if ["/config", "/stats"].iter().any(|end| path.ends_with(end)) => return None,
             _ => (after("/v1/models/").map(Self::Model))
                 .or_else(|| after("/v1/receipts/").map(Self::Receipt))
                 .or_else(|| after("/v1/proofs/").map(Self::Proof))

@@ -212,7 +212,7 @@ fn rerun(context: &Context, chain: &Chain, model: &Model, proven: &VerifiedProof
 
 /// Says which model gave which answer.
 fn describe(proven: &VerifiedProof, text: Option<&Text>, names: &[String]) -> Vec<String> {
-    let root = proven.model.root();
+    let root = proven.model.root().to_string();
     let model = match names.first() {
         Some(name) => format!("your model {name} ({root:.12})"),
         None => format!("model {root:.12}, which its author calls {:?},", proven.model.name),

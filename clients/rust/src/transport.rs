@@ -210,7 +210,7 @@ impl Transport {
     }
 
     /// Fails over to the next known node, unless this one has been left already.
-    pub(crate) fn leave(&self) {
+    pub fn leave(&self) {
         self.nodes.leave(self.position());
     }
 

@@ -1,7 +1,8 @@
 //! `POST /v1/embeddings`. Texts of similar length share a job.
 
-use models::Task;
+use models::{Task, ports};
 use palisade_sdk::{Base64, Prompt};
+use protocol::result::blob_len;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -34,16 +35,24 @@ pub(crate) fn embeddings(gateway: &Gateway, request: &Request) -> Result<Respons
     let texts = read_texts(fields.required("input")?)?;
     let encoding: Encoding = fields.optional("encoding_format")?.unwrap_or_default();
     fields.optional::<String>("user")?;
+    let dimensions: Option<u64> = fields.optional("dimensions")?;
     fields.finish()?;
 
     let served = gateway.catalog.get(&name)?;
     let text =
         served.text.as_ref().filter(|(codec, _)| matches!(codec.card.task, Task::Embedding { .. }));
     let (codec, fuel) = text.ok_or_else(|| Refusal::invalid("model", "is no embedding model"))?;
+    if dimensions.is_some_and(|wanted| wanted != fuel.dimensions) {
+        return Err(Refusal::unsupported(
+            "dimensions",
+            format!("the model has {}", fuel.dimensions),
+        ));
+    }
     let (lengths, params) = (count_tokens(codec, &texts)?, gateway.payer.params()?);
     let batches = split(&lengths, |rows, length| {
         fuel.of_embedding(rows, length) <= params.job_fuel_max
-            && rows as u64 * fuel.row_bytes <= params.output_bytes_max
+            && blob_len([(ports::EMBEDDING, 2, 4 * fuel.dimensions * rows as u64)])
+                <= params.output_bytes_max
     })?;
     let proven = gateway.payer.run(&request.key, &served, |salt| {
         let job = |(part, rows): (usize, &Vec<usize>)| {

@@ -44,6 +44,7 @@ pub(crate) fn chat(gateway: &Gateway, request: &Request) -> Result<Response> {
     }
     fields.allow("logprobs", &json!(false));
     fields.allow("response_format", &json!({ "type": "text" }));
+    fields.allow("metadata", &json!({}));
     fields.allow("store", &json!(false));
     fields.allow("tools", &json!([]));
     fields.allow("tool_choice", &json!("none"));
@@ -94,6 +95,9 @@ fn read_settings(mut fields: Fields) -> Result<Settings> {
     };
     let (temperature, top_p) = (number("temperature", 2.0)?, number("top_p", 1.0)?);
     let limits = [fields.optional::<u32>("max_tokens")?, fields.optional("max_completion_tokens")?];
+    if matches!(limits, [Some(one), Some(other)] if one != other) {
+        return Err(Refusal::invalid("max_tokens", "differs from max_completion_tokens"));
+    }
     let stop = texts_of(fields.optional("stop")?.unwrap_or(json!([])))
         .filter(|stop| stop.len() <= STOPS_MAX && !stop.iter().any(String::is_empty))
         .ok_or_else(|| {
@@ -102,7 +106,7 @@ fn read_settings(mut fields: Fields) -> Result<Settings> {
     let mut stream = fields.object("stream_options")?;
     let settings = Settings {
         model: fields.required("model")?,
-        max_tokens: limits.into_iter().flatten().min(),
+        max_tokens: limits[0].or(limits[1]),
         temperature,
         top_p,
         seed: fields.optional("seed")?,

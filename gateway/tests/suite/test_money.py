@@ -5,6 +5,7 @@ and its only node lies.
 """
 
 import base64
+import hashlib
 import json
 import ssl
 import subprocess
@@ -161,6 +162,40 @@ def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
     node.lie = truth
     assert len(jobs_of([deceived.classify("same")])) == 1
     assert account(node_url, deceived.account)[0] == before + 1
+
+
+@pytest.mark.parametrize("path", ["/v1/chain/params", "/v1/jobs/estimate", "/v1/blobs/manifests"])
+def test_a_node_that_refuses_is_passed_over(start, node, node_url, path):
+    refused = []
+
+    def refuse(request, honest):
+        if request.path.split("?")[0] != path:
+            return honest()
+        refused.append(request)
+        return problem(403, "auth.role")
+
+    node.lie = refuse
+    assert len(jobs_of([start("--api", f"{node.url},{node_url}").classify()])) == 1 and refused
+
+
+def test_an_empty_wallet_is_named(palisade, start, tmp_path):
+    password = tmp_path / "password"
+    password.write_text("a long password")
+    password.chmod(0o600)
+    (genesis,) = palisade.folder.glob("*/*/genesis.toml")
+    home = ["--home", tmp_path / "home", "--password-file", password]
+    palisade.json(*home, "init", "--chain", genesis, "--genesis-hash", hashlib.sha256(genesis.read_bytes()).hexdigest(), "--role", "client")
+    palisade.json(*home, "keys", "new", "--role", "wallet")
+    gateway = start("--wallet", *tmp_path.glob("home/keys/wallet-*.json"), "--password-file", password)
+    for refused in gateway.classify("same"), gateway.classify("same"):
+        assert refused.status_code == 402 and f"{gateway.account} needs more PAL" in refused.json()["error"]
+
+
+def test_a_node_of_another_chain_does_not_make_the_gateway_ready(start, node):
+    gateway = start("--api", node.url)
+    assert gateway.http.get("/v2/health/ready").status_code == 200
+    node.lie = edit("/v1/status", lambda body: (200, json.dumps(json.loads(body) | {"chain_id": "0" * 64}).encode()))
+    assert gateway.http.get("/v2/health/ready").status_code == 503
 
 
 def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, smollm):

@@ -114,7 +114,7 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
         file: store.file_of(&root).display().to_string(),
     };
     output.document(&document, || {
-        let tokens = document.tokens_max.map(|max| format!(", up to {max} tokens"));
+        let tokens = document.tokens_max.map(|max| format!(", a context of {max} tokens"));
         let (task, size, tokens) = (document.task, document.size, tokens.unwrap_or_default());
         format!("{root}  {name}\n{task} model, {size} bytes{tokens}\nnext: palisade-gateway")
     });
