@@ -5,7 +5,6 @@ and its only node lies.
 """
 
 import base64
-import hashlib
 import json
 import ssl
 import subprocess
@@ -184,7 +183,7 @@ def test_an_empty_wallet_is_named(palisade, start, tmp_path):
     password.chmod(0o600)
     (genesis,) = palisade.folder.glob("*/*/genesis.toml")
     home = ["--home", tmp_path / "home", "--password-file", password]
-    palisade.json(*home, "init", "--chain", genesis, "--genesis-hash", hashlib.sha256(genesis.read_bytes()).hexdigest(), "--role", "client")
+    palisade.json(*home, "init", "--chain", genesis, "--genesis-hash", palisade.json("status")["chain_id"], "--role", "client")
     palisade.json(*home, "keys", "new", "--role", "wallet")
     gateway = start("--wallet", *tmp_path.glob("home/keys/wallet-*.json"), "--password-file", password)
     for refused in gateway.classify("same"), gateway.classify("same"):
