@@ -35,10 +35,10 @@ fn every_model_is_listed() {
         let root = manifest(number).root().to_string();
         assert!(rows.iter().any(|row| row["root"] == root), "{number}");
     }
-    // A model on the last page is also found by its name.
+    // A model on the last page is also found by its root.
     let last = rows.last().unwrap();
-    let name = last["name"].as_str().unwrap();
-    let shown = stdout(&signer.node.client(&["model", "show", name]));
+    let root = last["root"].as_str().unwrap();
+    let shown = stdout(&signer.node.client(&["model", "show", root]));
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
-    assert_eq!(shown["root"], last["root"]);
+    assert_eq!(shown["name"], last["name"]);
 }
