@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 use sandbox::{Profile, RunOutcome, RunReport, SetupStage};
 
 use crate::clock;
-use crate::killed::children_now;
+use crate::killed::{children_now, wait_while};
 use crate::setup::{self, with_scratch};
 
 /// The pid of a launcher's spare, once it waits for a job.
@@ -28,6 +28,12 @@ fn spare_of(launcher: u32) -> i32 {
         }
         std::thread::yield_now();
     }
+}
+
+fn has_pidfd(pid: u32) -> bool {
+    let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
+    let mut targets = descriptors.filter_map(|entry| std::fs::read_link(entry.path()).ok());
+    targets.any(|target| target.to_string_lossy().contains("pidfd"))
 }
 
 /// Whether the process of a job had completed this stage before it received the job.
@@ -60,9 +66,9 @@ fn a_job_runs_after_its_spare_was_killed() {
     for profile in [Profile::Runner, Profile::Native] {
         let spare = spare_of(launcher);
         kill(Pid::from_raw(spare), Signal::SIGKILL).unwrap();
-        while std::path::Path::new(&format!("/proc/{spare}")).exists() {
-            std::thread::yield_now();
-        }
+        // The launcher reaps the spare, then tells the slot, and only then closes its pidfd.
+        wait_while(|| std::path::Path::new(&format!("/proc/{spare}")).exists());
+        wait_while(|| has_pidfd(launcher));
         let report = setup::run(&mut slot, setup::spec(profile, &["exit", "4"]));
         assert_eq!(report.outcome, RunOutcome::Exited(4), "{profile:?}");
         assert_eq!(slot.launcher_pid(), Some(launcher));
