@@ -32,6 +32,15 @@ pub struct KeyFile {
     pub label: KeyLabel,
 }
 
+/// A base directory of the XDG specification: the value of `variable`, or else `default` in the user's
+/// home, or else the working directory.
+#[must_use]
+pub fn xdg_dir(variable: &str, default: &str) -> PathBuf {
+    let value = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let in_home = || value("HOME").map(|home| home.join(default));
+    value(variable).or_else(in_home).unwrap_or_else(|| PathBuf::from("."))
+}
+
 /// Creates a directory and its parents with mode 0700. An existing directory keeps its mode.
 pub fn private_dir(path: &Path) -> Result<(), Problem> {
     let is_new = !path.exists();

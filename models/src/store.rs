@@ -12,7 +12,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use api::{ErrorCode, Problem, refuse};
-use keystore::file::read_user_file;
+use keystore::file::{read_user_file, xdg_dir};
 use palisade_sdk::{Model, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use protocol::codec::{decode_canonical, encode};
@@ -46,10 +46,7 @@ impl Store {
     /// `$XDG_DATA_HOME/palisade/models`, by default in `~/.local/share`.
     #[must_use]
     pub fn of_user() -> Self {
-        let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-        let base = variable("XDG_DATA_HOME").map(PathBuf::from);
-        let base = base.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
-        Self::at(base.unwrap_or_default().join("palisade/models"))
+        Self::at(xdg_dir("XDG_DATA_HOME", ".local/share").join("palisade/models"))
     }
 
     #[must_use]

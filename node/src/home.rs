@@ -47,10 +47,7 @@ impl Home {
                 return Self::at(path);
             }
         }
-        let base = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).or_else(|| {
-            std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/share"))
-        });
-        Self::at(base.unwrap_or_else(|| PathBuf::from(".")).join("palisade"))
+        Self::at(file::xdg_dir("XDG_DATA_HOME", ".local/share").join("palisade"))
     }
 
     pub fn root(&self) -> &Path {

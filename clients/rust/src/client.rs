@@ -127,8 +127,5 @@ impl Client {
 /// The directory for the state of this user's clients, which does not depend on the home of a node.
 #[must_use]
 pub fn user_state_dir() -> PathBuf {
-    let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-    let base = variable("XDG_STATE_HOME").map(PathBuf::from);
-    let base = base.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
-    base.unwrap_or_else(|| PathBuf::from(".")).join("palisade")
+    keystore::file::xdg_dir("XDG_STATE_HOME", ".local/state").join("palisade")
 }
