@@ -145,7 +145,7 @@ impl Transport {
         let nodes = KnownNodes::new(urls)?;
         let mut config = Agent::config_builder();
         if nodes.any_uses_tls() {
-            config = config.tls_config(options.tls.config()?);
+            config = config.tls_config(options.tls.for_ureq()?);
         }
         // Only the named node gets signed requests: there are no redirects, and no proxy from the
         // environment is used.

@@ -5,17 +5,16 @@
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fmt, fs};
 
 use api::{ErrorCode, Problem};
-use palisade_sdk::{Progress, Result};
+use keystore::file::xdg_dir;
+use palisade_sdk::{Progress, Result, Tls};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::limits::MODEL_BYTES_MAX;
 use serde::Deserialize;
 use ureq::config::RedirectAuthHeaders;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body};
 
 use crate::Store;
@@ -64,7 +63,7 @@ impl Repository {
         revision: &str,
         progress: &Progress,
     ) -> Result<(Self, BTreeSet<String>)> {
-        let agent = agent();
+        let agent = agent()?;
         let path = format!("api/models/{name}/revision/{}", utf8_percent_encode(revision, SEGMENT));
         let bytes =
             get(&agent, &path)?.read_to_vec().map_err(|error| unreachable(&path, &error))?;
@@ -120,8 +119,7 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn home() -> PathBuf {
-    let cache = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")? + "/.cache"));
-    let default = || Path::new(&cache.unwrap_or_default()).join("huggingface");
+    let default = || xdg_dir("XDG_CACHE_HOME", ".cache").join("huggingface");
     variable("HF_HOME").map_or_else(default, PathBuf::from)
 }
 
@@ -129,21 +127,15 @@ fn endpoint() -> String {
     variable("HF_ENDPOINT").unwrap_or_else(|| ENDPOINT.to_owned()).trim_end_matches('/').to_owned()
 }
 
-fn agent() -> Agent {
-    let roots = rustls_native_certs::load_native_certs().certs;
-    let roots: Vec<_> = roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect();
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::new_with_certs(&roots))
-        .unversioned_rustls_crypto_provider(provider);
-    Agent::config_builder()
-        .tls_config(tls.build())
+fn agent() -> Result<Agent> {
+    let config = Agent::config_builder()
+        .tls_config(Tls::default().for_ureq()?)
         .redirect_auth_headers(RedirectAuthHeaders::SameHost)
         .timeout_connect(Some(Duration::from_secs(30)))
         .timeout_recv_body(Some(Duration::from_secs(3600)))
         .timeout_recv_response(Some(Duration::from_secs(3600)))
-        .build()
-        .into()
+        .build();
+    Ok(config.into())
 }
 
 fn get(agent: &Agent, path: &str) -> Result<Body> {

@@ -38,7 +38,11 @@ impl Default for Tls {
 }
 
 impl Tls {
-    pub(super) fn config(&self) -> Result<TlsConfig> {
+    /// These settings for an HTTP client of your own.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or is not the certificate or key that it should be.
+    pub fn for_ureq(&self) -> Result<TlsConfig> {
         let mut roots = Vec::new();
         if let Some(path) = &self.authority {
             let hint = "--ca takes a PEM file, such as HOME/tls/ca.pem from palisade certs init";
@@ -56,7 +60,7 @@ impl Tls {
         })?;
         // The provider is passed explicitly, because rustls has no default if two are linked.
         Ok(TlsConfig::builder()
-            .root_certs(RootCerts::new_with_certs(&for_ureq(&roots)))
+            .root_certs(RootCerts::new_with_certs(&owned(&roots)))
             .client_cert(client)
             .unversioned_rustls_crypto_provider(Arc::new(default_provider()))
             .build())
@@ -78,7 +82,7 @@ fn read_client_certificate(path: &Path) -> Result<ClientCert> {
     CertifiedKey::from_der(chain.clone(), key, &default_provider())
         .map_err(|error| invalid(path, error))?;
     let key = PrivateKey::from_pem(&pem).map_err(|error| invalid(&key_file, error))?;
-    Ok(ClientCert::new_with_certs(&for_ureq(&chain), key))
+    Ok(ClientCert::new_with_certs(&owned(&chain), key))
 }
 
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
@@ -93,7 +97,7 @@ fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'sta
     }
 }
 
-fn for_ureq(certificates: &[CertificateDer<'_>]) -> Vec<Certificate<'static>> {
+fn owned(certificates: &[CertificateDer<'_>]) -> Vec<Certificate<'static>> {
     certificates.iter().map(|der| Certificate::from_der(der).to_owned()).collect()
 }
 
