@@ -16,6 +16,7 @@
 
 mod catalog;
 mod clock;
+mod connections;
 mod error;
 mod fields;
 mod fuel;
@@ -69,7 +70,8 @@ fn serve(options: &Options) -> Result<(), Problem> {
     let limits = options.limits(client.genesis())?;
     let models = options.models(client.genesis())?;
     let wallet = options.wallet(client.genesis())?;
-    let (token, metrics) = (options.token()?, Metrics::new());
+    let token = options.token()?;
+    let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     let catalog = Catalog::open(models, &client.genesis().params)?;
     let payer = Payer::open(client, wallet, &options.state_dir(), limits, metrics.clone())?;
     server::run(Gateway { catalog, payer, metrics }, options, &token, tls)

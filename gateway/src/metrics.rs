@@ -1,10 +1,7 @@
 //! What `GET /metrics` reports.
 
-use prometheus::core::Collector;
-use prometheus::{
-    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
-    exponential_buckets,
-};
+use palisade_metrics::{Error, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
+use prometheus::{TextEncoder, exponential_buckets};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
@@ -18,36 +15,39 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new() -> Result<Self, Error> {
         let registry = Registry::new();
-        let opts = |name: &str, help: &str| Opts::new(name, help).namespace("palisade_gateway");
-        let requests = opts("requests_total", "Requests that were answered.");
-        let seconds =
-            HistogramOpts::from(opts("request_seconds", "Time until a request's answer."))
-                .buckets(exponential_buckets(0.05, 2.0, 14).expect("the buckets are valid"));
-        let signed = opts("jobs_signed_total", "Transactions of jobs that were signed.");
-        let joined = opts("jobs_joined_total", "Jobs that a repeated request did not pay again.");
-        let spent = opts("spent_today_upal", "Spent since midnight UTC, with what open jobs lock.");
-        let limit = opts("daily_limit_upal", "The daily limit.");
-        Self {
-            requests: add(&registry, IntCounterVec::new(requests, &["route", "status"])),
-            request_seconds: add(&registry, HistogramVec::new(seconds, &["route"])),
-            signed: add(&registry, IntCounter::with_opts(signed)),
-            joined: add(&registry, IntCounter::with_opts(joined)),
-            spent: add(&registry, IntGauge::with_opts(spent)),
-            daily_limit: add(&registry, IntGauge::with_opts(limit)),
+        Ok(Self {
+            requests: registry.counters(
+                "palisade_gateway_requests_total",
+                "Requests that were answered.",
+                &[("route", &[]), ("status", &[])],
+            )?,
+            request_seconds: registry.histograms(
+                "palisade_gateway_request_seconds",
+                "Time until a request's answer.",
+                &exponential_buckets(0.05, 2.0, 14)?,
+                &[("route", &[])],
+            )?,
+            signed: registry.counter(
+                "palisade_gateway_jobs_signed_total",
+                "Transactions of jobs that were signed.",
+            )?,
+            joined: registry.counter(
+                "palisade_gateway_jobs_joined_total",
+                "Jobs that a repeated request did not pay again.",
+            )?,
+            spent: registry.gauge(
+                "palisade_gateway_spent_today_upal",
+                "Spent since midnight UTC, with what open jobs lock.",
+            )?,
+            daily_limit: registry.gauge("palisade_gateway_daily_limit_upal", "The daily limit.")?,
             registry,
-        }
+        })
     }
 
     /// Prometheus' text format.
     pub(crate) fn to_text(&self) -> String {
         TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
     }
-}
-
-fn add<T: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<T>) -> T {
-    let metric = metric.expect("the name is valid");
-    registry.register(Box::new(metric.clone())).expect("the name is new");
-    metric
 }

@@ -1,6 +1,6 @@
 //! All routes, and those handlers that belong to neither protocol.
 
-use actix_web::http::Method;
+use hyper::Method;
 use palisade_sdk::Proof;
 use percent_encoding::percent_decode_str;
 use protocol::limits::INPUT_BYTES_MAX;

@@ -4,15 +4,20 @@ use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_web::http::{StatusCode, header};
-use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 use api::amount::format_pal;
 use api::{ErrorCode, Problem};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::body::{Body as _, Bytes, Incoming};
+use hyper::header::HeaderValue;
+use hyper::http::request::Parts;
+use hyper::{StatusCode, header};
 use protocol::digest::{Digest, JobId, sha256};
 use rustls::ServerConfig;
 use serde_json::{Value, json};
+use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
+use crate::connections::{HttpRequest, HttpResponse, Listener};
 use crate::error::{Refusal, Result};
 use crate::options::{Format, Options};
 use crate::routes::Route;
@@ -32,10 +37,10 @@ pub(crate) struct Request {
     pub(crate) query: String,
     /// The value of [`HEADER_LENGTH`].
     pub(crate) json_length: Option<String>,
-    pub(crate) body: web::Bytes,
+    pub(crate) body: Bytes,
 }
 
-/// A response with status 200.
+/// The body of a response, and what its headers say about it.
 #[derive(Debug)]
 pub(crate) struct Response {
     pub(crate) content_type: &'static str,
@@ -75,28 +80,28 @@ pub(crate) fn run(
     tls: Option<ServerConfig>,
 ) -> Result<(), Problem> {
     let places = Arc::new(Semaphore::new(REQUESTS_MAX));
-    let shared = web::Data::new(Server { gateway, token_hash: sha256(token.as_bytes()), places });
-    let (for_app, for_sweeper) = (shared.clone(), shared.clone());
+    let server = Arc::new(Server { gateway, token_hash: sha256(token.as_bytes()), places });
+    let for_sweeper = server.clone();
     std::thread::spawn(move || for_sweeper.gateway.payer.sweep_for_ever());
-    let app = move || App::new().app_data(for_app.clone()).default_service(web::to(handle));
-    actix_web::rt::System::new().block_on(async {
-        let server = HttpServer::new(app)
-            .workers(1)
-            .worker_max_blocking_threads(REQUESTS_MAX)
-            .tcp_nodelay(true)
-            .keep_alive(Duration::from_secs(75));
-        let (scheme, server) = match tls {
-            Some(tls) => ("https", server.bind_rustls_0_23(options.listen, tls)),
-            None => ("http", server.bind(options.listen)),
-        };
-        let server = server.map_err(|error| {
+    let internal = |error| Problem::new(ErrorCode::Internal, error);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(REQUESTS_MAX)
+        .build()
+        .map_err(internal)?;
+    let served = runtime.block_on(async {
+        let socket = TcpListener::bind(options.listen).await.map_err(|error| {
             Problem::new(ErrorCode::PortTaken, format!("{}: {error}", options.listen))
                 .hint("Choose another address with --listen.")
         })?;
-        let address = server.addrs().first().copied().unwrap_or(options.listen);
-        announce(&shared.gateway, options, &format!("{scheme}://{address}"));
-        server.run().await.map_err(|error| Problem::new(ErrorCode::Internal, error))
-    })
+        let listener = Listener::new(socket, tls).map_err(internal)?;
+        announce(&server.gateway, options, &listener.url().map_err(internal)?);
+        listener.serve(move |request| handle(request, server.clone())).await;
+        Ok(())
+    });
+    // Jobs that are still running are on disk, where the repetition of their request finds them.
+    runtime.shutdown_background();
+    served
 }
 
 fn announce(gateway: &Gateway, options: &Options, url: &str) {
@@ -128,13 +133,14 @@ fn announce(gateway: &Gateway, options: &Options, url: &str) {
     drop(writeln!(std::io::stdout(), "{text}"));
 }
 
-async fn handle(http: HttpRequest, body: web::Payload, server: web::Data<Server>) -> HttpResponse {
+async fn handle(request: HttpRequest, server: Arc<Server>) -> HttpResponse {
+    let (head, body) = request.into_parts();
     let started = clock::instant();
-    let route = Route::of(http.method(), http.path());
+    let route = Route::of(&head.method, head.uri.path());
     let name = route.as_ref().map_or("none", Route::name);
-    let response = match answer(route, &http, body, &server).await {
-        Ok(response) => success(response),
-        Err(refusal) => failure(http.path(), &refusal),
+    let response = match answer(route, &head, body, &server).await {
+        Ok(response) => to_http(response),
+        Err(refusal) => failure(head.uri.path(), &refusal),
     };
     let metrics = &server.gateway.metrics;
     metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
@@ -144,11 +150,11 @@ async fn handle(http: HttpRequest, body: web::Payload, server: web::Data<Server>
 
 async fn answer(
     route: Result<Route>,
-    http: &HttpRequest,
-    body: web::Payload,
-    server: &web::Data<Server>,
+    head: &Parts,
+    body: Incoming,
+    server: &Arc<Server>,
 ) -> Result<Response> {
-    let header = |name: &str| http.headers().get(name).map(|value| value.as_bytes());
+    let header = |name: &str| head.headers.get(name).map(HeaderValue::as_bytes);
     if !route.as_ref().is_ok_and(Route::is_public) {
         check_token(header("authorization"), &server.token_hash)?;
     }
@@ -160,12 +166,13 @@ async fn answer(
         Refusal::new(429, "rate_limit_exceeded", format!("{REQUESTS_MAX} requests are open"))
     })?;
     let body = read_body(body, route.body_bytes_max()).await?;
-    let (query, json_length) = (http.query_string().to_owned(), header(HEADER_LENGTH));
+    let (query, json_length) =
+        (head.uri.query().unwrap_or_default().to_owned(), header(HEADER_LENGTH));
     let json_length = json_length.map(|value| String::from_utf8_lossy(value).into_owned());
     let own_key = sha256(header("idempotency-key").unwrap_or_default());
     let server = server.clone();
     // The thread goes on if the client hangs up, so that its next attempt finds the result.
-    let answered = web::block(move || {
+    let answered = tokio::task::spawn_blocking(move || {
         let _place = place;
         let name = sha256(format!("{} {json_length:?}", route.name()).as_bytes());
         let key = sha256(&[name.0, own_key.0, sha256(&body).0].concat());
@@ -188,11 +195,14 @@ fn check_token(authorization: Option<&[u8]>, token_hash: &Digest) -> Result<()> 
     }
 }
 
-async fn read_body(body: web::Payload, bytes_max: usize) -> Result<web::Bytes> {
-    match tokio::time::timeout(BODY_TIMEOUT, body.to_bytes_limited(bytes_max)).await {
-        Ok(Ok(Ok(bytes))) => Ok(bytes),
-        Ok(Ok(Err(error))) => Err(Refusal::new(400, "invalid_body", error)),
-        Ok(Err(_)) => Err(too_large(bytes_max)),
+async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes> {
+    if body.size_hint().lower() > bytes_max as u64 {
+        return Err(too_large(bytes_max));
+    }
+    match tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large(bytes_max)),
+        Ok(Err(error)) => Err(Refusal::new(400, "invalid_body", error)),
         Err(_) => Err(Refusal::new(408, "timeout", "the body has not arrived within a minute")),
     }
 }
@@ -201,15 +211,17 @@ pub(crate) fn too_large(bytes_max: usize) -> Refusal {
     Refusal::new(413, "request_too_large", format!("at most {bytes_max} bytes are allowed here"))
 }
 
-fn success(response: Response) -> HttpResponse {
-    let mut http = HttpResponse::Ok();
+fn to_http(response: Response) -> HttpResponse {
+    let mut http = HttpResponse::new(response.body.into());
+    let headers = http.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(response.content_type));
     if let Some(job) = response.job {
-        http.insert_header(("x-request-id", job.to_string()));
+        headers.insert("x-request-id", job.to_string().parse().expect("hex digits"));
     }
     if let Some(length) = response.json_length {
-        http.insert_header((HEADER_LENGTH, length));
+        headers.insert(HEADER_LENGTH, length.into());
     }
-    http.content_type(response.content_type).body(response.body)
+    http
 }
 
 /// The error in the form of the protocol to which the path belongs.
@@ -228,15 +240,12 @@ fn failure(path: &str, refusal: &Refusal) -> HttpResponse {
         };
         json!({ "error": { "message": message, "type": kind, "param": param, "code": code } })
     };
-    let mut http = HttpResponse::build(
-        StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
-    );
-    http.insert_header(("x-should-retry", refusal.is_temporary().to_string()));
-    if let Some(job) = job {
-        http.insert_header(("x-request-id", job.to_string()));
-    }
+    let mut http = to_http(Response { job: *job, ..Response::json(&body) });
+    *http.status_mut() = StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let should_retry = if refusal.is_temporary() { "true" } else { "false" };
+    http.headers_mut().insert("x-should-retry", HeaderValue::from_static(should_retry));
     if *status == 401 {
-        http.insert_header((header::WWW_AUTHENTICATE, "Bearer"));
+        http.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     }
-    http.json(body)
+    http
 }

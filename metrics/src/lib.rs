@@ -1,4 +1,4 @@
-//! # metrics: the registry of a node's Prometheus metrics
+//! # metrics: the registry of a program's Prometheus metrics
 //!
 //! Each component keeps its metrics in a struct of its own, and creates them with the [`Registry`]
 //! that the node passes in:

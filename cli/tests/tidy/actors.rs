@@ -6,7 +6,7 @@ fn may_use_actix(path: &str) -> bool {
     path.starts_with("actors/") || path.starts_with("node/")
 }
 
-/// Only the crates `actors` and `node` may use actix. The gateway has its web server, and no actors.
+/// Only the crates `actors` and `node` may use actix.
 pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, text) in tree.files() {
@@ -23,8 +23,7 @@ pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
             } else {
                 line.starts_with("actix")
             };
-            let is_web_server = line.contains("actix_web") || line.starts_with("actix-web");
-            if uses_actix && !(is_web_server && path.starts_with("gateway/")) {
+            if uses_actix {
                 found.push(violation(path, number, "only actors/ and node/ may use actix"));
             }
         }

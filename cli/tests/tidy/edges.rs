@@ -27,7 +27,7 @@ const ALLOWED: [(&str, &str); 20] = [
     ("keystore", "protocol api"),
     ("sdk", "protocol ledger runner api keystore"),
     ("models", "protocol api keystore sdk"),
-    ("gateway", "protocol runner api keystore sdk models"),
+    ("gateway", "protocol runner metrics api keystore sdk models"),
     (
         "node",
         "protocol ledger consensus net storage sandbox runner actors clock metrics api keystore",

@@ -1,0 +1,55 @@
+"""Goal: a client gets its answer or its error however it sends, also while the gateway stops."""
+
+import http.client
+import json
+import signal
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+
+
+def address(gateway):
+    url = httpx.URL(gateway.url)
+    return url.host, url.port
+
+
+@pytest.mark.parametrize(("has_token", "status"), [(True, 413), (False, 401)])
+@pytest.mark.parametrize("is_chunked", [False, True])
+def test_a_client_that_sends_its_whole_body_first_gets_the_refusal(gateway, has_token, status, is_chunked):
+    chunks = [bytes(1 << 20)] * 40
+    connection = http.client.HTTPConnection(*address(gateway))
+    connection.request("POST", "/v1/embeddings", chunks if is_chunked else b"".join(chunks), gateway.headers if has_token else {})
+    response = connection.getresponse()
+    assert (response.status, json.load(response)["error"]["type"]) == (status, "invalid_request_error")
+
+
+def test_a_head_without_an_end_is_refused(gateway):
+    with socket.create_connection(address(gateway), timeout=30) as connection:
+        connection.sendall(b"GET /v2 HTTP/1.1\r\nx: " + b"a" * (1 << 20))
+        assert connection.recv(100).startswith(b"HTTP/1.1 431")
+
+
+def test_sigterm_closes_idle_connections_and_lets_an_open_request_end(start, node):
+    gateway, is_open, is_stopping = start("--api", node.url), threading.Event(), threading.Event()
+
+    def hold_output(request, honest):
+        if request.path.split("?")[0].endswith("/output"):
+            is_open.set()
+            is_stopping.wait(30)
+        return honest()
+
+    node.lie = hold_output
+    idle = http.client.HTTPConnection(*address(gateway), timeout=30)
+    idle.request("GET", "/v2/health/live")
+    idle.getresponse().read()
+    with ThreadPoolExecutor() as pool:
+        answer = pool.submit(gateway.classify)
+        assert is_open.wait(30)
+        gateway.process.send_signal(signal.SIGTERM)
+        assert idle.sock.recv(1) == b""
+        is_stopping.set()
+        assert answer.result().status_code == 200
+    assert gateway.process.wait(10) == 0
