@@ -115,7 +115,7 @@ class Draft:
 
     def receipt(self) -> dict[str, object]:
         """The members of the file, every part signed by those who should sign it."""
-        record = self._record()
+        record = self.record()
         header = self.header(self.height, self._root(record), self.next_set)
         leaf = sha256(job_key(self.job)) + sha256(record)
         return {
@@ -154,7 +154,7 @@ class Draft:
             parts.append(key + signature(signer, vote.vote_digest(self.chain, key)))
         return u64(height) + u32(self.round) + vote.block + items(parts)
 
-    def _record(self) -> bytes:
+    def record(self) -> bytes:
         answer = None if self.answer is None else encode_answer(self.answer)
         head = u8(1) + tagged("job-spec", self.spec) + self.client * 2 + self.phase
         heights = u64(5_000_000) + u64(1) * 2 + optional(u64(2)) + u64(32)

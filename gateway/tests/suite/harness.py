@@ -68,10 +68,10 @@ class Gateway:
     def metric(self, name):
         return int(re.search(f"^palisade_gateway_{name} (.*)$", self.http.get("/metrics").text, re.M)[1])
 
-    def classify(self, request_id=None):
-        """Sends the sample digit. Requests with the same id are repetitions."""
-        image = {"name": "image", "datatype": "FP32", "shape": IMAGE.shape, "data": IMAGE.ravel().tolist()}
-        body = {"id": request_id or str(uuid.uuid4()), "inputs": [image], "outputs": [{"name": "label"}]}
+    def classify(self, request_id=None, image=IMAGE):
+        """Sends an image, by default the sample digit. Requests with the same id are repetitions."""
+        tensor = {"name": "image", "datatype": "FP32", "shape": image.shape, "data": image.ravel().tolist()}
+        body = {"id": request_id or str(uuid.uuid4()), "inputs": [tensor], "outputs": [{"name": "label"}]}
         return self.http.post("/v2/models/digits/infer", json=body)
 
 

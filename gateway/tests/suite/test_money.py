@@ -163,6 +163,68 @@ def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
     assert account(node_url, deceived.account)[0] == before + 1
 
 
+def claim(schema, change):
+    """A lie that changes the true answers of one schema."""
+
+    def lie(_request, honest):
+        status, body = honest()
+        if status != 200 or f'"{schema}"'.encode() not in body:
+            return status, body
+        lie.was_told = True
+        return status, json.dumps(change(json.loads(body))).encode()
+
+    lie.was_told = False
+    return lie
+
+
+def test_a_node_that_lies_about_a_transaction_gets_no_answer_and_no_second_payment(start, gateway, node, node_url):
+    """The node keeps the job for itself, and says that a block has it."""
+    other = gateway.classify().headers["x-request-id"]
+    included = {"status": "included", "height": "1", "index": 0, "result": {"applied": True}}
+    deceived = start("--api", node.url, "--node-timeout", "5")
+    for name, members in {"its own": {}, "another id": {"id": "0" * 64}, "another job": {"job": other}}.items():
+        before, _ = account(node_url, deceived.account)
+        lie = claim("palisade.tx/1", lambda tx, members=members: tx | included | members)
+        node.lie = lambda request, honest, lie=lie: (500, b"") if is_submission(request) else lie(request, honest)
+        refused = deceived.classify(name)
+        assert lie.was_told and refused.status_code in (502, 503), refused.text
+        node.lie = truth
+        assert len(jobs_of([deceived.classify(name)])) == 1
+        assert account(node_url, deceived.account)[0] == before + 1
+
+
+@pytest.mark.parametrize(
+    "members",
+    [{"cost": "999000000"}, {"state": "failed"}, {"answer": None}, {"attested_stake": "4000000000"}, {"seats": []}, {"input": "ab" * 32}],
+    ids=lambda members: next(iter(members)),
+)
+def test_a_false_description_neither_replaces_a_receipt_nor_changes_its_answer(start, node, members):
+    """A description only tells the gateway when to ask for the receipt."""
+    lie = claim("palisade.job/1", lambda job: job | {"state": "final"} | members)
+    gateway = start("--api", node.url, "--node-timeout", "5")
+    node.lie = lambda request, honest: problem(404, "receipt.no_path") if request.path.endswith("/receipt") else lie(request, honest)
+    refused = gateway.classify("same")
+    assert lie.was_told and refused.status_code in (502, 503), refused.text
+    node.lie = lie
+    assert len(jobs_of([gateway.classify("same")])) == 1
+    assert gateway.metric("jobs_signed_total") == 1 and gateway.metric("spent_today_upal") < 100_000
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda job: job | {"id": "0" * 64},
+        lambda job: job | {"id": "/../wallet"},
+        lambda job: {name: value for name, value in job.items() if name != "answer"},
+    ],
+    ids=["another id", "a malformed id", "a missing field"],
+)
+def test_a_description_that_is_not_of_the_job_is_refused(start, node, change):
+    node.lie = claim("palisade.job/1", change)
+    refused = start("--api", node.url, "--node-timeout", "5").classify()
+    assert node.lie.was_told and refused.status_code in (502, 503), refused.text
+
+
 @pytest.mark.parametrize("path", ["/v1/chain/params", "/v1/jobs/estimate", "/v1/blobs/manifests"])
 def test_a_node_that_refuses_is_passed_over(start, node, node_url, path):
     refused = []
