@@ -1,6 +1,5 @@
 //! All routes, and those handlers that belong to neither protocol.
 
-use hyper::Method;
 use palisade_sdk::Proof;
 use percent_encoding::percent_decode_str;
 use protocol::limits::INPUT_BYTES_MAX;
@@ -13,7 +12,7 @@ use crate::{Gateway, inference, openai};
 /// The most JSON in a request. Decoded, it takes up to sixteen times as much memory.
 pub(crate) const JSON_BYTES_MAX: usize = 16 << 20;
 
-/// A method and a path. The texts are the name of a model, or the id of a job.
+/// What a path asks for. The texts are the name of a model, or the id of a job.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     Models,
@@ -33,17 +32,11 @@ pub(crate) enum Route {
 }
 
 impl Route {
-    pub(crate) fn of(method: &Method, path: &str) -> Result<Self> {
+    pub(crate) fn of(path: &str) -> Result<Self> {
         // Clients send the slash of a model's name as it is, or as %2F.
         let path = percent_decode_str(path).decode_utf8_lossy();
-        let Some(route) = Self::at(path.trim_end_matches('/')) else {
-            return Err(Refusal::new(404, "unknown_url", format!("no route {path:.100}")));
-        };
-        let allowed = if route.body_bytes_max() > 0 { Method::POST } else { Method::GET };
-        if *method != allowed {
-            return Err(Refusal::new(405, "method_not_allowed", format!("use {allowed} here")));
-        }
-        Ok(route)
+        Self::at(path.trim_end_matches('/'))
+            .ok_or_else(|| Refusal::new(404, "unknown_url", format!("no route {path:.100}")))
     }
 
     fn at(path: &str) -> Option<Self> {
@@ -97,6 +90,10 @@ impl Route {
     /// Whether it needs no token, because orchestrators send none with their probes.
     pub(crate) fn is_public(&self) -> bool {
         matches!(self, Self::Live | Self::Ready)
+    }
+
+    pub(crate) fn method(&self) -> &'static str {
+        if self.body_bytes_max() > 0 { "POST" } else { "GET" }
     }
 
     pub(crate) fn body_bytes_max(&self) -> usize {
@@ -158,15 +155,14 @@ mod tests {
     #[test]
     fn names_of_models_have_slashes_and_an_optional_version() {
         let name = || "org/name".to_owned();
-        for (method, path, expected) in [
-            (Method::GET, "/v1/models/org%2Fname", Ok(Route::Model(name()))),
-            (Method::GET, "/v2/models/org/name", Ok(Route::ModelMetadata(name()))),
-            (Method::GET, "/v2/models/org/name/versions/1/ready", Ok(Route::ModelReady(name()))),
-            (Method::POST, "/v2/models/org%2Fname/infer", Ok(Route::Infer(name()))),
-            (Method::GET, "/v2/models/org/name/infer", Err(405)),
-            (Method::POST, "/v1/responses", Err(404)),
+        for (path, expected) in [
+            ("/v1/models/org%2Fname", Ok(Route::Model(name()))),
+            ("/v2/models/org/name", Ok(Route::ModelMetadata(name()))),
+            ("/v2/models/org/name/versions/1/ready", Ok(Route::ModelReady(name()))),
+            ("/v2/models/org%2Fname/infer", Ok(Route::Infer(name()))),
+            ("/v1/responses", Err(404)),
         ] {
-            assert_eq!(Route::of(&method, path).map_err(|refusal| refusal.status), expected);
+            assert_eq!(Route::of(path).map_err(|refusal| refusal.status), expected);
         }
     }
 }

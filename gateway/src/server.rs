@@ -136,12 +136,16 @@ fn announce(gateway: &Gateway, options: &Options, url: &str) {
 async fn handle(request: HttpRequest, server: Arc<Server>) -> HttpResponse {
     let (head, body) = request.into_parts();
     let started = clock::instant();
-    let route = Route::of(&head.method, head.uri.path());
+    let route = Route::of(head.uri.path());
     let name = route.as_ref().map_or("none", Route::name);
-    let response = match answer(route, &head, body, &server).await {
+    let method = route.as_ref().map_or("", Route::method);
+    let mut response = match answer(route, &head, body, &server).await {
         Ok(response) => to_http(response),
         Err(refusal) => failure(head.uri.path(), &refusal),
     };
+    if response.status() == StatusCode::METHOD_NOT_ALLOWED {
+        response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(method));
+    }
     let metrics = &server.gateway.metrics;
     metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
     metrics.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
@@ -159,6 +163,13 @@ async fn answer(
         check_token(header("authorization"), &server.token_hash)?;
     }
     let route = route?;
+    if head.method != route.method() {
+        return Err(Refusal::new(
+            405,
+            "method_not_allowed",
+            format!("use {} here", route.method()),
+        ));
+    }
     if header("content-encoding").is_some_and(|encoding| encoding != b"identity") {
         return Err(Refusal::unsupported("Content-Encoding", "compression is not supported"));
     }

@@ -26,6 +26,12 @@ def test_a_client_that_sends_its_whole_body_first_gets_the_refusal(gateway, has_
     assert (response.status, json.load(response)["error"]["type"]) == (status, "invalid_request_error")
 
 
+@pytest.mark.parametrize(("method", "path", "allowed"), [("GET", "/v2/models/digits/infer", "POST"), ("POST", "/v1/models", "GET")])
+def test_another_method_is_told_the_allowed_one(gateway, method, path, allowed):
+    refused = gateway.http.request(method, path)
+    assert (refused.status_code, refused.headers["allow"]) == (405, allowed)
+
+
 def test_a_head_without_an_end_is_refused(gateway):
     with socket.create_connection(address(gateway), timeout=30) as connection:
         connection.sendall(b"GET /v2 HTTP/1.1\r\nx: " + b"a" * (1 << 20))
