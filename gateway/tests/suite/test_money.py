@@ -95,7 +95,7 @@ def test_many_different_requests_at_once_all_succeed(gateway):
 
 
 def test_a_node_that_rejects_jobs_and_includes_them_cannot_exceed_the_limit(start, node, node_url):
-    gateway = start("--api", node.url, "--daily-limit", "150000upal", "--node-timeout", "5")
+    gateway = start("--api", node.url, "--daily-limit", "150000upal", "--node-timeout", "2")
     before, _ = account(node_url, gateway.account)
 
     def reject(request, honest):
@@ -154,7 +154,7 @@ def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
     other = gateway.openai.embeddings.create(model=MINILM, input="another job").id
     output = base64.b64decode(gateway.http.get(f"/v1/proofs/{other}").json()["result"])
     node.lie = lies(gateway.http.get(f"/v1/receipts/{other}").content, output)[name]
-    deceived = start("--api", node.url, "--node-timeout", "5")
+    deceived = start("--api", node.url, "--node-timeout", "2")
     before, _ = account(node_url, deceived.account)
     refused = deceived.classify("same")
     assert node.lie.was_told and refused.status_code in (502, 503), refused.text
