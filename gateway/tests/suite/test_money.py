@@ -108,12 +108,12 @@ def test_a_node_that_rejects_jobs_and_includes_them_cannot_exceed_the_limit(star
     assert 0 < account(node_url, gateway.account)[0] - before <= 3
 
 
-def edit(suffix, change):
-    """A lie that changes the true answers for some paths."""
+def edit(suffix, change, containing=""):
+    """A lie that changes the true answers for some paths, or those of them that contain a text."""
 
     def lie(request, honest):
         status, body = honest()
-        if status != 200 or not request.path.split("?")[0].endswith(suffix):
+        if status != 200 or not request.path.split("?")[0].endswith(suffix) or containing.encode() not in body:
             return status, body
         lie.was_told = True
         return change(body)
@@ -165,16 +165,7 @@ def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
 
 def claim(schema, change):
     """A lie that changes the true answers of one schema."""
-
-    def lie(_request, honest):
-        status, body = honest()
-        if status != 200 or f'"{schema}"'.encode() not in body:
-            return status, body
-        lie.was_told = True
-        return status, json.dumps(change(json.loads(body))).encode()
-
-    lie.was_told = False
-    return lie
+    return edit("", lambda body: (200, json.dumps(change(json.loads(body))).encode()), containing=f'"{schema}"')
 
 
 def test_a_node_that_lies_about_a_transaction_gets_no_answer_and_no_second_payment(start, gateway, node, node_url):
