@@ -122,6 +122,11 @@ def edit(suffix, change, containing=""):
     return lie
 
 
+def claim(schema, change):
+    """A lie that changes the true answers of one schema."""
+    return edit("", lambda body: (200, json.dumps(change(json.loads(body))).encode()), containing=f'"{schema}"')
+
+
 def lies(other_receipt, other_output):
     """Those of the SDK's tests that concern a job's result, a payment or the parameters."""
 
@@ -145,6 +150,7 @@ def lies(other_receipt, other_output):
         "no trust path": edit("/receipt", lambda _: problem(404, "receipt.no_path")),
         "a changed output": edit("/output", lambda body: (200, body[:-1] + bytes([body[-1] ^ 1]))),
         "the output of another job": edit("/output", lambda _: (200, other_output)),
+        "an account without a field": claim("palisade.account/1", lambda found: {name: found[name] for name in found.keys() - {"balance"}}),
         "parameters without a proof": edit("/params", other_params),
     }
 
@@ -161,11 +167,6 @@ def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
     node.lie = truth
     assert len(jobs_of([deceived.classify("same")])) == 1
     assert account(node_url, deceived.account)[0] == before + 1
-
-
-def claim(schema, change):
-    """A lie that changes the true answers of one schema."""
-    return edit("", lambda body: (200, json.dumps(change(json.loads(body))).encode()), containing=f'"{schema}"')
 
 
 def test_a_node_that_lies_about_a_transaction_gets_no_answer_and_no_second_payment(start, gateway, node, node_url):
