@@ -59,3 +59,20 @@ def test_sigterm_closes_idle_connections_and_lets_an_open_request_end(start, nod
         is_stopping.set()
         assert answer.result().status_code == 200
     assert gateway.process.wait(10) == 0
+
+
+def test_sigint_does_not_wait_and_the_repetition_finds_its_job(start, node):
+    gateway, exit_codes = start("--api", node.url), []
+
+    def interrupt(request, honest):
+        if request.path.split("?")[0].endswith("/output"):
+            gateway.process.send_signal(signal.SIGINT)
+            exit_codes.append(gateway.process.wait(10))
+        return honest()
+
+    node.lie = interrupt
+    with pytest.raises(httpx.TransportError):
+        gateway.classify("same")
+    restarted = start()
+    assert restarted.classify("same").status_code == 200
+    assert (exit_codes, restarted.metric("jobs_signed_total")) == ([0], 0)
