@@ -1,4 +1,4 @@
-//! Anchors of audit logs, and the hashes of their Merkle trees (RFC 6962).
+//! Anchors of audit logs, which are [Merkle trees](crate::merkle).
 //!
 //! A validator publishes size and root of its audit log on the chain, with a proof that the log
 //! still begins with the records of its previous anchor. The log itself is in `storage::audit`.
@@ -7,8 +7,9 @@ use bincode::de::Decoder;
 use bincode::error::DecodeError;
 use bincode::{Decode, Encode};
 
-use crate::digest::{Digest, sha256};
+use crate::digest::Digest;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
+use crate::merkle::{Frontier, PathRoots, climb};
 
 /// The first `size` records of an audit log, by the root of their Merkle tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -18,6 +19,11 @@ pub struct Anchor {
 }
 
 impl Anchor {
+    #[must_use]
+    pub fn of(log: &Frontier) -> Self {
+        Self { size: log.size(), root: log.root() }
+    }
+
     /// Whether `proof` shows that the log of `newer` begins with the records of this anchor. The
     /// proof is the leaf hash of this anchor's last record, then its inclusion path in `newer`.
     #[must_use]
@@ -50,55 +56,3 @@ impl<Context> Decode<Context> for AnchorUpdate {
 }
 
 bincode::impl_borrow_decode!(AnchorUpdate);
-
-/// Hash of a leaf. Leaves are prefixed with the byte 0 and inner nodes with the byte 1, so that
-/// neither can be passed off as the other.
-#[must_use]
-pub fn leaf_hash(leaf: &[u8]) -> Digest {
-    sha256(&[&[0], leaf].concat())
-}
-
-/// Hash of an inner node.
-#[must_use]
-pub fn node_hash(left: &Digest, right: &Digest) -> Digest {
-    sha256(&[[1].as_slice(), left.as_bytes(), right.as_bytes()].concat())
-}
-
-/// Computes the root of a tree with `size` leaves from the leaf at `index` and its inclusion path.
-/// Returns `None` if the tree has no such leaf, or the path has the wrong length.
-#[must_use]
-pub fn root_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<Digest> {
-    climb(leaf, index, size, path).map(|roots| roots.whole)
-}
-
-#[derive(PartialEq, Eq)]
-struct PathRoots {
-    /// Root of the tree that ends with the leaf. The left siblings cover all earlier leaves.
-    up_to_leaf: Digest,
-    whole: Digest,
-}
-
-/// Follows an inclusion path, by the algorithm of RFC 9162 §2.1.3.2.
-fn climb(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<PathRoots> {
-    // `at` and `last` (the RFC's `fn` and `sn`) index the current and the last node of a level.
-    let (mut at, mut last) = (index, size.checked_sub(1).filter(|last| index <= *last)?);
-    let mut roots = PathRoots { up_to_leaf: leaf, whole: leaf };
-    for sibling in path {
-        if last == 0 {
-            return None;
-        }
-        if at & 1 == 1 || at == last {
-            roots.up_to_leaf = node_hash(sibling, &roots.up_to_leaf);
-            roots.whole = node_hash(sibling, &roots.whole);
-            while at & 1 == 0 && at != 0 {
-                at >>= 1;
-                last >>= 1;
-            }
-        } else {
-            roots.whole = node_hash(&roots.whole, sibling);
-        }
-        at >>= 1;
-        last >>= 1;
-    }
-    (last == 0).then_some(roots)
-}

@@ -7,6 +7,7 @@
 //! `TH` is the tagged hash of [`crate::digest`].
 
 use bincode::{Decode, Encode};
+pub use palisade_primitives::job_secret::JobSecret;
 
 use crate::codec::{Canonical, CodecError, byte_enum, decode_canonical, encode};
 use crate::digest::{Address, ChainId, Digest, JobId, Tag, tagged_hash};
@@ -81,34 +82,6 @@ pub struct JobSpec {
 
 impl Canonical for JobSpec {
     const BYTES_MAX: usize = 256 + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8);
-}
-
-/// Random bytes that the client chooses, with which every input bundle begins. They enter the input's
-/// root, the trace and the result root, so that none of these can be found by trying inputs.
-#[derive(Clone, Copy)]
-pub struct JobSecret(pub [u8; Self::LEN]);
-
-impl JobSecret {
-    pub const LEN: usize = 32;
-
-    /// The secret of an input bundle; `None` if the bundle is too short.
-    #[must_use]
-    pub fn of_bundle(bundle: &[u8]) -> Option<Self> {
-        bundle.first_chunk().copied().map(Self)
-    }
-
-    /// The salt with which the job's output begins: `TH("palisade/output-salt/v1", job ‖ secret)`.
-    /// Showing it reveals nothing about the input.
-    #[must_use]
-    pub fn output_salt(&self, job: &JobId) -> Digest {
-        tagged_hash(Tag::OutputSalt, &[job.as_ref(), &self.0])
-    }
-}
-
-impl std::fmt::Debug for JobSecret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("JobSecret(..)")
-    }
 }
 
 /// Proof that a client has the bytes of an input: `TH("palisade/input-proof/v1", client ‖ bundle)`,

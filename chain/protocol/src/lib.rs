@@ -5,6 +5,7 @@
 //! codec signed                      canonical encoding; messages before and after verification
 //! vote block validators envelope    consensus messages and their wire format
 //! light_client                      verification of headers without the blocks between them
+//! statement history merkle tiles    what the chain records of jobs for ever, in a Merkle tree
 //! signing                           the last-signed watermark, which prevents double signing
 //! vrf beacon roster                 randomness, and the order of proposers
 //! tx job evidence events            inputs of the ledger, and the events that it emits
@@ -44,8 +45,6 @@ pub mod audit;
 pub mod beacon;
 pub mod block;
 pub mod call_order;
-pub mod codec;
-pub mod digest;
 pub mod engine;
 pub mod envelope;
 pub mod events;
@@ -56,18 +55,17 @@ pub mod governance;
 pub mod job;
 pub mod keys;
 pub mod light_client;
-pub mod limits;
-pub mod manifest;
 pub mod output_grant;
 pub mod params;
-pub mod result;
 pub mod roster;
 pub mod signed;
 pub mod signing;
 pub mod snapshot;
-pub mod text;
 pub mod tx;
-pub mod units;
 pub mod validators;
 pub mod vote;
 pub mod vrf;
+
+pub use palisade_primitives::{
+    codec, digest, history, limits, manifest, merkle, result, statement, text, tiles, units,
+};

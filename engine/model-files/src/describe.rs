@@ -57,6 +57,7 @@ pub fn create_manifest(
         kind: ModelKind::Onnx,
         name: name.to_owned(),
         licence: licence.to_owned(),
+        card: Vec::new(),
         file: FileDigest::of(file),
         inputs: inputs.map(|input| input_spec(input, free_axis_max)).collect::<Result<_, _>>()?,
         outputs: graph.output.iter().map(output_spec).collect(),

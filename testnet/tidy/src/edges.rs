@@ -11,8 +11,10 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 26] = [
-    ("protocol", ""),
+const ALLOWED: [(&str, &str); 28] = [
+    ("primitives", ""),
+    ("proof", "primitives"),
+    ("protocol", "primitives"),
     ("sandbox", ""),
     ("onnx-format", ""),
     ("onnx", "onnx-format"),
@@ -28,19 +30,19 @@ const ALLOWED: [(&str, &str); 26] = [
     ("actors", "protocol ledger consensus net storage sandbox clock metrics"),
     ("api", "protocol"),
     ("keystore", "protocol fs api"),
-    ("sdk", "protocol clock ledger model-files api keystore"),
-    ("models", "protocol fs model-files runner api keystore sdk"),
-    ("gateway", "protocol clock runner metrics api keystore sdk models"),
+    ("sdk", "protocol proof fs clock ledger model-files api keystore"),
+    ("models", "protocol proof fs model-files runner api keystore sdk"),
+    ("gateway", "protocol proof clock runner metrics api keystore sdk models"),
     (
         "node",
         "protocol ledger consensus net storage sandbox onnx-format runner actors clock metrics api keystore",
     ),
-    ("testnet", "protocol fs clock ledger net storage actors metrics api keystore sdk node"),
+    ("testnet", "protocol proof fs clock ledger net storage actors metrics api keystore sdk node"),
     (
         "cli",
-        "protocol fs clock ledger net storage sandbox runner actors api keystore sdk models node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner actors api keystore sdk models node testnet",
     ),
-    ("fixtures", "protocol clock ledger storage sandbox actors api keystore sdk testnet"),
+    ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),
     ("tidy", ""),
     ("simulator", "protocol clock ledger consensus storage actors"),

@@ -72,7 +72,7 @@ pub(crate) fn is_comment(line: &str) -> bool {
 /// The folder of the package `palisade-{name}`, relative to the repository root.
 pub(crate) fn folder(name: &str) -> String {
     match name {
-        "protocol" | "ledger" | "consensus" => format!("chain/{name}"),
+        "primitives" | "proof" | "protocol" | "ledger" | "consensus" => format!("chain/{name}"),
         "onnx" | "onnx-format" | "onnx-fixtures" | "model-files" | "runner" => {
             format!("engine/{name}")
         }

@@ -5,7 +5,7 @@
 //! inputs can be checked against a model without either file.
 //!
 //! A model or input is identified by its root: the [tagged hash](crate::digest) of the file's
-//! length and the manifest's SHA-256 ([`ManifestRef`]). The root covers the length, so that a job
+//! length and a hash of the manifest ([`ManifestRef`]). The root covers the length, so that a job
 //! cannot understate how many bytes validators have to fetch.
 
 mod reference;
@@ -17,11 +17,11 @@ use thiserror::Error;
 
 use crate::codec::{Canonical, encode};
 use crate::digest::{Digest, sha256};
-use crate::job::JobSecret;
+use crate::job_secret::JobSecret;
 use crate::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
 use crate::result::{Dtype, TENSOR_NAME_BYTES_MAX, TENSOR_RANK_MAX};
 
-pub use reference::{ManifestRef, verify_manifest};
+pub use reference::{ManifestRef, ModelSummary, verify_manifest};
 
 /// Version of the layout of manifests.
 pub const MANIFEST_VERSION: u8 = 1;
@@ -33,6 +33,8 @@ pub const INPUT_TENSORS_MAX: usize = 256;
 pub const MODEL_OUTPUTS_MAX: usize = 1_024;
 /// Maximum length of a model's name, and of its licence.
 pub const LABEL_BYTES_MAX: usize = 64;
+/// Maximum length of a model's card.
+pub const CARD_BYTES_MAX: usize = 32 << 10;
 /// Maximum length of a manifest. The chunk hashes of the largest model take four fifths of it.
 pub const MANIFEST_BYTES_MAX: usize = 320 << 10;
 // Those chunk hashes, 32 bytes for each `CHUNK_BYTES`, take at most 256 KiB.
@@ -121,6 +123,9 @@ pub struct ModelManifest {
     pub name: String,
     /// For information only: an SPDX expression if there is one.
     pub licence: String,
+    /// What the model's tensors mean, for those who read its proofs (`palisade_proof::Card`); empty if
+    /// its author does not say. Validators do not interpret it.
+    pub card: Vec<u8>,
     pub file: FileDigest,
     /// In the graph's order.
     pub inputs: Vec<InputSpec>,
@@ -169,6 +174,8 @@ pub enum ManifestError {
     TooLong { bytes: usize },
     #[error("name and licence may have at most {LABEL_BYTES_MAX} bytes each")]
     Label,
+    #[error("a card of {bytes} bytes, at most {CARD_BYTES_MAX} allowed")]
+    Card { bytes: usize },
     #[error("a file of {size} bytes, 1 to {max} allowed")]
     FileSize { size: u64, max: u64 },
     /// The number of chunk hashes does not follow from the size.
@@ -272,7 +279,19 @@ impl ModelManifest {
     /// The reference by which jobs name this model.
     #[must_use]
     pub fn reference(&self) -> ManifestRef {
-        ManifestRef::new(self.file.size, sha256(&encode(self)))
+        self.summary().reference()
+    }
+
+    /// The part that a proof shows, with the hash of the whole.
+    #[must_use]
+    pub fn summary(&self) -> ModelSummary {
+        ModelSummary {
+            file_bytes: self.file.size,
+            name: self.name.clone(),
+            licence: self.licence.clone(),
+            card: self.card.clone(),
+            manifest: sha256(&encode(self)),
+        }
     }
 
     /// The root that identifies this model.
@@ -289,6 +308,9 @@ impl ModelManifest {
         check_version_and_len(self.version, encode(self).len())?;
         if self.name.len() > LABEL_BYTES_MAX || self.licence.len() > LABEL_BYTES_MAX {
             return Err(ManifestError::Label);
+        }
+        if self.card.len() > CARD_BYTES_MAX {
+            return Err(ManifestError::Card { bytes: self.card.len() });
         }
         self.file.check(MODEL_BYTES_MAX)?;
         // Every job has at least one input, so a model must take one. Probe models ignore the job's inputs.
@@ -427,6 +449,7 @@ mod tests {
             kind: ModelKind::Onnx,
             name: "digits".into(),
             licence: "Apache-2.0".into(),
+            card: Vec::new(),
             file: FileDigest::of(&[7; CHUNK_BYTES + 1]),
             inputs: vec![InputSpec {
                 name: "image".into(),
@@ -483,7 +506,7 @@ mod tests {
         let expected = [MODEL_ROOT, INPUT_ROOT];
         assert_eq!([model().root().to_string(), input().root().to_string()], expected);
     }
-    const MODEL_ROOT: &str = "df34298a2e555e99de30fc3cf65f4e0b3552a0ac55582288056929f191f9d66d";
+    const MODEL_ROOT: &str = "27a366b47947422c897dbd078a66f382fbb0179e18bda24c054e334559c963b5";
     const INPUT_ROOT: &str = "d63c7ebb8c05d2a3efcf8795813d09b217941329c88b13feb7322b8007eef33e";
 
     #[test]

@@ -1,5 +1,5 @@
 //! Fixed limits of the protocol, which are the same on every chain. Values that a chain can choose
-//! are in [`crate::params`].
+//! are in `palisade_protocol::params`.
 //!
 //! Lengths are in bytes, and a `_MAX` constant is the maximum of the quantity that its comment
 //! names. The `const` assertions check relations between limits. In sums, 32 is the length of a
@@ -17,7 +17,7 @@ pub const BLOCK_TXS_MAX: usize = BLOCK_BYTES_MAX / 128;
 const _: () = assert!(SIGNED_TX_BYTES_MAX * 4 <= BLOCK_BYTES_MAX);
 const _: () = assert!(BLOCK_EVIDENCE_BYTES_MAX >= 2 * SIGNED_TX_BYTES_MAX);
 
-/// Length of an envelope's header, before the payload ([`crate::envelope`]).
+/// Length of an envelope's header, before the payload.
 pub const ENVELOPE_HEADER_BYTES: usize = 57;
 /// Length of a vote on the wire: header, 33 bytes of nil flag and block id, and signature.
 pub const VOTE_ENVELOPE_BYTES: usize = ENVELOPE_HEADER_BYTES + 33 + 64;
@@ -67,7 +67,7 @@ pub const VALID_UNTIL_BLOCKS_MAX: u64 = 1_000_000;
 pub const NONCE_AHEAD_MAX: u64 = 1_024;
 /// Number of blocks that a job may wait for its start.
 pub const JOB_EXPIRY_BLOCKS_MAX: u64 = 10_000;
-/// Number of entries of a [`Report`](crate::tx::Report): as many as fit a transaction.
+/// Number of entries of a validator's report: as many as fit a transaction.
 pub const REPORT_ENTRIES_MAX: usize = 224;
 /// The least work of a seat, in fuel: five milliseconds, for starting a sandbox and storing the result.
 pub const SEAT_WORK_MIN: u64 = 5_000_000;
@@ -94,7 +94,7 @@ pub const JOB_FUEL_MAX: u64 = 60_000_000_000;
 pub const EVIDENCE_MESSAGE_BYTES_MAX: usize = 1 << 10;
 const _: () = assert!(2 * EVIDENCE_MESSAGE_BYTES_MAX + 1_024 <= SIGNED_TX_BYTES_MAX);
 
-/// Number of hashes in the proof of an [anchor](crate::audit): enough for a log of 2^32 records.
+/// Number of hashes in the proof of an audit log's anchor: enough for a log of 2^32 records.
 /// Validator transactions are free, so a longer proof would only be padding.
 pub const ANCHOR_PROOF_HASHES_MAX: usize = 33;
 

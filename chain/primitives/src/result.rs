@@ -7,7 +7,7 @@
 //! quiet one without payload, so each result of a job has exactly one blob. The result root is the
 //! [tagged hash](crate::digest) of the blob.
 //!
-//! The root is public. The salt, which follows from the [job secret](crate::job::JobSecret), keeps
+//! The root is public. The salt, which follows from the [job secret](crate::job_secret::JobSecret), keeps
 //! others from finding a short output by trying.
 
 use thiserror::Error;

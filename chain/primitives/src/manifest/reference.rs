@@ -6,16 +6,16 @@
 
 use bincode::{Decode, Encode};
 
-use super::{FileDigest, InputManifest, ModelManifest};
-use crate::codec::{decode_canonical, encode};
-use crate::digest::{Digest, Tag, tagged_hash};
+use super::{CARD_BYTES_MAX, FileDigest, InputManifest, ModelManifest};
+use crate::codec::{Canonical, decode_canonical, encode};
+use crate::digest::{Digest, Tag, sha256, tagged_hash};
 
 /// Reference of a job to a model or an input, with the number of bytes that have to be fetched.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 pub struct ManifestRef {
     /// Length in bytes of the file that the manifest describes.
     pub file_bytes: u64,
-    /// SHA-256 of the manifest.
+    /// SHA-256 of an input's manifest, or of a model's [`ModelSummary`].
     pub manifest: Digest,
 }
 
@@ -40,6 +40,30 @@ impl ManifestRef {
     #[must_use]
     pub fn input_root(&self) -> Digest {
         self.root(Tag::Input)
+    }
+}
+
+/// What a model's root commits to directly. The chunk hashes are behind `manifest`, so a proof can show
+/// name and card of a large model in a few bytes.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ModelSummary {
+    pub file_bytes: u64,
+    pub name: String,
+    pub licence: String,
+    pub card: Vec<u8>,
+    /// SHA-256 of the whole manifest.
+    pub manifest: Digest,
+}
+
+impl Canonical for ModelSummary {
+    const BYTES_MAX: usize = CARD_BYTES_MAX + 1_024;
+}
+
+impl ModelSummary {
+    /// The reference by which jobs name this model.
+    #[must_use]
+    pub fn reference(&self) -> ManifestRef {
+        ManifestRef::new(self.file_bytes, sha256(&encode(self)))
     }
 }
 

@@ -7,7 +7,7 @@
 //! Encoded types must not be recursive. They must not contain floats, hash maps or `usize`, whose
 //! encodings are not canonical, or zero-sized elements, which the byte limit does not count.
 
-use bincode::config::{BigEndian, Configuration, Fixint, Limit, standard};
+use bincode::config::{BigEndian, Configuration, Fixint, standard};
 use bincode::error::DecodeError;
 use thiserror::Error;
 
@@ -37,8 +37,8 @@ pub enum CodecError {
 /// prefix can allocate. The input's length is checked first, against the type's `BYTES_MAX`.
 const DECODE_LIMIT: usize = 32 << 20;
 
-const fn config() -> Configuration<BigEndian, Fixint, Limit<DECODE_LIMIT>> {
-    standard().with_big_endian().with_fixed_int_encoding().with_limit::<DECODE_LIMIT>()
+const fn config() -> Configuration<BigEndian, Fixint> {
+    standard().with_big_endian().with_fixed_int_encoding()
 }
 
 /// The canonical bytes of a value.
@@ -47,8 +47,7 @@ const fn config() -> Configuration<BigEndian, Fixint, Limit<DECODE_LIMIT>> {
 /// type an error would give an empty vector, which never decodes.
 #[must_use]
 pub fn encode<T: bincode::Encode>(value: &T) -> Vec<u8> {
-    let unlimited = standard().with_big_endian().with_fixed_int_encoding();
-    bincode::encode_to_vec(value, unlimited).unwrap_or_default()
+    bincode::encode_to_vec(value, config()).unwrap_or_default()
 }
 
 /// Decodes exactly one canonical value.
@@ -56,10 +55,18 @@ pub fn encode<T: bincode::Encode>(value: &T) -> Vec<u8> {
 /// # Errors
 /// [`CodecError`] if `bytes` are longer than `T::BYTES_MAX` or not the canonical encoding of a `T`.
 pub fn decode_canonical<T: Canonical>(bytes: &[u8]) -> Result<T, CodecError> {
+    decode_within::<T, DECODE_LIMIT>(bytes)
+}
+
+/// As [`decode_canonical`], but a forged length prefix can allocate at most `LIMIT` bytes.
+///
+/// # Errors
+/// As [`decode_canonical`].
+pub fn decode_within<T: Canonical, const LIMIT: usize>(bytes: &[u8]) -> Result<T, CodecError> {
     if bytes.len() > T::BYTES_MAX {
         return Err(CodecError::TooLong { len: bytes.len(), max: T::BYTES_MAX });
     }
-    let (value, used) = bincode::decode_from_slice::<T, _>(bytes, config())
+    let (value, used) = bincode::decode_from_slice::<T, _>(bytes, config().with_limit::<LIMIT>())
         .map_err(|error| CodecError::Malformed(error_text(&error)))?;
     match bytes.len().saturating_sub(used) {
         0 => {}
@@ -94,6 +101,7 @@ fn error_text(error: &DecodeError) -> String {
 
 /// Defines an enum that is encoded as one byte. Each variant is written `Variant = code, "name";`,
 /// and `$error` is the decoding error for an unknown code.
+#[macro_export]
 macro_rules! byte_enum {
     ($(#[$doc:meta])* $name:ident, $error:literal { $($(#[$vdoc:meta])* $variant:ident = $code:literal, $text:literal;)* }) => {
         $(#[$doc])*
@@ -153,7 +161,7 @@ macro_rules! byte_enum {
         bincode::impl_borrow_decode!($name);
     };
 }
-pub(crate) use byte_enum;
+pub use byte_enum;
 
 #[cfg(test)]
 mod tests {
@@ -205,13 +213,8 @@ mod tests {
             let text = text(bytes);
             assert!(text.starts_with(expected), "{text}");
         }
-        #[derive(Debug, PartialEq, bincode::Encode, bincode::Decode)]
-        struct Key(crate::keys::PublicKey);
-        impl Canonical for Key {
-            const BYTES_MAX: usize = 64;
-        }
-        let error = decode_canonical::<Key>(&[0; 64]).unwrap_err();
-        assert_eq!(error.to_string(), "malformed: not a public key");
+        let error = decode_canonical::<crate::merkle::Frontier>(&encode(&[1_u64, 0])).unwrap_err();
+        assert_eq!(error.to_string(), "malformed: the hashes of a frontier do not fit its size");
     }
 
     #[test]

@@ -99,12 +99,17 @@ impl ValidatorId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::digest::ChainId;
-    use crate::keys::SecretKey;
+    use crate::digest::{ChainId, Tag, tagged_hash};
+
+    /// The account of the secret key whose bytes are all 1.
+    fn account() -> Address {
+        let key = hex::decode("031b84c5567b126440995d3ed5aaba0565d71e1834604819ff9c17f5e9d5dd078f");
+        Address(*tagged_hash(Tag::Address, &[&key.unwrap()]).0.first_chunk().unwrap())
+    }
 
     #[test]
     fn address_vector() {
-        let address = SecretKey::from_bytes(&[1; 32]).unwrap().public().address();
+        let address = account();
         let text = address.to_string();
         assert_eq!(text, "pal1qp2xp6j539jhsk8e7eq0ah3upnzjrr6zqulzhf5p");
         assert_eq!(text.parse(), Ok(address));
@@ -112,7 +117,7 @@ mod tests {
 
     #[test]
     fn validator_vector() {
-        let operator = SecretKey::from_bytes(&[1; 32]).unwrap().public().address();
+        let operator = account();
         let chain = ChainId::of_genesis(b"palisade-local");
         let id = ValidatorId::derive(&chain, &operator, 0);
         let hex = id.to_string();

@@ -120,7 +120,7 @@ identifier! {
     TxId
 }
 identifier! {
-    /// Id of a job: a hash of its client, nonce and spec ([`crate::job::job_id`]).
+    /// Id of a job: a hash of its client, nonce and spec.
     JobId
 }
 identifier! {
@@ -203,7 +203,9 @@ macro_rules! tags {
         impl Tag {
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            pub(crate) fn hasher(self) -> Sha256 {
+            /// A hasher for a [`tagged_hash`] whose message arrives in pieces.
+            #[must_use]
+            pub fn hasher(self) -> Sha256 {
                 match self {
                     $(Self::$name => {
                         static TAG_HASHER: LazyLock<Sha256> = LazyLock::new(|| tag_hasher($text));
@@ -263,6 +265,8 @@ tags! {
     Seal = "palisade/seal/v1";
     /// Derives the salt of a job's outputs from its secret.
     OutputSalt = "palisade/output-salt/v1";
+    /// Derives a job's secret from its client's note.
+    Note = "palisade/note/v1";
     /// A client's permission to hand out the output of its job.
     OutputGrant = "palisade/output-grant/v1";
     /// Derives the key that encrypts one request for an output and its response.

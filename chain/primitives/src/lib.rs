@@ -1,0 +1,38 @@
+//! The formats of Palisade that need no cryptography besides SHA-256. They are all that a verifier of
+//! proofs has to know. The crate `protocol` adds keys and signatures, and re-exports these modules.
+//!
+//! ```text
+//! units digest text           quantities, hashes, and the text form of ids
+//! codec limits                the canonical encoding, and the size limits of all chains
+//! manifest result job_secret  models, inputs and outputs
+//! merkle tiles                the trees of RFC 9162, and their form as static files
+//! statement history           what the chain records of a job for ever
+//! ```
+//!
+//! Proofs that users keep contain these formats. A change to one needs a new version beside the old.
+#![forbid(unsafe_code)]
+#![cfg_attr(
+    not(test),
+    deny(
+        clippy::arithmetic_side_effects,
+        clippy::indexing_slicing,
+        clippy::unwrap_used,
+        clippy::expect_used,
+        clippy::panic,
+        clippy::float_arithmetic,
+        clippy::as_conversions
+    )
+)]
+
+pub mod codec;
+pub mod digest;
+pub mod history;
+pub mod job_secret;
+pub mod limits;
+pub mod manifest;
+pub mod merkle;
+pub mod result;
+pub mod statement;
+pub mod text;
+pub mod tiles;
+pub mod units;

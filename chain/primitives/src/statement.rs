@@ -1,0 +1,112 @@
+//! Statements: what the chain records for ever about a job, in the block that decides it.
+//!
+//! A statement is not part of the state, so no upgrade rewrites it. Its layout is frozen: a release
+//! that needs another one adds a version, and continues to read this one.
+
+use bincode::{Decode, Encode};
+
+use crate::codec::{Canonical, encode};
+use crate::digest::{Address, ChainId, Digest, JobId, ValidatorId};
+use crate::limits::{OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX, VALIDATORS_MAX};
+use crate::merkle::leaf_hash;
+use crate::units::{Amount, Fuel, Height, TimeMs};
+
+/// Version of the layout of [`Statement`].
+pub const STATEMENT_VERSION: u8 = 1;
+/// The [`Statement::outcome`] of a job whose model ran to its end.
+pub const OUTCOME_OK: &str = "ok";
+
+/// How a job ended.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Statement {
+    pub version: u8,
+    pub chain: ChainId,
+    /// The name in the genesis. Anybody can found a chain with any name.
+    pub chain_name: String,
+    /// Whether this is a development chain, whose keys are public.
+    pub is_local: bool,
+    /// Height and time of the block that decided the job.
+    pub height: Height,
+    pub time_ms: TimeMs,
+    pub job: JobId,
+    pub client: Address,
+    /// The client, or its sponsor.
+    pub payer: Address,
+    pub model_root: Digest,
+    pub input_root: Digest,
+    /// Names of the requested outputs; empty for all.
+    pub outputs: Vec<String>,
+    pub limits: JobLimits,
+    /// Number of the engine.
+    pub engine: u16,
+    /// Digest of the engine's conformance vectors, which identifies the bits that it computes.
+    pub conformance: Digest,
+    /// With a `run`, how that ended: `ok`, `model_trap` and so on. Without, why there is none:
+    /// `cancelled`, `expired`, `ambiguous`, or the name of the failure. It is a name and not a number,
+    /// so that an old verifier can show an outcome that was added later.
+    pub outcome: String,
+    /// `None` if the validators did not agree on a result.
+    pub run: Option<Run>,
+    /// The most that the job costs its payer, without the transaction's fee.
+    pub cost_max: Amount,
+    /// Whether two validators attested different results.
+    pub is_contested: bool,
+    /// The validators that attested the `run`, in the order of their calls.
+    pub attesters: Vec<Attester>,
+    /// Voting power of all validators when the job started; 0 if it never did.
+    pub total_power: u64,
+}
+
+/// The limits that the client set for the run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct JobLimits {
+    pub fuel: Fuel,
+    pub output_bytes: u64,
+    pub memory_bytes: u64,
+}
+
+/// The result on which the attesters agreed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Run {
+    /// Hash of the [output](crate::result), or of the failure.
+    pub result_root: Digest,
+    /// Length of the output; 0 unless the outcome is `ok`.
+    pub output_bytes: u32,
+    /// Fuel that the run used.
+    pub fuel: Fuel,
+}
+
+/// A validator with its voting power when the job started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Attester {
+    pub validator: ValidatorId,
+    pub power: u64,
+}
+
+impl Canonical for Statement {
+    const BYTES_MAX: usize = 32 << 10;
+}
+const _: () = assert!(
+    1_024 + OUTPUTS_MAX * (8 + OUTPUT_NAME_BYTES_MAX) + VALIDATORS_MAX * (32 + 8)
+        <= Statement::BYTES_MAX
+);
+
+impl Statement {
+    /// Its hash in the tree of its block's statements.
+    #[must_use]
+    pub fn leaf_hash(&self) -> Digest {
+        leaf_hash(&encode(self))
+    }
+
+    /// The hash of the job's output; `None` unless the model ran to its end.
+    #[must_use]
+    pub fn output_root(&self) -> Option<Digest> {
+        self.run.filter(|_| self.outcome == OUTCOME_OK).map(|run| run.result_root)
+    }
+
+    /// The voting power of all attesters.
+    #[must_use]
+    pub fn attested_power(&self) -> u64 {
+        self.attesters.iter().fold(0, |sum, attester| sum.saturating_add(attester.power))
+    }
+}
