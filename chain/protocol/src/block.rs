@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::codec::{Canonical, CodecError, decode_canonical, encode};
 use crate::digest::{BlockId, ChainId, Digest, Tag, ValidatorId, tagged_hash};
+use crate::history::Checkpoint;
 use crate::keys::{SecretKey, Signature};
 use crate::limits::BLOCK_BYTES_MAX;
 use crate::units::{Height, Round, TimeMs};
@@ -16,8 +17,9 @@ use crate::vrf::VrfProof;
 /// Version of the header's layout.
 pub const HEADER_VERSION: u8 = 1;
 /// Length of every encoded header: version, height, time, five 32-byte hashes (`parent` to
-/// `builder`), round, VRF proof and signature.
-pub const HEADER_BYTES: usize = 1 + 8 + 8 + 5 * 32 + 4 + VrfProof::LEN + Signature::LEN;
+/// `builder`), history, round, VRF proof and signature.
+pub const HEADER_BYTES: usize =
+    1 + 8 + 8 + 5 * 32 + Checkpoint::LEN + 4 + VrfProof::LEN + Signature::LEN;
 
 /// Header of a block. Its tagged hash is the block id, which validators vote on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -33,6 +35,8 @@ pub struct Header {
     pub parent: Digest,
     /// State root after the previous block.
     pub state_root: Digest,
+    /// The history up to and including the previous block.
+    pub history: Checkpoint,
     /// `TH("palisade/body/v1", body)`, signatures included.
     pub body_hash: Digest,
     /// Digest of the validator set of the next height.
@@ -61,6 +65,7 @@ impl Header {
         time_ms: TimeMs::ZERO,
         parent: Digest::ZERO,
         state_root: Digest::ZERO,
+        history: Checkpoint { size: 0, root: Digest::ZERO },
         body_hash: Digest::ZERO,
         next_set: Digest::ZERO,
         builder: ValidatorId::ZERO,

@@ -71,6 +71,9 @@ macro_rules! named_enum {
         }
 
         impl $name {
+            /// All variants, in the order of their declaration.
+            pub const ALL: &'static [Self] = &[$(Self::$variant),*];
+
             /// The name in JSON and metrics.
             #[must_use]
             pub const fn name(self) -> &'static str {

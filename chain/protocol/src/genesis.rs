@@ -8,13 +8,14 @@
 //! protocol = 1                 # version of the rules of the first block
 //! reward_pool = 0              # upal from which blocks are paid
 //! conformance = "…"            # digest of the engine's conformance vectors, in hex
+//! history = "SIZE:HASH:…"      # only for a successor: the frontier of its predecessor's history
 //! [params]                     # one key for each field of `Params`
 //! [guardian]                   # addresses = ["pal1…", …], threshold
 //! [[account]]                  # address = "pal1…", balance in upal (1 PAL = 10^6 upal)
 //! [[validator]]                # moniker operator consensus_pk session_pk vrf_pk peer_id self_bond
 //! ```
-//! All keys are required, except `[guardian]` and `[[account]]`. Unknown keys are refused.
-//! `features` lists the protocol extensions that a node must support. This
+//! All keys are required, except `history`, `[guardian]` and `[[account]]`. Unknown keys are
+//! refused. `features` lists the protocol extensions that a node must support. This
 //! release supports none, so the list must be empty.
 
 pub mod founding;
@@ -31,6 +32,7 @@ use crate::keys::PublicKey;
 use crate::limits::{
     CHAIN_NAME_BYTES_MAX, GENESIS_BYTES_MAX, MONIKER_BYTES_MAX, PEER_ID_BYTES_MAX, SUPPLY_MAX,
 };
+use crate::merkle::Frontier;
 use crate::params::{Params, ParamsError};
 use crate::units::{Amount, TimeMs};
 use crate::vrf::VrfPublicKey;
@@ -39,6 +41,10 @@ use crate::vrf::VrfPublicKey;
 /// test engine (`ENGINE_PROBE`). Its nodes must listen for peers on loopback addresses, and relax
 /// several protections: for example, they skip the doppelganger check and have higher rate limits.
 const LOCAL_PREFIXES: [&str; 2] = ["palisade-local-", "palisade-dev-"];
+
+/// Maximum number of blocks that a chain inherits. No real history comes near it, and it leaves room
+/// for the sizes of all later checkpoints to be exact as JSON numbers.
+const INHERITED_BLOCKS_MAX: u64 = 1 << 40;
 
 /// Why a genesis file is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -111,6 +117,8 @@ pub struct Genesis {
     /// Digest that the conformance vectors ([`crate::engine`]) must have on a validator that takes
     /// seats. It need not be that of this build, which can then still follow the chain.
     pub conformance: Digest,
+    /// The [history](crate::history) that block 1 continues. Empty unless the chain is a successor.
+    pub history: Frontier,
     /// Version of the rules of the first block.
     pub protocol: u32,
     /// The money from which blocks are paid.
@@ -134,6 +142,7 @@ struct RawGenesis {
     reward_pool: u64,
     guardian: Option<RawGuardian>,
     conformance: String,
+    history: Option<String>,
     params: toml::Table,
     #[serde(default)]
     account: Vec<RawAccount>,
@@ -190,11 +199,13 @@ impl Genesis {
         if let Some(feature) = raw.features.first() {
             return Err(GenesisError::Feature(feature.clone()));
         }
+        let history = raw.history.map(|text| parse_field("history", &text)).transpose()?;
         Ok(Self {
             chain_id: ChainId::of_genesis(bytes),
             chain_name: raw.chain_name,
             time_ms: TimeMs(raw.time_ms),
             conformance: parse_field("conformance", &raw.conformance)?,
+            history: history.unwrap_or_default(),
             protocol: raw.protocol,
             reward_pool: Amount(raw.reward_pool),
             guardian: raw.guardian.as_ref().map(read_guardian).transpose()?,
@@ -238,6 +249,9 @@ impl Genesis {
         writeln!(out, "chain_name = {:?}", self.chain_name)?;
         writeln!(out, "time_ms = {}\nfeatures = []\nprotocol = {}", self.time_ms, self.protocol)?;
         writeln!(out, "reward_pool = {}", self.reward_pool)?;
+        if self.history.size() > 0 {
+            writeln!(out, "history = \"{}\"", self.history)?;
+        }
         writeln!(out, "conformance = \"{}\"\n\n[params]", self.conformance)?;
         for (name, value) in self.params.entries() {
             writeln!(out, "{name} = {value}")?;
@@ -264,6 +278,11 @@ impl Genesis {
 
     fn check(&self) -> Result<(), GenesisError> {
         check_chain_name(&self.chain_name)?;
+        let blocks = self.history.size();
+        if blocks > INHERITED_BLOCKS_MAX {
+            let reason = format!("{blocks} blocks, at most {INHERITED_BLOCKS_MAX} allowed");
+            return Err(GenesisError::Value { key: "history", reason });
+        }
         self.params.check()?;
         self.params.check_supply(self.supply()?)?;
         check_unique("address", self.accounts.iter().map(|account| account.address))?;
@@ -422,6 +441,7 @@ mod tests {
             time_ms: TimeMs(1_790_000_000_000),
             // Not the digest of this build, which parsing must not require.
             conformance: Digest([0xcf; 32]),
+            history: Frontier::new(),
             protocol: 1,
             reward_pool: Amount::ZERO,
             guardian: Some(Guardian {
@@ -457,6 +477,19 @@ mod tests {
         assert!(parsed.is_local());
         let spaced = parse(&format!("{text}\n")).unwrap();
         assert_ne!(spaced.chain_id, parsed.chain_id, "the chain id covers every byte of the file");
+    }
+
+    #[test]
+    fn an_inherited_history_round_trips_and_is_bounded() {
+        let hash = Digest([1; 32]);
+        let successor = Genesis { history: [hash; 5].into_iter().collect(), ..genesis() };
+        assert_eq!(parse(&successor.to_toml()).unwrap().history, successor.history);
+        let with = |size| parse_with("features", &format!("history = '{size}:{hash}'\nfeatures"));
+        assert!(with(INHERITED_BLOCKS_MAX).is_ok());
+        // Three leaves need two hashes.
+        for size in [3, 2 * INHERITED_BLOCKS_MAX] {
+            assert!(matches!(with(size), Err(GenesisError::Value { key: "history", .. })));
+        }
     }
 
     #[test]

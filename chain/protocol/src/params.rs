@@ -199,8 +199,8 @@ params! {
     /// Period in blocks over which a validator's wrong results are counted. The second wrong result
     /// doubles the jail term, and the third removes the validator.
     jail_doubling_blocks: u64 = 1_296_000_u64, 7_200_u64;
-    /// Blocks for which the state keeps the record of a job that has ended. Nodes serve receipts for as
-    /// long as they keep blocks.
+    /// Blocks for which the state keeps the record of a job that has ended. Nodes serve its statement
+    /// for as long as they keep blocks.
     job_record_blocks: u64 = 1_200_u64, 60_u64;
     /// A validator's voting power is at most this many times its operator's own bond.
     delegation_ratio_max: u64 = 20_u64, 20_u64;

@@ -9,7 +9,7 @@
 //! ```
 //! Chunks depend only on the leaves, so all nodes make the same chunks at a height. The manifest is
 //! not signed. A node trusts a snapshot if the root of its leaves equals the state root in the
-//! certified header of the next block ([`CertifiedSnapshot`]).
+//! proven header of the next block ([`SnapshotOffer`]).
 
 mod offer;
 
@@ -22,7 +22,9 @@ use crate::limits::STATE_VALUE_BYTES_MAX;
 use crate::manifest::CHUNK_BYTES;
 use crate::units::Height;
 
-pub use offer::{CertifiedSnapshot, OFFER_PATH_MAX, OfferError, SnapshotOffer};
+pub use offer::{
+    BlockInclusion, OfferError, REQUEST_TILES_MAX, SnapshotOffer, SnapshotRequest, SnapshotResponse,
+};
 
 /// Version of manifests and chunks.
 pub const SNAPSHOT_VERSION: u8 = 1;

@@ -134,7 +134,7 @@ impl fmt::Display for RulesTemplate<'_> {
 ///
 /// # Errors
 /// [`GenesisError`] if the syntax, the chain name or a parameter is invalid, or the file lists
-/// validators. The other checks follow in [`build_genesis`].
+/// validators or a history. The other checks follow in [`build_genesis`].
 pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     let genesis = Genesis::parse_unchecked(rules)?;
     super::check_chain_name(&genesis.chain_name)?;
@@ -144,6 +144,10 @@ pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
             key: "validator",
             reason: "not allowed in a rules file: each validator signs an entry".to_owned(),
         });
+    }
+    if genesis.history.size() > 0 {
+        let reason = "not allowed in a rules file: only a successor continues a history".to_owned();
+        return Err(GenesisError::Value { key: "history", reason });
     }
     Ok(genesis)
 }
@@ -290,6 +294,14 @@ mod tests {
             read_rules(genesis.to_toml().as_bytes()),
             Err(GenesisError::Value { key: "validator", .. })
         ));
+    }
+
+    /// Otherwise the chain's checkpoints would prove jobs that the author of the rules has made up.
+    #[test]
+    fn rules_with_a_history_are_refused() {
+        let rules = format!("history = '1:{}'\n{}", "ab".repeat(32), rules_of(&Params::network()));
+        let refused = read_rules(rules.as_bytes());
+        assert!(matches!(refused, Err(GenesisError::Value { key: "history", .. })));
     }
 
     /// Entries are signed with the hash of the chain's name as their chain id. A name is never a valid
