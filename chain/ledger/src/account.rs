@@ -22,6 +22,10 @@ pub struct Account {
     pub nonce: u64,
 }
 
+impl Account {
+    pub(crate) const EMPTY: Self = Self { version: 1, balance: Amount::ZERO, nonce: 0 };
+}
+
 impl Canonical for Account {
     const BYTES_MAX: usize = 32;
 }

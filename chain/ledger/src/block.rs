@@ -1,12 +1,16 @@
 //! Execution of a block: [`State::apply`] checks the header, executes the transactions in order,
-//! and then runs the end-of-block steps (`end_block`).
+//! runs the end-of-block steps (`end_block`), and adds the block to the history.
 
 mod header;
 
 use palisade_protocol::block::{Body, Header};
+use palisade_protocol::digest::Digest;
 use palisade_protocol::events::Event;
+use palisade_protocol::history::results_root;
 use palisade_protocol::limits::{BLOCK_EVIDENCE_BYTES_MAX, BLOCK_TXS_MAX};
+use palisade_protocol::merkle::Frontier;
 use palisade_protocol::signed::{Signed, Verified};
+use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::Tx;
 use palisade_protocol::validators::ValidatorSet;
 
@@ -21,7 +25,7 @@ use crate::money::{InvariantBroken, Move};
 use crate::state::State;
 use crate::table::LeafChange;
 use crate::transaction::{NonceRule, TxOutcome, execute};
-use crate::{evidence, fees, governance, jobs, staking};
+use crate::{evidence, fees, governance, history, jobs, staking};
 
 /// Release builds check all invariants once in this many blocks.
 const INVARIANT_CHECK_BLOCKS: u64 = 100;
@@ -41,6 +45,12 @@ pub struct AppliedBlock {
     pub changes: Vec<LeafChange>,
     /// The validator set that takes effect two heights later, if it differs from the set before it.
     pub next_set: Option<ValidatorSet>,
+    /// One for each job that the block has decided, by job id.
+    pub statements: Vec<Statement>,
+    /// Root of the tree of `statements`.
+    pub results_root: Digest,
+    /// The history without this block.
+    pub history_before: Frontier,
 }
 
 /// Decodes the transactions of a block and verifies every signature. Callers that have verified
@@ -87,12 +97,25 @@ impl State {
         let mut ctx = Context::new(self.clone(), context);
         let outcomes = execute_transactions(&mut ctx, txs)?;
         let next_set = end_block(&mut ctx, &outcomes)?;
+        let statements = history::statements(&ctx, self)?;
+        let results_root = results_root(&statements);
+        history::append_block(&mut ctx, &results_root);
         if cfg!(debug_assertions) || context.height.0.is_multiple_of(self.invariant_interval()) {
             ctx.state.check_invariants()?;
         }
         let Context { mut state, events, moves, .. } = ctx;
         let changes = state.commit_changes()?;
-        Ok(AppliedBlock { state, events, outcomes, moves, changes, next_set })
+        Ok(AppliedBlock {
+            state,
+            events,
+            outcomes,
+            moves,
+            changes,
+            next_set,
+            statements,
+            results_root,
+            history_before: self.history().clone(),
+        })
     }
 
     /// Number of blocks from one check of all invariants to the next.
@@ -152,7 +175,8 @@ fn end_block(
     staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);
-    let head = ChainHead { height, time_ms, block: id, ..ctx.state.head() };
+    let head =
+        ChainHead { height, time_ms, block: id, has_txs: !outcomes.is_empty(), ..ctx.state.head() };
     ctx.state.chain.put(SingletonKey, head);
     ctx.state.blocks.put(height, BlockRecord { version: 1, block: id, time_ms, beacon });
     ctx.state.prune_blocks(height, time_ms);

@@ -3,6 +3,7 @@
 
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::evidence::EquivocationError;
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::tx::TxDecodeError;
 use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
 use thiserror::Error;
@@ -133,6 +134,8 @@ pub enum BlockInvalid {
     Time { found: TimeMs, parent: TimeMs },
     #[error("state root {found}, expected {expected}")]
     StateRoot { found: Digest, expected: Digest },
+    #[error("history {found}, expected {expected}")]
+    History { found: Checkpoint, expected: Checkpoint },
     #[error("next set {found}, expected {expected}")]
     NextSet { found: Digest, expected: Digest },
     #[error("builder {0} is not in the set of this height")]

@@ -12,6 +12,7 @@
 //!   it was contested.
 //! - I8: burned money never decreases, because no money moves out of that compartment.
 //! - I9: money moves only by `Context::move_money`, with source, target and reason.
+//! - I10: the history has one leaf for each block, after those that the genesis has inherited.
 
 use palisade_protocol::units::{Amount, Shares};
 
@@ -42,7 +43,7 @@ impl State {
         Ok(sum)
     }
 
-    /// Checks I1 and I3 to I7. The other invariants hold by construction.
+    /// Checks I1, I3 to I7 and I10. The other invariants hold by construction.
     ///
     /// # Errors
     /// [`InvariantBroken`] for the first one that is broken.
@@ -51,6 +52,12 @@ impl State {
         if total != supply {
             return Err(InvariantBroken(format!(
                 "I1: compartments hold {total}, supply is {supply}"
+            )));
+        }
+        let (size, height) = (self.history().size(), self.height());
+        if self.inherited_blocks.checked_add(height.0) != Some(size) {
+            return Err(InvariantBroken(format!(
+                "I10: a history of {size} blocks at height {height}"
             )));
         }
         self.check_jobs()?;

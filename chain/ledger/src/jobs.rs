@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use bincode::{Decode, Encode};
 use palisade_protocol::attestation::{Answer, Support, Threshold};
 use palisade_protocol::codec::Canonical;
-use palisade_protocol::digest::{Address, Digest, JobId, TxId, ValidatorId};
+use palisade_protocol::digest::{Address, JobId, TxId, ValidatorId};
 use palisade_protocol::events::FailCode;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::VALIDATORS_MAX;
@@ -65,7 +65,7 @@ impl Phase {
         !matches!(self, Self::Queued | Self::Running | Self::Final)
     }
 
-    /// Whether the job has its result, or will never have one. From then on it has a receipt.
+    /// Whether the job has its result, or will never have one. From then on it has a statement.
     #[must_use]
     pub const fn is_decided(self) -> bool {
         !matches!(self, Self::Queued | Self::Running)
@@ -87,11 +87,10 @@ impl Phase {
     }
 }
 
-/// The main record of a job. A receipt proves this record ([`crate::receipt`]).
+/// The main record of a job.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct JobHead {
     pub version: u8,
-    pub spec_hash: Digest,
     pub client: Address,
     /// The account that locked the price: the sponsor's or the client's.
     pub payer: Address,

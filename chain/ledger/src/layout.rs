@@ -5,6 +5,7 @@
 //! |---|---|---|---|
 //! |0 chain|0|–|[`ChainHead`](crate::chain::ChainHead)|
 //! ||1|height 8|[`BlockRecord`](crate::chain::BlockRecord)|
+//! ||2|–|[`History`](crate::history::History)|
 //! |1 account|0|address 20|[`Account`](crate::account::Account)|
 //! |2 staking|0|validator 32|[`Validator`](crate::staking::Validator)|
 //! ||1|validator 32, number 8|[`Unbonding`](crate::staking::Unbonding)|

@@ -7,6 +7,7 @@
 //!   header, transactions ->  transaction: check, fee, effect in its domain  -> events, money movements
 //!                              account  staking  jobs  evidence  governance
 //!                            end of block: reward, proposals, jobs, slashes, matured stake, next set
+//!                            statements of decided jobs -> history
 //!                            changed rows -> state root
 //! ```
 //!
@@ -15,9 +16,9 @@
 //!
 //! Reading order: `state`, `block`, `transaction`, then the domains `account`, [`staking`],
 //! `escrow`, [`jobs`], `evidence`, [`governance`]. [`money`] and `invariants` keep the supply
-//! constant; [`root`], `layout` and [`receipt`] let others verify the state.
+//! constant; [`root`], `layout` and [`state_proof`] let others verify the state, and `history` the past.
 //!
-//! Invariants: I1–I9 (`invariants`). A state depends only on genesis and the blocks, and its root
+//! Invariants: I1–I10 (`invariants`). A state depends only on genesis and the blocks, and its root
 //! only on its rows.
 //!
 //! This crate does not store anything or verify commit certificates, and uses no clock or file.
@@ -47,21 +48,23 @@ mod escrow;
 mod evidence;
 mod fees;
 pub mod governance;
+mod history;
 mod invariants;
 pub mod jobs;
 mod layout;
 pub mod money;
-pub mod receipt;
 #[cfg(feature = "rehearsal")]
 mod rehearsal;
 pub mod root;
 mod selection;
 pub mod staking;
 mod state;
+pub mod state_proof;
 mod successor;
 mod table;
 mod transaction;
 
+pub use account::Account;
 pub use admission::{AdmittedTx, TxClass};
 pub use authorization::TxSender;
 pub use block::{AppliedBlock, BuilderKeys, verify_body};

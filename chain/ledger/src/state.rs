@@ -22,6 +22,7 @@ use crate::chain::{BlockRecord, ChainHead};
 use crate::escrow::Pools;
 use crate::evidence::EvidenceRecord;
 use crate::governance::{ChangedParams, Governance, Proposal};
+use crate::history::History;
 use crate::jobs::{JobHead, JobRequest};
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
@@ -36,12 +37,17 @@ use index::Index;
 #[derive(Clone, Debug)]
 pub struct State {
     chain_id: ChainId,
+    pub(crate) chain_name: Arc<str>,
     is_local: bool,
+    /// Size of the history in the genesis.
+    pub(crate) inherited_blocks: u64,
     /// Those of the genesis, with `changed_params`.
     pub(crate) params: Arc<Params>,
     /// Table with a single row: the last block.
     pub(crate) chain: Table<ChainHead>,
     pub blocks: Table<BlockRecord>,
+    /// Table with a single row.
+    pub(crate) history: Table<History>,
     pub accounts: Table<Account>,
     /// All validators ever registered, exited ones included.
     pub validators: Table<Validator>,
@@ -77,7 +83,9 @@ impl State {
     fn empty(genesis: &Genesis) -> Self {
         Self {
             chain_id: genesis.chain_id,
+            chain_name: genesis.chain_name.as_str().into(),
             is_local: genesis.is_local(),
+            inherited_blocks: genesis.history.size(),
             params: Arc::new(genesis.params.clone()),
             delegations: Table::default(),
             governance: Table::default(),
@@ -85,6 +93,7 @@ impl State {
             proposals: Table::default(),
             chain: Table::default(),
             blocks: Table::default(),
+            history: Table::default(),
             accounts: Table::default(),
             validators: Table::default(),
             unbonding: Table::default(),
@@ -134,6 +143,7 @@ impl State {
         }
         state.init_validator_sets(Height(1));
         state.init_chain_head(genesis.time_ms);
+        state.put_history(genesis.history.clone());
         let to_genesis_error =
             |InvariantBroken(reason)| GenesisError::Value { key: "state", reason };
         state.commit_changes().map_err(to_genesis_error)?;
@@ -142,8 +152,14 @@ impl State {
 
     fn init_chain_head(&mut self, time_ms: TimeMs) {
         let block = palisade_protocol::digest::BlockId(self.chain_id().0);
-        let head =
-            ChainHead { version: 1, height: Height::ZERO, time_ms, block, next_unbonding: 0 };
+        let head = ChainHead {
+            version: 1,
+            height: Height::ZERO,
+            time_ms,
+            block,
+            has_txs: false,
+            next_unbonding: 0,
+        };
         self.chain.put(SingletonKey, head);
         self.blocks.put(
             Height::ZERO,
@@ -182,6 +198,7 @@ impl State {
             height: Height::ZERO,
             time_ms: TimeMs::ZERO,
             block: palisade_protocol::digest::BlockId::ZERO,
+            has_txs: false,
             next_unbonding: 0,
         })
     }
@@ -201,8 +218,7 @@ impl State {
     /// An account; an empty one if it does not exist.
     #[must_use]
     pub fn account(&self, address: &Address) -> Account {
-        let empty = Account { version: 1, ..Account::default() };
-        self.accounts.get(address).cloned().unwrap_or(empty)
+        self.accounts.get(address).cloned().unwrap_or(Account::EMPTY)
     }
 
     /// The balance of an account.
@@ -262,6 +278,7 @@ impl State {
         let mut changes = Vec::new();
         self.chain.drain_changes(&mut changes)?;
         self.blocks.drain_changes(&mut changes)?;
+        self.history.drain_changes(&mut changes)?;
         self.accounts.drain_changes(&mut changes)?;
         self.validators.drain_changes(&mut changes)?;
         self.unbonding.drain_changes(&mut changes)?;

@@ -13,7 +13,8 @@
 //! | burned money | gone |
 //!
 //! It has the last parameters, no guardian, and the protocol and the engine of the release that writes it. That
-//! is how a chain is upgraded that can no longer vote.
+//! is how a chain is upgraded that can no longer vote. It continues the history, so its checkpoints prove the
+//! jobs of its predecessor too.
 //!
 //! The chain id is the hash of the genesis file, and every signature covers the chain id. So no
 //! transaction, vote or evidence of one chain counts on the other.
@@ -79,6 +80,7 @@ impl State {
             validators,
             protocol: PROTOCOL_VERSION,
             conformance: CONFORMANCE_DIGEST,
+            history: self.history().clone(),
             reward_pool: self.pools().reward_pool,
             params: self.params().clone(),
             guardian: None,

@@ -4,6 +4,7 @@ use palisade_protocol::digest::ChainId;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
 use palisade_protocol::limits::VALIDATORS_MAX;
+use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 
@@ -80,6 +81,7 @@ pub(crate) fn genesis(
         chain_name: "palisade-simulated".to_owned(),
         time_ms: TimeMs(START_MS),
         conformance: CONFORMANCE_DIGEST,
+        history: Frontier::new(),
         protocol: palisade_ledger::PROTOCOL_VERSION,
         reward_pool: Amount::ZERO,
         guardian: None,

@@ -7,6 +7,7 @@
 use palisade_protocol::beacon;
 use palisade_protocol::block::{Body, HEADER_VERSION, Header};
 use palisade_protocol::digest::{Digest, ValidatorId};
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::{SecretKey, Signature};
 use palisade_protocol::limits::{BLOCK_TIME_STEP_MS_MAX, BLOCK_TIME_STEP_MS_MIN};
 use palisade_protocol::units::{Height, Round, TimeMs};
@@ -58,6 +59,10 @@ impl State {
         let root = self.root();
         if header.state_root != root {
             return Err(BlockInvalid::StateRoot { found: header.state_root, expected: root });
+        }
+        let history = Checkpoint::of(self.history());
+        if header.history != history {
+            return Err(BlockInvalid::History { found: header.history, expected: history });
         }
         let next_set = self.validator_set_digest(header.height.next());
         if header.next_set != next_set {
@@ -125,6 +130,7 @@ impl State {
             time_ms: self.clamp_time(clock),
             parent: head.block.0,
             state_root: self.root(),
+            history: Checkpoint::of(self.history()),
             body_hash: body.hash(),
             next_set: self.validator_set_digest(height.next()),
             builder: builder.id,

@@ -28,8 +28,8 @@ fn seat_reward(ctx: &Context, job: JobId, head: &JobHead) -> Result<Amount, Inva
     Ok(ctx.state.params_of(job)?.seat_reward(ctx.state.spec(job)?, &answer))
 }
 
-/// Refunds all that a job which has just become final cannot cost any more, so that its receipt shows
-/// the price.
+/// Refunds all that a job which has just become final cannot cost any more, so that its statement
+/// shows the price.
 pub(super) fn refund_excess(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let attesters = u16::try_from(head.attesters().count()).unwrap_or(u16::MAX);

@@ -29,8 +29,7 @@ pub(crate) fn submit(
     let spec = &body.spec;
     check_spec(ctx, spec)?;
     check_expiry(ctx, spec)?;
-    let spec_hash = spec.hash();
-    let job = palisade_protocol::job::job_id(&ctx.state.chain_id(), &client, nonce, &spec_hash);
+    let job = spec.job_id(&ctx.state.chain_id(), &client, nonce);
     let payer = payer(client, body, job)?;
     check_balance(ctx, payer, spec.max_price)?;
     let height = ctx.block.height;
@@ -39,7 +38,6 @@ pub(crate) fn submit(
     let delay = unfinished_work.0.checked_div(params.fuel_per_block.0).unwrap_or(0);
     let head = JobHead {
         version: 1,
-        spec_hash,
         client,
         payer,
         phase: Phase::Queued,

@@ -133,14 +133,20 @@ fn up_to(queue: &Queue, height: Height) -> impl Iterator<Item = JobId> {
 }
 
 impl State {
-    /// Whether blocks should follow each other at the short interval: a job has not ended, or was
-    /// decided in the last block, so that its receipt lacks the next header.
+    /// Whether blocks should follow each other at the short interval: a job has not ended, or the last
+    /// block has a transaction or a statement, which only the next header proves to its client.
     #[must_use]
     pub fn has_work(&self) -> bool {
         let jobs = &self.index.jobs;
         !jobs.queued.is_empty()
             || !jobs.due.is_empty()
-            || jobs.decided.last().is_some_and(|(at, _)| *at == self.height())
+            || self.head().has_txs
+            || self.last_decided_jobs().next().is_some()
+    }
+
+    /// The jobs that the last block has decided, by id. Their records stay for at least one more block.
+    pub(crate) fn last_decided_jobs(&self) -> impl Iterator<Item = JobId> {
+        self.index.jobs.decided.range((self.height(), JobId::ZERO)..).map(|(_, job)| *job)
     }
 
     /// The seats about which a validator may still have something to report, by job id: those that are

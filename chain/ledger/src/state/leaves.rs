@@ -33,7 +33,7 @@ pub enum LoadError {
 impl State {
     /// All leaves, by key. They are encoded one at a time, so that reading them takes little memory.
     pub fn leaves(&self) -> impl Iterator<Item = Leaf> {
-        let chain = self.chain.leaves().chain(self.blocks.leaves());
+        let chain = self.chain.leaves().chain(self.blocks.leaves()).chain(self.history.leaves());
         let staking = self
             .validators
             .leaves()
@@ -79,7 +79,11 @@ impl State {
                 None => return Err(LoadError::UnknownLeaf(key.to_vec())),
             }
         }
-        if state.chain.is_empty() || state.pools.is_empty() || state.governance.is_empty() {
+        if state.chain.is_empty()
+            || state.history.is_empty()
+            || state.pools.is_empty()
+            || state.governance.is_empty()
+        {
             return Err(LoadError::Incomplete);
         }
         let changed = state.changed_params.get(&SingletonKey).ok_or(LoadError::Incomplete)?;
@@ -94,6 +98,7 @@ impl State {
         self.chain
             .load(key, value)
             .or_else(|| self.blocks.load(key, value))
+            .or_else(|| self.history.load(key, value))
             .or_else(|| self.accounts.load(key, value))
             .or_else(|| self.validators.load(key, value))
             .or_else(|| self.unbonding.load(key, value))

@@ -2,9 +2,10 @@
 //! with the validator's own keys. Method: reports carry anchors of logs whose records are letters.
 
 use palisade_ledger::staking::{AnchoredLog, AuditGap};
-use palisade_protocol::audit::{Anchor, AnchorUpdate, leaf_hash, node_hash};
+use palisade_protocol::audit::{Anchor, AnchorUpdate};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::events::{Availability, Event};
+use palisade_protocol::merkle::{leaf_hash, node_hash};
 use palisade_protocol::tx::{HostStatus, Tx, UnavailableReason};
 use palisade_protocol::units::Amount;
 

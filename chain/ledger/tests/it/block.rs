@@ -17,7 +17,7 @@ fn every_header_field_is_checked() {
     let header = world.header(&[]);
     assert!(world.state.apply(&header, &[]).is_ok());
     // The valid header is 500 ms after its parent; the allowed range is 1 ms to 60 s.
-    let rows: [(&str, HeaderChange, IsExpectedError); 10] = [
+    let rows: [(&str, HeaderChange, IsExpectedError); 12] = [
         ("version", |h| h.version = 2, |e| matches!(e, BlockInvalid::Version(2))),
         ("height", |h| h.height = Height(9), |e| matches!(e, BlockInvalid::Height { .. })),
         ("repeated height", |h| h.height = Height(3), |e| matches!(e, BlockInvalid::Height { .. })),
@@ -26,6 +26,8 @@ fn every_header_field_is_checked() {
         ("past", |h| h.time_ms = TimeMs(0), |e| matches!(e, BlockInvalid::Time { .. })),
         ("future", |h| h.time_ms.0 += 59_501, |e| matches!(e, BlockInvalid::Time { .. })),
         ("root", |h| h.state_root = sha256(b""), |e| matches!(e, BlockInvalid::StateRoot { .. })),
+        ("blocks", |h| h.history.size += 1, |e| matches!(e, BlockInvalid::History { .. })),
+        ("history", |h| h.history.root.0[0] ^= 1, |e| matches!(e, BlockInvalid::History { .. })),
         ("set", |h| h.next_set = sha256(b""), |e| matches!(e, BlockInvalid::NextSet { .. })),
         (
             "builder",
@@ -112,8 +114,8 @@ fn golden_roots() {
     assert_eq!(world.state.root().to_string(), ROOT_AFTER_JOB);
 }
 
-const GENESIS_ROOT: &str = "44fdf500545e860222683f247ceee3955f0dd511c86a4c0988982a89d0d88f5a";
-const ROOT_AFTER_JOB: &str = "79487017b3b93cd792bdad86e4a99c97d81cedbc4b899a1b52fedca90c3d6f24";
+const GENESIS_ROOT: &str = "f345b67286311511182ce58c1119e8bd18148c1a738d396b97c8acefe1478132";
+const ROOT_AFTER_JOB: &str = "3c237d3b3f4e236accaa10e3fca5b11b182849fb74d23397c067abfa5c0740f3";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

@@ -2,6 +2,7 @@
 
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
+use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, TimeMs};
 
@@ -47,6 +48,7 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         chain_name: "palisade-local-test".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::digest::Digest::ZERO,
+        history: Frontier::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,

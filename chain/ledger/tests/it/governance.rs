@@ -1,7 +1,7 @@
 //! Proposals: thresholds, timelock and veto, parameters, and the cancellation of slashes.
 
 use palisade_ledger::jobs::Phase;
-use palisade_ledger::receipt::verify_params;
+use palisade_ledger::state_proof::verify_params;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::governance::ProposalState::{
@@ -85,9 +85,9 @@ fn a_change_needs_more_than_two_thirds_and_waits_for_blocks_and_time() {
 
         let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
         assert_eq!((loaded.params(), loaded.root()), (world.state.params(), world.state.root()));
-        let proven = loaded.prove_params().unwrap();
+        let proven = loaded.prove_params();
         assert_eq!(
-            verify_params(&loaded.root(), &proven.record, &proven.proof).unwrap().values,
+            verify_params(&loaded.root(), proven.record.as_deref(), &proven.proof).unwrap().values,
             [("seat_base".to_owned(), 20_000)]
         );
     }

@@ -75,29 +75,40 @@ fn the_chain_is_busy_until_the_header_after_a_decision_exists() {
     assert!(!world.state.has_work());
 }
 
+#[test]
+fn the_chain_is_busy_until_the_header_after_a_transaction_exists() {
+    let mut world = World::new();
+    world.block(&[world.transfer("client-0", "rich", Amount(1))]);
+    assert!(world.state.has_work());
+    world.step();
+    assert!(!world.state.has_work());
+}
+
+/// A chain whose only job has entered this phase in the last block.
+pub(crate) fn reach(phase: Phase) -> (World, JobId) {
+    let mut world = World::new();
+    if matches!(phase, Phase::Queued | Phase::Cancelled | Phase::Expired) {
+        drain_three(&mut world);
+        let job = world.submit(JobSpec { expiry: world.height().plus(5), ..world.spec("m") });
+        if phase == Phase::Cancelled {
+            world.block(&[world.wallet("client-0", TxBody::CancelJob(CancelJob { job }))]);
+        }
+        world.step_until(|world| world.phase(job) == phase);
+        return (world, job);
+    }
+    let job = world.submit_to(&["alice", "bob"]);
+    match phase {
+        Phase::Failed(_) => world.tell(["bob", "carol", "mallory"], BUSY),
+        Phase::Ambiguous => world.tell(["bob", "carol"], Conduct::Wrong(1)),
+        _ => {}
+    }
+    world.step_until(|world| world.phase(job) == phase);
+    (world, job)
+}
+
 /// Each transaction has an effect in one phase only.
 #[test]
 fn every_pair_of_phase_and_transaction() {
-    let reach = |phase: Phase| {
-        let mut world = World::new();
-        if matches!(phase, Phase::Queued | Phase::Cancelled | Phase::Expired) {
-            drain_three(&mut world);
-            let job = world.submit(JobSpec { expiry: world.height().plus(5), ..world.spec("m") });
-            if phase == Phase::Cancelled {
-                world.block(&[world.wallet("client-0", TxBody::CancelJob(CancelJob { job }))]);
-            }
-            world.step_until(|world| world.phase(job) == phase);
-            return (world, job);
-        }
-        let job = world.submit_to(&["alice", "bob"]);
-        match phase {
-            Phase::Failed(_) => world.tell(["bob", "carol", "mallory"], BUSY),
-            Phase::Ambiguous => world.tell(["bob", "carol"], Conduct::Wrong(1)),
-            _ => {}
-        }
-        world.step_until(|world| world.phase(job) == phase);
-        (world, job)
-    };
     // Whether cancel, attest, decline and reveal are valid.
     for (phase, expected) in [
         (Phase::Queued, [true, false, false, false]),
@@ -347,6 +358,8 @@ fn sponsors_lock_and_get_the_rest_back() {
     assert_eq!(outcomes[0].accounts, affected);
     assert_eq!(world.balance("sponsor"), Amount(5_000_000_000 - 100_000));
     assert_eq!(world.balance("client-0"), Amount(5_000_000_000 - fee.0));
+    world.step();
+    assert_eq!([world.statements()[0].client, world.statements()[0].payer], affected);
     world.run(job);
     assert_eq!(world.balance("sponsor"), Amount(5_000_000_000 - PRICE));
 }

@@ -1,11 +1,12 @@
 //! Tests of the state's leaves, the key-value pairs of its Merkle tree: a state that is loaded from
-//! its stored leaves equals the original, and a job's leaf can be proved against the state root.
+//! its stored leaves equals the original, and an account can be proved against the state root.
 
+use palisade_ledger::state_proof::{ProvenRecord, verify_account};
 use palisade_ledger::{LoadError, State};
 use std::collections::BTreeMap;
 
 use crate::seats::Conduct;
-use crate::world::World;
+use crate::world::{World, address};
 
 /// A chain with four ended jobs, one live job and a validator with a held slash.
 fn busy_world() -> World {
@@ -82,21 +83,25 @@ fn invalid_leaves_are_refused() {
 }
 
 #[test]
-fn job_records_verify_against_the_state_root() {
+fn an_account_or_its_absence_verifies_against_the_state_root() {
     let mut world = World::new();
-    let job = world.submit(world.spec("m"));
-    world.run(job);
-    let proven = world.state.prove_job(&job).unwrap();
+    let prove = |world: &World, name| world.state.prove_account(&address(name));
+    let stale = prove(&world, "client-0");
+    world.submit(world.spec("m"));
     let root = world.header(&[]).state_root;
-    let verify = |job, record: &[u8]| {
-        palisade_ledger::receipt::verify_job_record(&root, job, record, &proven.proof)
+    let nonce = |name, proven: &ProvenRecord| {
+        let account =
+            verify_account(&root, &address(name), proven.record.as_deref(), &proven.proof);
+        account.ok().map(|account| account.nonce)
     };
-    let head = verify(&job, &proven.record).unwrap();
-    assert_eq!(head.seats.len(), 2);
-    for index in 0..proven.record.len() {
-        let mut forged = proven.record.clone();
-        forged[index] ^= 1;
-        assert!(verify(&job, &forged).is_err(), "byte {index}");
+    let (present, absent) = (prove(&world, "client-0"), prove(&world, "nobody"));
+    assert_eq!((nonce("client-0", &present), nonce("nobody", &absent)), (Some(1), Some(0)));
+    for index in 0..present.record.as_ref().unwrap().len() {
+        let mut forged = present.clone();
+        forged.record.as_mut().unwrap()[index] ^= 1;
+        assert_eq!(nonce("client-0", &forged), None, "byte {index}");
     }
-    assert!(verify(&palisade_protocol::digest::JobId::ZERO, &proven.record).is_err());
+    for forged in [stale, absent, prove(&world, "rich"), ProvenRecord { record: None, ..present }] {
+        assert_eq!(nonce("client-0", &forged), None, "{forged:?}");
+    }
 }

@@ -17,6 +17,7 @@ mod founders;
 mod fuzz;
 mod governance;
 mod growth;
+mod history;
 mod hostile;
 mod jobs;
 mod leaves;

@@ -10,6 +10,7 @@ use palisade_ledger::root::position;
 use palisade_protocol::digest::{ChainId, Digest};
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
 use palisade_protocol::keys::SecretKey;
+use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, TimeMs};
 use palisade_protocol::vrf::VrfSecretKey;
@@ -75,6 +76,7 @@ fn documented_state() -> State {
         chain_name: "palisade-local".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::digest::Digest::ZERO,
+        history: Frontier::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,
@@ -114,7 +116,7 @@ fn the_published_leaves_are_the_real_ones() {
         .filter_map(|line| line.split_once(' '))
         .filter_map(|(key, value)| Some((hex::decode(key).ok()?, hex::decode(value).ok()?)))
         .collect();
-    assert_eq!(listed.len(), 9);
+    assert_eq!(listed.len(), 10);
     let leaves = listed.iter().map(|(key, value)| (key, Some(value)));
     assert_eq!(ReferenceTree::new().update(leaves), state.root());
 }

@@ -28,11 +28,11 @@ fn unbond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
     world.unbond_own(&format!("{name}/operator"), amount)
 }
 
-/// The size of the state in bytes, without the records that every block adds (key prefix `[0, 1]`).
+/// The size of the state in bytes, without the records that every block writes (module 0).
 fn state_bytes(world: &World) -> usize {
     let leaves = world.state.leaves();
     leaves
-        .filter(|(key, _)| !key.starts_with(&[0, 1]))
+        .filter(|(key, _)| !key.starts_with(&[0]))
         .fold(0, |sum, (key, value)| sum + key.len() + value.len())
 }
 

@@ -150,7 +150,7 @@ impl Trial {
             // A third slash would expel the validator.
             Step::WrongResult
                 if row.wrong_results.len() < 2
-                    && !world.state.has_work()
+                    && world.state.live_jobs().next().is_none()
                     && world.state.held_slashes.is_empty() =>
             {
                 Some(world.job_of("client-0", world.spec("m")).1)

@@ -197,7 +197,7 @@ impl ClusterState {
             forged_reports: BTreeMap::new(),
         };
         Self {
-            checks: LedgerChecks::new(&genesis_state),
+            checks: LedgerChecks::new(&genesis, &genesis_state),
             verified: VerifiedTxs::default(),
             clients: Clients::new(keys, plan.members, facts.scenario.actions.len()),
             newest: genesis_state.clone(),

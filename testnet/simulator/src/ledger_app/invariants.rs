@@ -9,9 +9,10 @@
 //!   suspensions  who is suspended, at which block, for how long                    S10
 //!   delegations  values of shares, rewards of blocks, claims                       D1-D3
 //!   governance   thresholds, timelocks, the pause                                  G1-G3
+//!   history      statements of decided jobs, the history in headers                H1-H3
 //! ```
 //! The last column has the names under which violations are reported; docs/simulator.md describes
-//! each. This file checks I1-I8 (the ledger's own invariants), S7 and J4. E2 is reported when a check
+//! each. This file checks I1-I8 and I10 (the ledger's own invariants), S7 and J4. E2 is reported when a check
 //! cannot find a record that it needs.
 //!
 //! Each height is checked once, at the first node that commits it. The other nodes must then reach
@@ -20,6 +21,7 @@
 mod balances;
 mod delegations;
 mod governance;
+mod history;
 mod jobs;
 mod settlement;
 mod stakes;
@@ -32,6 +34,7 @@ use palisade_ledger::{AppliedBlock, State};
 use palisade_protocol::block::Block;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::{Availability, Event};
+use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::units::Height;
 
@@ -40,6 +43,7 @@ use crate::app::Violation;
 use balances::Balances;
 use delegations::Delegations;
 use governance::Governance;
+use history::History;
 pub(super) use jobs::Jobs;
 use settlement::Settlement;
 use stakes::Stakes;
@@ -125,20 +129,22 @@ pub(super) struct LedgerChecks {
     suspensions: Suspensions,
     delegations: Delegations,
     governance: Governance,
+    history: History,
     /// How often each kind of event happened.
     pub(super) tally: BTreeMap<&'static str, u64>,
 }
 
 impl LedgerChecks {
-    pub(super) fn new(genesis: &State) -> Self {
+    pub(super) fn new(genesis: &Genesis, state: &State) -> Self {
         Self {
-            balances: Balances::new(genesis),
+            balances: Balances::new(state),
             stakes: Stakes::default(),
             jobs: Jobs::default(),
             settlement: Settlement::default(),
             suspensions: Suspensions::default(),
             delegations: Delegations::default(),
             governance: Governance::default(),
+            history: History::new(genesis),
             tally: BTreeMap::new(),
         }
     }
@@ -163,7 +169,8 @@ impl LedgerChecks {
         self.governance.check(view)?;
         self.jobs.check(view)?;
         self.settlement.check(view)?;
-        self.suspensions.check(view)
+        self.suspensions.check(view)?;
+        self.history.check(view)
     }
 
     pub(super) fn count(&mut self, name: &'static str, times: u64) {
