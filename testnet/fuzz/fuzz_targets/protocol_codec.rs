@@ -14,7 +14,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let Some((kind, bytes)) = bytes.split_first() else {
         return;
     };
-    match kind % 8 {
+    match kind % 10 {
         0 => assert_round_trip::<palisade_protocol::tx::Tx>(bytes),
         1 => assert_round_trip::<palisade_protocol::block::Header>(bytes),
         2 => assert_round_trip::<palisade_protocol::block::Body>(bytes),
@@ -22,6 +22,8 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         4 => assert_round_trip::<palisade_protocol::manifest::ModelManifest>(bytes),
         5 => assert_round_trip::<palisade_protocol::manifest::InputManifest>(bytes),
         6 => assert_round_trip::<palisade_protocol::job::JobSpec>(bytes),
+        7 => assert_round_trip::<palisade_protocol::light_client::LightBlock>(bytes),
+        8 => assert_round_trip::<palisade_protocol::snapshot::SnapshotResponse>(bytes),
         _ => {
             // Parses only; the signature is not verified.
             let envelope = palisade_protocol::envelope::Envelope::parse(bytes);

@@ -1,0 +1,129 @@
+//! Decides whether a proof is true, by the checkpoints that its recipient trusts.
+
+use std::collections::BTreeSet;
+
+use palisade_primitives::digest::{Digest, JobId};
+use palisade_primitives::history::{Checkpoint, HistoryPath};
+use palisade_primitives::manifest::ModelManifest;
+use palisade_primitives::merkle::Frontier;
+
+use crate::failure::Failure;
+use crate::proof::{Proof, Tensor};
+use crate::report::Report;
+
+/// What the recipient expects a proof to be about. Without it, a proof shows only that *some* model gave
+/// this answer, and anybody can write a model that gives any answer.
+#[derive(Clone, Debug, Default)]
+pub struct Expected {
+    pub job: Option<JobId>,
+    pub model: Option<ExpectedModel>,
+    /// Tensors that must be among the job's inputs, bit for bit.
+    pub inputs: Vec<Tensor>,
+}
+
+/// The model that a recipient expects.
+#[derive(Clone, Debug)]
+pub enum ExpectedModel {
+    Root(Digest),
+    /// The recipient's own copy. The job may have run the same file and card under another name.
+    Manifest(Box<ModelManifest>),
+}
+
+impl ExpectedModel {
+    pub(crate) fn root(&self) -> Digest {
+        match self {
+            Self::Root(root) => *root,
+            Self::Manifest(manifest) => manifest.root(),
+        }
+    }
+
+    fn matches(&self, proof: &Proof) -> bool {
+        let root = match (self, proof.model()) {
+            (Self::Manifest(own), Some(theirs)) => {
+                let (name, licence) = (theirs.name.clone(), theirs.licence.clone());
+                ModelManifest { name, licence, ..(**own).clone() }.root()
+            }
+            _ => self.root(),
+        };
+        root == proof.statement().model_root
+    }
+}
+
+impl Expected {
+    /// Checks that a proof is about what is expected, whether or not it is true.
+    ///
+    /// # Errors
+    /// The [`Failure`] for the first difference.
+    pub fn check(&self, proof: &Proof) -> Result<(), Failure> {
+        if self.job.is_some_and(|job| job != proof.statement().job) {
+            return Err(Failure::OtherJob);
+        }
+        if self.model.as_ref().is_some_and(|model| !model.matches(proof)) {
+            return Err(Failure::OtherModel);
+        }
+        for expected in &self.inputs {
+            if !proof.inputs().ok_or(Failure::InputWithheld)?.contains(expected) {
+                return Err(Failure::OtherInput);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Verifies a proof against checkpoints that the recipient trusts. They must be consistent with each
+/// other, and at least one must include the job.
+///
+/// `find_path(index, checkpoint)` asks anybody for the path of a leaf to a checkpoint. It is not called
+/// if the only checkpoint is the proof's own. A wrong answer counts as none. Without a path the verdict
+/// is undecided, unless the proof's own checkpoint contradicts a trusted one of the same size.
+pub fn verify(
+    proof: &Proof,
+    trusted: &[Checkpoint],
+    expected: &Expected,
+    find_path: impl FnMut(u64, &Checkpoint) -> Option<HistoryPath>,
+) -> Report {
+    match (check_history(proof, trusted, find_path), expected.check(proof)) {
+        (Ok(()), Ok(())) => Report::proven(proof, trusted, expected),
+        (Err(failure @ Failure::NotInHistory), _) | (_, Err(failure)) | (Err(failure), _) => {
+            failure.into()
+        }
+    }
+}
+
+/// Checks that the history of the trusted checkpoints has the proof's block.
+fn check_history(
+    proof: &Proof,
+    trusted: &[Checkpoint],
+    mut find_path: impl FnMut(u64, &Checkpoint) -> Option<HistoryPath>,
+) -> Result<(), Failure> {
+    let (own, index) = (proof.checkpoint(), proof.path().index);
+    let size = own.size;
+    let mut older: BTreeSet<Checkpoint> = trusted.iter().copied().collect();
+    let newest = older.pop_last().ok_or(Failure::NoCheckpoint { size })?;
+    // The true leaf at an index, and the checkpoint that ends with it.
+    let mut look_up = |index| {
+        let path = find_path(index, &newest).filter(|path| path.index == index)?;
+        Some((path.leaf, path.prefix_of(&newest)?))
+    };
+    for checkpoint in older.into_iter().rev() {
+        let prefix = match checkpoint.size.checked_sub(1) {
+            _ if checkpoint.size == newest.size => newest,
+            Some(last) => look_up(last).ok_or(Failure::CheckpointsUnlinked)?.1,
+            None => Checkpoint::of(&Frontier::new()),
+        };
+        if prefix != checkpoint {
+            return Err(Failure::CheckpointsConflict);
+        }
+    }
+    if trusted.contains(&own) {
+        return Ok(());
+    }
+    if index >= newest.size {
+        return Err(Failure::EarlyCheckpoint { size });
+    }
+    match look_up(index) {
+        Some((leaf, _)) if leaf == proof.leaf() => Ok(()),
+        None if trusted.iter().all(|other| other.size != size) => Err(Failure::NoPath { size }),
+        _ => Err(Failure::NotInHistory),
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests of the verifier, and the source of the vectors that all verifiers share.
+
+mod chain;
+mod hostile;
+mod jobs;
+mod vectors;
