@@ -11,5 +11,5 @@ pub mod checkpoint;
 pub mod log;
 pub mod read;
 pub mod record;
-pub mod tree;
+mod tree;
 pub mod verify;

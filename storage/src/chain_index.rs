@@ -1,9 +1,9 @@
-//! The chain index: look-up of transactions, events, jobs, evidence, slashes and validator sets.
+//! The chain index: look-up of transactions, events, jobs, statements, evidence, slashes and validator sets.
 //!
 //! ```text
 //!  [0xF3][0]                        header: indexed heights, the sorted runs, the end of the history log
 //!  [0xF3][1][level][run][last key]  jobs with the heights at which they have events
-//!  [0xF3][2][height]                the block's events and job records or their location
+//!  [0xF3][2][height]                the block's events, statements and job records, or their location
 //!  [0xF3][3][segment]               the highest height in a full segment of the history log
 //!  [0xF3][4][!height]               nothing; marks a block that queued jobs
 //!  [0xF3][5][height][index]         accepted evidence
@@ -12,6 +12,7 @@
 //!  [0xF3][8][level][run][last id]   transactions with their heights and failures
 //!  [0xF3][9][level][run][last id]   blocks with their heights
 //!  [0xF3][10][level][run][last key] accounts with the positions of transactions that concern them
+//!  [0xF3][11][height]               the part of the history's frontier that the blocks up to this one share
 //! ```
 //! The table shows the database key and the value of each kind of row. `index` is the position of
 //! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 1 and 8 to
@@ -29,6 +30,7 @@ mod history_log;
 mod jobs;
 mod pruning;
 mod reader;
+mod results;
 mod rows;
 mod runs;
 mod txs;
@@ -41,11 +43,11 @@ use palisade_protocol::evidence::EvidenceKind;
 use palisade_protocol::limits::STATE_VALUE_BYTES_MAX;
 use palisade_protocol::units::Height;
 
-pub use block_history::JobRecords;
 pub(crate) use history_log::HistoryLog;
 use history_log::LogEnd;
 pub use reader::ChainIndex;
 pub(crate) use reader::IndexProgress;
+pub use results::BlockResults;
 pub use rows::IndexRows;
 use runs::Runs;
 
@@ -68,6 +70,7 @@ mod kind {
     pub(super) const TX: u8 = 8;
     pub(super) const BLOCK: u8 = 9;
     pub(super) const ACCOUNT_TX: u8 = 10;
+    pub(super) const FRONTIER_BASE: u8 = 11;
 }
 
 /// Id of an event, the same on every node. Its text form is `<height>-<index>`.

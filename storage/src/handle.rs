@@ -1,6 +1,6 @@
 //! The open store, and the handle through which the rest of the node uses it.
 //!
-//! The store has five threads (see the crate doc), each with a bounded queue. A request is queued
+//! The store has five threads for requests (see the crate doc), each with a bounded queue. A request is queued
 //! without blocking, or fails if the queue is full. Its reply callback is called on the thread that
 //! handled it. This file has the requests to all threads but the state thread.
 
@@ -24,10 +24,10 @@ use crate::blob_thread::{self, BlobRequest};
 use crate::blobs::BlobStore;
 use crate::blocks::{BlockReader, CommittedBlock};
 use crate::chain_index::ChainIndex;
+use crate::history::History;
 use crate::home::HomeLock;
 use crate::journal::{Durability, Journal, JournalRequest};
 use crate::request::{JournalError, QueueError, Reply, StorageThread};
-use crate::set_changes::SetChanges;
 use crate::shared_status::SharedStatus;
 use crate::snapshot_thread::{SnapshotRequest, SnapshotThread};
 use crate::snapshots::{LeafSource, SnapshotStore};
@@ -54,7 +54,7 @@ pub struct StorageHandle {
     attestation_requests: SyncSender<AttestationRequest>,
     attestations: AttestationReader,
     snapshots: SnapshotStore,
-    set_changes: SetChanges,
+    history: History,
     reader: BlockReader,
     index: ChainIndex,
     status: Arc<SharedStatus>,
@@ -69,6 +69,8 @@ pub struct Storage {
     threads: Option<[JoinHandle<()>; 4]>,
     /// `None` once stopped, and on a node that has never been a validator.
     attestation_thread: Option<JoinHandle<()>>,
+    /// Dropping the sender stops the thread.
+    history_thread: Option<(SyncSender<()>, JoinHandle<()>)>,
     /// Set when the store is closed, so that the snapshot thread does not finish its snapshot.
     is_stopping: Arc<AtomicBool>,
     _lock: HomeLock,
@@ -86,7 +88,7 @@ impl Storage {
     pub(crate) fn start(
         journal: Journal,
         (store, state_requests): (StateStore, Receiver<StateRequest>),
-        (snapshots, set_changes, blocks_kept): (SnapshotStore, SetChanges, Option<u64>),
+        (snapshots, history, blocks_kept): (SnapshotStore, History, Option<u64>),
         blobs: BlobStore,
         (attestations, reserve): (Option<AttestationStore>, ByteLen),
         reader: BlockReader,
@@ -99,7 +101,7 @@ impl Storage {
         let is_stopping = Arc::new(AtomicBool::new(false));
         let index = store.index();
         let blocks = reader.clone();
-        let state = StateThread {
+        let mut state = StateThread {
             store,
             first_height: Box::new(move || blocks.first()),
             state_lag: Arc::clone(&journal.state_lag),
@@ -108,7 +110,7 @@ impl Storage {
         };
         let snapshot_thread = SnapshotThread {
             store: snapshots.clone(),
-            set_changes: set_changes.clone(),
+            history: history.clone(),
             blocks: reader.clone(),
             index: index.clone(),
             blocks_kept,
@@ -133,17 +135,22 @@ impl Storage {
             blobs: blobs.clone(),
             snapshot_requests: snapshot_sender,
             snapshots,
-            set_changes,
+            history: history.clone(),
             reader,
             index,
             status: Arc::clone(&journal.status),
         };
         let builder = |thread: StorageThread| Builder::new().name(thread.to_string());
+        let last_flush = history.clone();
         let threads = [
             builder(StorageThread::Blobs)
                 .spawn(move || blob_thread::run(&blobs, &blob_requests))?,
             builder(StorageThread::Journal).spawn(move || journal.run(&journal_requests))?,
-            builder(StorageThread::State).spawn(move || state.run(&state_requests))?,
+            builder(StorageThread::State).spawn(move || {
+                state.run(&state_requests);
+                // The chain index has all blocks now, and closes when `state` is dropped.
+                last_flush.finish();
+            })?,
             builder(StorageThread::Snapshots)
                 .spawn(move || snapshot_thread.run(&snapshot_requests))?,
         ];
@@ -151,7 +158,17 @@ impl Storage {
             builder(StorageThread::Attestations).spawn(move || thread.run(&attestation_requests))
         });
         let attestation_thread = attestation_thread.transpose()?;
-        Ok(Self { handle, threads: Some(threads), attestation_thread, is_stopping, _lock: lock })
+        let (stop, stopped) = sync_channel(0);
+        let history_thread =
+            Some((stop, builder(StorageThread::History).spawn(move || history.run(&stopped))?));
+        Ok(Self {
+            handle,
+            threads: Some(threads),
+            attestation_thread,
+            history_thread,
+            is_stopping,
+            _lock: lock,
+        })
     }
 
     /// A handle for sending requests.
@@ -175,6 +192,10 @@ impl Storage {
             return true;
         };
         self.is_stopping.store(true, Ordering::Relaxed);
+        let history_ok = self.history_thread.take().is_none_or(|(stop, thread)| {
+            drop(stop);
+            thread.join().is_ok()
+        });
         // A send fails only if the thread has ended already, so the errors are ignored.
         drop(self.handle.snapshot_requests.send(SnapshotRequest::Stop));
         drop(self.handle.blob_requests.send(BlobRequest::Stop));
@@ -187,7 +208,12 @@ impl Storage {
         drop(self.handle.state.send(StateRequest::Stop));
         let state_ok = state.join().is_ok();
         let snapshots_ok = snapshots.join().is_ok();
-        blobs.join().is_ok() && journal_ok && state_ok && snapshots_ok && attestations_ok
+        blobs.join().is_ok()
+            && history_ok
+            && journal_ok
+            && state_ok
+            && snapshots_ok
+            && attestations_ok
     }
 }
 
@@ -365,10 +391,10 @@ impl StorageHandle {
         &self.snapshots
     }
 
-    /// The recorded changes of the validator set.
+    /// The hashes of all blocks, including pruned ones.
     #[must_use]
-    pub const fn set_changes(&self) -> &SetChanges {
-        &self.set_changes
+    pub const fn history(&self) -> &History {
+        &self.history
     }
 
     /// Size and root of the durable part of the audit log.

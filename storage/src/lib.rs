@@ -9,7 +9,8 @@
 //!  files          record files, sign-state               sled database      files by hash  files by hash
 //! ```
 //!
-//! A fifth thread writes the [`attestations`] with their outputs to a record file.
+//! A fifth thread writes the [`attestations`] with their outputs to a record file, and a sixth the
+//! tiles of the [`history`].
 //!
 //! Record files are append-only logs ([`record`]); the write-ahead log, the block log and the audit
 //! log are examples. The sign-state ([`sign`]) records what this validator has signed. Both are
@@ -48,17 +49,18 @@ pub mod evidence;
 pub mod exit;
 pub mod file_system;
 pub mod handle;
+pub mod history;
 pub mod home;
 pub mod input_files;
 pub mod journal;
 pub mod kv;
+pub mod light_blocks;
 pub mod maintenance;
 pub mod open;
 pub mod paths;
 pub mod record;
 pub mod request;
 mod set_aside;
-pub mod set_changes;
 mod shared_status;
 pub mod sign;
 mod snapshot_thread;

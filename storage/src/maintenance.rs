@@ -2,7 +2,8 @@
 //!
 //! | part | backup | reset |
 //! |---|---|---|
-//! | blocks, snapshots, headers | copied, and restored | moved away, because no peer may have them |
+//! | blocks, snapshots | copied, and restored | moved away, because no peer may have them |
+//! | history | copied, and restored | kept, because the node checks each tile anyway |
 //! | state | rebuilt from those | deleted |
 //! | audit log | copied, for the record | kept |
 //! | sign-state, write-ahead log, attestations | never: an old copy would forget signatures | kept |
@@ -18,14 +19,15 @@ use palisade_protocol::units::Height;
 
 use crate::blocks::{BlockLog, BlockReader};
 use crate::file_system::OsFileSystem;
+use crate::history;
 use crate::home::{HomeError, HomeLock, STORE, io_error};
-use crate::paths::{AUDIT, BLOCKS, HEADERS, SNAPSHOTS, STATE, SegmentSizes, WAL};
+use crate::paths::{AUDIT, BLOCKS, HISTORY, SNAPSHOTS, STATE, SegmentSizes, WAL};
 use crate::set_aside::set_aside;
 use crate::snapshots::SnapshotStore;
 
 /// What a state is rebuilt from. A running node's snapshots are copied before its blocks, so that the
 /// copied blocks reach them.
-const CHAIN_DATA: [&str; 3] = [SNAPSHOTS, HEADERS, BLOCKS];
+const CHAIN_DATA: [&str; 2] = [SNAPSHOTS, BLOCKS];
 /// An empty file, which says that the state has differed from the chain's.
 const DIVERGED: &str = "DIVERGED";
 
@@ -36,8 +38,14 @@ const DIVERGED: &str = "DIVERGED";
 /// When a file cannot be read or written.
 pub fn back_up(data: &Path, to: &Path, progress: &mut dyn FnMut(u64)) -> Result<u64, HomeError> {
     let mut copy = Copier { bytes: 0, progress };
-    for name in CHAIN_DATA.into_iter().chain([AUDIT]) {
+    // The history comes after the blocks, so that it has all that were pruned meanwhile.
+    for name in CHAIN_DATA.into_iter().chain([HISTORY, AUDIT]) {
         copy.tree(&data.join(name), &to.join(name))?;
+    }
+    let tiles = to.join(HISTORY);
+    if let Some(copied) = history::checkpoint_in(&tiles) {
+        history::copy_newest(&data.join(HISTORY), &tiles, copied.size)
+            .map_err(io_error("copy to", &tiles))?;
     }
     Ok(copy.bytes)
 }
@@ -84,7 +92,7 @@ impl StoppedData<'_> {
         Ok(tip.max(kept_tip))
     }
 
-    /// After [`Self::reset`], copies the blocks and snapshots of a backup, as [`back_up`] does. Returns
+    /// After [`Self::reset`], copies blocks, snapshots and tiles of a backup, as [`back_up`] does. Returns
     /// the height of the last intact block.
     ///
     /// # Errors
@@ -95,7 +103,7 @@ impl StoppedData<'_> {
         progress: &mut dyn FnMut(u64),
     ) -> Result<Option<Height>, HomeError> {
         let mut copy = Copier { bytes: 0, progress };
-        for name in CHAIN_DATA {
+        for name in CHAIN_DATA.into_iter().chain([HISTORY]) {
             copy.tree(&backup.join(name), &self.dir.join(name))?;
         }
         Ok(self.tip_in(&self.dir))

@@ -25,18 +25,18 @@ use crate::evidence::EvidenceLog;
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::handle::Storage;
+use crate::history::History;
 use crate::home::{HomeError, HomeLock, check_store};
 use crate::input_files::InputFiles;
 use crate::journal::Journal;
 use crate::kv::StoreError;
 use crate::maintenance;
 use crate::paths::{
-    ATTESTATIONS, AUDIT, BLOBS, BLOCKS, EVIDENCE, HEADERS, INPUTS, SIGN_STATE, SMALL_SEGMENT_BYTES,
+    ATTESTATIONS, AUDIT, BLOBS, BLOCKS, EVIDENCE, HISTORY, INPUTS, SIGN_STATE, SMALL_SEGMENT_BYTES,
     SNAPSHOTS, STATE, SegmentSizes, WAL,
 };
 use crate::record::log::LogError;
 use crate::request::Observer;
-use crate::set_changes::SetChanges;
 use crate::shared_status::SharedStatus;
 use crate::sign::presence::Presence;
 use crate::sign::slot::SignerIdentity;
@@ -189,7 +189,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         upload_quota_bytes: config.upload_quota_bytes,
         reserve: config.disk_reserve,
     })?;
-    let set_changes = SetChanges::open(&data.join(HEADERS));
+    let history = History::new(data.join(HISTORY), blocks.reader(), state_store.index());
     let input_files = InputFiles::new(data.join(INPUTS), config.disk_reserve);
     let audit_dir = data.join(AUDIT);
     let (audit, audit_intact) = AuditLog::open(
@@ -236,7 +236,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let storage = Storage::start(
         journal,
         (state_store, state_requests),
-        (snapshots, set_changes, config.blocks_kept),
+        (snapshots, history, config.blocks_kept),
         blobs,
         (attestations, config.disk_reserve),
         reader,

@@ -9,8 +9,7 @@ pub const ATTESTATIONS: &str = "attestations";
 pub const AUDIT: &str = "audit";
 pub const STATE: &str = "state";
 pub const SNAPSHOTS: &str = "snapshots";
-/// Directory of the block headers at which the validator set changed (`crate::set_changes`).
-pub(crate) const HEADERS: &str = "headers";
+pub const HISTORY: &str = "history";
 pub(crate) const BLOBS: &str = "blobs";
 pub const INPUTS: &str = "inputs";
 

@@ -35,6 +35,7 @@ pub enum StorageThread {
     State,
     Blobs,
     Snapshots,
+    History,
     Attestations,
 }
 
@@ -45,6 +46,7 @@ impl fmt::Display for StorageThread {
             Self::State => "state",
             Self::Blobs => "blobs",
             Self::Snapshots => "snapshots",
+            Self::History => "history",
             Self::Attestations => "attestations",
         })
     }

@@ -1,9 +1,8 @@
 //! The snapshot thread: writes snapshots of the state and prunes old blocks in the background.
 //!
 //! Requests come from `StorageHandle::write_snapshot` and have no reply. For each request, the
-//! thread records the changes of the validator set that peers need to verify the snapshot, writes
-//! the snapshot, and then deletes the blocks that are no longer needed. It deletes them even if the
-//! snapshot cannot be written, so that pruning continues on a nearly full disk.
+//! thread writes the snapshot, and then deletes the blocks that are no longer needed. It deletes them
+//! even if the snapshot cannot be written, so that pruning continues on a nearly full disk.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -13,8 +12,9 @@ use palisade_protocol::units::Height;
 
 use crate::blocks::BlockReader;
 use crate::chain_index::ChainIndex;
+use crate::history::History;
+use crate::light_blocks::INDEX_WAIT_MAX;
 use crate::request::{Observer, SnapshotOutcome};
-use crate::set_changes::{SetChangeError, SetChanges};
 use crate::snapshots::{LeafSource, SnapshotStore, SnapshotStoreError};
 use crate::state::StateMeta;
 
@@ -30,7 +30,7 @@ pub(crate) enum SnapshotRequest {
 
 pub(crate) struct SnapshotThread {
     pub(crate) store: SnapshotStore,
-    pub(crate) set_changes: SetChanges,
+    pub(crate) history: History,
     pub(crate) blocks: BlockReader,
     pub(crate) index: ChainIndex,
     /// Minimum number of recent blocks to keep; `None` keeps all.
@@ -62,9 +62,7 @@ impl SnapshotThread {
                     tracing::warn!(%height, %error, "storage.snapshot_not_written");
                     match error {
                         SnapshotStoreError::DiskFull { .. }
-                        | SnapshotStoreError::SetChange(SetChangeError::IndexBehind { .. }) => {
-                            SnapshotOutcome::Skipped
-                        }
+                        | SnapshotStoreError::IndexBehind { .. } => SnapshotOutcome::Skipped,
                         _ => SnapshotOutcome::Failed,
                     }
                 }
@@ -75,7 +73,15 @@ impl SnapshotThread {
 
     fn write(&self, meta: &StateMeta, source: &dyn LeafSource) -> Result<(), SnapshotStoreError> {
         // Nothing is pruned if this fails: an index that is being rebuilt needs the old blocks.
-        self.set_changes.record(meta.height, &self.blocks, &self.index)?;
+        if self.index.missing_through() > Height::ZERO
+            || !self.index.wait_for(meta.height, INDEX_WAIT_MAX)
+        {
+            return Err(SnapshotStoreError::IndexBehind { height: meta.height });
+        }
+        // A state that is rebuilt from this snapshot has no index of the earlier blocks.
+        if let Err(error) = self.history.preserve(meta.height..meta.height) {
+            tracing::warn!(%error, "storage.history_not_written");
+        }
         let written = self.store.write(meta, source.leaves(), &self.is_stopping);
         if !matches!(written, Err(SnapshotStoreError::Stopping)) {
             self.delete_blocks(meta.height);
@@ -91,7 +97,8 @@ impl SnapshotThread {
             return;
         };
         let below = snapshot_height.minus(kept).min(oldest);
-        if let Err(error) = self.blocks.prune(below) {
+        let preserved = self.history.preserve(self.blocks.first()..below);
+        if let Err(error) = preserved.and_then(|()| Ok(self.blocks.prune(below)?)) {
             tracing::warn!(%below, %error, "storage.blocks_not_deleted");
         }
     }

@@ -31,7 +31,6 @@ use palisade_protocol::units::{ByteLen, Height};
 
 use crate::disk;
 use crate::durable_file;
-use crate::set_changes::SetChangeError;
 use crate::state::StateMeta;
 pub use download::SnapshotDownload;
 
@@ -59,9 +58,9 @@ pub enum SnapshotStoreError {
     DiskFull { free: ByteLen, needed: ByteLen },
     #[error("the state needs more than {SNAPSHOT_CHUNKS_MAX} chunks")]
     TooLarge,
-    /// Recording the changes of the validator set failed. Peers need them to verify a snapshot.
-    #[error(transparent)]
-    SetChange(#[from] SetChangeError),
+    /// The chain index is behind, or is being built.
+    #[error("the chain index has not reached height {height}")]
+    IndexBehind { height: Height },
     /// The store is closed while the snapshot is being written.
     #[error("the node is stopping")]
     Stopping,

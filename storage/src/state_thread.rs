@@ -112,7 +112,7 @@ pub(crate) fn state_queue() -> (SyncSender<StateRequest>, Receiver<StateRequest>
 }
 
 impl StateThread {
-    pub(crate) fn run(mut self, requests: &Receiver<StateRequest>) {
+    pub(crate) fn run(&mut self, requests: &Receiver<StateRequest>) {
         while let Ok(first) = requests.recv() {
             let group = gather(first, requests);
             // The journal thread may have found the queue full. A full queue yields a full group.
@@ -275,7 +275,7 @@ mod tests {
         }
         drop(sender);
         let (journal, wakeups) = sync_channel(1);
-        let thread = StateThread {
+        let mut thread = StateThread {
             store,
             first_height: Box::new(|| Height(1)),
             state_lag: Arc::default(),

@@ -29,14 +29,33 @@ pub enum Access {
 /// # Errors
 /// If the directory does not exist, or writing fails. No temporary file remains.
 pub fn replace(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
+    write_and_rename(path, bytes, access, File::sync_all)?;
+    sync_dir(parent_dir(path))
+}
+
+/// As [`replace`], but does not wait for the disk. After a power cut the file may be damaged, so this
+/// is for content that is checked when it is read, and can be computed again.
+///
+/// # Errors
+/// As [`replace`].
+pub fn replace_unsynced(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
+    write_and_rename(path, bytes, access, |_| Ok(()))
+}
+
+fn write_and_rename(
+    path: &Path,
+    bytes: &[u8],
+    access: Access,
+    sync: fn(&File) -> io::Result<()>,
+) -> io::Result<()> {
     let temporary = temporary_for(path);
     // The temporary path may hold a file of an interrupted process, or a symlink that another user
     // created and that root must not follow.
     drop(fs::remove_file(&temporary));
     create(&temporary, bytes, access)
+        .and_then(|file| sync(&file))
         .and_then(|()| fs::rename(&temporary, path))
-        .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-    sync_dir(parent_dir(path))
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
 /// If `path` is a temporary file of [`replace`], the path that it was going to replace.
@@ -65,14 +84,14 @@ fn temporary_for(path: &Path) -> PathBuf {
     path.with_file_name(format!(".{name}.tmp-{}", std::process::id()))
 }
 
-fn create(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
+fn create(path: &Path, bytes: &[u8], access: Access) -> io::Result<File> {
     let mode = if access == Access::Shared { 0o666 } else { 0o600 };
     let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
     if let Access::PrivateTo { user, group } = access {
         drop(fchown(&file, Some(user), Some(group)));
     }
     file.write_all(bytes)?;
-    file.sync_all()
+    Ok(file)
 }
 
 #[cfg(test)]

@@ -13,15 +13,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
-use palisade_protocol::audit::{Anchor, leaf_hash};
+use palisade_protocol::audit::Anchor;
 use palisade_protocol::codec::{Canonical, decode_canonical, encode};
 use palisade_protocol::digest::{ChainId, Digest};
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::merkle::{Frontier, leaf_hash};
 use palisade_protocol::units::TimeMs;
 
 use super::checkpoint::{Checkpoint, CheckpointSigner, LogIdentity, named_signer};
 use super::record::{AuditEntry, AuditRecord, EntryTooLong, RECORD_BYTES_MAX};
-use super::tree::Frontier;
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::record::RecordFold;
@@ -269,7 +269,7 @@ impl AuditLog {
             return Ok(Err(index));
         }
         // Opening has synced what it has read.
-        Ok(Ok(Self { log, chain, signer: None, durable: state.tree.anchor(), state }))
+        Ok(Ok(Self { log, chain, signer: None, durable: Anchor::of(&state.tree), state }))
     }
 
     fn record_key_change(&mut self, now: TimeMs) -> Result<(), AuditError> {
@@ -339,7 +339,7 @@ impl AuditLog {
     /// When the log fails.
     pub fn sync(&mut self) -> Result<(), AuditError> {
         self.log.sync()?;
-        self.durable = self.state.tree.anchor();
+        self.durable = Anchor::of(&self.state.tree);
         Ok(())
     }
 

@@ -9,13 +9,14 @@ use std::io::{self, Read as _};
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use palisade_protocol::audit::{Anchor, leaf_hash, root_of_path};
+use palisade_protocol::audit::Anchor;
 use palisade_protocol::digest::{ChainId, Digest};
+use palisade_protocol::merkle::{Frontier, leaf_hash, root_of_path};
 
 use super::checkpoint::parse;
 use super::log::{RECORD_CHECKPOINT, RECORD_ENTRY, identity, tree_after_segment};
 use super::record::AuditRecord;
-use super::tree::{Frontier, ProofBuilder};
+use super::tree::ProofBuilder;
 use crate::record::format::{
     Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, decode_record,
     decode_segment_header,
@@ -79,7 +80,7 @@ pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<Record
     let identity = identity(chain);
     let ordinals = segments(dir)?;
     let (first_segment, tree) = summarized_start(dir, &identity, &ordinals, index);
-    let (mut builder, mut record, mut checkpoint) = (ProofBuilder::new(tree), None, None);
+    let (mut builder, mut record, mut checkpoint) = (ProofBuilder::new(&tree), None, None);
     for ordinal in ordinals.into_iter().skip(first_segment) {
         let flow = visit_records(dir, ordinal, &identity, |raw| {
             if raw.kind == RECORD_ENTRY {
@@ -135,7 +136,7 @@ pub fn prove_prefix(
         Reading::Whole => (0, Frontier::new()),
         Reading::Tail => summarized_start(dir, &identity, &ordinals, index),
     };
-    let (mut builder, mut proof) = (ProofBuilder::new(tree), Vec::new());
+    let (mut builder, mut proof) = (ProofBuilder::new(&tree), Vec::new());
     for ordinal in ordinals.into_iter().skip(first_segment) {
         let flow = visit_records(dir, ordinal, &identity, |raw| {
             if raw.kind == RECORD_ENTRY {

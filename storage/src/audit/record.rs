@@ -7,9 +7,9 @@
 //! `seq` counts audit records from 0; `prev_hash` is the Merkle leaf hash of the previous record,
 //! or the genesis hash in the first record. Integers are big-endian.
 
-use palisade_protocol::audit::leaf_hash;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::merkle::leaf_hash;
 use palisade_protocol::units::TimeMs;
 
 use crate::record::format::take_array;

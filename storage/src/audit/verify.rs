@@ -8,14 +8,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use palisade_protocol::audit::{Anchor, leaf_hash};
+use palisade_protocol::audit::Anchor;
 use palisade_protocol::digest::{ChainId, Digest};
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::merkle::{Frontier, leaf_hash};
 
 use super::checkpoint::{LogIdentity, named_signer};
 use super::log::{RECORD_CHECKPOINT, RECORD_ENTRY, identity};
 use super::record::{AuditEntry, AuditRecord};
-use super::tree::Frontier;
 use crate::record::format::{SEGMENT_HEADER_BYTES, decode_record, decode_segment_header, is_blank};
 use crate::record::{segment_ordinal, segment_path};
 
@@ -237,7 +237,7 @@ impl Verifier {
         self.tree.push(self.last);
         self.unsigned = Some(record);
         if self.log.anchor.is_some_and(|anchor| anchor.size == self.tree.size()) {
-            self.anchored = Some(self.tree.anchor());
+            self.anchored = Some(Anchor::of(&self.tree));
         }
         Ok(())
     }

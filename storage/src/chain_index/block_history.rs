@@ -1,8 +1,8 @@
-//! What the chain index keeps of a block: its events, and the records of the jobs that became final or
+//! What the chain index keeps of a block: its events, its statements, and the records of the jobs that
 //! ended in it.
 //!
-//! They are grouped by job, so that a job is found by binary search, and so that the ids and hashes
-//! which its events and records repeat are close enough to be compressed.
+//! Events and records are grouped by job, so that a job is found by binary search, and so that the ids
+//! and hashes which they repeat are close enough to be compressed.
 
 use std::collections::BTreeMap;
 
@@ -11,20 +11,14 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::Event;
 
-/// The records of a job at one height, as the ledger encodes them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct JobRecords {
-    /// The record with its Merkle proof, if the job became final or ended without a result.
-    pub proven: Option<Vec<u8>>,
-    /// The record, if the job ended.
-    pub last: Option<Vec<u8>>,
-}
+use super::results::StoredResults;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct JobHistory {
     /// Its events with their positions in the block.
     pub(super) events: Vec<(u32, Event)>,
-    pub(super) records: JobRecords,
+    /// Its record as the ledger encodes it, if it ended in the block.
+    pub(super) record: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -33,6 +27,7 @@ pub(super) struct BlockHistory {
     pub(super) jobs: Vec<(JobId, JobHistory)>,
     /// The events that belong to no job.
     others: Vec<(u32, Event)>,
+    pub(super) results: StoredResults,
 }
 
 impl Canonical for BlockHistory {
@@ -41,8 +36,13 @@ impl Canonical for BlockHistory {
 }
 
 impl BlockHistory {
-    pub(super) fn new(events: &[Event], records: BTreeMap<JobId, JobRecords>) -> Self {
-        let with_records = |(job, records)| (job, JobHistory { events: Vec::new(), records });
+    pub(super) fn new(
+        events: &[Event],
+        records: BTreeMap<JobId, Vec<u8>>,
+        results: StoredResults,
+    ) -> Self {
+        let with_records =
+            |(job, record)| (job, JobHistory { events: Vec::new(), record: Some(record) });
         let mut jobs: BTreeMap<JobId, JobHistory> = records.into_iter().map(with_records).collect();
         let mut others = Vec::new();
         for (index, event) in (0..).zip(events) {
@@ -50,7 +50,7 @@ impl BlockHistory {
                 event.job().map_or(&mut others, |job| &mut jobs.entry(job).or_default().events);
             group.push((index, event.clone()));
         }
-        Self { jobs: jobs.into_iter().collect(), others }
+        Self { jobs: jobs.into_iter().collect(), others, results }
     }
 
     pub(super) fn job(&self, id: &JobId) -> Option<&JobHistory> {

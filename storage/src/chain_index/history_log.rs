@@ -31,7 +31,7 @@ const DAMAGE_MARK: &str = "damaged";
 /// A segment of this length is full. Pruning deletes whole segments.
 const SEGMENT_BYTES: u64 = 2 << 20;
 /// A history of up to this length stays in the database, so that an empty block costs no second sync.
-const INLINE_BYTES_MAX: usize = 256;
+const INLINE_BYTES_MAX: usize = 416;
 /// Limits of the cache of decoded histories. The minimum covers the life of a job in full blocks.
 const CACHED_MIN: usize = 4;
 const CACHED_MAX: usize = 128;

@@ -71,19 +71,12 @@ impl ChainIndex {
                     id: EventId { height, index: *index },
                     event: event.clone(),
                 }));
-                if let Some(record) = &found.records.last {
+                if let Some(record) = &found.record {
                     job.record = Some((height, record.clone()));
                 }
             }
             Ok(job)
         })
-    }
-
-    /// The record of a job with its Merkle proof, if at this height the job became final or ended
-    /// without a result.
-    pub fn proven_record(&self, id: &JobId, height: Height) -> Result<Option<Vec<u8>>> {
-        let block = self.kv.with(|kv| self.log.read(kv, height))?;
-        Ok(block.and_then(|block| block.job(id)?.records.proven.clone()))
     }
 
     /// Ids of jobs from `first` through `last`, in ascending order, at most `limit`.

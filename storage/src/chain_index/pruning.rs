@@ -5,7 +5,6 @@ use palisade_protocol::units::Height;
 
 use super::accounts::AccountTx;
 use super::block_ids::BlockEntry;
-use super::history_log::height_key;
 use super::jobs::{JobHeight, queued_key};
 use super::reader::{DAMAGED, read_rows};
 use super::rows::key_of;
@@ -35,16 +34,24 @@ impl IndexHeader {
     }
 }
 
-fn prune_heights(first: Height, kv: &dyn Kv, batch: &mut Batch) -> Result<(), StoreError> {
-    let (end, mut rows) = (height_key(first), Vec::new());
-    kv.scan(&key_of(kind::HEIGHT, &[]), &mut |key, _| {
+/// The first keys of a kind whose heights are below `first`.
+fn keys_below(kind: u8, first: Height, kv: &dyn Kv) -> Result<Vec<Vec<u8>>, StoreError> {
+    let (end, mut rows) = (key_of(kind, &[&first.0.to_be_bytes()]), Vec::new());
+    kv.scan(&key_of(kind, &[]), &mut |key, _| {
         if key >= end.as_slice() || rows.len() >= HEIGHTS_PER_STEP {
             return Flow::Break(());
         }
         rows.push(key.to_vec());
         Flow::Continue(())
     })?;
-    for key in rows {
+    Ok(rows)
+}
+
+fn prune_heights(first: Height, kv: &dyn Kv, batch: &mut Batch) -> Result<(), StoreError> {
+    for key in keys_below(kind::FRONTIER_BASE, first, kv)? {
+        batch.delete(key)?;
+    }
+    for key in keys_below(kind::HEIGHT, first, kv)? {
         let height = key.last_chunk().ok_or(DAMAGED)?;
         batch.delete(queued_key(Height(u64::from_be_bytes(*height))))?;
         batch.delete(key)?;

@@ -114,6 +114,11 @@ impl ChainIndex {
         self.progress.get().missing_through
     }
 
+    /// The last indexed height.
+    pub(crate) fn last(&self) -> Height {
+        self.progress.get().last
+    }
+
     /// The lowest height from which on no block is missing in the index. `first` is that of the oldest
     /// block that is kept, below which pruning removes rows.
     pub fn complete_from(&self, first: Height) -> Result<Height> {
@@ -190,40 +195,17 @@ impl ChainIndex {
 
     /// The validator set in force at a height.
     pub fn validator_set(&self, height: Height) -> Result<Option<ValidatorSet>> {
-        let (prefix, first) = validator_set_keys(height);
+        let prefix = key_of(kind::VALIDATOR_SET, &[]);
+        let first = key_of(kind::VALIDATOR_SET, &[&(!height.0).to_be_bytes()]);
         let read_set = |_: &[u8], value: &[u8]| decode(value);
         let found = self.kv.with(|kv| read_rows(kv, (&prefix, &first), 1, read_set))?;
         Ok(found.into_iter().next())
-    }
-
-    /// The heights in `(after, through]` at which a new validator set comes into force, ascending.
-    pub fn validator_set_heights(&self, after: Height, through: Height) -> Result<Vec<Height>> {
-        let (prefix, first) = validator_set_keys(through);
-        self.kv.with(|kv| {
-            let mut found = Vec::new();
-            kv.scan_from(&prefix, &first, &mut |key, _| match first_height_of(key) {
-                Ok(height) if height <= after => Flow::Break(()),
-                height => {
-                    found.push(height);
-                    Flow::Continue(())
-                }
-            })?;
-            found.into_iter().rev().collect()
-        })
     }
 
     fn read_all<T>(&self, kind: u8, read: impl Fn(&[u8], &[u8]) -> Result<T>) -> Result<Vec<T>> {
         let prefix = key_of(kind, &[]);
         self.kv.with(|kv| read_rows(kv, (&prefix, &prefix), usize::MAX, read))
     }
-}
-
-/// Returns the key prefix of all validator sets, and the key for a set that comes into force at
-/// `height`. A scan from that key visits the set in force at `height`, then earlier sets.
-fn validator_set_keys(height: Height) -> (Vec<u8>, Vec<u8>) {
-    let inverted = (!height.0).to_be_bytes();
-    let prefix = key_of(kind::VALIDATOR_SET, &[]);
-    (prefix, key_of(kind::VALIDATOR_SET, &[&inverted]))
 }
 
 /// Decodes the inverted height at the end of a key.

@@ -17,7 +17,7 @@ use super::history_log::NewBlock;
 use super::jobs::{JobHeight, queued_key};
 use super::txs::TxEntry;
 use super::{
-    EventId, HistoryLog, IndexHeader, IndexedEvidence, IndexedTx, JobRecords, MODULE, kind,
+    BlockResults, EventId, HistoryLog, IndexHeader, IndexedEvidence, IndexedTx, MODULE, kind,
 };
 use crate::kv::{Batch, Kv, StoreError};
 
@@ -36,6 +36,8 @@ pub struct IndexRows {
     block_ids: Vec<BlockEntry>,
     /// Blocks for the history log.
     blocks: Vec<NewBlock>,
+    /// Rows that several blocks share (`super::results`). They are written unless they exist.
+    shared: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl IndexRows {
@@ -68,6 +70,7 @@ impl IndexRows {
         self.jobs.append(&mut other.jobs);
         self.block_ids.append(&mut other.block_ids);
         self.blocks.append(&mut other.blocks);
+        self.shared.append(&mut other.shared);
     }
 
     /// Adds an included transaction, with the accounts that it concerns.
@@ -78,12 +81,13 @@ impl IndexRows {
         self.txs.push(TxEntry { id, tx });
     }
 
-    /// Adds the events of a block, and the records of the jobs that became final or ended in it.
+    /// Adds the events and results of a block, and the encoded records of the jobs that ended in it.
     pub fn block(
         &mut self,
         height: Height,
         events: &[Event],
-        records: BTreeMap<JobId, JobRecords>,
+        records: BTreeMap<JobId, Vec<u8>>,
+        results: BlockResults,
     ) {
         let (height_bytes, mut has_queued) = (height.0.to_be_bytes(), false);
         for (index, event) in (0_u32..).zip(events) {
@@ -101,7 +105,8 @@ impl IndexRows {
         if has_queued {
             self.rows.push((queued_key(height), Vec::new()));
         }
-        let history = BlockHistory::new(events, records);
+        self.shared.extend([results.base_row(height)]);
+        let history = BlockHistory::new(events, records, results.without_base());
         let mut jobs: Vec<_> =
             history.jobs.iter().map(|(id, _)| JobHeight::new(id, height)).collect();
         // The keys within a run must differ, and two ids may have the same start.
@@ -133,6 +138,11 @@ impl IndexRows {
     ) -> Result<(), StoreError> {
         let mut rows = self.rows.into_iter();
         rows.try_for_each(|(key, value)| batch.put(key, value))?;
+        for (key, value) in self.shared {
+            if kv.get(&key)?.is_none() {
+                batch.put(key, value)?;
+            }
+        }
         log.append(self.blocks, batch, &mut header.log_end)?;
         let (runs, last) = (&mut header.runs, header.coverage.last);
         runs.txs.add(kv, batch, self.txs, last)?;

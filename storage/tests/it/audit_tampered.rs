@@ -9,9 +9,10 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
-use palisade_protocol::audit::{Anchor, leaf_hash};
+use palisade_protocol::audit::Anchor;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::keys::SecretKey;
+use palisade_protocol::merkle::{Frontier, leaf_hash};
 use palisade_protocol::units::TimeMs;
 use palisade_storage::audit::checkpoint::{
     Checkpoint, CheckpointError, CheckpointSigner, LogIdentity,
@@ -19,7 +20,6 @@ use palisade_storage::audit::checkpoint::{
 use palisade_storage::audit::log::AuditLog;
 use palisade_storage::audit::read::{Reading, prove_prefix};
 use palisade_storage::audit::record::AuditRecord;
-use palisade_storage::audit::tree::Frontier;
 use palisade_storage::audit::verify::{
     AuditFault, AuditVerdict, ExpectedLog, KeyChange, Verifier, verify_dir,
 };

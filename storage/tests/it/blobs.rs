@@ -30,6 +30,7 @@ pub(crate) fn model(name: &str, file: FileDigest) -> Vec<u8> {
         kind: ModelKind::Probe,
         name: name.to_owned(),
         licence: String::new(),
+        card: Vec::new(),
         file,
         inputs: Vec::new(),
         outputs: vec![OutputSpec { name: "y".to_owned(), dtype: None, rank: None }],

@@ -10,12 +10,11 @@ use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 use palisade_storage::StorageHandle;
-use palisade_storage::chain_index::{
-    ChainIndex, IndexRows, IndexedTx, JobRecords, TxFailure, TxPosition,
-};
+use palisade_storage::chain_index::{ChainIndex, IndexRows, IndexedTx, TxFailure, TxPosition};
 use palisade_storage::kv::sled::SledKv;
 use palisade_storage::kv::{Batch, Flow, Kv};
 
+use crate::light_blocks::results;
 use crate::setup::{ask, block, home, key, open, state};
 
 const NO_WAIT: Duration = Duration::ZERO;
@@ -75,8 +74,8 @@ fn rows(height: u64) -> IndexRows {
     let entry = IndexedTx { height: Height(height), index, failure };
     let accounts = if height.is_multiple_of(3) { 2 } else { 1 };
     rows.tx(tx(height), entry, &ACCOUNTS[..accounts]);
-    let records = JobRecords { proven: Some(vec![7; 99]), last: Some(b"record".to_vec()) };
-    rows.block(Height(height), &block_events(height), [(job(height), records)].into());
+    let records = [(job(height), b"record".to_vec())].into();
+    rows.block(Height(height), &block_events(height), records, results(height));
     rows.validator_set(Height(height), &validator_set(height));
     rows
 }
@@ -113,7 +112,7 @@ fn assert_indexed(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
         let found_events: Vec<_> = found.events.iter().map(|found| found.event.clone()).collect();
         assert_eq!(found_events, events(height));
         assert_eq!(found.record, Some((Height(height), b"record".to_vec())));
-        assert_eq!(index.proven_record(&job(height), Height(height)).unwrap(), Some(vec![7; 99]));
+        assert_eq!(index.block_results(Height(height)).unwrap(), Some(results(height)));
         assert_eq!(index.events(Height(height)).unwrap(), Some(block_events(height)));
         assert_eq!(index.validator_set(Height(height)).unwrap(), Some(validator_set(height)));
     }
@@ -157,10 +156,6 @@ fn committed_blocks_are_indexed_after_every_restart() {
         let error = handle.index().tx(&tx(1)).unwrap_err();
         assert!(error.to_string().contains("closed"), "{error}");
     }
-    let (storage, _) = open(home.path()).unwrap();
-    let handle = storage.handle();
-    let sets = handle.index().validator_set_heights(Height(1), Height(3));
-    assert_eq!(sets.unwrap(), [2, 3].map(Height));
 }
 
 fn delete_index(home: &Path) {

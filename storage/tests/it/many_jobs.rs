@@ -9,19 +9,22 @@ use std::path::Path;
 
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::codec::encode;
-use palisade_protocol::digest::{Address, Digest, JobId, TxId, ValidatorId, sha256};
+use palisade_protocol::digest::{Address, BlockId, Digest, JobId, TxId, ValidatorId, sha256};
 use palisade_protocol::events::Event;
+use palisade_protocol::history::results_root;
 use palisade_protocol::job::Outcome;
-use palisade_protocol::units::{Amount, Fuel, Height};
-use palisade_storage::chain_index::{IndexRows, IndexedTx, JobRecords};
+use palisade_protocol::merkle::Frontier;
+use palisade_protocol::statement::{Attester, JobLimits, Run, Statement};
+use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
+use palisade_storage::chain_index::{BlockResults, IndexRows, IndexedTx};
+use palisade_storage::kv::sled::SledKv;
+use palisade_storage::kv::{Flow, Kv};
 use palisade_storage::state::{Backend, LeafChange, RebuildCause, StateCommit, StateStore};
 
-use crate::setup::state;
+use crate::setup::{chain, state};
 
 const JOBS_PER_BLOCK: u64 = 50;
 const CLIENT: Address = Address([1; 20]);
-/// Number of hashes in a Merkle proof of a state with 30,000 leaves.
-const PROOF_DEPTH: u64 = 16;
 
 fn hash(what: &str, number: u64) -> Digest {
     sha256(format!("{what} {number}").as_bytes())
@@ -57,6 +60,47 @@ fn record(job: u64, stage: u64) -> Vec<u8> {
         }
     }
     record
+}
+
+fn statement(job: u64, height: u64) -> Statement {
+    let Answer { result_root, output_bytes, fuel, .. } = answer(job);
+    Statement {
+        version: 1,
+        chain: chain(),
+        chain_name: "palisade-local-1".to_owned(),
+        is_local: true,
+        height: Height(height),
+        time_ms: TimeMs(500 * height),
+        job: id(job),
+        client: CLIENT,
+        payer: CLIENT,
+        model_root: hash("model", 0),
+        input_root: hash("input", job),
+        outputs: Vec::new(),
+        limits: JobLimits { fuel, output_bytes: 1 << 18, memory_bytes: 1 << 30 },
+        engine: 1,
+        conformance: hash("engine", 0),
+        outcome: "ok".to_owned(),
+        run: Some(Run { result_root, output_bytes, fuel }),
+        cost_max: Amount(job),
+        is_contested: false,
+        attesters: validators(job).map(|validator| Attester { validator, power: 1_000 }).to_vec(),
+        total_power: 4_000,
+    }
+}
+
+/// The results of a block in a successor chain, whose frontiers have more than twenty hashes.
+fn results(height: u64, jobs: Range<u64>) -> BlockResults {
+    let before = Frontier::read((1 << 30) - 999 + height, |subtree| {
+        Ok::<_, ()>(hash(&subtree.level.to_string(), subtree.index))
+    });
+    let statements: Vec<_> = jobs.map(|job| statement(job, height)).collect();
+    BlockResults {
+        block: BlockId(hash("block", height)),
+        before: before.unwrap(),
+        results_root: results_root(&statements),
+        statements: statements.into(),
+    }
 }
 
 /// The jobs that were submitted `age` blocks before `height`.
@@ -99,9 +143,6 @@ fn block(height: u64, record_blocks: u64) -> StateCommit {
             Event::Refunded { job, to: client, amount },
         ]);
         changes.push(leaf(0, number, Some(record(number, 1))));
-        let mut proven = record(number, 1);
-        proven.extend((0..PROOF_DEPTH + 2).flat_map(|depth| hash("proof", 99 * number + depth).0));
-        records.insert(job, JobRecords { proven: Some(proven), last: None });
     }
     for number in jobs_of(height, 2) {
         let (job, validators) = (id(number), validators(number));
@@ -114,12 +155,12 @@ fn block(height: u64, record_blocks: u64) -> StateCommit {
         }));
         events.push(Event::Settled { job, client });
         changes.push(leaf(0, number, Some(record(number, 2))));
-        records.insert(job, JobRecords { proven: None, last: Some(record(number, 2)) });
+        records.insert(job, record(number, 2));
     }
     changes.extend(
         jobs_of(height, record_blocks).flat_map(|job| [0, 1].map(|kind| leaf(kind, job, None))),
     );
-    index.block(Height(height), &events, records);
+    index.block(Height(height), &events, records, results(height, jobs_of(height, 1)));
     StateCommit { changes, index, ..state(height) }
 }
 
@@ -172,10 +213,41 @@ fn the_index_is_pruned_with_the_blocks() {
     assert!(index.tx(&tx(kept)).unwrap().is_some());
     let job = index.job(&id(kept)).unwrap();
     assert_eq!((job.events.len(), job.record), (11, Some((Height(102), record(kept, 2)))));
-    assert!(index.proven_record(&id(kept), Height(101)).unwrap().is_some());
+    for height in 1..=120 {
+        let expected = (height >= 100).then(|| results(height, jobs_of(height, 1)));
+        assert_eq!(index.block_results(Height(height)).unwrap(), expected);
+    }
     let newest_first: Vec<JobId> = (kept..120 * JOBS_PER_BLOCK).rev().map(id).collect();
     assert_eq!(index.jobs(None, usize::MAX).unwrap(), newest_first);
     assert_eq!(index.jobs(Some(&newest_first[9]), 60).unwrap(), newest_first[10..70]);
+}
+
+#[test]
+fn an_idle_block_takes_far_less_than_its_frontier_and_no_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("state");
+    let (mut store, _, _) = StateStore::open(&path, Backend::Sled).unwrap();
+    let idle = |height| {
+        let (mut commit, results) = (state(height), results(height, 0..0));
+        let (builder, height) = (validators(height)[0], Height(height));
+        let events = [Event::Block { height, id: results.block, builder, txs: 0 }];
+        commit.index.block(height, &events, BTreeMap::new(), results);
+        commit
+    };
+    store.commit((1..=400).map(idle).collect(), &BTreeMap::new()).unwrap();
+    while store.prune_index(Height(301)).unwrap() {}
+    drop(store);
+    assert!(!path.join("history").exists());
+    let (kv, mut bytes) = (SledKv::open(&path).unwrap(), 0);
+    // The rows of heights, and those of the shared parts of frontiers.
+    for kind in [2, 11] {
+        let mut count = |key: &[u8], value: &[u8]| {
+            bytes += key.len() + value.len();
+            Flow::Continue(())
+        };
+        kv.scan(&[0xF3, kind], &mut count).unwrap();
+    }
+    assert!((100..320).contains(&(bytes / 100)), "{bytes} bytes for 100 blocks");
 }
 
 #[test]

@@ -245,7 +245,7 @@ pub(crate) fn audit_entry(index: u64) -> AuditEntry {
     AuditEntry {
         time: TimeMs(1_000 + index),
         actor: "jobs".to_owned(),
-        action: "receipt".to_owned(),
+        action: "attest".to_owned(),
         subject: format!("job {index}"),
         body_hash: digest(&index.to_string()),
     }
