@@ -12,7 +12,7 @@ use palisade_protocol::evidence::evidence_id;
 use palisade_protocol::limits::SET_DELAY_BLOCKS;
 use palisade_protocol::units::Round;
 use palisade_storage::chain_index::{
-    EventId, IndexRows, IndexedEvidence, IndexedTx, JobRecords, TxFailure,
+    BlockResults, EventId, IndexRows, IndexedEvidence, IndexedTx, TxFailure,
 };
 use palisade_storage::state::{StateCommit, StateMeta};
 
@@ -76,35 +76,30 @@ pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
             rows.evidence(EventId { height, index }, &evidence);
         }
     }
-    rows.block(height, &applied.events, job_records(applied));
+    let results = BlockResults {
+        block: state.head().block,
+        before: applied.history_before.clone(),
+        results_root: applied.results_root,
+        statements: applied.statements.as_slice().into(),
+    };
+    rows.block(height, &applied.events, job_records(applied), results);
     if let Some(set) = &applied.next_set {
         rows.validator_set(height.plus(SET_DELAY_BLOCKS), set);
     }
     rows
 }
 
-/// The records of the jobs that became final or ended in this block.
-fn job_records(applied: &AppliedBlock) -> BTreeMap<JobId, JobRecords> {
-    let mut records: BTreeMap<JobId, JobRecords> = BTreeMap::new();
-    for event in &applied.events {
-        let (job, has_receipt, has_ended) = match event {
-            Event::Final { job, .. } => (job, true, false),
-            Event::Settled { job, .. } => (job, false, true),
-            Event::Failed { job, .. }
-            | Event::Ambiguous { job, .. }
-            | Event::Cancelled { job, .. }
-            | Event::Expired { job, .. } => (job, true, true),
-            _ => continue,
-        };
-        let records = records.entry(*job).or_default();
-        if has_receipt {
-            records.proven = applied.state.prove_job(job).as_ref().map(encode);
-        }
-        if has_ended {
-            records.last = applied.state.jobs.get(job).map(encode);
-        }
-    }
-    records
+/// The encoded records of the jobs that ended in this block.
+fn job_records(applied: &AppliedBlock) -> BTreeMap<JobId, Vec<u8>> {
+    let records = applied.events.iter().filter_map(|event| match event {
+        Event::Settled { job, .. }
+        | Event::Failed { job, .. }
+        | Event::Ambiguous { job, .. }
+        | Event::Cancelled { job, .. }
+        | Event::Expired { job, .. } => Some((*job, encode(applied.state.jobs.get(job)?))),
+        _ => None,
+    });
+    records.collect()
 }
 
 /// Creates the index entry for an `EvidenceAccepted` event; `None` for other events.

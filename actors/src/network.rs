@@ -10,3 +10,4 @@ pub(crate) mod routes;
 pub(crate) mod sender;
 pub(crate) mod served_data;
 mod snapshot_offer;
+pub(crate) mod tile_fetch;

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use palisade_ledger::State;
-use palisade_ledger::receipt::ProvenRecord;
 use palisade_protocol::block::Header;
 use palisade_protocol::digest::{BlockId, ValidatorId};
 use palisade_protocol::keys::{PublicKey, SecretKey};
@@ -30,8 +29,8 @@ pub struct ChainSnapshot {
     pub certificate: Option<Arc<CommitCertificate>>,
     /// The state after that block.
     pub state: State,
-    /// The proof of the parameters under the state root in `header`; `None` until this run's first commit.
-    pub proven_params: Option<Arc<ProvenRecord>>,
+    /// The state before that block, whose root is in `header`; `None` until this run's first commit.
+    pub previous_state: Option<State>,
 }
 
 impl ChainSnapshot {
@@ -49,7 +48,7 @@ impl ChainSnapshot {
             header,
             certificate,
             state,
-            proven_params: None,
+            previous_state: None,
         }
     }
 

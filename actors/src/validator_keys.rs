@@ -283,6 +283,7 @@ mod tests {
             time_ms: TimeMs(1),
             params: Params::local(),
             conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
+            history: palisade_protocol::merkle::Frontier::new(),
             protocol: 1,
             reward_pool: Amount::ZERO,
             guardian: None,

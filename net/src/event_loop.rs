@@ -44,14 +44,14 @@ use crate::penalties::bans::Ban;
 use crate::penalties::peer_score::Offence;
 use crate::penalties::{Penalties, Penalty, end_mutes_and_quarantines};
 use crate::requests::blob_relay::{BlobRelay, RelayLinks};
-use crate::requests::fetch::Fetch;
+use crate::requests::fetch::{Fetch, end_snapshot};
 use crate::requests::frame::Request;
 use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmission, Responder};
 use crate::requests::input_batches::InputBatches;
 use crate::requests::messages::{
     BlobRequest, Hello, OutputRequest, PeersRequest, VotesetRequest, decode_block_request,
-    decode_height_request, decode_input_batch, decode_records, decode_tip, decode_voteset_response,
-    encode_tip,
+    decode_height_request, decode_input_batch, decode_records, decode_snapshot_request, decode_tip,
+    decode_voteset_response, encode_tip,
 };
 use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::requests::request_protocol::RequestProtocol;
@@ -229,7 +229,10 @@ impl EventLoop {
         let (peer, fetch) = match command {
             BulkCommand::FetchBlock { peer, block } => (peer, Fetch::Block { block }),
             BulkCommand::FetchDecidedBlocks { peer, from } => (peer, Fetch::Sync { from }),
-            BulkCommand::FetchSnapshotOffer { peer, from } => (peer, Fetch::Snapshot { from }),
+            BulkCommand::RequestSnapshot { peer, id, request } => {
+                let kind = RequestKind::Snapshot { id };
+                return self.outbound.request(&mut self.connections, peer, request, kind);
+            }
             BulkCommand::FetchChunk { peer, request, hash } => {
                 // The hashes of an input are private.
                 let hash = hash.filter(|_| self.env.config.sentries.contains(&peer));
@@ -506,8 +509,8 @@ impl EventLoop {
                 inbound.serve_blob(connections.peers_mut(), responder, BlobRequest::decode(bytes)?);
             }
             RequestProtocol::Snapshot => {
-                let from = decode_height_request(bytes)?;
-                inbound.serve_snapshot(connections.peers_mut(), responder, from);
+                let request = decode_snapshot_request(bytes)?;
+                inbound.serve_snapshot(connections.peers_mut(), responder, request);
             }
             RequestProtocol::Input => {
                 inbound.serve_inputs(connections.peers(), responder, decode_input_batch(bytes)?);
@@ -565,6 +568,7 @@ impl EventLoop {
             RequestKind::Peers => {
                 self.discovery.on_records(connections, peer, decode_records(bytes)?)?;
             }
+            RequestKind::Snapshot { id } => end_snapshot(&self.env.events, peer, id, Some(bytes)),
             RequestKind::Fetch(fetch) => fetch.deliver(&self.env.events, peer, bytes)?,
             RequestKind::RelayedBlob { request } => {
                 let (relay, mut links) = self.relay();
@@ -627,6 +631,7 @@ impl EventLoop {
             | RequestKind::Peers
             | RequestKind::Inputs => {}
             RequestKind::Output { reply_id } => self.outbound.end_output(reply_id, Err(failure)),
+            RequestKind::Snapshot { id } => end_snapshot(&self.env.events, peer, id, None),
             RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, failure),
             RequestKind::RelayedBlob { request } => {
                 let (relay, mut links) = self.relay();

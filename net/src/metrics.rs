@@ -133,7 +133,7 @@ impl Metrics {
             )?,
             validation_seconds: registry.histograms(
                 "palisade_p2p_message_validation_seconds",
-                "Time from the receipt of a message to its validation result.",
+                "Time from the arrival of a message to its validation result.",
                 &BUCKETS,
                 &[("topic", &topics)],
             )?,

@@ -186,7 +186,7 @@ impl Default for RateLimits {
                 response_bytes: Rate::per_second(16 * KIB, 64 * KIB),
             },
             snapshot: RequestLimits {
-                requests: Rate::per_second(1, 4),
+                requests: Rate::per_second(8, 16),
                 response_bytes: Rate::per_second(4 * MIB, 8 * MIB),
             },
             input: RequestLimits {

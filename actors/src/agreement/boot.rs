@@ -5,6 +5,7 @@
 //! replayed. If that state is unusable, `rebuild` starts from a local snapshot or from genesis. If
 //! the blocks for that are missing, `join` fetches a snapshot from peers.
 
+pub(crate) mod checkpoint;
 mod join;
 mod rebuild;
 
@@ -97,7 +98,7 @@ fn request_state<T: Send + 'static>(
 }
 
 /// Loads the state and applies the blocks that it does not contain yet. The state is replaced if it
-/// is lost, damaged, or older than `join.checkpoint`, the block that the operator trusts. Blocks
+/// is lost, damaged, or older than `join.checkpoint`, which the operator trusts. Blocks
 /// that are missing from the block log are fetched from peers later.
 pub(crate) fn restore(
     genesis: &Genesis,
@@ -105,7 +106,6 @@ pub(crate) fn restore(
     stored: &mut StateImage,
     join: &JoinSettings<'_>,
 ) -> Result<Restored, Fatal> {
-    join.check_block_log(storage)?;
     let loaded = load_state(genesis, stored).filter(|state| matches_block_log(storage, state));
     let state = match loaded.map(|state| replay_blocks(storage, state)) {
         Some(Ok(state)) if state.height() >= join.height_min() => state,
@@ -128,6 +128,10 @@ pub(crate) fn restore(
     // An interrupted join or a damaged file would otherwise make new blocks count as pruned.
     if storage.blocks().first() > state.height().next() {
         storage.blocks().keep_from(state.height().max(Height(1))).map_err(storage_error)?;
+    }
+    storage.history().start(state.height(), state.history());
+    if let Some(trusted) = join.checkpoint {
+        checkpoint::compare(storage.history(), trusted)?;
     }
     let (header, certificate) = load_head(storage, state.height())?;
     if state.height() > Height::ZERO

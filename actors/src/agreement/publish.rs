@@ -39,9 +39,9 @@ impl Publisher {
         certificate: Arc<CommitCertificate>,
     ) -> Arc<ChainSnapshot> {
         let (header, state) = (executed.block.header, executed.applied.state.clone());
-        let proven_params = self.snapshots.borrow().state.prove_params().map(Arc::new);
+        let previous_state = Some(self.snapshots.borrow().state.clone());
         let snapshot = Arc::new(ChainSnapshot {
-            proven_params,
+            previous_state,
             ..ChainSnapshot::new(state, Some(header), Some(certificate))
         });
         self.snapshots.send_replace(snapshot.clone());

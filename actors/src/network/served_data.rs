@@ -1,13 +1,11 @@
-//! Serves votes, blocks, blobs and snapshots to peers. The `net` crate calls the traits that are
+//! Serves votes, blocks, blobs, snapshots and tiles to peers. The `net` crate calls the traits that are
 //! implemented here to answer requests.
 
 use std::sync::{Arc, OnceLock};
 
 use palisade_net::{BlobAccess, BlobRequest, Chunk, DecidedBlock, NodeInterface, PeerStore, Tip};
 use palisade_protocol::digest::{BlockId, Digest, JobId, ValidatorId};
-use palisade_protocol::genesis::Genesis;
-use palisade_protocol::light_client::TrustedSet;
-use palisade_protocol::snapshot::SnapshotOffer;
+use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::units::{Height, Round};
 use palisade_storage::blobs::FileChunk;
 use palisade_storage::handle::StorageHandle;
@@ -24,8 +22,6 @@ const SYNC_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct ServedData {
-    /// The validator set of the genesis file.
-    genesis_set: TrustedSet,
     /// The current consensus messages and in-memory chain state, not the state-sync snapshots in `storage`.
     views: ChainViews,
     storage: StorageHandle,
@@ -36,14 +32,8 @@ pub(crate) struct ServedData {
 }
 
 impl ServedData {
-    pub(crate) fn new(
-        genesis: &Genesis,
-        views: &ChainViews,
-        storage: &StorageHandle,
-        inputs: &Inputs,
-    ) -> Arc<Self> {
+    pub(crate) fn new(views: &ChainViews, storage: &StorageHandle, inputs: &Inputs) -> Arc<Self> {
         Arc::new(Self {
-            genesis_set: TrustedSet::of_genesis(genesis),
             views: views.clone(),
             storage: storage.clone(),
             inputs: inputs.clone(),
@@ -111,9 +101,8 @@ impl palisade_net::Chain for ServedData {
         }
     }
 
-    fn snapshot_offer(&self, from: Height) -> SnapshotOffer {
-        let offer = snapshot_offer::make(&self.storage, self.genesis_set.set(), from);
-        offer.unwrap_or_default()
+    fn snapshot_response(&self, request: &SnapshotRequest) -> SnapshotResponse {
+        snapshot_offer::respond(&self.storage, request)
     }
 }
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 use palisade_metrics::Registry;
 use palisade_net::{EventQueues, PeerStore};
 use palisade_protocol::genesis::Genesis;
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::KeyError;
-use palisade_protocol::light_client::Checkpoint;
 use palisade_storage::handle::{Storage, StorageHandle};
 use palisade_storage::open::Recovered;
 use thiserror::Error;
@@ -45,6 +45,7 @@ use crate::network::peer_proof::ProofSigner;
 use crate::network::routes::{Routes, Topology};
 use crate::network::sender::NetworkSender;
 use crate::network::served_data::ServedData;
+use crate::network::tile_fetch::TileFetch;
 use crate::seen_votes::SeenVotes;
 use crate::staking::workflow::ValidatorStatus;
 use crate::supervisor::{Fatal, Supervisor};
@@ -65,7 +66,7 @@ pub struct NodeParts {
     pub snapshot_interval: u64,
     /// Whether a validator on a local chain runs the doppelganger check, as it does on all others.
     pub doppelganger_check: bool,
-    /// A recent block that the operator trusts. If neither the stored state nor the stored blocks
+    /// A checkpoint that the operator trusts. If neither the stored state nor the stored blocks
     /// reach it, the node fetches a snapshot from peers before it starts.
     pub checkpoint: Option<Checkpoint>,
     pub net: palisade_net::Config,
@@ -132,7 +133,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
     // With the proofs in the first handshake, peers recognise a restarted validator at once.
     proofs.add_to(&mut parts.net, &snapshot);
-    let served = ServedData::new(&parts.genesis, &views, &storage, &inputs);
+    let served = ServedData::new(&views, &storage, &inputs);
     let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
     let interface = served.node_interface(parts.peer_store);
     let topology = Topology::of(&parts.net);
@@ -181,6 +182,15 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     proofs.start_renewal(&node.net, node.network.clone(), node.snapshots.clone());
     logged_bans.start(&node.net, node.audit.clone());
     anchoring(&node, &startup, anchor_sender).start(&node.net);
+    if let Some(trusted) = parts.checkpoint {
+        let (history, snapshots) = (node.storage.history().clone(), node.snapshots.clone());
+        node.net.spawn(boot::checkpoint::confirm(
+            history,
+            trusted,
+            snapshots,
+            node.supervisor.clone(),
+        ));
+    }
     Ok(NodeHandle::new(node, saver, parts.storage, system))
 }
 
@@ -202,7 +212,7 @@ fn restore(parts: &mut NodeParts, storage: &StorageHandle) -> Result<(Restored, 
     let began = palisade_clock::now();
     let join = JoinSettings {
         checkpoint: parts.checkpoint,
-        snapshot_interval: parts.snapshot_interval,
+        genesis: &parts.genesis,
         net: &parts.net,
         peer_store: &parts.peer_store,
     };
@@ -242,6 +252,13 @@ fn start_actors(
     let inbound = vec![answers, of_validators, of_others];
     mailboxes.blob_fetch.start(&arbiters.blob_fetch, blob_fetch, inbound);
     node.net.spawn(node.outputs.clone().serve(queues.output, node.byzantine.clone()));
+    let tiles = TileFetch {
+        history: node.storage.history().clone(),
+        net: node.net.clone(),
+        responses: queues.snapshot,
+        missing: startup.metrics.missing_tiles.clone(),
+    };
+    node.net.spawn(tiles.run());
     // Validator transactions have a separate queue, so that user transactions cannot delay them.
     let relayed =
         [queues.validator_tx, queues.tx].map(|queue| inbound_queue(queue, MempoolActor::relayed));

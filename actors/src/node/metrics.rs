@@ -11,6 +11,7 @@ use crate::execution::effects::ExecutionMetrics;
 use crate::jobs::metrics::JobsMetrics;
 use crate::mailbox::MailboxMetrics;
 use crate::mempool::actor::MempoolMetrics;
+use crate::network::tile_fetch::TileFetch;
 use crate::observer::StorageObserver;
 use crate::staking::effects::StakingMetrics;
 use crate::supervisor::Supervisor;
@@ -24,6 +25,7 @@ pub(super) struct Metrics {
     pub(super) execution: ExecutionMetrics,
     pub(super) evidence: EvidenceMetrics,
     pub(super) audit_gaps: IntGauge,
+    pub(super) missing_tiles: IntGauge,
     pub(super) net: palisade_net::Metrics,
 }
 
@@ -38,6 +40,7 @@ impl Metrics {
             execution: ExecutionMetrics::new(registry)?,
             evidence: EvidenceMetrics::new(registry)?,
             audit_gaps: Anchoring::register_gauge(registry)?,
+            missing_tiles: TileFetch::register_gauge(registry)?,
             net: palisade_net::Metrics::new(registry)?,
         })
     }

@@ -14,8 +14,9 @@ use palisade_net::Multiaddr;
 use palisade_protocol::digest::{Address, ChainId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::{PublicKey, SecretKey};
-use palisade_protocol::light_client::Checkpoint;
+use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Transfer, Tx, TxBody};
@@ -80,6 +81,7 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         chain_name: "palisade-local-actors".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
+        history: Frontier::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use palisade_actors::byzantine::{NoProfiles, Profiles};
 use palisade_actors::node::StartError;
 use palisade_actors::supervisor::HaltReason;
-use palisade_protocol::light_client::Checkpoint;
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
 use palisade_storage::blocks::{BlockLog, CommittedBlock};
 use palisade_storage::file_system::OsFileSystem;
+use palisade_storage::light_blocks::{checkpoint_block, light_block};
 use palisade_storage::paths::SegmentSizes;
 
 use crate::cluster::Cluster;
@@ -31,16 +32,19 @@ fn first_height(cluster: &Cluster) -> Height {
 fn a_node_joins_by_a_snapshot() {
     let mut cluster = Cluster::start(4);
     let tip = cluster.wait(0, "some blocks", |snapshot| snapshot.height >= Height(8));
-    let (height, block) = (tip.height, tip.block);
-    cluster.checkpoint = Some(Checkpoint { height, block });
+    cluster.checkpoint = Some(Checkpoint::of(tip.state.history()));
     cluster.start_node(OBSERVER);
     let first = first_height(&cluster);
-    assert!(first >= height, "{first}");
     assert!(first.0.is_multiple_of(SNAPSHOT_INTERVAL), "{first}");
-    let changes = cluster.node(OBSERVER).storage().set_changes().clone();
-    let path = changes.between(Height::ZERO, height, 9).unwrap();
-    let end = path.last().map(|link| link.header.id());
-    assert_eq!(end, Some(block), "the checkpoint's header is stored");
+    let own = cluster.wait(OBSERVER, "a block", |it| it.height > first.max(tip.height));
+    let (storage, newest) =
+        (cluster.node(OBSERVER).storage().clone(), Checkpoint::of(own.state.history()));
+    assert_eq!(storage.history().path(first.0, newest.size).unwrap().checkpoint(), Some(newest));
+    assert_eq!(light_block(&storage, first.next()).unwrap().header.height, first.next());
+    assert_eq!(checkpoint_block(&storage, own.height).unwrap().checkpoint(), newest);
+    cluster.wait(OBSERVER, "the earlier history", |_| storage.history().missing_tiles() == 0);
+    assert_eq!(storage.history().path(0, newest.size).unwrap().checkpoint(), Some(newest));
+    drop(storage);
 
     cluster.stop_node(OBSERVER);
     cluster.start_node(OBSERVER);
@@ -74,8 +78,6 @@ fn append_invalid_blocks(cluster: &Cluster, index: usize) -> Height {
         let other = other.clone();
         log.append(&CommittedBlock { height, ..other }).unwrap();
     }
-    // A node trusts a stored block shortly below its tip more than an older checkpoint.
-    log.append(&CommittedBlock { height: tip.plus(2_000), ..other }).unwrap();
     log.sync().unwrap();
     tip
 }
@@ -89,23 +91,57 @@ fn the_start_fails_if_stored_blocks_contradict_the_snapshot() {
     cluster.wait(OBSERVER, "a block", |snapshot| snapshot.height >= Height(2));
     cluster.stop_node(OBSERVER);
     let stored_tip = append_invalid_blocks(&cluster, OBSERVER);
-    let tip = cluster.wait(0, "a checkpoint without an invalid block", |snapshot| {
-        let height = snapshot.height;
-        height >= stored_tip.plus(2) && height.0.is_multiple_of(SNAPSHOT_INTERVAL)
+    let snapshots = cluster.node(0).storage().snapshots().clone();
+    let tip = cluster.wait(0, "snapshots after the stored blocks", |_| {
+        snapshots.manifests().last().is_some_and(|oldest| oldest.height > stored_tip.plus(2))
     });
-    let (height, block) = (tip.height, tip.block);
+    assert_eq!(refusal(&cluster, Checkpoint::of(tip.state.history())), HaltReason::Divergence);
+}
+
+#[test]
+fn the_start_fails_if_the_history_contradicts_the_checkpoint() {
+    let mut cluster = Cluster::start(1);
+    cluster.start_node(OBSERVER);
+    let tip = cluster.wait(OBSERVER, "blocks", |snapshot| snapshot.height >= Height(3));
+    cluster.stop_node(OBSERVER);
+    let other = Checkpoint { size: 2, root: tip.state.history().root() };
+    assert_eq!(refusal(&cluster, other), HaltReason::Configuration);
+}
+
+/// The chain stands still between two snapshots, so no later one can come.
+#[test]
+fn a_node_joins_by_a_snapshot_from_before_its_checkpoint() {
+    let mut cluster = Cluster::start(2);
+    let snapshots = cluster.node(0).storage().snapshots().clone();
+    cluster.wait(0, "a block after a snapshot", |tip| {
+        snapshots.manifests().first().is_some_and(|newest| newest.height < tip.height)
+    });
+    cluster.stop_node(1);
+    let tip = cluster.node(0).snapshot();
+    cluster.checkpoint = Some(Checkpoint::of(tip.state.history()));
+    cluster.start_node(OBSERVER);
+    assert!(
+        (Height(SNAPSHOT_INTERVAL)..=tip.height)
+            .contains(&cluster.node(OBSERVER).storage().blocks().first())
+    );
+    cluster.wait_height(tip.height.0);
+    cluster.assert_no_faults();
+}
+
+/// Why the observer does not start with this checkpoint.
+fn refusal(cluster: &Cluster, checkpoint: Checkpoint) -> HaltReason {
     let profiles: Arc<dyn Profiles> = Arc::new(NoProfiles);
     let started = start_node(
         &cluster.genesis,
         &cluster.home(OBSERVER),
         OBSERVER,
         (cluster.addresses(), cluster.configure),
-        Some(Checkpoint { height, block }),
+        Some(checkpoint),
         &profiles,
         &Gate::default(),
     );
     let Some(StartError::Fatal(fatal)) = started.err() else {
         panic!("the node has started");
     };
-    assert_eq!(fatal.reason, HaltReason::Divergence, "{}", fatal.detail);
+    fatal.reason
 }

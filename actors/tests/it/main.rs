@@ -17,6 +17,7 @@ mod joined_by_snapshot;
 mod killed;
 mod lost_privileges;
 mod mempool;
+mod missing_tiles;
 mod node;
 mod paid_job;
 mod restarted;

@@ -30,6 +30,7 @@ pub(crate) fn model(file: &[u8]) -> ModelManifest {
         kind: ModelKind::Onnx,
         name: "sum".to_owned(),
         licence: "Apache-2.0".to_owned(),
+        card: Vec::new(),
         file: FileDigest::of(file),
         inputs: vec![InputSpec { name: "x".to_owned(), dtype: Dtype::U8, dims }],
         outputs: vec![OutputSpec { name: "sum".to_owned(), dtype: Some(Dtype::U8), rank: Some(1) }],

@@ -447,6 +447,7 @@ mod tests {
     fn block() -> (BlockId, Vec<u8>) {
         let body = b"body";
         let header = Header {
+            history: Header::ZERO.history,
             version: 1,
             height: Height(1),
             time_ms: TimeMs(1),

@@ -26,7 +26,7 @@ pub struct EventQueues {
     pub tx: mpsc::Receiver<TxEvent>,
     /// Chunks that this node has requested: of models, job inputs, or state snapshots.
     pub bulk: mpsc::Receiver<ChunkEvent>,
-    /// Offers of state snapshots. Only a node that is joining the chain requests them.
+    /// Offers of state snapshots, light blocks and tiles that this node has requested.
     pub snapshot: mpsc::Receiver<SnapshotEvent>,
     /// Input messages from peers that belong to validators.
     pub validator_input: mpsc::Receiver<InputEvent>,
@@ -126,15 +126,15 @@ pub struct ChunkEvent {
     pub outcome: Result<Chunk, FetchFailure>,
 }
 
-/// Response to [`crate::NetHandle::fetch_snapshot_offer`], one for each request unless the queue is full.
+/// Response to [`crate::NetHandle::request_snapshot`], one for each request unless the queue is full.
 #[derive(Clone, Debug)]
 pub struct SnapshotEvent {
     pub peer: PeerId,
-    /// The lowest snapshot height that the request asked for.
-    pub from: Height,
-    /// An encoded [`SnapshotOffer`](palisade_protocol::snapshot::SnapshotOffer), not verified; `None` if the
+    /// The number that the caller has given to the request.
+    pub id: u64,
+    /// An encoded [`SnapshotResponse`](palisade_protocol::snapshot::SnapshotResponse), not verified; `None` if the
     /// request failed. The receiver decodes it, because decoding would delay the event loop.
-    pub offer: Option<Vec<u8>>,
+    pub response: Option<Vec<u8>>,
 }
 
 /// Why a chunk was not received.

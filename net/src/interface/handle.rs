@@ -11,6 +11,7 @@ use palisade_protocol::envelope::{
     EnvelopeKind, seal_certificate, seal_pair, seal_proposal, seal_tx, seal_vote,
 };
 use palisade_protocol::signed::Signed;
+use palisade_protocol::snapshot::SnapshotRequest;
 use palisade_protocol::tx::{KeyKind, Tx};
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
@@ -213,10 +214,16 @@ impl NetHandle {
         self.send_bulk(BulkCommand::FetchDecidedBlocks { peer, from })
     }
 
-    /// Requests the description of a state snapshot at height `from` or later. The result arrives
-    /// as a [`crate::SnapshotEvent`], unless the event queue is full.
-    pub fn fetch_snapshot_offer(&self, peer: PeerId, from: Height) -> Result<(), CommandError> {
-        self.send_bulk(BulkCommand::FetchSnapshotOffer { peer, from })
+    /// Requests the offer of a state snapshot, a light block or tiles. The result arrives as a
+    /// [`crate::SnapshotEvent`] with this `id`, unless the event queue is full.
+    pub fn request_snapshot(
+        &self,
+        peer: PeerId,
+        id: u64,
+        request: &SnapshotRequest,
+    ) -> Result<(), CommandError> {
+        let request = palisade_protocol::codec::encode(request);
+        self.send_bulk(BulkCommand::RequestSnapshot { peer, id, request })
     }
 
     /// Requests a chunk of a blob, such as a model file. The result arrives as a

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use palisade_protocol::digest::{BlockId, Digest, JobId, ValidatorId};
 use palisade_protocol::envelope::EnvelopeHeader;
-use palisade_protocol::snapshot::SnapshotOffer;
+use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Height, Round};
 
@@ -82,8 +82,8 @@ impl Chain for WithoutChain {
         Vec::new()
     }
 
-    fn snapshot_offer(&self, _: Height) -> SnapshotOffer {
-        SnapshotOffer::default()
+    fn snapshot_response(&self, _: &SnapshotRequest) -> SnapshotResponse {
+        SnapshotResponse::default()
     }
 }
 
@@ -188,8 +188,6 @@ pub trait Chain: Send + Sync + 'static {
     fn block(&self, block: &BlockId) -> Option<Vec<u8>>;
     /// At most `count_max` decided blocks in order, from this height on. May block.
     fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock>;
-    /// Describes the newest snapshot of the state, with the headers that lead to it from the height
-    /// `from`. If the headers do not all fit, the offer holds the first ones and no snapshot. It is
-    /// empty if there is no snapshot at or after `from`. May block.
-    fn snapshot_offer(&self, from: Height) -> SnapshotOffer;
+    /// Answers a node that joins by a snapshot, or that lacks tiles of the history. May block.
+    fn snapshot_response(&self, request: &SnapshotRequest) -> SnapshotResponse;
 }

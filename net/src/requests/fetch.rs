@@ -20,7 +20,14 @@ pub(crate) enum Fetch {
     Block { block: BlockId },
     Sync { from: Height },
     Blob { request: BlobRequest, hash: Option<Digest> },
-    Snapshot { from: Height },
+}
+
+/// Ends a request of [`RequestProtocol::Snapshot`], with `None` if it has failed.
+pub(crate) fn end_snapshot(events: &EventSenders, peer: PeerId, id: u64, response: Option<&[u8]>) {
+    let event = SnapshotEvent { peer, id, response: response.map(<[u8]>::to_vec) };
+    if events.snapshot(event) == SendResult::Dropped {
+        tracing::debug!(event = "answer_dropped", %peer);
+    }
 }
 
 impl Fetch {
@@ -29,14 +36,13 @@ impl Fetch {
             Self::Block { .. } => RequestProtocol::Block,
             Self::Sync { .. } => RequestProtocol::Sync,
             Self::Blob { .. } => RequestProtocol::Blob,
-            Self::Snapshot { .. } => RequestProtocol::Snapshot,
         }
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
         match self {
             Self::Block { block } => encode_block_request(&block),
-            Self::Sync { from } | Self::Snapshot { from } => encode_height_request(from),
+            Self::Sync { from } => encode_height_request(from),
             Self::Blob { request, hash } => request.encode(hash),
         }
     }
@@ -61,9 +67,6 @@ impl Fetch {
                 let outcome = decode_blob_response(bytes)?.ok_or(FetchFailure::NotHeld);
                 events.bulk(ChunkEvent { peer, request, outcome })
             }
-            Self::Snapshot { from } => {
-                events.snapshot(SnapshotEvent { peer, from, offer: Some(bytes.to_vec()) })
-            }
         };
         if sent == SendResult::Dropped {
             tracing::debug!(event = "answer_dropped", %peer);
@@ -83,7 +86,6 @@ impl Fetch {
             Self::Blob { request, .. } => {
                 events.bulk(ChunkEvent { peer, request, outcome: Err(failure) })
             }
-            Self::Snapshot { from } => events.snapshot(SnapshotEvent { peer, from, offer: None }),
         };
         if sent == SendResult::Dropped {
             tracing::debug!(event = "failure_not_told", %peer);

@@ -19,6 +19,7 @@ use libp2p::PeerId;
 use libp2p::request_response::{InboundFailure, InboundRequestId, ResponseChannel};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{BlockId, Digest};
+use palisade_protocol::snapshot::SnapshotRequest;
 use palisade_protocol::units::Height;
 use tokio::sync::{mpsc, oneshot};
 
@@ -273,10 +274,15 @@ impl InboundRequests {
         self.awaited.poll_next_unpin(cx)
     }
 
-    pub(crate) fn serve_snapshot(&mut self, peers: &mut Peers, responder: Responder, from: Height) {
+    pub(crate) fn serve_snapshot(
+        &mut self,
+        peers: &mut Peers,
+        responder: Responder,
+        request: SnapshotRequest,
+    ) {
         let chain = Arc::clone(&self.env.node.chain);
         self.respond_from_disk(peers, responder, move || {
-            ReadResponse::Bytes(encode(&chain.snapshot_offer(from)))
+            ReadResponse::Bytes(encode(&chain.snapshot_response(&request)))
         });
     }
 

@@ -11,7 +11,7 @@ mod voteset;
 use palisade_protocol::codec::Canonical as _;
 use palisade_protocol::digest::{BlockId, Digest, JobId};
 use palisade_protocol::manifest::MANIFEST_BYTES_MAX;
-use palisade_protocol::snapshot::SnapshotOffer;
+use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::units::Height;
 
 pub(crate) use delivery::{BATCH_MESSAGES_MAX, batch_tokens, decode_input_batch, tokens_of_batch};
@@ -37,7 +37,9 @@ const CHUNK_HEADER_BYTES: usize = 1 + 8 + LENGTH_BYTES;
 const _: () = assert!(CHUNK_BYTES <= MANIFEST_BYTES_MAX);
 const _: () =
     assert!(CHUNK_HEADER_BYTES + MANIFEST_BYTES_MAX <= RequestProtocol::Blob.response_bytes_max());
-const _: () = assert!(SnapshotOffer::BYTES_MAX <= RequestProtocol::Snapshot.response_bytes_max());
+const _: () = assert!(SnapshotRequest::BYTES_MAX <= RequestProtocol::Snapshot.request_bytes_max());
+const _: () =
+    assert!(SnapshotResponse::BYTES_MAX <= RequestProtocol::Snapshot.response_bytes_max());
 
 /// A node's last committed block, and the oldest one that it can serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +113,12 @@ pub(crate) fn decode_block_response(bytes: &[u8]) -> Result<Option<Vec<u8>>, Wir
     Ok(block)
 }
 
-/// Encodes a request of [`RequestProtocol::Sync`] or [`RequestProtocol::Snapshot`].
+pub(crate) fn decode_snapshot_request(bytes: &[u8]) -> Result<SnapshotRequest, WireError> {
+    palisade_protocol::codec::decode_canonical(bytes)
+        .map_err(|_| WireError::Value("snapshot request"))
+}
+
+/// Encodes a request of [`RequestProtocol::Sync`].
 pub(crate) fn encode_height_request(from: Height) -> Vec<u8> {
     from.0.to_be_bytes().to_vec()
 }

@@ -9,7 +9,7 @@ use libp2p::PeerId;
 use libp2p::request_response::{OutboundFailure, OutboundRequestId};
 use tokio::sync::oneshot;
 
-use super::fetch::Fetch;
+use super::fetch::{Fetch, end_snapshot};
 use super::frame::Request;
 use super::messages::{BlobRequest, OutputRequest, encode_tip};
 use super::request_protocol::RequestProtocol;
@@ -45,6 +45,9 @@ pub(crate) enum RequestKind {
     Voteset,
     Peers,
     Fetch(Fetch),
+    Snapshot {
+        id: u64,
+    },
     /// A blob request of another peer that this sentry relays ([`super::blob_relay`]).
     RelayedBlob {
         request: BlobRequest,
@@ -63,6 +66,7 @@ impl RequestKind {
             Self::Voteset => RequestProtocol::Voteset,
             Self::Peers => RequestProtocol::Peers,
             Self::Fetch(fetch) => fetch.protocol(),
+            Self::Snapshot { .. } => RequestProtocol::Snapshot,
             Self::RelayedBlob { .. } => RequestProtocol::Blob,
             Self::Inputs => RequestProtocol::Input,
             Self::Output { .. } => RequestProtocol::Output,
@@ -198,8 +202,10 @@ impl OutboundRequests {
     }
 
     fn report_not_sent(&self, peer: PeerId, kind: RequestKind) {
-        if let RequestKind::Fetch(fetch) = kind {
-            fetch.fail(&self.env.events, peer, FetchFailure::NoAnswer);
+        match kind {
+            RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, FetchFailure::NoAnswer),
+            RequestKind::Snapshot { id } => end_snapshot(&self.env.events, peer, id, None),
+            _ => {}
         }
     }
 

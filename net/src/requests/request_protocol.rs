@@ -21,7 +21,7 @@ pub enum RequestProtocol {
     Blob,
     /// Exchange of signed address records, for peer discovery.
     Peers,
-    /// Request for the description of a snapshot of the state, with its proof.
+    /// Request for the offer of a state snapshot, for a light block, or for tiles of the history.
     Snapshot,
     /// A batch of small inputs of jobs, and of requests for them. The response is empty.
     Input,
@@ -68,7 +68,8 @@ impl RequestProtocol {
     pub const fn request_bytes_max(self) -> usize {
         match self {
             Self::Hello => 2 * KIB,
-            Self::Status | Self::Snapshot => 64,
+            Self::Status => 64,
+            Self::Snapshot => KIB,
             Self::Voteset => 16 * KIB,
             Self::Block | Self::Blob => 128,
             Self::Sync | Self::Peers => 256,
@@ -88,7 +89,8 @@ impl RequestProtocol {
             Self::Status => 128,
             Self::Voteset => 64 * KIB,
             Self::Block => MIB + KIB,
-            Self::Sync | Self::Snapshot => 4 * MIB,
+            Self::Sync => 4 * MIB,
+            Self::Snapshot => MIB,
             Self::Blob => 320 * KIB + 64,
             Self::Output => 256 * KIB + 64,
             Self::Peers => 16 * KIB,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use palisade_protocol::digest::{BlockId, Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::envelope::EnvelopeHeader;
 use palisade_protocol::manifest::verify_manifest;
-use palisade_protocol::snapshot::SnapshotOffer;
+use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Height, Round};
 
@@ -35,7 +35,7 @@ pub struct World {
     pub decided: Mutex<Vec<DecidedBlock>>,
     /// The only file that the node serves. Its key is its SHA-256 hash.
     pub blob: Mutex<Vec<u8>>,
-    pub snapshot: Mutex<SnapshotOffer>,
+    pub snapshot: Mutex<SnapshotResponse>,
     /// The access level of each chunk request so far.
     pub accesses: Mutex<Vec<BlobAccess>>,
     /// The validators that have a seat in every job. The input of every job is `blob`.
@@ -85,7 +85,7 @@ impl Chain for World {
         lock(&self.decided).iter().skip(skip).take(count_max).cloned().collect()
     }
 
-    fn snapshot_offer(&self, _: Height) -> SnapshotOffer {
+    fn snapshot_response(&self, _: &SnapshotRequest) -> SnapshotResponse {
         lock(&self.snapshot).clone()
     }
 }

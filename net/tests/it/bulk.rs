@@ -11,10 +11,15 @@ use palisade_net::{
 };
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{BlockId, sha256};
+use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
+use palisade_protocol::merkle::Frontier;
 use palisade_protocol::snapshot::{
-    CertifiedSnapshot, SNAPSHOT_CHUNKS_MAX, SnapshotManifest, SnapshotOffer,
+    REQUEST_TILES_MAX, SNAPSHOT_CHUNKS_MAX, SnapshotManifest, SnapshotOffer, SnapshotRequest,
+    SnapshotResponse,
 };
+use palisade_protocol::tiles::{TILE_BYTES_MAX, Tile};
 use palisade_protocol::units::{Height, Round};
+use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::CommitCertificate;
 
 /// Waits for the result of the next block request; `None` if it has failed.
@@ -65,40 +70,52 @@ fn snapshot_offers_are_served_up_to_the_largest() {
     let mut nodes = cluster(2, Transport::Quic);
     let peer = nodes[0].handle.peer_id();
     let largest = SnapshotOffer {
-        path: Vec::new(),
-        snapshot: Some(CertifiedSnapshot {
-            manifest: SnapshotManifest {
-                version: 1,
-                chain: chain(),
-                height: Height(9),
-                block: BlockId(sha256(b"block")),
-                root: sha256(b"root"),
-                leaves: 1,
-                chunks: vec![sha256(b"chunk"); SNAPSHOT_CHUNKS_MAX],
-            },
-            next_header: header(&[]),
+        checkpoint_block: CheckpointBlock {
+            header: header(&[]),
+            results_root: sha256(b"results"),
+            before: Frontier::new(),
+            next_set: ValidatorSet::new(Vec::new()),
+        },
+        inclusion: None,
+        manifest: SnapshotManifest {
+            version: 1,
+            chain: chain(),
+            height: Height(9),
+            block: BlockId(sha256(b"block")),
+            root: sha256(b"root"),
+            leaves: 1,
+            chunks: vec![sha256(b"chunk"); SNAPSHOT_CHUNKS_MAX],
+        },
+        next: LightBlock {
+            header: header(&[]),
+            next_set: ValidatorSet::new(Vec::new()),
             certificate: CommitCertificate {
                 height: Height(10),
                 round: Round::ZERO,
                 block: BlockId(sha256(b"next")),
                 signatures: Vec::new(),
             },
-        }),
+        },
     };
-    for offer in [SnapshotOffer::default(), largest] {
-        *lock(&nodes[0].world.snapshot) = offer.clone();
-        let from = Height(3);
-        nodes[1].handle.fetch_snapshot_offer(peer, from).unwrap();
-        let event = next(&mut nodes[1].events.snapshot, "an offer", Some);
-        assert_eq!((event.peer, event.from), (peer, from));
-        let decoded = decode_canonical::<SnapshotOffer>(&event.offer.unwrap());
-        assert_eq!(decoded, Ok(offer));
+    let tiles = |count| SnapshotRequest::Tiles(Tile::all(1 << 20).take(count).collect());
+    let full_tiles = vec![Some(vec![7; TILE_BYTES_MAX]); REQUEST_TILES_MAX];
+    let exchanges = [
+        (SnapshotRequest::LightBlock(Height(3)), SnapshotResponse::Pruned),
+        (SnapshotRequest::Offer(Height(3)), SnapshotResponse::Offer(Box::new(largest))),
+        (tiles(REQUEST_TILES_MAX), SnapshotResponse::Tiles(full_tiles)),
+    ];
+    for (id, (request, response)) in (0..).zip(exchanges) {
+        *lock(&nodes[0].world.snapshot) = response.clone();
+        nodes[1].handle.request_snapshot(peer, id, &request).unwrap();
+        let event = next(&mut nodes[1].events.snapshot, "a response", Some);
+        assert_eq!((event.peer, event.id), (peer, id));
+        assert_eq!(decode_canonical(&event.response.unwrap()), Ok(response));
     }
-    let unknown_peer = PeerId::random();
-    let node = &mut nodes[1];
-    node.handle.fetch_snapshot_offer(unknown_peer, Height(3)).unwrap();
-    let event = next(&mut node.events.snapshot, "a failure", Some);
-    assert_eq!((event.peer, event.offer), (unknown_peer, None));
+    for (peer, count) in [(PeerId::random(), 1), (peer, REQUEST_TILES_MAX + 1)] {
+        nodes[1].handle.request_snapshot(peer, 9, &tiles(count)).unwrap();
+        let event = next(&mut nodes[1].events.snapshot, "a failure", Some);
+        assert_eq!((event.peer, event.response), (peer, None));
+    }
 }
 
 /// The host tells its blob store whether the requester belongs to a validator (`BlobAccess`).

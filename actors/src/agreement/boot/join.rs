@@ -18,10 +18,12 @@ use palisade_net::{
     BlobRequest, ChunkEvent, ConsensusEvent, EventQueues, FetchFailure, NetHandle, NodeInterface,
     Offence, PeerId, PeerStore, Role, SnapshotEvent, ValidatorIdentity,
 };
+use palisade_protocol::block::Header;
+use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::genesis::{Genesis, GenesisValidator};
-use palisade_protocol::light_client::{Checkpoint, TrustedSet};
-use palisade_protocol::snapshot::SnapshotManifest;
+use palisade_protocol::history::Checkpoint;
+use palisade_protocol::snapshot::{SnapshotManifest, SnapshotRequest};
 use palisade_protocol::units::{Height, TimeMs};
 use palisade_storage::handle::StorageHandle;
 use palisade_storage::snapshots::{SnapshotDownload, SnapshotStoreError};
@@ -37,55 +39,35 @@ use snapshot_fetch::{Action, Download, Received, SnapshotFetch, TICK};
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit for the shutdown of this network, which usually takes less than a second.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
+const HOW_TO_SET: &str = "get the newest checkpoint from somebody you trust, and run: palisade node reset --checkpoint SIZE:ROOT";
 
 /// Settings for joining the chain by a snapshot.
 pub(crate) struct JoinSettings<'a> {
-    /// The block that the operator trusts. The state must be of its height or a later one.
+    /// The checkpoint that the operator trusts.
     pub(crate) checkpoint: Option<Checkpoint>,
-    pub(crate) snapshot_interval: u64,
+    pub(crate) genesis: &'a Genesis,
     pub(crate) net: &'a palisade_net::Config,
     pub(crate) peer_store: &'a Arc<dyn PeerStore>,
 }
 
 impl JoinSettings<'_> {
-    /// The lowest height that the state may have.
+    /// The height that the stored data must reach, or else a snapshot is fetched.
     pub(super) fn height_min(&self) -> Height {
-        self.checkpoint.map_or(Height::ZERO, |checkpoint| checkpoint.height)
+        let size = self.checkpoint.map_or(0, |checkpoint| checkpoint.size);
+        Height(size.saturating_sub(self.genesis.history.size()))
     }
 
-    /// Fails if the block log has a different block at the height of the checkpoint.
-    pub(super) fn check_block_log(&self, storage: &StorageHandle) -> Result<(), Fatal> {
-        let Some(Checkpoint { height, block }) = self.checkpoint else {
-            return Ok(());
-        };
-        match storage.blocks().id(height) {
-            Some(stored_id) if stored_id != block => Err(Fatal::new(
-                HaltReason::Configuration,
-                format!("node.checkpoint: block {height} of this node is {stored_id}, not {block}"),
-            )),
-            _ => Ok(()),
-        }
-    }
-
-    /// The block from which the verification of headers starts: the configured checkpoint or a
-    /// block of the block log, whichever is higher.
-    fn trusted_block(&self, storage: &StorageHandle) -> Result<Checkpoint, Fatal> {
-        let blocks = storage.blocks();
-        let stored = blocks.tip().and_then(|tip| {
-            // A snapshot cannot be verified from a later block, and the peers' snapshots may be
-            // below the tip, so prefer an older block. If it was pruned, use the first kept block.
-            // If that is missing too, as after an interrupted join, use the tip.
-            let old = tip.height.minus(self.snapshot_interval.saturating_mul(2));
-            let mut heights = [old, blocks.first(), tip.height].into_iter();
-            heights.find_map(|height| {
-                let block = blocks.id(height)?;
-                Some(Checkpoint { height, block })
-            })
+    /// The configured checkpoint, or that of the last stored header if it is newer.
+    fn trusted_checkpoint(&self, storage: &StorageHandle) -> Result<Checkpoint, Fatal> {
+        let stored = storage.blocks().tip().and_then(|tip| {
+            let stored = storage.blocks().header(tip.height).ok()??;
+            Some(decode_canonical::<Header>(&stored.header).ok()?.history)
         });
-        let latest =
-            stored.into_iter().chain(self.checkpoint).max_by_key(|checkpoint| checkpoint.height);
-        latest.ok_or_else(|| {
-            let text = "node.checkpoint: this node has no state and lacks the first blocks; name a recent block with palisade node reset --checkpoint HEIGHT:HASH";
+        let newest = stored.into_iter().chain(self.checkpoint).max_by_key(|it| it.size);
+        newest.filter(|newest| newest.size > self.genesis.history.size()).ok_or_else(|| {
+            let text = format!(
+                "node.checkpoint: this node has no state and lacks the first blocks; {HOW_TO_SET}"
+            );
             Fatal::new(HaltReason::Configuration, text)
         })
     }
@@ -99,15 +81,11 @@ pub(super) fn fetch_snapshot(
 ) -> Result<SnapshotManifest, Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().map_err(join_error)?;
     let mut downloader = Downloader::start(genesis, storage, settings)?;
-    let Download { manifest, path_from_genesis, .. } = runtime.block_on(downloader.run())?;
+    let Download { manifest, .. } = runtime.block_on(downloader.run())?;
     runtime.block_on(downloader.stop_network());
     // Record that the block log starts at this height before the snapshot is marked complete,
     // so that a node that is interrupted here does not request earlier blocks.
     storage.blocks().keep_from(manifest.height).map_err(storage_error)?;
-    // With these headers, this node can create job receipts that clients verify against genesis.
-    if !path_from_genesis.is_empty() {
-        storage.set_changes().replace(&path_from_genesis).map_err(storage_error)?;
-    }
     downloader.files.finish(manifest.clone()).map_err(storage_error)?;
     Ok(manifest)
 }
@@ -151,7 +129,7 @@ impl Downloader {
         storage: &StorageHandle,
         settings: &JoinSettings<'_>,
     ) -> Result<Self, Fatal> {
-        let checkpoint = settings.trusted_block(storage)?;
+        let checkpoint = settings.trusted_checkpoint(storage)?;
         tracing::info!(%checkpoint, "join_started");
         let (files, stored) =
             SnapshotDownload::resume(storage.snapshots()).map_err(storage_error)?;
@@ -175,9 +153,15 @@ impl Downloader {
         let founders =
             validators.iter().filter_map(|row| Some((row.peer?, row.validator))).collect();
         net.set_validators(validators).map_err(join_error)?;
-        let (genesis_set, since) = (TrustedSet::of_genesis(genesis), trusted_since(genesis));
+        let own_snapshot = storage.snapshots().manifests().first().map(|newest| newest.height);
+        let trust = Trust {
+            genesis: genesis.clone(),
+            checkpoint,
+            since: trusted_since(genesis),
+            snapshot_min: own_snapshot.unwrap_or_default(),
+        };
         let sentries = settings.net.sentries.iter().copied().collect();
-        let fetch = SnapshotFetch::new(Trust { genesis_set, checkpoint, since }, sentries, stored);
+        let fetch = SnapshotFetch::new(trust, sentries, stored);
         Ok(Self { net, queues, files, fetch, founders })
     }
 
@@ -232,9 +216,10 @@ impl Downloader {
         for action in self.fetch.take_actions() {
             match action {
                 Action::RequestOffer { peer, from } => {
-                    if self.net.fetch_snapshot_offer(peer, from).is_err() {
-                        self.on_offer(&SnapshotEvent { peer, from, offer: None })?;
-                    }
+                    self.request(peer, from, &SnapshotRequest::Offer(from))?;
+                }
+                Action::RequestLightBlock { peer, height } => {
+                    self.request(peer, height, &SnapshotRequest::LightBlock(height))?;
                 }
                 Action::RequestChunk { peer, hash } => {
                     let request = BlobRequest { key: hash, offset: 0 };
@@ -256,6 +241,18 @@ impl Downloader {
         Ok(())
     }
 
+    /// The height identifies a request, because light blocks are needed only above the checkpoint.
+    fn request(
+        &mut self,
+        peer: PeerId,
+        Height(id): Height,
+        request: &SnapshotRequest,
+    ) -> Result<(), Fatal> {
+        self.net
+            .request_snapshot(peer, id, request)
+            .or_else(|_| self.on_offer(&SnapshotEvent { peer, id, response: None }))
+    }
+
     fn on_peer_event(&mut self, event: &ConsensusEvent) {
         match event {
             ConsensusEvent::PeerUp { peer, validator, .. } => {
@@ -267,15 +264,16 @@ impl Downloader {
     }
 
     fn on_offer(&mut self, event: &SnapshotEvent) -> Result<(), Fatal> {
-        let SnapshotEvent { peer, from, offer } = event;
+        let SnapshotEvent { peer, id, response } = event;
         let chunks_max = self.files.chunks_max().map_err(storage_error)?;
-        let received = self.fetch.offer_received(*peer, *from, offer.as_deref(), chunks_max);
+        let received =
+            self.fetch.offer_received(*peer, Height(*id), response.as_deref(), chunks_max);
         if let Some(snapshot) = self.accept_or_report(*peer, received) {
             tracing::info!(%snapshot, %peer, "snapshot_found");
         }
-        if let Some(Checkpoint { height, .. }) = self.fetch.outdated_checkpoint() {
+        if let Some(checkpoint) = self.fetch.outdated_checkpoint() {
             let text = format!(
-                "node.checkpoint: set it to a newer block; block {height} is older than the unbonding time"
+                "node.checkpoint: {checkpoint} is older than the unbonding time; {HOW_TO_SET}"
             );
             return Err(Fatal::new(HaltReason::Configuration, text));
         }
@@ -314,13 +312,17 @@ impl Downloader {
     }
 
     fn log_progress(&mut self) {
-        let peers = self.fetch.peer_count();
+        let (peers, is_pruned) = (self.fetch.peer_count(), self.fetch.take_is_pruned());
         if let Some(chunks) = self.fetch.take_too_long() {
             let needed = self.files.space_needed(chunks);
             tracing::warn!(peers, %needed, "snapshot_too_large");
         }
         match self.fetch.chunks_left() {
             Some(chunks) => tracing::info!(peers, chunks, "snapshot_loading"),
+            // That is only the word of peers, so the node continues to look for others.
+            None if is_pruned => {
+                tracing::warn!(peers, remedy = HOW_TO_SET, "newer_checkpoint_needed")
+            }
             None => tracing::info!(peers, "snapshot_awaited"),
         }
     }

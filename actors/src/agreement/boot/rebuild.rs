@@ -35,7 +35,7 @@ pub(super) fn rebuild(
     let blocks = storage.blocks();
     let (first, tip) = (blocks.first(), blocks.tip());
     let tip = tip.map_or(Height::ZERO, |tip| tip.height);
-    // The replay must reach the checkpoint, the block that the operator trusts, if there is one.
+    // The replay must reach the checkpoint that the operator trusts, if there is one.
     let leads_to_checkpoint = |height| blocks.contiguous_after(height) >= join.height_min();
     let mut manifests = storage.snapshots().manifests();
     manifests.retain(|manifest| manifest.height >= first && leads_to_checkpoint(manifest.height));
@@ -107,6 +107,9 @@ fn restore_state(
     set_old_state_aside(storage, *database)?;
     *database = StateDatabase::Filled;
     store_leaves(storage, &state)?;
+    // Light blocks of the next heights need the validator sets that earlier blocks have chosen.
+    let sets = database_rows::validator_set_rows(&state);
+    request_state(|reply| storage.backfill_index(sets, snapshot, reply))?;
     let state = replay_blocks(storage, state)?;
     tracing::info!(%snapshot, height = %state.height(), "state_restored");
     Ok(state)

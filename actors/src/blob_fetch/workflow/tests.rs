@@ -29,6 +29,7 @@ pub(super) fn model_of(bytes: &[u8]) -> (Artifact, ModelManifest) {
         kind: ModelKind::Probe,
         name: "x".to_owned(),
         licence: String::new(),
+        card: Vec::new(),
         file: FileDigest::of(bytes),
         inputs: Vec::new(),
         outputs: vec![OutputSpec { name: "y".to_owned(), dtype: None, rank: None }],

@@ -85,7 +85,7 @@ pub(crate) enum UrgentCommand {
 pub(crate) enum BulkCommand {
     FetchBlock { peer: PeerId, block: BlockId },
     FetchDecidedBlocks { peer: PeerId, from: Height },
-    FetchSnapshotOffer { peer: PeerId, from: Height },
+    RequestSnapshot { peer: PeerId, id: u64, request: Vec<u8> },
     FetchChunk { peer: PeerId, request: BlobRequest, hash: Option<Digest> },
     SendInputs { peer: PeerId, messages: Vec<InputMessage> },
     FetchOutput { peer: PeerId, request: OutputRequest, reply: OutputReply },

@@ -1,75 +1,106 @@
-//! Verifies the offer of a snapshot. Pure.
+//! Verifies the offer of a snapshot against the checkpoint that a joining node trusts. Pure.
 //!
-//! An offer holds a snapshot's manifest and a path: the certified headers that change the validator
-//! set between a trusted checkpoint and the snapshot. A long path takes several offers.
+//! Hashes prove a snapshot from before the checkpoint, and signatures a later one. If the validator set
+//! has changed since the checkpoint, the peer must also send some of the blocks between the two.
 
-use palisade_protocol::codec::decode_canonical;
-use palisade_protocol::light_client::{CertifiedSet, Checkpoint, TrustedSet};
-use palisade_protocol::snapshot::{SnapshotManifest, SnapshotOffer};
-use palisade_protocol::units::TimeMs;
+use palisade_protocol::genesis::Genesis;
+use palisade_protocol::history::Checkpoint;
+use palisade_protocol::light_client::{CatchUp, TrustedHeader};
+use palisade_protocol::snapshot::{OfferError, SnapshotManifest, SnapshotOffer, SnapshotResponse};
+use palisade_protocol::units::{Height, TimeMs};
+use palisade_protocol::validators::ValidatorSet;
 
 /// What a joining node trusts.
 #[derive(Debug)]
 pub(super) struct Trust {
-    /// The validators that genesis names.
-    pub(super) genesis_set: TrustedSet,
+    pub(super) genesis: Genesis,
     pub(super) checkpoint: Checkpoint,
-    /// The checkpoint is refused if its header is older.
+    /// The validators of an older header may have withdrawn their stake.
     pub(super) since: TimeMs,
+    /// Height of this node's own newest snapshot. An older one is of no use.
+    pub(super) snapshot_min: Height,
 }
 
-/// Contents of a valid offer.
+/// An offer whose header is not proven yet.
+#[derive(Debug)]
+pub(super) struct Unproven {
+    manifest: SnapshotManifest,
+    trusted: TrustedHeader,
+    search: CatchUp,
+    /// The height of the light block that the peer must send next.
+    pub(super) needed: Height,
+}
+
+/// What follows from a valid response.
 pub(super) enum Offered {
     Nothing,
-    /// The header of the checkpoint, which is too old.
+    /// The peer says that it no longer has the blocks from the checkpoint on.
+    Pruned,
+    /// The checkpoint's last block is proven to be too old.
     OutdatedCheckpoint,
-    /// Headers only. The next offer continues from this one.
-    Path(Checkpoint),
-    /// A snapshot whose state root is certified, but whose list of chunks may be forged.
+    Unproven(Box<Unproven>),
+    /// A snapshot whose state root is proven, but whose list of chunks may be forged.
     Snapshot {
         manifest: SnapshotManifest,
-        /// The headers that lead to it from genesis; empty if the peer lacks them.
-        path_from_genesis: Vec<CertifiedSet>,
-        /// The validators that have certified it.
-        signers: TrustedSet,
+        /// The newest validators that the offer proves.
+        validators: ValidatorSet,
     },
 }
 
 impl Trust {
-    /// Follows the changes of the validator set from a trusted header on, and verifies the snapshot if there is one.
-    pub(super) fn verify(&self, from: &Checkpoint, offer: &[u8]) -> Result<Offered, String> {
-        let offer: SnapshotOffer = decode_canonical(offer).map_err(|error| error.to_string())?;
-        // The path may start with headers that lead from genesis to `from`. The header of `from`
-        // follows, and then the later headers that change the validator set.
-        let is_earlier = |link: &CertifiedSet| link.header.height < from.height;
-        let (earlier, path) = offer.path.split_at(offer.path.partition_point(is_earlier));
-        let Some((first, changes)) = path.split_first() else {
-            return Ok(Offered::Nothing);
-        };
-        let chain = self.genesis_set.chain();
-        let mut trusted =
-            TrustedSet::after_checkpoint(chain, from, first).map_err(|error| error.to_string())?;
-        if first.header.time_ms < self.since {
+    /// The height of the checkpoint's last block.
+    pub(super) const fn height(&self) -> Height {
+        Height(self.checkpoint.size.saturating_sub(self.genesis.history.size()))
+    }
+
+    /// Verifies the response to a request for an offer, or for the block that `unproven` needs.
+    pub(super) fn verify(
+        &self,
+        unproven: Option<Box<Unproven>>,
+        response: SnapshotResponse,
+    ) -> Result<Offered, OfferError> {
+        match (unproven, response) {
+            (None, SnapshotResponse::Offer(offer)) => self.verify_offer(*offer),
+            (Some(mut unproven), SnapshotResponse::LightBlock(block)) => {
+                unproven.search.supply(unproven.needed, Some(*block));
+                unproven.advance()
+            }
+            (_, SnapshotResponse::Pruned) => Ok(Offered::Pruned),
+            _ => Ok(Offered::Nothing),
+        }
+    }
+
+    fn verify_offer(&self, offer: SnapshotOffer) -> Result<Offered, OfferError> {
+        let Self { genesis, checkpoint, .. } = self;
+        let trusted = TrustedHeader::of_checkpoint(genesis, *checkpoint, &offer.checkpoint_block)?;
+        if trusted.time_ms() < self.since {
             return Ok(Offered::OutdatedCheckpoint);
         }
-        // A peer could otherwise keep this node busy with all headers of the chain.
-        let has_change = changes.iter().any(|change| change.next_set != first.next_set);
-        if offer.snapshot.is_none() && !has_change {
+        offer.check(&genesis.chain_id)?;
+        // The age limit holds even if hashes prove the snapshot, because the blocks after it are
+        // accepted by the signatures of its validators.
+        if offer.next.header.time_ms < self.since || offer.manifest.height < self.snapshot_min {
             return Ok(Offered::Nothing);
         }
-        for change in changes {
-            trusted.follow(change).map_err(|error| error.to_string())?;
+        let needed = offer.next.header.height;
+        if needed <= trusted.height() {
+            offer.verify_inclusion(genesis.history.size(), checkpoint)?;
+            let validators = offer.checkpoint_block.next_set;
+            return Ok(Offered::Snapshot { manifest: offer.manifest, validators });
         }
-        let Some(snapshot) = offer.snapshot else {
-            let last = &changes.last().unwrap_or(first).header;
-            return Ok(Offered::Path(Checkpoint { height: last.height, block: last.id() }));
-        };
-        snapshot.verify(&trusted).map_err(|error| error.to_string())?;
-        let mut proven = self.genesis_set.clone();
-        let mut from_genesis = earlier.iter().chain(std::iter::once(first));
-        let is_proven = from_genesis.all(|link| proven.follow(link).is_ok());
-        // The headers from genesis are optional: the path is dropped if they do not verify.
-        let path_from_genesis = if is_proven { offer.path } else { Vec::new() };
-        Ok(Offered::Snapshot { manifest: snapshot.manifest, path_from_genesis, signers: trusted })
+        let search = CatchUp::to(offer.next);
+        Unproven { manifest: offer.manifest, trusted, search, needed }.advance()
+    }
+}
+
+impl Unproven {
+    fn advance(mut self) -> Result<Offered, OfferError> {
+        Ok(match self.search.step(&mut self.trusted)? {
+            Some(needed) => Offered::Unproven(Box::new(Self { needed, ..self })),
+            None => Offered::Snapshot {
+                manifest: self.manifest,
+                validators: self.trusted.set().clone(),
+            },
+        })
     }
 }

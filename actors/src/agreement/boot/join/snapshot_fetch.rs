@@ -20,14 +20,15 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use palisade_net::{Chunk, FetchFailure, PeerId};
+use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
-use palisade_protocol::light_client::{CertifiedSet, Checkpoint};
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::snapshot::{
     SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_MAX, SnapshotManifest,
 };
 use palisade_protocol::units::Height;
 
-use super::offer::{Offered, Trust};
+use super::offer::{Offered, Trust, Unproven};
 use crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 
 /// Interval of [`SnapshotFetch::tick`]. All times in this module are numbers of ticks.
@@ -53,10 +54,14 @@ const DISTRUSTED_MAX: usize = 1_024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
-    /// Ask for a snapshot of height `from` or later.
+    /// Ask for a snapshot, for the checkpoint that ends at the height `from`.
     RequestOffer {
         peer: PeerId,
         from: Height,
+    },
+    RequestLightBlock {
+        peer: PeerId,
+        height: Height,
     },
     RequestChunk {
         peer: PeerId,
@@ -89,14 +94,13 @@ struct PeerState {
     power: u64,
     offered: Option<DownloadId>,
     is_offer_requested: bool,
-    /// The last verified header, if the peer sends its path in several offers. Each peer has its
-    /// own, because the header may be above the snapshots of other peers.
-    path_end: Option<Checkpoint>,
+    /// Each peer proves its own offer, so that none can hold up another.
+    unproven: Option<Box<Unproven>>,
     /// Chunks whose requests are in flight.
     requested: BTreeSet<Digest>,
     paused_until: u64,
-    /// Each tick adds one and each large chunk subtracts one, so this grows while the peer sends
-    /// less than about a MiB per second.
+    /// Each tick adds one and each large chunk or light block subtracts one, so this grows while the
+    /// peer sends less than about a MiB per second.
     idle: u64,
 }
 
@@ -104,8 +108,6 @@ struct PeerState {
 #[derive(Debug)]
 pub(super) struct Download {
     pub(super) manifest: SnapshotManifest,
-    /// The headers that lead from genesis to the snapshot; empty if all offers lacked them.
-    pub(super) path_from_genesis: Vec<CertifiedSet>,
     /// Chunks that are not stored yet, requested or not.
     missing: BTreeSet<Digest>,
     /// Requests go round `missing`, and continue after this chunk.
@@ -130,6 +132,7 @@ impl Download {
 pub(super) struct SnapshotFetch {
     trust: Trust,
     is_checkpoint_outdated: bool,
+    is_checkpoint_pruned: bool,
     /// The sentries of this node, if it has any.
     sentries: BTreeSet<PeerId>,
     peers: BTreeMap<PeerId, PeerState>,
@@ -154,6 +157,7 @@ impl SnapshotFetch {
         Self {
             trust,
             is_checkpoint_outdated: false,
+            is_checkpoint_pruned: false,
             sentries,
             peers: BTreeMap::new(),
             distrusted: VecDeque::new(),
@@ -241,6 +245,11 @@ impl SnapshotFetch {
         self.too_long.take()
     }
 
+    /// Whether a peer has said since the last call that it has pruned the checkpoint's block.
+    pub(super) fn take_is_pruned(&mut self) -> bool {
+        std::mem::take(&mut self.is_checkpoint_pruned)
+    }
+
     /// The checkpoint, if it has turned out to be too old.
     pub(super) fn outdated_checkpoint(&self) -> Option<Checkpoint> {
         self.is_checkpoint_outdated.then_some(self.trust.checkpoint)
@@ -258,14 +267,16 @@ impl SnapshotFetch {
                     self.actions.push(Action::RequestChunk { peer, hash });
                 }
             } else if !std::mem::replace(&mut state.is_offer_requested, true) {
-                let from = state.path_end.unwrap_or(self.trust.checkpoint).height;
-                self.actions.push(Action::RequestOffer { peer, from });
+                self.actions.push(match &state.unproven {
+                    Some(unproven) => Action::RequestLightBlock { peer, height: unproven.needed },
+                    None => Action::RequestOffer { peer, from: self.trust.height() },
+                });
             }
         }
         std::mem::take(&mut self.actions)
     }
 
-    /// Handles the encoded offer for the height `from`; `None` if the request failed. The disk has
+    /// Handles the encoded offer or light block for `from`; `None` if the request failed. The disk has
     /// room for a snapshot of `chunks_max` chunks. Returns the height of a snapshot to fetch.
     pub(super) fn offer_received(
         &mut self,
@@ -278,28 +289,34 @@ impl SnapshotFetch {
             return Received::Ignored;
         };
         (state.is_offer_requested, state.paused_until) = (false, self.now + SECOND);
-        let start = state.path_end.unwrap_or(self.trust.checkpoint);
+        let requested = state.unproven.as_ref().map_or(self.trust.height(), |it| it.needed);
         // The heights differ if the request was sent before the peer reconnected.
-        let Some(offer) = offer.filter(|_| from == start.height) else {
+        let Some(offer) = offer.filter(|_| from == requested) else {
             return Received::Ignored;
         };
-        match self.trust.verify(&start, offer) {
-            Ok(Offered::Nothing) => state.path_end = None,
+        let response = decode_canonical(offer).map_err(|error| error.to_string());
+        let verified = response.and_then(|response| {
+            self.trust.verify(state.unproven.take(), response).map_err(|error| error.to_string())
+        });
+        match verified {
+            Ok(Offered::Nothing) => {}
+            Ok(Offered::Pruned) => self.is_checkpoint_pruned = true,
             Ok(Offered::OutdatedCheckpoint) => self.is_checkpoint_outdated = true,
-            Ok(Offered::Path(end)) => {
-                (state.path_end, state.paused_until, state.idle) = (Some(end), self.now, 0);
+            Ok(Offered::Unproven(unproven)) => {
+                (state.unproven, state.paused_until) = (Some(unproven), self.now);
+                state.idle = state.idle.saturating_sub(1);
             }
             // That is not fatal: the peer may have inflated the list.
             Ok(Offered::Snapshot { manifest, .. }) if manifest.chunks.len() > chunks_max => {
                 let length = manifest.chunks.len();
                 self.too_long = Some(self.too_long.map_or(length, |other| other.min(length)));
             }
-            Ok(Offered::Snapshot { manifest, path_from_genesis, signers }) => {
-                let member = state.validator.and_then(|validator| signers.set().get(&validator));
+            Ok(Offered::Snapshot { manifest, validators }) => {
+                let member = state.validator.and_then(|validator| validators.get(&validator));
                 state.power = member.map_or(0, |member| member.power);
                 state.paused_until = self.now;
                 let height = manifest.height;
-                self.add_offer(&peer, manifest, path_from_genesis);
+                self.add_offer(&peer, manifest);
                 return Received::Valid(height);
             }
             Err(error) => {
@@ -310,25 +327,21 @@ impl SnapshotFetch {
         Received::Ignored
     }
 
-    fn add_offer(&mut self, peer: &PeerId, manifest: SnapshotManifest, path: Vec<CertifiedSet>) {
+    fn add_offer(&mut self, peer: &PeerId, manifest: SnapshotManifest) {
         self.first_offer_at.get_or_insert(self.now);
         let same = self.downloads.iter().find(|(_, download)| download.manifest == manifest);
         let id = same.map_or(self.next_id, |(id, _)| *id);
         self.next_id.0 += 1;
-        let download = self.downloads.entry(id).or_insert_with(|| {
+        self.downloads.entry(id).or_insert_with(|| {
             let chunks = manifest.chunks.iter().copied();
             let missing: BTreeSet<_> = chunks.filter(|hash| !self.stored.contains(hash)).collect();
             Download {
                 completed_at: missing.is_empty().then_some(self.now),
                 missing,
                 manifest,
-                path_from_genesis: Vec::new(),
                 last_requested: Digest::ZERO,
             }
         });
-        if download.path_from_genesis.is_empty() {
-            download.path_from_genesis = path;
-        }
         if let Some(state) = self.peers.get_mut(peer) {
             state.offered = Some(id);
         }

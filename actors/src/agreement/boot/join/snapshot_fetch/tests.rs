@@ -2,17 +2,22 @@
 //! identified by the seeds of their keys. The attacks run in [`join`], which simulates the peers.
 
 use palisade_net::NodeKey;
-use palisade_protocol::block::{HEADER_VERSION, Header};
+use palisade_protocol::block::Header;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{BlockId, ChainId};
-use palisade_protocol::keys::{SecretKey, Signature};
-use palisade_protocol::light_client::TrustedSet;
+use palisade_protocol::genesis::Genesis;
+use palisade_protocol::history::block_leaf;
+use palisade_protocol::keys::SecretKey;
+use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
+use palisade_protocol::merkle::Tree;
+use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
-use palisade_protocol::snapshot::{CertifiedSnapshot, SNAPSHOT_VERSION, SnapshotOffer};
-use palisade_protocol::units::{Round, TimeMs};
+use palisade_protocol::snapshot::{
+    BlockInclusion, SNAPSHOT_VERSION, SnapshotOffer, SnapshotResponse,
+};
+use palisade_protocol::units::{Amount, Round, TimeMs};
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 use palisade_protocol::vote::{CertificateSignature, CommitCertificate};
-use palisade_protocol::vrf::VrfProof;
 
 use super::*;
 
@@ -46,22 +51,6 @@ fn set(seed: u8) -> ValidatorSet {
     }])
 }
 
-fn header(height: u64, parent: Digest, state_root: Digest, next_set: Digest) -> Header {
-    Header {
-        version: HEADER_VERSION,
-        height: Height(height),
-        time_ms: TimeMs(height),
-        parent,
-        state_root,
-        body_hash: Digest::ZERO,
-        next_set,
-        builder: ValidatorId::ZERO,
-        build_round: Round::ZERO,
-        proof: VrfProof([0; VrfProof::LEN]),
-        signature: Signature([0; Signature::LEN]),
-    }
-}
-
 fn certify(header: &Header, voter: u8) -> CommitCertificate {
     let mut certificate = CommitCertificate {
         height: header.height,
@@ -75,24 +64,50 @@ fn certify(header: &Header, voter: u8) -> CommitCertificate {
     certificate
 }
 
-/// A header of a path. The validator `voter` certifies it, and it names `next` as the next set.
-fn link(height: u64, voter: u8, next: u8) -> CertifiedSet {
+/// A block that the validator `voter` certifies, and that names `next` as the next set. Its time is
+/// its height.
+fn light_block(height: u64, voter: u8, next: u8) -> LightBlock {
     let next_set = set(next);
-    let header = header(height, Digest::ZERO, Digest::ZERO, next_set.digest());
-    CertifiedSet { certificate: certify(&header, voter), header, next_set }
+    let header = Header {
+        height: Height(height),
+        time_ms: TimeMs(height),
+        parent: Digest([2; 32]),
+        state_root: Digest([3; 32]),
+        next_set: next_set.digest(),
+        ..Header::ZERO
+    };
+    LightBlock { certificate: certify(&header, voter), header, next_set }
 }
 
-/// An offer whose path begins with the checkpoint, at height 10.
-fn offer(changes: &[CertifiedSet], snapshot: Option<CertifiedSnapshot>) -> Vec<u8> {
-    let path = std::iter::once(link(10, 1, 1)).chain(changes.iter().cloned());
-    encode(&SnapshotOffer { path: path.collect(), snapshot })
+/// The leaves of the first blocks.
+fn leaves(count: u64) -> impl Iterator<Item = Digest> {
+    (1..=count).map(|height| block_leaf(&light_block(height, 1, 1).header.id(), &Digest::ZERO))
 }
 
-/// The trusted set at genesis, whose only member is `voter`.
-fn genesis_set(voter: u8) -> TrustedSet {
-    let first = link(1, voter, voter);
-    let (height, block) = (first.header.height, first.header.id());
-    TrustedSet::after_checkpoint(chain(), &Checkpoint { height, block }, &first).unwrap()
+fn checkpoint_block(next: u8) -> CheckpointBlock {
+    let LightBlock { header, next_set, .. } = light_block(CHECKPOINT.0, 1, next);
+    let before = leaves(CHECKPOINT.0 - 1).collect();
+    CheckpointBlock { header, results_root: Digest::ZERO, before, next_set }
+}
+
+fn offer(offer: SnapshotOffer) -> Vec<u8> {
+    encode(&SnapshotResponse::Offer(Box::new(offer)))
+}
+
+fn genesis() -> Genesis {
+    Genesis {
+        chain_id: chain(),
+        chain_name: "palisade-local".to_owned(),
+        time_ms: TimeMs::ZERO,
+        conformance: Digest::ZERO,
+        protocol: 1,
+        reward_pool: Amount::ZERO,
+        guardian: None,
+        history: leaves(0).collect(),
+        params: Params::local(),
+        accounts: Vec::new(),
+        validators: Vec::new(),
+    }
 }
 
 /// The chunks of a list: its tag and their numbers.
@@ -101,7 +116,7 @@ fn chunks(tag: u8, count: u32) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// A snapshot that the validator `voter` has certified.
-fn snapshot_of(voter: u8, height: u64, tag: u8, count: u32) -> CertifiedSnapshot {
+fn snapshot_of(voter: u8, height: u64, tag: u8, count: u32) -> SnapshotOffer {
     let manifest = SnapshotManifest {
         version: SNAPSHOT_VERSION,
         chain: chain(),
@@ -111,18 +126,19 @@ fn snapshot_of(voter: u8, height: u64, tag: u8, count: u32) -> CertifiedSnapshot
         leaves: 1,
         chunks: chunks(tag, count).map(|chunk| sha256(&chunk)).collect(),
     };
-    let next_header = header(height + 1, manifest.block.0, manifest.root, Digest::ZERO);
-    CertifiedSnapshot { certificate: certify(&next_header, voter), next_header, manifest }
+    let next = light_block(height + 1, voter, 1);
+    SnapshotOffer { checkpoint_block: checkpoint_block(1), manifest, next, inclusion: None }
 }
 
-fn snapshot(voter: u8) -> CertifiedSnapshot {
+fn snapshot(voter: u8) -> SnapshotOffer {
     snapshot_of(voter, HEIGHT, TRUE, CHUNKS)
 }
 
 /// A fetch whose peers were asked for their offers. The checkpoint's header has the time 10.
 fn new_fetch(peers: &[u8]) -> SnapshotFetch {
-    let checkpoint = Checkpoint { height: CHECKPOINT, block: link(10, 1, 1).header.id() };
-    let trust = Trust { genesis_set: genesis_set(1), checkpoint, since: TimeMs(10) };
+    let checkpoint = checkpoint_block(1).checkpoint();
+    let trust =
+        Trust { genesis: genesis(), checkpoint, since: TimeMs(3), snapshot_min: Height::ZERO };
     let mut fetch = SnapshotFetch::new(trust, BTreeSet::from([peer(SENTRY)]), BTreeSet::new());
     peers.iter().for_each(|seed| fetch.add_peer(peer(*seed), None));
     assert_eq!(fetch.take_actions().len(), peers.len(), "all are asked at once");
@@ -188,7 +204,7 @@ fn join(servers: &[Server], room: usize) -> Joined {
                 match *action {
                     Action::RequestOffer { peer, from } => {
                         let Server { height, tag, count, .. } = servers[&peer];
-                        let offer = offer(&[], Some(snapshot_of(1, height, tag, count)));
+                        let offer = offer(snapshot_of(1, height, tag, count));
                         fetch.offer_received(peer, from, Some(&offer), room / 2);
                     }
                     Action::RequestChunk { peer, hash } => {
@@ -196,6 +212,7 @@ fn join(servers: &[Server], room: usize) -> Joined {
                     }
                     Action::RemoveChunk(hash) => assert!(disk.remove(&hash)),
                     Action::Replace(_) => {}
+                    Action::RequestLightBlock { .. } => panic!("the set has not changed"),
                 }
             }
             if let Some((_, peer, hash)) = arrived.pop() {
@@ -280,7 +297,7 @@ fn false_lists_give_way_on_a_full_disk() {
 #[test]
 fn a_snapshot_that_does_not_fit_is_requested_again() {
     let mut fetch = new_fetch(&[1]);
-    let offer = offer(&[], Some(snapshot(1)));
+    let offer = offer(snapshot(1));
     assert_eq!(fetch.offer_received(peer(1), CHECKPOINT, Some(&offer), 399), Received::Ignored);
     assert_eq!((fetch.take_too_long(), fetch.chunks_left()), (Some(400), None));
     assert_eq!(actions_after(&mut fetch, SECOND), [offer_request(1, CHECKPOINT)]);
@@ -293,7 +310,7 @@ fn the_list_of_a_validator_is_checked_first() {
     fetch.add_peer(peer(2), Some(set(1).members()[0].id));
     fetch.add_peer(peer(3), Some(set(7).members()[0].id));
     for (seed, height) in [(3, 23), (1, 21), (2, 22)] {
-        receive(&mut fetch, seed, &offer(&[], Some(snapshot_of(1, height, TRUE, 0))));
+        receive(&mut fetch, seed, &offer(snapshot_of(1, height, TRUE, 0)));
         assert!(fetch.download_to_check().is_none(), "offers are compared first");
         fetch.tick();
     }
@@ -309,12 +326,12 @@ fn the_list_of_a_validator_is_checked_first() {
 #[test]
 fn peers_that_send_little_are_replaced() {
     let mut fetch = new_fetch(&[1, 2, 3, 4]);
-    receive(&mut fetch, 2, &encode(&SnapshotOffer::default()));
+    receive(&mut fetch, 2, &encode(&SnapshotResponse::Unavailable));
     let bytes = vec![0; SNAPSHOT_CHUNK_BYTES_MAX];
     let (hash, mut listed) = (sha256(&bytes), snapshot(1));
     listed.manifest.chunks = vec![hash];
     for seed in [3, 4] {
-        receive(&mut fetch, seed, &offer(&[], Some(listed.clone())));
+        receive(&mut fetch, seed, &offer(listed.clone()));
     }
     let mut replaced = BTreeSet::new();
     for now in 0..2 * IDLE_LIMIT_MIN {
@@ -336,7 +353,7 @@ fn answer_chunk(
     response: Result<Chunk, FetchFailure>,
 ) -> (SnapshotFetch, Received<Vec<u8>>) {
     let mut fetch = new_fetch(&[seed]);
-    receive(&mut fetch, seed, &offer(&[], Some(snapshot(1))));
+    receive(&mut fetch, seed, &offer(snapshot(1)));
     let Action::RequestChunk { peer, hash } = fetch.take_actions()[0] else {
         panic!("no chunk is requested");
     };
@@ -368,53 +385,69 @@ fn a_peer_without_a_chunk_is_asked_for_another_offer() {
 fn stored_chunks_are_not_requested() {
     let mut fetch = new_fetch(&[1, 2]);
     fetch.stored = chunks(TRUE, CHUNKS - 1).map(|chunk| sha256(&chunk)).collect();
-    receive(&mut fetch, 1, &offer(&[], Some(snapshot_of(1, HEIGHT, 101, 9))));
+    receive(&mut fetch, 1, &offer(snapshot_of(1, HEIGHT, 101, 9)));
     fetch.take_actions();
-    receive(&mut fetch, 2, &offer(&[], Some(snapshot(1))));
+    receive(&mut fetch, 2, &offer(snapshot(1)));
     let hash = *snapshot(1).manifest.chunks.last().unwrap();
     assert_eq!(fetch.take_actions(), [Action::RequestChunk { peer: peer(2), hash }]);
 }
 
-#[test]
-fn a_long_path_comes_in_several_offers() {
-    let mut fetch = new_fetch(&[1]);
-    let change = link(15, 1, 2);
-    let first = offer(std::slice::from_ref(&change), None);
-    assert_eq!(receive(&mut fetch, 1, &first), Received::Ignored);
-    assert_eq!(fetch.take_actions(), [offer_request(1, Height(15))], "without a pause");
-    let second = encode(&SnapshotOffer { path: vec![change], snapshot: Some(snapshot(2)) });
-    let received = fetch.offer_received(peer(1), Height(15), Some(&second), usize::MAX);
-    assert_eq!(received, Received::Valid(Height(HEIGHT)));
+/// An offer from before the checkpoint. Its certificate is worthless.
+fn older_snapshot(height: u64) -> SnapshotOffer {
+    let siblings = Tree::new(leaves(CHECKPOINT.0).collect()).path(height).unwrap();
+    let inclusion = Some(BlockInclusion { results_root: Digest::ZERO, siblings });
+    SnapshotOffer { inclusion, ..snapshot_of(77, height, TRUE, 1) }
 }
 
-/// Goal: a peer cannot delay a join with valid headers, above the newest snapshot or without a
-/// change of the set.
 #[test]
-fn the_path_of_one_peer_does_not_affect_requests_to_others() {
-    let mut fetch = new_fetch(&[1, 2, 3]);
-    receive(&mut fetch, 1, &offer(&[link(HEIGHT + 5, 1, 2)], None));
-    receive(&mut fetch, 2, &offer(&[link(11, 1, 1)], None));
-    assert_eq!(fetch.take_actions(), [offer_request(1, Height(HEIGHT + 5))]);
-    let received = receive(&mut fetch, 3, &offer(&[], Some(snapshot(1))));
-    assert_eq!(received, Received::Valid(Height(HEIGHT)));
-}
-
-/// Goal: the node keeps the headers that prove the validator set to clients, if any peer has them.
-/// Method: the set has changed between genesis and the checkpoint. The second of three offers has the
-/// header of that change, the same header with a wrong signer, or no such header.
-#[test]
-fn headers_that_lead_from_genesis_to_the_checkpoint_are_kept() {
-    for (earlier, kept) in [(vec![link(5, 3, 1)], 2), (vec![link(5, 1, 1)], 0), (Vec::new(), 0)] {
-        let mut fetch = new_fetch(&[1, 2, 3]);
-        fetch.trust.genesis_set = genesis_set(3);
-        for (seed, earlier) in [(1, Vec::new()), (2, earlier), (3, Vec::new())] {
-            let path = [earlier, vec![link(10, 1, 1)]].concat();
-            let offer = encode(&SnapshotOffer { path, snapshot: Some(snapshot(1)) });
-            assert_eq!(receive(&mut fetch, seed, &offer), Received::Valid(Height(HEIGHT)));
-        }
-        let paths = fetch.downloads.values().map(|download| download.path_from_genesis.len());
-        assert!(paths.eq([kept]));
+fn hashes_prove_a_snapshot_from_before_the_checkpoint() {
+    for height in 2..CHECKPOINT.0 {
+        let received = receive(&mut new_fetch(&[1]), 1, &offer(older_snapshot(height)));
+        assert_eq!(received, Received::Valid(Height(height)));
     }
+    let at_checkpoint = offer(snapshot_of(1, CHECKPOINT.0, TRUE, 1));
+    assert_eq!(receive(&mut new_fetch(&[1]), 1, &at_checkpoint), Received::Valid(CHECKPOINT));
+}
+
+/// Retired validators could sign other blocks after the first, and the node has better than the second.
+#[test]
+fn a_true_snapshot_that_is_too_old_is_ignored() {
+    let mut fetch = new_fetch(&[1, 2]);
+    assert_eq!(receive(&mut fetch, 1, &offer(older_snapshot(1))), Received::Ignored);
+    fetch.trust.snapshot_min = Height(6);
+    assert_eq!(receive(&mut fetch, 2, &offer(older_snapshot(5))), Received::Ignored);
+    assert_eq!(fetch.outdated_checkpoint(), None);
+}
+
+/// Offers a snapshot that `voter` has certified, and answers all requests for light blocks.
+fn catch_up(voter: u8, block: impl Fn(u64) -> LightBlock) -> Received<Height> {
+    let mut fetch = new_fetch(&[1]);
+    let mut received = receive(&mut fetch, 1, &offer(snapshot(voter)));
+    while let [Action::RequestLightBlock { peer, height }] = fetch.take_actions()[..] {
+        let response = encode(&SnapshotResponse::LightBlock(Box::new(block(height.0))));
+        received = fetch.offer_received(peer, height, Some(&response), usize::MAX);
+    }
+    received
+}
+
+#[test]
+fn a_snapshot_is_proven_after_a_hundred_rotations_of_all_keys() {
+    let voter = |height: u64| u8::try_from(1 + height / 50).unwrap();
+    let block = |height| light_block(height, voter(height), voter(height + 1));
+    assert_eq!(catch_up(voter(HEIGHT + 1), block), Received::Valid(Height(HEIGHT)));
+    assert!(matches!(catch_up(200, block), Received::Invalid(_)));
+    assert!(matches!(catch_up(2, |height| light_block(height, 2, 2)), Received::Invalid(_)));
+    assert!(matches!(catch_up(2, |_| block(11)), Received::Invalid(_)));
+}
+
+#[test]
+fn an_unproven_or_pruned_offer_does_not_affect_other_peers() {
+    let mut fetch = new_fetch(&[1, 2, 3]);
+    receive(&mut fetch, 1, &offer(snapshot(2)));
+    assert!(!fetch.take_is_pruned());
+    receive(&mut fetch, 2, &encode(&SnapshotResponse::Pruned));
+    assert!(fetch.take_is_pruned() && fetch.outdated_checkpoint().is_none());
+    assert_eq!(receive(&mut fetch, 3, &offer(snapshot(1))), Received::Valid(Height(HEIGHT)));
 }
 
 /// Goal: validators that have unbonded since the checkpoint cannot make a node join a forged chain.
@@ -423,7 +456,7 @@ fn a_checkpoint_from_before_the_unbonding_time_is_refused() {
     for (since, refused) in [(10, false), (11, true)] {
         let mut fetch = new_fetch(&[1]);
         fetch.trust.since = TimeMs(since);
-        let received = receive(&mut fetch, 1, &offer(&[], Some(snapshot(1))));
+        let received = receive(&mut fetch, 1, &offer(snapshot(1)));
         assert_eq!(received == Received::Ignored, refused);
         assert_eq!(fetch.outdated_checkpoint().is_some(), refused);
     }
@@ -433,13 +466,15 @@ fn a_checkpoint_from_before_the_unbonding_time_is_refused() {
 fn a_peer_with_a_false_offer_is_not_asked_again() {
     let mut other_root = snapshot(1);
     other_root.manifest.root = Digest::ZERO;
-    let other_checkpoint =
-        SnapshotOffer { path: vec![link(10, 1, 2)], snapshot: Some(snapshot(2)) };
+    let mut other_past = older_snapshot(5);
+    (other_past.manifest.root, other_past.next.header.state_root) = (Digest::ZERO, Digest::ZERO);
     for offer in [
-        encode(&other_checkpoint),
-        offer(&[link(15, 2, 2)], Some(snapshot(2))),
-        offer(&[], Some(snapshot(2))),
-        offer(&[], Some(other_root)),
+        offer(SnapshotOffer { checkpoint_block: checkpoint_block(2), ..snapshot(2) }),
+        offer(snapshot_of(2, CHECKPOINT.0, TRUE, 1)),
+        // Signatures do not prove the past.
+        offer(snapshot_of(1, 5, TRUE, 1)),
+        offer(other_past),
+        offer(other_root),
         vec![1],
     ] {
         let mut fetch = new_fetch(&[1]);
