@@ -10,21 +10,34 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::{KeyRole, file};
 use palisade_ledger::State;
 use palisade_protocol::block::Block;
-use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::genesis::Genesis;
+use palisade_protocol::history::block_leaf;
 use palisade_protocol::units::Height;
-use palisade_storage::HomeLock;
 use palisade_storage::blocks::BlockLog;
 use palisade_storage::file_system::OsFileSystem;
-use palisade_storage::paths::{BLOCKS, SIGN_STATE, STATE};
+use palisade_storage::paths::{BLOCKS, HISTORY, SIGN_STATE, STATE};
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
 use palisade_storage::state::{Backend, StateStore};
+use palisade_storage::{HomeLock, history};
 
 use crate::config::Config;
 use crate::home::{Chain, Home};
 use crate::keys::rotation;
 use crate::run::{HaltFile, segment_sizes};
+
+/// Number of blocks whose leaves are read from the chain index. The tiles are at most seconds behind it.
+const INDEXED_LEAVES: usize = 1_024;
+
+/// The result of [`StoppedChain::adopt`].
+#[derive(Debug)]
+pub struct Adoption {
+    /// The directory that now has the data of the old chain, with its sign-state.
+    pub old_data: PathBuf,
+    /// Number of the old chain's tiles that the node has to get from its peers.
+    pub missing_tiles: u64,
+}
 
 /// The chain of a stopped node, after its last block.
 #[derive(Debug)]
@@ -32,6 +45,8 @@ pub struct StoppedChain<'a> {
     home: &'a Home,
     pub chain: Chain,
     pub state: State,
+    /// The end of the history, which the tiles may lack after a crash.
+    last_leaves: Vec<Digest>,
     lock: HomeLock,
 }
 
@@ -47,7 +62,7 @@ impl<'a> StoppedChain<'a> {
             BlockLog::open(Arc::new(OsFileSystem), &data.join(BLOCKS), chain.id, sizes.blocks);
         let blocks = stored.map_err(|error| Problem::from_storage_error(&error))?.0.reader();
         let stored = StateStore::open(&data.join(STATE), Backend::Sled);
-        let (_, image, _) = stored.map_err(|error| Problem::from_storage_error(&error))?;
+        let (store, image, _) = stored.map_err(|error| Problem::from_storage_error(&error))?;
         let unusable = |cause: &dyn std::fmt::Display| {
             Problem::new(ErrorCode::StorageFailed, format!("the stored state is unusable: {cause}"))
                 .hint("Let the node repair it: palisade node run. Then stop it, and repeat the command.")
@@ -57,6 +72,10 @@ impl<'a> StoppedChain<'a> {
         if image.meta.is_none_or(|meta| meta.root != state.root()) {
             return Err(unusable(&"it does not match its root").into());
         }
+        let (index, heights) = (store.index(), (1..=state.height().0).rev().take(INDEXED_LEAVES));
+        let indexed = heights.map_while(|height| index.block_results(Height(height)).ok()?);
+        let mut last_leaves: Vec<_> = indexed.map(|results| results.leaf()).collect();
+        last_leaves.reverse();
         // After a crash, the state lacks the last few blocks.
         while blocks.tip().is_some_and(|tip| tip.height > state.height()) {
             let stored = blocks.block(state.height().next()).map_err(|e| unusable(&e))?;
@@ -64,9 +83,11 @@ impl<'a> StoppedChain<'a> {
             let block = Block::from_bytes(&stored.block).map_err(|e| unusable(&e))?;
             let txs =
                 palisade_ledger::verify_body(&state, &block.body).map_err(|e| unusable(&e))?;
-            state = state.apply(&block.header, &txs).map_err(|e| unusable(&e))?.state;
+            let applied = state.apply(&block.header, &txs).map_err(|e| unusable(&e))?;
+            last_leaves.push(block_leaf(&stored.id, &applied.results_root));
+            state = applied.state;
         }
-        Ok(Self { home, chain, state, lock })
+        Ok(Self { home, chain, state, last_leaves, lock })
     }
 
     /// Fails if this validator has voted on top of a block that it no longer has, as after a restore.
@@ -120,12 +141,12 @@ impl<'a> StoppedChain<'a> {
         Ok(Chain { id: genesis.chain_id, genesis, bytes })
     }
 
-    /// Moves the home to `successor`, if that follows from this node's own state. Returns the directory
-    /// that now has the data of the old chain, with its sign-state.
+    /// Moves the home to `successor`, if that follows from this node's own state. The history
+    /// continues, so its tiles are copied. `progress` gets the number of their bytes so far.
     ///
     /// The genesis is replaced last. After a crash before that, a validator does not start, and this can
     /// be repeated.
-    pub fn adopt(self, successor: &Chain) -> Result<PathBuf> {
+    pub fn adopt(self, successor: &Chain, progress: &mut dyn FnMut(u64)) -> Result<Adoption> {
         let founders = &successor.genesis.validators;
         let rows = self.state.validators.iter();
         let gone =
@@ -157,6 +178,11 @@ impl<'a> StoppedChain<'a> {
         }
         file::private_dir(&data)?;
         file::write_private(&old_data.join("genesis.toml"), &self.chain.bytes)?;
+        let (from, to, frontier) =
+            (old_data.join(HISTORY), data.join(HISTORY), self.state.history());
+        let missing_tiles =
+            history::copy_verified(&from, &to, frontier, &self.last_leaves, progress)
+                .map_err(|error| Problem::from_storage_error(&error))?;
         let keys = file::list(&keys)?;
         // A key that has moved away gets its sign-state on the host that has it.
         if let Some(key) =
@@ -167,7 +193,7 @@ impl<'a> StoppedChain<'a> {
         }
         file::write_private(&self.home.genesis_file(), &successor.bytes)?;
         HaltFile::remove(self.home);
-        Ok(old_data)
+        Ok(Adoption { old_data, missing_tiles })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Committed blocks and their commit certificates.
 
 use palisade_protocol::digest::{BlockId, Digest, TxId, ValidatorId};
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::{PublicKey, Signature};
 use palisade_protocol::units::{Height, Round, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,10 @@ pub struct Block {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub state_root: Digest,
+    /// The checkpoint that ends with the previous block.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Checkpoint)]
+    pub history: Checkpoint,
     /// Unix time in milliseconds.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]

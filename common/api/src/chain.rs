@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::ErrorCode;
+use crate::history::StateProof;
 use crate::wire::{self, schema_tag};
 
 schema_tag!(ChainSchema = "palisade.chain/1");
@@ -93,27 +94,11 @@ pub struct ChainParams {
     pub schema: ChainParamsSchema,
     /// Values by name, in blocks, milliseconds, bytes, fuel or upal.
     pub params: BTreeMap<String, u64>,
-    /// Null until the node has committed a block since its start.
+    /// Proves the parameters that proposals have set; all others are those of the genesis. Null
+    /// until the node has committed a block since its start.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
-    pub proof: Option<ParamsProof>,
-}
-
-/// The proof of the parameters that proposals have set before a block. All others are those of the genesis.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ParamsProof {
-    /// The block whose header has the state root.
-    #[serde(with = "wire")]
-    #[schema(value_type = u64)]
-    pub height: Height,
-    /// The canonical row of the state.
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Hex)]
-    pub record: Vec<u8>,
-    /// Its Merkle proof, as in a receipt.
-    #[serde(with = "wire")]
-    #[schema(value_type = wire::Hex)]
-    pub path: Vec<u8>,
+    pub proof: Option<StateProof>,
 }
 
 schema_tag!(ExplanationSchema = "palisade.explain/1");

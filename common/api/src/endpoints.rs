@@ -13,12 +13,15 @@ use crate::delivery::JobSubmission;
 use crate::error_code::ErrorCode::{self, *};
 use crate::evidence::{EvidenceItem, EvidenceList, EvidenceMessages, SlashList};
 use crate::governance::{Governance, ProposalDetails, ProposalList};
+use crate::history::{
+    CertifiedStatement, CheckpointBlockResponse, HistoryPathResponse, LightBlockResponse,
+    StateProof,
+};
 use crate::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
 use crate::models::{ManifestResult, ModelDetails, ModelList};
 use crate::network::{Network, PeerList};
 use crate::openapi::operation::{Operation, Tag};
 use crate::openapi::parameters::*;
-use crate::receipt::{CertifiedHeader, Receipt};
 use crate::sandbox::Sandbox;
 use crate::search::SearchResults;
 use crate::status::{Liveness, Readiness, Status};
@@ -137,7 +140,7 @@ endpoints! {
     /// The genesis file, byte for byte.
     ///
     /// Its hash is the chain id. Take it from a source that you trust, not from the node whose
-    /// receipts you verify.
+    /// answers you verify.
     GetGenesis = GET "/v1/genesis" in Chain
         .bytes();
 
@@ -175,7 +178,7 @@ endpoints! {
     GetBlock = GET "/v1/blocks/{block}" -> Block in Chain
         .parameter(block())
         .bytes()
-        .errors(&[BlockUnknown, BlockPruned, ReceiptNoPath, IdAmbiguous, Internal]);
+        .errors(&[BlockUnknown, BlockPruned, IdAmbiguous, Internal]);
 
     /// The signatures that committed a block.
     ///
@@ -184,16 +187,57 @@ endpoints! {
     GetCertificate = GET "/v1/blocks/{block}/certificate" -> Certificate in Chain
         .parameter(block())
         .bytes()
-        .errors(&[BlockUnknown, BlockPruned, ReceiptNoPath, IdAmbiguous, Internal]);
+        .errors(&[BlockUnknown, BlockPruned, IdAmbiguous, Internal]);
 
-    /// The header of a block, with the proof that the validators have committed it.
+    /// A header with its commit certificate and the validator set of the next height.
     ///
-    /// Verified like a receipt, beginning with the validators of the genesis, but the path must end
-    /// at the height before. The header names the hash of the block's transactions.
-    GetCertifiedHeader = GET "/v1/blocks/{height}/proof" -> CertifiedHeader in Chain
-        .parameter(height())
-        .parameter(number("via", "The path leads through the validator set after this height."))
-        .errors(&[ApiBadRequest, BlockUnknown, BlockPruned, ReceiptNoPath, CheckSync]);
+    /// With these a client follows the changes of the validator set: more than two thirds of the
+    /// set that it trusts prove a header, and the header names the next set.
+    GetLightBlock = GET "/v1/light-blocks/{height}" -> LightBlockResponse in Chain
+        .see("transactions.md#light-blocks", "How to verify a light block")
+        .parameter(height_or_latest())
+        .errors(&[ApiBadRequest, BlockUnknown, BlockPruned, Internal, CheckSync]);
+
+    /// A checkpoint of the history.
+    ///
+    /// The newest one covers every statement that this node has returned. A false checkpoint proves
+    /// anything, so take it only from a node that you trust, over HTTPS.
+    GetCheckpoint = GET "/v1/history/checkpoint" in History
+        .see("proof-format.md", "Checkpoints and proofs")
+        .parameter(number("size", "Number of blocks that it covers; all by default."))
+        .plain_text()
+        .status(200, "`SIZE:ROOT` and a line feed.")
+        .errors(&[ApiBadRequest, HistoryUnknown, HistoryMissing, Internal]);
+
+    /// The inclusion path of a block in the history.
+    ///
+    /// It links a proof to another checkpoint than the one that the proof names. A node that is just
+    /// behind that checkpoint waits a few seconds for it.
+    GetHistoryPath = GET "/v1/history/path" -> HistoryPathResponse in History
+        .see("proof-format.md", "Checkpoints and proofs")
+        .parameter(required(number("index", "Index of the block's leaf, from 0.")))
+        .parameter(required(number("size", "Size of the checkpoint; above `index`.")))
+        .errors(&[ApiBadRequest, HistoryUnknown, HistoryMissing, Internal]);
+
+    /// The last block of a checkpoint.
+    ///
+    /// From it a client that trusts the checkpoint learns the validator set, by hashes alone.
+    GetCheckpointBlock = GET "/v1/history/block" -> CheckpointBlockResponse in History
+        .see("transactions.md#light-blocks", "How to start from a checkpoint")
+        .parameter(required(number("size", "Size of the checkpoint.")))
+        .errors(&[ApiBadRequest, HistoryUnknown, BlockPruned, Internal, CheckSync]);
+
+    /// A tile of the history.
+    ///
+    /// Names and contents are those of C2SP tlog-tiles. A partial tile can have any width that the
+    /// history has reached. Full tiles may be cached for ever.
+    GetTile = GET "/v1/history/tile/{level}/{tile}" in History
+        .see("proof-format.md", "Checkpoints and proofs")
+        .parameter(tile_level())
+        .parameter(tile_name())
+        .bytes()
+        .status(200, "At most 256 hashes of 32 bytes.")
+        .errors(&[ApiBadRequest, HistoryUnknown, HistoryMissing, Internal]);
 
     /// All validators.
     ListValidators = GET "/v1/validators" -> ValidatorList in Validators;
@@ -237,6 +281,15 @@ endpoints! {
     GetAccount = GET "/v1/accounts/{address}" -> Account in Transactions
         .parameter(in_path::<wire::Address>("address"))
         .errors(&[AccountMalformed]);
+
+    /// An account with the proof of its nonce and balance.
+    ///
+    /// It shows the state before the newest block. A node that has just started waits a few seconds
+    /// for its first block.
+    GetAccountProof = GET "/v1/accounts/{address}/proof" -> StateProof in Transactions
+        .see("transactions.md#state-proofs", "How to verify a state proof")
+        .parameter(in_path::<wire::Address>("address"))
+        .errors(&[AccountMalformed, ApiNotReady]);
 
     /// Transactions of an account, newest first.
     ///
@@ -322,21 +375,20 @@ endpoints! {
         .parameter(id_prefix())
         .errors(&[JobUnknown, BlockPruned, IdAmbiguous, Internal]);
 
-    /// The receipt of a job that is final, or has ended without a result.
+    /// The statement of a job that is final, or has ended without a result.
     ///
-    /// Save the body as it is: `palisade verify receipt` accepts only these bytes, not the same
-    /// JSON in another form. The receipt needs the header of the following block, for which the
-    /// request waits a few seconds.
-    GetReceipt = GET "/v1/jobs/{id}/receipt" -> Receipt in Jobs
-        .see("transactions.md#receipt", "How to verify a receipt")
+    /// Statement and path are the core of the job's proof. The header of the following block
+    /// certifies them, for which the request waits a few seconds.
+    GetStatement = GET "/v1/jobs/{id}/statement" -> CertifiedStatement in Jobs
+        .see("transactions.md#statements", "How to verify a statement")
         .parameter(id_prefix())
-        .errors(&[JobUnknown, BlobMissing, BlockPruned, ReceiptNoPath, ReceiptNotEnded])
+        .errors(&[JobUnknown, BlockPruned, JobNotDecided])
         .errors(&[IdAmbiguous, Internal, CheckSync]);
 
     /// The output of a job.
     ///
     /// Only for the job's client, through any node: the node passes the grant on to the validators
-    /// that have attested the result. Compare the output with the result root of the receipt.
+    /// that have attested the result. Compare the output with the result root of the statement.
     GetOutput = GET "/v1/jobs/{id}/output" in Jobs
         .see("transactions.md#result", "Encoding of outputs")
         .parameter(in_path::<wire::Hash>("id"))

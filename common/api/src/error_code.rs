@@ -141,7 +141,7 @@ registry! {
         CheckLeft "check.left" 503 CheckFailed "The validator has withdrawn its whole stake and left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
         CheckModels "check.models" 503 CheckFailed "This processor cannot run models" "Use a processor with AVX2 and FMA (palisade doctor); the node still votes.";
         CheckPeers "check.peers" 503 CheckFailed "Too few peers" "palisade net check examines net.listen and net.persistent of node.toml.";
-        CheckPruned "check.pruned" 503 CheckFailed "The peers no longer have the blocks that this node needs" "Waiting does not help. Get a recent block from somebody you trust (palisade node checkpoint), stop the node, run palisade node reset --checkpoint HEIGHT:HASH, and start it.";
+        CheckPruned "check.pruned" 503 CheckFailed "The peers no longer have the blocks that this node needs" "Waiting does not help. Get a recent checkpoint from somebody you trust (palisade chain checkpoint), stop the node, run palisade node reset --checkpoint SIZE:ROOT, and start it.";
         CheckQuiesce "check.quiesce" 503 CheckFailed "The node is drained: it takes no new jobs" "palisade drain --off";
         CheckRegistered "check.registered" 503 CheckFailed "No validator is registered with this node's keys" "palisade validator join registers a new one; palisade validator takeover moves yours here from a host that is lost.";
         CheckReplaced "check.replaced" 503 CheckFailed "Another host has taken over this validator" "Stop this node once the new keys are in effect (palisade validator status). If you have not done this, the operator key is stolen.";
@@ -151,6 +151,8 @@ registry! {
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
         CheckVersion "check.version" 503 CheckFailed "Most connected validators run a release for a newer protocol" "palisade gov status shows the upgrade; palisade upgrade prepare FILE puts its release in place.";
         CheckWatermark "check.watermark" 503 CheckFailed "The node has lost the blocks or the log of its last votes" "It signs again once the chain has passed that height: palisade status --until earning. Do not touch the sign-state. If the chain needs this vote, follow docs/operations/chain-stopped.md.";
+        CheckpointInvalid "checkpoint.invalid" 400 Usage "Invalid checkpoint" "Give SIZE:ROOT, as palisade chain checkpoint prints it, or the https:// URL of a source that you trust. Plain HTTP is accepted only on loopback.";
+        CheckpointNeeded "checkpoint.needed" 503 Unavailable "The client cannot tell who the chain's validators are now" "Get a recent checkpoint from a source that you trust, and pass it as palisade --checkpoint SIZE:ROOT, or pass that source's https:// URL.";
         CodeUnknown "code.unknown" 404 NotFound "Unknown error code" "palisade explain all";
         ConfigChain "config.chain" 422 Config "The configuration does not fit the chain" "The detail names the value. Development keys and chains work on loopback only. Then palisade config check.";
         ConfigInvalid "config.invalid" 422 Config "The configuration is invalid" "Correct the value that the detail names, then palisade config check; palisade config default prints every key.";
@@ -174,6 +176,8 @@ registry! {
         GovNotVoter "gov.not_voter" 422 Rejected "This account has no vote on the proposal" "palisade gov show ID lists the validators whose operators vote.";
         GovProposalOpen "gov.proposal_open" 422 Rejected "A validator has one open proposal at a time" "palisade gov show ID says when it closes. Any other operator can propose meanwhile.";
         GovUnknown "gov.unknown" 404 NotFound "Unknown proposal" "palisade gov list";
+        HistoryMissing "history.missing" 404 Unavailable "The node does not have this part of the history yet" "It fetches the tiles from its peers; palisade status shows how many are missing. Try again later, or ask another node or a mirror.";
+        HistoryUnknown "history.unknown" 404 NotFound "The node's history has not reached this size" "palisade status shows the node's newest checkpoint. If the node is behind, wait or ask another one.";
         HomeExists "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";
         HomeMissing "home.missing" 404 NotFound "The home directory does not exist" "palisade init --chain GENESIS --genesis-hash HEX --role validator, or --role client for a home that runs no node.";
         IdAmbiguous "id.ambiguous" 409 NotFound "Several ids begin with these digits" "Give more digits: palisade job list.";
@@ -182,6 +186,7 @@ registry! {
         JobBlobMissing "job.blob_missing" 422 Rejected "The node does not store the job's model or input" "palisade model put FILE, then submit again.";
         JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. Nothing was sent. `palisade model run FILE` tries a model for free.";
         JobInDoubt "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
+        JobNotDecided "job.not_decided" 409 Unavailable "The job is not decided yet" "palisade job watch JOB";
         JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a result" "palisade job show JOB";
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a job that has not started can be. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
@@ -209,12 +214,9 @@ registry! {
         NodeStopping "node.stopping" 503 Unavailable "The node is stopping" "Use another node: palisade --api URL.";
         OutputRefused "output.refused" 422 Rejected "A job cannot return these outputs" "The detail lists the model's outputs. Choose up to 64 with one `--output-name NAME` each; `palisade chain params` shows output_bytes_max.";
         PortTaken "port.taken" 409 Unavailable "A port is already in use" "Stop the process that uses it, or choose another port in node.toml; palisade doctor shows all ports.";
+        ProofFalse "proof.false" 422 CheckFailed "The proof is false" "Do not rely on anything that it claims. If the job is your own, ask another node: palisade proof fetch JOB --api URL.";
+        ProofUndecided "proof.undecided" 422 Undecided "The proof is neither proven nor false" "The detail says what is missing. Usually it is a recent checkpoint from a source that you trust, never from the sender: palisade verify FILE --checkpoint URL.";
         QuorumAtRisk "quorum.at_risk" 409 Rejected "This would stop the chain" "Nothing was changed. Wait until the missing validators vote again (palisade chain validators), or add --force.";
-        ReceiptFalse "receipt.false" 422 CheckFailed "The receipt does not verify" "The detail names the failed check. Fetch it from another node: palisade receipt fetch JOB --api URL.";
-        ReceiptMalformed "receipt.malformed" 422 CheckFailed "Malformed receipt" "Fetch it again: palisade receipt fetch JOB.";
-        ReceiptNoPath "receipt.no_path" 404 NotFound "This node cannot prove the validator set from genesis" "Ask another node: palisade receipt fetch JOB --api URL.";
-        ReceiptNotEnded "receipt.not_ended" 409 Unavailable "The job is not final yet" "palisade job watch JOB";
-        ReceiptOutdated "receipt.outdated" 422 CheckFailed "The receipt's signers have been replaced or have lost their power, so it may be forged" "It is genuine if somebody you trust confirms the height and hash of its block, or if you have had it since before the change. Then add --ignore-remembered to palisade verify receipt or palisade receipt fetch.";
         SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
         SandboxFile "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";
         SandboxMissing "sandbox.missing" 404 NotFound "Program not found" "Give its path: palisade sandbox run ./PROGRAM.";

@@ -31,7 +31,7 @@ names! {
 }
 
 impl JobState {
-    /// Whether the job has its result or will never get one. Its receipt exists a block later.
+    /// Whether the job has its result or will never get one. It can be proven a block later.
     #[must_use]
     pub const fn is_decided(self) -> bool {
         !matches!(self, Self::Queued | Self::Running)
@@ -86,7 +86,7 @@ impl From<attestation::Answer> for Answer {
     }
 }
 
-/// A job with its seats and payments, as the node reports it. Only a receipt proves a result.
+/// A job with its seats and payments, as the node reports it. Only its statement proves a result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Job {
     #[schema(inline)]

@@ -1,6 +1,7 @@
 //! The status of a node, its health checks, and the responses of its probes.
 
 use palisade_protocol::digest::{BlockId, ChainId, Digest, ValidatorId};
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::{Amount, Height};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -28,6 +29,13 @@ pub struct Status {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub state_root: Digest,
+    /// The checkpoint that ends with that block.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Checkpoint)]
+    pub checkpoint: Checkpoint,
+    /// Number of tiles of the history that the node still has to fetch from its peers. Until it has
+    /// them, it cannot link some old proofs to a checkpoint.
+    pub missing_tiles: u64,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub chain_id: ChainId,

@@ -10,6 +10,8 @@
 //! | `PublicKey`, `Signature` | hexadecimal | [`PublicKey`], [`Signature`] |
 //! | `Amount` | decimal string, because JavaScript loses digits above 2^53 | [`Amount`] |
 //! | `Vec<u8>` | hexadecimal | [`Hex`] |
+//! | `Statement`, `StatementPath`, `LightBlock`, `CheckpointBlock` | canonical encoding in hexadecimal | [`Hex`] |
+//! | `Checkpoint` | `SIZE:ROOT` | [`Checkpoint`] |
 //! | `Height`, `Round`, `Fuel`, `TimeMs`, `ByteLen` | number | `u64`, `u32` |
 //! | `TxKind` | its name | `String` |
 //! | `Option` and `Vec` of these | `null`, array | `Option`, `Vec` |
@@ -20,7 +22,11 @@
 //! but not if the member has `with` or `deserialize_with`. So an `Option` of any other type is
 //! marked `#[serde(deserialize_with = "Option::deserialize")]`.
 
+use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{self, BlockId, ChainId, Digest, EvidenceId, JobId, TxId};
+use palisade_protocol::history::{self, StatementPath};
+use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
+use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::TxKind;
 use palisade_protocol::units::{self, ByteLen, Fuel, Height, Round, TimeMs};
 use palisade_protocol::{keys, vrf};
@@ -62,7 +68,24 @@ macro_rules! as_text {
     )*};
 }
 as_text!(Digest, ChainId, BlockId, TxId, JobId, EvidenceId);
-as_text!(digest::Address, keys::PublicKey, vrf::VrfPublicKey);
+as_text!(digest::Address, keys::PublicKey, vrf::VrfPublicKey, history::Checkpoint);
+
+macro_rules! as_encoding {
+    ($($type:ty),*) => {$(
+        impl Wire for $type {
+            type Json = String;
+
+            fn to_json(&self) -> String {
+                encode(self).to_json()
+            }
+
+            fn from_json(text: String) -> Result<Self, String> {
+                decode_canonical(&Vec::<u8>::from_json(text)?).map_err(|error| error.to_string())
+            }
+        }
+    )*};
+}
+as_encoding!(Statement, StatementPath, LightBlock, CheckpointBlock);
 
 macro_rules! as_number {
     ($($type:ident($number:ty)),*) => {$(
@@ -209,6 +232,8 @@ text_schemas! {
     Signature = "^[0-9a-f]{128}$";
     /// Decimal number of upal, below 2^64. 1 PAL is 1,000,000 upal.
     Amount = "^[0-9]{1,20}$";
+    /// The first blocks of the chain's history: their number, a colon, and their Merkle root.
+    Checkpoint = "^[0-9]{1,20}:[0-9a-f]{64}$";
     /// Canonical encoding in hexadecimal.
     Hex = "^([0-9a-f]{2})*$";
 }

@@ -1,6 +1,6 @@
 //! Sets or removes `node.checkpoint` in the text of a `node.toml`, and keeps its comments and layout.
 
-use palisade_protocol::light_client::Checkpoint;
+use palisade_protocol::history::Checkpoint;
 
 use super::Config;
 
@@ -25,14 +25,13 @@ pub fn with_checkpoint(text: &str, checkpoint: Option<&Checkpoint>) -> Option<St
 
 #[cfg(test)]
 mod tests {
-    use palisade_protocol::digest::BlockId;
-    use palisade_protocol::units::Height;
+    use palisade_protocol::digest::Digest;
 
     use super::*;
 
     #[test]
     fn only_the_checkpoint_changes() {
-        let checkpoint = Checkpoint { height: Height(7), block: BlockId::ZERO };
+        let checkpoint = Checkpoint { size: 7, root: Digest::ZERO };
         let set = format!("checkpoint = \"{checkpoint}\"");
         let table = [
             (

@@ -232,8 +232,8 @@ pub fn commented_default() -> String {
 
 // Commented-out examples for `config default`. Their keys have no default value, so the serialized
 // defaults do not contain them.
-const CHECKPOINT_KEY: &str = "# Recent block at which a new node starts; get it from somebody you trust.\n\
-                              # checkpoint = \"HEIGHT:HASH\"\n";
+const CHECKPOINT_KEY: &str = "# Recent checkpoint at which a new node starts; get it from somebody you trust.\n\
+                              # checkpoint = \"SIZE:ROOT\"\n";
 const TLS_KEYS: &str = "# Set both files to serve the API over TLS, and the metrics too if off loopback.\n\
                         # palisade certs init creates the files.\n\
                         # certificate = \"tls/server.pem\"\n# private_key = \"tls/server.key\"\n\

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 use palisade_actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 use palisade_actors::engine::sandboxed::{Resources, THREADS_MAX};
-use palisade_protocol::light_client::{BadCheckpoint, Checkpoint};
+use palisade_protocol::history::{BadCheckpoint, Checkpoint};
 use palisade_protocol::params::Params;
 use serde::{Deserialize, Serialize};
 pub use values::Size;
@@ -62,7 +62,7 @@ pub struct NodeSection {
     pub moniker: String,
     /// `validator`, `sentry`, `full`, `client` or `seed`.
     pub role: NodeRole,
-    /// A recent block, as `HEIGHT:HASH`. A node whose state and stored blocks do not reach it
+    /// A recent checkpoint, as `SIZE:ROOT`. A node whose state and stored blocks do not reach it
     /// fetches a snapshot from its peers instead of applying all blocks from genesis on.
     pub checkpoint: Option<String>,
     /// Runs the doppelganger check on a local chain too. On all other chains it always runs.

@@ -41,6 +41,19 @@ pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
     rows
 }
 
+/// Whether a running node has the hashes of all earlier blocks.
+pub fn history(status: &Status) -> CheckRow {
+    let (verdict, found) = match status.missing_tiles {
+        0 => (Verdict::Pass, "no tile is known to be missing".to_owned()),
+        missing => (Verdict::Degraded, format!("missing tiles: {missing}")),
+    };
+    let (needed, remedy) = (
+        "all tiles, to give the paths of old proofs",
+        "the node fetches them from its peers; if the number stays, see docs/operations/history.md",
+    );
+    CheckRow::new("history", verdict, found, (needed, remedy))
+}
+
 fn processor() -> CheckRow {
     let supported = palisade_runner::check_cpu_features();
     let verdict = Verdict::of(supported.is_ok());

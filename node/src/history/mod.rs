@@ -1,14 +1,17 @@
-//! Read access to the chain's history for the HTTP API. [`History`] combines three sources: the
-//! block log on disk, the chain index (a database of transactions, events, jobs and evidence) and
-//! in-memory data about the last blocks.
+//! Read access to the chain's history for the HTTP API. [`History`] combines four sources: the
+//! block log on disk, the chain index (a database of transactions, events, jobs and evidence), the
+//! tiles of the history tree, and in-memory data about the last blocks.
 //!
 //! The index lags slightly behind the newest committed state. A request that needs the last
 //! block in it calls [`History::wait_until_indexed`].
 
 mod follow;
+mod light_blocks;
+mod readers;
 mod rebuild;
-mod receipts;
 mod recent;
+mod statements;
+mod tree;
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -18,13 +21,12 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::jobs::JobHead;
 use palisade_protocol::block::Block;
 use palisade_protocol::codec::decode_canonical;
-use palisade_protocol::digest::{JobId, TxId};
+use palisade_protocol::digest::{ChainId, JobId, TxId};
 use palisade_protocol::events::Event;
 use palisade_protocol::evidence::{Equivocation, evidence_id};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::keys::PublicKey;
-use palisade_protocol::light_client::TrustedSet;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{SubmitEvidence, Tx, TxBody};
 use palisade_protocol::units::Height;
@@ -32,14 +34,18 @@ use palisade_protocol::vote::CommitCertificate;
 use palisade_storage::StorageHandle;
 use palisade_storage::chain_index::{ChainIndex, IndexedEvidence, IndexedJob, IndexedTx};
 use palisade_storage::kv::StoreError;
-use receipts::ReceiptBuilder;
+use readers::Readers;
 use recent::{RecentBlocks, SIGNERS_KEPT};
+use statements::StatementCache;
 use tokio::sync::watch;
 
 pub(crate) use follow::start;
+pub(crate) use light_blocks::state_proof;
 
 /// How long a request waits for the index to reach a height. Only an overloaded disk needs longer.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long a request waits for a block that it needs.
+const BLOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Access to past blocks, transactions and jobs; clones share their data.
 #[derive(Clone, Debug)]
@@ -49,10 +55,13 @@ pub(crate) struct History {
     indexed_height: watch::Sender<Height>,
     snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     start_height: Height,
-    receipts: Arc<ReceiptBuilder>,
+    statements: Arc<StatementCache>,
+    /// Apart from those of `statements`, so that verifiers do not delay paid jobs.
+    tree_readers: Arc<Readers>,
     storage: StorageHandle,
-    /// The validator set of the genesis file, which is the trust anchor of header proofs.
-    genesis_set: Arc<TrustedSet>,
+    chain: ChainId,
+    /// Number of leaves that the history tree has from the chain's predecessors.
+    inherited_size: u64,
 }
 
 /// A decoded block with the certificate that committed it.
@@ -67,6 +76,12 @@ pub(crate) fn index_problem(error: StoreError) -> Problem {
     Problem::new(ErrorCode::Internal, error)
 }
 
+/// The last record that the state had of a job; `None` if the job has not ended.
+fn last_record(job: &IndexedJob) -> Result<Option<JobHead>, Problem> {
+    let head = job.record.as_ref().map(|(_, record)| decode_canonical(record)).transpose();
+    head.map_err(|error| Problem::new(ErrorCode::Internal, error))
+}
+
 impl History {
     pub(crate) fn new(
         storage: StorageHandle,
@@ -79,10 +94,16 @@ impl History {
             recent: Arc::default(),
             indexed_height: watch::Sender::new(Height(0)),
             snapshots,
-            receipts: Arc::default(),
+            statements: Arc::default(),
+            tree_readers: Arc::default(),
             storage,
-            genesis_set: Arc::new(TrustedSet::of_genesis(genesis)),
+            chain: genesis.chain_id,
+            inherited_size: genesis.history.size(),
         }
+    }
+
+    fn snapshot(&self) -> Arc<ChainSnapshot> {
+        self.snapshots.borrow().clone()
     }
 
     fn recent(&self) -> RwLockReadGuard<'_, RecentBlocks> {
@@ -175,6 +196,31 @@ impl History {
         Problem::new(ErrorCode::BlockPruned, text)
     }
 
+    /// The error for a height of which the block log or the index lacks something.
+    fn not_stored(&self, height: Height) -> Problem {
+        if height == Height::ZERO
+            || !(self.first_height()..=self.snapshot().height).contains(&height)
+        {
+            return self.no_block(height);
+        }
+        if height > self.indexed_height() || height <= self.index().missing_through() {
+            let text = format!("the chain index does not have height {height} yet");
+            return Problem::new(ErrorCode::CheckSync, text);
+        }
+        let text = format!("block {height} is older than this node's index, or is damaged");
+        Problem::new(ErrorCode::BlockPruned, text)
+    }
+
+    /// The newest snapshot as soon as it is `wanted`; `None` after [`BLOCK_WAIT_MAX`].
+    pub(crate) async fn wait_for_block(
+        &self,
+        wanted: impl Fn(&ChainSnapshot) -> bool,
+    ) -> Option<Arc<ChainSnapshot>> {
+        let mut snapshots = self.snapshots.clone();
+        let reached = snapshots.wait_for(|snapshot| wanted(snapshot));
+        Some(tokio::time::timeout(BLOCK_WAIT_MAX, reached).await.ok()?.ok()?.clone())
+    }
+
     /// Waits until the index has reached this height, for up to [`INDEX_WAIT_MAX`].
     pub(crate) async fn wait_until_indexed(&self, height: Height) {
         let mut indexed_height = self.indexed_height.subscribe();
@@ -208,7 +254,7 @@ impl History {
         let Block { body, .. } = self.block(accepted.included_at)?.block;
         body.0.iter().find_map(|bytes| {
             let signed = Signed::<Tx>::from_bytes(bytes).ok()?;
-            let tx_id = signed.tx_id(&self.genesis_set.chain());
+            let tx_id = signed.tx_id(&self.chain);
             let TxBody::SubmitEvidence(evidence) = signed.message.body else {
                 return None;
             };
@@ -236,11 +282,9 @@ impl History {
         &self,
         job: &IndexedJob,
     ) -> Result<Option<(JobHead, JobSpec)>, Problem> {
-        let Some((_, record)) = &job.record else {
+        let Some(head) = last_record(job)? else {
             return Ok(None);
         };
-        let head = decode_canonical::<JobHead>(record);
-        let head = head.map_err(|error| Problem::new(ErrorCode::Internal, error))?;
         let spec = self.submitted_spec(job).ok_or_else(|| self.no_block(head.submitted))?;
         Ok(Some((head, spec)))
     }

@@ -9,7 +9,7 @@
 //! `palisade validator rotate` makes the node create the next key. Once the current key is no
 //! longer needed, `run::finish_rotation` erases it and moves the next key into its place. The
 //! node loads both keys and signs with the one that is valid on the chain, so a rotation can be
-//! interrupted between any two steps. No copy is kept, because retired keys can forge receipts for
+//! interrupted between any two steps. No copy is kept, because retired keys can deceive paying
 //! clients that have not seen the rotation.
 //!
 //! The parameter `keys` of the functions in this module is the path of the folder `keys/`.

@@ -4,10 +4,12 @@
 use maud::{Markup, html};
 use palisade_api::blocks::Block;
 use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
 
 use super::chart::signatures;
 use super::format::{Format as _, FullId, Id};
+use super::history;
 use super::names::Names;
 use super::table::{cell, fields, next_page_link, table};
 
@@ -35,7 +37,12 @@ pub(crate) fn list(blocks: &[Block], names: &Names) -> Markup {
 /// Renders one block. `validators` are the ids of the validator set at its height, or empty if
 /// the chain index does not have that set. In that case the page knows only the signers, so it
 /// shows no validator as missing, even if some did not sign.
-pub(crate) fn show(block: &Block, validators: &[ValidatorId], names: &Names) -> Markup {
+pub(crate) fn show(
+    block: &Block,
+    checkpoint: Option<Checkpoint>,
+    validators: &[ValidatorId],
+    names: &Names,
+) -> Markup {
     let signers = &block.signers;
     let signed: Vec<bool> = validators.iter().map(|id| signers.contains(id)).collect();
     let missing = validators.iter().filter(|id| !signers.contains(id));
@@ -64,6 +71,12 @@ pub(crate) fn show(block: &Block, validators: &[ValidatorId], names: &Names) -> 
                 (table("missing", missing, "None."))
             }
         }
+        @if let Some(checkpoint) = checkpoint {
+            section {
+                h2 { a href="/history" { "Checkpoint after this block" } }
+                (history::checkpoint("checkpoint", checkpoint))
+            }
+        }
         section {
             h2 { "Transactions" }
             (table("transactions", block.txs.iter().map(|id| [cell("transaction", id)]), "None."))
@@ -82,7 +95,7 @@ mod tests {
     fn validators_that_did_not_sign_are_listed() {
         let [a, b, c] = [1, 2, 3].map(samples::validator_id);
         let block = Block { signers: vec![a, c], txs: vec![TxId::ZERO], ..samples::block(7) };
-        let page = show(&block, &[a, b, c], &Names::default()).into_string();
+        let page = show(&block, None, &[a, b, c], &Names::default()).into_string();
         assert!(page.contains("2 of 3 validators") && page.contains(&b.to_text()), "{page}");
         assert!(!page.contains(&a.to_text()) && page.contains("/tx/0000"), "{page}");
         let list = |height| list(&[samples::block(height)], &Names::default()).into_string();

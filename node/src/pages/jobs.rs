@@ -85,9 +85,30 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
                 ]))
             }
         }
+        section #proof { h2 { "Proof" } (proof(job)) }
         section {
             h2 { "Events" }
             (table("events", events.iter().map(|event| event_row(event, names)), "None."))
+        }
+    }
+}
+
+/// How to get and check the job's proof.
+fn proof(job: &Job) -> Markup {
+    html! {
+        @if job.state.is_decided() {
+            p {
+                "This page is only the word of this node. Anybody can fetch a proof of how the job "
+                "ended. Input and output are not on the chain, so ask the client for a proof with them."
+            }
+            pre { "palisade proof fetch " (job.id) " --to proof.json" }
+            p {
+                a href="/verify" { "Verify the file in your browser" } ", or with a "
+                a href="/history" { "checkpoint" } " from a node that you trust:"
+            }
+            pre { "palisade verify proof.json --checkpoint URL" }
+        } @else {
+            p { "The job has a proof one block after it ends." }
         }
     }
 }

@@ -23,6 +23,7 @@ mod earnings;
 pub(crate) mod evidence;
 mod format;
 pub(crate) mod governance;
+pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod models;
 mod names;
@@ -36,6 +37,7 @@ pub(crate) mod search;
 mod table;
 mod timeline;
 pub(crate) mod validators;
+pub(crate) mod verifier;
 
 use maud::{DOCTYPE, Markup, html};
 use palisade_api::status::Status;
@@ -49,18 +51,20 @@ pub(crate) use names::Names;
 pub(crate) use overview::Overview;
 
 /// Path and label of each navigation link, and how the JSON sources of its pages begin.
-const NAVIGATION: [(&str, &str, &str); 11] = [
+const NAVIGATION: [(&str, &str, &str); 13] = [
     ("/", "Overview", "/v1/status"),
     ("/jobs", "Jobs", "/v1/jobs"),
     ("/models", "Models", "/v1/models"),
     ("/validators", "Validators", "/v1/validators"),
     ("/blocks", "Blocks", "/v1/blocks"),
+    ("/history", "History", "/v1/history"),
     ("/proposals", "Proposals", "/v1/proposals"),
     ("/evidence", "Evidence", "/v1/evidence"),
     ("/network", "Network", "/v1/network"),
     ("/sandbox", "Sandbox", "/v1/sandbox"),
     ("/audit", "Audit", "/v1/audit"),
     ("/docs", "API", "/openapi.json"),
+    ("/verify", "Verify a proof", "/verify"),
 ];
 
 /// The SVG path of the logo: four stakes.
@@ -83,7 +87,7 @@ pub(crate) fn page(title: &str, source: &str, status: Option<&Status>, body: &Ma
             body {
                 (header(source, status))
                 main { h1 { (title) } (body) }
-                footer { a href=(source) { "This page as JSON" } }
+                footer { a href=(source) { "This page in the API" } }
             }
         }
     };

@@ -14,7 +14,7 @@ use super::chart::per_block;
 use super::format::{Format as _, Id, State, duration};
 use super::names::Names;
 use super::table::{cell, fields, table, tile, tiles};
-use super::{earnings, jobs};
+use super::{earnings, history, jobs};
 
 /// Number of rows in the table of jobs and in the chart of earnings.
 const ROWS_MAX: usize = 6;
@@ -52,6 +52,10 @@ impl Overview<'_> {
                     h2 { a href="/validators" { "Earnings per validator" } }
                     (earnings::chart(validators, ROWS_MAX))
                 }
+            }
+            section {
+                h2 { a href="/history" { "Newest checkpoint" } }
+                (history::checkpoint("checkpoint", status.checkpoint))
             }
             section.this-node {
                 h2 { "This node" }

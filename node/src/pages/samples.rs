@@ -10,6 +10,7 @@ use palisade_protocol::digest::{
     Address, BlockId, ChainId, Digest, EvidenceId, JobId, ValidatorId,
 };
 use palisade_protocol::events::Availability;
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::job::Outcome;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::{Amount, Fuel, Height, Round, TimeMs};
@@ -74,6 +75,7 @@ pub(super) fn block(height: u64) -> Block {
         height: Height(height),
         id: BlockId::ZERO,
         parent: Digest::ZERO,
+        history: Checkpoint { size: height.saturating_sub(1), root: Digest::ZERO },
         state_root: Digest::ZERO,
         time_ms: TimeMs::ZERO,
         builder: ValidatorId::ZERO,
@@ -176,6 +178,8 @@ pub(super) fn status(moniker: &str, checks: &[(&str, bool)]) -> Status {
         schema: StatusSchema,
         height: Height::ZERO,
         block_id: BlockId::ZERO,
+        checkpoint: Checkpoint { size: 0, root: Digest::ZERO },
+        missing_tiles: 0,
         state_root: Digest::ZERO,
         chain_id: ChainId::ZERO,
         chain_name: String::new(),

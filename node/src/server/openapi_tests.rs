@@ -35,7 +35,7 @@ fn parameter_name(segment: &str) -> Option<&str> {
     segment.strip_prefix('{')?.strip_suffix('}')
 }
 
-/// Converts a path to the notation of the route table, which has `{}` for each parameter.
+/// Replaces each parameter of a path by `{}`.
 fn path_pattern(path: &str) -> String {
     let segments = path
         .split('/')
@@ -50,7 +50,9 @@ fn document_has_exactly_the_public_routes() {
         .iter()
         .map(|(method, path, _)| format!("{method} {}", path_pattern(path)))
         .collect();
-    let served: BTreeSet<String> = public_routes().map(|route| format!("{route:?}")).collect();
+    let served: BTreeSet<String> = public_routes()
+        .map(|route| format!("{} {}", route.method.as_str(), path_pattern(route.path)))
+        .collect();
     assert_eq!(described, served);
 }
 
@@ -77,7 +79,7 @@ fn operations_agree_with_their_routes() {
     for (method, path, operation) in operations(&document) {
         let pattern = path_pattern(path);
         let route = public_routes()
-            .find(|route| route.method.as_str() == method && route.path == pattern)
+            .find(|route| route.method.as_str() == method && path_pattern(route.path) == pattern)
             .unwrap_or_else(|| panic!("no route {method} {path}"));
         let in_path: BTreeSet<&str> = path.split('/').filter_map(parameter_name).collect();
         let parameters = operation["parameters"].as_array().into_iter().flatten();

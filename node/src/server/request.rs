@@ -64,6 +64,14 @@ impl ApiRequest {
         })
     }
 
+    /// As [`Self::query_number`], for a number without a default.
+    pub(crate) fn required_number(&self, key: &str) -> Result<u64, Problem> {
+        if !self.query.contains_key(key) {
+            return Err(Problem::new(ErrorCode::ApiBadRequest, format!("?{key} is missing")));
+        }
+        self.query_number(key, 0)
+    }
+
     /// Number of rows to list: `?limit`, clamped to `1..=100`; 20 by default.
     pub(crate) fn page_limit(&self) -> Result<usize, Problem> {
         let limit = self.query_number("limit", 20)?.clamp(1, 100);

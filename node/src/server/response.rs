@@ -7,18 +7,20 @@ use actix_web::http::header::{
     WWW_AUTHENTICATE,
 };
 use palisade_api::endpoints::NoDocument;
-use palisade_api::receipt::Receipt;
 use palisade_api::{ErrorCode, Problem, ProblemResponse};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::pages::{self, Asset};
+use crate::pages::{self, Asset, verifier};
 
 /// Content security policy of the explorer's pages: they may load styles, scripts, images and API
 /// responses only from their own origin.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; \
     form-action 'self'";
+
+/// `Cache-Control` of a response whose address will never have another content.
+const IMMUTABLE: &str = "public, max-age=31536000, immutable";
 
 /// Result of a route handler that returns no typed document.
 pub(crate) type ApiResult = Result<ApiResponse, Problem>;
@@ -82,20 +84,6 @@ impl<T: Serialize> IntoResponse for Reply<T> {
     }
 }
 
-/// A receipt in the one encoding that verifiers accept, whose members are not in alphabetical order.
-#[derive(Debug)]
-pub(crate) struct ReceiptFile(pub(crate) Receipt);
-
-impl IntoResponse for ReceiptFile {
-    type Document = Receipt;
-
-    fn into_response(self) -> ApiResult {
-        let text = String::from_utf8(self.0.to_bytes())
-            .map_err(|_| Problem::new(ErrorCode::Internal, "the receipt is not UTF-8"))?;
-        Ok(ApiResponse::Text("application/json", text))
-    }
-}
-
 impl IntoResponse for ApiResponse {
     type Document = NoDocument;
 
@@ -113,10 +101,14 @@ pub(crate) enum ApiResponse {
     Created,
     /// Status 200 with binary data (`application/octet-stream`).
     Bytes(Vec<u8>),
+    /// As [`Self::Bytes`], for data that never changes and may be cached.
+    Immutable(Vec<u8>),
     /// Status 200 with a text of this content type.
     Text(&'static str, String),
     /// Status 200 with an HTML page.
     Page(String),
+    /// Status 200 with the page that verifies proofs.
+    Verifier,
     /// Status 200 with a style sheet or script. Browsers may cache it for a year, because its file
     /// name contains a hash of its content.
     Asset(&'static Asset),
@@ -137,13 +129,18 @@ impl ApiResponse {
             Self::Bytes(bytes) => {
                 HttpResponse::Ok().content_type("application/octet-stream").body(bytes)
             }
+            Self::Immutable(bytes) => HttpResponse::Ok()
+                .content_type("application/octet-stream")
+                .insert_header((CACHE_CONTROL, IMMUTABLE))
+                .body(bytes),
             Self::Text(content_type, text) => {
                 HttpResponse::Ok().content_type(content_type).body(text)
             }
-            Self::Page(html) => page(StatusCode::OK, html),
+            Self::Page(html) => page(StatusCode::OK, PAGE_POLICY, html),
+            Self::Verifier => page(StatusCode::OK, &verifier::POLICY, verifier::PAGE.clone()),
             Self::Asset(asset) => HttpResponse::Ok()
                 .content_type(asset.content_type)
-                .insert_header((CACHE_CONTROL, "public, max-age=31536000, immutable"))
+                .insert_header((CACHE_CONTROL, IMMUTABLE))
                 .body(asset.text),
             Self::SeeOther(path) => {
                 HttpResponse::SeeOther().insert_header((LOCATION, path)).finish()
@@ -155,10 +152,10 @@ impl ApiResponse {
     }
 }
 
-fn page(status: StatusCode, html: String) -> HttpResponse {
+fn page(status: StatusCode, policy: &str, html: String) -> HttpResponse {
     HttpResponse::build(status)
         .content_type("text/html; charset=utf-8")
-        .insert_header((CONTENT_SECURITY_POLICY, PAGE_POLICY))
+        .insert_header((CONTENT_SECURITY_POLICY, policy))
         .body(html)
 }
 
@@ -180,7 +177,7 @@ pub(crate) fn error(
 ) -> HttpResponse {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = match format {
-        ErrorFormat::Page => page(status, pages::error(problem, request_id)),
+        ErrorFormat::Page => page(status, PAGE_POLICY, pages::error(problem, request_id)),
         ErrorFormat::Json => {
             let request_id = Some(request_id.to_owned());
             let body = ProblemResponse { problem: problem.clone(), request_id };

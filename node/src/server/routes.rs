@@ -13,8 +13,8 @@ use super::access::roles::{Role, Scope};
 use super::api_state::ApiState;
 use super::handlers::{
     accounts, admin, audit, blobs, blocks, chain, delegations, events, evidence, faucet,
-    governance, health, job_output, job_price, jobs, models, network, pages, sandbox, search, txs,
-    validators,
+    governance, health, history, job_output, job_price, jobs, models, network, pages, sandbox,
+    search, txs, validators,
 };
 use super::limits::rate_limits::CostClass;
 use super::request::ApiRequest;
@@ -37,7 +37,7 @@ pub(crate) enum ListenerKind {
 
 pub(crate) struct Route {
     pub(crate) method: Method,
-    /// Path pattern; `{}` matches one segment.
+    /// Path pattern; `{}` matches one segment, and `{..}` all remaining ones.
     pub(crate) path: &'static str,
     pub(crate) listener: ListenerKind,
     /// A caller needs one of these roles. [`authorization`](super::access::authorization) checks that.
@@ -114,6 +114,7 @@ const fn is_route_of<E: Endpoint>(method: Method, pattern: &str) -> bool {
             ([a, pattern_rest @ ..], [b, path_rest @ ..]) if *a == *b => {
                 (pattern, path) = (pattern_rest, path_rest);
             }
+            ([b'.', b'.', pattern_rest @ ..], _) => pattern = pattern_rest,
             ([b'}', ..], [_, name_rest @ ..]) => path = name_rest,
             _ => return false,
         }
@@ -130,7 +131,11 @@ routes! {
     GET "/v1/blocks" Public [Anyone] All Heavy 0 => async blocks::list as ListBlocks;
     GET "/v1/blocks/{}" Public [Anyone] All Read 0 => async blocks::show as GetBlock;
     GET "/v1/blocks/{}/certificate" Public [Anyone] All Read 0 => async blocks::certificate as GetCertificate;
-    GET "/v1/blocks/{}/proof" Public [Anyone] All Heavy 0 => async blocks::proof as GetCertifiedHeader;
+    GET "/v1/light-blocks/{}" Public [Anyone] All Read 0 => async blocks::light_block as GetLightBlock;
+    GET "/v1/history/checkpoint" Public [Anyone] All Read 0 => async history::checkpoint as GetCheckpoint;
+    GET "/v1/history/path" Public [Anyone] All Job 0 => async history::path as GetHistoryPath;
+    GET "/v1/history/block" Public [Anyone] All Job 0 => async history::block as GetCheckpointBlock;
+    GET "/v1/history/tile/{}/{..}" Public [Anyone] All Tile 0 => async history::tile as GetTile;
     GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list as ListValidators;
     GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show as GetValidator;
     GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync validators::duties as GetDuties;
@@ -140,6 +145,7 @@ routes! {
     GET "/v1/proposals" Public [Anyone] All Heavy 0 => sync governance::proposals as ListProposals;
     GET "/v1/proposals/{}" Public [Anyone] All Read 0 => sync governance::proposal as GetProposal;
     GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account as GetAccount;
+    GET "/v1/accounts/{}/proof" Public [Anyone] All Job 0 => async accounts::proof as GetAccountProof;
     GET "/v1/accounts/{}/txs" Public [Anyone] All Heavy 0 => async accounts::txs as ListAccountTransactions;
     POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit as SubmitTransaction;
     POST "/v1/tx/simulate" Public [Anyone] All Heavy TX_BODY_MAX => async txs::simulate as SimulateTransaction;
@@ -149,7 +155,7 @@ routes! {
     POST "/v1/jobs/estimate" Public [Anyone] All Heavy 64 * KIB => sync job_price::estimate as EstimateJobPrice;
     GET "/v1/jobs/{}" Public [Anyone] All Read 0 => async jobs::show as GetJob;
     GET "/v1/jobs/{}/events" Public [Anyone] All Read 0 => async jobs::events as ListJobEvents;
-    GET "/v1/jobs/{}/receipt" Public [Anyone] All Job 0 => async jobs::receipt as GetReceipt;
+    GET "/v1/jobs/{}/statement" Public [Anyone] All Job 0 => async jobs::statement as GetStatement;
     GET "/v1/jobs/{}/output" Public [Anyone] All Job 0 => async job_output::output as GetOutput;
     PUT "/v1/blobs/{}" Public [Client Validator] All Blob CHUNK_BYTES => async blobs::put as PutChunk;
     GET "/v1/blobs/{}" Public [Anyone] All Blob 0 => async blobs::get as GetChunk;
@@ -177,6 +183,8 @@ routes! {
     GET "/proposals/{}" Public [Anyone] All Heavy 0 => page pages::proposal;
     GET "/blocks" Public [Anyone] All Heavy 0 => page pages::block_list;
     GET "/blocks/{}" Public [Anyone] All Heavy 0 => page pages::block;
+    GET "/history" Public [Anyone] All Heavy 0 => page pages::history;
+    GET "/verify" Public [Anyone] All Heavy 0 => page pages::verifier;
     GET "/jobs" Public [Anyone] All Heavy 0 => page pages::job_list;
     GET "/jobs/{}" Public [Anyone] All Heavy 0 => page pages::job;
     GET "/evidence" Public [Anyone] All Heavy 0 => page pages::evidence_list;
@@ -255,6 +263,10 @@ fn match_path(pattern: &str, path: &str) -> Option<Vec<String>> {
         match (pattern.next(), path.next()) {
             (None, None) => return Some(path_params),
             (Some("{}"), Some(value)) if !value.is_empty() => path_params.push(value.to_owned()),
+            (Some("{..}"), Some(first)) if !first.is_empty() => {
+                let segments: Vec<&str> = std::iter::once(first).chain(&mut path).collect();
+                path_params.push(segments.join("/"));
+            }
             (Some(literal), Some(value)) if literal == value => {}
             _ => return None,
         }
@@ -313,7 +325,9 @@ mod tests {
             let a: Vec<&str> = a.path.split('/').collect();
             let b: Vec<&str> = b.path.split('/').collect();
             let mut segments = a.iter().zip(&b);
-            a.len() == b.len() && segments.all(|(a, b)| a == b || *a == "{}" || *b == "{}")
+            let is_open = segments.clone().any(|(a, b)| *a == "{..}" || *b == "{..}");
+            (is_open || a.len() == b.len())
+                && segments.all(|(a, b)| a == b || a.starts_with('{') || b.starts_with('{'))
         };
         for (index, route) in ROUTES.iter().enumerate() {
             for other in &ROUTES[index + 1..] {
@@ -322,6 +336,14 @@ mod tests {
                 assert!(!is_same_method || !overlap(route, other), "{route:?}, {other:?}");
             }
         }
+    }
+
+    #[test]
+    fn the_name_of_a_tile_has_any_number_of_segments() {
+        let matched = |path| match_path("/tile/{}/{..}", path);
+        assert_eq!(matched("/tile/0/007").unwrap(), ["0", "007"]);
+        assert_eq!(matched("/tile/1/x001/234.p/5").unwrap(), ["1", "x001/234.p/5"]);
+        assert_eq!([matched("/tile/0"), matched("/tile/0/")], [None, None]);
     }
 
     #[test]

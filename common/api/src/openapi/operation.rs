@@ -36,6 +36,7 @@ pub(crate) enum Tag {
     Files,
     Events,
     Chain,
+    History,
     Validators,
     Governance,
     Node,
@@ -43,12 +44,13 @@ pub(crate) enum Tag {
 }
 
 impl Tag {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Transactions,
         Self::Jobs,
         Self::Files,
         Self::Events,
         Self::Chain,
+        Self::History,
         Self::Validators,
         Self::Governance,
         Self::Node,
@@ -62,6 +64,7 @@ impl Tag {
             Self::Files => ("files", "Models and inputs"),
             Self::Events => ("events", "Events as they happen"),
             Self::Chain => ("chain", "Blocks and parameters"),
+            Self::History => ("history", "Checkpoints, and the hashes that link proofs to them"),
             Self::Validators => ("validators", "Validators, their seats and offences"),
             Self::Governance => ("governance", "Proposals, upgrades and the pause"),
             Self::Node => ("node", "This node and its peers"),
@@ -158,6 +161,11 @@ impl Operation {
     /// The response is, or can be, binary data.
     pub(crate) fn bytes(self) -> Self {
         self.returns(BYTES, binary())
+    }
+
+    /// The response is text.
+    pub(crate) fn plain_text(self) -> Self {
+        self.returns("text/plain", Content::new(Some(text())))
     }
 
     /// The response is a stream of server-sent events.

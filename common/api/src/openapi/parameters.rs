@@ -57,8 +57,22 @@ pub(crate) fn block() -> ParameterBuilder {
     ))
 }
 
-pub(crate) fn height() -> ParameterBuilder {
-    path("height", integer().minimum(Some(1)))
+pub(crate) fn height_or_latest() -> ParameterBuilder {
+    path("height", matching("^([0-9]{1,19}|latest)$"))
+        .description(Some("The height of the block, or `latest`."))
+}
+
+pub(crate) fn tile_level() -> ParameterBuilder {
+    path("level", integer().maximum(Some(7))).description(Some("0 for the hashes of leaves."))
+}
+
+pub(crate) fn tile_name() -> ParameterBuilder {
+    path("tile", matching(r"^(x[0-9]{3}/){0,5}[0-9]{3}(\.p/[1-9][0-9]{0,2})?$"))
+        .description(Some(
+            "The rest of the path: the index in groups of three digits, as in `x001/234`, and the \
+             width of a partial tile, as in `004.p/210`. Do not percent-encode the slashes.",
+        ))
+        .example(Some("000.p/1".into()))
 }
 
 pub(crate) fn proposal_id() -> ParameterBuilder {

@@ -29,8 +29,8 @@ const TYPES: &[(&str, Rewrite)] = &[
     ("palisade.blocks/1", rewrite::<palisade_api::blocks::BlockList>),
     ("palisade.byzantine/1", rewrite::<palisade_api::admin::Byzantine>),
     ("palisade.certificate/1", rewrite::<palisade_api::blocks::Certificate>),
-    ("palisade.certified-header/1", rewrite::<palisade_api::receipt::CertifiedHeader>),
     ("palisade.chain/1", rewrite::<palisade_api::chain::Chain>),
+    ("palisade.checkpoint-block/1", rewrite::<palisade_api::history::CheckpointBlockResponse>),
     ("palisade.delegations/1", rewrite::<palisade_api::delegations::DelegationList>),
     ("palisade.duties/1", rewrite::<palisade_api::validators::Duties>),
     ("palisade.event/1", rewrite::<palisade_api::events::Event>),
@@ -41,10 +41,12 @@ const TYPES: &[(&str, Rewrite)] = &[
     ("palisade.faucet/1", rewrite::<palisade_api::accounts::Payment>),
     ("palisade.governance/1", rewrite::<palisade_api::governance::Governance>),
     ("palisade.heartbeat/1", rewrite::<palisade_api::admin::Heartbeat>),
+    ("palisade.history-path/1", rewrite::<palisade_api::history::HistoryPathResponse>),
     ("palisade.job-events/1", rewrite::<palisade_api::jobs::JobEvents>),
     ("palisade.job-price/1", rewrite::<palisade_api::jobs::JobPrice>),
     ("palisade.job/1", rewrite::<palisade_api::jobs::Job>),
     ("palisade.jobs/1", rewrite::<palisade_api::jobs::JobList>),
+    ("palisade.light-block/1", rewrite::<palisade_api::history::LightBlockResponse>),
     ("palisade.live/1", rewrite::<palisade_api::status::Liveness>),
     ("palisade.log-level/1", rewrite::<palisade_api::admin::LogLevel>),
     ("palisade.manifest/1", rewrite::<palisade_api::models::ManifestResult>),
@@ -59,12 +61,13 @@ const TYPES: &[(&str, Rewrite)] = &[
     ("palisade.proposals/1", rewrite::<palisade_api::governance::ProposalList>),
     ("palisade.quiesce/1", rewrite::<palisade_api::admin::Drain>),
     ("palisade.ready/1", rewrite::<palisade_api::status::Readiness>),
-    ("palisade.receipt/1", rewrite::<palisade_api::receipt::Receipt>),
     ("palisade.registration/1", rewrite::<palisade_api::admin::Registration>),
     ("palisade.rotation/1", rewrite::<palisade_api::admin::Rotation>),
     ("palisade.sandbox/1", rewrite::<palisade_api::sandbox::Sandbox>),
     ("palisade.search/1", rewrite::<palisade_api::search::SearchResults>),
     ("palisade.slashes/1", rewrite::<palisade_api::evidence::SlashList>),
+    ("palisade.state-proof/1", rewrite::<palisade_api::history::StateProof>),
+    ("palisade.statement/1", rewrite::<palisade_api::history::CertifiedStatement>),
     ("palisade.status/1", rewrite::<palisade_api::status::Status>),
     ("palisade.tx-simulate/1", rewrite::<palisade_api::txs::Simulation>),
     ("palisade.tx-submit/1", rewrite::<palisade_api::txs::TransactionId>),
@@ -134,9 +137,6 @@ fn a_response_without_any_one_member_is_refused() {
     }
 }
 
-/// Receipts and certified headers keep their members as text, and check them when they are verified.
-const PROOFS: [&str; 2] = ["palisade.certified-header/1", "palisade.receipt/1"];
-
 /// Goal: a node cannot put arbitrary text where a client expects an id. Method: replace each member
 /// that looks like a hash, an address, a validator or a schema.
 #[test]
@@ -149,7 +149,7 @@ fn a_path_in_place_of_an_id_is_refused() {
     let is_text = |schema: &str, name: &str| {
         ["subject", "public_key"].contains(&name) || (schema, name) == ("palisade.search/1", "id")
     };
-    for (schema, rewrite, document) in recorded().filter(|(schema, ..)| !PROOFS.contains(schema)) {
+    for (schema, rewrite, document) in recorded() {
         for (object, name) in members(&document, "") {
             let pointer = format!("{object}/{name}");
             let mut changed = document.clone();
@@ -164,9 +164,7 @@ fn a_path_in_place_of_an_id_is_refused() {
 
 #[test]
 fn members_of_a_later_release_are_ignored() {
-    // A receipt has exactly one encoding.
-    let extensible = recorded().filter(|(schema, ..)| *schema != "palisade.receipt/1");
-    for (schema, rewrite, document) in extensible {
+    for (schema, rewrite, document) in recorded() {
         let mut changed = document.clone();
         changed["added_later"] = 1.into();
         assert_eq!(rewrite(&changed).expect(schema), document);

@@ -1,4 +1,4 @@
-//! Routes for an account: its balance and nonce, and the list of its transactions.
+//! Routes for an account: its balance and nonce with their proof, and the list of its transactions.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use palisade_api::accounts::{
     Account, AccountSchema, AccountTransaction, AccountTransactionList,
     AccountTransactionListSchema,
 };
+use palisade_api::history::StateProof;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::tx::{KeyKind, TxBody};
@@ -13,7 +14,7 @@ use palisade_storage::chain_index::TxPosition;
 
 use super::blocks::LISTED_BYTES_MAX;
 use super::txs::decode_tx;
-use crate::history::index_problem;
+use crate::history::{index_problem, state_proof};
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
@@ -33,6 +34,22 @@ pub(crate) async fn account(
         balance: account.balance,
         nonce: account.nonce,
         next_nonce: next,
+    })
+}
+
+/// `GET /v1/accounts/{address}/proof`: the account under the state root of the newest header.
+pub(crate) async fn proof(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<StateProof, Problem> {
+    let address: Address = request.parse_param(0, ErrorCode::AccountMalformed)?;
+    // A node starts with only its newest state, and no header has the root of that yet.
+    let snapshot =
+        shared.history.wait_for_block(|snapshot| snapshot.previous_state.is_some()).await;
+    let proof =
+        snapshot.and_then(|snapshot| state_proof(&snapshot, |state| state.prove_account(&address)));
+    proof.ok_or_else(|| {
+        Problem::new(ErrorCode::ApiNotReady, "it has committed no block since its start")
     })
 }
 

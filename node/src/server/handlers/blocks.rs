@@ -1,4 +1,4 @@
-//! Routes for committed blocks, their commit certificates and proofs of their headers.
+//! Routes for committed blocks, their commit certificates and light blocks.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use palisade_api::blocks::{
     Block, BlockList, BlockListSchema, BlockSchema, Certificate, CertificateSchema,
     CertificateSignature,
 };
+use palisade_api::history::{LightBlockResponse, LightBlockSchema};
 use palisade_api::id_prefix::{IdRange, LISTED_MAX, unique_match};
-use palisade_api::receipt::CertifiedHeader;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{BlockId, ValidatorId};
 use palisade_protocol::signed::Signed;
@@ -108,19 +108,17 @@ pub(crate) async fn certificate(
     Ok(Reply::Ok(Certificate { schema: CertificateSchema, height, round, block, signatures }))
 }
 
-/// `GET /v1/blocks/{height or id}/proof`: the header of a block, with a light-client proof that
-/// the validators of this chain have committed it.
-pub(crate) async fn proof(
+/// `GET /v1/light-blocks/{height or latest}`: a header with its certificate and the next validator set.
+pub(crate) async fn light_block(
     shared: Arc<ApiState>,
     request: ApiRequest,
-) -> Result<CertifiedHeader, Problem> {
-    let height = find_height(&shared, &request)?;
-    let via = Height(request.query_number("via", 0)?);
-    // The index lags slightly behind the chain, so wait for it, but only up to the newest block.
-    let committed = height.min(shared.snapshot().height);
-    shared.history.wait_until_indexed(committed).await;
-    let history = shared.history.clone();
-    run_blocking(move || history.certified_header(height, via)).await
+) -> Result<LightBlockResponse, Problem> {
+    let height = match request.path_param(0) {
+        "latest" => shared.snapshot().height,
+        _ => Height(request.parse_param(0, ErrorCode::ApiBadRequest)?),
+    };
+    let light_block = run_blocking(move || shared.history.light_block(height)).await?;
+    Ok(LightBlockResponse { schema: LightBlockSchema, light_block })
 }
 
 fn describe(shared: &ApiState, stored: &StoredBlock) -> Block {
@@ -133,6 +131,7 @@ fn describe(shared: &ApiState, stored: &StoredBlock) -> Block {
         id: header.id(),
         parent: header.parent,
         state_root: header.state_root,
+        history: header.history,
         time_ms: header.time_ms,
         builder: header.builder,
         round: certificate.round,

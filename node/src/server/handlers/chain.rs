@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use palisade_api::chain::{
     Chain, ChainParams, ChainParamsSchema, ChainSchema, Compartments, Explanation,
-    ExplanationSchema, ParamsProof,
+    ExplanationSchema,
 };
 use palisade_api::status::{SandboxStatus, Standing, Status, StatusSchema};
 use palisade_api::{ErrorCode, Problem};
-use palisade_protocol::codec::encode;
+use palisade_ledger::State;
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Amount;
 
 use super::validators::state_detail;
+use crate::history::state_proof;
 use crate::server::api_state::ApiState;
 use crate::server::health::checks;
 use crate::server::request::ApiRequest;
@@ -32,6 +34,8 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
         height: snapshot.height,
         block_id: snapshot.block,
         state_root: snapshot.state.root(),
+        checkpoint: Checkpoint::of(snapshot.state.history()),
+        missing_tiles: shared.history.missing_tiles(),
         chain_id: shared.chain.id,
         chain_name: shared.chain.genesis.chain_name.clone(),
         moniker: shared.config.node.moniker.clone(),
@@ -98,11 +102,7 @@ pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Chain, Pro
 /// `GET /v1/chain/params`: the consensus parameters by name, with their proof.
 pub(crate) fn params(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ChainParams, Problem> {
     let snapshot = shared.snapshot();
-    let proof = snapshot.proven_params.as_ref().map(|proven| ParamsProof {
-        height: snapshot.height,
-        record: proven.record.clone(),
-        path: encode(&proven.proof),
-    });
+    let proof = state_proof(&snapshot, State::prove_params);
     let entries = snapshot.state.params().entries();
     let params = entries.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     Ok(ChainParams { schema: ChainParamsSchema, params, proof })

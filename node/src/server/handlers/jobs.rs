@@ -1,4 +1,4 @@
-//! Routes for jobs: the list, and the state, events and receipt of one job.
+//! Routes for jobs: the list, and the state, events and statement of one job.
 //!
 //! The ledger has the record of a job ([`JobHead`]) until `job_record_blocks` after its end. Later it
 //! comes from the node's history, for as long as the node keeps the job's blocks.
@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use palisade_api::history::CertifiedStatement;
 use palisade_api::id_prefix::{IdRange, LISTED_MAX, unique_match};
 use palisade_api::jobs::{
     self as document, Job, JobEvents, JobEventsSchema, JobList, JobListSchema, JobSchema, JobState,
 };
-use palisade_api::receipt::Receipt;
 use palisade_api::validators::{Availability, AvailabilityState};
 use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::State;
@@ -24,7 +24,6 @@ use crate::history::index_problem;
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
-use crate::server::response::ReceiptFile;
 
 /// `GET /v1/jobs`: jobs, newest first. A job that [`show`] cannot return, such as one whose block is
 /// damaged, is left out. A page can therefore be short or empty and still have a next one.
@@ -235,13 +234,13 @@ pub(crate) async fn events(
     Ok(JobEvents { schema: JobEventsSchema, events })
 }
 
-/// `GET /v1/jobs/{id}/receipt`: the receipt file, as `palisade verify receipt` reads it.
-pub(crate) async fn receipt(
+/// `GET /v1/jobs/{id}/statement`: how a job ended, with the header that certifies it.
+pub(crate) async fn statement(
     shared: Arc<ApiState>,
     request: ApiRequest,
-) -> Result<ReceiptFile, Problem> {
+) -> Result<CertifiedStatement, Problem> {
     let id = find_job_id(&shared, request.path_param(0)).await?;
-    Ok(ReceiptFile(Receipt::of(&shared.history.receipt(id).await?)))
+    shared.history.statement(id).await
 }
 
 #[cfg(test)]

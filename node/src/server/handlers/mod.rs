@@ -12,6 +12,7 @@ pub(super) mod evidence;
 pub(super) mod faucet;
 pub(super) mod governance;
 pub(super) mod health;
+pub(super) mod history;
 pub(super) mod job_output;
 pub(super) mod job_price;
 pub(super) mod jobs;

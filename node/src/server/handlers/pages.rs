@@ -114,8 +114,28 @@ pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
     let set = shared.history.index().validator_set(block.height).map_err(index_problem)?;
     let members: Vec<_> =
         set.unwrap_or_default().members().iter().map(|member| member.id).collect();
-    let body = pages::blocks::show(&block, &members, &monikers(&shared, &request)?);
+    let checkpoint = shared.history.checkpoint(block.history.size.saturating_add(1)).await.ok();
+    let body = pages::blocks::show(&block, checkpoint, &members, &monikers(&shared, &request)?);
     page(&shared, &request, &format!("Block {}", block.height), &body)
+}
+
+/// `GET /history`: the newest checkpoint, and that of `?size`.
+pub(crate) async fn history(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    let mut source = "/v1/history/checkpoint".to_owned();
+    let mut requested = None;
+    if request.query.contains_key("size") {
+        let size = request.required_number("size")?;
+        source = format!("{source}?size={size}");
+        requested = Some(shared.history.checkpoint(size).await);
+    }
+    let status = chain::status(&shared, &request)?;
+    let body = pages::history::show(&status, requested.as_ref());
+    Ok(ApiResponse::Page(pages::page("History", &source, Some(&status), &body)))
+}
+
+/// `GET /verify`: the page that verifies a proof against this node's checkpoint.
+pub(crate) async fn verifier(_: Arc<ApiState>, _: ApiRequest) -> ApiResult {
+    Ok(ApiResponse::Verifier)
 }
 
 pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {

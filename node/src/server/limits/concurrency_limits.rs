@@ -22,6 +22,7 @@ pub(crate) struct ConcurrencyLimits {
     heavy: Semaphore,
     tx: Semaphore,
     blob: Semaphore,
+    tile: Semaphore,
 }
 
 impl Default for ConcurrencyLimits {
@@ -32,6 +33,7 @@ impl Default for ConcurrencyLimits {
             heavy: Semaphore::new(4),
             tx: Semaphore::new(64),
             blob: Semaphore::new(16),
+            tile: Semaphore::new(2),
         }
     }
 }
@@ -51,6 +53,7 @@ impl ConcurrencyLimits {
             CostClass::Heavy => &self.heavy,
             CostClass::Tx => &self.tx,
             CostClass::Blob => &self.blob,
+            CostClass::Tile => &self.tile,
         };
         let permit = tokio::time::timeout(WAIT_MAX, semaphore.acquire()).await;
         let busy = || Problem::new(ErrorCode::ApiOverloaded, "too many requests are being handled");

@@ -42,7 +42,9 @@ pub(crate) enum CostClass {
     Heavy,
     Tx,
     Blob,
-    /// Results of jobs. Their handlers mostly wait, for a block or for peers.
+    /// Tiles of the history, which are small and are copied by the thousand.
+    Tile,
+    /// Results and proofs. Their handlers mostly wait, for a block or for peers.
     Job,
     /// Streams of server-sent events.
     Sse,
@@ -60,6 +62,7 @@ struct ClassLimiters<K: Clone + Eq + Hash, C: Clock> {
     heavy: Limiter<K, C>,
     tx: Limiter<K, C>,
     blob: Limiter<K, C>,
+    tile: Limiter<K, C>,
     job: Limiter<K, C>,
     sse: Limiter<K, C>,
     health: Limiter<K, C>,
@@ -99,6 +102,7 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
             CostClass::Heavy => &self.heavy,
             CostClass::Tx => &self.tx,
             CostClass::Blob => &self.blob,
+            CostClass::Tile => &self.tile,
             CostClass::Job => &self.job,
             CostClass::Sse => &self.sse,
             CostClass::Health => &self.health,
@@ -106,8 +110,8 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
     }
 
     fn forget_idle(&self) {
-        let Self { read, heavy, tx, blob, job, sse, health, credits: _ } = self;
-        for limiter in [read, heavy, tx, blob, job, sse, health] {
+        let Self { read, heavy, tx, blob, tile, job, sse, health, credits: _ } = self;
+        for limiter in [read, heavy, tx, blob, tile, job, sse, health] {
             limiter.retain_recent();
             limiter.shrink_to_fit();
         }
@@ -132,7 +136,10 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
     /// Takes a token, or else a credit if jobs need this class.
     fn take(&self, class: CostClass, key: &K) -> Result<(), u64> {
         take(self.limiter(class), key).or_else(|seconds| {
-            if matches!(class, CostClass::Heavy | CostClass::Sse | CostClass::Health) {
+            if matches!(
+                class,
+                CostClass::Heavy | CostClass::Tile | CostClass::Sse | CostClass::Health
+            ) {
                 return Err(seconds);
             }
             let mut credits = self.credits();
@@ -174,6 +181,7 @@ impl<C: Clock + Clone> RateLimits<C> {
                 heavy: by_ip(5, 10),
                 tx: new_limiter(quota(10, 20, tx_factor), clock),
                 blob: by_ip(8, 32),
+                tile: by_ip(128, 256),
                 job: by_ip(8, 32),
                 sse: by_ip(1, 4),
                 health: by_ip(10, 30),
@@ -184,6 +192,7 @@ impl<C: Clock + Clone> RateLimits<C> {
                 heavy: by_account(10, 20),
                 tx: new_limiter(quota(5, 20, tx_factor), clock),
                 blob: by_account(16, 64),
+                tile: by_account(256, 512),
                 job: by_account(16, 64),
                 sse: by_account(2, 8),
                 health: by_account(10, 30),

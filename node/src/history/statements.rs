@@ -1,0 +1,116 @@
+//! Serves the statement of a job with its path and the light block that certifies it.
+//!
+//! Every paid job ends with such a request, and one block can wake hundreds of them. What they share
+//! is therefore read and hashed once for each block.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use palisade_api::history::{CertifiedStatement, CertifiedStatementSchema};
+use palisade_api::{ErrorCode, Problem};
+use palisade_protocol::digest::JobId;
+use palisade_protocol::history::StatementPath;
+use palisade_protocol::light_client::LightBlock;
+use palisade_protocol::merkle::Tree;
+use palisade_protocol::statement::Statement;
+use palisade_protocol::units::Height;
+use palisade_storage::chain_index::BlockResults;
+
+use super::readers::Readers;
+use super::{History, index_problem, last_record};
+
+/// Number of blocks whose statements are cached.
+const BLOCKS_CACHED: usize = 16;
+
+/// The statements of one block, with their tree and the next block.
+#[derive(Debug)]
+struct CertifiedResults {
+    results: BlockResults,
+    tree: Tree,
+    light_block: LightBlock,
+}
+
+impl CertifiedResults {
+    fn of_job(&self, job: JobId) -> Option<CertifiedStatement> {
+        let BlockResults { block, before, statements, .. } = &self.results;
+        let position = statements.binary_search_by_key(&job, |statement| statement.job).ok()?;
+        Some(CertifiedStatement {
+            schema: CertifiedStatementSchema,
+            statement: statements.get(position)?.clone(),
+            path: StatementPath::new(&self.tree, u64::try_from(position).ok()?, *block, before)?,
+            light_block: self.light_block.clone(),
+        })
+    }
+}
+
+/// What all requests for statements share.
+#[derive(Debug, Default)]
+pub(super) struct StatementCache {
+    blocks: Mutex<BTreeMap<Height, Arc<CertifiedResults>>>,
+    readers: Readers,
+}
+
+impl StatementCache {
+    fn blocks(&self) -> MutexGuard<'_, BTreeMap<Height, Arc<CertifiedResults>>> {
+        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn get(&self, height: Height) -> Option<Arc<CertifiedResults>> {
+        self.blocks().get(&height).cloned()
+    }
+
+    /// The lowest block makes room, so requests for old jobs displace only each other.
+    fn insert(&self, height: Height, results: Arc<CertifiedResults>) {
+        let mut blocks = self.blocks();
+        if blocks.len() >= BLOCKS_CACHED {
+            blocks.pop_first();
+        }
+        blocks.insert(height, results);
+    }
+}
+
+impl History {
+    /// The statement of a job. If the last block has decided the job, waits for the next one, whose
+    /// header has the checkpoint that covers the statement.
+    pub(crate) async fn statement(&self, job: JobId) -> Result<CertifiedStatement, Problem> {
+        let not_decided = || Problem::new(ErrorCode::JobNotDecided, job);
+        let decided = self.decided_at(job).await?.ok_or_else(not_decided)?;
+        self.wait_for_block(|snapshot| snapshot.height > decided).await.ok_or_else(not_decided)?;
+        self.certified_results(decided).await?.of_job(job).ok_or_else(|| {
+            Problem::new(ErrorCode::Internal, format!("block {decided} has no statement of {job}"))
+        })
+    }
+
+    /// The height at which a job was decided; `None` while it is undecided.
+    async fn decided_at(&self, job: JobId) -> Result<Option<Height>, Problem> {
+        if let Some(head) = self.snapshot().state.jobs.get(&job) {
+            return Ok(head.decided);
+        }
+        let (reader, history) = (self.statements.readers.acquire().await, self.clone());
+        let head = reader.run(move || last_record(&history.job(&job)?)).await?;
+        Ok(head.and_then(|head| head.decided))
+    }
+
+    async fn certified_results(&self, height: Height) -> Result<Arc<CertifiedResults>, Problem> {
+        let cache = &self.statements;
+        if let Some(cached) = cache.get(height) {
+            return Ok(cached);
+        }
+        self.wait_until_indexed(height).await;
+        let (reader, history) = (cache.readers.acquire().await, self.clone());
+        // Usually a request ahead in the queue has read the block meanwhile.
+        if let Some(cached) = cache.get(height) {
+            return Ok(cached);
+        }
+        let results = Arc::new(reader.run(move || history.read_results(height)).await?);
+        cache.insert(height, results.clone());
+        Ok(results)
+    }
+
+    fn read_results(&self, height: Height) -> Result<CertifiedResults, Problem> {
+        let results = self.index().block_results(height).map_err(index_problem)?;
+        let results = results.ok_or_else(|| self.not_stored(height))?;
+        let tree = Tree::new(results.statements.iter().map(Statement::leaf_hash).collect());
+        Ok(CertifiedResults { results, tree, light_block: self.light_block(height.next())? })
+    }
+}

@@ -1,0 +1,84 @@
+//! Serves the [history tree](palisade_protocol::history): checkpoints, paths and tiles.
+//!
+//! The tree ends where the newest published state does. Statements are served from that state too, so
+//! the newest checkpoint covers every statement that a client has got from this node.
+
+use palisade_api::{ErrorCode, Problem};
+use palisade_protocol::history::{Checkpoint, HistoryPath};
+use palisade_protocol::light_client::CheckpointBlock;
+use palisade_protocol::tiles::Tile;
+use palisade_protocol::units::Height;
+use palisade_storage::history::HistoryError;
+use palisade_storage::light_blocks::checkpoint_block;
+
+use super::History;
+use crate::panic::run_blocking;
+
+/// A client often has its checkpoint from another node, which can be this many blocks ahead.
+const BLOCKS_AHEAD_MAX: u64 = 2;
+
+fn tree_problem(error: HistoryError) -> Problem {
+    let code = match error {
+        HistoryError::Unknown { .. } => ErrorCode::HistoryUnknown,
+        HistoryError::Missing(_) => ErrorCode::HistoryMissing,
+        _ => ErrorCode::Internal,
+    };
+    Problem::new(code, error)
+}
+
+impl History {
+    /// The size of the newest checkpoint.
+    pub(crate) fn size(&self) -> u64 {
+        self.snapshot().state.history().size()
+    }
+
+    pub(crate) fn missing_tiles(&self) -> u64 {
+        self.storage.history().missing_tiles()
+    }
+
+    /// The checkpoint of the first `size` blocks. The newest one comes from memory.
+    pub(crate) async fn checkpoint(&self, size: u64) -> Result<Checkpoint, Problem> {
+        let newest = Checkpoint::of(self.snapshot().state.history());
+        if size == newest.size {
+            return Ok(newest);
+        }
+        let tree = self.storage.history().clone();
+        run_blocking(move || tree.checkpoint(size)).await.map_err(tree_problem)
+    }
+
+    pub(crate) async fn tile(&self, tile: Tile) -> Result<Vec<u8>, Problem> {
+        let tree = self.storage.history().clone();
+        run_blocking(move || tree.tile(tile)).await.map_err(tree_problem)
+    }
+
+    /// The path of the leaf `index` to the checkpoint of `size`. May wait for a block.
+    pub(crate) async fn path(&self, index: u64, size: u64) -> Result<HistoryPath, Problem> {
+        self.wait_for_size(size).await?;
+        let (reader, tree) = (self.tree_readers.acquire().await, self.storage.history().clone());
+        reader.run(move || tree.path(index, size)).await.map_err(tree_problem)
+    }
+
+    /// The last block of the checkpoint of `size`. May wait for that block.
+    pub(crate) async fn checkpoint_block(&self, size: u64) -> Result<CheckpointBlock, Problem> {
+        let height = Height(size.saturating_sub(self.inherited_size));
+        if height == Height::ZERO {
+            let text =
+                format!("the checkpoint of size {size} ends before this chain's first block");
+            return Err(Problem::new(ErrorCode::BlockPruned, text).hint("Use a later checkpoint."));
+        }
+        self.wait_for_size(size).await?;
+        let (reader, storage) = (self.tree_readers.acquire().await, self.storage.clone());
+        let block = reader.run(move || checkpoint_block(&storage, height)).await;
+        block.map_err(|error| self.block_problem(error))
+    }
+
+    /// Fails unless the history has `size` blocks, or is about to get them.
+    async fn wait_for_size(&self, size: u64) -> Result<(), Problem> {
+        let is_near = size <= self.size().saturating_add(BLOCKS_AHEAD_MAX);
+        let reached = self.wait_for_block(|snapshot| snapshot.state.history().size() >= size);
+        if is_near && reached.await.is_some() {
+            return Ok(());
+        }
+        Err(tree_problem(HistoryError::Unknown { size: self.size() }))
+    }
+}
