@@ -11,16 +11,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let model = Model::read("examples/digits/digits.onnx")?;
     let input = Input::read(&model, "examples/digits/samples/digit-07.npy")?;
 
-    // This returns only if a receipt proves the outputs for this model and this input.
+    // This returns only if the chain has recorded the outputs for this model and this input.
     let result = client.run(&wallet, &JobOrder::new(&model, &input, Fuel(100_000_000)))?;
 
     let label = result.outputs().iter().find(|output| output.name == "label").ok_or("no label")?;
     let digit = i64::from_le_bytes(label.elements[..].try_into()?);
-    let receipt = result.receipt();
     println!(
         "verified: digit {digit}, for {}, job {}",
-        format_pal(receipt.cost().0),
-        receipt.job()
+        format_pal(result.statement().cost_max.0),
+        result.job()
     );
     Ok(())
 }

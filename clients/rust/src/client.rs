@@ -1,4 +1,4 @@
-//! [`Client`]: nodes together with the [`Trust`] against which their answers are verified.
+//! [`Client`]: nodes together with the trusted header against which their answers are verified.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,18 +6,21 @@ use std::time::Duration;
 
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, refuse};
-use palisade_protocol::block::Block;
+use palisade_clock::Deadline;
+use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Height;
 
-use crate::jobs::{Notices, Preparations};
+use crate::jobs::{Certified, Notices, Preparations};
 use crate::params::KnownParams;
-use crate::payments::SentDir;
-use crate::receipt::VerifiedHeaders;
-use crate::{Result, Transport, Trust};
+use crate::payments::{SentDir, file_suffix};
+use crate::trust::{TRUSTED_DIR, Trust};
+use crate::{CheckpointSource, Result, Transport};
 
 /// Name of the record of sent transactions in the state directory.
 const SENT_DIR: &str = "sent";
+/// Number of idle block intervals within which a working chain has another block.
+const NEXT_HEADER_INTERVALS: u32 = 4;
 
 /// Sends payments and jobs to a chain, and verifies their results.
 ///
@@ -30,47 +33,49 @@ const SENT_DIR: &str = "sent";
 pub struct Client {
     pub(crate) transport: Transport,
     pub(crate) genesis: Genesis,
-    pub(crate) trust: Trust,
+    pub(crate) trust: Arc<Trust>,
     /// This user's record of sent transactions that may not be in a block yet.
     pub(crate) sent: SentDir,
     pub(crate) notices: Arc<Notices>,
     pub(crate) preparations: Arc<Preparations>,
-    pub(crate) headers: Arc<VerifiedHeaders>,
+    pub(crate) certified: Arc<Certified>,
     pub(crate) params: Arc<KnownParams>,
 }
 
 impl Client {
     /// A client for the chain with this genesis. The client's trust begins there, so the genesis
-    /// must not come from the nodes that `transport` talks to. See [`Trust::of_user`].
+    /// must not come from the nodes that `transport` talks to.
     #[must_use]
     pub fn new(transport: Transport, genesis: Genesis) -> Self {
-        Self::trusting(transport, Trust::of_user(genesis))
-    }
-
-    /// A client that verifies receipts and blocks against `trust`.
-    #[must_use]
-    pub fn trusting(transport: Transport, trust: Trust) -> Self {
         Self {
             transport,
-            genesis: trust.genesis().clone(),
-            trust,
+            genesis,
+            trust: Arc::new(Trust::new(user_state_dir(), None)),
             sent: SentDir::at(&user_state_dir().join(SENT_DIR)),
             notices: Arc::default(),
             preparations: Arc::default(),
-            headers: Arc::default(),
+            certified: Arc::default(),
             params: Arc::default(),
         }
     }
 
-    /// Keeps the record of sent transactions and the newest verified validator set in `dir` instead
+    /// Keeps the record of sent transactions and the trusted header in `dir` instead
     /// of `$XDG_STATE_HOME/palisade`.
     #[must_use]
     pub fn with_state_dir(self, dir: &Path) -> Self {
         Self {
             sent: SentDir::at(&dir.join(SENT_DIR)),
-            trust: self.trust.with_state_dir(dir),
+            trust: Arc::new(Trust::new(dir.to_owned(), self.trust.source.clone())),
             ..self
         }
+    }
+
+    /// A checkpoint takes the place of the genesis as the beginning of the client's trust. A URL is
+    /// asked for one if the trusted header has expired, or if no node's blocks lead on from it.
+    #[must_use]
+    pub fn with_checkpoint(self, source: CheckpointSource) -> Self {
+        let trust = Arc::new(Trust::new(self.trust.state_dir.clone(), Some(source)));
+        Self { trust, certified: Arc::default(), params: Arc::default(), ..self }
     }
 
     /// The transport, for single requests whose answers are not verified.
@@ -109,18 +114,21 @@ impl Client {
         Duration::from_millis(self.genesis.params.block_interval_ms.0.saturating_mul(count))
     }
 
-    /// Verifies that the chain's validators have committed a block.
-    ///
-    /// # Errors
-    /// `receipt.false` if the node's proof does not show that, and `receipt.outdated` if those
-    /// validators have been replaced since.
-    pub fn check_certified(&self, block: &Block) -> Result<()> {
-        let height = block.header.height;
-        let proven = self.proven_header(&self.transport, height, None)?;
-        if proven.header.id() != block.id() {
-            refuse!(ErrorCode::ReceiptFalse, "block {height}: the proof is for another block");
+    /// A node can prove the effects of its newest block only with the next header. This is how long
+    /// the client waits for that.
+    pub(crate) fn next_header_deadline(&self) -> Deadline {
+        let idle = Duration::from_millis(self.genesis.params.idle_block_interval_ms.0);
+        Deadline::after((idle * NEXT_HEADER_INTERVALS).min(self.transport.timeouts().retry))
+    }
+}
+
+/// Deletes what this user's clients remember about a chain, because a testnet with its id begins anew.
+pub fn forget_chain(chain: &ChainId) {
+    for (dir, part) in [(TRUSTED_DIR, chain.to_string()), (SENT_DIR, file_suffix(chain))] {
+        let files = std::fs::read_dir(user_state_dir().join(dir)).into_iter().flatten().flatten();
+        for file in files.filter(|file| file.file_name().to_string_lossy().contains(&part)) {
+            drop(std::fs::remove_file(file.path()));
         }
-        self.check_signers(&self.transport, &proven, None)
     }
 }
 

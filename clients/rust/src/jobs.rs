@@ -1,12 +1,13 @@
 //! Submits jobs, waits for their end, and fetches their verified results.
 //!
 //! The id of a job is computed here, from the chain, the client, its nonce and the specification.
-//! A receipt for that id therefore proves a result for exactly the submitted model and input.
+//! A statement with that id therefore proves a result for exactly the submitted model and input.
 
 mod many;
 mod notices;
 mod pending;
 mod prepare;
+mod proven;
 mod recorded;
 
 use std::sync::mpsc::channel;
@@ -23,13 +24,12 @@ pub use self::many::IN_FLIGHT_MAX;
 pub(crate) use self::notices::Notices;
 use self::pending::{JobEnd, PendingJob};
 pub(crate) use self::prepare::{JobFiles, Preparations};
+pub(crate) use self::proven::Certified;
+pub use self::proven::{JobResult, ProvenJob};
 pub use self::recorded::SignedJob;
 use crate::payments::is_retryable;
-use crate::transport::POLL_INTERVAL;
-use crate::{
-    Client, Inclusion, Input, JobResult, KnownSet, Model, Result, SignedTx, Transport,
-    VerifiedReceipt, Wallet, optional,
-};
+use crate::transport::{POLL_INTERVAL, most_telling};
+use crate::{Client, Inclusion, Input, Model, Result, SignedTx, Transport, Wallet, optional};
 
 /// Default expiry in blocks if no other job waits. A job usually starts in the block that includes
 /// it, but validators may be busy with jobs that the node does not know yet.
@@ -60,8 +60,8 @@ impl<'a> JobOrder<'a> {
     }
 
     /// Adds the lengths of the model's outputs to the error of a job that they were too large for.
-    fn explain(&self, outcome: Option<Outcome>, mut problem: Problem) -> Problem {
-        if outcome != Some(Outcome::OutputTooLarge) {
+    fn explain(&self, outcome: &str, mut problem: Problem) -> Problem {
+        if outcome != Outcome::OutputTooLarge.name() {
             return problem;
         }
         if let Some(sizes) = self.model.describe_output_sizes() {
@@ -71,7 +71,7 @@ impl<'a> JobOrder<'a> {
     }
 }
 
-/// A job that is in a block, according to a node.
+/// A job that is in a block.
 #[derive(Clone, Debug)]
 pub struct SubmittedJob {
     /// Computed by this client.
@@ -95,20 +95,20 @@ impl SubmittedJob {
 /// A job that is proven to be final or to have no result, with a node's description that agrees with the proof.
 #[derive(Clone, Debug)]
 pub struct EndedJob {
-    receipt: VerifiedReceipt,
+    proven: ProvenJob,
     report: Job,
 }
 
 impl EndedJob {
-    fn new(receipt: VerifiedReceipt, report: Job) -> Result<Self> {
-        receipt.check_report(&report)?;
-        Ok(Self { receipt, report })
+    fn new(proven: ProvenJob, report: Job) -> Result<Self> {
+        proven.check_report(&report)?;
+        Ok(Self { proven, report })
     }
 
     /// The proof of how the job ended.
     #[must_use]
-    pub fn receipt(&self) -> &VerifiedReceipt {
-        &self.receipt
+    pub fn proven(&self) -> &ProvenJob {
+        &self.proven
     }
 
     /// The node's description. Its state, answer, stakes, cost and attesters are proven. The rest is
@@ -124,13 +124,14 @@ impl Client {
     ///
     /// # Errors
     /// Those of [`Self::submit`], [`Self::wait`] and [`Self::result`]. After `tx.in_doubt`,
-    /// `job.in_doubt` or an error of the receipt, the job may be paid for: do not submit it again.
+    /// `job.in_doubt` or `proof.false`, the job may be paid for: do not submit it again.
     pub fn run(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<JobResult> {
-        let input = &order.input.with_fresh_secret()?;
-        let receipt = self.run_recorded(wallet, &JobOrder { input, ..*order }, None, |_| Ok(()))?;
-        let outcome = receipt.answer().map(|answer| answer.outcome);
-        let explain = |problem| order.explain(outcome, in_doubt(&receipt.job(), problem));
-        self.result(&receipt, wallet).map_err(explain)
+        let (job, input) = self.run_prepared(&self.prepare(wallet, order)?, |_| Ok(()))?;
+        let explain =
+            |problem| order.explain(&job.statement().outcome, in_doubt(&job.job(), problem));
+        let mut result = self.result(&job, wallet).map_err(explain)?;
+        result.input = Some(input);
+        Ok(result)
     }
 
     /// Pays for a job, and waits until a block includes it. This publishes the model. The nodes that
@@ -141,31 +142,27 @@ impl Client {
     pub fn submit(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<SubmittedJob> {
         let prepared = self.prepare(wallet, order)?;
         let mut id = JobId::ZERO;
-        let paid = self.pay(wallet, |nonce, height| {
+        let paid = self.pay(wallet, |slot| {
             let payment;
-            (id, payment) = prepared.sign(self, nonce, height);
+            (id, payment) = prepared.sign(self, slot);
             Ok(payment)
         });
         let (payment, inclusion) = paid.inspect_err(|_| self.forget_prices())?;
-        Ok(SubmittedJob {
-            id,
-            tx: payment.tx,
-            inclusion,
-            input: Input::clone(&prepared.files.input),
-        })
+        let input = Input::clone(&prepared.input_of(&payment));
+        Ok(SubmittedJob { id, tx: payment.tx, inclusion, input })
     }
 
     /// Waits, without a time limit, until a job is final or has ended without a result, and verifies
-    /// its receipt. Meanwhile `on_report` gets a node's descriptions of the job, which are not
+    /// its statement. Meanwhile `on_report` gets a node's descriptions of the job, which are not
     /// verified.
     ///
     /// # Errors
-    /// `receipt.false` if the receipt is not valid, is for another job, or contradicts the node's
-    /// description of the job. A node's claim that the job is decided is an error without a receipt.
+    /// `proof.false` if the statement is not valid, is for another job, or contradicts the node's
+    /// description of the job. A node's claim that the job is decided is an error without proof.
     pub fn wait(&self, id: &JobId, on_report: impl FnMut(&Job)) -> Result<EndedJob> {
         let (wake, woken) = channel();
         let end = PendingJob::new(self, *id, None, &wake).wait(self, &woken, on_report)?;
-        let JobEnd::Proven(receipt) = end else {
+        let JobEnd::Proven(proven) = end else {
             refuse!(ErrorCode::Internal, "job {id} was replaced without being sent");
         };
         self.ask_in_turn(|node| {
@@ -173,82 +170,69 @@ impl Client {
             if !report.state.is_decided() {
                 refuse!(ErrorCode::ApiNotReady, "{} has not seen the end of job {id}", node.url());
             }
-            EndedJob::new(VerifiedReceipt::clone(&receipt), report)
+            EndedJob::new(ProvenJob::clone(&proven), report)
         })
     }
 
     /// Verifies a node's description of a decided job. Returns `None` if the job is not decided, or
-    /// the node sends no receipt or an outdated one; the description is then only the node's word.
+    /// the client cannot get proof of it; the description is then only the node's word.
     ///
     /// # Errors
-    /// `receipt.false` or `receipt.malformed`, as [`Self::wait`].
+    /// `proof.false`, as [`Self::wait`].
     pub fn confirm(&self, job: &Job) -> Result<Option<EndedJob>> {
-        let file = job.state.is_decided().then(|| self.transport.job_receipt(&job.id));
-        let Some(Ok(file)) = file else {
-            return Ok(None);
-        };
-        match self.verify_receipt(&self.transport, file, job.id, None) {
-            Err(problem) if problem.code == ErrorCode::ReceiptOutdated => Ok(None),
-            receipt => EndedJob::new(receipt?, job.clone()).map(Some),
+        match job.state.is_decided().then(|| self.proven_at(&self.transport, &job.id)) {
+            Some(Ok(proven)) => EndedJob::new(proven, job.clone()).map(Some),
+            Some(Err(problem)) if problem.code == ErrorCode::ProofFalse => Err(problem),
+            _ => Ok(None),
         }
     }
 
-    /// Downloads and verifies the receipt of a job. A node may have it even after the chain has
-    /// deleted the job's record.
+    /// Downloads and verifies the statement of a job. Nodes have it as long as they keep its block.
     ///
     /// # Errors
-    /// `receipt.not_ended` if the job is still running, `receipt.false` if the receipt is not valid
-    /// or is for another job, and `receipt.outdated` if its signers have been replaced.
-    pub fn receipt(&self, id: &JobId) -> Result<VerifiedReceipt> {
-        let ask = || self.ask_each(|node| self.receipt_at(node, id, None)).map_err(most_telling);
-        match ask() {
-            Err(problem) if problem.code == ErrorCode::ReceiptNotEnded => {
+    /// `job.not_decided` if the job is still running, `proof.false` if the statement is not in the
+    /// chain's history or is for another job, and `checkpoint.needed` as [`Self::catch_up`].
+    pub fn proven_job(&self, id: &JobId) -> Result<ProvenJob> {
+        match self.transport.on_any_node(|node| self.proven_at(node, id)) {
+            Err(problem) if problem.code == ErrorCode::JobNotDecided => {
                 let job = optional(self.transport.job(&id.to_string()))?;
                 if job.is_some_and(|job| job.state.is_decided()) {
-                    self.wait_for_receipt(id, None)
+                    self.wait_for_statement(id)
                 } else {
                     Err(problem)
                 }
             }
-            receipt => receipt,
+            proven => proven,
         }
     }
 
-    /// Waits for the receipt of a decided job. A node has it with the next block, whose header
-    /// contains the state root that proves the result.
-    fn wait_for_receipt(
-        &self,
-        id: &JobId,
-        at_start: Option<&[KnownSet]>,
-    ) -> Result<VerifiedReceipt> {
-        self.ask_in_turn(|node| self.receipt_at(node, id, at_start))
+    /// Waits for the statement of a decided job, which the header of the next block proves.
+    fn wait_for_statement(&self, id: &JobId) -> Result<ProvenJob> {
+        self.ask_in_turn(|node| self.proven_at(node, id))
     }
 
-    fn receipt_at(
-        &self,
-        node: &Transport,
-        id: &JobId,
-        at_start: Option<&[KnownSet]>,
-    ) -> Result<VerifiedReceipt> {
-        self.verify_receipt(node, node.job_receipt(id)?, *id, at_start)
-    }
-
-    /// Downloads the outputs that a receipt proves, from the first known node that has the right
+    /// Downloads the outputs of a proven job, from the first known node that has the right
     /// ones. Only the job's client gets them: `wallet` signs a grant, which the node passes on to
     /// the validators that have attested the job.
     ///
     /// # Errors
     /// `job.not_paid` if the job has no outputs, `auth.role` if `wallet` is not its client, and
-    /// `receipt.false` if a node sends other outputs and none sends the right ones.
-    pub fn result(&self, receipt: &VerifiedReceipt, wallet: &Wallet) -> Result<JobResult> {
-        receipt.require_outputs()?;
-        let (job, client) = (receipt.job(), receipt.record().client);
+    /// `proof.false` if a node sends other outputs and none sends the right ones.
+    pub fn result(&self, proven: &ProvenJob, wallet: &Wallet) -> Result<JobResult> {
+        proven.require_outputs()?;
+        let (job, client) = (proven.job(), proven.statement().client);
         if wallet.address() != client {
             refuse!(ErrorCode::AuthRole, "only its client {client} gets the outputs of job {job}");
         }
         let now = TimeMs(palisade_clock::unix_seconds().saturating_mul(1_000));
         let grant = OutputGrant::sign(&self.genesis.chain_id, job, now, &wallet.key);
-        self.ask_in_turn(|node| receipt.with_output(node.job_output(&job, &grant)?))
+        // A proof is true without its model, which nodes may have deleted.
+        let find = |node| Model::find(&node, &proven.statement().model_root).ok();
+        let model =
+            proven.proof().model().is_none().then(|| self.transport.each_node().find_map(find));
+        let named = model.flatten().map(|model| proven.with_model(&model)).transpose()?;
+        let proven = named.as_ref().unwrap_or(proven);
+        self.ask_in_turn(|node| proven.with_output(node.job_output(&job, &grant)?))
     }
 
     /// Asks the known nodes, beginning with the current one, until one gives an answer. Otherwise
@@ -276,7 +260,7 @@ impl Client {
     fn ask_in_turn<T>(&self, ask: impl Fn(&Transport) -> Result<T>) -> Result<T> {
         let deadline = Deadline::after(self.transport.timeouts().retry);
         let may_recover = |(node, problem): &(Transport, Problem)| {
-            problem.code == ErrorCode::ReceiptNotEnded
+            problem.code == ErrorCode::JobNotDecided
                 || is_retryable(problem, true)
                 || (is_retryable(problem, false) && node.check_ready().is_err())
         };
@@ -284,21 +268,12 @@ impl Client {
             match self.ask_each(&ask) {
                 Ok(answer) => return Ok(answer),
                 Err(errors) if deadline.passed() || !errors.iter().any(may_recover) => {
-                    return Err(most_telling(errors));
+                    return Err(most_telling(errors.into_iter().map(|(_, problem)| problem)));
                 }
                 Err(_) => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
-}
-
-/// Chooses among the errors of several nodes: a false answer, else any answer, else the first error.
-fn most_telling(errors: Vec<(Transport, Problem)>) -> Problem {
-    let rank = |problem: &Problem| {
-        (problem.exit_code != Exit::CheckFailed.code(), problem.code == ErrorCode::ApiUnreachable)
-    };
-    let first = errors.into_iter().map(|(_, problem)| problem).min_by_key(rank);
-    first.unwrap_or_else(|| Problem::new(ErrorCode::Internal, "no node is known"))
 }
 
 fn in_doubt(job: &JobId, problem: Problem) -> Problem {
@@ -323,8 +298,9 @@ mod tests {
         let model = Model::read("../../examples/demo/echo.onnx").unwrap();
         let input = Input::read(&model, "../../examples/demo/echo-x.npy").unwrap();
         let order = JobOrder::new(&model, &input, Fuel(1));
-        let explain =
-            |outcome| order.explain(Some(outcome), Problem::new(ErrorCode::JobNotPaid, "no"));
+        let explain = |outcome: Outcome| {
+            order.explain(outcome.name(), Problem::new(ErrorCode::JobNotPaid, "no"))
+        };
         assert_eq!(explain(Outcome::ModelTrap).detail, "no");
         let problem = explain(Outcome::OutputTooLarge);
         assert_eq!(problem.detail, r#"no; the model declares at least these bytes: "y" 4"#);

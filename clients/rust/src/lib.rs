@@ -4,40 +4,41 @@
 #[cfg(unix)]
 pub mod admin_socket;
 mod client;
+mod history;
 mod jobs;
 mod models;
 mod params;
 mod payments;
-mod proof;
-mod receipt;
+mod sources;
 mod staking;
 #[cfg(feature = "test-utils")]
 pub mod test_utils;
 pub mod testnet;
 mod transport;
 mod trust;
+mod verifier;
 mod wallet;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use palisade_api::{self as api, ErrorCode, Problem};
-pub use palisade_ledger::jobs::{JobHead, Phase};
 pub use palisade_model_files::npy;
+pub use palisade_proof as proof;
 pub use palisade_protocol as protocol;
 
-pub use self::client::{Client, user_state_dir};
-pub use self::jobs::{EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, SignedJob, SubmittedJob};
+pub use self::client::{Client, forget_chain, user_state_dir};
+pub use self::history::Mirrored;
+pub use self::jobs::{
+    EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult, ProvenJob, SignedJob, SubmittedJob,
+};
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};
-pub use self::proof::{
-    Base64, Message, PROOF_BYTES_MAX, Prompt, Proof, Sampling, Text, TokenizerProof, VerifiedProof,
-};
-pub use self::receipt::{CheckResult, Demand, JobResult, ReceiptChecks, VerifiedReceipt};
+pub use self::sources::{CheckpointSource, HistorySource};
 pub use self::transport::{
     Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,
     parse_response,
 };
-pub use self::trust::{KnownSet, Trust};
+pub use self::verifier::{Verification, Verifier, not_proven, read_proof, read_proof_file};
 pub use self::wallet::Wallet;
 
 /// The result of an operation of this crate. Every error has a stable code and a hint.

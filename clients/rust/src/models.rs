@@ -97,6 +97,17 @@ impl Model {
         Ok(Self { manifest, file })
     }
 
+    /// The same model with an encoded [`Card`](crate::proof::Card), which tells the readers of its proofs
+    /// what its tensors mean. The card is part of the root.
+    ///
+    /// # Errors
+    /// `model.refused` if the card is too large.
+    pub fn with_card(mut self, card: Vec<u8>) -> Result<Self> {
+        self.manifest.card = card;
+        self.manifest.check().map_err(|error| Problem::new(ErrorCode::ModelRefused, error))?;
+        Ok(self)
+    }
+
     /// Downloads the manifest of a stored model, and verifies it against the root. There is no search
     /// by name, because anybody can upload a model under any name.
     pub fn find(transport: &Transport, root: &Digest) -> Result<ModelManifest> {

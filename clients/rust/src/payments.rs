@@ -5,6 +5,7 @@
 //! Errors after the first send contain the id of the transaction. `sending` chooses nonces and
 //! sends, `follower` finds the outcome, and `decisions` has their pure parts.
 
+mod account;
 mod decisions;
 mod follower;
 mod nonce_spender;
@@ -24,10 +25,10 @@ use palisade_protocol::tx::{Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
 use self::decisions::is_refusal;
-pub(crate) use self::decisions::{SendError, after_send_error, is_retryable};
+pub(crate) use self::decisions::is_retryable;
 pub(crate) use self::follower::{Follower, TxOutcome};
-pub(crate) use self::sending::Payment;
-pub(crate) use self::sent_txs::SentDir;
+pub(crate) use self::sending::{Payment, Slot};
+pub(crate) use self::sent_txs::{SentDir, file_suffix};
 pub use self::signed_tx::SignedTx;
 pub use self::tx_errors::unknown_tx;
 pub(crate) use self::tx_errors::{expired, require_applied};
@@ -35,7 +36,8 @@ use self::tx_errors::{in_doubt, not_found, unproven};
 use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL};
 use crate::{Client, Result, Transport, Wallet};
 
-/// The block that includes a transaction. This is the word of a node, not a proof.
+/// The block that includes a transaction. The result is the word of a node, because blocks
+/// do not record results.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inclusion {
     pub height: Height,
@@ -58,8 +60,10 @@ impl Client {
     }
 
     /// Signs and sends a transaction, and waits until a block includes it. `body` builds the
-    /// transaction body for a nonce, and is called again with a new nonce if another transaction has
-    /// used the first.
+    /// transaction body for a nonce, and may be called for several.
+    ///
+    /// A node can reject a transaction and still have it included. So if an equal one was rejected
+    /// before, that is sent again instead of a new one, and trying again never pays twice.
     ///
     /// # Errors
     /// `tx.in_doubt` if the transaction was sent and may still be included: do not pay again before
@@ -71,18 +75,23 @@ impl Client {
         mut body: impl FnMut(u64) -> Result<TxBody>,
     ) -> Result<(SignedTx, Inclusion)> {
         let chain = &self.genesis.chain_id;
-        let (payment, inclusion) = self.pay(wallet, |nonce, height| {
-            let tx = SignedTx::sign(chain, &wallet.key, nonce, height, body(nonce)?);
-            Ok(Payment::of(tx))
+        let (payment, inclusion) = self.pay(wallet, |slot| {
+            for earlier in slot.rejected {
+                if earlier.tx.body() == Some(body(earlier.tx.nonce)?) {
+                    return Ok(Payment::of(earlier.tx.clone()));
+                }
+            }
+            let Slot { nonce, height, .. } = slot;
+            Ok(Payment::of(SignedTx::sign(chain, &wallet.key, nonce, height, body(nonce)?)))
         })?;
         Ok((payment.tx, inclusion))
     }
 
-    /// As [`Self::transact`], for a payment that `sign` makes from a nonce and the chain's height.
+    /// As [`Self::transact`], for a payment that `sign` makes.
     pub(crate) fn pay<'a>(
         &self,
         wallet: &Wallet,
-        mut sign: impl FnMut(u64, Height) -> Result<Payment<'a>>,
+        mut sign: impl FnMut(Slot<'_>) -> Result<Payment<'a>>,
     ) -> Result<(Payment<'a>, Inclusion)> {
         loop {
             let payment = self.send_one(wallet, &mut sign)?.payment;

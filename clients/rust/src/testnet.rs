@@ -8,7 +8,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use serde::Deserialize;
 
-use crate::{Client, Options, Result, Transport};
+use crate::{CheckpointSource, Client, Options, Result, Transport};
 
 /// The folder, below the working directory, that has a folder for each testnet.
 pub const NETS: &str = "palisade-testnet";
@@ -36,7 +36,7 @@ impl Client {
         Self::testnet_at(&Path::new(NETS).join(name))
     }
 
-    /// A client for the testnet in the folder `dir`.
+    /// A client for the testnet in the folder `dir`, whose nodes are also its checkpoint source.
     ///
     /// # Errors
     /// `api.unreachable` if the folder has no testnet.
@@ -47,7 +47,12 @@ impl Client {
         let genesis = Genesis::parse(&bytes).map_err(|error| {
             Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
         })?;
-        Ok(Self::new(transport, genesis))
+        let client = Self::new(transport, genesis);
+        Ok(match CheckpointSource::testnet(dir) {
+            Ok(source) => client.with_checkpoint(source),
+            // Nodes with plain HTTP on other hosts cannot be a source.
+            Err(_) => client,
+        })
     }
 }
 

@@ -11,6 +11,7 @@ mod routes;
 mod trust;
 
 use std::fmt;
+use std::io::Read as _;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -26,11 +27,12 @@ use ureq::unversioned::transport::DefaultConnector;
 use ureq::{Agent, RequestBuilder};
 
 use self::known_nodes::KnownNodes;
-pub(crate) use self::readiness::POLL_INTERVAL;
+pub(crate) use self::readiness::{POLL_INTERVAL, most_telling};
 use self::resolver::AddressOrName;
-pub(crate) use self::response::FAULTY_NODE_HINT;
+pub(crate) use self::response::{FAULTY_NODE_HINT, decode_hex};
 use self::response::{Response, parse_json, parse_problem, read_body};
 pub use self::response::{faulty_node, parse_response};
+pub(crate) use self::routes::EncodedStatement;
 pub use self::trust::Tls;
 use crate::{Result, Wallet};
 
@@ -57,7 +59,7 @@ pub struct Timeouts {
     /// How long a rate-limited request is retried.
     pub rate_limit: Duration,
     /// For each wait of several requests: for a node that is in sync, for the inclusion of a
-    /// transaction, and for the receipt of an ended job.
+    /// transaction, and for the statement of an ended job.
     pub retry: Duration,
 }
 
@@ -254,6 +256,29 @@ impl Transport {
         let response = request.timeout_global(Some(self.timeouts().health)).build().call();
         let response = response.map_err(|error| self.transport_problem(&error))?;
         Ok((response.status().as_u16(), read_body(response)?))
+    }
+
+    /// Downloads a file from a server that need not be a node. `None` if the file is longer than
+    /// `bytes_max`, or the status is not 200.
+    pub(crate) fn get_small(
+        &self,
+        name: &str,
+        bytes_max: u64,
+        deadline: Deadline,
+    ) -> Result<Option<Vec<u8>>> {
+        while !deadline.passed() {
+            let request = self.agent.get(format!("{}/{name}", self.url())).config();
+            let response = request.timeout_global(Some(deadline.remaining())).build().call();
+            let response = response.map_err(|error| self.transport_problem(&error))?;
+            let (status, mut bytes) = (response.status().as_u16(), Vec::new());
+            let mut body = response.into_body().into_reader().take(bytes_max + 1);
+            body.read_to_end(&mut bytes).map_err(|error| self.transport_problem(&error.into()))?;
+            if status != 429 {
+                return Ok((status == 200 && body.limit() > 0).then_some(bytes));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Err(Problem::new(ErrorCode::ApiTimeout, format!("{} took too long", self.url())))
     }
 
     /// Sends a `POST` request with a JSON body, and parses the response.

@@ -1,319 +1,250 @@
-//! [`Trust`]: the genesis, a checkpoint, and the newest validator set that this user has verified.
+//! The paying client's [`TrustedHeader`], and how it moves forward.
 //!
-//! A trust path begins at the genesis, so whoever gets the keys of a past validator set can forge
-//! one. A header is therefore accepted only if the newest known validators have signed it too
-//! (`known_set`). All processes of a user, and the Python client, share what they know:
-//!
-//! ```text
-//! $XDG_STATE_HOME/palisade/validators/<chain>.json   the newest verified set, as a checkpoint file
-//!                                    /<chain>.lock   locked while that file is replaced
-//! ```
-//! The file is read for each receipt, and written only when a proof shows a newer set.
+//! More than two thirds of its validators prove a header. If others have signed one, the client
+//! follows the changes of the set through a node's blocks, or else asks its [`CheckpointSource`].
+//! Older blocks are proven by the history, never by the signatures of former validators.
 
-mod known_set;
+mod cache;
 
-use std::fmt::Display;
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::time::Duration;
 
-use palisade_api::receipt::ProvenHeader;
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
-use palisade_keystore::file::{private_dir, read_limited, write_private};
-use palisade_protocol::digest::ChainId;
-use palisade_protocol::genesis::Genesis;
-use palisade_protocol::light_client::Checkpoint;
-use palisade_protocol::units::Height;
+use palisade_protocol::block::{Block, Header};
+use palisade_protocol::history::{Checkpoint, HistoryPath};
+use palisade_protocol::light_client::{CatchUp, LightBlock, TrustError, TrustedHeader};
+use palisade_protocol::units::TimeMs;
 
-use self::known_set::FILE_BYTES_MAX;
-pub use self::known_set::KnownSet;
-use crate::client::user_state_dir;
+pub(crate) use self::cache::TRUSTED_DIR;
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Result, Transport, lock};
+use crate::{CheckpointSource, Client, Result, Transport, lock, optional};
 
-/// A client may have to catch up from its checkpoint, and from the set that it remembers.
-const CATCH_UPS_MAX: usize = 2;
+/// A header of this age or less needs no catching up.
+const RECENT: Duration = Duration::from_secs(60);
 
-/// The bytes of a file with their set, which saves parsing them again.
-type ParsedFile = (Vec<u8>, KnownSet);
-
-/// What receipts and blocks are verified against. Clones share the checkpoint.
-#[derive(Clone, Debug)]
-pub struct Trust {
-    genesis: Genesis,
-    /// `None` if nothing is remembered.
-    file: Option<PathBuf>,
-    last_read: Arc<Mutex<Option<ParsedFile>>>,
-    /// The set of the user's checkpoint, or a later one that follows from it. It is kept apart from
-    /// the remembered set, which may be higher and yet come from a forged path.
-    pinned: Arc<Mutex<Option<KnownSet>>>,
-}
-
-/// A header that a known validator set has not signed.
-#[derive(Clone, Debug)]
-pub(crate) struct Bypass {
-    block: Checkpoint,
-    known: Checkpoint,
-    /// Where the known set is remembered; `None` if it comes from a checkpoint.
-    file: Option<PathBuf>,
-}
-
-impl Bypass {
-    /// Whether the header may be genuine, because its height precedes the known set.
-    fn is_old(&self) -> bool {
-        self.block.height <= self.known.height
-    }
-
-    pub(crate) fn reason(&self) -> String {
-        let Self { block, known, file } = self;
-        let source = file.as_ref().map(|file| format!(", remembered in {}", file.display()));
-        let source = source.unwrap_or_default();
-        let conclusion = if self.is_old() {
-            "it is older, and cannot be told from a forgery with keys that were retired since"
-        } else {
-            "it is forged with retired keys, or its path omits how those validators were replaced"
-        };
-        format!(
-            "block {block} is not signed by more than a third of the validators after block \
-             {known}{source}: {conclusion}"
-        )
-    }
-
-    pub(crate) fn problem(&self) -> Problem {
-        let detail = format!("validators: {}", self.reason());
-        if self.is_old() {
-            return Problem::new(ErrorCode::ReceiptOutdated, detail);
-        }
-        Problem::new(ErrorCode::ReceiptFalse, detail).hint(
-            "Do not believe it. palisade chain checkpoint follows the changes of the validators. If \
-             that fails with a node that you trust, delete the file that the detail names, and give \
-             palisade chain checkpoint a HEIGHT:HASH from somebody you trust.",
-        )
-    }
+#[derive(Debug)]
+pub(crate) struct Trust {
+    pub(crate) state_dir: PathBuf,
+    pub(crate) source: Option<CheckpointSource>,
+    /// `None` until it is first needed.
+    header: Mutex<Option<TrustedHeader>>,
 }
 
 impl Trust {
-    /// Trusts the genesis, and the newest validator set that a program of this user has verified.
-    #[must_use]
-    pub fn of_user(genesis: Genesis) -> Self {
-        Self::without_memory(genesis).with_state_dir(&user_state_dir())
+    pub(crate) fn new(state_dir: PathBuf, source: Option<CheckpointSource>) -> Self {
+        Self { state_dir, source, header: Mutex::default() }
     }
 
-    /// Neither reads nor writes the remembered validator set. Without a checkpoint, the keys of any
-    /// past validator set can then forge a receipt.
-    #[must_use]
-    pub fn without_memory(genesis: Genesis) -> Self {
-        Self { genesis, file: None, last_read: Arc::default(), pinned: Arc::default() }
+    /// The checkpoint that takes the place of the genesis.
+    fn origin(&self) -> Option<Checkpoint> {
+        self.source.as_ref()?.literal()
     }
-
-    /// Remembers the validator set in `dir` instead of `$XDG_STATE_HOME/palisade`.
-    #[must_use]
-    pub fn with_state_dir(self, dir: &Path) -> Self {
-        Self { file: Some(file_in(dir, &self.genesis.chain_id)), ..self }
-    }
-
-    /// Deletes what this user remembers about a chain, because a testnet with its id begins anew.
-    pub fn forget(chain: &ChainId) {
-        // If the file stays, the errors that it causes name it.
-        drop(fs::remove_file(file_in(&user_state_dir(), chain)));
-    }
-
-    /// The genesis at which trust paths begin.
-    #[must_use]
-    pub fn genesis(&self) -> &Genesis {
-        &self.genesis
-    }
-
-    /// Trusts a checkpoint file, as [`KnownSet::to_bytes`] writes it. From now on its validators, or
-    /// their successors, must sign every header. They are remembered unless a newer set is.
-    ///
-    /// # Errors
-    /// `config.invalid` if the file is no checkpoint of this chain, and `storage.failed`.
-    pub fn pin_file(&self, path: &Path) -> Result<()> {
-        let code = ErrorCode::ConfigInvalid;
-        let bytes = palisade_keystore::file::read_user_file(path, FILE_BYTES_MAX, code)?;
-        let known = KnownSet::parse(&bytes, &self.genesis.chain_id).map_err(|error| {
-            Problem::new(code, format!("{}: {error}", path.display()))
-                .hint("palisade chain checkpoint --to FILE writes a checkpoint file.")
-        })?;
-        self.pin(known)
-    }
-
-    fn pin(&self, known: KnownSet) -> Result<()> {
-        self.remember(&known)?;
-        *lock(&self.pinned) = Some(known);
-        Ok(())
-    }
-
-    /// The newest known validator set; `None` if only the genesis is known.
-    ///
-    /// # Errors
-    /// `storage.failed` if the remembered set cannot be read.
-    pub fn newest(&self) -> Result<Option<KnownSet>> {
-        Ok(self.known()?.into_iter().max_by_key(KnownSet::height))
-    }
-
-    /// The sets that must sign a header now.
-    pub(crate) fn known(&self) -> Result<Vec<KnownSet>> {
-        let pinned = lock(&self.pinned).clone();
-        Ok(pinned.into_iter().chain(self.remembered()?).collect())
-    }
-
-    /// Checks that the known validators have signed a header, and learns their successors from it.
-    pub(crate) fn follow(&self, proven: &ProvenHeader) -> Result<Option<Bypass>> {
-        let bypass = |known: &KnownSet, file| Bypass {
-            block: Checkpoint { height: proven.header.height, block: proven.header.id() },
-            known: known.checkpoint(),
-            file,
-        };
-        if let Some(pinned) = lock(&self.pinned).as_mut() {
-            match pinned.follow(proven) {
-                Some(next) => *pinned = next,
-                None => return Ok(Some(bypass(pinned, None))),
-            }
-        }
-        let newer = match self.remembered()? {
-            Some(known) => match known.follow(proven) {
-                Some(next) => Some(next).filter(|next| next.height() > known.height()),
-                None => return Ok(Some(bypass(&known, self.file.clone()))),
-            },
-            None => proven.links.last().map(|link| KnownSet::of(self.genesis.chain_id, link)),
-        };
-        newer.map_or(Ok(()), |newer| self.remember(&newer))?;
-        Ok(None)
-    }
-
-    fn remembered(&self) -> Result<Option<KnownSet>> {
-        let Some(file) = &self.file else {
-            return Ok(None);
-        };
-        let bytes = match read_limited(file, FILE_BYTES_MAX) {
-            Ok(bytes) => bytes,
-            // `read_limited` reports a missing file with this code.
-            Err(problem) if problem.code == ErrorCode::KeyUnknown => return Ok(None),
-            Err(problem) => return Err(storage_problem(problem.detail)),
-        };
-        let mut last_read = lock(&self.last_read);
-        if let Some((_, known)) = last_read.as_ref().filter(|(last, _)| *last == bytes) {
-            return Ok(Some(known.clone()));
-        }
-        // A damaged file must not count as missing, or retired keys would be trusted again.
-        let known = KnownSet::parse(&bytes, &self.genesis.chain_id)
-            .map_err(|error| storage_problem(format!("{}: {error}", file.display())))?;
-        *last_read = Some((bytes, known.clone()));
-        Ok(Some(known))
-    }
-
-    /// Writes a set to the file, unless that has a newer one.
-    fn remember(&self, known: &KnownSet) -> Result<()> {
-        let Some((file, dir)) = self.file.as_ref().and_then(|file| Some((file, file.parent()?)))
-        else {
-            return Ok(());
-        };
-        private_dir(dir).map_err(|problem| storage_problem(problem.detail))?;
-        let _lock = File::create(file.with_extension("lock"))
-            .and_then(|lock_file| lock_file.lock().map(|()| lock_file))
-            .map_err(|error| storage_problem(format!("{}: {error}", dir.display())))?;
-        if self.remembered()?.is_some_and(|old| old.height() > known.height() || old == *known) {
-            return Ok(());
-        }
-        write_private(file, &known.to_bytes()).map_err(|problem| storage_problem(problem.detail))
-    }
-}
-
-fn file_in(state_dir: &Path, chain: &ChainId) -> PathBuf {
-    state_dir.join("validators").join(format!("{chain}.json"))
-}
-
-fn storage_problem(detail: impl Display) -> Problem {
-    Problem::new(ErrorCode::StorageFailed, detail).hint(
-        "Set XDG_STATE_HOME to a directory that you can write to. If the file is damaged, delete \
-         it, then run palisade chain checkpoint HEIGHT:HASH.",
-    )
 }
 
 impl Client {
-    /// Trusts the validators after a block, as [`Trust::pin_file`] does. The checkpoint must come
-    /// from somebody you trust. The node that supplies its validator set need not be trusted.
+    /// Follows the validators' signatures up to the newest block, and returns its header. Payments
+    /// do this when they need to. A program that may be idle for days should call it regularly.
     ///
     /// # Errors
-    /// `receipt.false` if the node has another block, and `block.pruned` if it has none that old.
-    pub fn pin(&self, checkpoint: Checkpoint) -> Result<()> {
-        // The set is part of the proof of the next block.
-        let deadline = Deadline::after(self.transport.timeouts().retry);
-        while self.height()? == checkpoint.height && !deadline.passed() {
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        let proven = self.proven_header(&self.transport, checkpoint.height.next(), None)?;
-        let known = proven.links.last().map(|link| KnownSet::of(self.genesis.chain_id, link));
-        let Some(known) = known.filter(|known| known.checkpoint() == checkpoint) else {
-            let detail = format!("the node's chain does not contain the checkpoint {checkpoint}");
-            return Err(Problem::new(ErrorCode::ReceiptFalse, detail)
-                .hint("Compare the checkpoint with its source, or ask another node: --api URL."));
-        };
-        self.trust.pin(known)
+    /// `checkpoint.needed` if the trusted header is older than the unbonding period or no node's
+    /// blocks lead on from it, and the checkpoint source does not help.
+    pub fn catch_up(&self) -> Result<TrustedHeader> {
+        self.newest(RECENT, |node| Ok((node.light_block(None)?, ())))?;
+        self.trusted()
     }
 
-    /// Follows the changes of the validators up to the node's newest block, and returns the newest
-    /// known set.
-    ///
-    /// # Errors
-    /// `receipt.false` or `receipt.outdated` if the known validators have not signed that block.
-    pub fn catch_up(&self) -> Result<KnownSet> {
-        let height = self.height()?;
-        if height > Height(1) {
-            let proven = self.proven_header(&self.transport, height, None)?;
-            self.check_signers(&self.transport, &proven, None)?;
-        }
-        let Some(newest) = self.trust.newest()? else {
-            refuse!(ErrorCode::ApiNotReady, "a checkpoint needs two blocks, the node has {height}");
-        };
-        Ok(newest)
-    }
-
-    /// Fetches a header, and verifies its path from the genesis. [`Self::check_signers`] must follow.
-    pub(crate) fn proven_header(
+    /// Asks for something that comes with a node's newest light block, and verifies that block. A node
+    /// could hide the present behind an old block, so after one the others are asked too.
+    pub(crate) fn newest<T>(
         &self,
-        node: &Transport,
-        height: Height,
-        via: Option<Height>,
-    ) -> Result<ProvenHeader> {
-        let proven = node.block_proof(height, via)?.verify(&self.genesis);
-        proven.map_err(|error| {
-            Problem::new(ErrorCode::ReceiptFalse, format!("block {height}: {error}"))
+        age_max: Duration,
+        ask: impl Fn(&Transport) -> Result<(LightBlock, T)>,
+    ) -> Result<(Header, T)> {
+        let ask_all = || {
+            let (known, mut old) = (self.trusted()?.height(), Vec::new());
+            let recent = self.transport.on_any_node(|node| {
+                let (block, value) = ask(node)?;
+                self.follow_through(node, &block)?;
+                if block.header.height >= known && age(block.header.time_ms) <= age_max {
+                    return Ok((block.header, value));
+                }
+                old.push((block.header, value));
+                refuse!(ErrorCode::ApiNotReady, "{} is behind", node.url())
+            });
+            Ok::<_, Problem>((recent, old.into_iter().max_by_key(|(header, _)| header.height)))
+        };
+        let (mut recent, mut old) = ask_all()?;
+        if let Some(stuck) = recent.as_ref().err().filter(|it| it.code == ErrorCode::ProofFalse) {
+            match self.ask_source(&stuck.detail) {
+                Ok(_) => (recent, old) = ask_all()?,
+                Err(problem) => recent = Err(problem),
+            }
+        }
+        recent.or_else(|problem| match problem.code {
+            ErrorCode::ProofFalse => old.ok_or_else(|| checkpoint_needed(problem.detail)),
+            _ => old.ok_or(problem),
         })
     }
 
-    /// Fails unless the known validators have signed a header. If its path from the genesis skips
-    /// them, `node` is asked for a path through them.
-    ///
-    /// `at_start` has the sets that were known when the wait for a job began. They may prove an older
-    /// header too, because the receipt of a later job can arrive first and show their successors.
-    pub(crate) fn check_signers(
+    /// The trusted header, which has not expired.
+    pub(crate) fn trusted(&self) -> Result<TrustedHeader> {
+        let mut held = lock(&self.trust.header);
+        if held.as_ref().is_none_or(|header| age(header.time_ms()) > RECENT) {
+            // Another process may have caught up.
+            let genesis = self.trust.origin().is_none().then_some(&self.genesis);
+            let known = [genesis.map(TrustedHeader::of_genesis), self.read_cache(), held.take()];
+            *held = known.into_iter().flatten().max_by_key(TrustedHeader::height);
+        }
+        let reason = match &*held {
+            Some(header) if !self.has_expired(header) => return Ok(header.clone()),
+            Some(_) => "the trusted header is older than the unbonding period",
+            None => "the client has no trusted header yet",
+        };
+        drop(held);
+        self.ask_source(reason)
+    }
+
+    /// After the unbonding period, its validators may have no stake left to lose by lying.
+    fn has_expired(&self, header: &TrustedHeader) -> bool {
+        let period = Duration::from_millis(self.genesis.params.unbonding_ms.0);
+        !self.genesis.is_local() && age(header.time_ms()) > period
+    }
+
+    /// Moves on to the last block of the source's checkpoint. `reason` says why that is needed.
+    fn ask_source(&self, reason: &str) -> Result<TrustedHeader> {
+        let source = self.trust.source.as_ref().ok_or_else(|| checkpoint_needed(reason))?;
+        let failed = |cause: &str| checkpoint_needed(format!("{reason}; {source}: {cause}"));
+        let checkpoint = source.fetch().map_err(|problem| failed(&problem.detail))?;
+        let header = self.with_next_header(|node| {
+            // A header does not name its chain, and a source may be of another one by mistake.
+            self.height_in(&node.status()?)?;
+            let last = node.checkpoint_block(checkpoint.size)?;
+            TrustedHeader::of_checkpoint(&self.genesis, checkpoint, &last).map_err(false_proof)
+        });
+        let header = header.map_err(|problem| failed(&problem.detail))?;
+        if self.has_expired(&header) {
+            return Err(failed("its last block is older than the unbonding period"));
+        }
+        self.advance(&mut lock(&self.trust.header), header.clone());
+        Ok(header)
+    }
+
+    fn advance(&self, held: &mut Option<TrustedHeader>, new: TrustedHeader) {
+        if held.as_ref().is_none_or(|old| new.height() > old.height()) {
+            self.update_cache(held.as_ref(), &new);
+            *held = Some(new);
+        }
+    }
+
+    /// Applies a step of the light client under the lock, so that it never uses validators that
+    /// another thread has seen retire.
+    pub(crate) fn step<T>(
         &self,
-        node: &Transport,
-        proven: &ProvenHeader,
-        at_start: Option<&[KnownSet]>,
-    ) -> Result<()> {
-        let has_signed = |sets: &[KnownSet]| sets.iter().all(|set| set.follow(proven).is_some());
-        let mut catch_ups = 0;
-        while let Some(bypass) = self.trust.follow(proven)? {
-            if bypass.is_old() && at_start.is_some_and(has_signed) {
-                break;
+        step: impl FnOnce(&mut TrustedHeader) -> Result<T, TrustError>,
+    ) -> Result<T> {
+        let loaded = self.trusted()?;
+        let mut held = lock(&self.trust.header);
+        let mut header = held.clone().unwrap_or(loaded);
+        let result = step(&mut header);
+        self.advance(&mut held, header);
+        result.map_err(|error| false_proof(format!("the node's header is not proven: {error}")))
+    }
+
+    /// Verifies a light block. If the validators have changed, `node` supplies the blocks between.
+    pub(crate) fn follow_through(&self, node: &Transport, block: &LightBlock) -> Result<()> {
+        let (mut search, deadline) =
+            (CatchUp::to(block.clone()), Deadline::after(node.timeouts().file));
+        // A node of another chain has other signatures without being faulty.
+        let explain = |problem| match node.status() {
+            Ok(status) => self.height_in(&status).err().unwrap_or(problem),
+            Err(_) => problem,
+        };
+        while let Some(height) = self.step(|trusted| search.step(trusted)).map_err(explain)? {
+            if deadline.passed() {
+                refuse!(ErrorCode::ApiTimeout, "{} took too long to send its blocks", node.url());
             }
-            if bypass.is_old() || catch_ups == CATCH_UPS_MAX {
-                return Err(bypass.problem());
-            }
-            catch_ups += 1;
-            match self.proven_header(node, bypass.block.height, Some(bypass.known.height)) {
-                Ok(longer) => drop(self.trust.follow(&longer)?),
-                Err(problem) if problem.exit_code == Exit::Unavailable.code() => {
-                    return Err(problem);
-                }
-                Err(_) => return Err(bypass.problem()),
-            }
+            search.supply(
+                height,
+                match node.light_block(Some(height)) {
+                    Err(problem) if problem.code == ErrorCode::BlockPruned => None,
+                    found => optional(found)?,
+                },
+            );
         }
         Ok(())
     }
+
+    /// The path of a leaf in the trusted history, and the checkpoint that ends with the leaf.
+    pub(crate) fn trusted_path(
+        &self,
+        node: &Transport,
+        index: u64,
+    ) -> Result<(HistoryPath, Checkpoint)> {
+        let mut history = self.trusted()?.history();
+        if index >= history.size {
+            history = self.catch_up()?.history();
+        }
+        if index >= history.size {
+            refuse!(ErrorCode::HistoryUnknown, "the proven history has {} blocks", history.size);
+        }
+        let path = node.history_path(index, history.size)?;
+        let prefix = path.prefix_of(&history).filter(|_| path.index == index);
+        Ok((path, prefix.ok_or_else(|| false_proof("the node's path in the history is false"))?))
+    }
+
+    /// Asks each node in turn, and again for a short time while the answer needs another block.
+    pub(crate) fn with_next_header<T>(&self, ask: impl Fn(&Transport) -> Result<T>) -> Result<T> {
+        let deadline = self.next_header_deadline();
+        loop {
+            match self.transport.on_any_node(&ask) {
+                Err(problem) if problem.code == ErrorCode::HistoryUnknown && !deadline.passed() => {
+                    std::thread::sleep(POLL_INTERVAL);
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Verifies that the chain has committed a block. Only a later header shows that, so for the
+    /// newest block this waits for the next.
+    ///
+    /// # Errors
+    /// `proof.false` if the chain has another block at this height.
+    pub fn check_certified(&self, block: &Block) -> Result<()> {
+        self.with_next_header(|node| self.check_committed(node, &block.header))
+    }
+
+    pub(crate) fn check_committed(&self, node: &Transport, header: &Header) -> Result<()> {
+        let height = header.height;
+        let committed = match optional(node.light_block(Some(height.next())))? {
+            Some(next) if self.follow_through(node, &next).is_ok() => next.header.parent,
+            _ => {
+                let index = self.genesis.history.size().saturating_add(height.previous().0);
+                let (_, checkpoint) = self.trusted_path(node, index)?;
+                let last = node.checkpoint_block(checkpoint.size)?;
+                if last.checkpoint() != checkpoint {
+                    return Err(false_proof(TrustError::Checkpoint(checkpoint)));
+                }
+                last.header.id().0
+            }
+        };
+        if committed != header.id().0 {
+            refuse!(ErrorCode::ProofFalse, "block {height}: the chain has committed another block");
+        }
+        Ok(())
+    }
+}
+
+fn age(time: TimeMs) -> Duration {
+    Duration::from_millis(palisade_clock::wall().0.saturating_sub(time.0))
+}
+
+pub(crate) fn false_proof(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::ProofFalse, detail)
+}
+
+fn checkpoint_needed(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::CheckpointNeeded, detail)
 }

@@ -1,7 +1,7 @@
 //! Keeps many jobs of one account in flight.
 //!
 //! The calling thread sends the orders in batches, as places become free. A few workers fetch and
-//! verify the receipts of the jobs that the event stream announces, and check the others in turn.
+//! verify the statements of the jobs that the event stream announces, and check the others in turn.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -16,7 +16,7 @@ use palisade_protocol::limits::NONCE_AHEAD_MAX;
 use super::JobOrder;
 use super::pending::{JobEnd, PendingJob};
 use crate::payments::is_retryable;
-use crate::{Client, Result, VerifiedReceipt, Wallet, lock};
+use crate::{Client, ProvenJob, Result, Wallet, lock};
 
 /// The most jobs that [`Client::run_many`] keeps in flight. Nodes accept only so many transactions of
 /// one account ahead of the chain.
@@ -24,7 +24,7 @@ pub const IN_FLIGHT_MAX: usize = 960;
 /// The most jobs that are signed, recorded with one sync, and sent together.
 const BATCH_MAX: usize = 64;
 const _: () = assert!((IN_FLIGHT_MAX + BATCH_MAX) as u64 <= NONCE_AHEAD_MAX);
-/// Number of threads, and so of connections, that fetch receipts.
+/// Number of threads, and so of connections, that fetch statements.
 const WORKERS: usize = 4;
 /// Least time between two checks that find nothing, so that their number does not grow with the
 /// number of jobs in flight.
@@ -68,7 +68,7 @@ impl Client {
     /// Runs many jobs of one account, up to `in_flight` at a time ([`IN_FLIGHT_MAX`] at most).
     ///
     /// An order is taken from `orders` just before it is sent. `on_end` gets its position there and
-    /// its verified receipt, or an error as from [`Self::run`]. It is called on several threads, in
+    /// its proven end, or an error as from [`Self::run`]. It is called on several threads, in
     /// the order in which jobs end, and may fetch the outputs with [`Self::result`].
     ///
     /// A rejected job leaves its nonce to the next order. If none follows, the jobs that were sent
@@ -82,7 +82,7 @@ impl Client {
         wallet: &'a Wallet,
         orders: impl IntoIterator<Item = JobOrder<'a>>,
         in_flight: usize,
-        on_end: impl Fn(usize, Result<VerifiedReceipt>) + Sync,
+        on_end: impl Fn(usize, Result<ProvenJob>) + Sync,
     ) -> Result<()> {
         let ((wake, woken), (free, freed)) = (channel(), channel());
         let run = &Run {
@@ -108,7 +108,7 @@ impl Client {
     }
 }
 
-impl<'a, F: Fn(usize, Result<VerifiedReceipt>) + Sync> Run<'a, F> {
+impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
     fn wake(&self, job: Option<JobId>) {
         let _is_open = self.wake.send(job).is_ok();
     }
@@ -166,8 +166,8 @@ impl<'a, F: Fn(usize, Result<VerifiedReceipt>) + Sync> Run<'a, F> {
             return result;
         }
         let mut pending = Vec::new();
-        let sent = client.send_batch(wallet, prepared.len(), |position, nonce, height| {
-            let (id, payment) = prepared[position].1.sign(client, nonce, height);
+        let sent = client.send_batch(wallet, prepared.len(), |position, slot| {
+            let (id, payment) = prepared[position].1.sign(client, slot);
             pending.push(PendingJob::new(client, id, Some(payment.clone()), &self.wake));
             Ok(payment)
         });
@@ -244,7 +244,8 @@ impl<'a, F: Fn(usize, Result<VerifiedReceipt>) + Sync> Run<'a, F> {
                 return false;
             }
             Ok(Some(JobEnd::Replaced)) => return free.send(Freed::Replaced(order)).is_ok(),
-            Ok(Some(JobEnd::Proven(receipt))) => Ok(*receipt),
+            Ok(Some(JobEnd::Proven(proven))) => Ok(*proven),
+            Ok(Some(JobEnd::Expired(problem))) => Err(problem),
             Err(problem) => Err(job.explain(problem)),
         };
         (self.on_end)(order.0, end);

@@ -1,6 +1,6 @@
 //! Wakes whoever waits for a job when a node's event stream says that it is decided.
 //!
-//! A notice is only a reason to ask for the receipt. Each waiter gets at most one, and asks about its
+//! A notice is only a reason to ask for the statement. Each waiter gets at most one, and asks about its
 //! job from time to time anyway, so a stream that lies or stays silent can only cause a delay.
 
 use std::collections::BTreeMap;
@@ -199,7 +199,7 @@ impl Reader {
     }
 }
 
-/// The job that has a receipt after this event.
+/// The job that has a statement after this event.
 fn decided_job(event: &Event) -> Option<JobId> {
     match event.fields {
         EventFields::Jobs(

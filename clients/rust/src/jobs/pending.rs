@@ -1,6 +1,6 @@
-//! [`PendingJob`]: the wait for the receipt of one job.
+//! [`PendingJob`]: the wait for the statement of one job.
 //!
-//! Normally a notice arrives, and one request fetches the receipt. Without a notice the job is
+//! Normally a notice arrives, and one request fetches the statement. Without a notice the job is
 //! *checked* from time to time: a node is asked for its state, and its transaction is sent again if
 //! the node lacks it.
 
@@ -16,7 +16,7 @@ use super::in_doubt;
 use super::notices::Subscription;
 use crate::payments::{Follower, Payment, TxOutcome, expired, is_retryable, require_applied};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, KnownSet, Result, Transport, VerifiedReceipt};
+use crate::{Client, ProvenJob, Result, Transport};
 
 /// Time between the checks of a job whose notice is expected: this many blocks, in which a short job
 /// is final, and at least [`CHECK_INTERVAL_MIN`].
@@ -29,16 +29,16 @@ const SECOND_OPINIONS: u32 = 18;
 /// How the wait for a job has ended.
 #[derive(Debug)]
 pub(super) enum JobEnd {
-    Proven(Box<VerifiedReceipt>),
-    /// A certified block has another transaction with its nonce, so it may be signed again.
+    Proven(Box<ProvenJob>),
+    /// A committed block has another transaction with its nonce, so it may be signed again.
     Replaced,
+    /// Its transaction is proven to have expired. A node can send the same error, but not this.
+    Expired(Problem),
 }
 
 #[derive(Debug)]
 pub(super) struct PendingJob<'a> {
     pub(super) id: JobId,
-    /// The validator sets that were known when the wait began; `None` if they could not be read.
-    known: Option<Vec<KnownSet>>,
     subscription: Subscription,
     is_notice_used: bool,
     /// The job's client, once it is known.
@@ -67,7 +67,6 @@ impl<'a> PendingJob<'a> {
     ) -> Self {
         let mut job = Self {
             id,
-            known: client.trust.known().ok(),
             subscription: client.notices.subscribe(id, wake),
             is_notice_used: false,
             account: payment.as_ref().map(|payment| payment.tx.signer.address()),
@@ -140,21 +139,31 @@ impl<'a> PendingJob<'a> {
         let node = client.transport.pinned();
         let has_notice = self.has_notice();
         self.is_notice_used |= has_notice;
-        let end = match has_notice.then(|| self.receipt_at(client, &node)) {
-            Some(Ok(receipt)) => Some(JobEnd::Proven(Box::new(receipt))),
+        let end = match has_notice.then(|| self.proven_at(client, &node)) {
+            Some(Ok(job)) => Some(JobEnd::Proven(Box::new(job))),
             _ => self.check(client, &node, on_report)?,
         };
         match (&end, self.account) {
             (Some(JobEnd::Proven(_)), Some(account)) => {
                 client.notices.rate(account, has_notice || self.has_notice());
+                if let Some(payment) = &self.payment {
+                    client.sent.drop_rivals(&client.genesis.chain_id, &payment.tx, || true);
+                }
             }
             _ => self.schedule_check(client),
         }
         Ok(end)
     }
 
-    fn receipt_at(&self, client: &Client, node: &Transport) -> Result<VerifiedReceipt> {
-        client.receipt_at(node, &self.id, self.known.as_deref())
+    fn proven_at(&self, client: &Client, node: &Transport) -> Result<ProvenJob> {
+        self.with_model(client.proven_at(node, &self.id)?)
+    }
+
+    fn with_model(&self, job: ProvenJob) -> Result<ProvenJob> {
+        match self.payment.as_ref().and_then(|payment| payment.files.as_ref()) {
+            Some(files) => job.with_model(&files.model.manifest),
+            None => Ok(job),
+        }
     }
 
     fn check(
@@ -163,15 +172,16 @@ impl<'a> PendingJob<'a> {
         node: &Transport,
         mut on_report: impl FnMut(&Job),
     ) -> Result<Option<JobEnd>> {
-        let proven = |receipt| JobEnd::Proven(Box::new(receipt));
+        let proven = |job| JobEnd::Proven(Box::new(job));
         let job = match node.job(&self.id.to_string()) {
             Ok(job) => job,
             Err(problem) => return self.check_missing(client, node, problem),
         };
-        (self.is_included, self.give_up_at) = (true, None);
+        (self.is_included, self.follower) = (true, None);
         if job.state.is_decided() {
-            return client.wait_for_receipt(&self.id, self.known.as_deref()).map(proven).map(Some);
+            return Ok(self.check_decided(client, node)?.map(proven));
         }
+        self.give_up_at = None;
         client.notices.listen(node, *self.account.get_or_insert(job.client), job.height);
         if let Some(payment) = self.payment.as_ref().filter(|_| self.input_may_be_lost) {
             self.input_may_be_lost = client.send_to(node, payment).is_err();
@@ -180,8 +190,27 @@ impl<'a> PendingJob<'a> {
         Ok(self.ask_another_node(client, node).map(proven))
     }
 
+    /// Asks for the proof of `node`'s claim that the job is decided. The node may never have passed the
+    /// job on, so without proof the wait continues at the next one.
+    fn check_decided(&mut self, client: &Client, node: &Transport) -> Result<Option<ProvenJob>> {
+        if node.node_count() == 1 {
+            return self.with_model(client.wait_for_statement(&self.id)?).map(Some);
+        }
+        let problem = match client.transport.on_any_node(|node| self.proven_at(client, node)) {
+            Ok(job) => return Ok(Some(job)),
+            Err(problem) => problem,
+        };
+        let give_up_at = self.give_up_at.get_or_insert(Deadline::after(node.timeouts().retry));
+        if give_up_at.passed() || problem.code == ErrorCode::CheckpointNeeded {
+            return Err(problem);
+        }
+        self.is_included = self.payment.is_none();
+        node.leave();
+        Ok(None)
+    }
+
     /// The current node could report for ever that the job is not decided, or even make it up.
-    fn ask_another_node(&mut self, client: &Client, node: &Transport) -> Option<VerifiedReceipt> {
+    fn ask_another_node(&mut self, client: &Client, node: &Transport) -> Option<ProvenJob> {
         let others = node.node_count() - 1;
         if others == 0 || !self.second_opinion_at.passed() {
             return None;
@@ -190,9 +219,13 @@ impl<'a> PendingJob<'a> {
         self.second_opinions += 1;
         self.second_opinion_at = Self::next_opinion(client);
         match (other.job(&self.id.to_string()), &self.payment) {
-            (Ok(job), _) if job.state.is_decided() => self.receipt_at(client, &other).ok(),
+            (Ok(job), _) if job.state.is_decided() => self.proven_at(client, &other).ok(),
             (Err(problem), Some(payment)) if problem.code == ErrorCode::JobUnknown => {
-                drop(client.send_to(&other, payment));
+                if client.send_to(&other, payment).is_err() {
+                    // Only the transaction's fate can tell which of the two nodes is wrong.
+                    self.is_included = false;
+                    other.select();
+                }
                 None
             }
             _ => None,
@@ -213,14 +246,14 @@ impl<'a> PendingJob<'a> {
             match follower.step(client, payment)? {
                 Some(TxOutcome::Included(found)) => drop(require_applied(&found)?),
                 Some(TxOutcome::Replaced(_)) => return Ok(Some(JobEnd::Replaced)),
-                Some(TxOutcome::Expired) => return Err(expired(&payment.tx)),
+                Some(TxOutcome::Expired) => return Ok(Some(JobEnd::Expired(expired(&payment.tx)))),
                 None => return Ok(None),
             }
             self.is_included = true;
         }
-        // A receipt outlives the job's record.
-        if is_unknown && let Ok(receipt) = self.receipt_at(client, node) {
-            return Ok(Some(JobEnd::Proven(Box::new(receipt))));
+        // A statement outlives the job's record.
+        if is_unknown && let Ok(job) = self.proven_at(client, node) {
+            return Ok(Some(JobEnd::Proven(Box::new(job))));
         }
         let retry = client.transport.timeouts().retry;
         let is_over = self.give_up_at.get_or_insert_with(|| Deadline::after(retry)).passed();

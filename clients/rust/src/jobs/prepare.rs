@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use palisade_api::jobs::{JobPrice, PriceRequest};
 use palisade_clock::Deadline;
+use palisade_protocol::call_order::first_call_max;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
-use palisade_protocol::job::{JobParams, JobSpec, input_proof};
+use palisade_protocol::job::{JobParams, JobSecret, JobSpec, input_proof};
+use palisade_protocol::light_client::TrustedHeader;
 use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use palisade_protocol::manifest::ModelKind;
 use palisade_protocol::params::Params;
@@ -16,7 +18,7 @@ use palisade_protocol::tx::{SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::{EXPIRY_BLOCKS, JobOrder};
-use crate::payments::Payment;
+use crate::payments::{Payment, Slot};
 use crate::{Client, Input, Model, Result, SignedTx, Transport, Wallet, lock};
 
 /// Time for which a node's price is used for further jobs of the same size.
@@ -42,6 +44,14 @@ pub(crate) struct JobFiles<'a> {
     pub(super) model: &'a Model,
     /// With the secret of this job.
     pub(crate) input: Arc<Input>,
+    /// Whether the client has drawn the secret, so that the caller depends on no particular one.
+    pub(super) is_secret_drawn: bool,
+}
+
+impl JobFiles<'_> {
+    pub(crate) fn drawn_secret(&self) -> Option<JobSecret> {
+        self.input.secret().filter(|_| self.is_secret_drawn)
+    }
 }
 
 /// A job that lacks only its nonce and the height from which its expiry counts.
@@ -57,14 +67,44 @@ impl<'a> PreparedJob<'a> {
         self.spec.max_price
     }
 
-    pub(super) fn sign(&self, client: &Client, nonce: u64, height: Height) -> (JobId, Payment<'a>) {
+    /// Signs the job, unless it repeats a rejected one.
+    pub(super) fn sign(&self, client: &Client, slot: Slot<'_>) -> (JobId, Payment<'a>) {
         let (chain, wallet) = (&client.genesis.chain_id, self.files.wallet);
-        let spec = JobSpec { expiry: height.plus(self.expiry_blocks), ..self.spec.clone() };
-        let id = spec.job_id(chain, &wallet.address(), nonce);
+        let (spec, payment) = self.rejected_before(slot).unwrap_or_else(|| {
+            let spec =
+                JobSpec { expiry: slot.height.plus(self.expiry_blocks), ..self.spec.clone() };
+            let body = TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None });
+            let tx = SignedTx::sign(chain, &wallet.key, slot.nonce, slot.height, body);
+            (spec, Payment::of_job(tx, self.files.clone()))
+        });
+        let id = spec.job_id(chain, &wallet.address(), payment.tx.nonce);
         client.transport.progress(&format!("job {id}"));
-        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
-        let tx = SignedTx::sign(chain, &wallet.key, nonce, height, body);
-        (id, Payment::of_job(tx, self.files.clone()))
+        (id, payment)
+    }
+
+    /// The first rejected job that differs from this one only in secret, price and expiry. If it has
+    /// the slot's nonce, at most one of the two is included, so a new one may correct those.
+    fn rejected_before(&self, slot: Slot<'_>) -> Option<(JobSpec, Payment<'a>)> {
+        let own = &self.spec;
+        let equal = slot.rejected.iter().filter_map(|earlier| {
+            let secret = earlier.secret.filter(|_| self.files.is_secret_drawn)?;
+            let TxBody::SubmitJob(SubmitJob { spec, .. }) = earlier.tx.body()? else {
+                return None;
+            };
+            let is_alike = (&spec.model, &spec.params, spec.fuel_limit, spec.input.file_bytes)
+                == (&own.model, &own.params, own.fuel_limit, own.input.file_bytes);
+            let input = is_alike.then(|| self.files.input.with_secret(&secret));
+            let input = Arc::new(input.filter(|input| input.root() == spec.input_root())?);
+            let files = JobFiles { input, ..self.files.clone() };
+            Some((spec, Payment::of_job(earlier.tx.clone(), files)))
+        });
+        let first = equal.min_by_key(|(_, payment)| payment.tx.nonce);
+        first.filter(|(_, payment)| payment.tx.nonce != slot.nonce)
+    }
+
+    /// The input of a payment that [`Self::sign`] has made.
+    pub(super) fn input_of(&self, payment: &Payment<'a>) -> Arc<Input> {
+        Arc::clone(&payment.files.as_ref().unwrap_or(&self.files).input)
     }
 }
 
@@ -72,7 +112,7 @@ impl Client {
     /// The amount that a job locks unless its order names one. What it does not use is refunded.
     ///
     /// It depends on the number of validators that a first call needs, so a node is asked. The
-    /// answer is kept within what [`Self::params`] allow for one seat and for the largest validator set.
+    /// answer is kept within what [`Self::params`] allow for the trusted and for the largest validator set.
     pub fn price(&self, order: &JobOrder<'_>) -> Result<Amount> {
         Ok(self.quote(&Self::spec_of(order, order.input, &self.params()?))?.max_price)
     }
@@ -87,12 +127,14 @@ impl Client {
         let output_bytes = Some(spec.params.out_bytes);
         let request =
             PriceRequest { fuel_limit: spec.fuel_limit, model_bytes, input_bytes, output_bytes };
-        let ask = || self.transport.job_price(&request);
-        let mut price =
-            ask().or_else(|_| self.transport.wait_until_ready().and_then(|()| ask()))?;
+        let mut price = self.transport.on_any_ready_node(|node| node.job_price(&request))?;
         let seats_max = u16::try_from(params.validators_max).unwrap_or(u16::MAX);
-        price.max_price =
-            price.max_price.max(params.price_min(spec, 1)).min(params.price_min(spec, seats_max));
+        // With too low a price, one node could make all the others reject the job.
+        let least = |header: TrustedHeader| params.price_min(spec, first_call_max(header.set()));
+        if price.max_price < least(self.trusted()?) {
+            price.max_price = price.max_price.max(least(self.catch_up()?));
+        }
+        price.max_price = price.max_price.min(params.price_min(spec, seats_max));
         let mut prices = lock(prices);
         prices.retain(|_, (_, until)| !until.passed());
         prices.insert(key, (price.clone(), Deadline::after(PRICE_AGE_MAX)));
@@ -123,7 +165,10 @@ impl Client {
         order: &JobOrder<'a>,
     ) -> Result<PreparedJob<'a>> {
         let input = Arc::new(order.input.with_fresh_secret()?);
-        self.prepare_files(JobFiles { wallet, model: order.model, input }, order)
+        self.prepare_files(
+            JobFiles { wallet, model: order.model, input, is_secret_drawn: true },
+            order,
+        )
     }
 
     /// As [`Self::prepare`], for an input that has its secret.
@@ -138,21 +183,21 @@ impl Client {
         order.input.check_size(&params)?;
         let mut spec = Self::spec_of(order, &files.input, &params);
         spec.input_proof = input_proof(&wallet.address(), &files.input.bundle);
-        let has_model = || {
-            let stored = (self.transport.url().to_owned(), spec.model_root());
-            lock(&self.preparations.uploaded).contains(&stored)
+        let has_model = |node: &Transport| {
+            lock(&self.preparations.uploaded).contains(&(node.url().to_owned(), spec.model_root()))
         };
-        if !files.input.is_small() || !has_model() {
-            // The uploads and the transaction should go to the same node.
-            let (node, status) = self.transport.ready_node()?;
-            self.height_in(&status)?;
-            if !has_model() {
-                let _turn = lock(&self.preparations.uploading);
-                if !has_model() {
-                    self.upload_model(&node, &files)?;
+        if !files.input.is_small() || !has_model(&self.transport) {
+            // The node that takes the uploads becomes the current one, and so gets the transaction.
+            self.transport.on_any_ready_node(|node| {
+                self.height_in(&node.check_ready()?)?;
+                if !has_model(node) {
+                    let _turn = lock(&self.preparations.uploading);
+                    if !has_model(node) {
+                        self.upload_model(node, &files)?;
+                    }
                 }
-            }
-            self.upload_large_input(&node, &files)?;
+                self.upload_large_input(node, &files)
+            })?;
         }
         spec.max_price = match order.max_price {
             Some(price) => price,

@@ -11,9 +11,10 @@ use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::Amount;
 
 use super::pending::{JobEnd, PendingJob};
+use super::prepare::PreparedJob;
 use super::{JobFiles, JobOrder};
-use crate::payments::{Payment, SendError, after_send_error};
-use crate::{Client, Result, SignedTx, VerifiedReceipt, Wallet};
+use crate::payments::Payment;
+use crate::{Client, Input, ProvenJob, Result, SignedTx, Wallet};
 
 /// A job that is about to be sent.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +26,7 @@ pub struct SignedJob<'a> {
 }
 
 impl Client {
-    /// Runs a job to its end, and returns its receipt. Unlike [`Self::run`], this uses the secret of
+    /// Runs a job to its end, and verifies that. Unlike [`Self::run`], this uses the secret of
     /// the order's input, which must be unpredictable and belong to this order alone.
     ///
     /// `record` is called before each transaction is sent, and must store its bytes durably. If it
@@ -40,24 +41,29 @@ impl Client {
         wallet: &Wallet,
         order: &JobOrder<'_>,
         earlier: Option<&[u8]>,
-        mut record: impl FnMut(SignedJob<'_>) -> Result<()>,
-    ) -> Result<VerifiedReceipt> {
+        record: impl FnMut(SignedJob<'_>) -> Result<()>,
+    ) -> Result<ProvenJob> {
         let input = Arc::new(order.input.clone());
-        let files = JobFiles { wallet, model: order.model, input };
-        if let Some(bytes) = earlier {
-            match self.await_earlier(bytes, &files) {
-                Ok(JobEnd::Proven(receipt)) => return Ok(*receipt),
-                Ok(JobEnd::Replaced) => {}
-                Err(problem) if problem.code == ErrorCode::TxExpired => {}
-                Err(problem) => return Err(problem),
-            }
+        let files = JobFiles { wallet, model: order.model, input, is_secret_drawn: false };
+        if let Some(bytes) = earlier
+            && let JobEnd::Proven(proven) = self.await_earlier(bytes, &files)?
+        {
+            return Ok(*proven);
         }
-        let prepared = self.prepare_files(files, order)?;
+        self.run_prepared(&self.prepare_files(files, order)?, record).map(|(job, _)| job)
+    }
+
+    /// Pays for a job and waits for its end. Returns the input with the job's secret too.
+    pub(super) fn run_prepared(
+        &self,
+        prepared: &PreparedJob<'_>,
+        mut record: impl FnMut(SignedJob<'_>) -> Result<()>,
+    ) -> Result<(ProvenJob, Arc<Input>)> {
         let (wake, woken) = channel();
         loop {
             let mut pending = None;
-            let sent = self.send_one(wallet, |nonce, height| {
-                let (id, payment) = prepared.sign(self, nonce, height);
+            let sent = self.send_one(prepared.files.wallet, |slot| {
+                let (id, payment) = prepared.sign(self, slot);
                 let cost_max = prepared.max_price().saturating_add(payment.tx.fee);
                 record(SignedJob { id, tx: &payment.tx, cost_max })?;
                 pending = Some(PendingJob::new(self, id, Some(payment.clone()), &wake));
@@ -71,28 +77,24 @@ impl Client {
                 job.check_at_once();
             }
             let end = job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))?;
-            if let JobEnd::Proven(receipt) = end {
-                return Ok(*receipt);
+            match end {
+                JobEnd::Proven(proven) => return Ok((*proven, prepared.input_of(&sent.payment))),
+                JobEnd::Expired(problem) => return Err(problem),
+                JobEnd::Replaced => {}
             }
         }
     }
 
-    /// Waits for a job that may or may not have been sent. `tx.expired` is proven by certified blocks.
+    /// Waits for a job that may or may not have been sent.
     fn await_earlier(&self, bytes: &[u8], files: &JobFiles<'_>) -> Result<JobEnd> {
         let Some((id, tx)) = self.decode_job(bytes, files) else {
             refuse!(ErrorCode::Usage, "the recorded transaction is not a job for this order");
         };
         let payment = Payment::of_job(tx, files.clone());
         // The wait would repeat a rejected transaction until its timeout.
-        let node = self.transport.pinned();
-        let found = node.tx(&payment.tx.id.to_string());
-        if found.is_ok_and(|found| found.status == TransactionStatus::Unknown)
-            && let Err(problem) = self.send_to(&node, &payment)
-            && problem.code != ErrorCode::TxExpired
-            && after_send_error(&problem) == SendError::Refused
-        {
-            node.leave();
-            return Err(problem);
+        let found = self.transport.tx(&payment.tx.id.to_string());
+        if found.is_ok_and(|found| found.status == TransactionStatus::Unknown) {
+            self.send_again(&payment)?;
         }
         let (wake, woken) = channel();
         let mut job = PendingJob::new(self, id, Some(payment), &wake);

@@ -4,6 +4,8 @@
 //!
 //! ```text
 //! sent    -> pending     in the mempool of a node
+//! sent    -> rejected    nodes say so, which proves nothing: it stays on file
+//! rejected -> sent       the user repeats the payment
 //! pending -> included    a block contains it
 //! pending -> unknown     the node has lost it, or a block used its nonce
 //! unknown -> sent        its nonce is free: the same bytes are sent again
@@ -19,16 +21,18 @@ use palisade_protocol::units::Height;
 
 use super::signed_tx::SignedTx;
 
-/// State of an account according to a node that is in sync.
+/// What a state proof shows about an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AccountView {
-    /// Height of the node, read before the nonces.
+    /// Height of the proof's header.
     pub(super) height: Height,
-    /// First nonce that no block has used.
+    /// First nonce that no block *below* that height has used.
     pub(super) nonce: u64,
-    /// First nonce that is used neither in blocks nor in the node's mempool.
-    pub(super) next_nonce: u64,
 }
+
+/// Number of blocks after its expiry for which a rejected transaction that may have been included is
+/// kept: at least 13 hours on a network. After that, an equal payment is a new one and not a retry.
+const REJECTED_BLOCKS_KEPT: u64 = 100_000;
 
 /// Number of already used nonces for which the client keeps its sent transactions. Even a node that
 /// reports being in sync may lack the last blocks, and then offers nonces that those blocks used.
@@ -40,63 +44,31 @@ impl AccountView {
     pub(super) fn must_keep(&self, tx: &SignedTx) -> bool {
         tx.nonce.saturating_add(NONCES_KEPT) >= self.nonce && tx.valid_until > self.height
     }
-}
 
-/// How to get the nonces of the next transactions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum NonceStep<'a> {
-    Use(Vec<u64>),
-    /// The node lacks this transaction, and a new one would get the same nonce.
-    SendAgain(&'a SignedTx),
-    /// The account would have more than [`NONCE_AHEAD_MAX`] transactions in the mempool.
-    Wait,
-}
-
-/// Chooses the nonces of an account's next `count` transactions. `sent` are the account's earlier
-/// transactions that were kept ([`AccountView::must_keep`]).
-pub(super) fn next_nonces<'a>(
-    view: &AccountView,
-    sent: &'a [SignedTx],
-    count: usize,
-) -> NonceStep<'a> {
-    if let Some(lost) = sent.iter().find(|tx| tx.nonce == view.next_nonce) {
-        return NonceStep::SendAgain(lost);
+    /// Whether the transaction is in no block, and never will be.
+    pub(super) fn proves_expired(&self, tx: &SignedTx) -> bool {
+        self.height > tx.valid_until && self.nonce <= tx.nonce
     }
-    free_nonces(view, sent, count).map_or(NonceStep::Wait, NonceStep::Use)
+
+    /// Whether a rejected transaction has to be kept, so that a retry does not pay twice.
+    pub(super) fn must_keep_rejected(&self, tx: &SignedTx) -> bool {
+        !self.proves_expired(tx) && self.height <= tx.valid_until.plus(REJECTED_BLOCKS_KEPT)
+    }
 }
 
-/// The first `count` nonces that neither the node of `view` nor `sent` has a transaction for; `None`
-/// if nodes would not accept all of them yet.
+/// The first `count` nonces that neither a proven block nor `sent` has a transaction for; `None` if
+/// nodes would not accept all of them yet.
 pub(super) fn free_nonces(view: &AccountView, sent: &[SignedTx], count: usize) -> Option<Vec<u64>> {
     let used: BTreeSet<u64> =
-        sent.iter().map(|tx| tx.nonce).filter(|nonce| *nonce >= view.next_nonce).collect();
-    let accepted = view.next_nonce..view.nonce.saturating_add(NONCE_AHEAD_MAX);
+        sent.iter().map(|tx| tx.nonce).filter(|nonce| *nonce >= view.nonce).collect();
+    let accepted = view.nonce..view.nonce.saturating_add(NONCE_AHEAD_MAX);
     let free: Vec<u64> = accepted.filter(|nonce| !used.contains(nonce)).take(count).collect();
     (free.len() == count).then_some(free)
 }
 
-/// What to do about a sent transaction that is neither in the blocks nor in the mempool of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SentStep {
-    /// Blocks may still include it.
-    SendAgain,
-    /// Its nonce is used or it has expired: the blocks in which it was valid show what happened.
-    SearchBlocks,
-}
-
-/// Decides what to do about a transaction that a node does not know. `view` must be read before the
-/// node reports the transaction as unknown; otherwise a block in between could have included it.
-pub(super) fn after_unknown(tx: &SignedTx, view: &AccountView) -> SentStep {
-    if view.nonce > tx.nonce || view.height >= tx.valid_until {
-        SentStep::SearchBlocks
-    } else {
-        SentStep::SendAgain
-    }
-}
-
 /// Classification of an error from sending a transaction, by whether it can still be included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SendError {
+pub(super) enum SendError {
     /// The node rejected the transaction. Unless the node is faulty, nothing is paid.
     Refused,
     /// The node may have accepted the transaction, or another transaction may have its nonce.
@@ -109,18 +81,20 @@ pub(super) fn is_refusal(problem: &Problem) -> bool {
     (400..500).contains(&problem.status) && problem.status != 429
 }
 
-/// Classifies an error from sending a transaction. A nonce conflict is not a final rejection,
-/// because the transaction that holds the nonce has to be identified first.
-pub(crate) fn after_send_error(problem: &Problem) -> SendError {
-    let is_conflict =
-        [ErrorCode::TxStaleNonce, ErrorCode::MempoolReplaceFee].contains(&problem.code);
+/// Classifies an error from sending a transaction. A used nonce and an expiry are not rejections,
+/// because blocks can prove them, and the transaction itself may be in one of those.
+pub(super) fn after_send_error(problem: &Problem) -> SendError {
+    let is_conflict = [ErrorCode::TxStaleNonce, ErrorCode::MempoolReplaceFee, ErrorCode::TxExpired]
+        .contains(&problem.code);
     if is_refusal(problem) && !is_conflict { SendError::Refused } else { SendError::InDoubt }
 }
 
 /// Whether the same request may succeed later, or at another node. `is_ready` says whether the node
 /// is in sync. If it is not, "not found" is retried too, because the node lacks the newest blocks.
 pub(crate) fn is_retryable(problem: &Problem, is_ready: bool) -> bool {
-    let is_misconfigured = [ErrorCode::ApiScheme, ErrorCode::ApiUntrusted].contains(&problem.code);
+    let is_misconfigured =
+        [ErrorCode::ApiScheme, ErrorCode::ApiUntrusted, ErrorCode::CheckpointNeeded]
+            .contains(&problem.code);
     let is_behind = problem.code == ErrorCode::CheckSync;
     let is_unavailable = problem.exit_code == Exit::Unavailable.code() && !is_misconfigured;
     is_unavailable || is_behind || (!is_ready && problem.exit_code == Exit::NotFound.code())
@@ -142,29 +116,18 @@ mod tests {
         SignedTx::sign(&ChainId::of_genesis(b"one"), &key, nonce, Height(7), body)
     }
 
-    fn view(height: u64, nonce: u64, next_nonce: u64) -> AccountView {
-        AccountView { height: Height(height), nonce, next_nonce }
+    fn view(height: u64, nonce: u64) -> AccountView {
+        AccountView { height: Height(height), nonce }
     }
 
     #[test]
     fn a_nonce_is_used_once() {
         let sent = [5, 6, 8].map(payment);
-        let last = 5 + NONCE_AHEAD_MAX - 1;
-        for (next, count, expected) in [
-            (9, 1, NonceStep::Use(vec![9])),
-            // Another host with the same key has sent a transaction.
-            (10, 2, NonceStep::Use(vec![10, 11])),
-            (5, 1, NonceStep::SendAgain(&sent[0])),
-            (6, 1, NonceStep::SendAgain(&sent[1])),
-            // Neither the node nor `sent` has a transaction with nonce 7.
-            (7, 3, NonceStep::Use(vec![7, 9, 10])),
-            (last, 1, NonceStep::Use(vec![last])),
-            (last, 2, NonceStep::Wait),
-            (last + 1, 1, NonceStep::Wait),
-        ] {
-            assert_eq!(next_nonces(&view(9, 5, next), &sent, count), expected, "{next} {count}");
-        }
-        assert_eq!(next_nonces(&view(9, 0, 0), &[], 1), NonceStep::Use(vec![0]));
+        let free = |nonce, count| free_nonces(&view(9, nonce), &sent, count);
+        assert_eq!(free(5, 3), Some(vec![7, 9, 10]));
+        assert_eq!(free(10, 2), Some(vec![10, 11]), "another host has used nonce 9");
+        let most = usize::try_from(NONCE_AHEAD_MAX).unwrap() - sent.len();
+        assert_eq!((free(5, most).is_some(), free(5, most + 1)), (true, None));
     }
 
     #[test]
@@ -179,24 +142,24 @@ mod tests {
             (206, 5, true),
             (207, 5, false),
         ] {
-            let is_kept = view(height, nonce, nonce).must_keep(&tx);
+            let is_kept = view(height, nonce).must_keep(&tx);
             assert_eq!(is_kept, expected, "{height} {nonce}");
         }
     }
 
     #[test]
-    fn an_unknown_transaction_is_sent_again_until_it_expires_or_is_replaced() {
+    fn a_rejected_transaction_is_kept_unless_it_is_proven_unpaid() {
         let tx = payment(5);
         for (height, nonce, expected) in [
-            (9, 5, SentStep::SendAgain),
-            (9, 3, SentStep::SendAgain),
-            (206, 5, SentStep::SendAgain),
-            (207, 5, SentStep::SearchBlocks),
-            (9, 6, SentStep::SearchBlocks),
-            (300, 6, SentStep::SearchBlocks),
+            (9, 5, true),
+            // The proof does not cover block 207 itself.
+            (207, 5, true),
+            (208, 5, false),
+            (208, 3, false),
+            (208, 6, true),
+            (208 + REJECTED_BLOCKS_KEPT, 6, false),
         ] {
-            let step = after_unknown(&tx, &view(height, nonce, nonce));
-            assert_eq!(step, expected, "{height} {nonce}");
+            assert_eq!(view(height, nonce).must_keep_rejected(&tx), expected, "{height} {nonce}");
         }
     }
 
@@ -207,6 +170,7 @@ mod tests {
             (ErrorCode::JobBlobMissing, SendError::Refused),
             (ErrorCode::TxStaleNonce, SendError::InDoubt),
             (ErrorCode::MempoolReplaceFee, SendError::InDoubt),
+            (ErrorCode::TxExpired, SendError::InDoubt),
             (ErrorCode::ApiRate, SendError::InDoubt),
             (ErrorCode::ApiUnreachable, SendError::InDoubt),
             (ErrorCode::MempoolFull, SendError::InDoubt),

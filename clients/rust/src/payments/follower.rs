@@ -5,8 +5,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::TxId;
 
-use super::decisions::{SentStep, after_unknown};
-use super::tx_errors::in_doubt;
+use super::tx_errors::{in_doubt, require_applied};
 use super::{Payment, found_in_block};
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, Result, Transport};
@@ -20,9 +19,9 @@ pub(crate) enum TxOutcome {
     /// only by searching the blocks, the value has no `result`, and it counts as applied even if
     /// the ledger has refused it.
     Included(Transaction),
-    /// A block with a verified commit certificate has this other transaction with the same nonce.
+    /// A committed block has this other transaction with the same nonce.
     Replaced(TxId),
-    /// Certified blocks show that the chain has passed its last height without including it.
+    /// A proof shows that the chain has passed its last height without including it.
     Expired,
 }
 
@@ -38,7 +37,7 @@ impl TxOutcome {
 
 /// The state of a wait for one transaction. After the timeout, the error says that it may still be
 /// included. A claim that the transaction failed is accepted only from two different
-/// nodes, unless just one node is known.
+/// nodes, because no block proves it and the user would pay again.
 ///
 /// A node can keep a transaction pending for ever: it may be faulty, or have had no peer to pass it
 /// to. So each node gets only a part of the time, and then the next one gets the transaction.
@@ -67,11 +66,15 @@ impl Follower {
         let url = node.url();
         let outcome = client.find_outcome(&node, payment);
         let is_unproven = matches!(&outcome, Ok(Some(outcome)) if outcome.is_unproven());
-        let is_unconfirmed = is_unproven
-            && node.node_count() > 1
-            && self.first_claimant.get_or_insert_with(|| url.to_owned()) == url;
+        let is_unconfirmed =
+            is_unproven && self.first_claimant.get_or_insert_with(|| url.to_owned()) == url;
         // Without a final outcome, the match yields the error to report if the time is up.
         let error = match outcome {
+            Ok(Some(TxOutcome::Included(found))) if is_unproven && node.node_count() == 1 => {
+                let claim = require_applied(&found).err().unwrap_or_else(|| node.timeout_error());
+                let hint = format!("Ask another node: palisade tx show {} --api URL", tx.id);
+                return Err(Problem::new(ErrorCode::TxInDoubt, claim.detail).hint(hint));
+            }
             _ if is_unconfirmed => {
                 node.leave();
                 let text = format!("no other node confirms {url}'s claim that nothing was paid");
@@ -83,10 +86,8 @@ impl Follower {
                         node.record_height(*height);
                     }
                     TxOutcome::Replaced(_) => client.sent.forget_view(chain, &tx.signer.address()),
-                    _ => {}
-                }
-                if is_unproven || matches!(outcome, TxOutcome::Expired) {
-                    client.sent.forget(chain, tx);
+                    TxOutcome::Expired => client.sent.forget(chain, tx),
+                    TxOutcome::Included(_) => {}
                 }
                 return Ok(Some(outcome));
             }
@@ -127,31 +128,30 @@ impl Client {
     /// transaction if the node lacks it.
     fn find_outcome(&self, node: &Transport, payment: &Payment<'_>) -> Result<Option<TxOutcome>> {
         let tx = &payment.tx;
-        let look_up = || node.tx(&tx.id.to_string());
-        let outcome_of = |found: Transaction| {
-            (found.status == TransactionStatus::Included).then_some(TxOutcome::Included(found))
+        let found = node.tx(&tx.id.to_string())?;
+        match (found.status, found.height) {
+            (TransactionStatus::Pending, _) => return Ok(None),
+            (TransactionStatus::Included, Some(height)) => {
+                self.check_included(node, tx, height)?;
+                return Ok(Some(TxOutcome::Included(found)));
+            }
+            _ => node.check_ready()?,
         };
-        let found = look_up()?;
-        if found.status != TransactionStatus::Unknown {
-            return Ok(outcome_of(found));
+        let view = self.view(&tx.signer.address())?;
+        if view.proves_expired(tx) {
+            return Ok(Some(TxOutcome::Expired));
         }
-        node.check_ready()?;
-        // `after_unknown` needs a view that is older than the answer "unknown", so the transaction
-        // is looked up again after the view is read.
-        let view = self.view(node, &tx.signer.address())?;
-        let found = look_up()?;
-        if found.status != TransactionStatus::Unknown {
-            return Ok(outcome_of(found));
+        if view.nonce <= tx.nonce {
+            return self.send_to(node, payment).map(|()| None);
         }
-        match after_unknown(tx, &view) {
-            SentStep::SendAgain => self.send_to(node, payment).map(|()| None),
-            SentStep::SearchBlocks => Ok(Some(match self.find_spender(tx, view.height)? {
-                Some((height, id)) if id == tx.id => {
-                    TxOutcome::Included(found_in_block(id, height))
-                }
-                Some((_, other)) => TxOutcome::Replaced(other),
-                None => TxOutcome::Expired,
-            })),
-        }
+        Ok(Some(match self.find_spender(node, tx, view.height.previous())? {
+            Some((height, id)) if id == tx.id => {
+                // The node may have committed the block only now, and then knows the result.
+                let report = node.tx(&id.to_string()).ok().filter(|it| it.height == Some(height));
+                TxOutcome::Included(report.unwrap_or_else(|| found_in_block(id, height)))
+            }
+            Some((_, other)) => TxOutcome::Replaced(other),
+            None => TxOutcome::Expired,
+        }))
     }
 }

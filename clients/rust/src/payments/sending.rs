@@ -1,7 +1,7 @@
 //! Chooses the nonces of an account's next transactions, records them, and sends them.
 //!
-//! A node is asked for the nonce only every few seconds, after an error, and after another process
-//! has paid. In between, nonces are counted from the record of sent transactions.
+//! A node is asked for a proof of the nonce only every few seconds, after an error, and after another
+//! process has paid. In between, nonces are counted from the record of sent transactions.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,19 +11,15 @@ use palisade_clock::Deadline;
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::Height;
 
-use super::decisions::{
-    AccountView, NonceStep, SendError, after_send_error, free_nonces, is_retryable, next_nonces,
-};
-use super::sent_txs::SentTxs;
-use super::signed_tx::{SignedTx, VALID_BLOCKS};
+use super::account::VIEW_BLOCKS;
+use super::decisions::{AccountView, SendError, after_send_error, free_nonces, is_retryable};
+use super::sent_txs::{Rejected, SentTxs};
+use super::signed_tx::SignedTx;
 use super::tx_errors::{in_doubt, refused};
 use crate::jobs::JobFiles;
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, Result, Transport, Wallet, lock};
 
-/// Number of blocks for which a node's view of an account is used. A transaction that is signed
-/// with the height of that view loses at most this part of its validity.
-const VIEW_BLOCKS: u64 = VALID_BLOCKS / 5;
 /// Number of connections over which the transactions of a batch are sent.
 const CONNECTIONS: usize = 4;
 
@@ -32,6 +28,15 @@ const CONNECTIONS: usize = 4;
 pub(crate) struct Payment<'a> {
     pub(crate) tx: SignedTx,
     pub(crate) files: Option<JobFiles<'a>>,
+}
+
+/// What the next payment of an account is made from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Slot<'a> {
+    pub(crate) nonce: u64,
+    pub(crate) height: Height,
+    /// If one of these is an equal payment, it must be used instead of a new transaction.
+    pub(crate) rejected: &'a [Rejected],
 }
 
 /// A payment that was sent and not rejected.
@@ -51,6 +56,11 @@ impl<'a> Payment<'a> {
         let input = files.input.is_small().then(|| Arc::clone(&files.input));
         Self { tx: SignedTx { input, ..tx }, files: Some(files) }
     }
+
+    fn to_rejected(&self) -> Rejected {
+        let secret = self.files.as_ref().and_then(JobFiles::drawn_secret);
+        Rejected { tx: SignedTx { input: None, ..self.tx.clone() }, secret }
+    }
 }
 
 impl Client {
@@ -58,14 +68,14 @@ impl Client {
     pub(crate) fn send_one<'a>(
         &self,
         wallet: &Wallet,
-        mut sign: impl FnMut(u64, Height) -> Result<Payment<'a>>,
+        mut sign: impl FnMut(Slot<'_>) -> Result<Payment<'a>>,
     ) -> Result<Sent<'a>> {
-        let sent = self.send_batch(wallet, 1, |_, nonce, height| sign(nonce, height))?.pop();
+        let sent = self.send_batch(wallet, 1, |_, slot| sign(slot))?.pop();
         sent.unwrap_or_else(|| Err(Problem::new(ErrorCode::Internal, "the batch is empty")))
     }
 
     /// Signs and sends the account's next `count` transactions. `sign` gets the position in the
-    /// batch, a nonce and the chain's height. Other payments of this account wait meanwhile.
+    /// batch and its slot. Other payments of this account wait meanwhile.
     ///
     /// If the call fails, nothing was sent. An item fails if its transaction was rejected, but not
     /// if only the answer was lost: a `Follower` then sends it again or finds its outcome.
@@ -73,11 +83,20 @@ impl Client {
         &self,
         wallet: &Wallet,
         count: usize,
-        mut sign: impl FnMut(usize, u64, Height) -> Result<Payment<'a>>,
+        mut sign: impl FnMut(usize, Slot<'_>) -> Result<Payment<'a>>,
     ) -> Result<Vec<Result<Sent<'a>>>> {
-        let (mut sent, height, nonces) = self.reserve_nonces(&wallet.address(), count)?;
-        let payments = nonces.into_iter().enumerate().map(|(at, nonce)| sign(at, nonce, height));
-        let payments = payments.collect::<Result<Vec<_>>>()?;
+        let (mut sent, view, mut nonces) = self.reserve_nonces(&wallet.address(), count)?;
+        let (mut rejected, mut payments) = (sent.rejected().to_vec(), Vec::new());
+        while let Some(&nonce) = nonces.first().filter(|_| payments.len() < count) {
+            let slot = Slot { nonce, height: view.height, rejected: &rejected };
+            let payment = sign(payments.len(), slot)?;
+            if rejected.extract_if(.., |earlier| earlier.tx.id == payment.tx.id).count() > 0 {
+                self.transport
+                    .progress("an equal payment was rejected before: using its transaction");
+            }
+            nonces.retain(|nonce| *nonce != payment.tx.nonce);
+            payments.push(payment);
+        }
         let txs: Vec<SignedTx> = payments.iter().map(|payment| payment.tx.clone()).collect();
         for tx in &txs {
             self.transport.progress(&format!("transaction {}", tx.id));
@@ -85,20 +104,32 @@ impl Client {
         // Once they are recorded, a later command can resend them if this process is killed.
         sent.add(&txs)?;
 
-        let answers = in_parallel(&payments, |payment| self.offer(payment));
+        // If its nonce is used, only the blocks can tell the fate of an earlier transaction.
+        let answers = in_parallel(&payments, |payment| {
+            Ok(payment.tx.nonce >= view.nonce && self.offer(payment)?)
+        });
         if answers.iter().any(|answer| !matches!(answer, Ok(true))) {
             sent.forget_view();
         }
-        let rejected = txs.iter().zip(&answers).filter(|(_, answer)| answer.is_err());
-        let rejected: Vec<_> = rejected.map(|(tx, _)| tx.id).collect();
-        let is_removed = sent.retain(|tx| !rejected.contains(&tx.id)).is_ok();
+        let rejected = payments.iter().zip(&answers).filter(|(_, answer)| answer.is_err());
+        let is_marked =
+            sent.reject(rejected.map(|(payment, _)| payment.to_rejected()).collect()).is_ok();
         let outcome = |(payment, answer): (Payment<'a>, _)| match answer {
             Ok(is_accepted) => Ok(Sent { payment, is_accepted }),
-            Err(error) if is_removed => Err(refused(&payment.tx, error)),
-            // The transaction is still recorded, so the next command resends it.
+            Err(error) if is_marked => Err(refused(&payment.tx, error)),
+            // The transaction is not marked as rejected, so the next command resends it.
             Err(error) => Err(in_doubt(&payment.tx.id, Some(payment.tx.valid_until), &error)),
         };
         Ok(payments.into_iter().zip(answers).map(outcome).collect())
+    }
+
+    /// Sends a payment that its caller has recorded, and that may have been rejected before.
+    pub(crate) fn send_again(&self, payment: &Payment<'_>) -> Result<()> {
+        let tx = &payment.tx;
+        let mut sent = self.sent.lock(&self.genesis.chain_id, &tx.signer.address())?;
+        self.offer(payment).map_err(|error| refused(tx, error))?;
+        let is_recorded = sent.txs().iter().any(|other| other.id == tx.id);
+        if is_recorded { Ok(()) } else { sent.add(std::slice::from_ref(tx)) }
     }
 
     /// Sends a payment to one node, with the files that the node lacks.
@@ -120,8 +151,8 @@ impl Client {
     /// Sends a payment to the current node. Returns whether a node has confirmed that it has the
     /// transaction, and fails only if the rejection is final.
     ///
-    /// A faulty node could reject a transaction and still get it included after the user has paid
-    /// again, so the next ready node is asked as well. If that node does not answer, it may have
+    /// One faulty node must not be able to stop a payment by rejecting it, so the next ready node is
+    /// asked as well. If that node does not answer, it may have
     /// accepted the transaction. Nodes that are not ready are skipped, so that a node that is merely
     /// down does not turn a rejection into doubt.
     fn offer(&self, payment: &Payment<'_>) -> Result<bool> {
@@ -147,79 +178,96 @@ impl Client {
         })
     }
 
-    /// Locks the account, and returns the chain's height and `count` free nonces. Waits for them if
-    /// necessary, and resends earlier transactions that the node lacks.
+    /// The nonce for a transaction that is signed elsewhere: the first that neither a proven block nor
+    /// a transaction sent by this user has.
+    pub fn next_nonce(&self, account: &Address) -> Result<u64> {
+        self.sent.forget_view(&self.genesis.chain_id, account);
+        let (_, view, nonces) = self.reserve_nonces(account, 1)?;
+        Ok(nonces.first().copied().unwrap_or(view.nonce))
+    }
+
+    /// Locks the account, and returns its view and `count` free nonces. Waits for them if necessary.
     fn reserve_nonces(
         &self,
         account: &Address,
         count: usize,
-    ) -> Result<(SentTxs<'_>, Height, Vec<u64>)> {
+    ) -> Result<(SentTxs<'_>, AccountView, Vec<u64>)> {
         let chain = &self.genesis.chain_id;
         let sent = self.sent.lock(chain, account)?;
         if let Some(view) = sent.view()
             && let Some(nonces) = free_nonces(&view, sent.txs(), count)
         {
-            return Ok((sent, view.height, nonces));
+            return Ok((sent, view, nonces));
         }
         drop(sent);
-        let deadline = Deadline::after(self.transport.timeouts().retry);
-        let mut last_resent = None;
+        let (deadline, mut patience) = (Deadline::after(self.transport.timeouts().retry), None);
         loop {
             // Wait without the lock, so that a node that is down does not block other processes.
-            let (node, _) = self.transport.ready_node()?;
-            let mut sent = self.sent.lock(chain, account)?;
+            self.transport.wait_until_ready()?;
             let fresh_until = Deadline::after(self.time_of_blocks(VIEW_BLOCKS));
-            let view = match self.view(&node, account) {
-                Ok(view) => view,
-                Err(error) if deadline.passed() || !is_retryable(&error, true) => {
-                    return Err(error);
-                }
-                Err(_) => {
-                    drop(sent);
+            let view = match self.view(account) {
+                Err(error) if is_retryable(&error, true) && !deadline.passed() => {
                     std::thread::sleep(POLL_INTERVAL);
                     continue;
                 }
+                view => view?,
             };
-            sent.retain(|tx| view.must_keep(tx))?;
-            let is_first_resend = match next_nonces(&view, sent.txs(), count) {
-                NonceStep::Use(nonces) => {
+            let mut sent = self.sent.lock(chain, account)?;
+            sent.prune(&view)?;
+            let node = self.transport.pinned();
+            let claimed = self.resend_lost(&node, account, &view, &mut sent)?;
+            match free_nonces(&view, sent.txs(), count) {
+                // Another host with this key may have paid, which the next headers would prove.
+                Some(nonces)
+                    if nonces.first().is_some_and(|first| claimed > *first)
+                        && !patience
+                            .get_or_insert_with(|| self.wait_for_nonce(claimed))
+                            .passed() => {}
+                Some(nonces) => {
                     sent.keep_view(view, fresh_until);
-                    return Ok((sent, view.height, nonces));
+                    return Ok((sent, view, nonces));
                 }
-                NonceStep::Wait => false,
-                NonceStep::SendAgain(tx) => {
-                    let (id, nonce) = (tx.id, Some(tx.nonce));
-                    if self.offer(&Payment::of(tx.clone())).is_err() {
-                        // A new transaction reuses its nonce, so at most one is included.
-                        sent.retain(|tx| tx.id != id)?;
-                    }
-                    let is_new = nonce > last_resent;
-                    last_resent = last_resent.max(nonce);
-                    is_new
-                }
-            };
-            drop(sent);
-            // After a restart a node may lack many transactions, which are resent without a pause.
-            if is_first_resend {
-                continue;
-            }
-            if deadline.passed() {
-                let (next, nonce) = (view.next_nonce, view.nonce);
-                refuse!(
+                None if deadline.passed() => refuse!(
                     ErrorCode::MempoolSignerFull,
-                    "{account} has no free nonce: next is {next} in the mempool, {nonce} on the chain"
-                );
+                    "{account} has no free nonce: next is {claimed} in the mempool, {} on the chain",
+                    view.nonce
+                ),
+                None => {}
             }
+            drop(sent);
+            node.leave();
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Fetches the height of a node, and then the nonces of the account.
-    pub(super) fn view(&self, node: &Transport, account: &Address) -> Result<AccountView> {
-        let height = self.height_in(&node.status()?)?;
-        let account = node.account(account)?;
-        let nonce = account.nonce;
-        Ok(AccountView { height, nonce, next_nonce: account.next_nonce.max(nonce) })
+    fn wait_for_nonce(&self, claimed: u64) -> Deadline {
+        self.transport.progress(&format!("waiting for proof that the next nonce is {claimed}"));
+        self.next_header_deadline()
+    }
+
+    /// Resends the earlier transactions that a node says it lacks, because later ones would wait for
+    /// them. Returns the next nonce that the node claims, which must never be signed on its word.
+    fn resend_lost(
+        &self,
+        node: &Transport,
+        account: &Address,
+        view: &AccountView,
+        sent: &mut SentTxs<'_>,
+    ) -> Result<u64> {
+        let mut lowest = view.nonce;
+        loop {
+            let claimed = node.account(account).map_or(view.nonce, |account| account.next_nonce);
+            let lost = sent.txs().iter().find(|tx| tx.nonce == claimed && claimed >= lowest);
+            let Some(payment) = lost.cloned().map(Payment::of) else {
+                return Ok(claimed);
+            };
+            if self.offer(&payment).is_err() {
+                // A new transaction reuses its nonce. It is not marked as rejected: its sender was
+                // not told so and may still wait for it, so an equal payment is not a retry.
+                sent.retain(|tx| tx.id != payment.tx.id)?;
+            }
+            lowest = claimed.saturating_add(1);
+        }
     }
 }
 

@@ -10,10 +10,12 @@
 //! node that reports a used nonce as free. The Python client uses the same files
 //! (docs/reference/transactions.md).
 //!
+//! The line of a [`Rejected`] transaction is `rejected <transaction> [<job secret>]`.
+//!
 //! A file is either appended to or replaced, never edited. So a process can tell from its inode and
 //! length that nobody else has written it, and then need neither read it nor ask a node for a nonce.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -25,6 +27,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_keystore::file::{private_dir, read_limited, write_private};
 use palisade_protocol::digest::{Address, ChainId, TxId};
+use palisade_protocol::job::JobSecret;
 
 use super::decisions::AccountView;
 use super::signed_tx::SignedTx;
@@ -38,22 +41,51 @@ const FILE_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Number of digits of the chain id in a file name.
 const CHAIN_DIGITS: usize = 16;
 
+/// The most rejected transactions in a file. The oldest is dropped first.
+const REJECTED_MAX: usize = 1_024;
+const REJECTED_PREFIX: &str = "rejected ";
+
+/// A transaction whose sender was told that it was rejected. A faulty node may still have it included.
+/// It does not hold its nonce, and is sent again only for an equal payment.
+#[derive(Clone, Debug)]
+pub(crate) struct Rejected {
+    pub(crate) tx: SignedTx,
+    /// The secret that the client drew for a job. Without it, an equal input cannot be recognised.
+    pub(crate) secret: Option<JobSecret>,
+}
+
+impl Rejected {
+    fn parse(line: &str, chain: &ChainId) -> Option<Self> {
+        let mut words = line.strip_prefix(REJECTED_PREFIX)?.split(' ').map(hex::decode);
+        let tx = SignedTx::decode(chain, &words.next()?.ok()?)?;
+        Some(Self { tx, secret: words.next().and_then(|bytes| JobSecret::of_bundle(&bytes.ok()?)) })
+    }
+
+    fn to_line(&self) -> String {
+        let secret = self.secret.map(|secret| format!(" {}", hex::encode(secret.0)));
+        format!("{REJECTED_PREFIX}{}{}\n", hex::encode(&self.tx.bytes), secret.unwrap_or_default())
+    }
+}
+
 /// The directory `palisade/sent` with the lock files and transaction files of all accounts.
 #[derive(Clone, Debug)]
 pub(crate) struct SentDir {
     path: PathBuf,
     /// What this process knows about the files that are not locked by it, by path.
     known: Arc<Mutex<BTreeMap<PathBuf, Contents>>>,
+    /// The transactions of this process that have the nonce of a rejected one.
+    rivals: Arc<Mutex<BTreeSet<TxId>>>,
 }
 
 /// A file as this process has last read or written it.
 #[derive(Debug, Default)]
 struct Contents {
     txs: Vec<SignedTx>,
+    rejected: Vec<Rejected>,
     /// The file and its length, if lines can be appended to it. It is kept open so that no other
     /// file can get its inode.
     open: Option<(File, u64)>,
-    /// What a node has last said about the account, and until when that is used.
+    /// The last proven state of the account, and until when that is used.
     view: Option<(AccountView, Deadline)>,
 }
 
@@ -86,7 +118,8 @@ impl Contents {
         let txs = decoded.filter_map(|bytes| SignedTx::decode(chain, &bytes)).collect();
         // A line that is appended to a torn one would be lost with it.
         let open = text.ends_with('\n').then(|| open_to_append(file)).flatten();
-        Ok(Self { txs, open, view: None })
+        let rejected = text.lines().filter_map(|line| Rejected::parse(line, chain)).collect();
+        Ok(Self { txs, rejected, open, view: None })
     }
 
     fn is_current(&self, path: &Path) -> bool {
@@ -105,7 +138,7 @@ fn open_to_append(path: &Path) -> Option<(File, u64)> {
 
 impl SentDir {
     pub(crate) fn at(path: &Path) -> Self {
-        Self { path: path.to_owned(), known: Arc::default() }
+        Self { path: path.to_owned(), known: Arc::default(), rivals: Arc::default() }
     }
 
     /// Locks the account. Waits while another process holds the lock.
@@ -136,9 +169,7 @@ impl SentDir {
         drop(self.lock(chain, account).map(|mut sent| sent.forget_view()));
     }
 
-    /// Removes a transaction that, according to a node, has expired or failed. If the node was
-    /// wrong and the nonce is still free, the next transaction reuses the nonce, so at most one of
-    /// the two is included.
+    /// Removes a transaction that is proven to have expired.
     pub(super) fn forget(&self, chain: &ChainId, tx: &SignedTx) {
         let sent = self.lock(chain, &tx.signer.address());
         // If the removal fails, the account's next command may resend the transaction.
@@ -146,6 +177,24 @@ impl SentDir {
             sent.forget_view();
             sent.retain(|other| other.id != tx.id)
         }));
+    }
+
+    /// Removes the rejected transactions whose nonce `tx` has taken, if `is_committed` proves that.
+    /// When an equal payment needs their fate, nodes may have pruned the block.
+    pub(crate) fn drop_rivals(
+        &self,
+        chain: &ChainId,
+        tx: &SignedTx,
+        is_committed: impl FnOnce() -> bool,
+    ) {
+        let has_rivals = lock(&self.rivals).remove(&tx.id);
+        if has_rivals
+            && is_committed()
+            && let Ok(mut sent) = self.lock(chain, &tx.signer.address())
+        {
+            sent.contents.rejected.retain(|other| other.tx.nonce != tx.nonce);
+            drop(sent.replace());
+        }
     }
 
     /// Finds a transaction of any account by its id.
@@ -194,7 +243,7 @@ impl SentDir {
 const HINT: &str = "Nothing was sent: set XDG_STATE_HOME to a directory that you can write to.";
 
 /// The suffix of the names of a chain's files.
-fn file_suffix(chain: &ChainId) -> String {
+pub(crate) fn file_suffix(chain: &ChainId) -> String {
     let digits: String = chain.to_string().chars().take(CHAIN_DIGITS).collect();
     format!("{digits}.txt")
 }
@@ -202,6 +251,10 @@ fn file_suffix(chain: &ChainId) -> String {
 impl SentTxs<'_> {
     pub(super) fn txs(&self) -> &[SignedTx] {
         &self.contents.txs
+    }
+
+    pub(super) fn rejected(&self) -> &[Rejected] {
+        &self.contents.rejected
     }
 
     /// The view of [`Self::keep_view`], unless it is too old or another process has paid since.
@@ -224,7 +277,11 @@ impl SentTxs<'_> {
     pub(super) fn add(&mut self, txs: &[SignedTx]) -> Result<(), Problem> {
         let before = self.contents.txs.len();
         self.contents.txs.extend_from_slice(txs);
-        let written = match &mut self.contents.open {
+        let is_resent = |earlier: &mut Rejected| txs.iter().any(|tx| tx.id == earlier.tx.id);
+        let resent: Vec<_> = self.contents.rejected.extract_if(.., is_resent).collect();
+        let is_rival = |tx: &&SignedTx| self.rejected().iter().any(|it| it.tx.nonce == tx.nonce);
+        lock(&self.dir.rivals).extend(txs.iter().filter(is_rival).map(|tx| tx.id));
+        let written = match self.contents.open.as_mut().filter(|_| resent.is_empty()) {
             Some((file, length)) => {
                 let text = to_lines(txs);
                 *length += text.len() as u64;
@@ -237,8 +294,31 @@ impl SentTxs<'_> {
             // The failed write may still have stored the transactions, and the next command would
             // then send them, so the file is rewritten without them.
             self.contents.txs.truncate(before);
+            self.contents.rejected.extend(resent);
             drop(self.replace());
         })
+    }
+
+    /// Marks transactions as rejected, which frees their nonces.
+    pub(super) fn reject(&mut self, new: Vec<Rejected>) -> Result<(), Problem> {
+        if new.is_empty() {
+            return Ok(());
+        }
+        let Contents { txs, rejected, .. } = &mut self.contents;
+        txs.retain(|tx| new.iter().all(|new| new.tx.id != tx.id));
+        lock(&self.dir.rivals).retain(|id| new.iter().all(|new| new.tx.id != *id));
+        rejected.extend(new);
+        rejected.drain(..rejected.len().saturating_sub(REJECTED_MAX));
+        self.replace()
+    }
+
+    /// Removes the transactions that are no longer needed.
+    pub(super) fn prune(&mut self, view: &AccountView) -> Result<(), Problem> {
+        let Contents { txs, rejected, .. } = &mut self.contents;
+        let before = txs.len() + rejected.len();
+        txs.retain(|tx| view.must_keep(tx));
+        rejected.retain(|earlier| view.must_keep_rejected(&earlier.tx));
+        if txs.len() + rejected.len() == before { Ok(()) } else { self.replace() }
     }
 
     /// Removes the transactions that do not satisfy the condition.
@@ -254,7 +334,8 @@ impl SentTxs<'_> {
     fn replace(&mut self) -> Result<(), Problem> {
         // After a failure the file is read again, because it may have either content.
         self.contents.open = None;
-        let text = to_lines(&self.contents.txs);
+        let mut text = to_lines(&self.contents.txs);
+        text.extend(self.contents.rejected.iter().map(Rejected::to_line));
         write_private(&self.file, text.as_bytes()).map_err(|problem| problem.hint(HINT))?;
         self.contents.open = open_to_append(&self.file);
         Ok(())
@@ -378,7 +459,7 @@ mod tests {
         let chain = ChainId::of_genesis(b"one");
         let key = SecretKey::from_bytes(&[1; 32]).unwrap();
         let account = key.public().address();
-        let view = AccountView { height: Height(7), nonce: 0, next_nonce: 0 };
+        let view = AccountView { height: Height(7), nonce: 0 };
         let pay = |dir: &SentDir, nonce| {
             let mut locked = dir.lock(&chain, &account).unwrap();
             let had_view = locked.view().is_some();

@@ -76,6 +76,10 @@ impl SignedTx {
         }
     }
 
+    pub(crate) fn body(&self) -> Option<TxBody> {
+        Some(Signed::<Tx>::from_bytes(&self.bytes).ok()?.message.body)
+    }
+
     /// The first height that may include the transaction, assuming that [`Self::sign`] created it.
     pub(crate) fn valid_from(&self) -> Height {
         self.valid_until.minus(VALID_BLOCKS).next()

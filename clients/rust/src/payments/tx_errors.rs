@@ -57,15 +57,11 @@ pub(super) fn refused(tx: &SignedTx, problem: Problem) -> Problem {
     Problem { detail, ..problem }
 }
 
-/// The error for a transaction that, according to the node, expired without being included.
+/// The error for a transaction that is proven to have expired without being included.
 pub(crate) fn expired(tx: &SignedTx) -> Problem {
     let (id, until) = (tx.id, tx.valid_until);
-    let detail = format!(
-        "the node says that no block up to height {until} has transaction {id}: nothing was paid"
-    );
-    let hint =
-        format!("Ask another node before you pay again: palisade tx show {id} --wait --api URL");
-    Problem::new(ErrorCode::TxExpired, detail).hint(hint)
+    let detail = format!("no block up to height {until} has transaction {id}: nothing was paid");
+    Problem::new(ErrorCode::TxExpired, detail).hint("Run the command again.")
 }
 
 /// Fails if the node reports that the ledger did not apply an included transaction, in which case

@@ -4,30 +4,66 @@
 use std::collections::BTreeMap;
 
 use palisade_api::events::{Event, EventSchema};
-use palisade_api::receipt::{Receipt, ReceiptParts};
+use palisade_api::history::{StateProof, StateProofSchema};
+use palisade_keystore::dev;
+use palisade_ledger::jobs::JobHead;
 use palisade_ledger::{BuilderKeys, State, verify_body};
+use palisade_proof::Proof;
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::block::{Block, Body};
 use palisade_protocol::codec::encode;
-use palisade_protocol::digest::{Digest, JobId, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::job::Outcome;
+use palisade_protocol::history::{Checkpoint, StatementPath, block_leaf};
+use palisade_protocol::job::{JobSpec, Outcome};
+use palisade_protocol::keys::SecretKey;
+use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
+use palisade_protocol::merkle::Tree;
 use palisade_protocol::result::{Dtype, OutputTensor, encode_blob, root_of_blob};
-use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{KeyKind, Report, ReportEntry, Statement, TX_VERSION, Tx, TxBody};
-use palisade_protocol::units::{Amount, Fuel, Height, Round};
+use palisade_protocol::signed::{Message as _, Signed};
+use palisade_protocol::tx::{
+    KeyKind, Registrant, Report, ReportEntry, RotateKey, Statement, TX_VERSION, Tx, TxBody,
+};
+use palisade_protocol::units::{Amount, Fuel, Height, Round, TimeMs};
+use palisade_protocol::validators::ValidatorSet;
+use palisade_protocol::vote::{CertificateSignature, CommitCertificate};
 use palisade_protocol::vrf::VrfSecretKey;
 
-use super::recorded::{VALIDATORS, certify, genesis, validator_key};
+use super::example::{VALIDATORS, validator_key};
+use crate::SignedTx;
 
+/// A clone is a fork, for which the same keys sign.
+#[derive(Clone)]
 pub struct Chain {
     genesis: Genesis,
     pub state: State,
+    /// The state whose root the newest header has.
+    previous: State,
+    /// The builders' clock. A block's time follows it by at most a minute.
+    pub clock: TimeMs,
     /// From height 1 on.
     pub blocks: Vec<Block>,
+    /// For each block: its place in the history, and its signers.
+    commits: Vec<(CheckpointBlock, ValidatorSet)>,
+    rotations: u32,
     /// The events that clients wait for.
     pub events: Vec<Event>,
-    pub receipts: BTreeMap<JobId, ReceiptParts>,
+    pub jobs: BTreeMap<JobId, DecidedJob>,
+}
+
+/// A job after the block that decided it.
+#[derive(Clone)]
+pub struct DecidedJob {
+    pub proof: Proof,
+    pub record: JobHead,
+    pub spec: JobSpec,
+}
+
+fn consensus_key(name: &str, serial: u32) -> SecretKey {
+    match serial {
+        0 => validator_key(name, "consensus"),
+        _ => validator_key(name, &format!("consensus {serial}")),
+    }
 }
 
 /// The output of a job. Its id takes the place of the salt.
@@ -37,23 +73,20 @@ pub fn output(job: &JobId) -> Vec<u8> {
     encode_blob(&job.0, &[label]).unwrap()
 }
 
-impl Default for Chain {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 impl Chain {
     /// A chain with one empty block.
-    pub fn new() -> Self {
-        let genesis = genesis();
+    pub fn new(genesis: Genesis) -> Self {
         let state = State::genesis(&genesis).unwrap();
         let mut chain = Self {
+            clock: genesis.time_ms,
             genesis,
+            previous: state.clone(),
             state,
             blocks: Vec::new(),
             events: Vec::new(),
-            receipts: BTreeMap::new(),
+            commits: Vec::new(),
+            rotations: 0,
+            jobs: BTreeMap::new(),
         };
         chain.append(Vec::new());
         chain
@@ -72,34 +105,14 @@ impl Chain {
         self.genesis.validators.iter().map(|row| (row.id(chain), row.moniker.as_str()))
     }
 
-    /// Commits a block. Its header gives a receipt to the jobs that the previous one has decided.
+    /// Commits a block.
     pub fn append(&mut self, txs: Vec<Vec<u8>>) {
         let (body, height) = (Body(txs), self.state.height().next());
         let id = self.state.roster(height).unwrap().proposer(Round::ZERO).unwrap().id;
         let (_, name) = self.validators().find(|(other, _)| *other == id).unwrap();
         let vrf = VrfSecretKey::from_bytes(&validator_key(name, "vrf").expose());
         let builder = BuilderKeys { id, session: &validator_key(name, "session"), vrf: &vrf };
-        let header = self.state.header_for(&body, (builder, Round::ZERO), self.genesis.time_ms);
-
-        let mut certificate = None;
-        for (job, head) in self.state.jobs.iter() {
-            if head.decided == Some(self.state.height()) {
-                let proven = self.state.prove_job(job).unwrap();
-                let sign = || certify(&self.genesis, header, &VALIDATORS).certificate;
-                let receipt = ReceiptParts {
-                    chain: self.genesis.chain_id,
-                    job: *job,
-                    spec: self.state.requests.get(job).unwrap().spec.bytes(),
-                    record: proven.record,
-                    proof: encode(&proven.proof),
-                    header,
-                    certificate: certificate.get_or_insert_with(sign).clone(),
-                    trust_path: Vec::new(),
-                };
-                self.receipts.insert(*job, receipt);
-            }
-        }
-
+        let header = self.state.header_for(&body, (builder, Round::ZERO), self.clock);
         let applied = self.state.apply(&header, &verify_body(&self.state, &body).unwrap()).unwrap();
         assert!(applied.outcomes.iter().all(|tx| tx.refused.is_none()), "{:?}", applied.outcomes);
         for (index, event) in
@@ -107,8 +120,47 @@ impl Chain {
         {
             self.events.push(Event { schema: EventSchema, height, index, fields: event.into() });
         }
-        self.state = applied.state;
+        let results = Tree::new(applied.statements.iter().map(|one| one.leaf_hash()).collect());
+        let (state, before) = (applied.state, applied.history_before);
+        for (position, statement) in (0..).zip(applied.statements.iter()) {
+            let path = StatementPath::new(&results, position, header.id(), &before).unwrap();
+            let job = DecidedJob {
+                proof: Proof::new(statement.clone(), path).unwrap(),
+                record: state.jobs.get(&statement.job).unwrap().clone(),
+                spec: state.requests.get(&statement.job).unwrap().spec.clone(),
+            };
+            self.jobs.insert(statement.job, job);
+        }
+        let [signers, next_set] =
+            [height, height.next()].map(|at| self.state.set_at(at).unwrap().clone());
+        let results_root = results.root();
+        self.commits.push((CheckpointBlock { header, results_root, before, next_set }, signers));
+        self.previous = std::mem::replace(&mut self.state, state);
         self.blocks.push(Block { header, body });
+    }
+
+    /// Commits empty blocks, a second apart.
+    pub fn idle(&mut self, blocks: u64) {
+        for _ in 0..blocks {
+            self.clock.0 += 1_000;
+            self.append(Vec::new());
+        }
+    }
+
+    /// Replaces the consensus keys of all validators, and waits until they may do so again.
+    pub fn rotate_keys(&mut self) {
+        self.rotations += 1;
+        let (chain, serial) = (self.genesis.chain_id, self.rotations);
+        let txs = self.genesis.validators.iter().map(|row| {
+            let (operator, nonce) = (row.operator, self.state.account(&row.operator).nonce);
+            let key =
+                Registrant { chain, operator, nonce }.prove(&consensus_key(&row.moniker, serial));
+            let body = RotateKey { serial, consensus: Some(key), session: None, vrf: None };
+            let (key, height) = (dev::operator(&operator).unwrap(), self.state.height());
+            SignedTx::sign(&chain, &key, nonce, height, TxBody::RotateKey(body)).bytes
+        });
+        self.append(txs.collect());
+        self.idle(self.genesis.params.unbonding_blocks / 3);
     }
 
     /// Commits blocks until every job is settled. With `has_liar`, the first seat of each job attests
@@ -156,7 +208,55 @@ impl Chain {
         Some(Signed::sign(tx, &key, &self.genesis.chain_id).to_bytes())
     }
 
-    pub fn receipt(&self, job: &JobId) -> Option<Vec<u8>> {
-        self.receipts.get(job).map(|parts| Receipt::of(parts).to_bytes())
+    pub fn proof(&self, job: &JobId) -> Proof {
+        self.jobs[job].proof.clone()
+    }
+
+    pub fn checkpoint(&self) -> Checkpoint {
+        Checkpoint::of(self.state.history())
+    }
+
+    pub fn history(&self) -> Tree {
+        let leaves =
+            self.commits.iter().map(|(it, _)| block_leaf(&it.header.id(), &it.results_root));
+        Tree::new(leaves.collect())
+    }
+
+    fn commit(&self, height: Height) -> Option<&(CheckpointBlock, ValidatorSet)> {
+        self.commits.get(usize::try_from(height.0).ok()?.checked_sub(1)?)
+    }
+
+    pub fn checkpoint_block(&self, height: Height) -> Option<CheckpointBlock> {
+        self.commit(height).map(|(block, _)| block.clone())
+    }
+
+    /// A header with the signatures of all validators of its height.
+    pub fn light_block(&self, height: Height) -> Option<LightBlock> {
+        let (CheckpointBlock { header, next_set, .. }, signers) = self.commit(height)?.clone();
+        let mut certificate = CommitCertificate {
+            height,
+            round: Round::ZERO,
+            block: header.id(),
+            signatures: Vec::new(),
+        };
+        let keys = (0..=self.rotations)
+            .flat_map(|serial| VALIDATORS.map(|name| consensus_key(name, serial)));
+        for key in keys.filter(|key| signers.get_by_key(&key.public()).is_some()) {
+            let vote = certificate.vote(key.public());
+            let signature = key.sign(&vote.signing_digest(&self.genesis.chain_id));
+            certificate.signatures.push(CertificateSignature { signer: vote.signer, signature });
+        }
+        certificate.signatures.sort_by_key(|part| part.signer);
+        Some(LightBlock { header, certificate, next_set })
+    }
+
+    pub fn account_proof(&self, address: &Address) -> StateProof {
+        let proven = self.previous.prove_account(address);
+        StateProof {
+            schema: StateProofSchema,
+            record: proven.record,
+            path: encode(&proven.proof),
+            light_block: self.light_block(self.state.height()).unwrap(),
+        }
     }
 }

@@ -1,9 +1,9 @@
 //! A fake node for tests of the SDK and the command line: an HTTP server with the routes that
-//! payments and jobs need, on the chain of [`super::recorded`]. It behaves correctly, except for the
+//! payments and jobs need, on the chain of [`super::example`]. It behaves correctly, except for the
 //! faults that a test sets in its [`FakeState`].
 //!
-//! It stores the example models `digits` and `echo`, and knows the two recorded jobs. A new job is
-//! settled as soon as a block includes it.
+//! It stores the example models `digits` and `echo`. A new job is settled
+//! as soon as a block includes it.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -16,6 +16,10 @@ use palisade_api::accounts::{Account, AccountSchema};
 use palisade_api::chain::{ChainParams, ChainParamsSchema};
 use palisade_api::delivery::JobSubmission;
 use palisade_api::events::{Event, EventFields, EventSchema, JobEvent};
+use palisade_api::history::{
+    CertifiedStatement, CertifiedStatementSchema, CheckpointBlockResponse, CheckpointBlockSchema,
+    HistoryPathResponse, LightBlockResponse, LightBlockSchema,
+};
 use palisade_api::jobs::{
     Job, JobEvents, JobEventsSchema, JobPrice, JobPriceSchema, JobSchema, JobState, PriceRequest,
     Seat, SeatState,
@@ -23,7 +27,6 @@ use palisade_api::jobs::{
 use palisade_api::models::{
     ManifestResult, ManifestResultSchema, ModelDetails, ModelList, ModelListSchema,
 };
-use palisade_api::receipt::CertifiedHeader;
 use palisade_api::status::{
     Readiness, ReadinessSchema, SandboxStatus, Status, StatusSchema, SyncStatus,
 };
@@ -34,32 +37,38 @@ use palisade_api::txs::{
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::block::{Block, Body, Header};
 use palisade_protocol::codec::decode_canonical;
-use palisade_protocol::digest::{Digest, JobId};
+use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::light_client::CertifiedSet;
+use palisade_protocol::history::HistoryPath;
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
+use palisade_protocol::merkle::Subtree;
 use palisade_protocol::params::price_with_fee;
 use palisade_protocol::signed::Signed;
+use palisade_protocol::tiles::{TILE_HEIGHT, Tile};
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::chain::{Chain, output};
-use super::recorded::{AGREED, CONTESTED, RESULT, VALIDATORS, certify, genesis, verified};
-use crate::{Model, VerifiedReceipt};
+use super::chain::{Chain, DecidedJob, output};
+use super::example::{self, agreed, genesis};
+use crate::Model;
 
-/// The chain of several nodes. All payments in it come from the same account.
+/// The chain of several nodes.
 #[derive(Clone)]
 pub struct SharedChain(Arc<Mutex<Chain>>);
 
 impl Default for SharedChain {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(Chain::new())))
+        Self::new(example::chain())
     }
 }
 
 impl SharedChain {
+    pub fn new(chain: Chain) -> Self {
+        Self(Arc::new(Mutex::new(chain)))
+    }
+
     pub fn lock(&self) -> MutexGuard<'_, Chain> {
         self.0.lock().unwrap()
     }
@@ -87,9 +96,8 @@ struct Shared {
 /// The chain data of a fake node, and the faults to inject.
 pub struct FakeState {
     genesis: Genesis,
-    receipts: [VerifiedReceipt; 2],
-    chain: SharedChain,
-    /// The mempool, by nonce. A new job, or a request for the status of a transaction, moves the
+    pub chain: SharedChain,
+    /// The mempool of one account, by nonce. A new job, or a request for the status of a transaction, moves the
     /// executable transactions into a new block.
     pending: BTreeMap<u64, Vec<u8>>,
     /// The node closes connections without a response.
@@ -110,7 +118,11 @@ pub struct FakeState {
     pub blocked_path: Option<PathBuf>,
     /// A transaction that the node includes instead of the next one that it receives.
     pub conflicting_tx: Option<Vec<u8>>,
-    /// The node serves block proofs without signatures.
+    /// The transactions that the node has rejected, and could still have included.
+    pub rejected: Vec<Vec<u8>>,
+    /// The node has no light blocks below this height.
+    pub pruned_below: u64,
+    /// The node serves light blocks without signatures.
     pub forges_proofs: bool,
     /// The node accepts the next transaction, but responds with this status and an HTML page, as a
     /// proxy in front of it might.
@@ -140,7 +152,6 @@ impl FakeNode {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let state = Mutex::new(FakeState {
             genesis: genesis(),
-            receipts: [AGREED, CONTESTED].map(verified),
             chain: chain.clone(),
             pending: BTreeMap::new(),
             is_down: false,
@@ -151,6 +162,8 @@ impl FakeNode {
             failure_code: None,
             blocked_path: None,
             conflicting_tx: None,
+            rejected: Vec::new(),
+            pruned_below: 0,
             forges_proofs: false,
             proxy_status: None,
             claimed_height: 0,
@@ -205,16 +218,17 @@ impl FakeNode {
         });
     }
 
-    /// Answers every question about a job with the true receipt, output and description of the
-    /// recorded job `AGREED`, in which only the id is changed to the requested one.
+    /// Answers every question about a job with the true statement, output and description of the
+    /// job [`agreed`], in which only the id is changed to the requested one.
     pub fn pass_off_another_job(&self) {
-        let other = describe(&verified(AGREED));
+        let (chain, job) = (example::chain(), agreed().job());
+        let (other, statement) = (describe(&chain.jobs[&job]), statement_of(&chain, &job));
         self.lie("/v1/jobs/", move |path, response| {
             match path.split('/').collect::<Vec<_>>()[3..] {
                 ["estimate"] => response,
                 [id] => json_response(200, &Job { id: id.parse().unwrap(), ..other.clone() }),
-                [_, "receipt"] => (200, AGREED.to_vec()),
-                [_, "output"] => (200, RESULT.to_vec()),
+                [_, "statement"] => statement.clone(),
+                [_, "output"] => (200, output(&job)),
                 _ => response,
             }
         });
@@ -329,12 +343,19 @@ impl FakeState {
                 let params = entries.map(|(name, value)| (name.to_owned(), value)).collect();
                 json_response(200, &ChainParams { schema: ChainParamsSchema, params, proof: None })
             }
+            ("get", ["v1", "light-blocks" | "history", ..] | [.., "proof"]) if !has_blocks => {
+                problem(ErrorCode::ApiNotReady)
+            }
+            ("get", ["v1", "light-blocks", height]) => self.light_block(height),
+            ("get", ["v1", "history", rest @ ..]) => {
+                self.history(rest).unwrap_or_else(|| problem(ErrorCode::HistoryUnknown))
+            }
+            ("get", ["v1", "accounts", address, "proof"]) => {
+                json_response(200, &self.chain.lock().account_proof(&address.parse().unwrap()))
+            }
             ("get", ["v1", "accounts", address]) => {
-                let nonce = self.claimed_height.max(if has_blocks {
-                    nonce_in(&self.chain.lock())
-                } else {
-                    0
-                });
+                let nonce = self.chain.lock().state.account(&address.parse().unwrap()).nonce;
+                let nonce = self.claimed_height.max(if has_blocks { nonce } else { 0 });
                 let next_nonce = (nonce..).find(|nonce| !self.pending.contains_key(nonce)).unwrap();
                 let (schema, address) = (AccountSchema, address.parse().unwrap());
                 json_response(
@@ -362,10 +383,6 @@ impl FakeState {
                 let block = self.block(height.parse().unwrap());
                 (200, block.to_bytes())
             }
-            ("get", ["v1", "blocks", height, "proof"]) => {
-                let proof = self.prove(height.parse().unwrap());
-                json_response(200, &proof)
-            }
             ("post", ["v1", "blobs", "manifests"]) => {
                 self.lacks_model = false;
                 let model = decode_canonical::<ModelManifest>(&body).map(|model| model.root());
@@ -378,15 +395,13 @@ impl FakeState {
                 json_response(200, &JobEvents { schema: JobEventsSchema, events: Vec::new() })
             }
             ("get", ["v1", "jobs", id, rest @ ..]) => {
-                let recorded =
-                    self.receipts.iter().find(|one| one.job().to_string().starts_with(id));
-                let new = || self.chain.lock().receipt(&id.parse().ok()?);
-                let file = recorded.map(|receipt| receipt.as_bytes().to_vec()).or_else(new);
-                match (file.filter(|_| has_blocks), rest) {
+                let chain = self.chain.lock();
+                let found = chain.jobs.iter().find(|(job, _)| job.to_string().starts_with(id));
+                match (found.filter(|_| has_blocks), rest) {
                     (None, _) => problem(ErrorCode::JobUnknown),
-                    (Some(file), ["receipt"]) => (200, file),
-                    (Some(_), ["output"]) => (200, output(&id.parse().unwrap())),
-                    (Some(file), _) => json_response(200, &describe(&verified(&file))),
+                    (Some((id, _)), ["statement"]) => statement_of(&chain, id),
+                    (Some((id, _)), ["output"]) => (200, output(id)),
+                    (Some((_, job)), _) => json_response(200, &describe(job)),
                 }
             }
             _ => problem(ErrorCode::ApiNotFound),
@@ -409,6 +424,8 @@ impl FakeState {
             height,
             block_id: palisade_protocol::digest::BlockId::ZERO,
             state_root: Digest::ZERO,
+            checkpoint: self.chain.lock().checkpoint(),
+            missing_tiles: 0,
             chain_id: self.genesis.chain_id,
             chain_name: self.genesis.chain_name.clone(),
             moniker: "fake".to_owned(),
@@ -438,14 +455,17 @@ impl FakeState {
             std::fs::create_dir(path).unwrap();
         }
         if let Some(code) = self.rejection_code.take() {
+            self.rejected.push(tx);
             return problem(code);
         }
         if let Some(conflicting_tx) = self.conflicting_tx.take() {
             self.chain.lock().append(vec![conflicting_tx]);
+            self.chain.lock().run_jobs(false);
+            self.chain.lock().idle(1);
             return problem(ErrorCode::TxStaleNonce);
         }
         let signed = Signed::<Tx>::from_bytes(&tx).unwrap();
-        if signed.message.nonce >= nonce_in(&self.chain.lock()) {
+        if signed.message.nonce >= self.chain.lock().state.account(&signer(&tx)).nonce {
             self.pending.insert(signed.message.nonce, tx);
         }
         self.is_down = std::mem::take(&mut self.stops_after_send);
@@ -459,11 +479,13 @@ impl FakeState {
         }
         // The lock is held, so that the other node cannot include the same nonce meanwhile.
         let mut chain = self.chain.lock();
-        let nonces = nonce_in(&chain)..;
+        let account = self.pending.values().next().map(|tx| chain.state.account(&signer(tx)));
+        let nonces = account.map_or(0, |account| account.nonce)..;
         let block: Vec<Vec<u8>> = nonces.map_while(|nonce| self.pending.remove(&nonce)).collect();
         if !block.is_empty() {
             chain.append(block);
             chain.run_jobs(false);
+            chain.idle(1);
         }
     }
 
@@ -499,21 +521,61 @@ impl FakeState {
         })
     }
 
-    /// Builds the proof of a block, signed by all validators unless `forges_proofs` is set.
-    fn prove(&self, height: usize) -> CertifiedHeader {
-        let voters: &[&str] = if self.forges_proofs { &[] } else { &VALIDATORS };
-        let genesis = &self.genesis;
-        let certified = |height| certify(genesis, self.block(height).header, voters);
-        let parent = (1..height).next_back().map(certified);
-        let CertifiedSet { header, certificate, .. } = certified(height);
-        CertifiedHeader::new(&self.genesis.chain_id, &header, &certificate, parent.as_slice())
+    fn light_block(&self, height: &str) -> Response {
+        let chain = self.chain.lock();
+        let height = height.parse().map_or(chain.state.height(), Height);
+        let Some(mut light_block) = chain.light_block(height) else {
+            return problem(ErrorCode::BlockUnknown);
+        };
+        if height.0 < self.pruned_below {
+            return problem(ErrorCode::BlockPruned);
+        }
+        if self.forges_proofs {
+            light_block.certificate.signatures.clear();
+        }
+        json_response(200, &LightBlockResponse { schema: LightBlockSchema, light_block })
+    }
+
+    /// The routes under `/v1/history`; `None` beyond the end of the history.
+    fn history(&self, parts: &[&str]) -> Option<Response> {
+        let chain = self.chain.lock();
+        let tree = chain.history();
+        let numbers: Vec<u64> = parts.last()?.split(['=', '&']).flat_map(str::parse).collect();
+        Some(match (parts[0], &numbers[..]) {
+            ("checkpoint", []) => (200, format!("{}\n", chain.checkpoint()).into_bytes()),
+            ("path", &[index, size]) => {
+                let path = HistoryPath::read(index, size, |subtree| tree.get(subtree).ok_or(()));
+                json_response(200, &HistoryPathResponse::from(path.ok()?))
+            }
+            ("block", &[size]) if size < self.pruned_below => problem(ErrorCode::BlockPruned),
+            ("block", &[size]) => {
+                let block = chain.checkpoint_block(Height(size))?;
+                json_response(
+                    200,
+                    &CheckpointBlockResponse { schema: CheckpointBlockSchema, block },
+                )
+            }
+            _ => {
+                let tile: Tile = parts.join("/").parse().ok()?;
+                let level = u32::from(tile.level) * TILE_HEIGHT;
+                let indexes = (tile.index << TILE_HEIGHT..).take(tile.width.into());
+                let hashes = indexes.map(|index| Some(tree.get(Subtree { level, index })?.0));
+                (200, hashes.collect::<Option<Vec<_>>>()?.concat())
+            }
+        })
     }
 }
 
-/// The first nonce of the paying account that no block has used.
-fn nonce_in(chain: &Chain) -> u64 {
-    let first = chain.payments().next();
-    first.map_or(0, |(_, tx)| chain.state.account(&tx.message.signer.address()).nonce)
+fn signer(tx: &[u8]) -> Address {
+    Signed::<Tx>::from_bytes(tx).unwrap().message.signer.address()
+}
+
+/// The response with the statement of a decided job.
+pub fn statement_of(chain: &Chain, job: &JobId) -> Response {
+    let (schema, proof) = (CertifiedStatementSchema, chain.proof(job));
+    let (statement, path) = (proof.statement().clone(), proof.path().clone());
+    let light_block = chain.light_block(statement.height.next()).unwrap();
+    json_response(200, &CertifiedStatement { schema, statement, path, light_block })
 }
 
 /// An example model of the repository, such as `demo/echo`.
@@ -542,8 +604,7 @@ fn serve_model(hash: &str) -> Response {
 }
 
 /// The description of a final job, in which every seat has attested.
-fn describe(receipt: &VerifiedReceipt) -> Job {
-    let (record, spec) = (receipt.record(), receipt.spec());
+fn describe(DecidedJob { proof, record, spec }: &DecidedJob) -> Job {
     let genesis = genesis();
     let seats = record.seats.iter().map(|seat| {
         let holder =
@@ -565,7 +626,7 @@ fn describe(receipt: &VerifiedReceipt) -> Job {
     });
     Job {
         schema: JobSchema,
-        id: receipt.job(),
+        id: proof.statement().job,
         height: record.decided.unwrap(),
         client: record.client,
         payer: record.payer,
@@ -573,13 +634,13 @@ fn describe(receipt: &VerifiedReceipt) -> Job {
         reason: None,
         answer: record.answer.map(Into::into),
         contested: record.is_contested(),
-        attested_stake: receipt.stake().0,
+        attested_stake: Amount(proof.statement().attested_power()),
         total_stake: record.total_stake,
         engine: spec.engine,
         model_root: spec.model_root(),
         input: spec.input_root(),
         fuel_limit: spec.fuel_limit,
-        cost: Some(receipt.cost()),
+        cost: Some(record.cost()),
         locked: record.amounts.locked,
         paid: record.amounts.paid,
         refunded: record.amounts.refunded,

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use palisade_api::status::{Readiness, Status};
-use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::units::Height;
 
@@ -45,20 +45,15 @@ impl Transport {
     /// Waits until a known node is ready, and makes it the current node. Fails at once if no node
     /// answers at all, so it is meant for callers that have not sent a transaction yet.
     pub fn wait_until_ready(&self) -> Result<()> {
-        self.ready_node().map(drop)
-    }
-
-    /// As [`Self::wait_until_ready`]; returns a clone that is pinned to that node, and its status.
-    pub(crate) fn ready_node(&self) -> Result<(Self, Status)> {
         let deadline = Deadline::after(self.timeouts().retry);
         let mut is_reported = false;
         loop {
             let mut errors = Vec::new();
             for node in self.each_node() {
                 match node.check_ready() {
-                    Ok(status) => {
+                    Ok(_) => {
                         node.select();
-                        return Ok((node, status));
+                        return Ok(());
                     }
                     Err(error) => errors.push(error),
                 }
@@ -76,6 +71,34 @@ impl Transport {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Asks the known nodes, beginning with the current one, because an error may be a lie. The first
+    /// that gives an answer becomes the current one.
+    pub(crate) fn on_any_node<T>(&self, mut ask: impl FnMut(&Self) -> Result<T>) -> Result<T> {
+        let mut errors = Vec::new();
+        for node in self.each_node() {
+            match ask(&node) {
+                Ok(answer) => {
+                    if !errors.is_empty() {
+                        node.select();
+                    }
+                    return Ok(answer);
+                }
+                Err(problem) => errors.push(problem),
+            }
+        }
+        Err(most_telling(errors))
+    }
+
+    /// As [`Self::on_any_node`]. If the nodes are still starting, this waits and asks once more.
+    pub(crate) fn on_any_ready_node<T>(&self, ask: impl Fn(&Self) -> Result<T>) -> Result<T> {
+        self.on_any_node(&ask).or_else(|problem| {
+            if !is_retryable(&problem, false) {
+                return Err(problem);
+            }
+            self.wait_until_ready().and_then(|()| self.on_any_node(&ask))
+        })
     }
 
     /// Repeats a read-only request until it succeeds, fails with a final error, or the timeout has
@@ -103,9 +126,21 @@ impl Transport {
         }
     }
 
-    /// Records the height of the block that has included a transaction. From now on, nodes below
+    /// Records the proven height of the block that has included a transaction. From now on, nodes below
     /// this height count as not ready.
     pub(crate) fn record_height(&self, height: Height) {
         self.max_known_height.fetch_max(height.0, Ordering::Relaxed);
     }
+}
+
+/// Chooses among the errors of several nodes: a false answer, else any answer, else the first error.
+pub(crate) fn most_telling(errors: impl IntoIterator<Item = Problem>) -> Problem {
+    let first = errors.into_iter().min_by_key(|problem| match problem.code {
+        ErrorCode::ProofFalse => 0,
+        _ if problem.exit_code == Exit::CheckFailed.code() => 1,
+        ErrorCode::ApiNotReady => 3,
+        ErrorCode::ApiUnreachable => 4,
+        _ => 2,
+    });
+    first.unwrap_or_else(|| Problem::new(ErrorCode::Internal, "no node is known"))
 }

@@ -4,17 +4,16 @@
 
 use std::io::Read as _;
 
-use palisade_api::receipt::RECEIPT_BYTES_MAX;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_protocol::codec::{Canonical, decode_canonical};
 use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use ureq::{Body, http};
 
 use crate::Result;
 
-/// Maximum size of a response. Receipts are the largest, because they grow with the chain.
-const RESPONSE_BYTES_MAX: u64 = RECEIPT_BYTES_MAX;
-const _: () = assert!(OUTPUT_BYTES_MAX < RESPONSE_BYTES_MAX);
+/// Maximum size of a response. The outputs of jobs are the largest.
+const RESPONSE_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX;
 
 /// Hint for a response that no correct node sends.
 pub(crate) const FAULTY_NODE_HINT: &str =
@@ -39,6 +38,11 @@ pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
         let fault = if error.is_data() { "is malformed" } else { "is not JSON" };
         faulty_node(format!("response {fault}: {error}"))
     })
+}
+
+pub(crate) fn decode_hex<T: Canonical>(text: &str) -> Result<T> {
+    let value = hex::decode(text).ok().and_then(|bytes| decode_canonical(&bytes).ok());
+    value.ok_or_else(|| faulty_node("response is malformed: not a canonical encoding"))
 }
 
 /// Parses a response that has not come through a [`Transport`](crate::Transport), with the same

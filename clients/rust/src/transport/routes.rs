@@ -12,21 +12,21 @@ use palisade_api::chain::{Chain, ChainParams};
 use palisade_api::delegations::DelegationList;
 use palisade_api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER};
 use palisade_api::endpoints::{
-    Endpoint, EstimateJobPrice, GetAccount, GetAuditCheckpoint, GetBlock, GetCertifiedHeader,
-    GetChain, GetChainParams, GetChunk, GetDuties, GetEvidence, GetGovernance, GetJob, GetModel,
-    GetNetwork, GetOutput, GetProposal, GetReceipt, GetSandbox, GetStatus, GetTransaction,
-    GetValidator, ListAccountTransactions, ListAuditAnchors, ListBlocks, ListDelegations,
-    ListDelegators, ListEvidence, ListJobEvents, ListJobs, ListModels, ListPeers, ListProposals,
-    ListSlashes, ListValidators, PutChunk, PutManifest, RequestFaucet, Search, SimulateTransaction,
-    SubmitJob, SubmitTransaction,
+    Endpoint, EstimateJobPrice, GetAccount, GetAccountProof, GetAuditCheckpoint, GetBlock,
+    GetChain, GetChainParams, GetCheckpointBlock, GetChunk, GetDuties, GetEvidence, GetGovernance,
+    GetHistoryPath, GetJob, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
+    GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator, ListAccountTransactions,
+    ListAuditAnchors, ListBlocks, ListDelegations, ListDelegators, ListEvidence, ListJobEvents,
+    ListJobs, ListModels, ListPeers, ListProposals, ListSlashes, ListValidators, PutChunk,
+    PutManifest, RequestFaucet, Search, SimulateTransaction, SubmitJob, SubmitTransaction,
 };
 use palisade_api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use palisade_api::governance::{Governance, ProposalDetails, ProposalList};
+use palisade_api::history::StateProof;
 use palisade_api::id_prefix::IdRange;
 use palisade_api::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
 use palisade_api::models::{ManifestResult, Model, ModelDetails};
 use palisade_api::network::{Network, PeerList};
-use palisade_api::receipt::CertifiedHeader;
 use palisade_api::sandbox::Sandbox;
 use palisade_api::search::SearchResults;
 use palisade_api::status::Status;
@@ -36,10 +36,14 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId, ValidatorId};
 use palisade_protocol::evidence::{EvidenceKind, evidence_id};
+use palisade_protocol::history::HistoryPath;
+use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::signed::Signed;
+use palisade_protocol::tiles::Tile;
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::Height;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::response::{faulty_node, parse_json};
@@ -48,6 +52,15 @@ use crate::{Input, Result};
 
 /// Maximum number of pages of a list that are read, so that a node cannot make a list endless.
 const PAGES_MAX: usize = 10_000;
+
+/// A [`palisade_api::history::CertifiedStatement`] in hexadecimal. Decoding a light block checks each
+/// of its keys, which is too slow to repeat for every job of a block.
+#[derive(Deserialize)]
+pub(crate) struct EncodedStatement {
+    pub(crate) statement: String,
+    pub(crate) path: String,
+    pub(crate) light_block: String,
+}
 
 impl Transport {
     fn read<E: Endpoint<Response: DeserializeOwned>>(
@@ -142,13 +155,32 @@ impl Transport {
         Ok(block)
     }
 
-    pub(crate) fn block_proof(
-        &self,
-        height: Height,
-        via: Option<Height>,
-    ) -> Result<CertifiedHeader> {
-        let query = via.map(|via| format!("?via={via}")).unwrap_or_default();
-        self.read::<GetCertifiedHeader>(height, &query)
+    /// `GET /v1/light-blocks/{height}`; the newest without a height.
+    pub fn light_block(&self, height: Option<Height>) -> Result<LightBlock> {
+        let Some(height) = height else {
+            return Ok(self.read::<GetLightBlock>("latest", "")?.light_block);
+        };
+        let block = self.read::<GetLightBlock>(height, "")?.light_block;
+        require_same("block", height, block.header.height)?;
+        Ok(block)
+    }
+
+    /// `GET /v1/history/path`.
+    pub fn history_path(&self, index: u64, size: u64) -> Result<HistoryPath> {
+        self.read::<GetHistoryPath>("", &format!("?index={index}&size={size}")).map(Into::into)
+    }
+
+    /// `GET /v1/history/tile/…`.
+    pub fn tile(&self, tile: Tile) -> Result<Vec<u8>> {
+        self.get_bytes(&format!("/v1/history/{tile}"))
+    }
+
+    pub(crate) fn checkpoint_block(&self, size: u64) -> Result<CheckpointBlock> {
+        Ok(self.read::<GetCheckpointBlock>("", &format!("?size={size}"))?.block)
+    }
+
+    pub(crate) fn account_proof(&self, address: &Address) -> Result<StateProof> {
+        self.read::<GetAccountProof>(address, "")
     }
 
     /// `GET /v1/validators`.
@@ -302,9 +334,9 @@ impl Transport {
         self.post(&path::<EstimateJobPrice>("", ""), request)
     }
 
-    // Receipts and outputs are not public here, so that callers get them only after verification.
-    pub(crate) fn job_receipt(&self, id: &JobId) -> Result<Vec<u8>> {
-        self.get_bytes(&path::<GetReceipt>(id, ""))
+    // Statements and outputs are not public here, so that callers get them only after verification.
+    pub(crate) fn job_statement(&self, id: &JobId) -> Result<EncodedStatement> {
+        self.get(&path::<GetStatement>(id, ""))
     }
 
     pub(crate) fn job_output(&self, id: &JobId, grant: &OutputGrant) -> Result<Vec<u8>> {

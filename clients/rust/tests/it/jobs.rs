@@ -10,11 +10,9 @@ use palisade_api::ErrorCode;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Fuel;
 use palisade_sdk::test_utils::chain::output;
+use palisade_sdk::test_utils::example::{agreed, genesis};
 use palisade_sdk::test_utils::fake_node::{StreamFault, example_file, example_model, problem};
-use palisade_sdk::test_utils::recorded::{AGREED, RESULT, genesis, verified};
-use palisade_sdk::{
-    Client, Input, JobOrder, JobResult, Timeouts, Transport, VerifiedReceipt, Wallet,
-};
+use palisade_sdk::{Client, Input, JobOrder, JobResult, ProvenJob, Timeouts, Transport, Wallet};
 use serde_json::json;
 
 use crate::payments::{Net, wallet};
@@ -25,18 +23,15 @@ pub(crate) fn with_order<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     action(JobOrder::new(&model, &input, Fuel(1_000)))
 }
 
-fn run(client: &Client) -> JobResult {
+pub(crate) fn run(client: &Client) -> JobResult {
     let result = with_order(|order| client.run(&wallet(), &order)).unwrap();
-    assert_eq!(result.blob(), output(&result.receipt().job()));
+    assert_eq!(result.blob(), output(&result.job()));
+    assert!(result.proof().model().is_some() && result.proof().inputs().is_none());
     result
 }
 
 /// Runs `count` jobs, and returns their ends by position.
-fn run_many(
-    client: &Client,
-    count: usize,
-    in_flight: usize,
-) -> Vec<Result<VerifiedReceipt, ErrorCode>> {
+fn run_many(client: &Client, count: usize, in_flight: usize) -> Vec<Result<ProvenJob, ErrorCode>> {
     let ends = Mutex::new(Vec::new());
     let on_end = |index, end: palisade_sdk::Result<_>| {
         ends.lock().unwrap().push((index, end.map_err(|problem| problem.code)));
@@ -58,8 +53,8 @@ fn outputs_are_chosen_and_an_unknown_one_costs_nothing() {
     };
     assert_eq!(submit("x").unwrap_err().code, ErrorCode::OutputRefused);
     assert!(net.included().is_empty());
-    let receipt = client.wait(&submit("y").unwrap().id, |_| {}).unwrap().receipt().clone();
-    assert_eq!(receipt.spec().params.outputs, ["y"]);
+    let job = client.wait(&submit("y").unwrap().id, |_| {}).unwrap().proven().clone();
+    assert_eq!(job.statement().outputs, ["y"]);
 }
 
 /// A client that believes that a block takes a minute. So within a test it never checks a job for
@@ -79,7 +74,7 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
     let first = run(&client);
     node.state().requests.clear();
     let second = run(&client);
-    let (job, state) = (second.receipt().job(), node.state());
+    let (job, state) = (second.job(), node.state());
     // Price and parameters are asked for again after some seconds.
     let requests: Vec<_> = state
         .requests
@@ -87,9 +82,9 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
         .filter(|line| !line.ends_with("/estimate") && !line.ends_with("/params"))
         .collect();
     let of_job = |part| format!("get /v1/jobs/{job}/{part}");
-    assert_eq!(requests, ["post /v1/jobs", &of_job("receipt"), &of_job("output")]);
+    assert_eq!(requests, ["post /v1/jobs", &of_job("statement"), &of_job("output")]);
     assert!(state.connections <= 3, "{} connections", state.connections);
-    assert_ne!(first.receipt().spec().input_root(), second.receipt().spec().input_root());
+    assert_ne!(first.statement().input_root, second.statement().input_root);
 }
 
 #[test]
@@ -101,7 +96,7 @@ fn many_jobs_share_the_nonce_the_upload_and_the_stream() {
     assert_eq!((jobs.len(), net.included().len()), (JOBS, JOBS));
     let state = net.nodes[0].state();
     let count = |part| state.requests.iter().filter(|line| line.contains(part)).count();
-    assert_eq!(["/accounts/", "/manifests", "/v1/events", "/receipt"].map(count), [1, 1, 1, JOBS]);
+    assert_eq!(["/proof", "/manifests", "/v1/events", "/statement"].map(count), [1, 1, 1, JOBS]);
 }
 
 #[test]
@@ -126,7 +121,7 @@ fn a_rejected_job_leaves_its_nonce_to_the_next_order() {
 #[test]
 fn a_job_is_signed_again_after_proof_that_its_nonce_is_used() {
     let run_one: [fn(&Client) -> bool; 2] =
-        [|client| run(client).receipt().has_outputs(), |client| run_many(client, 1, 1)[0].is_ok()];
+        [|client| !run(client).outputs().is_empty(), |client| run_many(client, 1, 1)[0].is_ok()];
     for run_one in run_one {
         let net = Net::start();
         net.nodes[0].state().conflicting_tx = Some(crate::payments::conflicting_tx());
@@ -174,7 +169,7 @@ fn a_false_notice_is_no_result() {
     first.state().stream_fault = Some(StreamFault::AnnouncesPending);
     let timeouts = Timeouts { retry: Duration::from_secs(60), ..Timeouts::default() };
     run(&net.client_with(&[first, second], timeouts));
-    assert!(first.state().requests.iter().any(|line| line.ends_with("/receipt")));
+    assert!(first.state().requests.iter().any(|line| line.ends_with("/statement")));
     assert_eq!(net.included().len(), 1);
 }
 
@@ -183,9 +178,9 @@ fn a_node_cannot_report_for_ever_that_a_job_runs() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.edit("palisade.job/1", |job| job["state"] = json!("running"));
-    let job = verified(AGREED).job();
+    let job = agreed().job();
     let ended = net.impatient_client(&[first, second]).wait(&job, |_| {}).unwrap();
-    assert_eq!(ended.receipt().as_bytes(), AGREED);
+    assert_eq!(ended.proven().proof(), agreed().proof());
 }
 
 #[test]
@@ -197,8 +192,11 @@ fn outputs_come_from_the_first_node_that_has_the_right_ones() {
         let [first, second] = &net.nodes;
         first.replace("/output", lie.0, &lie.1);
         let client = net.client(&[first, second]);
-        assert_eq!(client.result(&verified(AGREED), &wallet()).unwrap().blob(), RESULT);
-        let stranger = client.result(&verified(AGREED), &Wallet::dev("client-1").unwrap());
+        assert_eq!(
+            client.result(&agreed(), &Wallet::dev("client-0").unwrap()).unwrap().blob(),
+            output(&agreed().job())
+        );
+        let stranger = client.result(&agreed(), &Wallet::dev("client-1").unwrap());
         assert_eq!(stranger.unwrap_err().code, ErrorCode::AuthRole);
     }
 }
@@ -206,12 +204,15 @@ fn outputs_come_from_the_first_node_that_has_the_right_ones() {
 #[test]
 fn the_price_of_a_node_is_kept_within_what_the_genesis_allows() {
     let params = genesis().params;
-    for (claimed, seats) in [("1", 1), ("999000000", params.validators_max)] {
+    for (claimed, seats) in [("1", 2), ("999000000", params.validators_max)] {
         let net = Net::start();
         net.nodes[0].edit("palisade.job-price/1", move |price| price["max_price"] = json!(claimed));
         let price = with_order(|order| net.client(&[&net.nodes[0]]).price(&order)).unwrap();
         let honest = run(&net.client(&[&net.nodes[1]]));
-        assert_eq!(price, params.price_min(honest.receipt().spec(), seats.try_into().unwrap()));
+        assert_eq!(
+            price,
+            params.price_min(&net.chain.lock().jobs[&honest.job()].spec, seats.try_into().unwrap())
+        );
     }
 }
 

@@ -1,22 +1,25 @@
-//! Goal: no lie of a node becomes a result. Method: a fake node serves recorded jobs, first
+//! Goal: no lie of a node becomes a result. Method: a fake node serves example jobs, first
 //! correctly and then with one lie; the client must fail for that reason.
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{JobId, TxId};
 use palisade_protocol::genesis::Genesis;
+use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Amount;
+use palisade_sdk::test_utils::chain::output;
+use palisade_sdk::test_utils::example::{self, GENESIS, agreed, contested};
 use palisade_sdk::test_utils::fake_node::{FakeNode, example_model, json_response, problem};
-use palisade_sdk::test_utils::recorded::{AGREED, CONTESTED, GENESIS, RESULT, verified};
-use palisade_sdk::{Client, JobResult, Model, Transport};
+use palisade_sdk::{Client, JobResult, Model, Transport, Wallet};
 use serde_json::json;
 
 use crate::jobs::with_order;
 use crate::payments::{Net, wallet};
 
-/// Waits for the recorded job `AGREED` and fetches its outputs.
+/// Waits for the example job `agreed` and fetches its outputs.
 fn result(client: &Client) -> Result<JobResult, Problem> {
-    let job = client.wait(&verified(AGREED).job(), |_| {})?;
-    client.result(job.receipt(), &wallet())
+    let job = client.wait(&agreed().job(), |_| {})?;
+    client.result(job.proven(), &Wallet::dev("client-0")?)
 }
 
 /// Asserts that `action` succeeds with an honest node, and fails after `lie` with this code and a
@@ -41,74 +44,94 @@ fn assert_refused<T>(
 fn an_honest_node_yields_the_proven_result() {
     let net = Net::start();
     let result = result(&net.client(&[&net.nodes[0]])).unwrap();
-    assert_eq!((result.blob(), result.receipt().as_bytes()), (RESULT, AGREED));
+    assert_eq!(result.blob(), output(&agreed().job()));
+    assert_eq!(result.statement(), agreed().statement());
+    assert_eq!(result.proof().model().unwrap().name, "digits");
     assert!(!result.outputs().is_empty());
 }
 
 #[test]
-fn a_true_receipt_of_another_job_is_refused() {
+fn a_true_statement_of_another_job_is_refused() {
     let net = Net::start();
     net.nodes[0].pass_off_another_job();
     let client = net.client(&[&net.nodes[0]]);
     let problem = with_order(|order| client.run(&wallet(), &order)).unwrap_err();
-    assert_eq!(problem.code, ErrorCode::ReceiptFalse, "{problem}");
-    let reason = format!("job: the receipt is for {}", verified(AGREED).job());
+    assert_eq!(problem.code, ErrorCode::ProofFalse, "{problem}");
+    let reason = format!("the node's statement is for job {}", agreed().job());
     assert!(problem.detail.starts_with(&reason), "{problem}");
     assert!(problem.hint.starts_with("Do not submit it again"), "{}", problem.hint);
 
-    let fetch = |client: &Client| client.receipt(&verified(CONTESTED).job());
-    assert_refused(fetch, FakeNode::pass_off_another_job, ErrorCode::ReceiptFalse, &reason);
+    let fetch = |client: &Client| client.proven_job(&contested().job());
+    assert_refused(fetch, FakeNode::pass_off_another_job, ErrorCode::ProofFalse, &reason);
 }
 
 #[test]
 fn outputs_other_than_the_proven_ones_are_refused() {
-    let mut forged = RESULT.to_vec();
+    let mut forged = output(&agreed().job());
     *forged.last_mut().unwrap() ^= 1;
     let lie = |node: &FakeNode| node.replace("/output", 200, &forged);
-    assert_refused(result, lie, ErrorCode::ReceiptFalse, "result: the result has root");
+    assert_refused(result, lie, ErrorCode::ProofFalse, "the output is not that");
 }
 
 #[test]
-fn a_receipt_with_a_forged_certificate_is_refused() {
-    let mut forged = palisade_api::receipt::Receipt::parse(AGREED).unwrap();
-    forged.certificate = palisade_api::receipt::Receipt::parse(CONTESTED).unwrap().certificate;
-    let lie = |node: &FakeNode| node.replace("/receipt", 200, &forged.to_bytes());
-    assert_refused(result, lie, ErrorCode::ReceiptFalse, "certificate: ");
-}
-
-/// Goal: a header that the client has verified before does not excuse a false proof of it.
-#[test]
-fn a_forged_certificate_of_a_known_header_is_refused() {
+fn an_altered_statement_is_refused_even_if_its_header_is_known() {
     let net = Net::start();
-    let (client, job) = (net.client(&[&net.nodes[0]]), verified(AGREED).job());
-    client.receipt(&job).unwrap();
-    let mut forged = palisade_api::receipt::Receipt::parse(AGREED).unwrap();
-    forged.certificate.clone_from(&forged.trust_path[0].certificate);
-    net.nodes[0].replace("/receipt", 200, &forged.to_bytes());
-    assert_eq!(client.receipt(&job).unwrap_err().code, ErrorCode::ReceiptFalse);
+    let (client, job) = (net.client(&[&net.nodes[0]]), agreed().job());
+    client.proven_job(&job).unwrap();
+    let altered = hex::encode(encode(&Statement { run: None, ..agreed().statement().clone() }));
+    net.nodes[0].edit("palisade.statement/1", move |it| it["statement"] = json!(altered));
+    assert_eq!(client.proven_job(&job).unwrap_err().code, ErrorCode::ProofFalse);
 }
 
 #[test]
-fn a_receipt_of_another_chain_is_refused() {
+fn a_statement_with_a_forged_certificate_is_refused() {
+    let statement = Statement { run: None, ..agreed().statement().clone() };
+    let path = agreed().proof().path().history_path(&statement).unwrap();
+    let mut block = example::chain().light_block(statement.height.next()).unwrap();
+    block.header.history = path.checkpoint().unwrap();
+    block.certificate.block = block.header.id();
+    let lie = |node: &FakeNode| {
+        node.edit("palisade.statement/1", move |it| {
+            it["statement"] = json!(hex::encode(encode(&statement)));
+            it["light_block"] = json!(hex::encode(encode(&block)));
+        })
+    };
+    assert_refused(result, lie, ErrorCode::ProofFalse, "not in the chain's history");
+}
+
+#[test]
+fn the_jobs_of_one_block_share_one_verified_light_block() {
+    let net = Net::start();
+    let jobs = [(); 2].map(|()| example::submit(&mut net.chain.lock()));
+    net.chain.lock().run_jobs(false);
+    let client = net.client(&[&net.nodes[0]]);
+    client.proven_job(&jobs[0]).unwrap();
+    net.nodes[0].edit("palisade.statement/1", |it| it["light_block"] = json!(""));
+    client.proven_job(&jobs[1]).unwrap();
+    assert_eq!(client.proven_job(&agreed().job()).unwrap_err().code, ErrorCode::ApiBadRequest);
+}
+
+#[test]
+fn a_statement_of_another_chain_is_refused() {
     let net = Net::start();
     let text = String::from_utf8_lossy(GENESIS).replace("palisade-local-demo", "palisade-local-2");
     let transport = Transport::new(&[&net.nodes[0].url], Default::default()).unwrap();
     let client = Client::new(transport, Genesis::parse(text.as_bytes()).unwrap());
     let problem = result(&client).unwrap_err();
-    assert_eq!(problem.code, ErrorCode::ReceiptFalse);
-    assert!(problem.detail.starts_with("trust: "), "{problem}");
+    assert_eq!(problem.code, ErrorCode::ProofFalse);
+    assert!(problem.detail.contains("on chain"), "{problem}");
 }
 
 #[test]
-fn an_end_without_a_receipt_is_not_believed() {
-    for code in [ErrorCode::ReceiptNotEnded, ErrorCode::ReceiptNoPath] {
-        let lie = |node: &FakeNode| node.lie("/receipt", move |_, _| problem(code));
+fn an_end_without_a_statement_is_not_believed() {
+    for code in [ErrorCode::JobNotDecided, ErrorCode::BlockPruned] {
+        let lie = |node: &FakeNode| node.lie("/statement", move |_, _| problem(code));
         assert_refused(result, lie, code, "");
     }
 }
 
 #[test]
-fn a_description_that_contradicts_the_receipt_is_refused() {
+fn a_description_that_contradicts_the_statement_is_refused() {
     for (member, value) in [
         ("cost", json!("999000000")),
         ("state", json!("failed")),
@@ -119,14 +142,13 @@ fn a_description_that_contradicts_the_receipt_is_refused() {
     ] {
         let lie =
             |node: &FakeNode| node.edit("palisade.job/1", move |job| job[member] = value.clone());
-        assert_refused(result, lie, ErrorCode::ReceiptFalse, &format!("{member}: the node's"));
+        assert_refused(result, lie, ErrorCode::ProofFalse, &format!("{member}: the node's"));
     }
 }
 
 #[test]
 fn an_id_is_the_requested_one() {
-    let by_prefix =
-        |client: &Client| client.transport().job(&verified(AGREED).job().to_string()[..8]);
+    let by_prefix = |client: &Client| client.transport().job(&agreed().job().to_string()[..8]);
     for (id, reason) in
         [("/../wallet".to_owned(), "malformed"), (JobId::ZERO.to_string(), "different job")]
     {
@@ -174,7 +196,7 @@ fn a_transaction_cannot_be_said_to_have_submitted_another_job() {
         assert_eq!(found.job, Some(job.id));
         Ok(())
     };
-    let other = verified(AGREED).job().to_string();
+    let other = agreed().job().to_string();
     let lie = |node: &FakeNode| node.edit("palisade.tx/1", move |tx| tx["job"] = json!(other));
     assert_refused(submit_and_resume, lie, ErrorCode::TxInDoubt, "did not submit");
 }

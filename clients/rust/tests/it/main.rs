@@ -1,8 +1,8 @@
-//! Tests of the SDK's public interface, against recorded receipts and fake nodes on loopback.
+//! Tests of the SDK's public interface, against fake nodes on loopback that run the real ledger.
 
 mod jobs;
 mod lying_node;
+mod paying_once;
 mod payments;
-mod receipts;
-mod recording;
-mod retired_keys;
+mod trusted_header;
+mod verifier;

@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use palisade_api::txs::{Heights, Transaction, TransactionStatus};
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_protocol::digest::Address;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::{Amount, Height};
-use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain};
-use palisade_sdk::test_utils::recorded::{AGREED, genesis, verified};
+use palisade_sdk::test_utils::example::{agreed, genesis};
+use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain, problem};
 use palisade_sdk::{Client, Options, SignedTx, Timeouts, Transport, Wallet};
+
+pub(crate) const PAYEE: Address = Address([7; 20]);
 
 /// A chain with two nodes that share their blocks, but not their mempools.
 pub(crate) struct Net {
     dir: tempfile::TempDir,
-    chain: SharedChain,
+    pub(crate) chain: SharedChain,
     pub(crate) nodes: [FakeNode; 2],
 }
 
@@ -54,21 +57,23 @@ impl Net {
         client.transact(&wallet(), |_| Ok(transfer(5))).map(|(tx, _)| tx)
     }
 
-    /// The transactions of accounts in all blocks.
+    /// The transactions of [`wallet`] in all blocks.
     pub(crate) fn included(&self) -> Vec<Vec<u8>> {
-        self.chain.lock().payments().map(|(_, tx)| tx.to_bytes()).collect()
+        let (chain, signer) = (self.chain.lock(), wallet().key.public());
+        chain
+            .payments()
+            .filter(|(_, tx)| tx.message.signer == signer)
+            .map(|(_, tx)| tx.to_bytes())
+            .collect()
     }
 }
 
 pub(crate) fn wallet() -> Wallet {
-    Wallet::dev("client-0").unwrap()
+    Wallet::dev("client-1").unwrap()
 }
 
 fn transfer(amount: u64) -> TxBody {
-    TxBody::Transfer(Transfer {
-        to: palisade_protocol::digest::Address([7; 20]),
-        amount: Amount(amount),
-    })
+    TxBody::Transfer(Transfer { to: PAYEE, amount: Amount(amount) })
 }
 
 /// The transaction id in the hint of a `tx.in_doubt` error, where it is the second to last word.
@@ -128,12 +133,13 @@ fn an_error_page_of_a_proxy_is_not_a_rejection() {
 #[test]
 fn waiting_for_an_id_prefix_reports_the_outcome() {
     let net = Net::start();
-    let node = &net.nodes[0];
-    let client = net.client(&[node]);
+    let client = net.client(&net.nodes.each_ref());
     let id = net.pay(&client).unwrap().id.to_string();
     let wait = || client.resume(&id[..8]);
     assert_eq!(wait().unwrap().id.to_string(), id);
-    node.state().failure_code = Some(ErrorCode::TxStaleNonce);
+    for node in &net.nodes {
+        node.state().failure_code = Some(ErrorCode::TxStaleNonce);
+    }
     assert_eq!(wait().unwrap_err().code, ErrorCode::TxStaleNonce);
 }
 
@@ -211,17 +217,30 @@ fn a_payment_is_signed_again_after_proof_that_its_nonce_is_used() {
 #[test]
 fn without_proof_a_payment_is_not_signed_again() {
     let net = Net::start();
-    let client = net.impatient_client(&[&net.nodes[0]]);
+    let timeouts = Timeouts { retry: Duration::from_secs(1), ..Timeouts::default() };
+    let client = net.client_with(&[&net.nodes[0]], timeouts);
     let conflicting_tx = conflicting_tx();
     net.nodes[0].state().conflicting_tx = Some(conflicting_tx.clone());
     net.nodes[0].state().forges_proofs = true;
+    net.nodes[0].replace("/history/", 404, b"");
     let problem = net.pay(&client).unwrap_err();
     assert_eq!(problem.code, ErrorCode::TxInDoubt, "{problem}");
     assert_eq!(net.included(), [conflicting_tx]);
 }
 
+/// Makes a node claim a long chain, on which every transaction has expired.
+fn claim_expiry(node: &FakeNode) {
+    node.state().claimed_height = 20_000;
+    node.state().withholds = true;
+    node.edit("palisade.tx/1", |tx| tx["status"] = "unknown".into());
+    node.lie(
+        "/v1/tx",
+        |_, answer| if answer.0 == 202 { problem(ErrorCode::TxExpired) } else { answer },
+    );
+}
+
 /// A node that claims a long chain without the transaction cannot make its client search for ever,
-/// and is believed only with the true blocks.
+/// and is believed only with a proof.
 #[test]
 fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let net = Net::start();
@@ -230,11 +249,11 @@ fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let problem = net.pay(&net.impatient_client(&[node])).unwrap_err();
     let id = tx_id_in_hint(&problem);
     node.restart();
-    node.state().claimed_height = 20_000;
+    claim_expiry(node);
     let timeouts = Timeouts { retry: Duration::from_secs(3), ..Timeouts::default() };
     let unproven = net.client_with(&[node], timeouts).resume(id);
     assert_eq!(unproven.unwrap_err().code, ErrorCode::TxInDoubt);
-    (0..200).for_each(|_| net.chain.lock().append(Vec::new()));
+    net.chain.lock().idle(201);
     let resumed = net.client(&[node]).resume(id);
     assert_eq!(resumed.unwrap_err().code, ErrorCode::TxExpired);
     let tx = net.pay(&net.client(&[&net.nodes[1]])).unwrap();
@@ -252,7 +271,7 @@ fn one_node_alone_cannot_make_a_payment_fail() {
     let id = tx_id_in_hint(&problem);
     first.restart();
     first.state().unready_checks = 0;
-    first.state().claimed_height = 20_000;
+    claim_expiry(first);
     second.state().unready_checks = 2;
     let client = net.client(&[first, second]);
     let found = client.resume(id);
@@ -304,7 +323,7 @@ fn a_rejection_names_the_transaction_and_frees_its_nonce() {
     assert_eq!(net.included().len(), 1);
 }
 
-/// If a rejected payment cannot be removed from the record of sent transactions, the next command
+/// If a rejected payment cannot be marked as such in the record of sent transactions, the next command
 /// resends it. The test blocks the path of the temporary file with which the record is rewritten.
 #[test]
 fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
@@ -326,7 +345,7 @@ fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
 fn an_answer_counts_only_if_its_node_is_ready() {
     let net = Net::start();
     let [first, second] = &net.nodes;
-    let id = verified(AGREED).job();
+    let id = agreed().job();
     let get_job =
         |client: &Client| client.transport().repeat(|| client.transport().job(&id.to_string()));
     first.state().unready_checks = 3;

@@ -1,0 +1,237 @@
+//! [`ProvenJob`] and [`JobResult`], which only verification constructs.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+
+use palisade_api::jobs::{Job, JobState};
+use palisade_api::{ErrorCode, printable, refuse};
+use palisade_proof::{Proof, Tensor};
+use palisade_protocol::digest::JobId;
+use palisade_protocol::history::Checkpoint;
+use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::statement::{Run, Statement};
+use palisade_protocol::units::Amount;
+
+use crate::transport::{EncodedStatement, decode_hex};
+use crate::trust::false_proof;
+use crate::{Client, Input, Result, Transport, lock, not_proven};
+
+/// Number of [`Certified`] checkpoints. A client's jobs end roughly in the order of their blocks.
+const CERTIFIED_KEPT: usize = 8;
+
+/// The histories of the last verified headers. The jobs of one block share theirs, so its light block
+/// is decoded and verified only once.
+pub(crate) type Certified = Mutex<VecDeque<Checkpoint>>;
+
+impl Client {
+    /// Downloads the statement of a job from one node, and verifies it.
+    pub(super) fn proven_at(&self, node: &Transport, id: &JobId) -> Result<ProvenJob> {
+        let EncodedStatement { statement, path, light_block } = node.job_statement(id)?;
+        let proof = Proof::new(decode_hex(&statement)?, decode_hex(&path)?).map_err(false_proof)?;
+        let Statement { job, chain, .. } = proof.statement();
+        if (job, chain) != (id, &self.genesis.chain_id) {
+            refuse!(
+                ErrorCode::ProofFalse,
+                "the node's statement is for job {job} on chain {chain}"
+            );
+        }
+        // The lock is held, so that threads with the same new header wait for the first.
+        let mut certified = lock(&self.certified);
+        if certified.contains(&proof.checkpoint()) {
+            return Ok(ProvenJob(proof));
+        }
+        let block = decode_hex(&light_block)?;
+        if self.step(|trusted| trusted.follow(&block)).is_ok() {
+            if block.header.history != proof.checkpoint() {
+                refuse!(
+                    ErrorCode::ProofFalse,
+                    "the node's statement is not in its header's history"
+                );
+            }
+            certified.truncate(CERTIFIED_KEPT - 1);
+            certified.push_front(block.header.history);
+            return Ok(ProvenJob(proof));
+        }
+        drop(certified);
+        // Other validators have signed it: later or earlier ones, or a forger with retired keys.
+        drop(self.follow_through(node, &block));
+        let path = match self.trusted_path(node, proof.path().index) {
+            Err(problem) if problem.code == ErrorCode::HistoryUnknown => None,
+            found => Some(found?.0),
+        };
+        let proven = path.and_then(|path| proof.updated(path)).map(ProvenJob);
+        proven.ok_or_else(|| false_proof("the node's statement is not in the chain's history"))
+    }
+}
+
+/// A job whose statement is in the history of the client's chain. It has a result, or never will.
+///
+/// ```compile_fail,E0423
+/// fn forge(proof: palisade_sdk::proof::Proof) -> palisade_sdk::ProvenJob {
+///     palisade_sdk::ProvenJob(proof)
+/// }
+/// ```
+#[derive(Clone, Debug)]
+pub struct ProvenJob(pub(crate) Proof);
+
+impl ProvenJob {
+    /// What the chain has recorded: client, model, input, outcome and attesters.
+    #[must_use]
+    pub const fn statement(&self) -> &Statement {
+        self.0.statement()
+    }
+
+    /// The proof of the statement. It discloses neither input nor output.
+    #[must_use]
+    pub const fn proof(&self) -> &Proof {
+        &self.0
+    }
+
+    /// The id of the job.
+    #[must_use]
+    pub const fn job(&self) -> JobId {
+        self.statement().job
+    }
+
+    /// The most that the job costs its payer, without the fee of the transaction that submitted it.
+    #[must_use]
+    pub const fn cost(&self) -> Amount {
+        self.statement().cost_max
+    }
+
+    /// Whether the model ran to its end, so that there are outputs.
+    #[must_use]
+    pub fn has_outputs(&self) -> bool {
+        self.statement().output_root().is_some()
+    }
+
+    pub(super) fn require_outputs(&self) -> Result<()> {
+        if self.has_outputs() {
+            return Ok(());
+        }
+        let (job, outcome) = (self.job(), printable(&self.statement().outcome));
+        refuse!(ErrorCode::JobNotPaid, "job {job} has no outputs: outcome {outcome}")
+    }
+
+    /// Adds the name and the card of the job's model to the proof.
+    ///
+    /// # Errors
+    /// `proof.false` if the job ran another model.
+    pub fn with_model(&self, model: &ModelManifest) -> Result<Self> {
+        self.0.clone().with_model(model.summary()).map(Self).map_err(not_proven)
+    }
+
+    /// Verifies that `blob` is the output of this job, and decodes it.
+    ///
+    /// # Errors
+    /// `job.not_paid` if the job has no outputs, and `proof.false` if `blob` is not its output.
+    pub fn with_output(&self, blob: Vec<u8>) -> Result<JobResult> {
+        self.require_outputs()?;
+        let Ok(proof) = self.0.clone().with_output(blob) else {
+            refuse!(ErrorCode::ProofFalse, "the output is not that of job {}", self.job());
+        };
+        Ok(JobResult { proof, input: None })
+    }
+
+    /// Compares a node's description of the job with the statement. The description may be newer, and
+    /// then has the refunds of the settlement.
+    pub(super) fn check_report(&self, job: &Job) -> Result<()> {
+        let proven = self.statement();
+        let run = job.answer.map(|answer| Run {
+            result_root: answer.result_root,
+            output_bytes: answer.output_bytes,
+            fuel: answer.fuel,
+        });
+        let outcome = match job.state {
+            JobState::Final | JobState::Settled => job.answer.map(|answer| answer.outcome.name()),
+            JobState::Failed => job.reason.as_deref(),
+            state => Some(state.name()),
+        };
+        let attesters = job.seats.iter().filter(|seat| run.is_some() && seat.answer == job.answer);
+        let attesters = attesters.map(|seat| (seat.validator, seat.stake.0));
+        let is_cost = job.cost.is_some_and(|cost| match job.state {
+            JobState::Settled => cost <= proven.cost_max,
+            _ => cost == proven.cost_max,
+        });
+        let members = [
+            ("id", job.id == proven.job),
+            ("client", job.client == proven.client),
+            ("payer", job.payer == proven.payer),
+            ("answer", run == proven.run),
+            ("state", outcome == Some(&proven.outcome)),
+            ("contested", job.contested == proven.is_contested),
+            ("attested_stake", run.is_none() || job.attested_stake.0 == proven.attested_power()),
+            ("total_stake", job.total_stake.0 == proven.total_power),
+            ("engine", job.engine == proven.engine),
+            ("model_root", job.model_root == proven.model_root),
+            ("input", job.input == proven.input_root),
+            ("fuel_limit", job.fuel_limit == proven.limits.fuel),
+            ("cost", is_cost),
+            ("end_height", job.end_height == Some(proven.height)),
+            ("seats", attesters.eq(proven.attesters.iter().map(|one| (one.validator, one.power)))),
+        ];
+        match members.into_iter().find(|(_, agrees)| !agrees) {
+            None => Ok(()),
+            Some((member, _)) => refuse!(
+                ErrorCode::ProofFalse,
+                "{member}: the node's description of job {} contradicts its statement",
+                proven.job
+            ),
+        }
+    }
+}
+
+/// The outputs of a [`ProvenJob`].
+#[derive(Clone, Debug)]
+pub struct JobResult {
+    proof: Proof,
+    pub(super) input: Option<Arc<Input>>,
+}
+
+impl JobResult {
+    /// The output tensors. Their names were chosen by the author of the model: escape them before
+    /// printing, and do not use them as paths.
+    #[must_use]
+    pub fn outputs(&self) -> &[Tensor] {
+        self.proof.outputs().unwrap_or_default()
+    }
+
+    /// The salt and all outputs, in the encoding whose hash the statement has.
+    #[must_use]
+    pub fn blob(&self) -> &[u8] {
+        self.proof.output_blob().unwrap_or_default()
+    }
+
+    /// The id of the job.
+    #[must_use]
+    pub const fn job(&self) -> JobId {
+        self.statement().job
+    }
+
+    /// What the chain has recorded about the job.
+    #[must_use]
+    pub const fn statement(&self) -> &Statement {
+        self.proof.statement()
+    }
+
+    /// The input with the job's secret, if this result comes from [`Client::run`].
+    #[must_use]
+    pub fn input(&self) -> Option<&Input> {
+        self.input.as_deref()
+    }
+
+    /// The proof for others, with model and output. It does not disclose the input.
+    #[must_use]
+    pub const fn proof(&self) -> &Proof {
+        &self.proof
+    }
+
+    /// The proof that discloses the input too.
+    ///
+    /// # Errors
+    /// `proof.false` unless `input` is the job's, with its secret.
+    pub fn proof_with_input(&self, input: &Input) -> Result<Proof> {
+        let Input { manifest, bundle } = input.clone();
+        self.proof.clone().with_input(manifest, bundle).map_err(not_proven)
+    }
+}

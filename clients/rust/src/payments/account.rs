@@ -1,0 +1,34 @@
+//! Reads the nonce of an account from a state proof.
+//!
+//! A node that could name a nonce that is too high would get a signed transaction that it can reject
+//! now, and have included after the user has paid again.
+
+use std::time::Duration;
+
+use palisade_ledger::state_proof::verify_account;
+use palisade_protocol::codec::decode_canonical;
+use palisade_protocol::digest::Address;
+
+use super::decisions::AccountView;
+use super::signed_tx::VALID_BLOCKS;
+use crate::{Client, Result, faulty_node};
+
+/// Number of blocks for which the view of an account is used. A transaction that is signed with the
+/// height of that view loses this part of its validity, and as much again if the proof was old.
+pub(super) const VIEW_BLOCKS: u64 = VALID_BLOCKS / 5;
+
+impl Client {
+    /// The account under the newest header, up to which the client catches up.
+    pub(super) fn view(&self, account: &Address) -> Result<AccountView> {
+        let idle = Duration::from_millis(self.genesis.params.idle_block_interval_ms.0);
+        let (header, nonce) = self.newest(idle + self.time_of_blocks(VIEW_BLOCKS), |node| {
+            let proof = node.account_proof(account)?;
+            let (root, record) = (&proof.light_block.header.state_root, proof.record.as_deref());
+            let path = decode_canonical(&proof.path).ok();
+            let found = path.and_then(|path| verify_account(root, account, record, &path).ok());
+            let found = found.ok_or_else(|| faulty_node("the proof of the account is false"))?;
+            Ok((proof.light_block, found.nonce))
+        })?;
+        Ok(AccountView { height: header.height, nonce })
+    }
+}

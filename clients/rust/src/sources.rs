@@ -1,0 +1,228 @@
+//! Where checkpoints and paths come from. A [`CheckpointSource`] is trusted, and a [`HistorySource`]
+//! is not.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
+
+use palisade_api::history::HistoryPathResponse;
+use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_clock::Deadline;
+use palisade_keystore::file::read_user_file;
+use palisade_protocol::history::{Checkpoint, HistoryPath};
+use palisade_protocol::tiles::{CHECKPOINT_FILE, TILE_BYTES_MAX, Tile};
+use ureq::http::Uri;
+
+use crate::{Options, Result, Tls, Transport};
+
+/// A full tile is the largest thing that a source sends.
+const FILE_BYTES_MAX: u64 = TILE_BYTES_MAX as u64;
+/// Time for all requests to one source that a checkpoint or a path takes.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A checkpoint that the user trusts (`SIZE:ROOT`), or the URL of a node or mirror that the user trusts
+/// for the newest one. A false checkpoint proves anything, so the URL must use HTTPS or loopback.
+#[derive(Clone, Debug)]
+pub struct CheckpointSource {
+    literal: Option<Checkpoint>,
+    /// The first that answers counts. Only a testnet has several.
+    pub(crate) servers: Vec<HistorySource>,
+}
+
+impl From<Checkpoint> for CheckpointSource {
+    fn from(checkpoint: Checkpoint) -> Self {
+        Self { literal: Some(checkpoint), servers: Vec::new() }
+    }
+}
+
+impl FromStr for CheckpointSource {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self> {
+        if text.contains("://") {
+            return Self::of_urls(&[text.to_owned()]);
+        }
+        let checkpoint = text.trim().parse::<Checkpoint>();
+        checkpoint
+            .map(Self::from)
+            .map_err(|error| Problem::new(ErrorCode::CheckpointInvalid, error))
+    }
+}
+
+impl fmt::Display for CheckpointSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.literal.iter().try_for_each(|checkpoint| checkpoint.fmt(f))?;
+        f.write_str(&self.servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+    }
+}
+
+impl CheckpointSource {
+    /// The nodes of the testnet in the folder `dir`.
+    ///
+    /// # Errors
+    /// If the folder has no testnet, or none of its nodes uses HTTPS or loopback.
+    pub fn testnet(dir: &Path) -> Result<Self> {
+        Self::of_urls(&crate::testnet::node_urls(dir)?)
+    }
+
+    fn of_urls(urls: &[String]) -> Result<Self> {
+        let servers = urls.iter().filter(|url| is_authentic(url)).map(|url| url.parse());
+        let servers = servers.collect::<Result<Vec<_>>>()?;
+        if servers.is_empty() {
+            let urls = printable(&urls.join(","));
+            refuse!(ErrorCode::CheckpointInvalid, "{urls} is neither HTTPS nor HTTP on loopback");
+        }
+        Ok(Self { literal: None, servers })
+    }
+
+    /// Uses these certificates instead of only the system's.
+    #[must_use]
+    pub fn with_tls(mut self, tls: Tls) -> Self {
+        let copies = std::iter::repeat(tls);
+        self.servers.iter_mut().zip(copies).for_each(|(server, tls)| server.tls = tls);
+        self
+    }
+
+    /// The checkpoint, unless this is a URL.
+    #[must_use]
+    pub const fn literal(&self) -> Option<Checkpoint> {
+        self.literal
+    }
+
+    /// The source's checkpoint. Redirects are not followed.
+    ///
+    /// # Errors
+    /// If the source cannot be reached, or serves no checkpoint.
+    pub fn fetch(&self) -> Result<Checkpoint> {
+        let literal = self.literal.ok_or_else(|| Problem::new(ErrorCode::Internal, "no source"));
+        self.servers.iter().fold(literal, |found, server| found.or_else(|_| server.checkpoint()))
+    }
+}
+
+/// Whether nobody on the network can answer in the place of this URL.
+fn is_authentic(url: &str) -> bool {
+    let Ok(uri) = url.parse::<Uri>() else {
+        return false;
+    };
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    // `https://trusted.example@forger.example` would mislead its reader.
+    let has_user = uri.authority().is_some_and(|authority| authority.as_str().contains('@'));
+    !has_user && (url.starts_with("https://") || (url.starts_with("http://") && is_loopback))
+}
+
+/// A copy of the history: the URL of a node or mirror, or a folder of tiles. What it supplies is
+/// verified, so it may belong to anybody.
+#[derive(Clone, Debug)]
+pub struct HistorySource {
+    location: String,
+    tls: Tls,
+}
+
+impl FromStr for HistorySource {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let scheme = text.split_once("://").map(|(scheme, _)| scheme);
+        if text.is_empty() || !matches!(scheme, None | Some("http" | "https")) {
+            refuse!(ErrorCode::Usage, "expected an http:// or https:// URL, or a folder of tiles");
+        }
+        Ok(Self { location: text.to_owned(), tls: Tls::default() })
+    }
+}
+
+impl fmt::Display for HistorySource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&printable(&self.location))
+    }
+}
+
+impl HistorySource {
+    /// Uses these certificates instead of only the system's.
+    #[must_use]
+    pub fn with_tls(self, tls: Tls) -> Self {
+        Self { tls, ..self }
+    }
+
+    fn open(&self) -> Result<Files> {
+        if !self.location.contains("://") {
+            return Ok(Files::Folder(PathBuf::from(&self.location)));
+        }
+        let options = Options { tls: self.tls.clone(), ..Options::default() };
+        let server = Box::new(Transport::new(&[&self.location], options)?);
+        Ok(Files::Server(server, Deadline::after(SOURCE_TIMEOUT)))
+    }
+
+    fn checkpoint(&self) -> Result<Checkpoint> {
+        let files = self.open()?;
+        for name in ["v1/history/checkpoint", CHECKPOINT_FILE] {
+            if let Some(checkpoint) = files.checkpoint(name)? {
+                return Ok(checkpoint);
+            }
+        }
+        refuse!(ErrorCode::ApiUnreachable, "{self} serves no checkpoint")
+    }
+
+    /// The verified path of the leaf `index` to a checkpoint.
+    ///
+    /// # Errors
+    /// If the source cannot be reached, or `history.missing` if it has no true path. The error never
+    /// quotes the source, which may be a forger's.
+    pub fn path(&self, index: u64, checkpoint: &Checkpoint) -> Result<HistoryPath> {
+        let (files, size) = (self.open()?, checkpoint.size);
+        let is_true =
+            |path: &HistoryPath| path.index == index && path.checkpoint() == Some(*checkpoint);
+        let answer = files.read(&format!("v1/history/path?index={index}&size={size}"))?;
+        let answer = serde_json::from_slice::<HistoryPathResponse>(&answer.unwrap_or_default());
+        let path = answer.ok().map(HistoryPath::from).filter(is_true);
+        path.or_else(|| files.path_from_tiles(index, size).filter(is_true)).ok_or_else(|| {
+            let detail = format!("{self} has no path to your checkpoint of size {size}");
+            Problem::new(ErrorCode::HistoryMissing, detail)
+                .hint("Use another node, mirror or folder of tiles: --history URL|DIR.")
+        })
+    }
+}
+
+/// The files under a URL or in a folder.
+pub(crate) enum Files {
+    Server(Box<Transport>, Deadline),
+    Folder(PathBuf),
+}
+
+impl Files {
+    /// `None` if the file is missing or too large.
+    pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        match self {
+            Self::Server(server, deadline) => server.get_small(name, FILE_BYTES_MAX, *deadline),
+            Self::Folder(dir) => {
+                // Reading a pipe or device might never end.
+                let path = Some(dir.join(name)).filter(|path| path.is_file());
+                let code = ErrorCode::FileUnreadable;
+                Ok(path.and_then(|path| read_user_file(&path, FILE_BYTES_MAX, code).ok()))
+            }
+        }
+    }
+
+    pub(crate) fn checkpoint(&self, name: &str) -> Result<Option<Checkpoint>> {
+        Ok(self.read(name)?.and_then(|line| str::from_utf8(&line).ok()?.trim().parse().ok()))
+    }
+
+    fn path_from_tiles(&self, index: u64, size: u64) -> Option<HistoryPath> {
+        let own_size = self.checkpoint(CHECKPOINT_FILE).ok()?.map_or(size, |own| own.size);
+        let mut tiles = BTreeMap::new();
+        let path = HistoryPath::read(index, size, |subtree| {
+            let needed = Tile::containing(subtree, size).ok_or(())?;
+            // A partial tile is deleted when a wider one replaces it.
+            let names = Tile::containing(subtree, own_size).into_iter();
+            let root = names.chain([needed.full(), needed]).find_map(|tile| {
+                let read = || self.read(&tile.to_string()).ok().flatten();
+                tile.root_of(subtree, tiles.entry(tile).or_insert_with(read).as_ref()?)
+            });
+            root.ok_or(())
+        });
+        path.ok()
+    }
+}

@@ -1,0 +1,166 @@
+//! [`Verifier`]: checks a proof that somebody else has sent. It uses only the sources that it is
+//! given, writes nothing and remembers nothing, so one file cannot change the verdict on another.
+
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use palisade_api::{ErrorCode, Problem};
+use palisade_clock::Deadline;
+use palisade_keystore::file::read_user_file;
+use palisade_proof::report::Proven;
+use palisade_proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Verdict};
+use palisade_protocol::history::{Checkpoint, HistoryPath};
+
+use crate::transport::POLL_INTERVAL;
+use crate::{CheckpointSource, HistorySource, Progress, Result};
+
+/// A trusted URL that is at most this many blocks behind a proof gets [`LAG_TIMEOUT`] to catch up.
+const LAG_BLOCKS_MAX: u64 = 10;
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the recipient of a proof trusts and expects.
+#[derive(Clone, Default)]
+pub struct Verifier {
+    /// All must be consistent with each other. Each URL must answer, and include the job.
+    pub checkpoints: Vec<CheckpointSource>,
+    /// Asked in turn for the path to a checkpoint, before the URLs among `checkpoints`.
+    pub histories: Vec<HistorySource>,
+    pub expected: Expected,
+    pub progress: Option<Progress>,
+}
+
+impl fmt::Debug for Verifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Verifier").field("checkpoints", &self.checkpoints).finish_non_exhaustive()
+    }
+}
+
+/// The verdict on a proof, and why sources have failed.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Verification {
+    pub report: Report,
+    pub source_errors: Vec<Problem>,
+}
+
+impl Verification {
+    /// What the proof shows.
+    ///
+    /// # Errors
+    /// `proof.false` or `proof.undecided`.
+    pub fn proven(self) -> Result<Box<Proven>> {
+        match self.report {
+            Report::Proven(proven) => Ok(proven),
+            Report::NotProven(failure) => Err(with_causes(failure, &self.source_errors)),
+        }
+    }
+}
+
+impl Verifier {
+    /// Decides whether a proof is proven, false or undecided.
+    pub fn verify(&self, proof: &Proof) -> Verification {
+        self.verify_to_newest(proof).0
+    }
+
+    /// Verifies a proof, and returns it with the path to the newest trusted checkpoint. Whoever trusts
+    /// that checkpoint can then verify it offline.
+    ///
+    /// # Errors
+    /// `proof.false` or `proof.undecided`.
+    pub fn update(&self, proof: Proof) -> Result<Proof> {
+        let (verification, newest) = self.verify_to_newest(&proof);
+        verification.proven()?;
+        let Some(newest) = newest.filter(|newest| *newest != proof.checkpoint()) else {
+            return Ok(proof);
+        };
+        let (size, mut errors) = (proof.checkpoint().size, Vec::new());
+        let path = self.find_path(proof.path().index, &newest, &mut errors);
+        path.and_then(|path| proof.updated(path))
+            .ok_or_else(|| with_causes(Failure::NoPath { size }, &errors))
+    }
+
+    fn verify_to_newest(&self, proof: &Proof) -> (Verification, Option<Checkpoint>) {
+        let fetched = self.checkpoints.iter().map(|source| self.fetch(source, proof.path().index));
+        // Skipping a source would let an attacker silence the one that contradicts the others.
+        let (trusted, mut source_errors) = match fetched.collect() {
+            Ok(trusted) => (trusted, Vec::new()),
+            Err(problem) => (Vec::new(), vec![problem]),
+        };
+        let mut report =
+            palisade_proof::verify(proof, &trusted, &self.expected, |index, checkpoint| {
+                self.find_path(index, checkpoint, &mut source_errors)
+            });
+        // The true history with a forged block appended is consistent with every honest source.
+        let early = self.checkpoints.iter().zip(&trusted).find(|(source, checkpoint)| {
+            source.literal().is_none() && checkpoint.size <= proof.path().index
+        });
+        if let (Report::Proven(_), Some((source, checkpoint))) = (&report, early) {
+            let detail = format!("{source} has only {} blocks", checkpoint.size);
+            source_errors.push(Problem::new(ErrorCode::HistoryUnknown, detail));
+            report = Failure::EarlyCheckpoint { size: proof.checkpoint().size }.into();
+        }
+        (Verification { report, source_errors }, trusted.into_iter().max())
+    }
+
+    /// The checkpoint of a source. A fresh proof may come from a node that is a little ahead of it.
+    fn fetch(&self, source: &CheckpointSource, index: u64) -> Result<Checkpoint> {
+        if let Some(checkpoint) = source.literal() {
+            return Ok(checkpoint);
+        }
+        self.progress.iter().for_each(|show| show(&format!("asking {source} for its checkpoint")));
+        let mut deadline = None;
+        loop {
+            let checkpoint = source.fetch()?;
+            let deadline = deadline.get_or_insert(Deadline::after(LAG_TIMEOUT));
+            let lag = index.checked_sub(checkpoint.size);
+            if lag.is_none_or(|lag| lag >= LAG_BLOCKS_MAX) || deadline.passed() {
+                return Ok(checkpoint);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn find_path(
+        &self,
+        index: u64,
+        checkpoint: &Checkpoint,
+        errors: &mut Vec<Problem>,
+    ) -> Option<HistoryPath> {
+        let trusted = self.checkpoints.iter().flat_map(|source| &source.servers);
+        self.histories.iter().chain(trusted).find_map(|source| {
+            self.progress.iter().for_each(|show| show(&format!("asking {source} for a path")));
+            source.path(index, checkpoint).map_err(|problem| errors.push(problem)).ok()
+        })
+    }
+}
+
+/// Reads a proof file. Its parts then match each other, but only a [`Verifier`] shows that it is true.
+///
+/// # Errors
+/// `file.unreadable`, or as [`not_proven`].
+pub fn read_proof(path: &Path) -> Result<Proof> {
+    read_proof_file(path)?.map_err(not_proven)
+}
+
+/// As [`read_proof`], but a fault of the file's content stays a [`Failure`], for a [`Report`].
+pub fn read_proof_file(path: &Path) -> Result<Result<Proof, Failure>> {
+    match read_user_file(path, PROOF_BYTES_MAX, ErrorCode::ProofFalse) {
+        Err(problem) if problem.code == ErrorCode::ProofFalse => Ok(Err(Failure::Malformed)),
+        bytes => Ok(Proof::parse(&bytes?)),
+    }
+}
+
+/// The error `proof.false` or `proof.undecided`.
+#[must_use]
+pub fn not_proven(failure: Failure) -> Problem {
+    with_causes(failure, &[])
+}
+
+fn with_causes(failure: Failure, causes: &[Problem]) -> Problem {
+    let detail = causes.iter().fold(failure.to_string(), |text, cause| text + "; " + &cause.detail);
+    match failure.verdict() {
+        Verdict::False => Problem::new(ErrorCode::ProofFalse, detail),
+        _ => Problem::new(ErrorCode::ProofUndecided, detail),
+    }
+}

@@ -1,0 +1,181 @@
+//! Goal: a recipient's verdict depends only on the file and on the sources that it trusts.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use palisade_api::ErrorCode;
+use palisade_protocol::history::Checkpoint;
+use palisade_sdk::proof::{Proof, Report};
+use palisade_sdk::test_utils::chain::Chain;
+use palisade_sdk::test_utils::example::{self, agreed, contested};
+use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain, problem};
+use palisade_sdk::{CheckpointSource, Verifier};
+
+use crate::jobs::run;
+use crate::payments::Net;
+
+fn verifier(checkpoints: &[&str], histories: &[&str]) -> Verifier {
+    Verifier {
+        checkpoints: checkpoints.iter().map(|text| text.parse().unwrap()).collect(),
+        histories: histories.iter().map(|text| text.parse().unwrap()).collect(),
+        ..Verifier::default()
+    }
+}
+
+fn verdict(verifier: &Verifier, proof: &Proof) -> &'static str {
+    match verifier.verify(proof).report {
+        Report::Proven(_) => "proven",
+        Report::NotProven(failure) => failure.code(),
+    }
+}
+
+/// A fork of the example chain with a job that never happened.
+fn forgery() -> (Chain, Proof) {
+    let mut fork = example::chain();
+    fork.idle(20);
+    let job = example::submit(&mut fork);
+    fork.run_jobs(false);
+    let proof = fork.proof(&job);
+    (fork, proof)
+}
+
+#[test]
+fn no_order_of_files_changes_a_verdict_or_the_paying_client() {
+    let net = Net::start();
+    net.chain.lock().rotate_keys();
+    let node = &net.nodes[0];
+    let (old, new, (_, forged)) = (agreed(), run(&net.client(&[node])), forgery());
+    let cache = || {
+        let files = fs::read_dir(net.state_dir().join("trusted")).unwrap();
+        files.map(|file| fs::read(file.unwrap().path()).unwrap()).collect::<Vec<_>>()
+    };
+    let (before, verifier) = (cache(), verifier(&[&node.url], &[]));
+    for proof in [&forged, old.proof(), new.proof(), &forged, old.proof()] {
+        let expected = if *proof == forged { "not_in_history" } else { "proven" };
+        assert_eq!(verdict(&verifier, proof), expected);
+    }
+    assert_eq!(cache(), before);
+    run(&net.client(&[node]));
+}
+
+#[test]
+fn a_bad_path_is_undecided_and_the_next_source_is_asked() {
+    let (net, forger) = (Net::start(), FakeNode::start(&SharedChain::new(forgery().0)));
+    net.chain.lock().rotate_keys();
+    let newest = net.chain.lock().blocks[20].header.history.to_string();
+    let [honest, down] = &net.nodes;
+    down.state().is_down = true;
+    let bad = verifier(&[&newest], &[&forger.url, &down.url, "no-such-folder"]);
+    assert_eq!(verdict(&bad, agreed().proof()), "no_path");
+    assert_eq!(bad.verify(agreed().proof()).source_errors.len(), 3);
+    assert_eq!(bad.update(agreed().proof().clone()).unwrap_err().code, ErrorCode::ProofUndecided);
+    let good = verifier(&[&newest], &[&forger.url, &down.url, &honest.url]);
+    let updated = good.update(agreed().proof().clone()).unwrap();
+    assert_eq!(verdict(&verifier(&[&newest], &[]), &updated), "proven");
+}
+
+#[test]
+fn every_trusted_url_must_answer_and_include_the_job() {
+    let (net, (fork, forged)) = (Net::start(), forgery());
+    let (honest, forger) = (&net.nodes[0], FakeNode::start(&SharedChain::new(fork)));
+    assert_eq!(verdict(&verifier(&[&forger.url], &[]), &forged), "proven");
+    let both = verifier(&[&forger.url, &honest.url], &[]);
+    assert_eq!(verdict(&both, &forged), "early_checkpoint");
+    honest.state().is_down = true;
+    let problem = both.verify(&forged).proven().unwrap_err();
+    assert_eq!(problem.code, ErrorCode::ProofUndecided);
+    assert!(problem.detail.contains(&honest.url), "{problem}");
+}
+
+#[test]
+fn a_trusted_url_that_is_a_few_blocks_behind_is_asked_again() {
+    let (net, is_behind) = (Net::start(), AtomicBool::new(true));
+    let early = agreed().proof().checkpoint().to_string();
+    net.nodes[0].lie("/checkpoint", move |_, response| {
+        if is_behind.swap(false, Ordering::Relaxed) {
+            (200, early.clone().into())
+        } else {
+            response
+        }
+    });
+    assert_eq!(verdict(&verifier(&[&net.nodes[0].url], &[]), contested().proof()), "proven");
+}
+
+#[test]
+fn a_trusted_url_needs_https_or_loopback() {
+    for good in
+        ["https://a.example/mirror", "http://127.1.2.3:80", "http://[::1]", "http://localhost"]
+    {
+        assert_eq!(good.parse::<CheckpointSource>().unwrap().to_string(), good);
+    }
+    for bad in [
+        "",
+        ".",
+        "7:ab",
+        "file:///checkpoint",
+        "http://10.0.0.1",
+        "http://localhost.example",
+        "http://127.0.0.1.example",
+        "http://127.0.0.1:80@a.example",
+        "https://a.example@b.example",
+    ] {
+        assert_eq!(bad.parse::<CheckpointSource>().unwrap_err().code, ErrorCode::CheckpointInvalid);
+    }
+}
+
+#[test]
+fn a_redirect_or_an_endless_response_is_not_a_checkpoint() {
+    let net = Net::start();
+    let (url, line) = (&net.nodes[0].url, net.chain.lock().checkpoint());
+    for head in [format!("302 .\r\nLocation: {url}/v1/history/checkpoint"), "200 .".to_owned()] {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let source = format!("http://{}", server.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in server.incoming().flatten() {
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                write!(stream, "HTTP/1.1 {head}\r\nConnection: close\r\n\r\n{line}").unwrap();
+                while head.starts_with("200") && stream.write_all(&[b' '; 4096]).is_ok() {}
+            }
+        });
+        let problem = source.parse::<CheckpointSource>().unwrap().fetch().unwrap_err();
+        assert!(problem.detail.ends_with("serves no checkpoint"), "{problem}");
+    }
+}
+
+#[test]
+fn a_mirror_is_verified_incremental_and_enough_to_prove_a_job() {
+    let (net, dir) = (Net::start(), tempfile::tempdir().unwrap());
+    let [liar, honest] = &net.nodes;
+    let mirror = |nodes: &[&FakeNode]| net.client(nodes).mirror(dir.path());
+    let by_folder = |checkpoint: Checkpoint| {
+        let verifier = verifier(&[&checkpoint.to_string()], &[dir.path().to_str().unwrap()]);
+        verdict(&verifier, agreed().proof())
+    };
+    let first = mirror(&[honest]).unwrap().checkpoint;
+    net.chain.lock().idle(300);
+    for tile in ["/tile/0/000", "/tile/0/001"] {
+        liar.lie(tile, |_, (status, bytes)| (status, vec![0; bytes.len()]));
+        assert_eq!(mirror(&[liar]).unwrap_err().code, ErrorCode::ProofFalse);
+        assert_eq!(by_folder(first), "proven");
+    }
+    let second = mirror(&[liar, honest]).unwrap().checkpoint;
+    assert!(!dir.path().join("tile/0/000.p").exists());
+    assert_eq!([first, second].map(by_folder), ["proven"; 2]);
+    assert_eq!(mirror(&[honest]).unwrap().tiles_written, 0);
+
+    // Nobody writes to this pipe.
+    let full = dir.path().join("tile/0/000");
+    fs::remove_file(&full).unwrap();
+    assert!(std::process::Command::new("mkfifo").arg(&full).status().unwrap().success());
+    assert_eq!(by_folder(second), "no_path");
+    assert_eq!((mirror(&[honest]).unwrap().tiles_written, by_folder(second)), (1, "proven"));
+
+    fs::write(dir.path().join("checkpoint"), forgery().0.checkpoint().to_string()).unwrap();
+    assert_eq!(mirror(&[honest]).unwrap_err().code, ErrorCode::ChainOther);
+    // A web server with static files is a source too.
+    honest.lie("/path", |_, _| problem(ErrorCode::ApiNotFound));
+    let served = verifier(&[&format!("{}/v1/history", honest.url)], &[]);
+    assert_eq!(verdict(&served, agreed().proof()), "proven");
+}
