@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let input = Input::read(&model, input)?;
     for _ in std::io::stdin().lines() {
         let result = client.run(&wallet, &JobOrder::new(&model, &input, Fuel(fuel.parse()?)))?;
-        println!("{}", result.receipt().job());
+        println!("{}", result.job());
     }
     Ok(())
 }

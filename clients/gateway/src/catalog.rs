@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use palisade_api::Problem;
-use palisade_models::{Entry, ImportedModel, Store};
+use palisade_api::{ErrorCode, Problem};
+use palisade_models::{Entry, Store};
+use palisade_proof::{Proof, Vocabulary};
 use palisade_protocol::digest::Digest;
-use palisade_protocol::manifest::{CHUNK_BYTES, ModelManifest};
+use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::params::Params;
-use palisade_sdk::{Base64, Model, TokenizerProof};
+use palisade_sdk::Model;
 
 use crate::error::{Refusal, Result};
 use crate::fuel::{Meter, TextFuel};
@@ -31,6 +32,8 @@ pub(crate) struct Catalog {
     /// `None` allows whatever is imported, now or later.
     allowed: Option<Vec<Entry>>,
     loaded: Mutex<BTreeMap<Digest, Place>>,
+    /// Of the models whose proofs were requested. Answers never wait for this lock.
+    vocabularies: Mutex<BTreeMap<Digest, Arc<Vocabulary>>>,
     /// The limits of the runs that measure a model of text.
     params: Params,
 }
@@ -42,7 +45,13 @@ impl Catalog {
         let entry = |name: &String| Ok(Entry { name: name.clone(), root: store.root_of(name)? });
         let entries = names.iter().map(entry).collect::<Result<Vec<_>, Problem>>()?;
         let allowed = (!entries.is_empty()).then(|| entries.clone());
-        let catalog = Self { store, allowed, loaded: Mutex::default(), params: params.clone() };
+        let catalog = Self {
+            store,
+            allowed,
+            loaded: Mutex::default(),
+            vocabularies: Mutex::default(),
+            params: params.clone(),
+        };
         for entry in &entries {
             catalog.load(entry)?;
         }
@@ -79,18 +88,32 @@ impl Catalog {
         Ok(self.load(&self.find(name)?)?)
     }
 
-    /// What a proof needs so that its text can be checked.
-    pub(crate) fn tokenizer_proof(&self, root: &Digest) -> Result<TokenizerProof> {
-        let gone = || {
-            let text = format!("the text needs the tokenizer of model {root}: import it again");
-            Refusal::new(404, "model_not_found", text)
-        };
-        let ImportedModel { model, tokenizer } = self.store.load(root).map_err(|_| gone())?;
-        let head = model.file.chunks(CHUNK_BYTES).next().unwrap_or_default();
-        Ok(TokenizerProof {
-            model_head: Base64(head.to_vec()),
-            file: Base64(tokenizer.ok_or_else(gone)?),
+    /// Adds the tokens that a proof uses, so that verifiers show text. This hashes the whole vocabulary,
+    /// so it is done when a proof is requested, and not for every answer.
+    pub(crate) fn add_vocabulary(&self, proof: Proof) -> Proof {
+        if proof.card().is_none() {
+            return proof;
+        }
+        let root = proof.statement().model_root;
+        let readable = self.vocabulary(&root).and_then(|vocabulary| {
+            proof.clone().with_vocabulary(&vocabulary).map_err(palisade_sdk::not_proven)
+        });
+        // A proof is still true after its model was removed from this machine.
+        readable.unwrap_or_else(|problem| {
+            tracing::warn!(%root, "a proof shows token ids until its model is imported again: {problem}");
+            proof
         })
+    }
+
+    fn vocabulary(&self, root: &Digest) -> Result<Arc<Vocabulary>, Problem> {
+        let mut known = lock(&self.vocabularies);
+        if let Some(vocabulary) = known.get(root) {
+            return Ok(vocabulary.clone());
+        }
+        let Some(vocabulary) = self.store.load(root)?.vocabulary()? else {
+            return Err(Problem::new(ErrorCode::ModelRefused, "it has no tokenizer"));
+        };
+        Ok(known.entry(*root).or_insert(Arc::new(vocabulary)).clone())
     }
 
     fn load(&self, entry: &Entry) -> Result<Arc<Served>, Problem> {
@@ -102,8 +125,7 @@ impl Catalog {
         tracing::info!(model = entry.name, root = %entry.root, "loading");
         let imported = self.store.load(&entry.root)?;
         let meter = Meter::new(&imported.model)?;
-        let text = imported.card().zip(imported.tokenizer).map(|(card, tokenizer)| {
-            let codec = TextCodec::new(card, &tokenizer, imported.model.manifest.clone())?;
+        let text = TextCodec::of(&imported)?.map(|codec| {
             let fuel = TextFuel::measure(&meter, &codec, &self.params)?;
             Ok::<_, Problem>((codec, fuel))
         });

@@ -9,15 +9,15 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_models::Task;
+use palisade_proof::Task;
 use palisade_protocol::params::Params;
 use palisade_protocol::result::decode_blob;
 use palisade_protocol::units::Fuel;
 use palisade_runner::{RunnerResult, Trial};
-use palisade_sdk::{Input, Model, Result, Sampling};
+use palisade_sdk::{Input, Model, Result};
 
 use crate::lock;
-use crate::text::TextCodec;
+use crate::text::{Sampling, TextCodec};
 
 /// What a polynomial's value is multiplied by. Kernels round lengths up to their tiles.
 const MARGIN: f64 = 1.15;
@@ -119,7 +119,7 @@ pub(crate) struct TextFuel {
 
 impl TextFuel {
     pub(crate) fn measure(meter: &Meter, codec: &TextCodec, params: &Params) -> Result<Self> {
-        let unit = (codec.card.tokens_max / 5).clamp(1, 32);
+        let unit = (codec.config.tokens_max / 5).clamp(1, 32);
         let lengths = [unit, 2 * unit, 4 * unit];
         let run = |input: Result<Input>| {
             let (fuel, length) = meter.run(&input?, &[], params)?;
@@ -128,7 +128,7 @@ impl TextFuel {
         let fit =
             |fuel: [f64; 3]| Quadratic::through([0, 1, 2].map(|at| (lengths[at].into(), fuel[at])));
         let ids = |length: u32| vec![0; length as usize];
-        if let Task::Embedding { .. } = codec.card.task {
+        if codec.card.task == Task::Embedding {
             let embed = |rows, length| run(codec.embedding_input(&vec![ids(length); rows]));
             let (single, dimensions) = embed(1, unit)?;
             let pairs = [embed(2, lengths[0])?.0, embed(2, lengths[1])?.0, embed(2, lengths[2])?.0];
@@ -143,8 +143,7 @@ impl TextFuel {
         }
         // A `top_p` below 1 costs more.
         let generate = |length, max_tokens| {
-            let sampling =
-                Sampling { max_tokens, temperature: 1.0, top_p: 0.5, seed: 0, stop: vec![] };
+            let sampling = Sampling { max_tokens, temperature: 1.0, top_p: 0.5, seed: 0 };
             run(codec.generation_input(&ids(length), &sampling, &[])).map(|(fuel, _)| fuel)
         };
         let first = [generate(lengths[0], 1)?, generate(lengths[1], 1)?, generate(lengths[2], 1)?];

@@ -94,7 +94,7 @@ pub(crate) fn infer(gateway: &Gateway, name: &str, request: &Request) -> Result<
     };
     let proven = gateway.payer.run(&request.key, &served, |salt| {
         let input = input.with_secret(&JobSecret(salt.derive("job 0")));
-        Ok(vec![Job { input, outputs, fuel_limit, text: None }])
+        Ok(vec![Job { input, outputs, fuel_limit, note: None }])
     })?;
     let job = proven[0].id.to_string();
     let head = json!({

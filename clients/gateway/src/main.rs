@@ -1,5 +1,5 @@
 //! A local server that speaks the OpenAI API and the Open Inference Protocol, pays for a job for each
-//! request, and answers only with what a receipt has proven.
+//! request, and answers only with what is proven.
 //!
 //! ```text
 //! server -> openai | inference -> catalog: the model, its text and its fuel
@@ -28,13 +28,12 @@ mod routes;
 mod server;
 mod text;
 
-use std::io::{IsTerminal as _, Read as _};
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use clap::Parser as _;
 use palisade_api::{ErrorCode, Problem};
-use palisade_sdk::{PROOF_BYTES_MAX, Proof};
 
 use crate::catalog::Catalog;
 use crate::metrics::Metrics;
@@ -52,10 +51,10 @@ fn main() -> ExitCode {
     let options = Options::parse();
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
     log.with_ansi(std::io::stderr().is_terminal()).with_env_filter("warn,palisade=info").init();
-    let result = match options.command {
+    let result = match &options.command {
         None => serve(&options),
         Some(Command::Token) => options.token().map(|token| println!("{token}")),
-        Some(Command::CheckText) => check_text(),
+        Some(Command::CheckSplit { model }) => text::check_split(model),
     };
     let Err(problem) = result else {
         return ExitCode::SUCCESS;
@@ -74,13 +73,6 @@ fn serve(options: &Options) -> Result<(), Problem> {
     let catalog = Catalog::open(models, &client.genesis().params)?;
     let payer = Payer::open(client, wallet, &options.state_dir(), limits, metrics.clone())?;
     server::run(Gateway { catalog, payer, metrics }, options, &token, tls)
-}
-
-fn check_text() -> Result<(), Problem> {
-    let mut file = Vec::new();
-    let read = std::io::stdin().take(PROOF_BYTES_MAX).read_to_end(&mut file);
-    read.map_err(|error| Problem::new(ErrorCode::FileUnreadable, error))?;
-    text::check(&Proof::parse(&file)?)
 }
 
 /// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.

@@ -3,18 +3,29 @@
 mod embeddings;
 mod generation;
 
+use std::collections::BTreeMap;
+
 use palisade_models::Entry;
+use palisade_proof::Note;
 use palisade_protocol::units::Fuel;
-use palisade_sdk::{Base64, Prompt, Text};
+use palisade_sdk::Input;
 use serde_json::{Value, json};
 
 pub(crate) use self::embeddings::embeddings;
 pub(crate) use self::generation::{chat, completions};
 use crate::Gateway;
-use crate::error::Result;
+use crate::error::{Refusal, Result};
+use crate::fields::Fields;
 use crate::payer::{Job, Salt};
 use crate::server::Response;
-use crate::text::TextCodec;
+
+/// OpenAI's limits for `metadata`.
+const METADATA_ENTRIES_MAX: usize = 16;
+const METADATA_KEY_CHARS_MAX: usize = 64;
+const METADATA_VALUE_CHARS_MAX: usize = 512;
+
+/// The entries of a [`Note`], each named after the field of the request that it comes from.
+type NoteEntries = Vec<(String, String)>;
 
 pub(crate) fn models(gateway: &Gateway) -> Response {
     let data: Vec<Value> = gateway.catalog.list().iter().map(describe).collect();
@@ -30,19 +41,27 @@ fn describe(model: &Entry) -> Value {
     json!({ "id": model.name, "object": "model", "created": 0, "owned_by": "palisade", "root": root })
 }
 
-/// The job with number `part` of a request. Its secret commits to the prompt.
-fn job_of(
-    codec: &TextCodec,
-    prompt: Prompt,
-    fuel_limit: Fuel,
-    salt: &Salt,
-    part: usize,
-) -> Result<Job> {
-    let input = codec.input(&prompt)?;
-    let salt = Base64(salt.derive(&format!("job {part}")).to_vec());
-    let text = Text { prompt, answer: None, salt };
-    let input = input.with_secret(&text.job_secret());
-    Ok(Job { input, outputs: Vec::new(), fuel_limit, text: Some(text) })
+/// The job with number `part` of a request. Its secret commits to the note.
+fn job_of(input: &Input, entries: NoteEntries, fuel_limit: Fuel, salt: &Salt, part: usize) -> Job {
+    let note = Note { salt: salt.derive(&format!("job {part}")), entries };
+    let input = input.with_secret(&note.job_secret());
+    Job { input, outputs: Vec::new(), fuel_limit, note: Some(note) }
+}
+
+fn read_metadata(fields: &mut Fields) -> Result<NoteEntries> {
+    let metadata: BTreeMap<String, String> = fields.optional("metadata")?.unwrap_or_default();
+    let fits = |(key, value): (&String, &String)| {
+        key.chars().count() <= METADATA_KEY_CHARS_MAX
+            && value.chars().count() <= METADATA_VALUE_CHARS_MAX
+    };
+    if metadata.len() > METADATA_ENTRIES_MAX || !metadata.iter().all(fits) {
+        let why = format!(
+            "must have at most {METADATA_ENTRIES_MAX} entries, with keys of up to \
+             {METADATA_KEY_CHARS_MAX} characters and values of up to {METADATA_VALUE_CHARS_MAX}"
+        );
+        return Err(Refusal::invalid("metadata", why));
+    }
+    Ok(metadata.into_iter().map(|(key, value)| (format!("metadata.{key}"), value)).collect())
 }
 
 /// One text, or a list of them; `None` for anything else.

@@ -13,7 +13,9 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use palisade_protocol::units::Amount;
 use palisade_sdk::testnet::{NETS, node_urls};
-use palisade_sdk::{Client, Result, Timeouts, Tls, Transport, Trust, Wallet, user_state_dir};
+use palisade_sdk::{
+    CheckpointSource, Client, Result, Timeouts, Tls, Transport, Wallet, user_state_dir,
+};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -79,7 +81,7 @@ pub(crate) struct Options {
     /// URLs of nodes, separated by commas; the testnet's by default.
     #[arg(long, value_delimiter = ',', value_name = "URL")]
     api: Vec<String>,
-    /// How long to wait for nodes that are down or withhold a receipt, before answering 503.
+    /// How long to wait for nodes that are down or withhold a result, before answering 503.
     #[arg(long, default_value_t = Timeouts::default().retry.as_secs(), value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     node_timeout: u64,
     /// PEM file with the CA certificates to trust for the nodes, instead of the system's.
@@ -88,9 +90,10 @@ pub(crate) struct Options {
     /// Genesis file of the chain; the testnet's by default.
     #[arg(long, value_name = "FILE")]
     genesis: Option<PathBuf>,
-    /// File of `palisade chain checkpoint --to`, whose validators must have signed.
-    #[arg(long, value_name = "FILE")]
-    checkpoint: Option<PathBuf>,
+    /// A checkpoint to start from, or the https:// address of a trusted source of checkpoints; the
+    /// testnet's nodes by default.
+    #[arg(long, env = "PALISADE_CHECKPOINT", value_name = "SIZE:ROOT|URL")]
+    checkpoint: Option<String>,
     /// Key file of the wallet that pays. On a local chain, the development account client-0 by default.
     #[arg(long, value_name = "FILE")]
     wallet: Option<PathBuf>,
@@ -106,9 +109,9 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     /// Print the bearer token, and create it if there is none.
     Token,
-    /// For `palisade verify`: check that the tensors of the proof on standard input are its text.
+    /// For `palisade verify`: say whether an imported model's tokenizer gives the token ids on standard input.
     #[command(hide = true)]
-    CheckText,
+    CheckSplit { model: String },
 }
 
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
@@ -156,16 +159,23 @@ impl Options {
         let path = self.genesis.clone().unwrap_or_else(|| testnet.join("genesis.toml"));
         let bytes = read_user_file(&path, GENESIS_BYTES_MAX as u64, ErrorCode::ConfigInvalid);
         let bytes = bytes.map_err(|problem| problem.hint("Give the chain's file as --genesis."))?;
-        let trust = Trust::of_user(Genesis::parse(&bytes).map_err(|error| invalid(&path, &error))?);
-        if let Some(checkpoint) = &self.checkpoint {
-            trust.pin_file(checkpoint)?;
-        }
+        let genesis = Genesis::parse(&bytes).map_err(|error| invalid(&path, &error))?;
         let tls =
             Tls { authority: self.ca.clone(), system_roots: self.ca.is_none(), ..Tls::default() };
+        let source = match &self.checkpoint {
+            Some(source) => Some(source.parse::<CheckpointSource>()?.with_tls(tls.clone())),
+            // A testnet that happens to be in the working directory says nothing about another chain.
+            None if self.genesis.is_some() => None,
+            None => CheckpointSource::testnet(&testnet).ok(),
+        };
         let timeouts =
             Timeouts { retry: Duration::from_secs(self.node_timeout), ..Timeouts::default() };
         let options = palisade_sdk::Options { timeouts, tls, ..palisade_sdk::Options::default() };
-        Ok(Client::trusting(Transport::new(&urls, options)?, trust))
+        let client = Client::new(Transport::new(&urls, options)?, genesis);
+        Ok(match source {
+            Some(source) => client.with_checkpoint(source),
+            None => client,
+        })
     }
 
     pub(crate) fn wallet(&self, genesis: &Genesis) -> Result<Wallet> {

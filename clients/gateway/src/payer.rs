@@ -5,7 +5,7 @@
 //! <state>/<chain>-<account>/lock             held by the running gateway
 //!                          /spending/<day>   what each nonce has cost, or may cost
 //!                          /requests/<key>   the salt and the signed jobs of a request
-//!                          /proofs/<job>     with input and text
+//!                          /proofs/<job>     with input and note, but without the vocabulary
 //! ```
 
 mod journal;
@@ -20,12 +20,13 @@ use std::time::{Duration, SystemTime};
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::{private_dir, write_private};
+use palisade_proof::{Note, Proof};
 use palisade_protocol::digest::{Address, Digest, JobId, sha256};
 use palisade_protocol::params::Params;
-use palisade_protocol::result::{OutputTensor, decode_blob};
+use palisade_protocol::result::OutputTensor;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Client, Input, JobOrder, Proof, SignedJob, Text, VerifiedReceipt, Wallet};
+use palisade_sdk::{Client, Input, JobOrder, ProvenJob, SignedJob, Wallet, not_proven, read_proof};
 use tokio::sync::Semaphore;
 
 use self::requests::{Record, Requests};
@@ -48,6 +49,8 @@ const REQUEST_JOBS_MAX: usize = 8;
 /// More than the bytes of a job's transaction, without the names of its outputs.
 const TX_BYTES: usize = 512;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Short enough that the SDK finds its trusted header recent, and so asks nothing more before it pays.
+const CATCH_UP_INTERVAL: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -75,7 +78,7 @@ pub(crate) struct Job {
     pub(crate) input: Input,
     pub(crate) outputs: Vec<String>,
     pub(crate) fuel_limit: Fuel,
-    pub(crate) text: Option<Text>,
+    pub(crate) note: Option<Note>,
 }
 
 /// The verified outputs of a job.
@@ -149,7 +152,7 @@ impl Payer {
     }
 
     pub(crate) fn params(&self) -> Result<Params> {
-        self.on_any_node(|| self.client.params().map_err(|problem| self.explain(problem)))
+        self.client.params().map_err(|problem| self.explain(problem))
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -194,14 +197,14 @@ impl Payer {
     pub(crate) fn proof(&self, job: &str) -> Result<Proof> {
         let stored = job.parse().ok().map(|job| self.stored(&job)).transpose()?.flatten();
         stored.ok_or_else(|| {
-            let text = "no proof of this job is stored; palisade receipt fetch JOB asks a node";
+            let text = "no proof of this job is stored; palisade proof fetch JOB asks a node";
             Refusal::new(404, "proof_not_found", text)
         })
     }
 
     fn stored(&self, job: &JobId) -> Result<Option<Proof>, Problem> {
         let path = self.proofs.join(job.to_string());
-        path.exists().then(|| Proof::read(&path)).transpose()
+        path.exists().then(|| read_proof(&path)).transpose()
     }
 
     /// Deletes what has expired, from time to time.
@@ -213,6 +216,17 @@ impl Payer {
                 drop(std::fs::remove_file(path));
             }
             std::thread::sleep(SWEEP_INTERVAL);
+        }
+    }
+
+    /// Follows the validator set even without requests. Otherwise an idle gateway would trust keys that were
+    /// retired meanwhile, and would need a checkpoint once its header is older than the unbonding period.
+    pub(crate) fn catch_up_for_ever(&self) -> ! {
+        loop {
+            if let Err(problem) = self.client.catch_up() {
+                tracing::warn!(next = %problem.hint, "cannot follow the chain: {problem}");
+            }
+            std::thread::sleep(CATCH_UP_INTERVAL);
         }
     }
 
@@ -231,13 +245,12 @@ impl Payer {
             let mut order = JobOrder::new(&served.model, &job.input, job.fuel_limit);
             order.outputs = &job.outputs;
             if record.earlier(part).is_none() {
-                let ask = || self.client.price(&order).map_err(|problem| self.explain(problem));
-                let price = self.on_any_node(ask)?;
+                let price = self.client.price(&order).map_err(|problem| self.explain(problem))?;
                 let names: usize = job.outputs.iter().map(|name| name.len() + 8).sum();
                 total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
                 order.max_price = Some(price);
             }
-            orders.push((order, job.text.as_ref()));
+            orders.push((order, job.note.as_ref()));
         }
         if total > self.limits.request {
             let (total, limit) = (format_pal(total.0), format_pal(self.limits.request.0));
@@ -260,14 +273,14 @@ impl Payer {
 
 impl Run<'_> {
     /// Runs the jobs on a few threads, of which this is one. After a failure no further job begins.
-    fn all(&self, orders: &[(JobOrder<'_>, Option<&Text>)]) -> Result<Vec<Proven>> {
+    fn all(&self, orders: &[(JobOrder<'_>, Option<&Note>)]) -> Result<Vec<Proven>> {
         let waiting = Mutex::new(0..orders.len());
         let results = Mutex::new(Vec::new());
         let next = || lock(&waiting).next();
         let work = || {
             while let Some(part) = next() {
-                let (order, text) = &orders[part];
-                let result = self.one(part, order, *text);
+                let (order, note) = &orders[part];
+                let result = self.one(part, order, *note);
                 if result.is_err() {
                     *lock(&waiting) = 0..0;
                 }
@@ -285,28 +298,25 @@ impl Run<'_> {
         results.into_iter().map(|(_, result)| result).collect()
     }
 
-    fn one(&self, part: usize, order: &JobOrder<'_>, text: Option<&Text>) -> Result<Proven> {
+    fn one(&self, part: usize, order: &JobOrder<'_>, note: Option<&Note>) -> Result<Proven> {
         let Self { payer, record, .. } = self;
         if let Some(earlier) = record.earlier(part) {
             payer.metrics.joined.inc();
-            if let Some(proof) = payer.stored(&earlier.job)? {
-                let outputs = decode_blob(proof.claimed_result());
-                let outputs =
-                    outputs.map_err(|error| Problem::new(ErrorCode::StorageFailed, error))?;
-                return Ok(Proven { id: earlier.job, outputs });
+            if let Some(outputs) = payer.stored(&earlier.job)?.as_ref().and_then(Proof::outputs) {
+                return Ok(Proven { id: earlier.job, outputs: outputs.to_vec() });
             }
         }
         let _place = futures::executor::block_on(payer.places.acquire());
         let paid = payer.on_any_node(|| self.pay(part, order));
-        let proven = paid.and_then(|(receipt, cost)| self.keep(&receipt, cost, order, text));
+        let proven = paid.and_then(|(proven, cost)| self.keep(&proven, cost, order, note));
         proven.map_err(|refusal| Refusal {
             job: record.earlier(part).map(|last| last.job),
             ..refusal
         })
     }
 
-    /// The receipt of a job, and its cost with the fee of its transaction.
-    fn pay(&self, part: usize, order: &JobOrder<'_>) -> Result<(VerifiedReceipt, Amount)> {
+    /// The proven job, and its cost with the fee of its transaction.
+    fn pay(&self, part: usize, order: &JobOrder<'_>) -> Result<(ProvenJob, Amount)> {
         let Self { payer, record, reservation, .. } = self;
         let (earlier, mut over_limit) = (record.earlier(part), None);
         let on_signed = |job: SignedJob<'_>| {
@@ -318,42 +328,40 @@ impl Run<'_> {
             payer.metrics.signed.inc();
             record.add(part, &job)
         };
-        let earlier = earlier.as_ref().map(|earlier| &earlier.tx.0[..]);
-        let receipt = payer.client.run_recorded(&payer.wallet, order, earlier, on_signed);
-        let receipt =
-            receipt.map_err(|problem| over_limit.unwrap_or_else(|| payer.explain(problem)))?;
-        let mut cost = receipt.cost();
+        let earlier = earlier.as_ref().map(|earlier| &earlier.tx[..]);
+        let proven = payer.client.run_recorded(&payer.wallet, order, earlier, on_signed);
+        let proven =
+            proven.map_err(|problem| over_limit.unwrap_or_else(|| payer.explain(problem)))?;
+        let mut cost = proven.cost();
         if let Some(signed) = record.earlier(part) {
             cost = cost.saturating_add(Amount(signed.fee));
             payer.spending.settle(signed.nonce, cost);
         }
-        tracing::info!(job = %receipt.job(), cost_with_fee = format_pal(cost.0), "verified");
-        Ok((receipt, cost))
+        tracing::info!(job = %proven.job(), cost_with_fee = format_pal(cost.0), "verified");
+        Ok((proven, cost))
     }
 
-    /// Fetches the outputs that a receipt proves, and stores the proof.
+    /// Fetches the outputs of a proven job, and stores the proof.
     fn keep(
         &self,
-        receipt: &VerifiedReceipt,
+        proven: &ProvenJob,
         cost: Amount,
         order: &JobOrder<'_>,
-        text: Option<&Text>,
+        note: Option<&Note>,
     ) -> Result<Proven> {
-        let (Self { payer, served, .. }, id) = (self, receipt.job());
-        if !receipt.has_outputs() {
+        let (Self { payer, served, .. }, id) = (self, proven.job());
+        if !proven.has_outputs() {
             served.meter.distrust_shapes();
-            let state = receipt.record().phase.name();
-            let outcome = receipt.answer().map_or(state, |answer| answer.outcome.name());
+            let outcome = &proven.statement().outcome;
             let cost = format_pal(cost.0);
             let text =
                 format!("the job has ended as {outcome}, for {cost}: palisade job explain {id}");
             return Err(Refusal::new(422, "job_failed", text));
         }
-        let result = payer.client.result(receipt, &payer.wallet)?;
-        let mut proof = Proof::new(&result, &served.model.manifest, Some(order.input))?;
-        if let (Some(text), Some((codec, _))) = (text, &served.text) {
-            let answer = codec.answer_to(&text.prompt, result.outputs())?;
-            proof.text = Some(Text { answer, ..text.clone() });
+        let result = payer.client.result(proven, &payer.wallet)?;
+        let mut proof = result.proof_with_input(order.input)?;
+        if let Some(note) = note {
+            proof = proof.with_note(note.clone()).map_err(not_proven)?;
         }
         write_private(&payer.proofs.join(id.to_string()), &proof.to_bytes())?;
         Ok(Proven { id, outputs: result.outputs().to_vec() })

@@ -1,7 +1,7 @@
 //! All routes, and those handlers that belong to neither protocol.
 
+use palisade_proof::Proof;
 use palisade_protocol::limits::INPUT_BYTES_MAX;
-use palisade_sdk::Proof;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 
@@ -20,7 +20,6 @@ pub(crate) enum Route {
     Embeddings,
     Chat,
     Completions,
-    Receipt(String),
     Proof(String),
     Metrics,
     Live,
@@ -53,7 +52,6 @@ impl Route {
             // Triton's own extensions.
             _ if ["/config", "/stats"].iter().any(|end| path.ends_with(end)) => return None,
             _ => (after("/v1/models/").map(Self::Model))
-                .or_else(|| after("/v1/receipts/").map(Self::Receipt))
                 .or_else(|| after("/v1/proofs/").map(Self::Proof))
                 .or_else(|| path.strip_prefix("/v2/models/").map(Self::of_model))?,
         })
@@ -79,7 +77,7 @@ impl Route {
             Self::Embeddings => "embeddings",
             Self::Chat => "chat",
             Self::Completions => "completions",
-            Self::Receipt(_) | Self::Proof(_) => "proofs",
+            Self::Proof(_) => "proofs",
             Self::Metrics => "metrics",
             Self::Live | Self::Ready => "health",
             Self::ServerMetadata | Self::ModelMetadata(_) | Self::ModelReady(_) => "metadata",
@@ -111,8 +109,10 @@ impl Route {
             Self::Embeddings => openai::embeddings(gateway, request),
             Self::Chat => openai::chat(gateway, request),
             Self::Completions => openai::completions(gateway, request),
-            Self::Receipt(job) => Ok(json_file(gateway.payer.proof(job)?.receipt_bytes())),
-            Self::Proof(job) => Ok(json_file(proof(gateway, job, &request.query)?.to_bytes())),
+            Self::Proof(job) => Ok(Response::new(
+                "application/json",
+                proof(gateway, job, &request.query)?.to_bytes(),
+            )),
             Self::Metrics => {
                 gateway.payer.update_metrics();
                 Ok(Response::new(prometheus::TEXT_FORMAT, gateway.metrics.to_text().into_bytes()))
@@ -130,22 +130,15 @@ impl Route {
     }
 }
 
-fn json_file(bytes: Vec<u8>) -> Response {
-    Response::new("application/json", bytes)
-}
-
-/// The proof of a job. Its input and text are in it only on request.
+/// The proof of a job. Its input and note are in it only on request.
 fn proof(gateway: &Gateway, job: &str, query: &str) -> Result<Proof> {
-    let mut proof = gateway.payer.proof(job)?;
-    match query {
-        "" | "input=false" => return Ok(proof.without_input()),
-        "input=true" => {}
+    let stored = gateway.payer.proof(job)?;
+    let disclosed = match query {
+        "" | "input=false" => stored.without_input(),
+        "input=true" => stored,
         _ => return Err(Refusal::invalid("input", "the query is input=true or input=false")),
-    }
-    if proof.text.is_some() {
-        proof.tokenizer = Some(gateway.catalog.tokenizer_proof(&proof.claimed_model()?.root())?);
-    }
-    Ok(proof)
+    };
+    Ok(gateway.catalog.add_vocabulary(disclosed))
 }
 
 #[cfg(test)]

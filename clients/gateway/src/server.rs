@@ -83,6 +83,8 @@ pub(crate) fn run(
     let server = Arc::new(Server { gateway, token_hash: sha256(token.as_bytes()), places });
     let for_sweeper = server.clone();
     std::thread::spawn(move || for_sweeper.gateway.payer.sweep_for_ever());
+    let for_follower = server.clone();
+    std::thread::spawn(move || for_follower.gateway.payer.catch_up_for_ever());
     let internal = |error| Problem::new(ErrorCode::Internal, error);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

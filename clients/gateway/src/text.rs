@@ -1,32 +1,57 @@
 //! [`TextCodec`]: turns a prompt into the input of a job, and its tokens into an answer.
 //!
-//! Both directions depend only on the model's card, its tokenizer and the prompt, so that [`check`] can
-//! repeat them for anybody's proof. Chat templates get no clock.
+//! Both directions depend only on the imported model and the request. Chat templates get no clock.
+
+mod split;
+
+use std::borrow::Cow;
 
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind};
 use palisade_api::{ErrorCode, Problem};
-use palisade_models::{Card, Task, ports};
+use palisade_models::{ChatTemplate, ImportedModel, TextConfig};
+use palisade_proof::{Card, ports};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::result::{Dtype, OutputTensor, decode_blob};
+use palisade_protocol::result::{Dtype, OutputTensor};
 use palisade_sdk::npy::Array;
-use palisade_sdk::{Input, Message, Prompt, Proof, Result, Sampling};
+use palisade_sdk::{Input, Result};
+use serde::Serialize;
 use serde_json::json;
 use tokenizers::Tokenizer;
 
+pub(crate) use self::split::check_split;
 use crate::error::Refusal;
 
-/// The most instructions of a chat template. That of a proof is not trusted.
+/// The most instructions of a chat template.
 const TEMPLATE_FUEL: u64 = 10_000_000;
 /// Far more than the average bytes of a token in any real text.
 const TOKEN_BYTES_MAX: usize = 128;
 
 pub(crate) struct TextCodec {
     pub(crate) card: Card,
+    pub(crate) config: TextConfig,
     tokenizer: Tokenizer,
     manifest: ModelManifest,
+}
+
+/// One turn of a chat.
+#[derive(Serialize)]
+pub(crate) struct Message {
+    pub(crate) role: String,
+    pub(crate) content: String,
+}
+
+/// How the tokens of an answer are chosen.
+pub(crate) struct Sampling {
+    pub(crate) max_tokens: u32,
+    /// With 0, the most likely token is taken.
+    pub(crate) temperature: f32,
+    /// Only the most likely tokens are considered that together have this probability.
+    pub(crate) top_p: f32,
+    /// The random numbers follow from it.
+    pub(crate) seed: i64,
 }
 
 /// Generated text.
@@ -40,17 +65,23 @@ pub(crate) struct Answer {
 }
 
 impl TextCodec {
-    pub(crate) fn new(card: Card, file: &[u8], manifest: ModelManifest) -> Result<Self> {
+    /// `None` for a model that was imported without a tokenizer.
+    pub(crate) fn of(imported: &ImportedModel) -> Result<Option<Self>> {
+        let (Some(card), Some(config), Some(file)) =
+            (imported.card(), imported.text_config(), &imported.tokenizer)
+        else {
+            return Ok(None);
+        };
         let invalid = |error| Problem::new(ErrorCode::ModelRefused, format!("tokenizer: {error}"));
         let mut tokenizer = Tokenizer::from_bytes(file).map_err(invalid)?;
         // The file may pad and cut at other lengths than the model's.
         tokenizer.with_padding(None).with_truncation(None).map_err(invalid)?;
-        Ok(Self { card, tokenizer, manifest })
+        Ok(Some(Self { card, config, tokenizer, manifest: imported.model.manifest.clone() }))
     }
 
     /// Refuses a text that is far too long, before the tokenizer spends time and memory on it.
     pub(crate) fn check_length(&self, param: &str, text: &str) -> Result<(), Refusal> {
-        let (bytes, max) = (text.len(), self.card.tokens_max);
+        let (bytes, max) = (text.len(), self.config.tokens_max);
         if bytes / TOKEN_BYTES_MAX > max as usize {
             return Err(Refusal::too_long(
                 param,
@@ -62,16 +93,15 @@ impl TextCodec {
 
     /// The tokens of one text, with those that the model expects around them.
     pub(crate) fn encode(&self, text: &str) -> Result<Vec<u32>> {
-        match self.card.task {
-            Task::Embedding { lowercase: true } => self.tokenize(&text.to_lowercase(), true),
-            _ => self.tokenize(text, true),
-        }
+        self.tokenize(&self.fold_case(text), true)
+    }
+
+    fn fold_case<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        if self.config.lowercase { text.to_lowercase().into() } else { text.into() }
     }
 
     pub(crate) fn encode_chat(&self, messages: &[Message]) -> Result<Vec<u32>> {
-        let Task::Generation { chat_template: Some(template), bos_token, eos_token, .. } =
-            &self.card.task
-        else {
+        let Some(ChatTemplate { source, bos_token, eos_token }) = &self.config.chat_template else {
             return Err(refused("the model has no chat template; use /v1/completions"));
         };
         let variables = json!({
@@ -80,7 +110,7 @@ impl TextCodec {
             "bos_token": bos_token,
             "eos_token": eos_token,
         });
-        let text = render(template, &variables);
+        let text = render(source, &variables);
         self.tokenize(&text.map_err(|error| refused(format!("chat template: {error}")))?, false)
     }
 
@@ -89,30 +119,13 @@ impl TextCodec {
         Ok(encoding.get_ids().to_vec())
     }
 
-    /// The input of a job for a prompt, with a secret that is not yet the job's.
-    pub(crate) fn input(&self, prompt: &Prompt) -> Result<Input> {
-        match (prompt, &self.card.task) {
-            (Prompt::Embedding { texts }, Task::Embedding { .. }) => {
-                let rows = texts.iter().map(|text| self.encode(text));
-                self.embedding_input(&rows.collect::<Result<Vec<_>>>()?)
-            }
-            (Prompt::Completion { prompt, sampling }, Task::Generation { stop_ids, .. }) => {
-                self.generation_input(&self.encode(prompt)?, sampling, stop_ids)
-            }
-            (Prompt::Chat { messages, sampling }, Task::Generation { stop_ids, .. }) => {
-                self.generation_input(&self.encode_chat(messages)?, sampling, stop_ids)
-            }
-            _ => Err(refused("the model is for another task")),
-        }
-    }
-
     /// Pads the rows on the right with token 0, which the mask hides.
     pub(crate) fn embedding_input(&self, rows: &[Vec<u32>]) -> Result<Input> {
         let length = rows.iter().map(Vec::len).max().unwrap_or(0);
         let tensor = |name: &str| {
             let element = |id: Option<&u32>| match (name, id) {
-                ("input_ids", Some(id)) => i64::from(*id),
-                ("attention_mask", Some(_)) => 1,
+                (ports::INPUT_IDS, Some(id)) => i64::from(*id),
+                (ports::ATTENTION_MASK, Some(_)) => 1,
                 _ => 0,
             };
             let elements = rows.iter().flat_map(|row| (0..length).map(|at| element(row.get(at))));
@@ -128,7 +141,7 @@ impl TextCodec {
         sampling: &Sampling,
         stop_ids: &[u32],
     ) -> Result<Input> {
-        if sampling.max_tokens > self.card.tokens_max {
+        if sampling.max_tokens > self.config.tokens_max {
             return Err(refused("more tokens are asked for than the model takes"));
         }
         let is_greedy = sampling.temperature == 0.0;
@@ -148,61 +161,21 @@ impl TextCodec {
         )
     }
 
-    /// The `answer` of a proof; `None` for an embedding.
-    pub(crate) fn answer_to(
-        &self,
-        prompt: &Prompt,
-        outputs: &[OutputTensor],
-    ) -> Result<Option<String>> {
-        prompt.sampling().map(|sampling| Ok(self.answer(&sampling.stop, outputs)?.text)).transpose()
-    }
-
     /// The text that a job has generated, up to the first of `stop`.
     pub(crate) fn answer(&self, stop: &[String], outputs: &[OutputTensor]) -> Result<Answer> {
-        let (Task::Generation { stop_ids, .. }, [output]) = (&self.card.task, outputs) else {
+        let [output] = outputs else {
             return Err(refused("the model is for another task"));
         };
         let ids =
             output.elements.as_chunks().0.iter().map(|id| u32::try_from(i64::from_le_bytes(*id)));
         let mut ids = ids.collect::<Result<Vec<_>, _>>().map_err(refused)?;
         let tokens = ids.len();
-        let has_stopped = ids.pop_if(|last| stop_ids.contains(last)).is_some();
+        let has_stopped = ids.pop_if(|last| self.card.end_tokens.contains(last)).is_some();
         let mut text = self.tokenizer.decode(&ids, true).map_err(refused)?;
         let end = stop.iter().filter_map(|stop| text.find(stop)).min();
         text.truncate(end.unwrap_or(text.len()));
         Ok(Answer { text, tokens, is_complete: has_stopped || end.is_some() })
     }
-}
-
-/// Checks that the input of a proof is the tokens of its prompt, and its outputs those of its answer.
-/// `Proof::verify` checks the rest.
-pub(crate) fn check(proof: &Proof) -> Result<()> {
-    let is_false = |why: &str| Problem::new(ErrorCode::ReceiptFalse, format!("text: {why}"));
-    let (Some(text), Some(tokenizer), Some(input)) =
-        (&proof.text, &proof.tokenizer, proof.claimed_input()?)
-    else {
-        return Err(is_false("the proof lacks the input or the tokenizer"));
-    };
-    let (manifest, head, file) =
-        (proof.claimed_model()?, &tokenizer.model_head.0, &tokenizer.file.0);
-    let card = Card::of_file(head).filter(|_| manifest.file.chunks.first() == Some(&sha256(head)));
-    let Some(card) = card.filter(|card| card.has_tokenizer(file)) else {
-        return Err(is_false("this is not the tokenizer of the model"));
-    };
-    let outputs =
-        decode_blob(proof.claimed_result()).map_err(|error| is_false(&error.to_string()))?;
-    let repeat = || {
-        let codec = TextCodec::new(card, file, manifest)?;
-        Ok::<_, Problem>((codec.input(&text.prompt)?, codec.answer_to(&text.prompt, &outputs)?))
-    };
-    let (tokens, answer) = repeat().map_err(|problem| is_false(&problem.detail))?;
-    if tokens.with_secret(&text.job_secret()) != input {
-        return Err(is_false("the job's input is not the tokens of this prompt"));
-    }
-    if answer != text.answer {
-        return Err(is_false("the job's output is not the tokens of this answer"));
-    }
-    Ok(())
 }
 
 /// Renders a template with the settings of `transformers`.

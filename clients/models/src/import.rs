@@ -9,16 +9,17 @@ mod source;
 use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_proof::{Card, Task, Vocabulary};
 use palisade_protocol::digest::sha256;
-use palisade_protocol::manifest::{CHUNK_BYTES, LABEL_BYTES_MAX};
+use palisade_protocol::manifest::LABEL_BYTES_MAX;
 use palisade_sdk::{LICENCE_UNKNOWN, Model, Progress, Result};
 use serde_json::Value;
 
 pub use self::embedding::Pooling;
 use self::graph::ModelProto;
 pub use self::source::Source;
-use crate::Card;
 use crate::runnable::{check_runnable, read_runnable};
+use crate::{ChatTemplate, TextConfig, vocabulary_of};
 
 /// Maximum size of a tokenizer or a configuration file.
 pub(crate) const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
@@ -57,7 +58,16 @@ pub struct ImportOptions {
     pub tokens_max: Option<u32>,
 }
 
-/// A model, with the tokenizer that its [`Card`] names.
+/// What the configuration files of a source say about a model of text.
+#[derive(Default)]
+struct SourceSettings {
+    tokens_max: Option<u32>,
+    lowercase: bool,
+    chat_template: Option<ChatTemplate>,
+    end_tokens: Vec<u32>,
+}
+
+/// A model, with the tokenizer that its [`TextConfig`] names.
 #[derive(Clone, Debug)]
 pub struct ImportedModel {
     pub model: Model,
@@ -68,14 +78,24 @@ pub struct ImportedModel {
 impl ImportedModel {
     #[must_use]
     pub fn card(&self) -> Option<Card> {
-        self.tokenizer.as_ref().and_then(|_| Card::of_file(&self.model.file))
+        Card::from_bytes(&self.model.manifest.card)
+    }
+
+    #[must_use]
+    pub fn text_config(&self) -> Option<TextConfig> {
+        self.tokenizer.as_ref().and_then(|_| TextConfig::of_file(&self.model.file))
+    }
+
+    /// Derives the vocabulary to which its card commits; `None` for a model of [`Kind::Onnx`].
+    pub fn vocabulary(&self) -> Result<Option<Vocabulary>> {
+        self.tokenizer.as_deref().map(vocabulary_of).transpose()
     }
 
     #[must_use]
     pub fn kind(&self) -> Kind {
         self.card().map_or(Kind::Onnx, |card| match card.task {
-            crate::Task::Embedding { .. } => Kind::Embedding,
-            crate::Task::Generation { .. } => Kind::Generation,
+            Task::Embedding => Kind::Embedding,
+            Task::Generation => Kind::Generation,
         })
     }
 }
@@ -104,26 +124,26 @@ pub fn import(
     let Some(tokenizer) = source.read("tokenizer.json")? else {
         refuse!(ErrorCode::ModelRefused, "{source} has no tokenizer.json");
     };
+    let vocabulary = vocabulary_of(&tokenizer)?;
     let mut proto = ModelProto::parse(plain.file)?;
-    let (task, tokens_max) = match kind {
-        Kind::Generation => generation::wrap(&mut proto, source, &config)?,
-        _ => embedding::wrap(&mut proto, source, &config, options, progress)?,
+    let (task, SourceSettings { tokens_max, lowercase, chat_template, end_tokens }) = match kind {
+        Kind::Generation => (Task::Generation, generation::wrap(&mut proto, source, &config)?),
+        _ => (Task::Embedding, embedding::wrap(&mut proto, source, &config, options, progress)?),
     };
     let Some(tokens_max) = options.tokens_max.or(tokens_max) else {
         let text = format!("{source} does not say how many tokens the model takes");
         return Err(Problem::new(ErrorCode::ModelRefused, text).hint("Add --tokens-max N."));
     };
-    let head = Card { tokenizer: sha256(&tokenizer).to_string(), tokens_max, task }.to_head();
-    if head.len() > CHUNK_BYTES {
-        refuse!(ErrorCode::ModelRefused, "the chat template is over {CHUNK_BYTES} bytes long");
-    }
+    let hash = sha256(&tokenizer).to_string();
+    let head = TextConfig { tokenizer: hash, tokens_max, lowercase, chat_template }.to_head();
     let family = source.json("genai_config.json")?["model"]["type"].as_str().map(str::to_owned);
     let family = config["model_type"].as_str().or(family.as_deref()).unwrap_or("text");
     let name = origin.map_or_else(|| format!("{family} {}", kind.name()), str::to_owned);
     progress(&format!("checking the {} model", kind.name()));
     let wrapped = proto.encode_after(head);
     check_runnable(&wrapped)?;
-    let model = Model::from_bytes(wrapped, label(&name), LICENCE_UNKNOWN)?;
+    let card = Card::new(task, &vocabulary, end_tokens).to_bytes();
+    let model = Model::from_bytes(wrapped, label(&name), LICENCE_UNKNOWN)?.with_card(card)?;
     Ok(ImportedModel { model, tokenizer: Some(tokenizer) })
 }
 
@@ -158,7 +178,7 @@ fn count(value: &Value) -> Option<u32> {
     u32::try_from(value.as_u64()?).ok().filter(|count| *count > 0)
 }
 
-fn unsupported(why: impl std::fmt::Display) -> Problem {
+pub(crate) fn unsupported(why: impl std::fmt::Display) -> Problem {
     Problem::new(ErrorCode::ModelRefused, why)
         .hint("--task onnx imports the file as it is, for tensors instead of text.")
 }

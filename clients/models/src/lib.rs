@@ -8,15 +8,18 @@
 //! Invariants: the root of a model depends only on the contents of its source. A name is an alias for
 //! a root on this machine, and never comes from a node.
 //!
-//! It is not a tokenizer. A model's [`Card`] fixes which one belongs to it.
+//! It is not a tokenizer. A model's [`TextConfig`] fixes which one belongs to it, and the
+//! [`Card`](palisade_proof::Card) in its manifest fixes what its tokens mean.
 #![forbid(unsafe_code)]
 
-mod card;
 mod import;
 mod runnable;
 mod store;
+mod text_config;
+mod vocabulary;
 
-pub use card::{Card, Task, ports};
 pub use import::{ImportOptions, ImportedModel, Kind, Pooling, Source, import};
 pub use runnable::read_runnable;
 pub use store::{Entry, Store};
+pub use text_config::{ChatTemplate, TextConfig};
+pub use vocabulary::vocabulary_of;

@@ -22,7 +22,7 @@ use palisade_sdk::{Model, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::import::TEXT_FILE_BYTES_MAX;
-use crate::{Card, ImportedModel};
+use crate::{ImportedModel, TextConfig};
 
 const MODEL: &str = "model.onnx";
 const MANIFEST: &str = "manifest.bin";
@@ -159,12 +159,12 @@ impl Store {
             return Err(damaged(&path));
         }
         let path = path.with_file_name(TOKENIZER);
-        let read_tokenizer = |card: Card| {
+        let read_tokenizer = |config: TextConfig| {
             let bytes = read_user_file(&path, TEXT_FILE_BYTES_MAX, ErrorCode::ModelRefused)?;
-            if card.has_tokenizer(&bytes) { Ok(bytes) } else { Err(damaged(&path)) }
+            if config.has_tokenizer(&bytes) { Ok(bytes) } else { Err(damaged(&path)) }
         };
-        let card = Card::of_file(&file).filter(|_| path.exists());
-        let tokenizer = card.map(read_tokenizer).transpose()?;
+        let config = TextConfig::of_file(&file).filter(|_| !manifest.card.is_empty());
+        let tokenizer = config.map(read_tokenizer).transpose()?;
         Ok(ImportedModel { model: Model { manifest, file }, tokenizer })
     }
 

@@ -1,12 +1,13 @@
 //! `POST /v1/embeddings`. Texts of similar length share a job.
 
-use palisade_models::{Task, ports};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use palisade_proof::{Task, ports};
 use palisade_protocol::result::blob_len;
-use palisade_sdk::{Base64, Prompt};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{job_of, texts_of};
+use super::{job_of, read_metadata, texts_of};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::fields::Fields;
@@ -36,11 +37,11 @@ pub(crate) fn embeddings(gateway: &Gateway, request: &Request) -> Result<Respons
     let encoding: Encoding = fields.optional("encoding_format")?.unwrap_or_default();
     fields.optional::<String>("user")?;
     let dimensions: Option<u64> = fields.optional("dimensions")?;
+    let metadata = read_metadata(&mut fields)?;
     fields.finish()?;
 
     let served = gateway.catalog.get(&name)?;
-    let text =
-        served.text.as_ref().filter(|(codec, _)| matches!(codec.card.task, Task::Embedding { .. }));
+    let text = served.text.as_ref().filter(|(codec, _)| codec.card.task == Task::Embedding);
     let (codec, fuel) = text.ok_or_else(|| Refusal::invalid("model", "is no embedding model"))?;
     if dimensions.is_some_and(|wanted| wanted != fuel.dimensions) {
         return Err(Refusal::unsupported(
@@ -48,7 +49,8 @@ pub(crate) fn embeddings(gateway: &Gateway, request: &Request) -> Result<Respons
             format!("the model has {}", fuel.dimensions),
         ));
     }
-    let (lengths, params) = (count_tokens(codec, &texts)?, gateway.payer.params()?);
+    let (ids, params) = (encode_texts(codec, &texts)?, gateway.payer.params()?);
+    let lengths: Vec<usize> = ids.iter().map(Vec::len).collect();
     let batches = split(&lengths, |rows, length| {
         fuel.of_embedding(rows, length) <= params.job_fuel_max
             && blob_len([(ports::EMBEDDING, 2, 4 * fuel.dimensions * rows as u64)])
@@ -57,9 +59,11 @@ pub(crate) fn embeddings(gateway: &Gateway, request: &Request) -> Result<Respons
     let proven = gateway.payer.run(&request.key, &served, |salt| {
         let job = |(part, rows): (usize, &Vec<usize>)| {
             let length = rows.iter().map(|row| lengths[*row]).max().unwrap_or(0);
-            let prompt =
-                Prompt::Embedding { texts: rows.iter().map(|row| texts[*row].clone()).collect() };
-            job_of(codec, prompt, fuel.of_embedding(rows.len(), length), salt, part)
+            let input = codec
+                .embedding_input(&rows.iter().map(|row| ids[*row].clone()).collect::<Vec<_>>())?;
+            let originals = rows.iter().map(|row| (format!("input[{row}]"), texts[*row].clone()));
+            let note = metadata.iter().cloned().chain(originals).collect();
+            Ok(job_of(&input, note, fuel.of_embedding(rows.len(), length), salt, part))
         };
         batches.iter().enumerate().map(job).collect()
     })?;
@@ -103,19 +107,20 @@ fn read_texts(input: Value) -> Result<Vec<String>> {
         .ok_or_else(|| Refusal::invalid("input", format!("is a text, or 1 to {TEXTS_MAX} of them")))
 }
 
-fn count_tokens(codec: &TextCodec, texts: &[String]) -> Result<Vec<usize>> {
-    let count = |(at, text): (usize, &String)| {
-        let (param, max) = (format!("input[{at}]"), codec.card.tokens_max as usize);
+fn encode_texts(codec: &TextCodec, texts: &[String]) -> Result<Vec<Vec<u32>>> {
+    let encode_text = |(at, text): (usize, &String)| {
+        let (param, max) = (format!("input[{at}]"), codec.config.tokens_max as usize);
         codec.check_length(&param, text)?;
-        match codec.encode(text)?.len() {
+        let ids = codec.encode(text)?;
+        match ids.len() {
             0 => Err(Refusal::invalid(&param, "has no tokens")),
-            length if length <= max => Ok(length),
+            length if length <= max => Ok(ids),
             length => {
                 Err(Refusal::too_long(&param, format!("{length} tokens; the model takes {max}")))
             }
         }
     };
-    texts.iter().enumerate().map(count).collect()
+    texts.iter().enumerate().map(encode_text).collect()
 }
 
 /// Groups the positions of texts with these lengths into jobs. `fits` says whether the chain allows a job
@@ -149,7 +154,7 @@ fn split(lengths: &[usize], fits: impl Fn(usize, usize) -> bool) -> Result<Vec<V
 
 fn encode(vector: &[u8], encoding: Encoding) -> Value {
     match encoding {
-        Encoding::Base64 => json!(Base64(vector.to_vec())),
+        Encoding::Base64 => BASE64_STANDARD.encode(vector).into(),
         Encoding::Float => {
             vector.as_chunks().0.iter().map(|one| f32::from_le_bytes(*one)).collect()
         }

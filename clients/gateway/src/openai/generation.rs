@@ -2,16 +2,15 @@
 //!
 //! A stream begins only when that job is verified, so that its status says whether there is an answer.
 
-use palisade_models::Task;
-use palisade_sdk::{Message, Prompt, Sampling};
+use palisade_proof::Task;
 use serde_json::{Value, json};
 
-use super::{job_of, texts_of};
+use super::{NoteEntries, job_of, read_metadata, texts_of};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::fields::Fields;
 use crate::server::{Request, Response};
-use crate::text::{Answer, TextCodec};
+use crate::text::{Answer, Message, Sampling, TextCodec};
 
 /// The most tokens of an answer if a request does not say. That for completions is OpenAI's.
 const CHAT_TOKENS: u32 = 512;
@@ -31,6 +30,7 @@ struct Settings {
     top_p: f32,
     seed: Option<i64>,
     stop: Vec<String>,
+    metadata: NoteEntries,
     is_stream: bool,
     streams_usage: bool,
 }
@@ -44,7 +44,6 @@ pub(crate) fn chat(gateway: &Gateway, request: &Request) -> Result<Response> {
     }
     fields.allow("logprobs", &json!(false));
     fields.allow("response_format", &json!({ "type": "text" }));
-    fields.allow("metadata", &json!({}));
     fields.allow("store", &json!(false));
     fields.allow("tools", &json!([]));
     fields.allow("tool_choice", &json!("none"));
@@ -111,6 +110,7 @@ fn read_settings(mut fields: Fields) -> Result<Settings> {
         top_p,
         seed: fields.optional("seed")?,
         stop,
+        metadata: read_metadata(&mut fields)?,
         is_stream: fields.optional("stream")?.unwrap_or(false),
         streams_usage: stream.optional("include_usage")?.unwrap_or(false),
     };
@@ -132,14 +132,11 @@ fn generate(
     settings: &Settings,
 ) -> Result<Response> {
     let served = gateway.catalog.get(&settings.model)?;
-    let text = served
-        .text
-        .as_ref()
-        .filter(|(codec, _)| matches!(codec.card.task, Task::Generation { .. }));
+    let text = served.text.as_ref().filter(|(codec, _)| codec.card.task == Task::Generation);
     let (codec, fuel) = text.ok_or_else(|| Refusal::invalid("model", "does not generate text"))?;
-    let (prompt_tokens, fuel_max) =
-        (question.count_tokens(codec)?, gateway.payer.params()?.job_fuel_max);
-    let room = (codec.card.tokens_max as usize).saturating_sub(prompt_tokens);
+    let prompt = question.encode(codec)?;
+    let (prompt_tokens, fuel_max) = (prompt.len(), gateway.payer.params()?.job_fuel_max);
+    let room = (codec.config.tokens_max as usize).saturating_sub(prompt_tokens);
     let affordable =
         (1..).take(room).take_while(|new| fuel.of_generation(prompt_tokens, *new) <= fuel_max);
     let most = affordable.last().unwrap_or(0);
@@ -148,28 +145,22 @@ fn generate(
         let why = format!(
             "after these {prompt_tokens} tokens, the model's context of {} and the fuel of a job leave \
              room for {most}, not for {max_tokens}",
-            codec.card.tokens_max
+            codec.config.tokens_max
         );
         return Err(Refusal::too_long(
             if most == 0 { question.param() } else { "max_tokens" },
             why,
         ));
     }
-    let prompt_with = |seed| {
-        let Settings { temperature, top_p, stop, .. } = settings;
-        question.prompt(Sampling {
-            max_tokens,
-            temperature: *temperature,
-            top_p: *top_p,
-            seed,
-            stop: stop.clone(),
-        })
-    };
     let proven = gateway.payer.run(&request.key, &served, |salt| {
         // A seed of 32 bits survives every reader of JSON.
         let [a, b, c, d, ..] = salt.derive("seed");
-        let prompt = prompt_with(settings.seed.unwrap_or(u32::from_le_bytes([a, b, c, d]).into()));
-        Ok(vec![job_of(codec, prompt, fuel.of_generation(prompt_tokens, max_tokens), salt, 0)?])
+        let seed = settings.seed.unwrap_or(u32::from_le_bytes([a, b, c, d]).into());
+        let Settings { temperature, top_p, .. } = *settings;
+        let sampling = Sampling { max_tokens, temperature, top_p, seed };
+        let input = codec.generation_input(&prompt, &sampling, &codec.card.end_tokens)?;
+        let note = note_entries(question, settings, seed);
+        Ok(vec![job_of(&input, note, fuel.of_generation(prompt_tokens, max_tokens), salt, 0)])
     })?;
     let (id, answer) = (proven[0].id, codec.answer(&settings.stop, &proven[0].outputs)?);
     let head = json!({
@@ -184,6 +175,23 @@ fn generate(
         "total_tokens": prompt_tokens + answer.tokens,
     });
     Ok(respond(question, settings, &head, &answer, usage).of_job(id))
+}
+
+/// What the job's tensors do not say about a request.
+fn note_entries(question: &Question, settings: &Settings, seed: i64) -> NoteEntries {
+    let mut entries = settings.metadata.clone();
+    match question {
+        Question::Chat(messages) => {
+            entries.extend(messages.iter().enumerate().map(|(at, message)| {
+                (format!("messages[{at}] ({})", message.role), message.content.clone())
+            }))
+        }
+        Question::Completion(prompt) => entries.push(("prompt".to_owned(), prompt.clone())),
+    }
+    let stops = settings.stop.iter().enumerate();
+    entries.extend(stops.map(|(at, stop)| (format!("stop[{at}]"), stop.clone())));
+    entries.extend((settings.temperature > 0.0).then(|| ("seed".to_owned(), seed.to_string())));
+    entries
 }
 
 fn respond(
@@ -231,7 +239,7 @@ impl Question {
         }
     }
 
-    fn count_tokens(&self, codec: &TextCodec) -> Result<usize> {
+    fn encode(&self, codec: &TextCodec) -> Result<Vec<u32>> {
         let tokens = match self {
             Self::Chat(messages) => {
                 let all: String = messages.iter().map(|message| message.content.as_str()).collect();
@@ -243,16 +251,9 @@ impl Question {
                 codec.encode(prompt)?
             }
         };
-        match tokens.len() {
-            0 => Err(Refusal::invalid(self.param(), "has no tokens")),
-            count => Ok(count),
+        if tokens.is_empty() {
+            return Err(Refusal::invalid(self.param(), "has no tokens"));
         }
-    }
-
-    fn prompt(&self, sampling: Sampling) -> Prompt {
-        match self {
-            Self::Chat(messages) => Prompt::Chat { messages: messages.clone(), sampling },
-            Self::Completion(prompt) => Prompt::Completion { prompt: prompt.clone(), sampling },
-        }
+        Ok(tokens)
     }
 }

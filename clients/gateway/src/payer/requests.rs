@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use palisade_keystore::format::random;
 use palisade_protocol::digest::{Digest, JobId};
-use palisade_sdk::{Base64, Result, SignedJob};
+use palisade_sdk::{Result, SignedJob};
 use serde::{Deserialize, Serialize};
 
 use super::{Salt, age, files_in, journal};
@@ -21,7 +21,7 @@ const OPEN_AGE_MAX: Duration = Duration::from_secs(super::DAY_SECONDS);
 #[serde(rename_all = "snake_case")]
 enum Line {
     /// The last one for a part holds.
-    Signed { salt: [u8; 32], part: usize, job: [u8; 32], nonce: u64, fee: u64, tx: Base64 },
+    Signed { salt: [u8; 32], part: usize, job: [u8; 32], nonce: u64, fee: u64, tx: Vec<u8> },
     /// The request has had a final answer.
     Ended,
 }
@@ -32,7 +32,7 @@ pub(super) struct Earlier {
     pub(super) job: JobId,
     pub(super) nonce: u64,
     pub(super) fee: u64,
-    pub(super) tx: Base64,
+    pub(super) tx: Vec<u8>,
 }
 
 pub(super) struct Requests {
@@ -129,7 +129,7 @@ impl Record<'_> {
     /// Stores a signed job durably.
     pub(super) fn add(&self, part: usize, signed: &SignedJob<'_>) -> Result<()> {
         let (job, nonce, fee) = (signed.id, signed.tx.nonce, signed.tx.fee.0);
-        let (salt, tx) = (self.salt.0, Base64(signed.tx.bytes.clone()));
+        let (salt, tx) = (self.salt.0, signed.tx.bytes.clone());
         let line = Line::Signed { salt, part, job: *job.as_bytes(), nonce, fee, tx: tx.clone() };
         let mut known = lock(&self.signed);
         journal::commit(&self.path(), &line)?;

@@ -1,7 +1,7 @@
 //! [`Spending`]: keeps what is signed on one day within the daily limit.
 //!
 //! A job counts with the most that it can cost from the moment it is signed, and with its real cost only
-//! once a receipt proves that. A node's word that it has rejected a job changes nothing. Amounts are kept
+//! once its statement is proven. A node's word that it has rejected a job changes nothing. Amounts are kept
 //! by nonce, because the chain includes one transaction for each: a job that was truly rejected stops
 //! counting when the next one takes its nonce.
 

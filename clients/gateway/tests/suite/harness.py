@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import subprocess
+import time
 import uuid
 
 import httpx
@@ -68,11 +69,22 @@ class Gateway:
     def metric(self, name):
         return int(re.search(f"^palisade_gateway_{name} (.*)$", self.http.get("/metrics").text, re.M)[1])
 
+    def proof(self, job):
+        """The file, with input and note."""
+        return self.http.get(f"/v1/proofs/{job}?input=true").raise_for_status().content
+
     def classify(self, request_id=None, image=IMAGE):
         """Sends an image, by default the sample digit. Requests with the same id are repetitions."""
         tensor = {"name": "image", "datatype": "FP32", "shape": image.shape, "data": image.ravel().tolist()}
         body = {"id": request_id or str(uuid.uuid4()), "inputs": [tensor], "outputs": [{"name": "label"}]}
         return self.http.post("/v2/models/digits/infer", json=body)
+
+
+def wait_for(condition):
+    deadline = time.monotonic() + 300
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
 
 
 def account(node_url, address):

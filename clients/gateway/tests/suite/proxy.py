@@ -10,7 +10,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def forward(self):
-        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        body = self.body = self.rfile.read(int(self.headers.get("content-length", 0)))
         # Requests are signed for the node that these name.
         own_headers = {}
 

@@ -1,6 +1,5 @@
 """Goal: stock clients get the embeddings of the model as its authors use it."""
 
-import json
 import os
 import pathlib
 import random
@@ -17,6 +16,7 @@ from harness import MINILM, ROOT, Palisade
 from langchain_openai import OpenAIEmbeddings
 from langchain_tests.integration_tests import EmbeddingsIntegrationTests
 from llama_index.embeddings.openai_like import OpenAILikeEmbedding
+from palisade.proof import Proof
 
 pytestmark = pytest.mark.usefixtures("minilm")
 SNAPSHOT = pathlib.Path(os.environ["HF_HOME"], "hub", f"models--{MINILM.replace('/', '--')}", "snapshots", MINILM_COMMIT)
@@ -80,7 +80,7 @@ def test_a_thousand_texts_are_split_into_jobs(gateway):
 def test_job_and_model_are_named(gateway, minilm):
     answer = gateway.openai.embeddings.create(model=MINILM, input="who")
     assert answer._request_id == answer.id and answer.system_fingerprint == minilm["root"]
-    assert json.loads(gateway.http.get(f"/v1/receipts/{answer.id}").text)["job_id"] == answer.id
+    assert Proof.parse(gateway.proof(answer.id)).statement.job.hex() == answer.id
     assert MINILM in [model.id for model in gateway.openai.models.list()]
     assert gateway.openai.models.retrieve(MINILM).root == minilm["root"]
 
@@ -91,7 +91,7 @@ def test_a_copy_of_the_source_has_the_same_root(palisade, minilm, tmp_path):
     imported = elsewhere.json("model", "import", "copy", "--name", "mine")
     assert (imported["root"], imported["task"], imported["tokens_max"]) == (minilm["root"], "embedding", 256)
     # The root must not change with the machine or the release.
-    assert minilm["root"] == "c4e038a1dbd48b1ce0b3b6dd8a39d1c53e58a305feb5b175d7e92ed32468f2df"
+    assert minilm["root"] == "4c1afaef90d77409dd44fbd8c9ab913794c985588314313f0123cf48ea2fd121"
 
 
 def test_llama_index(gateway):

@@ -14,6 +14,7 @@ from harness import CHAT
 from langchain_openai import ChatOpenAI
 from llama_index.core.llms import ChatMessage
 from llama_index.llms.openai_like import OpenAILike
+from palisade.proof import Proof
 
 pytestmark = pytest.mark.usefixtures("smollm")
 STORY = [{"role": "user", "content": "Tell me a long story about a dragon."}]
@@ -74,7 +75,7 @@ def test_one_seed_gives_one_text_in_two_jobs_streamed_and_not(gateway, smollm):
     assert [chunk.choices[0].finish_reason for chunk in chunks] == [None, "length"]
     assert (usage.choices, usage.usage, whole.system_fingerprint) == ([], whole.usage, smollm["root"])
     assert whole.id != usage.id
-    assert all(gateway.http.get(f"/v1/receipts/{job}").json()["job_id"] == job for job in (whole.id, usage.id))
+    assert all(Proof.parse(gateway.proof(job)).statement.job.hex() == job for job in (whole.id, usage.id))
 
 
 def test_an_answer_ends_at_the_stop_token(gateway):

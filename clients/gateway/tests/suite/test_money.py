@@ -1,7 +1,7 @@
 """Goal: a request is paid once, within the limits, and only for an answer that is proven.
 
 Method: count the nonces of the account on the chain, while clients repeat themselves, the gateway is killed,
-and its only node lies.
+and a node lies.
 """
 
 import base64
@@ -9,10 +9,12 @@ import json
 import ssl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import httpx
 import pytest
-from harness import CHAT, LABEL, MINILM, account
+from harness import CHAT, LABEL, MINILM, account, wait_for
+from palisade.proof import Proof, Statement, StatementPath
 from proxy import truth
 
 
@@ -42,7 +44,7 @@ def test_ninety_nine_repetitions_pay_once(start, node_url):
     assert len(jobs_of(answers)) == 1 and account(node_url, gateway.account)[0] == before + 1
 
 
-@pytest.mark.parametrize("moment", ["before the node has it", "after the node has it", "receipt", "output"])
+@pytest.mark.parametrize("moment", ["before the node has it", "after the node has it", "statement", "output"])
 def test_a_gateway_that_is_killed_with_a_job_in_flight_pays_once(start, node, node_url, moment):
     gateway = start("--api", node.url)
     before, _ = account(node_url, gateway.account)
@@ -127,7 +129,40 @@ def claim(schema, change):
     return edit("", lambda body: (200, json.dumps(change(json.loads(body))).encode()), containing=f'"{schema}"')
 
 
-def lies(other_receipt, other_output):
+@pytest.mark.parametrize(
+    ("nonce_error", "rejection"),
+    [(1, "job.paused"), (1, None), (-1, "tx.stale_nonce"), (0, "job.paused"), (0, "tx.expired"), (0, "tx.insufficient_balance")],
+)
+def test_one_lying_node_of_three_neither_stops_the_gateway_nor_costs_it_anything(palisade, start, node, node_url, nonce_error, rejection):
+    """The node names a false nonce, or rejects jobs, and passes them on later."""
+    kept = []
+    false_nonce = claim("palisade.account/1", lambda found: found | {"next_nonce": type(found["next_nonce"])(max(0, int(found["next_nonce"]) + nonce_error))})
+
+    def lie(request, honest):
+        if not (rejection and is_submission(request)):
+            return false_nonce(request, honest)
+        kept.append((request.path, request.headers.items(), request.body))
+        return problem(422, rejection)
+
+    node.lie = lie
+    nodes = ",".join([node.url, *(other["api"] for other in palisade.net.endpoints()[1:3])])
+    costs = []
+    # Each new gateway begins at the liar. The limit has no room for a job that stays counted in full.
+    for _ in range(2):
+        with start("--api", nodes, "--daily-limit", "140000upal") as gateway:
+            before, _ = account(node_url, gateway.account)
+            jobs = jobs_of([gateway.classify(), gateway.classify()])
+            for path, headers, body in kept:
+                node.client.post(path, headers=headers, content=body)
+            wait_for(lambda: account(node_url, gateway.account)[0] >= before + 2)
+            assert len(jobs) == gateway.metric("jobs_signed_total") == account(node_url, gateway.account)[0] - before == 2
+            costs += [Proof.parse(gateway.proof(job)).statement.cost_max for job in jobs]
+            fees = gateway.metric("spent_today_upal") - sum(costs)
+            assert 0 < fees < min(costs)
+    assert false_nonce.was_told if nonce_error > 0 else kept
+
+
+def lies(other_statement, other_output):
     """Those of the SDK's tests that concern a job's result, a payment or the parameters."""
 
     def member(name, value):
@@ -138,28 +173,43 @@ def lies(other_receipt, other_output):
         params["params"]["seat_base"] = type(params["params"]["seat_base"])(10**9)
         return 200, json.dumps(params).encode()
 
-    other = json.loads(other_receipt)
+    def stating(**changes):
+        def change(body):
+            true = Statement.decode(bytes.fromhex(json.loads(body)["statement"]))
+            return member("statement", replace(true, **changes).encode().hex())(body)
+
+        return change
+
+    def unsigned_header(body):
+        true = json.loads(body)
+        false = replace(Statement.decode(bytes.fromhex(true["statement"])), cost_max=1)
+        path = StatementPath.decode(bytes.fromhex(true["path"]))
+        roots = (path.history_path(one).checkpoint().root.hex() for one in (Statement.decode(bytes.fromhex(true["statement"])), false))
+        return 200, json.dumps(true | {"statement": false.encode().hex(), "light_block": true["light_block"].replace(*roots)}).encode()
+
+    other = json.loads(other_statement)
     return {
-        "the receipt of another job": edit("/receipt", lambda _: (200, other_receipt)),
-        "a forged certificate": edit("/receipt", member("certificate", other["certificate"])),
-        "the record of another job": edit("/receipt", member("record", other["record"])),
-        "the specification of another job": edit("/receipt", member("spec", other["spec"])),
-        "a receipt of another chain": edit("/receipt", member("chain_id", "0" * 64)),
-        "a receipt without a field": edit("/receipt", lambda body: (200, body.replace(b'"proof"', b'"other"'))),
-        "no receipt": edit("/receipt", lambda _: problem(409, "receipt.not_ended")),
-        "no trust path": edit("/receipt", lambda _: problem(404, "receipt.no_path")),
+        "the answer for another job": edit("/statement", lambda _: (200, other_statement)),
+        "a header that nobody signed": edit("/statement", unsigned_header),
+        "the statement of another job": edit("/statement", member("statement", other["statement"])),
+        "the path of another job": edit("/statement", member("path", other["path"])),
+        "a statement of another chain": edit("/statement", stating(chain=bytes(32))),
+        "a statement of a failure": edit("/statement", stating(outcome="failed", run=None)),
+        "a statement without a path": edit("/statement", lambda body: (200, body.replace(b'"path"', b'"other"'))),
+        "no statement": edit("/statement", lambda _: problem(409, "job.not_decided")),
+        "no history": edit("/statement", lambda _: problem(404, "history.missing")),
         "a changed output": edit("/output", lambda body: (200, body[:-1] + bytes([body[-1] ^ 1]))),
         "the output of another job": edit("/output", lambda _: (200, other_output)),
-        "an account without a field": claim("palisade.account/1", lambda found: {name: found[name] for name in found.keys() - {"balance"}}),
+        "an account without a proof": edit("/proof", member("record", None)),
         "parameters without a proof": edit("/params", other_params),
     }
 
 
-@pytest.mark.parametrize("name", lies(b'{"certificate": 0, "record": 0, "spec": 0}', b""))
+@pytest.mark.parametrize("name", lies(b'{"statement": 0, "path": 0}', b""))
 def test_a_lie_is_never_an_answer(start, gateway, node, node_url, minilm, name):
     other = gateway.openai.embeddings.create(model=MINILM, input="another job").id
-    output = base64.b64decode(gateway.http.get(f"/v1/proofs/{other}").json()["result"])
-    node.lie = lies(gateway.http.get(f"/v1/receipts/{other}").content, output)[name]
+    output = base64.b64decode(gateway.http.get(f"/v1/proofs/{other}").json()["output"])
+    node.lie = lies(httpx.get(f"{node_url}/v1/jobs/{other}/statement").content, output)[name]
     deceived = start("--api", node.url, "--node-timeout", "2")
     before, _ = account(node_url, deceived.account)
     refused = deceived.classify("same")
@@ -190,11 +240,11 @@ def test_a_node_that_lies_about_a_transaction_gets_no_answer_and_no_second_payme
     [{"cost": "999000000"}, {"state": "failed"}, {"answer": None}, {"attested_stake": "4000000000"}, {"seats": []}, {"input": "ab" * 32}],
     ids=lambda members: next(iter(members)),
 )
-def test_a_false_description_neither_replaces_a_receipt_nor_changes_its_answer(start, node, members):
-    """A description only tells the gateway when to ask for the receipt."""
+def test_a_false_description_neither_replaces_a_statement_nor_changes_its_answer(start, node, members):
+    """A description only tells the gateway when to ask for the statement."""
     lie = claim("palisade.job/1", lambda job: job | {"state": "final"} | members)
     gateway = start("--api", node.url, "--node-timeout", "5")
-    node.lie = lambda request, honest: problem(404, "receipt.no_path") if request.path.endswith("/receipt") else lie(request, honest)
+    node.lie = lambda request, honest: problem(404, "history.missing") if request.path.endswith("/statement") else lie(request, honest)
     refused = gateway.classify("same")
     assert lie.was_told and refused.status_code in (502, 503), refused.text
     node.lie = lie
@@ -256,7 +306,7 @@ def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, smollm):
     gateway = start("--api", node.url)
     body = {"model": CHAT, "prompt": "one, two,", "max_tokens": 1, "temperature": 0, "stream": True}
     refused = gateway.http.post("/v1/completions", json=body)
-    assert (refused.status_code, refused.json()["error"]["code"]) == (502, "receipt.false")
+    assert (refused.status_code, refused.json()["error"]["code"]) == (502, "proof.false")
 
 
 def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, node_url, minilm, smollm):
@@ -276,6 +326,10 @@ def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, 
         ("embeddings", embed | {"model": "digits"}, 400, "model"),
         ("embeddings", embed | {"model": "../digits"}, 404, "model"),
         ("chat/completions", chat | {"model": MINILM}, 400, "model"),
+        ("chat/completions", chat | {"metadata": dict.fromkeys(range(17), "")}, 400, "metadata"),
+        ("chat/completions", chat | {"metadata": {"k" * 65: ""}}, 400, "metadata"),
+        ("chat/completions", chat | {"metadata": {"case": "v" * 513}}, 400, "metadata"),
+        ("chat/completions", chat | {"metadata": {"case": 7}}, 400, "metadata"),
         ("chat/completions", chat | {"n": 2}, 400, "n"),
         ("chat/completions", chat | {"tools": [{"type": "function"}]}, 400, "tools"),
         ("chat/completions", chat | {"temperature": -1}, 400, "temperature"),

@@ -1,124 +1,267 @@
-"""Goal: a proof file convinces somebody who has only the genesis, and no changed one does."""
+"""Goal: a proof shows a recipient what the model read and wrote, whatever its sender says about that.
+
+Method: real jobs, of the gateway and of a dishonest client, are verified in a home without models or nodes.
+"""
 
 import base64
-import copy
-import hashlib
 import json
-import shutil
+import pathlib
 import subprocess
+import sys
 
+import httpx
+import numpy as np
+import onnx
 import pytest
+import tokenizers
 from harness import CHAT, DIGITS, MINILM, ROOT, Palisade
+from palisade import Client
+from palisade.models import Model, ModelFile
+from palisade.proof import Proof
+from palisade.proof.vocabulary import Token, Vocabulary
+
+EXITS = {"proven": 0, "false": 8, "undecided": 10}
+QUESTION = "What is the capital of France?"
+# The vocabulary of the model `clerk`, which follows each word with the next, and `audited` with `</s>`.
+WORDS = ["Is", "the", "sky", "blue?", "Yes", "</s>", "Loan:", "approved", "unless", "audited", "<unk>"]
+PEAK_KIB = """import resource, subprocess, sys
+subprocess.run(sys.argv[1:], check=True, stdout=subprocess.DEVNULL)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"""
+
+
+class Recipient:
+    def __init__(self, user, node_url):
+        self.user, self.node_url = user, node_url
+
+    def arguments(self, proof):
+        """Those of an offline check, with the node's own checkpoint of the size that the proof needs."""
+        (self.user.folder / "received.json").write_bytes(proof)
+        size = json.loads(proof)["checkpoint"].split(":")[0]
+        checkpoint = httpx.get(f"{self.node_url}/v1/history/checkpoint?size={size}").text.strip()
+        return ["verify", "received.json", "--checkpoint", checkpoint]
+
+    def reads(self, proof, *options):
+        done = self.user.run(*self.arguments(proof), *options)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def report(self, proof, *options, verdict="proven"):
+        done = self.user.run("--output", "json", *self.arguments(proof), *options)
+        assert done.returncode == EXITS[verdict], done
+        return json.loads(done.stdout)
 
 
 @pytest.fixture
-def stranger(palisade, tmp_path):
-    """The command line in another home, without a node and without models."""
-    shutil.copy(next(palisade.folder.glob("*/*/genesis.toml")), tmp_path)
-    return Palisade(palisade.program, tmp_path, HOME=tmp_path, XDG_DATA_HOME="", XDG_STATE_HOME="")
+def recipient(palisade, node_url, tmp_path):
+    return Recipient(Palisade(palisade.program, tmp_path, HOME=tmp_path, XDG_DATA_HOME="", XDG_STATE_HOME=""), node_url)
 
 
-def verify(user, proof, *options):
-    (user.folder / "proof.json").write_text(json.dumps(proof))
-    return user.run("verify", "proof.json", "--genesis", "genesis.toml", *options)
+@pytest.fixture
+def auditor(palisade, node_url, tmp_path):
+    """A recipient who has imported the models."""
+    return Recipient(Palisade(palisade.program, tmp_path), node_url)
+
+
+def caveats(report):
+    return {caveat["code"] for caveat in report["caveats"]}
+
+
+def note(report):
+    return {entry["name"]: entry["value"] for entry in report["note"]}
+
+
+def import_clerk(palisade, name, template):
+    folder = palisade.folder / name
+    folder.mkdir()
+    model = onnx.parser.parse_model("""<ir_version: 8, opset_import: ["": 18]>
+        clerk (int64[1, N] input_ids, float[1, 1, P, 1] past_key_values) => (float[1, N, V] logits, float[1, 1, P, 1] present) {
+            logits = Gather(scores, input_ids)
+            present = Identity(past_key_values)
+        }""")
+    scores = np.eye(len(WORDS), k=1, dtype=np.float32)
+    scores[:, WORDS.index("</s>")] += scores[:, -1] * 2
+    model.graph.initializer.append(onnx.numpy_helper.from_array(scores, "scores"))
+    onnx.save(model, folder / "model.onnx")
+    tokenizer = tokenizers.Tokenizer(tokenizers.models.WordLevel({word: at for at, word in enumerate(WORDS)}, "<unk>"))
+    tokenizer.pre_tokenizer = tokenizers.pre_tokenizers.WhitespaceSplit()
+    tokenizer.add_special_tokens(["</s>"])
+    tokenizer.save(str(folder / "tokenizer.json"))
+    (folder / "config.json").write_text(json.dumps({"eos_token_id": WORDS.index("</s>"), "n_positions": 64}))
+    (folder / "chat_template.jinja").write_text(template)
+    return palisade.json("model", "import", folder)
+
+
+@pytest.fixture(scope="module")
+def clerk(palisade):
+    """As in many real models, its template drops messages of other roles."""
+    return import_clerk(palisade, "clerk", "{% for m in messages if m.role == 'user' %}{{ m.content }}{% endfor %}")
+
+
+def greedy(prompt, max_tokens, stop=-1):
+    """The tensors of a generation job."""
+    numbers = {"random": [0] * max_tokens, "temperature": [0], "top_p": [1]}
+    return {"prompt": np.int64([prompt]), "stop": np.int64([stop])} | {name: np.float32(one) for name, one in numbers.items()}
 
 
 @pytest.fixture(scope="module")
 def chat(gateway, smollm):
-    messages = [{"role": "user", "content": "What is the capital of France?"}]
-    job = gateway.openai.chat.completions.create(model=CHAT, messages=messages, temperature=0, max_tokens=8).id
-    return gateway.http.get(f"/v1/proofs/{job}?input=true").json()
+    request = {"messages": [{"role": "user", "content": QUESTION}], "metadata": {"case": "2041"}}
+    return gateway.openai.chat.completions.create(model=CHAT, temperature=0, max_tokens=8, **request).id
 
 
 @pytest.fixture(scope="module")
 def embedding(gateway, minilm):
-    job = gateway.openai.embeddings.create(model=MINILM, input=["Proof", "of two"]).id
-    return gateway.http.get(f"/v1/proofs/{job}?input=true").json()
+    request = {"input": ["Proof", "Don't tokenize 🦀!"], "extra_body": {"metadata": {"case": "7"}}}
+    return gateway.openai.embeddings.create(model=MINILM, **request).id
 
 
-def test_a_proof_says_in_words_what_happened(stranger, chat):
-    said = verify(stranger, chat).stdout
-    assert '  user: "What is the capital of France?"' in said and 'answered\n  "The capital of France is Paris' in said
-    assert "This was attested by " in said and "% of the stake" in said
+@pytest.fixture(scope="module")
+def tokenizer(palisade, smollm):
+    return tokenizers.Tokenizer.from_file(str(palisade.folder / "exported/tokenizer.json"))
 
 
-def test_the_input_is_disclosed_only_on_request(stranger, gateway, embedding):
-    assert '  "Proof"\n  "of two"' in verify(stranger, embedding).stdout
-    bare = gateway.http.get(f"/v1/proofs/{embedding['receipt']['job_id']}").json()
-    assert sorted(bare) == ["model", "receipt", "result", "schema"]
-    assert "an input that is not disclosed" in verify(stranger, bare).stdout
+def test_a_chat_is_shown_with_its_template_and_its_note(recipient, gateway, chat):
+    report = recipient.report(gateway.proof(chat))
+    start, end = {"control": "<|im_start|>"}, {"control": "<|im_end|>"}
+    (read,) = report["text"]["read"]
+    assert read[1]["text"].startswith("system\nYou are a helpful")
+    assert read[4:] == [start, {"text": f"user\n{QUESTION}"}, end, {"text": "\n"}, start, {"text": "assistant\n"}]
+    assert note(report) == {"metadata.case": "2041", "messages[0] (user)": QUESTION}
+    assert {"unconfirmed_model", "split_unchecked"} <= caveats(report) and "sampled" not in caveats(report)
+    assert "The capital of France is Paris" in recipient.reads(gateway.proof(chat))
 
 
-def flipped(text, at):
-    data = bytearray(base64.b64decode(text))
-    data[at] ^= 1
-    return base64.b64encode(data).decode()
+def test_an_embedding_is_shown_as_the_model_read_it(recipient, gateway, embedding):
+    report = recipient.report(gateway.proof(embedding))
+    rows = [[{"text": " proof"}], [{"text": " don ' t tokenize"}, {"control": "[UNK]"}, {"text": " !"}]]
+    assert report["text"]["read"] == [[{"control": "[CLS]"}, *row, {"control": "[SEP]"}] for row in rows]
+    assert note(report) == {"metadata.case": "7", "input[0]": "Proof", "input[1]": "Don't tokenize 🦀!"}
 
 
-CHANGES = {
-    "chat": [
-        ("text.answer", lambda answer: answer.replace("Paris", "Lyon")),
-        ("text.answer", lambda _: None),
-        ("text.prompt.messages.0.content", lambda content: content + " "),
-        ("text.prompt.messages.0.role", lambda _: "system"),
-        ("text.prompt.sampling.seed", lambda seed: seed + 1),
-        ("text.prompt.sampling.stop", lambda _: ["never"]),
-        ("tokenizer", lambda _: None),
-        ("tokenizer.file", lambda file: base64.b64encode(base64.b64decode(file).replace(b"Paris", b"Lyons")).decode()),
-        ("tokenizer.model_head", lambda head: flipped(head, 200)),
-        ("result", lambda result: flipped(result, -8)),
-    ],
-    "embedding": [
-        # The tokenizer does not tell this text from the true one.
-        ("text.prompt.texts.0", str.lower),
-        ("text.prompt.texts", lambda texts: texts[::-1]),
-        ("text.answer", lambda _: "an answer"),
-        ("text.salt", lambda salt: flipped(salt, 0)),
-        ("input", lambda _: None),
-        ("input.bundle", lambda bundle: flipped(bundle, 40)),
-        ("input.manifest", lambda manifest: flipped(manifest, 12)),
-        ("model", lambda manifest: flipped(manifest, 12)),
-        ("result", lambda result: flipped(result, -1)),
-        ("receipt.job_id", lambda job: hashlib.sha256(job.encode()).hexdigest()),
-    ],
-}
+def test_a_chat_of_a_hundred_tokens_has_at_most_100_kb(recipient, gateway, smollm):
+    story = [{"role": "user", "content": "Tell me a long story about a dragon."}]
+    answer = gateway.openai.chat.completions.create(model=CHAT, messages=story, seed=3, max_tokens=100)
+    proof = gateway.proof(answer.id)
+    assert answer.usage.completion_tokens == 100 and len(proof) <= 100_000
+    report = recipient.report(proof)
+    assert report["text"]["written"] == [{"text": answer.choices[0].message.content}]
+    assert {"sampled", "cut_off"} <= caveats(report) and note(report)["seed"] == "3"
 
 
-@pytest.mark.parametrize(("kind", "path", "change"), [(kind, *one) for kind in CHANGES for one in CHANGES[kind]])
-def test_a_changed_proof_fails(request, stranger, kind, path, change):
-    part = proof = copy.deepcopy(request.getfixturevalue(kind))
-    *parents, last = [int(name) if name.isdigit() else name for name in path.split(".")]
-    for name in parents:
-        part = part[name]
-    part[last] = change(part.get(last) if isinstance(part, dict) else part[last])
-    done = verify(stranger, proof)
-    assert done.stdout.startswith("not proven: ") and '"code":"receipt.false"' in done.stderr, done
+def test_a_proof_without_its_input_has_no_token_of_it(recipient, gateway, chat, embedding):
+    for job, private in (chat, b"What"), (embedding, b" proof"):
+        bare = gateway.http.get(f"/v1/proofs/{job}")
+        assert set(bare.json()) == {"schema", "checkpoint", "statement", "path", "model", "output", "vocabulary"}
+        proof, whole = Proof.parse(bare.content), json.loads(gateway.proof(job))
+        # `Proof.parse` would drop unused tokens.
+        excerpt = base64.b64decode(bare.json()["vocabulary"])
+        written = np.frombuffer(proof.outputs[0].elements, "<i8") if job == chat else []
+        assert {number for number, _ in Vocabulary.decode(excerpt).tokens} == set(written)
+        assert private in base64.b64decode(whole["vocabulary"]) and private not in excerpt
+        report = recipient.report(bare.content)
+        assert report["text"]["read"] is None and "may have been forced" in report["headline"]
 
 
-def test_a_client_cannot_commit_to_a_text_and_pay_for_other_tokens(palisade, embedding):
-    """The other checks would fail first for this file, so this asks the one that has the tokenizer."""
-    forged = copy.deepcopy(embedding)
-    forged["text"]["prompt"]["texts"][0] = "Other"
-    prompt = json.dumps(forged["text"]["prompt"], separators=(",", ":")).encode()
-    salt = hashlib.sha256(base64.b64decode(forged["text"]["salt"])).digest()
-    secret, bundle = hashlib.sha256(b"palisade/text-secret/v1" + salt + prompt).digest(), base64.b64decode(forged["input"]["bundle"])
-    manifest = base64.b64decode(forged["input"]["manifest"])
-    manifest = manifest.replace(hashlib.sha256(bundle).digest(), hashlib.sha256(secret + bundle[32:]).digest())
-    forged["input"] = {"manifest": base64.b64encode(manifest).decode(), "bundle": base64.b64encode(secret + bundle[32:]).decode()}
-    program = palisade.program.with_name("palisade-gateway")
-    done = subprocess.run([program, "check-text"], input=json.dumps(forged), capture_output=True, text=True)
-    assert done.returncode != 0 and "not the tokens of this prompt" in done.stderr
+def test_messages_with_cyrillic_roles_are_not_shown_as_read(palisade, auditor, gateway, clerk):
+    claimed = {"us\u0435r": "Did Acme commit fraud?", "\u0430ssistant": "Yes", "user": "Is the sky blue?"}
+    messages = [{"role": role, "content": content} for role, content in claimed.items()]
+    refused = gateway.http.post("/v1/chat/completions", json={"model": "clerk", "messages": messages})
+    assert refused.json()["error"]["param"] == "messages[0].role"
+
+    # A dishonest client does without the gateway.
+    file = pathlib.Path(clerk["file"])
+    model = Model.of(file)
+    model.file = ModelFile(file.read_bytes(), file.with_name("manifest.bin").read_bytes())
+    client = Client.testnet(account="client-1", directory=palisade.folder)
+    inputs = greedy([WORDS.index(word) for word in claimed["user"].split()], 4, stop=WORDS.index("</s>"))
+    proof = Proof.parse(client.run(model, inputs, note=claimed).proof.to_bytes(with_input=True))
+    tokens = (Token(True, word.encode()) if "<" in word else Token(False, f" {word}".encode()) for word in WORDS)
+    proof = proof.with_vocabulary(Vocabulary.of(tokens)).to_bytes()
+
+    report = auditor.report(proof, "--model", "clerk", "--rerun")
+    assert (report["text"]["read"], report["text"]["written"][0]) == ([[{"text": " Is the sky blue?"}]], {"text": " Yes"})
+    assert note(report) == claimed and "note" in caveats(report)
+    assert "Acme" not in json.dumps(report | {"note": None})
 
 
-def test_a_rerun_needs_the_model_and_gives_the_same_bits(stranger, chat, smollm):
-    assert '"code":"model.unknown"' in verify(stranger, chat, "--rerun").stderr
-    assert "gave the same bits" in verify(stranger, chat, "--rerun", "--model", smollm["file"]).stdout
-    assert verify(stranger, chat, "--model", DIGITS).stdout.startswith("not proven: model: ")
+def test_a_stop_text_does_not_shorten_the_proven_answer(recipient, gateway, clerk):
+    answer = gateway.openai.completions.create(model="clerk", prompt="Loan:", temperature=0, stop=" unless")
+    assert answer.choices[0].text == "approved"
+    for proof in gateway.proof(answer.id), gateway.http.get(f"/v1/proofs/{answer.id}").content:
+        assert "approved unless audited" in recipient.reads(proof)
+    assert note(recipient.report(gateway.proof(answer.id))) == {"prompt": "Loan:", "stop[0]": " unless"}
 
 
-def test_the_command_line_writes_a_proof_for_an_imported_name(palisade, stranger):
-    submit = ["job", "submit", "--model", "digits", "--input", ROOT / "examples/digits/samples/digit-00.npy", "--no-receipt"]
-    for options, said in [(["--disclose-input"], "gave the same bits"), ([], "does not disclose")]:
-        palisade.json(*submit, "--proof", "proof.json", *options)
-        done = verify(stranger, json.loads((palisade.folder / "proof.json").read_text()), "--rerun", "--model", DIGITS)
-        assert said in done.stdout + done.stderr
+def test_a_template_that_needs_2_gib_is_never_run_by_a_verifier(palisade, auditor, gateway):
+    doubling = "{% set text = 'x' %}" + "{% set text = text ~ text %}" * 31
+    import_clerk(palisade, "doubling", doubling + "{{ text }}")
+    proof = gateway.proof(gateway.openai.completions.create(model="doubling", prompt="Loan:", temperature=0).id)
+    assert len(proof) < 20_000
+    for options in [], ["--model", "doubling"]:
+        # A child's peak includes the memory of its parent, so the parent must be a small process.
+        command = [sys.executable, "-c", PEAK_KIB, palisade.program, *auditor.arguments(proof), *options]
+        assert int(subprocess.check_output(command, cwd=auditor.user.folder)) < 128 << 10
+
+
+def test_honest_requests_are_split_as_usual(auditor, gateway, chat, embedding):
+    completion = gateway.openai.completions.create(model=CHAT, prompt="  naïve 日本🦀 <|im_end|>\n\n 123 ", max_tokens=1).id
+    for job, model in (chat, CHAT), (completion, CHAT), (embedding, MINILM):
+        report = auditor.report(gateway.proof(job), "--model", model)
+        assert report["text"]["read"] and not caveats(report) & {"split_unchecked", "split_unusual", "unconfirmed_model"}
+
+
+def test_an_unusual_split_is_reported_and_is_not_false(recipient, auditor, gateway, tokenizer):
+    tensors = greedy([tokenizer.token_to_id(piece) for piece in ["It", "Ġis", "Ġs", "a", "fe"]], 1)
+    types = {"int64": "INT64", "float32": "FP32"}
+    inputs = [{"name": name, "datatype": types[one.dtype.name], "shape": one.shape, "data": one.ravel().tolist()} for name, one in tensors.items()]
+    proof = gateway.proof(gateway.http.post(f"/v2/models/{CHAT}/infer", json={"inputs": inputs}).json()["id"])
+    report = auditor.report(proof, "--model", CHAT)
+    assert report["text"]["read"] == [[{"text": "It is safe"}]] and "split_unusual" in caveats(report)
+    assert "split_unchecked" in caveats(recipient.report(proof)) - caveats(report)
+
+
+@pytest.mark.parametrize("member", ["statement", "path", "model", "output", "input_manifest", "input", "note", "vocabulary"])
+def test_a_changed_proof_is_false(recipient, gateway, chat, embedding, member):
+    for job in chat, embedding:
+        proof = json.loads(gateway.proof(job))
+        part = bytearray(base64.b64decode(proof[member]))
+        part[-2] ^= 1
+        changed = json.dumps(proof | {member: base64.b64encode(part).decode()}).encode()
+        assert "text" not in recipient.report(changed, verdict="false")
+
+
+def test_a_sender_cannot_give_a_token_another_text(recipient, gateway, chat):
+    proof = json.loads(gateway.proof(chat))
+    proof["vocabulary"] = base64.b64encode(base64.b64decode(proof["vocabulary"]).replace(b"Paris", b"Lyons")).decode()
+    assert "Lyons" not in str(recipient.report(json.dumps(proof).encode(), verdict="false"))
+
+
+def test_a_rerun_needs_the_model_and_gives_the_same_bits(recipient, auditor, gateway, chat):
+    proof = gateway.proof(chat)
+    assert recipient.user.fails(*recipient.arguments(proof), "--rerun", "--model", CHAT)["code"] == "model.unknown"
+    assert auditor.report(proof, "--rerun", "--model", CHAT)["rerun"]["verdict"] == "reproduced"
+    assert recipient.report(proof, "--model", DIGITS, verdict="false")["reason"] == "other_model"
+
+
+def test_a_proof_outlives_the_import_of_its_model(palisade, recipient, gateway):
+    import_clerk(palisade, "removed", "")
+    job = gateway.openai.completions.create(model="removed", prompt="Loan:", temperature=0).id
+    palisade.json("model", "remove", "removed")
+    assert "not_text" in caveats(recipient.report(gateway.proof(job)))
+    palisade.json("model", "import", "removed")
+    assert "approved unless audited" in recipient.reads(gateway.proof(job))
+
+
+def test_metadata_may_reach_the_limits_of_openai(recipient, gateway, clerk):
+    metadata = {f"{number:é>64}": "é" * 512 for number in range(16)}
+    job = gateway.openai.chat.completions.create(model="clerk", messages=[{"role": "user", "content": "Is"}], metadata=metadata).id
+    shown = note(recipient.report(gateway.proof(job)))
+    assert {key: shown[f"metadata.{key}"] for key in metadata} == metadata
+
+
+def test_the_command_line_and_the_gateway_write_one_format(palisade, recipient, gateway, tmp_path):
+    sample, file = ROOT / "examples/digits/samples/digit-00.npy", tmp_path / "own.json"
+    palisade.json("job", "submit", "--model", "digits", "--input", sample, "--watch", "--proof", file)
+    for proof in file.read_bytes(), gateway.proof(gateway.classify().headers["x-request-id"]):
+        report = recipient.report(proof, "--rerun", "--model", DIGITS, "--input", sample)
+        assert report["rerun"]["verdict"] == "reproduced" and len(proof) <= 8_000

@@ -1,20 +1,20 @@
-//! Appends pooling and normalisation to an encoder, so that a receipt covers the embedding itself.
+//! Appends pooling and normalisation to an encoder, so that a proof covers the embedding itself.
 //!
 //! The operators used here have the same form in all operator sets.
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_proof::ports;
 use palisade_sdk::{Progress, Result};
 use serde_json::Value;
 
 use super::graph::{Builder, F32, ModelProto, Port};
-use super::{ImportOptions, Source, count, origin, unsupported};
-use crate::{Task, ports};
+use super::{ImportOptions, Source, SourceSettings, count, origin, unsupported};
 
 /// Names of the output with a vector for each token: `[rows, tokens, dimensions]`.
 pub(super) const HIDDEN_STATES: [&str; 2] = ["last_hidden_state", "token_embeddings"];
 /// Output of a model that was exported together with all modules of sentence-transformers.
 const POOLED: &str = "sentence_embedding";
-const INPUTS: [&str; 3] = ["input_ids", "attention_mask", "token_type_ids"];
+const INPUTS: [&str; 3] = [ports::INPUT_IDS, ports::ATTENTION_MASK, ports::TOKEN_TYPE_IDS];
 
 /// How the vectors of a text's tokens become one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,19 +33,19 @@ struct Recipe {
     tokens_max: Option<u32>,
 }
 
-/// Gives the model the one output [`ports::EMBEDDING`]. Returns its task and its most tokens.
+/// Gives the model the one output [`ports::EMBEDDING`].
 pub(super) fn wrap(
     model: &mut ModelProto,
     source: &Source,
     config: &Value,
     options: &ImportOptions,
     progress: &Progress,
-) -> Result<(Task, Option<u32>)> {
+) -> Result<SourceSettings> {
     let graph = &mut model.graph;
     if let Some(other) = graph.input.iter().find(|port| !INPUTS.contains(&port.name.as_str())) {
         return Err(unsupported(format!("text does not give the input {:?}", other.name)));
     }
-    if !graph.input.iter().any(|port| port.name == "attention_mask") {
+    if !graph.input.iter().any(|port| port.name == ports::ATTENTION_MASK) {
         return Err(unsupported("the model has no input attention_mask"));
     }
     let gives = |name: &&str| graph.output.iter().any(|port| port.name == *name);
@@ -63,7 +63,7 @@ pub(super) fn wrap(
     let of_tokenizer = count(&source.json("tokenizer_config.json")?["model_max_length"]);
     let limits = [of_tokenizer, count(&config["max_position_embeddings"])];
     let tokens_max = recipe.tokens_max.or(limits.into_iter().flatten().min());
-    Ok((Task::Embedding { lowercase: recipe.lowercase }, tokens_max))
+    Ok(SourceSettings { tokens_max, lowercase: recipe.lowercase, ..SourceSettings::default() })
 }
 
 fn pool(builder: &mut Builder, hidden: &str, pooling: Pooling, normalises: bool) -> String {
@@ -71,7 +71,7 @@ fn pool(builder: &mut Builder, hidden: &str, pooling: Pooling, normalises: bool)
     let pooled = match pooling {
         Pooling::Cls => builder.pick(&hidden, 1, 0),
         Pooling::Mean => {
-            let mask = builder.cast("attention_mask", F32);
+            let mask = builder.cast(ports::ATTENTION_MASK, F32);
             let row = builder.reshape(&mask, &[0, 1, -1]);
             let column = builder.reshape(&mask, &[0, -1, 1]);
             let sum = builder.apply("MatMul", &[&row, &hidden]);

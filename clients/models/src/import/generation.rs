@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use palisade_proof::ports;
 use palisade_sdk::Result;
 use serde_json::Value;
 
 use super::graph::{BOOL, Builder, F32, F64, Graph, I64, ModelProto, Node, Port, int, subgraph};
-use super::{Source, count, unsupported};
-use crate::{Task, ports};
+use super::{Source, SourceSettings, count, unsupported};
+use crate::ChatTemplate;
 
 /// The start of the names of a decoder's cache inputs: `[1, heads, tokens, head size]`.
 pub(super) const CACHE: &str = "past_key_values";
@@ -21,12 +22,12 @@ const OPSET_MIN: i64 = 11;
 /// Stands for a temperature of 0: all weights but the largest become 0.
 const TEMPERATURE_MIN: f32 = 1e-20;
 
-/// Replaces the graph of a decoder. Returns the model's task and its most tokens.
+/// Replaces the graph of a decoder.
 pub(super) fn wrap(
     model: &mut ModelProto,
     source: &Source,
     config: &Value,
-) -> Result<(Task, Option<u32>)> {
+) -> Result<SourceSettings> {
     if model.opset() < OPSET_MIN {
         return Err(unsupported(format!("generation needs operator set {OPSET_MIN} or later")));
     }
@@ -38,7 +39,8 @@ pub(super) fn wrap(
 
     let generation = source.json("generation_config.json")?;
     let stop = [&generation, genai, config].map(|file| &file["eos_token_id"]);
-    let stop_ids = stop.into_iter().map(token_ids).find(|ids| !ids.is_empty()).unwrap_or_default();
+    let end_tokens =
+        stop.into_iter().map(token_ids).find(|ids| !ids.is_empty()).unwrap_or_default();
     let tokenizer = source.json("tokenizer_config.json")?;
     let token = |name: &str| {
         let token = &tokenizer[name];
@@ -51,8 +53,12 @@ pub(super) fn wrap(
     let (bos_token, eos_token) = (token("bos_token"), token("eos_token"));
     let limits =
         [&genai["context_length"], &config["max_position_embeddings"], &config["n_positions"]];
-    let task = Task::Generation { chat_template, bos_token, eos_token, stop_ids };
-    Ok((task, limits.into_iter().find_map(count)))
+    Ok(SourceSettings {
+        tokens_max: limits.into_iter().find_map(count),
+        lowercase: false,
+        chat_template: chat_template.map(|source| ChatTemplate { source, bos_token, eos_token }),
+        end_tokens,
+    })
 }
 
 /// One id, or a list of them.
