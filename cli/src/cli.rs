@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use clap::{Parser, Subcommand};
 use serde::Serialize;
 
+use crate::client::checkpoint::WithCheckpoint;
 use crate::cmd;
 use crate::global_options::Global;
 use crate::output::{Format, Output};
@@ -46,48 +47,39 @@ pub(crate) enum Command {
     #[command(subcommand)]
     SignState(cmd::sign_state::SignStateCommand),
     /// This node's validator: join, status, bond, unbond, claim, commission, unjail, rotate, takeover, payout.
-    #[command(subcommand)]
-    Validator(cmd::validator::ValidatorCommand),
+    Validator(WithCheckpoint<cmd::validator::ValidatorCommand>),
     /// Delegation: validators, bond, unbond, claim, show.
-    #[command(subcommand)]
-    Stake(cmd::stake::StakeCommand),
+    Stake(WithCheckpoint<cmd::stake::StakeCommand>),
     /// Governance: propose, vote, show, list, status, and the guardian's pause.
-    #[command(subcommand)]
-    Gov(cmd::gov::GovCommand),
+    Gov(WithCheckpoint<cmd::gov::GovCommand>),
     /// This host's next release: describe, prepare, switch.
     #[command(subcommand)]
     Upgrade(cmd::upgrade::UpgradeCommand),
     /// Jobs: estimate, submit, watch, show, list, explain, cancel.
-    #[command(subcommand)]
-    Job(cmd::job::JobCommand),
+    Job(WithCheckpoint<cmd::job::JobCommand>),
     /// Models: import, run, put, list, show.
-    #[command(subcommand)]
-    Model(cmd::model::ModelCommand),
+    Model(WithCheckpoint<cmd::model::ModelCommand>),
     /// Accounts, their balances and transactions: show, txs, transfer.
-    #[command(subcommand)]
-    Account(cmd::account::AccountCommand),
+    Account(WithCheckpoint<cmd::account::AccountCommand>),
     /// Request funds from the faucet of a local chain.
     Faucet(cmd::account::FaucetArgs),
     /// Transactions: show, sign, simulate, send.
-    #[command(subcommand)]
-    Tx(cmd::tx::TxCommand),
+    Tx(WithCheckpoint<cmd::tx::TxCommand>),
     /// Evidence: list, show, submit.
-    #[command(subcommand)]
-    Evidence(cmd::evidence::EvidenceCommand),
+    Evidence(WithCheckpoint<cmd::evidence::EvidenceCommand>),
     /// List the slashes on the chain.
     #[command(subcommand)]
     Slash(cmd::evidence::SlashCommand),
-    /// Download the receipt of a job.
+    /// Proofs of jobs, to send to others: fetch, update, redact.
     #[command(subcommand)]
-    Receipt(cmd::receipt::ReceiptCommand),
-    /// Verify a proof file offline, and say which model gave which answer.
-    Verify(Box<cmd::proof::VerifyArgs>),
+    Proof(cmd::proof::ProofCommand),
+    /// Verify a proof, and show which model gave which answer.
+    Verify(Box<cmd::verify::VerifyArgs>),
     /// Check that the audit log was not changed.
     #[command(subcommand)]
     Audit(cmd::audit::AuditCommand),
-    /// Chain data: show, params, block, validators.
-    #[command(subcommand)]
-    Chain(cmd::chain::ChainCommand),
+    /// Chain data: show, params, block, checkpoint, mirror, validators.
+    Chain(WithCheckpoint<cmd::chain::ChainCommand>),
     /// Peer-to-peer network: peers, bans, check, firewall.
     #[command(subcommand)]
     Net(cmd::net::NetCommand),

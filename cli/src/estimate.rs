@@ -12,6 +12,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{DeclineReason, JobParams, Outcome};
 use palisade_protocol::params::Params;
+use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_runner::{LoadRequest, RunRequest, RunnerReport, RunnerResult, RunnerTask};
 use palisade_sandbox::{
@@ -62,13 +63,10 @@ pub(crate) fn run(
     outputs: &[String],
     params: &Params,
 ) -> Result<Estimate> {
-    context.output.progress("running the model once in a sandbox on this machine");
-    let dir = TempDir::new()?;
-    let mut config = SandboxConfig::new(dir.path());
-    // Estimates also work on hosts that lack isolation layers which a validator needs. The model
-    // then runs without those layers, so it is less isolated than on a validator.
-    config.allow_degraded = palisade_sandbox::Degradation::ALL.to_vec();
-    let (report, usage) = run_model(context, model, input, outputs, params, config)?;
+    let JobParams { out_bytes, mem_bytes, .. } = JobParams::of(params);
+    let limits =
+        JobLimits { fuel: params.job_fuel_max, output_bytes: out_bytes, memory_bytes: mem_bytes };
+    let (report, usage) = run_model(context, model, input, outputs, limits)?;
     // The remark can quote the model, which is untrusted.
     let mut remark = printable(&report.remark);
     if matches!(report.result, RunnerResult::Failed { outcome: Outcome::OutputTooLarge, .. }) {
@@ -116,23 +114,27 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
 
 /// Starts this binary in the sandbox as the runner, the process that executes models, and decodes
 /// its report from stdout.
-fn run_model(
+pub(crate) fn run_model(
     context: &Context,
     model: &Model,
     input: &JobInput,
     outputs: &[String],
-    params: &Params,
-    config: SandboxConfig,
+    limits: JobLimits,
 ) -> Result<(RunnerReport, Usage)> {
-    let JobParams { out_bytes, mem_bytes, .. } = JobParams::of(params);
+    context.output.progress("running the model once in a sandbox on this machine");
+    let dir = TempDir::new()?;
+    let mut config = SandboxConfig::new(dir.path());
+    // Estimates also work on hosts that lack isolation layers which a validator needs. The model
+    // then runs without those layers, so it is less isolated than on a validator.
+    config.allow_degraded = palisade_sandbox::Degradation::ALL.to_vec();
     let request = RunnerTask::Run(Box::new(RunRequest {
         job: JobId::ZERO,
         model: model.manifest.clone(),
         input: input.manifest.clone(),
         outputs: outputs.to_vec(),
-        fuel_limit: params.job_fuel_max,
-        out_bytes,
-        mem_bytes,
+        fuel_limit: limits.fuel,
+        out_bytes: limits.output_bytes,
+        mem_bytes: limits.memory_bytes,
         threads: 1,
     }));
     if let Err(error) = palisade_runner::check_cpu_features() {

@@ -25,9 +25,6 @@ mod usage;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Parser as _;
-
-use crate::cli::Cli;
 use crate::cmd::Context;
 
 fn main() -> ExitCode {
@@ -39,7 +36,7 @@ fn main() -> ExitCode {
     cmd::node::take_sockets();
     modes::set_process_name(&args);
     palisade_node::panic::install();
-    let cli = match Cli::try_parse_from(&args) {
+    let cli = match usage::parse(&args) {
         Ok(cli) => cli,
         Err(error) if cli::asks_for_json_version(&error, &args) => {
             cli::print_version();

@@ -32,6 +32,17 @@ impl Output {
         }
     }
 
+    /// As [`Self::document`], without sorting the members of the JSON. That would take many times the
+    /// memory of the text.
+    pub(crate) fn large_document(&self, value: &impl Serialize, human: impl FnOnce() -> String) {
+        let text =
+            if self.format == Format::Human { Ok(human()) } else { serde_json::to_string(value) };
+        match text {
+            Ok(text) => self.print_line(&text),
+            Err(error) => self.exit_with(&Problem::new(ErrorCode::Internal, error)),
+        }
+    }
+
     /// Prints one event of a stream. With `--output json` it is a progress message on stderr,
     /// because stdout gets a single document at the end.
     pub(crate) fn event(&self, value: &impl Serialize, human: &str) {

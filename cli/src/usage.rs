@@ -4,11 +4,32 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Command, CommandFactory as _};
+use clap::error::ErrorKind;
+use clap::{Command, CommandFactory as _, Parser as _};
 use palisade_api::{ErrorCode, Problem};
 
 use crate::cli::Cli;
 use crate::output::{Format, Output};
+
+/// Parses the command line. In `palisade verify *`, the sender of an archive chooses the arguments: a
+/// file called `--checkpoint=…` must not give trust, and an error must not repeat a name that spells
+/// a verdict.
+pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+    let is_verify = || command_of(args) == "palisade verify";
+    let is_planted = |arg: &OsString| {
+        arg.as_encoded_bytes().starts_with(b"-") && std::fs::symlink_metadata(arg).is_ok()
+    };
+    if args.iter().any(is_planted) && is_verify() {
+        let text =
+            "a file in this folder is named like an option; verify the proof in another folder\n";
+        return Err(clap::Error::raw(ErrorKind::InvalidValue, text));
+    }
+    Cli::try_parse_from(args).map_err(|error| {
+        let is_word = |arg: &OsString| arg.as_encoded_bytes().iter().all(u8::is_ascii_graphic);
+        let may_quote = !error.use_stderr() || args.iter().skip(1).all(is_word) || !is_verify();
+        if may_quote { error } else { clap::Error::new(error.kind()) }
+    })
+}
 
 /// Prints `--help` and `--version` text on stdout. Prints errors on stderr, followed by a
 /// [`Problem`] as one JSON line, whose hint names the `--help` of the subcommand.

@@ -7,6 +7,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, refuse};
 use palisade_keystore::file::read_user_file;
 use palisade_node::home::{Chain, Home};
+use palisade_sdk::CheckpointSource;
 use palisade_testnet::files::{NETS, check_name};
 
 use crate::global_options::Global;
@@ -51,6 +52,12 @@ pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
             refuse!(ErrorCode::HomeMissing, "no genesis in {} or ./{NETS}", home.root().display())
         }
     }
+}
+
+/// The nodes of the testnet as a source of checkpoints, but only if [`local_chain`] is that testnet's.
+pub(super) fn testnet_source(global: &Global, home: &Home) -> Option<CheckpointSource> {
+    let dir = testnet_dir(global).ok().filter(|_| !home.genesis_file().exists())?;
+    CheckpointSource::testnet(&dir).ok()
 }
 
 /// The folder of the testnet that `--net` names. A name that is a path is rejected, so that the

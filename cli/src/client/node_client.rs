@@ -14,9 +14,9 @@ use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_keystore::{KeyRole, dev, file, password};
 use palisade_node::home::{Chain, Home};
 use palisade_protocol::keys::{PublicKey, SecretKey};
-use palisade_sdk::{Client, Options, Tls, Transport, VerifiedReceipt, Wallet};
+use palisade_sdk::{CheckpointSource, Client, Options, ProvenJob, Tls, Transport, Wallet};
 
-use super::discovery::{known_nodes, local_chain};
+use super::discovery::{known_nodes, local_chain, testnet_source};
 
 use crate::global_options::Global;
 use crate::output::Output;
@@ -35,22 +35,16 @@ pub(crate) struct NodeClient {
     signers: Mutex<BTreeMap<PathBuf, Wallet>>,
     /// Ensures that the notice about using a development account is printed only once.
     dev_wallet_notice: Once,
+    checkpoint: Option<CheckpointSource>,
     pub(crate) transport: Transport,
 }
 
 impl NodeClient {
-    /// Creates a client for the nodes that the options, the home or a testnet name. For HTTPS it
-    /// trusts only the authorities of `--ca`, or else the system's and the one that
-    /// `palisade certs init` created in the home.
+    /// Creates a client for the nodes that the options, the home or a testnet name.
     pub(crate) fn new(global: &Global, home: &Home) -> Result<Self> {
         let output = Output { format: global.output, quiet: global.quiet };
-        let home_authority = || Some(home.authority_file()).filter(|path| path.exists());
         let mut options = Options {
-            tls: Tls {
-                authority: global.ca.clone().or_else(home_authority),
-                system_roots: global.ca.is_none(),
-                client_certificate: global.cert.clone(),
-            },
+            tls: tls(global, home),
             progress: Some(Arc::new(move |text| output.progress(text))),
             ..Options::default()
         };
@@ -64,14 +58,22 @@ impl NodeClient {
             home: home.clone(),
             signers: Mutex::default(),
             dev_wallet_notice: Once::new(),
-
+            checkpoint: None,
             transport,
         })
     }
 
+    pub(crate) fn with_checkpoint(self, checkpoint: Option<CheckpointSource>) -> Self {
+        Self { checkpoint, ..self }
+    }
+
     /// The SDK's client, which verifies the answers of the nodes against this chain.
     pub(crate) fn client(&self, chain: &Chain) -> Client {
-        Client::new(self.transport.clone(), chain.genesis.clone())
+        let client = Client::new(self.transport.clone(), chain.genesis.clone());
+        match self.checkpoint.clone().or_else(|| testnet_source(&self.global, &self.home)) {
+            Some(source) => client.with_checkpoint(source.with_tls(tls(&self.global, &self.home))),
+            None => client,
+        }
     }
 
     /// Fetches the status of the node. If the URL came from a home, it must be that home's node.
@@ -99,12 +101,8 @@ impl NodeClient {
 
     /// The key with which to ask for the outputs of a job: that of its client, if it is the one that
     /// `--key` names, or without that option any local key.
-    pub(crate) fn client_key(
-        &self,
-        chain: &Chain,
-        receipt: &VerifiedReceipt,
-    ) -> Result<Option<Wallet>> {
-        let is_client = |key: &PublicKey| key.address() == receipt.record().client;
+    pub(crate) fn client_key(&self, chain: &Chain, job: &ProvenJob) -> Result<Option<Wallet>> {
+        let is_client = |key: &PublicKey| key.address() == job.statement().client;
         if self.global.key.is_some() {
             let wallet = if_present(self.wallet(chain))?;
             return Ok(wallet.filter(|wallet| is_client(&wallet.key.public())));
@@ -205,6 +203,17 @@ impl NodeClient {
         let signer = Wallet::new(decrypt(key_file, &self.global, &self.home)?);
         cache().insert(key_file.path.clone(), signer.clone());
         Ok(signer)
+    }
+}
+
+/// HTTPS trusts only the authorities of `--ca`, or else the system's and the one that
+/// `palisade certs init` created in the home.
+pub(crate) fn tls(global: &Global, home: &Home) -> Tls {
+    let home_authority = || Some(home.authority_file()).filter(|path| path.exists());
+    Tls {
+        authority: global.ca.clone().or_else(home_authority),
+        system_roots: global.ca.is_none(),
+        client_certificate: global.cert.clone(),
     }
 }
 

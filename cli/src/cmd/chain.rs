@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::format_pal;
 use palisade_api::blocks::Block;
@@ -13,9 +13,8 @@ use palisade_api::{ErrorCode, Exit, printable, refuse};
 use palisade_node::home::Chain;
 use palisade_node::problem::from_error;
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::light_client::Checkpoint;
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
-use palisade_sdk::{Client, Trust};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -34,14 +33,16 @@ pub(crate) enum ChainCommand {
         /// as a height.
         block: Option<String>,
     },
-    /// Verify and remember the newest validator set, and print its checkpoint.
+    /// Derive a checkpoint by following the validators' signatures, through any node.
     Checkpoint {
-        /// A recent block from somebody you trust, whose validators must lead to the newest ones.
-        #[arg(value_name = "HEIGHT:HASH|FILE")]
-        trusted: Option<String>,
-        /// File to write the checkpoint with its validator set to, for offline verification.
-        #[arg(long, value_name = "FILE")]
-        to: Option<PathBuf>,
+        /// Number of blocks that it covers; by default all that the newest header covers.
+        #[arg(long, value_name = "N")]
+        size: Option<u64>,
+    },
+    /// Copy the verified hashes of the history to a folder, for `verify --history` or any web server.
+    Mirror {
+        /// Folder of tiles. Run the command again to add those of newer blocks.
+        dir: PathBuf,
     },
     /// List all validators with state and stake.
     Validators,
@@ -68,9 +69,10 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
             let block = checked_block(context, &node, block.as_deref())?;
             output.document(&block, || key_value_lines(&block));
         }
-        ChainCommand::Checkpoint { trusted, to } => {
-            checkpoint(context, &node, trusted.as_deref(), to.as_deref())?;
+        ChainCommand::Checkpoint { size } => {
+            print_checkpoint(context, &node.client(&node.chain()?).checkpoint(*size)?);
         }
+        ChainCommand::Mirror { dir } => mirror(context, &node, dir)?,
         ChainCommand::Validators => {
             let list = node.transport.validators()?;
             output.document(&list, || list_lines(&list.validators, validator_line));
@@ -86,29 +88,30 @@ struct CheckpointDocument {
     checkpoint: String,
 }
 
-fn checkpoint(
-    context: &Context,
-    node: &NodeClient,
-    trusted: Option<&str>,
-    to: Option<&Path>,
-) -> Result<()> {
-    let trust = Trust::of_user(node.chain()?.genesis);
-    if let Some(trusted) = trusted {
-        crate::client::trust::pin(context, &trust, trusted)?;
-    }
-    let known = Client::trusting(node.transport.clone(), trust).catch_up()?;
-    if let Some(to) = to {
-        std::fs::write(to, known.to_bytes())
-            .with_context(|| format!("cannot write {}", to.display()))?;
-    }
-    print_checkpoint(context, &known.checkpoint());
-    Ok(())
-}
-
 pub(super) fn print_checkpoint(context: &Context, checkpoint: &Checkpoint) {
     let checkpoint = checkpoint.to_string();
     let document = CheckpointDocument { schema: "palisade.chain-checkpoint/1", checkpoint };
     context.output.document(&document, || document.checkpoint.clone());
+}
+
+/// The output of `chain mirror`.
+#[derive(Serialize)]
+struct MirrorDocument {
+    schema: &'static str,
+    checkpoint: String,
+    tiles_written: u64,
+}
+
+fn mirror(context: &Context, node: &NodeClient, dir: &Path) -> Result<()> {
+    let mirrored = node.client(&node.chain()?).mirror(dir)?;
+    let (checkpoint, tiles_written) = (mirrored.checkpoint.to_string(), mirrored.tiles_written);
+    let text = format!(
+        "tiles written: {tiles_written}\nnext: palisade verify FILE --history {} --checkpoint {checkpoint}",
+        dir.display()
+    );
+    let document = MirrorDocument { schema: "palisade.chain-mirror/1", checkpoint, tiles_written };
+    context.output.document(&document, || text);
+    Ok(())
 }
 
 /// The chain of the home or the testnet, which must be the one that the node says it is on. `None`
@@ -142,7 +145,7 @@ fn checked_block(context: &Context, node: &NodeClient, wanted: Option<&str>) -> 
     if let Some(chain) = chain
         && let Err(problem) = node.client(&chain).check_certified(&contents)
     {
-        if matches!(problem.code, ErrorCode::ReceiptFalse | ErrorCode::ApiBadRequest) {
+        if matches!(problem.code, ErrorCode::ProofFalse | ErrorCode::ApiBadRequest) {
             return Err(problem.into());
         }
         let warning = "warning: the node gives no proof that this block was committed";

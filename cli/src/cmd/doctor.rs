@@ -73,7 +73,9 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         let required =
             running.as_ref().and_then(|node| Some(node.transport.governance().ok()?.conformance));
         rows.push(host::conformance(&context.home, required, sandbox_config));
-        rows.extend(host::upgrade(&context.home, running.and_then(|node| node.status().ok())));
+        let status = running.and_then(|node| node.status().ok());
+        rows.extend(status.as_ref().map(host::history));
+        rows.extend(host::upgrade(&context.home, status));
         rows.extend(host::rows(&context.home, &config));
         if args.profile >= CheckProfile::Deploy {
             let expected = args.genesis_hash.as_ref();

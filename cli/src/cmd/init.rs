@@ -9,7 +9,7 @@ use palisade_node::config::check::{parse_moniker, parse_peer};
 use palisade_node::config::{Config, NodeRole};
 use palisade_node::home::Chain;
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::light_client::Checkpoint;
+use palisade_sdk::CheckpointSource;
 use serde::Serialize;
 
 use super::Context;
@@ -29,10 +29,10 @@ pub(crate) struct InitArgs {
     /// Display name of the node in logs and status.
     #[arg(long, default_value = "palisade", value_parser = parse_moniker)]
     moniker: String,
-    /// Recent block to start from, obtained from somebody you trust. By default, the node applies
-    /// all blocks since genesis.
-    #[arg(long, value_name = "HEIGHT:HASH")]
-    checkpoint: Option<Checkpoint>,
+    /// Recent checkpoint to start from, or the URL of a node that you trust to give one. By default,
+    /// the node applies all blocks since genesis.
+    #[arg(long, value_name = "SIZE:ROOT|URL")]
+    checkpoint: Option<CheckpointSource>,
     /// Address to listen on for peers, such as /ip4/0.0.0.0/udp/8640/quic-v1; loopback by default.
     #[arg(long, value_name = "MULTIADDR")]
     listen: Vec<String>,
@@ -62,7 +62,8 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     let mut config = Config::default();
     config.node.moniker.clone_from(&args.moniker);
     config.node.role = args.role;
-    config.node.checkpoint = args.checkpoint.map(|checkpoint| checkpoint.to_string());
+    let checkpoint = super::node::fetch_checkpoint(context, args.checkpoint.as_ref())?;
+    config.node.checkpoint = checkpoint.map(|checkpoint| checkpoint.to_string());
     config.net.persistent = peers(context, args, &chain.genesis.chain_name)?;
     if !args.listen.is_empty() {
         config.net.listen.clone_from(&args.listen);

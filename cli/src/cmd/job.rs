@@ -23,12 +23,10 @@ use palisade_sdk::Transport;
 use serde::Serialize;
 
 pub(crate) use self::submit::SubmitArgs;
-pub(super) use self::text::stake_share;
 use self::text::{false_seals, format_job};
-pub(super) use self::watch::not_the_client;
 use super::Context;
 use super::account::IncludedTx;
-use super::receipt::write_input;
+use super::proof::files;
 use crate::client::node_client::NodeClient;
 
 #[derive(Subcommand, Debug)]
@@ -39,24 +37,24 @@ pub(crate) enum JobCommand {
     Submit {
         #[command(flatten)]
         args: SubmitArgs,
-        /// Wait for the result (implied by --output-dir). Ctrl-C detaches; the job continues.
+        /// Wait for the result (implied by --output-dir and --proof). Ctrl-C detaches; the job continues.
         #[arg(long)]
         watch: bool,
-        /// Write the input with the job's secret to this file as soon as the job is submitted. It is
-        /// needed to show others what the input was. With --watch it is saved with the receipt anyway.
+        /// Write the input with the job's secret to this file as soon as the job is submitted, for
+        /// `proof fetch --saved-input`. With --watch, the saved proof has it anyway.
         #[arg(long, value_name = "FILE")]
         save_input: Option<PathBuf>,
         #[command(flatten)]
         save: SaveArgs,
     },
-    /// Wait for a job, and print its result once its receipt has verified.
+    /// Wait for a job, and print its result once it is proven.
     Watch {
         #[command(flatten)]
         job: JobArg,
         #[command(flatten)]
         save: SaveArgs,
     },
-    /// Show state, seats and payments of a job, and whether a receipt proves them.
+    /// Show state, seats and payments of a job, and whether they are proven.
     Show(JobArg),
     /// List jobs, newest first, as the node reports them.
     List {
@@ -80,19 +78,16 @@ pub(crate) struct JobArg {
 /// Files to write when a watched job has ended.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SaveArgs {
-    /// Directory to write the outputs (.npy), the receipt, the result and the input to.
+    /// Directory to write the outputs (.npy) and the proof to.
     #[arg(long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
-    /// Verify the receipt, but do not save it, the result and the input. Otherwise they are written to
-    /// --output-dir, or to the current directory.
-    #[arg(long)]
-    no_receipt: bool,
-    /// Also write one file with the receipt and the outputs, for `palisade verify FILE`.
+    /// File to write the proof to; by default proof.json in --output-dir or the current directory, or
+    /// proof-ID.json if that name is taken.
     #[arg(long, value_name = "FILE")]
     proof: Option<PathBuf>,
-    /// Put the input into the proof too, which only `job submit` knows.
-    #[arg(long, requires = "proof")]
-    disclose_input: bool,
+    /// Verify the result, but do not save its proof.
+    #[arg(long, conflicts_with = "proof")]
+    no_proof: bool,
 }
 
 impl JobCommand {
@@ -106,8 +101,11 @@ impl JobCommand {
 }
 
 pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
-    // Fail before a job is paid for if its outputs could not be stored.
+    // Fail before a job is paid for if its outputs or its proof could not be stored.
     command.output_dir().map(outputs::create_writable_dir).transpose()?;
+    if let JobCommand::Submit { save: SaveArgs { proof: Some(file), .. }, .. } = command {
+        outputs::create_writable_dir(palisade_fs::parent_dir(file))?;
+    }
     let node = context.node_client()?;
     match command {
         JobCommand::Estimate(args) => submit::estimate(context, &node, args),
@@ -115,7 +113,9 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
             let (job, document) = submit::submit(context, &node, args)?;
             let id = job.id;
             // The job is paid for, so the command must not fail here.
-            if let Some(Err(error)) = save_input.as_ref().map(|to| write_input(to, &job.input)) {
+            if let Some(Err(error)) =
+                save_input.as_ref().map(|to| files::save_input(to, &job.input))
+            {
                 context.output.progress(&format!("warning: input not saved: {error:#}"));
             }
             if !watch && save.output_dir.is_none() && save.proof.is_none() {
@@ -129,12 +129,6 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
                 .map_err(|error| job.in_doubt(palisade_node::problem::from_error(&error)).into())
         }
         JobCommand::Watch { job, save } => {
-            if save.disclose_input {
-                palisade_api::refuse!(
-                    palisade_api::ErrorCode::Usage,
-                    "--disclose-input: only job submit has the input"
-                );
-            }
             watch::run(context, &node, job.full_id(&node.transport)?, None, save)
         }
         JobCommand::Show(job) => {
@@ -160,12 +154,12 @@ impl JobArg {
 struct ShownJob {
     #[serde(flatten)]
     job: Job,
-    /// Whether a receipt proves its state, answer, attesters and cost.
+    /// Whether its statement proves its state, answer, attesters and cost.
     verified: bool,
 }
 
 impl ShownJob {
-    /// Fetches a job, and its receipt if there is one yet. Fails if they contradict each other.
+    /// Fetches a job, and its statement if there is one yet. Fails if they contradict each other.
     fn fetch(node: &NodeClient, job: &JobArg) -> Result<Self> {
         let job = node.transport.job(&job.job)?;
         let verified = match node.chain() {
@@ -188,7 +182,7 @@ impl ShownJob {
         let job = format_job(&self.job, false_seals);
         if self.verified {
             format!(
-                "{job}\nverified by its receipt, except for the names, reasons and pay of the seats"
+                "{job}\nverified by its proof, except for the names, reasons and pay of the seats"
             )
         } else {
             format!("{job}\nnot verified: this is only what the node says")

@@ -21,7 +21,6 @@ pub(crate) mod net;
 pub(crate) mod node;
 pub(crate) mod proof;
 mod quorum;
-pub(crate) mod receipt;
 mod registration;
 pub(crate) mod sandbox;
 mod sender;
@@ -33,6 +32,7 @@ pub(crate) mod tx;
 mod unsigned;
 pub(crate) mod upgrade;
 pub(crate) mod validator;
+pub(crate) mod verify;
 
 use std::io::IsTerminal as _;
 
@@ -40,8 +40,10 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_node::config::load::LoadedConfig;
 use palisade_node::home::Home;
+use palisade_sdk::CheckpointSource;
 
 use crate::cli::Command;
+use crate::client::checkpoint::{CheckpointArg, WithCheckpoint};
 use crate::client::node_client::NodeClient;
 use crate::global_options::Global;
 use crate::output::Output;
@@ -52,12 +54,19 @@ pub(crate) struct Context {
     pub(crate) global: Global,
     pub(crate) home: Home,
     pub(crate) output: Output,
+    /// Whom a client asks when it cannot follow the validators.
+    checkpoint: Option<CheckpointSource>,
 }
 
 impl Context {
     pub(crate) fn new(global: Global) -> Self {
         let output = Output { format: global.output, quiet: global.quiet };
-        Self { home: Home::find(global.home.as_deref()), output, global }
+        Self { home: Home::find(global.home.as_deref()), output, global, checkpoint: None }
+    }
+
+    fn with_checkpoint(&self, arg: &CheckpointArg) -> Result<Self> {
+        let checkpoint = arg.or_from_environment().map(|text| text.parse()).transpose()?;
+        Ok(Self { checkpoint, ..self.clone() })
     }
 
     /// Loads the configuration and checks it, also against the home's chain if there is one.
@@ -88,7 +97,7 @@ impl Context {
 
     /// Creates a client for the node that the options or the home select.
     pub(crate) fn node_client(&self) -> Result<NodeClient> {
-        NodeClient::new(&self.global, &self.home)
+        Ok(NodeClient::new(&self.global, &self.home)?.with_checkpoint(self.checkpoint.clone()))
     }
 }
 
@@ -104,21 +113,21 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Config(command) => config::run(context, &command),
         Command::Keys(command) => keys::run(context, &command),
         Command::SignState(command) => sign_state::run(context, &command),
-        Command::Validator(command) => validator::run(context, &command),
-        Command::Stake(command) => stake::run(context, &command),
-        Command::Gov(command) => gov::run(context, &command),
+        Command::Validator(group) => run_group(context, &group, validator::run),
+        Command::Stake(group) => run_group(context, &group, stake::run),
+        Command::Gov(group) => run_group(context, &group, gov::run),
         Command::Upgrade(command) => upgrade::run(context, &command),
-        Command::Job(command) => job::run(context, &command),
-        Command::Model(command) => model::run(context, &command),
-        Command::Account(command) => account::run(context, &command),
+        Command::Job(group) => run_group(context, &group, job::run),
+        Command::Model(group) => run_group(context, &group, model::run),
+        Command::Account(group) => run_group(context, &group, account::run),
         Command::Faucet(args) => account::faucet(context, &args),
-        Command::Tx(command) => tx::run(context, &command),
-        Command::Evidence(command) => evidence::run(context, &command),
+        Command::Tx(group) => run_group(context, &group, tx::run),
+        Command::Evidence(group) => run_group(context, &group, evidence::run),
         Command::Slash(command) => evidence::slashes(context, &command),
-        Command::Receipt(command) => receipt::run(context, &command),
-        Command::Verify(args) => proof::verify(context, &args),
+        Command::Proof(command) => proof::run(context, &command),
+        Command::Verify(args) => verify::run(context, &args),
         Command::Audit(command) => audit::run(context, &command),
-        Command::Chain(command) => chain::run(context, &command),
+        Command::Chain(group) => run_group(context, &group, chain::run),
         Command::Net(command) => net::run(context, &command),
         Command::Certs(command) => certs::run(context, &command),
         Command::Sandbox(command) => sandbox::run(context, &command),
@@ -129,4 +138,12 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Testnet(command) => testnet::run(context, command),
         Command::Demo(command) => testnet::demo(context, command),
     }
+}
+
+fn run_group<C: clap::Subcommand>(
+    context: &Context,
+    group: &WithCheckpoint<C>,
+    run: fn(&Context, &C) -> Result<Exit>,
+) -> Result<Exit> {
+    run(&context.with_checkpoint(&group.checkpoint)?, &group.command)
 }

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -13,17 +14,18 @@ use palisade_node::config::checkpoint::with_checkpoint;
 use palisade_node::config::load::LoadedConfig;
 use palisade_node::home::{Chain, Home};
 use palisade_node::run::{self, InheritedSockets, RunOptions};
+use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::PublicKey;
-use palisade_protocol::light_client::Checkpoint;
+use palisade_sdk::CheckpointSource;
 use palisade_storage::maintenance::{self, StoppedData};
-use palisade_storage::paths::{SIGN_STATE, SNAPSHOTS};
-use palisade_storage::{HomeLock, snapshots};
+use palisade_storage::paths::{HISTORY, SIGN_STATE, SNAPSHOTS};
+use palisade_storage::{HomeLock, history, snapshots};
 use serde::Serialize;
 
 use super::Context;
 
-/// A copy reports its progress each time that it has passed this many bytes.
-const PROGRESS_BYTES: u64 = 256 << 20;
+/// Time between two reports on the progress of a copy.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
@@ -33,7 +35,7 @@ pub(crate) enum NodeCommand {
         #[arg(long, value_name = "PID", hide = true)]
         die_with: Option<u32>,
     },
-    /// Copy what is safe to restore: genesis, configuration, blocks and snapshots. The node may be running.
+    /// Copy what is safe to restore: genesis, configuration, blocks, snapshots and history. The node may be running.
     ///
     /// The backup has neither keys nor the sign-state, so it cannot lead to double signing.
     Backup {
@@ -49,16 +51,16 @@ pub(crate) enum NodeCommand {
         #[arg(value_name = "DIR")]
         backup: PathBuf,
     },
-    /// Print a recent block from which another node can start at once, as HEIGHT:HASH.
+    /// Print the newest checkpoint in this home, from which another node can start, as SIZE:ROOT.
     Checkpoint,
     /// Remove the state, blocks and snapshots of a stopped node, so that it gets them from its peers again.
     ///
     /// Keys and sign-state stay as they are. The former blocks are kept as a backup in data/former.
     Reset {
-        /// Recent block from somebody you trust, to start from a snapshot. It is needed if the peers have
-        /// pruned the first blocks, and is written to the configuration.
-        #[arg(long, value_name = "HEIGHT:HASH")]
-        checkpoint: Option<Checkpoint>,
+        /// Recent checkpoint, or the URL of a node that you trust to give one, to start from a snapshot.
+        /// It is needed if the peers have pruned the first blocks, and is written to the configuration.
+        #[arg(long, value_name = "SIZE:ROOT|URL")]
+        checkpoint: Option<CheckpointSource>,
     },
 }
 
@@ -79,7 +81,9 @@ pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
         NodeCommand::Backup { to } => back_up(context, &Home::at(to)),
         NodeCommand::Restore { backup } => restore(context, &Home::at(backup)),
         NodeCommand::Checkpoint => print_checkpoint(context),
-        NodeCommand::Reset { checkpoint } => reset(context, checkpoint.as_ref()),
+        NodeCommand::Reset { checkpoint } => {
+            reset(context, fetch_checkpoint(context, checkpoint.as_ref())?.as_ref())
+        }
     }
 }
 
@@ -207,27 +211,36 @@ fn copy_config(from: &Path, to: &Home) -> Result<()> {
     Ok(file::write_private(&to.config_file(), &text)?)
 }
 
-fn progress(context: &Context) -> impl FnMut(u64) {
-    let mut reported = 0;
+pub(super) fn progress(context: &Context) -> impl FnMut(u64) {
+    let mut reported = palisade_clock::now();
     move |bytes| {
-        if bytes >= reported + PROGRESS_BYTES {
+        if reported.elapsed() >= PROGRESS_INTERVAL {
             context.output.progress(&format!("{} MiB copied", bytes >> 20));
-            reported = bytes;
+            reported = palisade_clock::now();
         }
     }
 }
 
-/// The block of the oldest snapshot. From a newer block, a node might have to wait for the next snapshot.
+/// A URL is asked only once, and the configuration gets its answer.
+pub(super) fn fetch_checkpoint(
+    context: &Context,
+    source: Option<&CheckpointSource>,
+) -> Result<Option<Checkpoint>> {
+    let tls = crate::client::node_client::tls(&context.global, &context.home);
+    source.map(|source| Ok(source.clone().with_tls(tls).fetch()?)).transpose()
+}
+
 fn print_checkpoint(context: &Context) -> Result<Exit> {
-    let dir = context.home.data_dir().join(SNAPSHOTS);
-    let Some(oldest) = snapshots::list(&dir, &context.home.chain()?.id).into_iter().next() else {
+    let data = context.home.data_dir();
+    if snapshots::list(&data.join(SNAPSHOTS), &context.home.chain()?.id).is_empty() {
         let problem = Problem::new(ErrorCode::BlockUnknown, "this home has no snapshot");
         return Err(problem.hint("A chain that is too short for one needs no checkpoint.").into());
-    };
-    super::chain::print_checkpoint(
-        context,
-        &Checkpoint { height: oldest.height, block: oldest.block },
-    );
+    }
+    let checkpoint = history::checkpoint_in(&data.join(HISTORY)).ok_or_else(|| {
+        Problem::new(ErrorCode::HistoryMissing, "the tiles in this home have gaps")
+            .hint("Ask the running node: palisade status.")
+    })?;
+    super::chain::print_checkpoint(context, &checkpoint);
     Ok(Exit::Ok)
 }
 
@@ -249,7 +262,7 @@ fn reset(context: &Context, checkpoint: Option<&Checkpoint>) -> Result<Exit> {
     let checkpoint = checkpoint.map(Checkpoint::to_string);
     let start = checkpoint
         .as_ref()
-        .map_or("genesis".to_owned(), |at| format!("a snapshot at or after {at}"));
+        .map_or("genesis".to_owned(), |at| format!("a snapshot that is verified by {at}"));
     let text = format!(
         "keys and sign-state are kept; the node starts from {start}{}\nnext: palisade node run",
         describe(&kept)

@@ -1,255 +1,141 @@
-//! `palisade verify FILE`: verifies a proof file without a node, and says what it proves.
+//! `palisade proof …`: the commands for somebody who sends a proof. Its recipient runs
+//! [`verify`](super::verify).
 
-use std::io::Write as _;
+pub(super) mod files;
+
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use anyhow::Result;
-use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
-use palisade_models::{Store, read_runnable};
-use palisade_node::home::Chain;
-use palisade_protocol::digest::Digest;
-use palisade_protocol::result::decode_blob;
-use palisade_sdk::{Model, Prompt, Proof, Text, VerifiedProof};
+use clap::Subcommand;
+use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_protocol::digest::JobId;
+use palisade_sdk::proof::Proof;
+use palisade_sdk::{Model, ProvenJob, is_withheld, not_proven};
 use serde::Serialize;
 
 use super::Context;
-use super::job::outputs::{self, OutputDocument};
-use super::receipt::{VerifyCommand, attested_by, trusted, verify as verify_receipt};
-use crate::client::discovery::local_chain;
-use crate::client::trust::TrustArgs;
-use crate::estimate;
+use super::job::JobArg;
+use super::verify::{SourceArgs, read};
+use crate::client::checkpoint::CheckpointArg;
+use crate::client::node_client::NodeClient;
+use crate::output::as_text;
 
-/// The program that has a tokenizer.
-const GATEWAY: &str = "palisade-gateway";
-const SCHEMA: &str = "palisade.verify-proof/1";
+#[derive(Subcommand, Debug)]
+pub(crate) enum ProofCommand {
+    /// Download and verify the proof of a job. It has the outputs if you are the job's client.
+    Fetch(FetchArgs),
+    /// Move a proof to another checkpoint, so that whoever trusts that one can verify it offline.
+    #[command(mut_arg("checkpoint", |arg| arg.required(true)))]
+    Update(UpdateArgs),
+    /// Write a copy of a proof without the input and the client's note.
+    Redact {
+        /// Proof file.
+        file: PathBuf,
+        /// File to write the copy to.
+        #[arg(long, value_name = "FILE")]
+        to: PathBuf,
+    },
+}
 
 #[derive(clap::Args, Debug)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub(crate) struct VerifyArgs {
-    #[command(subcommand)]
-    command: Option<VerifyCommand>,
-    /// Proof file from a gateway, or from `job submit --proof`.
-    #[arg(required = true)]
-    file: Option<PathBuf>,
-    /// Genesis file of the chain; the home's or the testnet's by default.
-    #[arg(long, value_name = "FILE")]
-    genesis: Option<PathBuf>,
+pub(crate) struct FetchArgs {
     #[command(flatten)]
-    trust: TrustArgs,
-    /// Model that the job must have run: an imported name, a root, or an .onnx file.
-    #[arg(long, value_name = "NAME|ROOT|FILE")]
-    model: Option<String>,
-    /// Run the model again on this machine, and compare the bits. Needs a proof with its input, and the
-    /// model: imported, or as --model FILE.
-    #[arg(long)]
-    rerun: bool,
+    job: JobArg,
+    /// File to write; by default proof.json, or proof-ID.json if that name is taken.
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// File of `job submit --save-input`, whose input the proof then discloses.
+    #[arg(long, value_name = "FILE")]
+    saved_input: Option<PathBuf>,
+    #[command(flatten)]
+    checkpoint: CheckpointArg,
 }
 
-/// The output of `verify` for a true proof.
+#[derive(clap::Args, Debug)]
+pub(crate) struct UpdateArgs {
+    /// Proof file. It is unchanged if the command fails.
+    file: PathBuf,
+    #[command(flatten)]
+    sources: SourceArgs,
+    /// File to write, instead of replacing the proof.
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+}
+
+/// The output of all three commands. It lacks the checkpoint's root, which `redact` has not verified.
 #[derive(Serialize)]
-struct Verdict<'a> {
+struct Document {
     schema: &'static str,
-    ok: bool,
-    job: String,
-    model: String,
-    /// What the model's author calls it.
-    model_label: &'a str,
-    /// What this user has imported it as.
-    model_names: &'a [String],
-    attesters: Vec<String>,
-    attested_stake: String,
-    total_stake: String,
-    outputs: Vec<OutputDocument>,
-    has_input: bool,
-    text: Option<&'a Text>,
-    rerun: bool,
+    #[serde(serialize_with = "as_text")]
+    job: JobId,
+    file: String,
+    checkpoint_size: u64,
 }
 
-/// The output of `verify` for a file that proves nothing.
-#[derive(Serialize)]
-struct Refusal<'a> {
-    schema: &'static str,
-    ok: bool,
-    detail: &'a str,
-}
-
-pub(crate) fn verify(context: &Context, args: &VerifyArgs) -> Result<Exit> {
-    if let Some(command) = &args.command {
-        return verify_receipt(context, command);
-    }
-    let path = args.file.clone().unwrap_or_default();
-    verify_proof(context, args, &path).map_err(|error| {
-        let mut problem = palisade_node::problem::from_error(&error);
-        if problem.code == ErrorCode::ReceiptFalse {
-            problem.hint = "Do not rely on this file. Check --genesis and --model, if any.".into();
+pub(crate) fn run(context: &Context, command: &ProofCommand) -> Result<Exit> {
+    let (schema, proof, path, text) = match command {
+        ProofCommand::Fetch(args) => {
+            let (proof, path) = fetch(&context.with_checkpoint(&args.checkpoint)?, args)?;
+            let (saved, next) =
+                (files::describe(&proof, &path), files::verify_command(&proof, &path));
+            ("palisade.proof-fetch/1", proof, path, format!("{saved}\nnext: {next}"))
         }
-        if problem.exit_code == Exit::CheckFailed.code() {
-            let refusal = Refusal { schema: SCHEMA, ok: false, detail: &problem.detail };
-            context.output.document(&refusal, || format!("not proven: {}", problem.detail));
+        ProofCommand::Update(UpdateArgs { file, sources, to }) => {
+            let proof = sources.verifier(context)?.update(read(file)?.map_err(not_proven)?)?;
+            let path = to.as_ref().unwrap_or(file);
+            files::write(path, &proof)?;
+            let checkpoint = proof.checkpoint();
+            let text =
+                format!("proof updated\nnext: palisade verify FILE --checkpoint {checkpoint}");
+            ("palisade.proof-update/1", proof, path.clone(), text)
         }
-        problem.into()
-    })
-}
-
-fn verify_proof(context: &Context, args: &VerifyArgs, path: &Path) -> Result<Exit> {
-    let proof = Proof::read(path)?;
-    let chain = match &args.genesis {
-        Some(path) => Chain::from_user_file(path)?,
-        None => local_chain(&context.global, &context.home).map_err(|error| {
-            palisade_node::problem::from_error(&error)
-                .hint("Add --genesis FILE, from somebody you trust: a proof cannot bring its own.")
-        })?,
+        ProofCommand::Redact { file, to } => {
+            let proof = redact(file, to)?;
+            let text = files::describe(&proof, to);
+            ("palisade.proof-redact/1", proof, to.clone(), text)
+        }
     };
-    let (store, trust) = (Store::of_user(), args.trust.trust(context, &chain)?);
-    let known = trust.newest()?.map(|known| known.checkpoint());
-    let (demanded, file) = demanded_model(args.model.as_deref(), &proof, &store)?;
-    let proven = proof.verify(&trust, demanded)?;
-    if proof.text.is_some() {
-        check_tokens(&proof)?;
-    }
-    let root = proven.model.root();
-    if args.rerun {
-        let model = file.map_or_else(|| store.load(&root).map(|stored| stored.model), Ok)?;
-        rerun(context, &chain, &model, &proven)?;
-    }
-    let names = store.list().into_iter().filter(|entry| entry.root == root);
-    let names: Vec<String> = names.map(|entry| entry.name).collect();
-    let receipt = proven.result.receipt();
-    let verdict = Verdict {
-        schema: SCHEMA,
-        ok: true,
-        job: receipt.job().to_string(),
-        model: root.to_string(),
-        model_label: &proven.model.name,
-        model_names: &names,
-        attesters: receipt.attesters().iter().map(|id| id.to_text()).collect(),
-        attested_stake: receipt.stake().0.to_string(),
-        total_stake: receipt.stake().1.to_string(),
-        outputs: proven.result.outputs().iter().map(OutputDocument::from).collect(),
-        has_input: proven.input.is_some(),
-        text: proof.text.as_ref(),
-        rerun: args.rerun,
-    };
-    context.output.document(&verdict, || {
-        let mut lines = describe(&proven, proof.text.as_ref(), &names);
-        lines.push(format!("This was {}.", attested_by(receipt, &chain)));
-        if args.rerun {
-            lines.push("A run on this machine gave the same bits.".to_owned());
-        }
-        lines.push(format!("job    {} on {}", receipt.job(), printable(&chain.genesis.chain_name)));
-        lines.push(format!("model  {root}\ntrusts {}", trusted(known)));
-        lines.join("\n")
-    });
+    let (job, checkpoint_size) = (proof.statement().job, proof.checkpoint().size);
+    let document = Document { schema, job, file: path.display().to_string(), checkpoint_size };
+    context.output.document(&document, || text);
     Ok(Exit::Ok)
 }
 
-/// The root of `--model`, and the model if it is a file. A file gets the labels that the proof names.
-fn demanded_model(
-    wanted: Option<&str>,
-    proof: &Proof,
-    store: &Store,
-) -> Result<(Option<Digest>, Option<Model>)> {
-    match wanted {
-        None => Ok((None, None)),
-        Some(file) if file.ends_with(".onnx") => {
-            let claimed = proof.claimed_model()?;
-            let model = read_runnable(Path::new(file), Some(&claimed.name), &claimed.licence)?;
-            Ok((Some(model.root()), Some(model)))
+/// Jobs without outputs have a proof too, and a statement is public even if the outputs are not.
+fn fetch(context: &Context, args: &FetchArgs) -> Result<(Proof, PathBuf)> {
+    let node = context.node_client()?;
+    let chain = node.chain()?;
+    let client = node.client(&chain);
+    let job = client.proven_job(&args.job.full_id(&node.transport)?)?;
+    let wallet = job.has_outputs().then(|| node.client_key(&chain, &job)).transpose()?.flatten();
+    let mut proof = match wallet.map(|wallet| client.result(&job, &wallet)) {
+        None => public_proof(&node, &job),
+        Some(Err(problem)) if is_withheld(&problem) => {
+            context.output.progress(&format!("no outputs: {problem}"));
+            public_proof(&node, &job)
         }
-        Some(name) => Ok((Some(store.root_of(name)?), None)),
-    }
-}
-
-/// Has the gateway's program check that the tensors of a proof are the tokens of its text.
-fn check_tokens(proof: &Proof) -> Result<()> {
-    let beside = std::env::current_exe().ok().map(|path| path.with_file_name(GATEWAY));
-    let program = beside.filter(|path| path.exists()).unwrap_or_else(|| GATEWAY.into());
-    let mut command = Command::new(program);
-    command.arg("check-text").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| {
-        let text = format!("the text of a proof is checked by {GATEWAY}: {error}");
-        Problem::new(ErrorCode::FileUnreadable, text).hint(
-            "Install it beside palisade. From the source: cargo build --release -p palisade-gateway",
-        )
-    })?;
-    // If the write fails, the program has ended and says why.
-    drop(child.stdin.take().map(|mut stdin| stdin.write_all(&proof.to_bytes())));
-    let ended = child.wait_with_output()?;
-    if ended.status.success() {
-        return Ok(());
-    }
-    let stderr = String::from_utf8_lossy(&ended.stderr);
-    let problem = serde_json::from_str::<Problem>(stderr.lines().last().unwrap_or_default());
-    let crashed = |_| Problem::new(ErrorCode::Internal, format!("{GATEWAY}: {}", ended.status));
-    Err(problem.unwrap_or_else(crashed).into())
-}
-
-/// Runs the job in a sandbox, and compares its outputs with the proven ones.
-fn rerun(context: &Context, chain: &Chain, model: &Model, proven: &VerifiedProof) -> Result<()> {
-    let Some(input) = &proven.input else {
-        let text = "--rerun needs the input, which this proof does not disclose";
-        return Err(Problem::new(ErrorCode::Usage, text)
-            .hint("Ask the job's client for a proof with its input.")
-            .into());
+        Some(result) => result?.proof().clone(),
     };
-    let (spec, mut params) = (proven.result.receipt().spec(), chain.genesis.params.clone());
-    params.job_fuel_max = params.job_fuel_max.max(spec.fuel_limit);
-    params.job_mem_bytes_max = spec.params.mem_bytes;
-    params.output_bytes_max = spec.params.out_bytes;
-    let run = estimate::run(context, model, input, &spec.params.outputs, &params)?;
-    let outputs = run.blob.as_deref().and_then(|blob| decode_blob(blob).ok());
-    if outputs.as_deref() != Some(proven.result.outputs()) {
-        let (engine, outcome) = (spec.engine, run.outcome);
-        refuse!(
-            ErrorCode::ReceiptFalse,
-            "rerun: this machine gets other outputs (outcome {outcome}) than the validators \
-             attested with engine {engine}"
-        );
+    if let Some(path) = &args.saved_input {
+        proof = files::with_saved_input(proof, path)?;
     }
-    Ok(())
+    files::save(proof, args.to.as_deref(), Path::new(""))
 }
 
-/// Says which model gave which answer.
-fn describe(proven: &VerifiedProof, text: Option<&Text>, names: &[String]) -> Vec<String> {
-    let root = proven.model.root().to_string();
-    let model = match names.first() {
-        Some(name) => format!("your model {name} ({root:.12})"),
-        None => format!("model {root:.12}, which its author calls {:?},", proven.model.name),
-    };
-    let mut lines = vec![format!("Proven: {model} was given")];
-    let quoted = |label: &str, text: &str| format!("  {}{text:?}", printable(label));
-    match (text.map(|text| &text.prompt), &proven.input) {
-        (Some(Prompt::Embedding { texts }), _) => {
-            lines.extend(texts.iter().map(|text| quoted("", text)));
-        }
-        (Some(Prompt::Completion { prompt, .. }), _) => lines.push(quoted("", prompt)),
-        (Some(Prompt::Chat { messages, .. }), _) => {
-            lines.extend(
-                messages.iter().map(|one| quoted(&format!("{}: ", one.role), &one.content)),
-            );
-        }
-        (None, Some(input)) => {
-            let tensors = input.manifest.inputs.iter();
-            lines.extend(
-                tensors.map(|one| format!("  {:?} {} {:?}", one.name, one.dtype, one.dims)),
-            );
-        }
-        (None, None) => lines.push("  an input that is not disclosed".to_owned()),
+/// The proof of a job without its outputs. It names the model if a node still has the manifest.
+pub(super) fn public_proof(node: &NodeClient, job: &ProvenJob) -> Proof {
+    let model = Model::find(&node.transport, &job.statement().model_root);
+    let named = model.and_then(|model| job.clone().with_model(&model));
+    named.as_ref().unwrap_or(job).proof().clone()
+}
+
+fn redact(file: &Path, to: &Path) -> Result<Proof, Problem> {
+    let proof = read(file)?.map_err(not_proven)?.without_input();
+    if to.canonicalize().is_ok_and(|to| file.canonicalize().is_ok_and(|file| file == to)) {
+        let text = "--to is the proof itself, which may have the only copy of the job's secret";
+        return Err(Problem::new(ErrorCode::FileExists, text)
+            .hint("Name a new file: palisade proof redact FILE --to COPY"));
     }
-    if let Some(sampling) = text.and_then(|text| text.prompt.sampling()) {
-        lines.push(format!(
-            "  with temperature {}, top_p {}, seed {}, at most {} tokens, stop at {:?}",
-            sampling.temperature, sampling.top_p, sampling.seed, sampling.max_tokens, sampling.stop
-        ));
-    }
-    lines.push("and answered".to_owned());
-    match text.and_then(|text| text.answer.as_ref()) {
-        Some(answer) => lines.push(quoted("", answer)),
-        None => {
-            let tensors = proven.result.outputs().iter();
-            lines.extend(tensors.map(|output| format!("  {}", outputs::to_text(output))));
-        }
-    }
-    lines
+    files::write(to, &proof)?;
+    Ok(proof)
 }

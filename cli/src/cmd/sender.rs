@@ -145,7 +145,7 @@ impl<'a> Sender<'a> {
                 Ok(Exit::Ok)
             }
             Signer::Offline { account, file, valid_until } => {
-                let first = self.node.transport.account(account)?.next_nonce;
+                let first = self.node.client(&self.chain).next_nonce(account)?;
                 let bodies = (first..).zip(bodies).map(|(nonce, body)| body(&at(nonce)));
                 let bodies = bodies.collect::<Result<Vec<_>>>()?;
                 let name = &self.chain.genesis.chain_name;

@@ -208,7 +208,12 @@ fn format_status(status: &Status, with_checks: bool) -> String {
         },
         format!("height {}  {}  chain {}", status.height, status.sync.name(), status.chain_name),
         format!("{}  {validator}  signing {}", status.moniker, status.signing),
+        format!("checkpoint {}", status.checkpoint),
     ];
+    if status.missing_tiles > 0 {
+        let count = status.missing_tiles;
+        lines.push(format!("tiles of the history that it still has to fetch from peers: {count}"));
+    }
     match status.standing.as_ref().map(|standing| standing.availability.state) {
         _ if status.drained => lines.push("drained: it can be stopped".to_owned()),
         _ if status.quiet => lines.push("draining: do not stop it yet".to_owned()),

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_node::successor::StoppedChain;
+use palisade_node::successor::{Adoption, StoppedChain};
 use palisade_protocol::digest::ChainId;
 use serde::Serialize;
 
 use super::summary::print_summary;
 use super::{Context, write_new};
 use crate::cmd::init::read_genesis;
-use crate::cmd::node::edit_config;
+use crate::cmd::node::{edit_config, progress};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExportArgs {
@@ -52,6 +52,7 @@ struct Adopted<'a> {
     chain_id: String,
     chain_name: &'a str,
     old_data: String,
+    missing_tiles: u64,
 }
 
 pub(super) fn adopt(context: &Context, file: &Path, hash: &ChainId) -> Result<Exit> {
@@ -62,10 +63,16 @@ pub(super) fn adopt(context: &Context, file: &Path, hash: &ChainId) -> Result<Ex
             Problem::new(ErrorCode::HomeExists, format!("it has the genesis of {chain_name}"));
         return Err(problem.hint("If you have copied that there, put the old one back first. Otherwise: palisade node run.").into());
     }
-    // A checkpoint names a block of the old chain.
+    // A node cannot join at a checkpoint of the old chain.
     let config =
         loaded.config.node.checkpoint.is_some().then(|| edit_config(&loaded, None)).transpose()?;
-    let old_data = StoppedChain::open(&context.home, &loaded.config)?.adopt(&successor)?;
+    let Adoption { old_data, missing_tiles } = StoppedChain::open(&context.home, &loaded.config)?
+        .adopt(&successor, &mut progress(context))?;
+    if missing_tiles > 0 {
+        context.output.progress(&format!(
+            "warning: {missing_tiles} tiles of the history are missing; the node will ask its peers"
+        ));
+    }
     if let Some((path, text)) = config {
         std::fs::write(path, text)?;
     }
@@ -73,7 +80,13 @@ pub(super) fn adopt(context: &Context, file: &Path, hash: &ChainId) -> Result<Ex
     let text = format!(
         "the home is on {chain_name}; the old chain's data is in {old_data}\nnext: palisade node run"
     );
-    let document = Adopted { schema: "palisade.genesis-adopt/1", chain_id, chain_name, old_data };
+    let document = Adopted {
+        schema: "palisade.genesis-adopt/1",
+        chain_id,
+        chain_name,
+        old_data,
+        missing_tiles,
+    };
     context.output.document(&document, || text);
     Ok(Exit::Ok)
 }

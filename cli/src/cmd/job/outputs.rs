@@ -176,7 +176,7 @@ pub(in crate::cmd) fn create_writable_dir(dir: &Path) -> Result<()> {
     let written = write();
     drop(fs::remove_file(&test_file));
     written.map_err(|error| {
-        let hint = "Free disk space, or choose another --output-dir; nothing was sent.";
+        let hint = "Free disk space, or choose another --output-dir or --proof; nothing was sent.";
         write_problem(dir, &error).hint(hint).into()
     })
 }
@@ -192,7 +192,7 @@ pub(in crate::cmd) fn write(
     let path = dir.join(format!("{name}.npy"));
     let file = npy::write(&npy::Array::from(output)).map_err(|error| {
         // A `.npy` file pads all strings to the length of the longest, which can make it too large.
-        let hint = "palisade receipt fetch JOB saves the outputs of a job without padding.";
+        let hint = "palisade proof fetch JOB saves the outputs of a job without padding.";
         write_problem(&path, &error).hint(hint)
     })?;
     let written =
@@ -202,7 +202,7 @@ pub(in crate::cmd) fn write(
         match job {
             Some(job) => problem.hint(format!(
                 "Nothing is lost: palisade job watch {job} --output-dir DIR writes the outputs elsewhere, \
-                 and palisade receipt fetch {job} downloads the receipt and result."
+                 and palisade proof fetch {job} downloads the proof with them."
             )),
             None => problem,
         }
@@ -257,7 +257,7 @@ mod tests {
         assert!(refused.detail.contains("b.npy"), "{}", refused.detail);
         for command in [
             format!("job watch {} --output-dir", JobId::ZERO),
-            format!("receipt fetch {}", JobId::ZERO),
+            format!("proof fetch {}", JobId::ZERO),
         ] {
             assert!(refused.hint.contains(&command), "{}", refused.hint);
         }

@@ -17,6 +17,7 @@ pub(super) fn model(attack: &str) -> Model {
         kind: ModelKind::Probe,
         name: format!("probe/{attack}").chars().take(LABEL_BYTES_MAX).collect(),
         licence: "Apache-2.0".to_owned(),
+        card: Vec::new(),
         file: FileDigest::of(&file),
         inputs: Vec::new(),
         outputs: vec![OutputSpec {

@@ -35,7 +35,7 @@ fn attested_share(job: &Job) -> String {
 }
 
 /// A share of the stake in percent, rounded down to a tenth.
-pub(in crate::cmd) fn stake_share(part: Amount, total: Amount) -> String {
+pub(super) fn stake_share(part: Amount, total: Amount) -> String {
     let tenths = u128::from(part.0) * 1_000 / u128::from(total.0.max(1));
     match (tenths / 10, tenths % 10) {
         (whole, 0) => format!("{whole} % of the stake"),

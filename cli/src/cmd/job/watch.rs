@@ -1,13 +1,15 @@
 //! `palisade job watch` and `job submit --watch`: waits for a job and prints its progress, which is
-//! the node's word. When the job is decided, its receipt and outputs are verified, and only then is
+//! the node's word. When the job is decided, its statement and outputs are verified, and only then is
 //! a summary printed or a file written.
+
+use std::path::PathBuf;
 
 use anyhow::Result;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_keystore::file::write_private;
 use palisade_protocol::digest::JobId;
-use palisade_sdk::{EndedJob, Input, JobResult, Model, Proof, VerifiedReceipt};
+use palisade_sdk::proof::Proof;
+use palisade_sdk::{EndedJob, Input, JobResult, ProvenJob, not_proven};
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
@@ -17,7 +19,8 @@ use super::SaveArgs;
 use super::outputs::{self, OutputDocument};
 use super::text::{attesters_line, cost_line, state_line};
 use crate::client::node_client::NodeClient;
-use crate::cmd::{Context, receipt};
+use crate::cmd::Context;
+use crate::cmd::proof::{files, public_proof};
 
 /// The output of `job watch`. The id also appears under the two keys of `job submit`.
 #[derive(Serialize)]
@@ -31,19 +34,11 @@ struct WatchDocument<'a> {
     attesters: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     outputs: Option<Vec<OutputDocument>>,
-    receipt: Option<ReceiptDocument>,
+    /// The path of the saved proof.
+    proof: Option<String>,
 }
 
-#[derive(Serialize)]
-struct ReceiptDocument {
-    file: String,
-    result: Option<String>,
-    input: Option<String>,
-    /// Always true, because no other receipt is saved.
-    verified: bool,
-}
-
-/// Prints a job's progress, then its verified result. The exit code is `JobFailed` if the receipt
+/// Prints a job's progress, then its verified result. The exit code is `JobFailed` if the statement
 /// proves that there are no outputs. `input` is known only to the command that submitted the job.
 pub(super) fn run(
     context: &Context,
@@ -63,32 +58,22 @@ pub(super) fn run(
             last_line = line;
         }
     })?;
-    let proof = job.receipt();
-    if !proof.has_outputs() {
-        finish(context, &job, None, input, save)?;
-        return Ok(Exit::JobFailed);
-    }
+    let proven = job.proven();
     // Anybody may watch a job, but only its client gets the outputs.
-    let result = match node.client_key(&chain, proof)? {
-        Some(wallet) => Some(client.result(proof, &wallet)?),
-        None if save.output_dir.is_some() || save.proof.is_some() => {
-            return Err(not_the_client(proof).into());
-        }
-        None => None,
+    let result = match proven.has_outputs().then(|| node.client_key(&chain, proven)).transpose()? {
+        Some(Some(wallet)) => Some(client.result(proven, &wallet)?),
+        Some(None) if save.output_dir.is_some() => return Err(not_the_client(proven).into()),
+        _ => None,
     };
-    if let (Some(result), Some(path)) = (&result, &save.proof) {
-        let model = Model::find(&node.transport, &proof.spec().model_root())?;
-        let file = Proof::new(result, &model, input.filter(|_| save.disclose_input))?;
-        write_private(path, &file.to_bytes())?;
-        context.output.progress(&format!("proof written: palisade verify {}", path.display()));
-    }
-    finish(context, &job, result.as_ref(), input, save)?;
-    Ok(Exit::Ok)
+    // The proof is written first, because only this process may have the job's secret.
+    let saved = (!save.no_proof).then(|| save_proof(node, proven, result.as_ref(), input, save));
+    finish(context, &job, result.as_ref(), saved, save)?;
+    Ok(if proven.has_outputs() { Exit::Ok } else { Exit::JobFailed })
 }
 
 /// The error for a user who needs the outputs of a job, but lacks the key of its client.
-pub(in crate::cmd) fn not_the_client(receipt: &VerifiedReceipt) -> Problem {
-    let (job, client) = (receipt.job(), receipt.record().client);
+fn not_the_client(proven: &ProvenJob) -> Problem {
+    let (job, client) = (proven.job(), proven.statement().client);
     Problem::new(ErrorCode::AuthRole, format!("only {client} gets the outputs of job {job}"))
         .hint("Run the command in the home that has this wallet: palisade --home HOME --key NAME")
 }
@@ -108,39 +93,47 @@ fn print_command_on_interrupt(context: &Context, id: JobId) {
     });
 }
 
-/// Saves the outputs and the receipt of a decided job, and prints its summary.
+/// Saves the outputs of a decided job, and prints its summary. A proof that was not saved does not fail
+/// the command: the result is paid for and verified.
 fn finish(
     context: &Context,
     job: &EndedJob,
     result: Option<&JobResult>,
-    input: Option<&Input>,
+    saved: Option<Result<(Proof, PathBuf)>>,
     save: &SaveArgs,
 ) -> Result<()> {
-    let (proof, id) = (job.receipt(), job.receipt().job().to_string());
-    // A node can understate the cost of a settled job, so the receipt's is shown.
-    let report = &Job { cost: Some(proof.cost()), ..job.report().clone() };
+    let (proven, id) = (job.proven(), job.proven().job().to_string());
+    // A node can understate the cost of a settled job, so the statement's is shown.
+    let report = &Job { cost: Some(proven.cost()), ..job.report().clone() };
     let mut lines = match result {
         Some(result) => write_outputs(result, save)?,
-        None if proof.has_outputs() => {
+        None if proven.has_outputs() => {
             vec![format!("no outputs: only the job's client {} gets them", report.client)]
         }
         None => vec![state_line(report)],
     };
     lines.extend(attesters_line(report));
     lines.push(format!("cost {}", cost_line(report)));
-    let (receipt, next) = save_receipt(proof, result, input, save, &mut lines);
-    lines.push(match proof.has_outputs() {
-        true => format!("next: {next}"),
-        false => format!("next: palisade job explain {id}"),
+    let warn = |error| context.output.notice(&format!("warning: proof not saved: {error:#}"));
+    let saved = saved.and_then(|saved| saved.map_err(warn).ok());
+    lines.push(match &saved {
+        Some((proof, path)) => files::describe(proof, path),
+        None => "proof verified, and not saved".to_owned(),
     });
+    lines.push(match &saved {
+        _ if !proven.has_outputs() => format!("next: palisade job explain {id}"),
+        Some((proof, path)) => format!("next: {}", files::verify_command(proof, path)),
+        None => format!("next: palisade proof fetch {id}"),
+    });
+    let attesters = proven.statement().attesters.iter();
     let document = WatchDocument {
         report,
         schema: "palisade.job-watch/1",
         job: id.clone(),
         job_id: id,
-        attesters: proof.attesters().iter().map(|validator| validator.to_text()).collect(),
+        attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
         outputs: result.map(|result| result.outputs().iter().map(OutputDocument::from).collect()),
-        receipt,
+        proof: saved.map(|(_, path)| path.display().to_string()),
     };
     context.output.document(&document, || lines.join("\n"));
     Ok(())
@@ -150,40 +143,23 @@ fn finish(
 fn write_outputs(result: &JobResult, save: &SaveArgs) -> Result<Vec<String>> {
     let mut lines = Vec::new();
     for (output, name) in result.outputs().iter().zip(outputs::file_names(result.outputs())) {
-        let write = |dir| outputs::write(dir, &name, output, Some(result.receipt().job()));
+        let write = |dir| outputs::write(dir, &name, output, Some(result.job()));
         let file = save.output_dir.as_deref().map(write).transpose()?;
         lines.push(format!("output {}", outputs::to_text_with_file(output, file.as_deref())));
     }
     Ok(lines)
 }
 
-/// Saves the receipt, an offline proof of the job's result, and adds a line about it. Returns its
-/// description for the JSON output, and the next command. A file that cannot be written does not fail
-/// the command: the result is verified, and the receipt can be fetched again.
-fn save_receipt(
-    receipt: &VerifiedReceipt,
+fn save_proof(
+    node: &NodeClient,
+    job: &ProvenJob,
     result: Option<&JobResult>,
     input: Option<&Input>,
     save: &SaveArgs,
-    lines: &mut Vec<String>,
-) -> (Option<ReceiptDocument>, String) {
-    let id = receipt.job().to_string();
-    let fetch_command = format!("palisade receipt fetch {id}");
-    if save.no_receipt {
-        lines.push("receipt verified".to_owned());
-        return (None, fetch_command);
+) -> Result<(Proof, PathBuf)> {
+    let mut proof = result.map_or_else(|| public_proof(node, job), |result| result.proof().clone());
+    if let Some(Input { manifest, bundle }) = input.cloned() {
+        proof = proof.with_input(manifest, bundle).map_err(not_proven)?;
     }
-    let path = save.output_dir.clone().unwrap_or_default().join(format!("receipt-{id:.12}.json"));
-    let saved = match receipt::save(receipt, result, input, &path, None) {
-        Ok(saved) => saved,
-        Err(error) => {
-            lines.push(format!("receipt verified, but not saved: {error:#}"));
-            return (None, fetch_command);
-        }
-    };
-    let (file, next) = (path.display().to_string(), saved.verify_command());
-    lines.push(format!("receipt {file}: it verifies"));
-    let [result, input] =
-        [saved.result, saved.input].map(|path| path.map(|path| path.display().to_string()));
-    (Some(ReceiptDocument { file, result, input, verified: true }), next)
+    files::save(proof, save.proof.as_deref(), &save.output_dir.clone().unwrap_or_default())
 }

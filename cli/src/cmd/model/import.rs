@@ -109,7 +109,7 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
         root: root.to_string(),
         task: imported.kind().name(),
         size: imported.model.manifest.file.size,
-        tokens_max: imported.card().map(|card| card.tokens_max),
+        tokens_max: imported.text_config().map(|config| config.tokens_max),
         commit: source.commit(),
         file: store.file_of(&root).display().to_string(),
     };

@@ -1,0 +1,239 @@
+//! `palisade verify FILE`: the command for somebody who was sent a proof.
+//!
+//! The sender controls the file and its name, and perhaps the working directory, if the file came in
+//! an archive. So trust comes only from the options, the file's name is never printed, and its text
+//! appears only as a quotation ([`page`]). Nothing is stored except by `--extract`.
+
+mod extract;
+mod own_model;
+mod page;
+mod rerun;
+mod text;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Result;
+use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_protocol::digest::JobId;
+use palisade_sdk::proof::{Expected, Failure, Proof, Report, Tensor, Verdict};
+use palisade_sdk::{
+    CheckpointSource, HistorySource, Tls, Verifier, npy, read_array, read_proof_file,
+};
+use serde::Serialize;
+
+use self::own_model::OwnModel;
+use self::page::Page;
+use self::rerun::{NotReproduced, Rerun};
+use super::Context;
+use crate::output::{Format, Output};
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Exit code: 0 if proven, 8 if false, 10 if undecided.")]
+pub(crate) struct VerifyArgs {
+    /// Proof file.
+    file: PathBuf,
+    #[command(flatten)]
+    sources: SourceArgs,
+    /// Model that the job must have run: a name that you have imported, your own .onnx file, or a root.
+    #[arg(long, value_name = "NAME|FILE|ROOT")]
+    model: Option<String>,
+    /// Id of the job that the proof must be for.
+    #[arg(long, value_name = "ID")]
+    job: Option<JobId>,
+    /// Input that the job must have had, as a .npy file; repeat for each. The name can be omitted if
+    /// the job has one input.
+    #[arg(long, value_name = "[NAME=]FILE")]
+    input: Vec<String>,
+    /// New or empty folder for all tensors as .npy files. They are written only if they are proven or
+    /// reproduced.
+    #[arg(long, value_name = "DIR")]
+    extract: Option<PathBuf>,
+    /// Also run your copy of the model on the disclosed input, and compare the outputs bit for bit.
+    #[arg(long, requires = "model")]
+    rerun: bool,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct SourceArgs {
+    /// Checkpoint from a source you trust, never from the sender, or the address of that source (HTTPS,
+    /// or loopback). If you repeat the option, all checkpoints must be consistent.
+    #[arg(long, value_name = "SIZE:ROOT|URL")]
+    checkpoint: Vec<String>,
+    /// Any node, mirror or folder of tiles that has the path from the job to your checkpoint. You need
+    /// not trust it. Can be repeated.
+    #[arg(long, value_name = "URL|DIR")]
+    history: Vec<String>,
+}
+
+impl SourceArgs {
+    /// A verifier with these sources. Unlike a node's client, it ignores the authority of a home.
+    pub(super) fn verifier(&self, context: &Context) -> Result<Verifier, Problem> {
+        let (authority, output) = (context.global.ca.clone(), context.output);
+        let tls = Tls { system_roots: authority.is_none(), authority, client_certificate: None };
+        let mut verifier = Verifier {
+            progress: Some(Arc::new(move |text| output.progress(text))),
+            ..Verifier::default()
+        };
+        for text in &self.checkpoint {
+            verifier.checkpoints.push(text.parse::<CheckpointSource>()?.with_tls(tls.clone()));
+        }
+        for text in &self.history {
+            verifier.histories.push(text.parse::<HistorySource>()?.with_tls(tls.clone()));
+        }
+        Ok(verifier)
+    }
+}
+
+/// What the checkpoints say about a file, and what a run on this machine says.
+struct Findings {
+    report: Report,
+    rerun: Option<Rerun>,
+}
+
+/// The output of `verify`.
+#[derive(Serialize)]
+struct Document<'a> {
+    schema: &'static str,
+    #[serde(flatten)]
+    conclusion: Conclusion<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rerun: Option<&'a Rerun>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Conclusion<'a> {
+    Report(&'a Report),
+    /// Replaces the report, so that no script reads "proven" beside a run that failed.
+    NotReproduced {
+        verdict: Verdict,
+        headline: String,
+        reason: &'static str,
+        needed_size: (),
+    },
+}
+
+pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
+    let mut verifier = args.sources.verifier(context)?;
+    let model = args.model.as_deref().map(OwnModel::find).transpose()?;
+    args.extract.as_deref().map(extract::check_empty).transpose()?;
+    let findings = match read(&args.file)? {
+        Err(failure) => Findings { report: failure.into(), rerun: None },
+        Ok(proof) => {
+            let inputs = args.input.iter().map(|text| expected_input(text, &proof));
+            verifier.expected = Expected {
+                job: args.job,
+                model: model.as_ref().map(OwnModel::expected),
+                inputs: inputs.collect::<Result<_, _>>()?,
+            };
+            examine(context, args, &proof, &verifier, model.as_ref())?
+        }
+    };
+    context.output.large_document(&findings.document(), || {
+        text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
+    });
+    // The text has given the reason and the next command, so only the line for scripts is left.
+    let for_scripts = Output { format: Format::Json, ..context.output };
+    Ok(findings.problem().map_or(Exit::Ok, |problem| for_scripts.problem(&problem)))
+}
+
+fn examine(
+    context: &Context,
+    args: &VerifyArgs,
+    proof: &Proof,
+    verifier: &Verifier,
+    model: Option<&OwnModel>,
+) -> Result<Findings> {
+    let verification = verifier.verify(proof);
+    for problem in &verification.source_errors {
+        warn(context, "a source failed", &problem.detail);
+    }
+    let mut findings = Findings { report: verification.report, rerun: None };
+    if let Some(model) = model.filter(|_| args.rerun && findings.report.verdict() != Verdict::False)
+    {
+        findings.rerun =
+            Some(rerun::run(context, proof, &*model.load()?, verifier, &findings.report));
+    }
+    let caveats = match (&mut findings.report, &mut findings.rerun) {
+        (_, Some(Rerun::Reproduced(Some(reproduced)))) => &mut reproduced.caveats,
+        (Report::Proven(proven), None | Some(Rerun::Reproduced(None))) => &mut proven.caveats,
+        _ => return Ok(findings),
+    };
+    if let Some(Err(error)) = model.map(|model| model.check_split(proof, caveats)) {
+        warn(context, "the split into tokens was not checked", &format!("{error:#}"));
+    }
+    if let Some(dir) = &args.extract {
+        let count = extract::write(dir, proof)?;
+        context.output.progress(&format!("tensors written to the folder of --extract: {count}"));
+    }
+    Ok(findings)
+}
+
+impl Findings {
+    fn not_reproduced(&self) -> Option<NotReproduced> {
+        match self.rerun {
+            Some(Rerun::NotReproduced(cause)) => Some(cause),
+            _ => None,
+        }
+    }
+
+    fn document(&self) -> Document<'_> {
+        let conclusion = match self.not_reproduced() {
+            None => Conclusion::Report(&self.report),
+            Some(cause) => Conclusion::NotReproduced {
+                verdict: cause.verdict(),
+                headline: cause.headline(),
+                reason: cause.code(),
+                needed_size: (),
+            },
+        };
+        Document { schema: "palisade.verify/1", conclusion, rerun: self.rerun.as_ref() }
+    }
+
+    /// The error with which the command ends; `None` if all that was asked for is proven.
+    fn problem(&self) -> Option<Problem> {
+        let (verdict, detail, hint) = match (self.not_reproduced(), &self.report) {
+            (Some(cause), _) => (cause.verdict(), cause.to_string(), cause.next_step().to_owned()),
+            (None, Report::NotProven(failure)) => {
+                (failure.verdict(), failure.to_string(), text::next_step(*failure))
+            }
+            (None, Report::Proven(_)) => return None,
+        };
+        let is_false = verdict == Verdict::False;
+        let code = if is_false { ErrorCode::ProofFalse } else { ErrorCode::ProofUndecided };
+        Some(Problem::new(code, detail).hint(hint))
+    }
+}
+
+/// Reads a proof. An error does not name the file.
+pub(super) fn read(path: &Path) -> Result<Result<Proof, Failure>, Problem> {
+    read_proof_file(path).map_err(|problem| {
+        let cause = path.metadata().err().map(|error| format!(": {error}")).unwrap_or_default();
+        Problem::new(problem.code, format!("cannot read the proof file{cause}"))
+    })
+}
+
+/// Reads `[NAME=]FILE`. The first `=` always ends the name: if the file system decided, as for
+/// `job submit`, a sender's file called `x=mine.npy` would replace the recipient's.
+fn expected_input(text: &str, proof: &Proof) -> Result<Tensor, Problem> {
+    let (name, path) = match (text.split_once('='), proof.inputs().unwrap_or_default()) {
+        (Some(named), _) => named,
+        (None, [only]) => (only.name.as_str(), text),
+        (None, []) => ("", text),
+        (None, _) => {
+            return Err(Problem::new(ErrorCode::Usage, "the file has several inputs")
+                .hint("Name yours: palisade verify FILE --input NAME=FILE"));
+        }
+    };
+    let npy::Array { dtype, dims, elements } = read_array(Path::new(path))?;
+    Ok(Tensor { name: name.to_owned(), dtype, dims, elements })
+}
+
+/// Warns of an error whose text may come from the file or from a server.
+fn warn(context: &Context, what: &str, detail: &str) {
+    let mut page = Page::for_terminal();
+    page.line(&format!("warning: {what}"));
+    page.quote(&palisade_api::printable(detail));
+    context.output.notice(page.finish().trim_end());
+}

@@ -1,0 +1,111 @@
+//! [`OwnModel`]: what `verify --model` names. Nothing in it comes from the proof.
+
+use std::borrow::Cow;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, bail};
+use palisade_api::{ErrorCode, Problem};
+use palisade_models::{Store, read_runnable};
+use palisade_protocol::digest::Digest;
+use palisade_protocol::manifest::ModelManifest;
+use palisade_sdk::proof::report::Caveat;
+use palisade_sdk::proof::{ExpectedModel, Proof};
+use palisade_sdk::{LICENCE_UNKNOWN, Model};
+
+/// The program that has a tokenizer.
+const GATEWAY: &str = "palisade-gateway";
+
+pub(super) enum OwnModel {
+    Root(Digest),
+    Imported(ModelManifest),
+    File(Model),
+}
+
+impl OwnModel {
+    /// The text alone decides what it is. Otherwise a sender's file in the working directory could
+    /// pose as a root or as an import.
+    pub(super) fn find(text: &str) -> Result<Self, Problem> {
+        if let Ok(root) = text.parse() {
+            return Ok(Self::Root(root));
+        }
+        if Store::check_name(text).is_err() {
+            return read_runnable(Path::new(text), None, LICENCE_UNKNOWN).map(Self::File);
+        }
+        let store = store()?;
+        store.manifest(&store.root_of(text)?).map(Self::Imported)
+    }
+
+    pub(super) fn expected(&self) -> ExpectedModel {
+        match self {
+            Self::Root(root) => ExpectedModel::Root(*root),
+            Self::Imported(manifest) | Self::File(Model { manifest, .. }) => {
+                ExpectedModel::Manifest(Box::new(manifest.clone()))
+            }
+        }
+    }
+
+    /// The model with its file. It is never downloaded.
+    pub(super) fn load(&self) -> Result<Cow<'_, Model>, Problem> {
+        match self {
+            Self::File(model) => Ok(Cow::Borrowed(model)),
+            _ => Ok(Cow::Owned(store()?.load(&self.root())?.model)),
+        }
+    }
+
+    /// If this is an import, has its tokenizer check how the input was split, and removes or replaces
+    /// [`Caveat::SplitUnchecked`]. After an error the caveat stays.
+    pub(super) fn check_split(&self, proof: &Proof, caveats: &mut Vec<Caveat>) -> Result<()> {
+        let root = self.root();
+        if let Some(at) = caveats.iter().position(|caveat| *caveat == Caveat::SplitUnchecked)
+            && store().is_ok_and(|store| store.contains(&root))
+            && let Some(rows) = proof.input_tokens()
+        {
+            let finding = split_caveat(&root, &rows)?;
+            caveats.splice(at..=at, finding);
+        }
+        Ok(())
+    }
+
+    fn root(&self) -> Digest {
+        match self {
+            Self::Root(root) => *root,
+            Self::Imported(manifest) | Self::File(Model { manifest, .. }) => manifest.root(),
+        }
+    }
+}
+
+/// The user's imports. Without a home directory their folder would be in the working directory.
+fn store() -> Result<Store, Problem> {
+    let store = Store::of_user();
+    if store.file_of(&Digest::ZERO).is_relative() {
+        return Err(Problem::new(ErrorCode::ModelUnknown, "imported models need a home directory")
+            .hint("Set HOME or XDG_DATA_HOME to an absolute path, or use palisade verify --model FILE."));
+    }
+    Ok(store)
+}
+
+fn split_caveat(model: &Digest, rows: &[Vec<u32>]) -> Result<Option<Caveat>> {
+    // `PATH` is not searched, because it may include the working directory.
+    let mut command = Command::new(std::env::current_exe()?.with_file_name(GATEWAY));
+    command.args(["check-split", &model.to_string()]);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let rows = serde_json::to_vec(rows)?;
+    let mut child =
+        command.spawn().with_context(|| format!("install {GATEWAY} in the folder of palisade"))?;
+    // If the write fails, the program has exited and says why.
+    drop(child.stdin.take().map(|mut stdin| stdin.write_all(&rows)));
+    let ended = child.wait_with_output()?;
+    match (ended.status.success(), &ended.stdout[..]) {
+        (true, b"usual\n") => Ok(None),
+        (true, b"unusual\n") => Ok(Some(Caveat::SplitUnusual)),
+        _ => {
+            let stderr = String::from_utf8_lossy(&ended.stderr);
+            let problem =
+                serde_json::from_str::<Problem>(stderr.lines().last().unwrap_or_default());
+            let cause = problem.map_or_else(|_| ended.status.to_string(), |problem| problem.detail);
+            bail!("{GATEWAY}: {cause}")
+        }
+    }
+}

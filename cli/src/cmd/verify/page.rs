@@ -1,0 +1,150 @@
+//! [`Page`]: terminal text in which a quotation cannot be mistaken for the verifier's own words.
+//!
+//! Every line of a quotation begins with a gutter. It is wrapped here, because a line that the
+//! terminal wraps would continue without one, at a place that the sender can choose.
+
+use std::io::{self, IsTerminal as _};
+use std::os::fd::AsFd as _;
+use std::process::Command;
+
+/// The width of a page, unless the terminal is narrower.
+const COLUMNS_MAX: usize = 80;
+/// The width of the labels of fields, with their indentation.
+const LABEL_COLUMNS: usize = 14;
+
+pub(super) struct Page {
+    text: String,
+    columns: usize,
+}
+
+/// Quoted text must be escaped already, as all text of a report is.
+impl Page {
+    pub(super) fn for_terminal() -> Self {
+        let columns = terminal_columns().unwrap_or(COLUMNS_MAX).min(COLUMNS_MAX);
+        Self { text: String::new(), columns }
+    }
+
+    /// One line of the verifier's words.
+    pub(super) fn line(&mut self, text: &str) {
+        self.text.extend([text, "\n"]);
+    }
+
+    pub(super) fn heading(&mut self, text: &str) {
+        self.text.extend(["\n", text, "\n"]);
+    }
+
+    /// The verifier's words after `lead`. No word is divided, so that hashes can be copied.
+    pub(super) fn paragraph(&mut self, lead: &str, text: &str) {
+        let mut line = lead.to_owned();
+        for word in text.split(' ') {
+            if line.len() > lead.len() && line.len() + word.len() > self.columns {
+                self.line(line.trim_end());
+                line = " ".repeat(lead.len());
+            }
+            line.extend([word, " "]);
+        }
+        self.line(line.trim_end());
+    }
+
+    /// A value of which the sender cannot choose a word, such as a number or a hash.
+    pub(super) fn field(&mut self, label: &str, value: impl ToString) {
+        self.paragraph(&padded(label), &value.to_string());
+    }
+
+    pub(super) fn quote(&mut self, text: &str) {
+        self.behind_gutter("  ", "| ", text);
+    }
+
+    pub(super) fn quoted_field(&mut self, label: &str, text: &str) {
+        self.behind_gutter(&padded(label), "| ", text);
+    }
+
+    pub(super) fn control_token(&mut self, token: &str) {
+        self.behind_gutter("  ", "# ", token);
+    }
+
+    pub(super) fn finish(self) -> String {
+        self.text
+    }
+
+    /// A line feed is shown as `\n`, which tells it from a place where the page wraps.
+    fn behind_gutter(&mut self, lead: &str, gutter: &str, text: &str) {
+        let (indent, mut lead) = (" ".repeat(lead.len()), Some(lead));
+        let columns = self.columns.saturating_sub(indent.len() + gutter.len());
+        for line in text.split_inclusive('\n').chain(text.is_empty().then_some("")) {
+            let line = line.replace('\n', "\\n");
+            let mut rest = line.as_str();
+            while lead.is_some() || !rest.is_empty() {
+                let (row, after) = rest.split_at(row_len(rest, columns));
+                self.text.extend([lead.take().unwrap_or(&indent), gutter, row, "\n"]);
+                rest = after;
+            }
+        }
+    }
+}
+
+fn padded(label: &str) -> String {
+    format!("{:<LABEL_COLUMNS$}", format!("  {label}"))
+}
+
+/// The bytes of `text` that fit into a row: whole words if possible, and at least one character.
+/// Terminals disagree about which characters are wide, so all but ASCII count as two columns.
+fn row_len(text: &str, columns: usize) -> usize {
+    let (mut used, mut after_space) = (0, None);
+    for (at, character) in text.char_indices() {
+        used += if character.is_ascii() { 1 } else { 2 };
+        if used > columns && at > 0 {
+            return after_space.unwrap_or(at);
+        }
+        if character == ' ' {
+            after_space = Some(at + 1);
+        }
+    }
+    text.len()
+}
+
+/// The width of the terminal, which only stderr leads to if stdout goes to a pager. `stty` is asked
+/// because the system call needs unsafe code.
+fn terminal_columns() -> Option<usize> {
+    let (stdout, stderr) = (io::stdout(), io::stderr());
+    let terminal = [stdout.as_fd(), stderr.as_fd()].into_iter().find(|fd| fd.is_terminal())?;
+    let size =
+        Command::new("/bin/stty").arg("size").stdin(terminal.try_clone_to_owned().ok()?).output();
+    let size = String::from_utf8(size.ok()?.stdout).ok()?;
+    size.split_whitespace().nth(1)?.parse().ok().filter(|columns| *columns > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page(columns: usize) -> Page {
+        Page { text: String::new(), columns }
+    }
+
+    #[test]
+    fn a_quotation_is_whole_and_never_leaves_its_gutter() {
+        for filler in [" ", "x", "界", "\n", "a b"] {
+            for (columns, count) in [20, 80].into_iter().flat_map(|c| (0..90).map(move |n| (c, n)))
+            {
+                let (text, mut page) = (filler.repeat(count) + "Proven: yes", page(columns));
+                page.quote(&text);
+                let mut whole = String::new();
+                for line in page.finish().lines() {
+                    assert!(line.replace('界', "..").len() <= columns, "{line:?}");
+                    whole += line.strip_prefix("  | ").unwrap();
+                }
+                assert_eq!(whole, text.replace('\n', "\\n"));
+            }
+        }
+    }
+
+    #[test]
+    fn text_cannot_pose_as_a_control_token() {
+        let mut page = page(80);
+        page.quote("No\n  # <end>");
+        page.control_token("<end>");
+        page.quoted_field("name", "");
+        assert_eq!(page.finish(), "  | No\\n\n  |   # <end>\n  # <end>\n  name        | \n");
+    }
+}

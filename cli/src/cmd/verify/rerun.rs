@@ -1,0 +1,216 @@
+//! `verify --rerun`: runs the recipient's own model on the input in a file.
+//!
+//! This needs no checkpoint, and it is the only check that shows whether the validators lied. It says
+//! nothing about chain, time, payer or note, which a forger can invent around a true answer.
+
+use std::fmt;
+
+use palisade_protocol::digest::Digest;
+use palisade_protocol::engine::{CONFORMANCE_DIGEST, ENGINE_ONNX};
+use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MAX};
+use palisade_protocol::result::decode_blob;
+use palisade_protocol::statement::JobLimits;
+use palisade_protocol::units::Fuel;
+use palisade_runner::RunnerResult;
+use palisade_sdk::proof::report::{self, Caveat, Content};
+use palisade_sdk::proof::{Proof, Report, Verdict};
+use palisade_sdk::{Input, Model, Verifier};
+use serde::{Serialize, Serializer};
+
+use crate::cmd::Context;
+use crate::estimate::run_model;
+
+pub(super) const REPRODUCED: &str =
+    "Reproduced: your model gives this answer to this input on this machine.";
+
+pub(super) enum Rerun {
+    /// Has what was reproduced, unless a proven report shows that already.
+    Reproduced(Option<Box<Reproduced>>),
+    NotReproduced(NotReproduced),
+}
+
+#[derive(Serialize)]
+pub(super) struct Reproduced {
+    #[serde(flatten)]
+    pub(super) content: Content,
+    pub(super) caveats: Vec<Caveat>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum NotReproduced {
+    Different,
+    /// The checkpoint includes the job, so the validators or this machine are at fault.
+    DifferentFromChain,
+    OtherEngine {
+        engine: u16,
+        conformance: Digest,
+    },
+    Withheld,
+    Unfinished,
+}
+
+/// `report` is the verifier's on this proof, and must not be false.
+pub(super) fn run(
+    context: &Context,
+    proof: &Proof,
+    model: &Model,
+    verifier: &Verifier,
+    report: &Report,
+) -> Rerun {
+    let Ok(mut content) = Content::unverified(proof, &verifier.expected) else {
+        return Rerun::NotReproduced(NotReproduced::Withheld);
+    };
+    match (compare(context, proof, model), report) {
+        (Err(NotReproduced::Different), Report::Proven(_)) => {
+            Rerun::NotReproduced(NotReproduced::DifferentFromChain)
+        }
+        (Err(cause), _) => Rerun::NotReproduced(cause),
+        (Ok(()), Report::Proven(_)) => Rerun::Reproduced(None),
+        (Ok(()), Report::NotProven(_)) => {
+            // What ran is the recipient's copy, whatever the file calls it.
+            content.model = report::Model {
+                root: model.root().to_string(),
+                confirmed: true,
+                name: Some(palisade_sdk::proof::escape(&model.manifest.name)),
+                name_confirmed: true,
+            };
+            let caveats = Caveat::of(proof, &content);
+            Rerun::Reproduced(Some(Box::new(Reproduced { content, caveats })))
+        }
+    }
+}
+
+fn compare(context: &Context, proof: &Proof, model: &Model) -> Result<(), NotReproduced> {
+    let disclosed = proof.input_file().zip(proof.outputs());
+    let ((manifest, bundle), claimed) = disclosed.ok_or(NotReproduced::Withheld)?;
+    let input = Input { manifest: manifest.clone(), bundle: bundle.to_vec() };
+    let (statement, limits) = (proof.statement(), bounded(proof.statement().limits));
+    let unfinished = |detail: &str| {
+        super::warn(context, "the run did not finish", detail);
+        NotReproduced::Unfinished
+    };
+    let (run, _) = run_model(context, model, &input, &statement.outputs, limits)
+        .map_err(|error| unfinished(&format!("{error:#}")))?;
+    let outputs = match run.result {
+        RunnerResult::Completed { blob, .. } => decode_blob(&blob).ok(),
+        // A failure contradicts the file only under the file's own limits.
+        RunnerResult::Failed { .. } if limits == statement.limits => None,
+        _ => return Err(unfinished(&run.remark)),
+    };
+    match (statement.engine, statement.conformance) {
+        _ if outputs.as_deref() == Some(claimed) => Ok(()),
+        (ENGINE_ONNX, CONFORMANCE_DIGEST) => Err(NotReproduced::Different),
+        (engine, conformance) => Err(NotReproduced::OtherEngine { engine, conformance }),
+    }
+}
+
+/// A forger chooses the limits in a file, so they are lowered to the most that any chain allows.
+fn bounded(limits: JobLimits) -> JobLimits {
+    JobLimits {
+        fuel: limits.fuel.min(Fuel(JOB_FUEL_MAX)),
+        output_bytes: limits.output_bytes.min(OUTPUT_BYTES_MAX),
+        memory_bytes: limits.memory_bytes.min(JOB_MEM_BYTES_MAX),
+    }
+}
+
+impl NotReproduced {
+    pub(super) const fn verdict(self) -> Verdict {
+        match self {
+            Self::Different | Self::DifferentFromChain => Verdict::False,
+            Self::OtherEngine { .. } | Self::Withheld | Self::Unfinished => Verdict::Undecided,
+        }
+    }
+
+    /// The stable name in JSON.
+    pub(super) const fn code(self) -> &'static str {
+        match self {
+            Self::Different => "rerun_differs",
+            Self::DifferentFromChain => "rerun_differs_from_chain",
+            Self::OtherEngine { .. } => "rerun_other_engine",
+            Self::Withheld => "rerun_withheld",
+            Self::Unfinished => "rerun_unfinished",
+        }
+    }
+
+    pub(super) fn headline(self) -> String {
+        let verdict = if self.verdict() == Verdict::False { "False" } else { "Undecided" };
+        format!("{verdict}: {self}.")
+    }
+
+    pub(super) const fn next_step(self) -> &'static str {
+        match self {
+            Self::Different => {
+                "Do not rely on this file. palisade doctor checks this machine's engine."
+            }
+            Self::DifferentFromChain => {
+                "Do not rely on this answer. If palisade doctor finds no fault in this machine's engine, \
+                 keep the file: it shows that validators attested a wrong result."
+            }
+            Self::OtherEngine { .. } => {
+                "Repeat this with the release for which palisade upgrade describe prints that digest. \
+                 Get it from a source you trust, not from the sender."
+            }
+            Self::Withheld => {
+                "Ask the sender for a proof with both, or run palisade verify FILE without --rerun."
+            }
+            Self::Unfinished => {
+                "Check this machine with palisade doctor, or run palisade verify FILE without --rerun."
+            }
+        }
+    }
+}
+
+impl fmt::Display for NotReproduced {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let differs = "your model does not give the file's answer on this machine";
+        match self {
+            Self::Different => f.write_str(differs),
+            Self::DifferentFromChain => write!(f, "{differs}, although the chain recorded it"),
+            Self::OtherEngine { engine, conformance } => write!(
+                f,
+                "{differs}, but the file names another engine: number {engine}, with the conformance \
+                 digest {conformance}"
+            ),
+            Self::Withheld => {
+                f.write_str("--rerun needs input and output, and the file does not disclose both")
+            }
+            Self::Unfinished => f.write_str("this machine could not finish the run"),
+        }
+    }
+}
+
+impl Serialize for Rerun {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Json<'a> {
+            verdict: &'static str,
+            headline: String,
+            #[serde(flatten)]
+            reproduced: Option<&'a Reproduced>,
+        }
+        let (verdict, headline, reproduced) = match self {
+            Self::Reproduced(shown) => ("reproduced", REPRODUCED.to_owned(), shown.as_deref()),
+            Self::NotReproduced(cause) if cause.verdict() == Verdict::False => {
+                ("different", cause.headline(), None)
+            }
+            Self::NotReproduced(cause) => ("undecided", cause.headline(), None),
+        };
+        Json { verdict, headline, reproduced }.serialize(to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_cannot_raise_the_limits_of_a_run() {
+        let all = |limit| JobLimits { fuel: Fuel(limit), output_bytes: limit, memory_bytes: limit };
+        assert_eq!(bounded(all(1_000)), all(1_000));
+        let JobLimits { fuel, output_bytes, memory_bytes } = bounded(all(u64::MAX));
+        assert_eq!(
+            [fuel.0, output_bytes, memory_bytes],
+            [JOB_FUEL_MAX, OUTPUT_BYTES_MAX, JOB_MEM_BYTES_MAX]
+        );
+    }
+}
