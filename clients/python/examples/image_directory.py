@@ -1,4 +1,4 @@
-"""Classify the images of a directory, a job for each, and save the receipts beside them.
+"""Classify the images of a directory, a job for each, and save the proofs beside them.
 
     palisade testnet up --detach
     pip install -c .ci/requirements.txt pillow
@@ -26,5 +26,5 @@ def read(path: Path) -> np.ndarray:
 paths = sorted(Path(sys.argv[2]).glob("*.png"))
 results = Client.testnet().map(sys.argv[1], map(read, paths))
 for path, result in zip(paths, results, strict=True):
-    result.receipt.save(path.with_suffix(".receipt.json"))
+    result.proof.save(path.with_suffix(".proof.json"), with_input=True)
     print(path.name, result.outputs["label"], result.cost)

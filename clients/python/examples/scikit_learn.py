@@ -23,4 +23,4 @@ classifier = LogisticRegression(max_iter=1_000).fit(known, labels)
 result = Client.testnet().run(to_onnx(classifier, known[:1]), unseen)
 for answer, expected in zip(result.outputs["output_label"], truth, strict=True):
     print(f"{answer:<12} {expected}")
-print(result.receipt)
+print(result.proof)

@@ -32,6 +32,7 @@ def palisade() -> Path:
 def _state(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> None:
     """A test shares sent transactions with the programs that it starts, and with no others."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+    monkeypatch.delenv("PALISADE_CHECKPOINT", raising=False)
 
 
 @pytest.fixture

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 import json
 import queue
+import re
 import ssl
 import threading
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import count
 from typing import Any
 
 import numpy as np
 
 import forge
+from palisade import Client, Wallet
 from palisade.protocol.digests import sha256, tagged
 from palisade.protocol.keys import SecretKey, address_of, verify
-from palisade.protocol.transactions import job_id
+from palisade.protocol.state import PARAMS_KEY, account_key
 from palisade.retry import Clock
 
 Answer = Callable[["Request"], None]
-RESULT = (forge.DATA / "result.bin").read_bytes()
 KEY = SecretKey(b"\1" * 32)
 DIGITS = forge.REPOSITORY / "examples" / "digits"
 MODEL = DIGITS / "digits.onnx"
@@ -86,35 +88,47 @@ class FakeClock(Clock):
 
 
 class FakeNode:
-    """A chain that includes each transaction at once, and answers each job with `result`."""
+    """A node of a new chain, or of the `chain` of another node."""
 
-    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, tls: ssl.SSLContext | None = None, chain: forge.Chain | None = None) -> None:
         self._server = FakeServer(("127.0.0.1", 0), Request)
         if tls is not None:
             self._server.socket = tls.wrap_socket(self._server.socket, server_side=True)
         self._server.node = self
         self._lock = threading.Lock()
         self.url = f"{'http' if tls is None else 'https'}://127.0.0.1:{self._server.server_port}"
-        self.result = RESULT
-        self.height = 7
+        self.chain = chain or forge.Chain()
+        self.pruned = 0
+        """The height up to which it has deleted its blocks."""
         self.is_down = False
         """Connections end without an answer."""
         self.events: list[tuple[int, int, str]] = []
         """Height, index and domain of each event."""
-        self.waiting = 0
-        """How many of the last transactions are in no block."""
         self.balance = 1_000_000_000
         self.blobs: set[str] = set()
         self.inputs: list[bytes] = []
         """The inputs that came along with their jobs."""
-        self.jobs: dict[str, tuple[int, bytes]] = {}
-        """Nonce and spec of each job that was paid for, by id."""
+        self.transactions: list[bytes] = []
+        """All that it was sent, whatever it has answered."""
         self.seen: list[str] = []
         """Method and path of each request."""
         self.stream: queue.SimpleQueue[str | None] | None = None
         """The jobs that the stream of the client announces, if there is one; `None` ends it."""
         self.replaced: dict[str, Answer] = {}
-        """Answers of a test, by the beginning of method and path."""
+        """Answers of a test, by a pattern for the beginning of method and path."""
+
+    @property
+    def height(self) -> int:
+        return self.chain.height
+
+    @property
+    def jobs(self) -> dict[str, tuple[int, bytes]]:
+        return self.chain.jobs
+
+    def resume(self) -> None:
+        """Lets a halted chain include what waits."""
+        self.chain.is_halted = False
+        self.chain.include_waiting(CLIENT)
 
     def __enter__(self) -> FakeNode:
         threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
@@ -130,25 +144,49 @@ class FakeNode:
         asked = f"{request.command} {request.path}"
         with self._lock:
             self.seen.append(asked)
+            if asked == "POST /v1/tx":
+                self.transactions.append(request.body)
         for beginning, answer in self.replaced.items():
-            if asked.startswith(beginning):
+            if re.match(beginning, asked):
                 return answer(request)
         return self.honest(request)
 
     def honest(self, request: Request) -> None:
-        parts = request.path.split("/")[2:]
+        if request.path.startswith("/v1/events"):
+            return self._honest(request)
+        with self.chain.lock:
+            return self._honest(request)
+
+    def _honest(self, request: Request) -> None:
+        parts, chain = request.path.split("/")[2:], self.chain
         match [request.command, *parts]:
             case ["GET"]:
                 request.document(ok=True)
             case ["GET", "status"]:
-                request.document(chain_id=forge.CHAIN.id.hex(), height=self.height)
+                request.document(chain_id=chain.genesis.id.hex(), height=self.height)
             case ["GET", "genesis"]:
-                request.send(forge.GENESIS)
+                request.send(chain.file)
             case ["GET", "accounts", _]:
-                with self._lock:
-                    following = len(self.jobs)
-                included = max(0, following - self.waiting)
-                request.document(balance=str(self.balance), nonce=included, next_nonce=following)
+                nonce = chain.nonce(CLIENT)
+                following = next(free for free in count(nonce) if free not in chain.waiting)
+                request.document(balance=str(self.balance), nonce=nonce, next_nonce=following)
+            case ["GET", "accounts", _, "proof"]:
+                request.document(**chain.state_proof(account_key(CLIENT)))
+            case ["GET", "light-blocks", name]:
+                if self._has(request, height := self.height if name == "latest" else int(name)):
+                    request.document(light_block=chain.light_block(height))
+            case ["GET", "blocks", name]:
+                if self._has(request, height := int(name)):
+                    request.send(chain.blocks[height].header + chain.blocks[height].body)
+            case ["GET", "history", "checkpoint"]:
+                request.send(f"{chain.checkpoint}\n".encode())
+            case ["GET", "history", query] if query.startswith("block?size="):
+                height = int(query.partition("=")[2]) - chain.genesis.history.size
+                if self._has(request, height):
+                    request.document(block=chain.checkpoint_block(height))
+            case ["GET", "history", query] if query.startswith("path?"):
+                path = chain.path(*map(int, re.findall(r"\d+", query)))
+                request.document(leaf=path.leaf.hex(), siblings=[*map(bytes.hex, path.siblings)])
             case ["POST", "blobs", "manifests"]:
                 request.document(missing=self._missing(request.body))
             case ["PUT", "blobs", name]:
@@ -156,22 +194,29 @@ class FakeNode:
                 self.blobs.add(name)
                 request.send(b"", 201)
             case ["POST", "tx"]:
-                request.document(202, id=self.include(request.body))
-            case ["GET", "tx", _]:
-                request.document(status="included", height=self.height, result={"applied": True})
+                if refusal := self.include(request.body):
+                    request.problem(422, refusal)
+                else:
+                    request.document(202)
+            case ["GET", "tx", name] if name in chain.heights:
+                height = chain.heights[name]
+                request.document(status="included", height=height, result={"applied": True})
+            case ["GET", "tx", name]:
+                is_pending = any(sent.id.hex() == name for sent in chain.waiting.values())
+                request.document(status="pending" if is_pending else "unknown")
             case ["GET", "chain", "params"]:
-                request.document(params=forge.CHAIN.params, proof=None)
+                request.document(params=chain.params, proof=chain.state_proof(PARAMS_KEY))
             case ["POST", "jobs", "estimate"]:
                 request.document(max_price="200000")
             case ["GET", "jobs", job] if job in self.jobs:
                 request.document(state="settled")
-            case ["GET", "jobs", job, "receipt"] if job in self.jobs:
-                request.send(forge.to_bytes(self.draft(job).receipt()))
+            case ["GET", "jobs", job, "statement"] if job in self.jobs:
+                request.document(**chain.certified_statement(job))
             case ["GET", "jobs", job, "output"]:
                 grant = bytes.fromhex(request.headers["Palisade-Output-Grant"])
-                digest = tagged("output-grant", forge.CHAIN.id, bytes.fromhex(job), grant[32:40])
+                digest = tagged("output-grant", chain.genesis.id, bytes.fromhex(job), grant[32:40])
                 assert verify(KEY.public, digest, grant[-64:])
-                request.send(self.result)
+                request.send(chain.result)
             case ["GET", events] if events.startswith("events?client=") and self.stream:
                 stream = self.stream
                 request.send_response(200)
@@ -201,15 +246,27 @@ class FakeNode:
         names = {manifest[at : at + 32].hex() for at in range(len(manifest) - 31)}
         return [] if names & self.blobs else sorted(names)
 
-    def include(self, data: bytes) -> str:
-        """Takes a signed job: 60 bytes before its spec, and 65 after it."""
-        nonce, spec = int.from_bytes(data[35:43], "big"), data[60:-65]
-        with self._lock:
-            job = job_id(forge.CHAIN.id, CLIENT, nonce, spec).hex()
-            self.jobs[job] = nonce, spec
-        if self.stream is not None:
-            self.stream.put(job)
-        return tagged("tx", forge.CHAIN.id, data[:-64]).hex()
+    def _has(self, request: Request, height: int) -> bool:
+        """Returns whether it has a block, and refuses the request if not."""
+        if not (has := self.pruned < height <= self.height):
+            request.problem(404, "block.unknown" if height > self.height else "block.pruned")
+        return has
 
-    def draft(self, job: str) -> forge.Draft:
-        return forge.draft(bytes.fromhex(job), self.jobs[job][1], self.result)
+    def include(self, data: bytes) -> str | None:
+        """Gives a transaction to the chain. Returns the code of its refusal, if there is one."""
+        known = len(self.jobs)
+        refusal = self.chain.take(data)
+        if self.stream is not None:
+            for job in list(self.jobs)[known:]:
+                self.stream.put(job)
+        return refusal
+
+
+def client_of(
+    *nodes: FakeNode, checkpoint: str | None = None, clock: Clock | None = None
+) -> Client:
+    """Returns a client whose pauses take no time, unless it has a real `clock`."""
+    urls, chain = [node.url for node in nodes], nodes[0].chain.genesis.id.hex()
+    client = Client(urls, Wallet(KEY), chain=chain, checkpoint=checkpoint)
+    client._node.clock, client._node._changed_at = clock or FakeClock(), 0
+    return client

@@ -1,184 +1,264 @@
-"""Receipts made from parts, signed with the public development keys of the repository's test chain.
+"""Chains made from parts, and signed with public development keys.
 
-Whoever has the keys of all validators can prove anything, so tests reach each check of a receipt.
+Whoever has the keys of all validators can sign anything, so tests reach each check of a client.
 """
 
 from __future__ import annotations
 
-import json
-from dataclasses import dataclass, field
+import threading
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
+from typing import Any
 
-from palisade.protocol.blocks import Certificate, Header
+from palisade.proof import (
+    Attester,
+    Checkpoint,
+    Frontier,
+    HistoryPath,
+    JobLimits,
+    Run,
+    Statement,
+    StatementPath,
+)
+from palisade.proof.history import block_leaf
+from palisade.proof.merkle import Subtree, root_of
+from palisade.protocol.blocks import Certificate, ValidatorSet
 from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.encoding import Reader, items, optional, u8, u16, u32, u64
+from palisade.protocol.encoding import Reader, items, octets, optional, text, u8, u16, u32, u64
 from palisade.protocol.genesis import Genesis
-from palisade.protocol.keys import SecretKey
-from palisade.protocol.state import job_key
+from palisade.protocol.keys import SecretKey, address_of
+from palisade.protocol.state import PARAMS_KEY, StatePath, account_key, account_nonce
+from palisade.protocol.transactions import JobSpec, SignedTransaction, job_id, read_signed
 
 REPOSITORY = Path(__file__).parents[3]
-DATA = REPOSITORY / "clients" / "rust" / "tests" / "data"
-GENESIS = (DATA / "genesis.toml").read_bytes()
+GENESIS_FILE = REPOSITORY / "clients" / "rust" / "tests" / "data" / "genesis.toml"
+GENESIS = GENESIS_FILE.read_bytes()
 CHAIN = Genesis.parse(GENESIS)
-SEED = 42
-NAMES = ("alice", "bob", "carol", "mallory")
+# An output blob with `label` = i64[1] 1.
+RESULT = bytes(32) + u16(1) + b"\5label\7\1" + u64(1) + (1).to_bytes(8, "little")
+_SEED = 42
+_SECRETS: dict[bytes, SecretKey] = {}
 
 
 @cache
-def dev_key(name: str, role: str) -> SecretKey:
-    return SecretKey(tagged("dev-key", u64(SEED), f"{name}/{role}".encode()))
+def consensus_key(name: str, rotation: int) -> bytes:
+    key = SecretKey(tagged("dev-key", u64(_SEED + rotation), f"{name}/consensus".encode()))
+    _SECRETS[key.public] = key
+    return key.public
 
 
 @cache
-def signature(key: SecretKey, digest: bytes) -> bytes:
-    return key.sign(digest)
-
-
-CONSENSUS = {(key := dev_key(name, "consensus")).public: key for name in NAMES}
-SESSION = {(key := dev_key(name, "session")).public: key for name in NAMES}
-OTHER = {
-    (key := dev_key(name, role)).public: key
-    for name in NAMES
-    for role in ("rotated", "rotated again", "stranger")
-}
-IDS = {name: identifier for identifier, name in CHAIN.names.items()}
-
-
-Answer = tuple[int, bytes, int]
-"""Outcome, result root and fuel."""
-STAKE = CHAIN.voters.members[0].power
-
-
-def encode_answer(answer: Answer) -> bytes:
-    outcome, root, fuel = answer
-    return u8(outcome) + root + u32(100) + u64(fuel) + sha256(b"trace hash")
+def certificate(chain: bytes, height: int, block: bytes, signers: ValidatorSet) -> bytes:
+    vote, keys = Certificate(height, 0, block, ()), sorted(each.key for each in signers.members)
+    signatures = (key + _SECRETS[key].sign(vote.vote_digest(chain, key)) for key in keys)
+    return u64(height) + u32(0) + block + items(signatures)
 
 
 @dataclass
-class Seat:
-    """A seat that has attested `answer`, or else is in the encoded `state`."""
+class Block:
+    header: bytes
+    body: bytes
+    statement: Statement | None
+    before: Frontier
+    state: dict[bytes, bytes]
+    """The state before the block."""
+    signers: ValidatorSet
+    next_set: ValidatorSet
 
-    validator: bytes
-    answer: Answer | None
-    stake: int = STAKE
-    state: bytes = u32(6)
+    @property
+    def id(self) -> bytes:
+        return tagged("block", self.header)
 
-    def encode(self) -> bytes:
-        state = self.state
-        if self.answer is not None:
-            state = u32(1) + encode_answer(self.answer) + sha256(b"seal") + u64(2)
-        return self.validator + u64(self.stake) + u64(1) + u64(60) + state + u64(0)
-
-
-@dataclass
-class Link:
-    """A block that names these members of the next validator set: id, key, power."""
-
-    height: int
-    members: list[tuple[bytes, bytes, int]]
-    voters: list[bytes] | None = None
-    """Who signs it; by default those who sign the receipt."""
-
-    def encode(self) -> bytes:
-        return items(identifier + key + u64(power) for identifier, key, power in self.members)
-
-    def header(self) -> bytes:
-        return _header(self.height, bytes(96) + tagged("set", self.encode()))
+    @property
+    def results_root(self) -> bytes:
+        return root_of([self.statement.leaf_hash()] if self.statement else [])
 
 
-def _header(height: int, hashes: bytes) -> bytes:
-    """`hashes` are those of the parent, the state, the body and the next set."""
-    return u8(1) + u64(height) + u64(0) + hashes + bytes(32 + 4 + 80 + 64)
+class Chain:
+    """Includes each transaction at once, and answers each job with `result` in the same block."""
 
+    def __init__(self, genesis: bytes = GENESIS, earlier: Sequence[bytes] = ()) -> None:
+        """`earlier` are the leaves of a predecessor."""
+        self.file, self.genesis = genesis, Genesis.parse(genesis)
+        self.lock = threading.RLock()
+        self.blocks: dict[int, Block] = {}
+        self.leaves, self.history = list(earlier), Frontier()
+        for leaf in earlier:
+            self.history.push(leaf)
+        # Ahead of the clock, so that blocks stay recent however slowly a test runs.
+        self.time_ms = int(time.time() + 3_600) * 1_000
+        self.voters = self._voters(0)
+        self.state: dict[bytes, bytes] = {}
+        self.set_params()
+        self.result = RESULT
+        self.changes: dict[str, Any] = {}
+        """Fields that new statements have in place of the usual ones."""
+        self.is_halted = False
+        self.waiting: dict[int, SignedTransaction] = {}
+        self.heights: dict[str, int] = {}
+        """The block of each transaction and of each job, by id."""
+        self.jobs: dict[str, tuple[int, bytes]] = {}
+        """Nonce and body of each included transaction, by the id that it has as a job."""
+        self.grow(7)
 
-@dataclass
-class Draft:
-    """All parts of a receipt that can differ."""
+    @property
+    def height(self) -> int:
+        return len(self.blocks)
 
-    spec: bytes
-    job: bytes
-    seats: list[Seat]
-    client: bytes = bytes(20)
-    phase: bytes = u32(2)
-    answer: Answer | None = None
-    threshold: int = 0
-    total_stake: int = 4 * STAKE
-    amounts: list[int] = field(default_factory=lambda: [54_000, 20_404, 0, 0, 33_596, 0])
-    siblings: list[bytes] = field(default_factory=lambda: [sha256(b"a"), sha256(b"b")])
-    height: int = 300
-    round: int = 0
-    voters: list[bytes] = field(default_factory=lambda: sorted(CONSENSUS))
-    links: list[Link] = field(default_factory=list)
-    chain: bytes = CHAIN.id
-    next_set: bytes = bytes(32)
+    @property
+    def checkpoint(self) -> str:
+        return str(Checkpoint.of(self.history))
 
-    def receipt(self) -> dict[str, object]:
-        """The members of the file, every part signed by those who should sign it."""
-        record = self.record()
-        header = self.header(self.height, self._root(record), self.next_set)
-        leaf = sha256(job_key(self.job)) + sha256(record)
+    def nonce(self, address: bytes) -> int:
+        return account_nonce(self.state.get(account_key(address)))
+
+    def set_params(self, **changed: int) -> None:
+        self.params = self.genesis.params | changed
+        self.state[PARAMS_KEY] = u8(1) + items(text(n) + u64(v) for n, v in changed.items())
+
+    def grow(self, blocks: int) -> None:
+        for _ in range(blocks):
+            self._commit(self.voters)
+
+    def rotate(self, rotation: int) -> None:
+        """All validators replace their keys."""
+        self._commit(self._voters(rotation))
+        self.grow(5)
+
+    def take(self, data: bytes) -> str | None:
+        """Returns the code with which a node refuses a transaction, if it does."""
+        sent = read_signed(self.genesis.id, data)
+        client = address_of(sent.signer)
+        with self.lock:
+            if sent.nonce < self.nonce(client):
+                return None if sent.id.hex() in self.heights else "tx.stale_nonce"
+            if sent.valid_until <= self.height:
+                return "tx.expired"
+            if self.waiting.setdefault(sent.nonce, sent) != sent:
+                return "mempool.replace_fee"
+            self.include_waiting(client)
+        return None
+
+    def include_waiting(self, client: bytes) -> None:
+        while not self.is_halted and (sent := self.waiting.pop(self.nonce(client), None)):
+            job = job_id(self.genesis.id, client, sent.nonce, sent.body[:-1])
+            statement = self._statement(job, sent) if sent.body.startswith(u32(5)) else None
+            self._commit(self.voters, [sent.data], statement)
+            self.state[account_key(client)] = u8(1) + u64(0) + u64(sent.nonce + 1)
+            self.heights[sent.id.hex()] = self.heights[job.hex()] = self.height
+            self.jobs[job.hex()] = sent.nonce, sent.body
+            self.grow(1)
+
+    def light_block(self, height: int) -> str:
+        block = self.blocks[height]
+        signed = certificate(self.genesis.id, height, block.id, block.signers)
+        return (block.header + signed + block.next_set.encode()).hex()
+
+    def checkpoint_block(self, height: int) -> str:
+        block = self.blocks[height]
+        before = u64(block.before.size) + items(block.before.roots)
+        return (block.header + block.results_root + before + block.next_set.encode()).hex()
+
+    def certified_statement(self, job: str) -> dict[str, str]:
+        block = self.blocks[self.heights[job]]
+        assert block.statement
+        index, siblings = block.before.size, block.before.path_of_next()
         return {
-            "schema": "palisade.receipt/1",
-            "chain_id": self.chain.hex(),
-            "job_id": self.job.hex(),
-            "spec": self.spec.hex(),
-            "record": record.hex(),
-            "proof": (items(self.siblings) + optional(leaf)).hex(),
-            "header": header.hex(),
-            "certificate": self.certificate(header, self.height).hex(),
-            "trust_path": self.trust_path(),
+            "statement": block.statement.encode().hex(),
+            "path": StatementPath(0, 1, (), block.id, index, index + 1, siblings).encode().hex(),
+            "light_block": self.light_block(self.heights[job] + 1),
         }
 
-    def trust_path(self) -> list[dict[str, str]]:
-        path = []
-        for link in self.links:
-            encoded, header = link.encode(), link.header()
-            certificate = self.certificate(header, link.height, link.voters)
-            path.append(
-                {"header": header.hex(), "certificate": certificate.hex(), "set": encoded.hex()}
-            )
-        return path
+    def state_proof(self, key: bytes) -> dict[str, str | None]:
+        state = self.blocks[self.height].state
+        path = state_path(state, key)
+        leaf = b"".join(path.leaf) if path.leaf else None
+        return {
+            "record": state[key].hex() if key in state else None,
+            "path": (items(path.siblings) + optional(leaf)).hex(),
+            "light_block": self.light_block(self.height),
+        }
 
-    def header(
-        self, height: int, state_root: bytes, next_set: bytes, body: bytes = bytes(32)
-    ) -> bytes:
-        parent = tagged("block", self.links[-1].header()) if self.links else bytes(32)
-        return _header(height, parent + state_root + body + next_set)
+    def path(self, index: int, size: int) -> HistoryPath:
+        def read(subtree: Subtree) -> bytes:
+            return root_of(self.leaves[subtree.position << subtree.level :][: 1 << subtree.level])
 
-    def certificate(self, header: bytes, height: int, voters: list[bytes] | None = None) -> bytes:
-        vote = Certificate(height, self.round, Header.read(Reader(header)).id, ())
-        parts = []
-        for key in voters or self.voters:
-            signer = (CONSENSUS | SESSION | OTHER)[key]
-            parts.append(key + signature(signer, vote.vote_digest(self.chain, key)))
-        return u64(height) + u32(self.round) + vote.block + items(parts)
+        return HistoryPath.read(index, size, read)
 
-    def record(self) -> bytes:
-        answer = None if self.answer is None else encode_answer(self.answer)
-        head = u8(1) + tagged("job-spec", self.spec) + self.client * 2 + self.phase
-        heights = u64(5_000_000) + u64(1) * 2 + optional(u64(2)) + u64(32)
-        middle = optional(answer) + u32(self.threshold) + heights + u64(self.total_stake) + u16(2)
-        return (
-            head + middle + b"".join(map(u64, self.amounts)) + items(map(Seat.encode, self.seats))
+    def _voters(self, rotation: int) -> ValidatorSet:
+        names, members = self.genesis.names, self.genesis.voters.members
+        return ValidatorSet(
+            tuple(replace(each, key=consensus_key(names[each.id], rotation)) for each in members)
         )
 
-    def _root(self, record: bytes) -> bytes:
-        position = sha256(job_key(self.job))
-        found = sha256(b"JMT::LeafNode" + position + sha256(record))
-        for depth in reversed(range(len(self.siblings))):
-            is_right = position[depth // 8] << depth % 8 & 128
-            pair = (self.siblings[depth], found) if is_right else (found, self.siblings[depth])
-            found = sha256(b"JMT::IntrnalNode" + b"".join(pair))
-        return found
+    def _commit(
+        self, next_set: ValidatorSet, sent: Sequence[bytes] = (), statement: Statement | None = None
+    ) -> None:
+        parent = self.blocks[self.height].id if self.blocks else self.genesis.id
+        body, before = items(map(octets, sent)), Frontier(self.history.size, self.history.roots[:])
+        header = u8(1) + u64(self.height + 1) + u64(self.time_ms) + parent + _root(self.state, 0)
+        header += Checkpoint.of(before).encode() + tagged("body", body) + next_set.digest()
+        header += bytes(32 + 4 + 80 + 64)
+        block = Block(header, body, statement, before, dict(self.state), self.voters, next_set)
+        self.leaves.append(block_leaf(block.id, block.results_root))
+        self.history.push(self.leaves[-1])
+        self.blocks[self.height + 1], self.voters = block, next_set
+
+    def _statement(self, job: bytes, sent: SignedTransaction) -> Statement:
+        spec, genesis = JobSpec.read(Reader(sent.body)), self.genesis
+        statement = Statement(
+            version=1,
+            chain=genesis.id,
+            chain_name=genesis.name,
+            is_local=genesis.is_local,
+            height=self.height + 1,
+            time_ms=self.time_ms,
+            job=job,
+            client=address_of(sent.signer),
+            payer=address_of(sent.signer),
+            model_root=spec.model.model_root(),
+            input_root=spec.input.input_root(),
+            outputs=spec.outputs,
+            limits=JobLimits(spec.fuel_limit, spec.output_bytes, spec.memory_bytes),
+            engine=spec.engine,
+            conformance=bytes(32),
+            outcome="ok",
+            run=Run(tagged("result", self.result), len(self.result), 125_605),
+            cost_max=20_404,
+            is_contested=False,
+            attesters=tuple(Attester(each, 1) for each in list(genesis.names)[:2]),
+            total_power=4,
+        )
+        return replace(statement, **self.changes)
 
 
-def draft(job: bytes, spec: bytes, blob: bytes) -> Draft:
-    """A final job whose two seats have attested this output blob."""
-    answer = 0, tagged("result", blob), 125_605
-    return Draft(spec, job, [Seat(IDS[name], answer) for name in NAMES[:2]], answer=answer)
+def state_path(state: dict[bytes, bytes], key: bytes) -> StatePath:
+    """Returns the path to the record of a key, or to where it would be."""
+    siblings: list[bytes] = []
+    while len(state) > 1:
+        depth = len(siblings)
+        halves, side = _halves(state, depth), _bit(key, depth)
+        siblings.append(_root(halves[1 - side], depth + 1))
+        state = halves[side]
+    return StatePath(tuple(siblings), next(((sha256(k), sha256(state[k])) for k in state), None))
 
 
-def to_bytes(receipt: dict[str, object]) -> bytes:
-    """The one form of a receipt's file."""
-    return json.dumps(receipt, separators=(",", ":")).encode() + b"\n"
+def _root(state: dict[bytes, bytes], depth: int) -> bytes:
+    if not state:
+        return b"SPARSE_MERKLE_PLACEHOLDER_HASH__"
+    if len(state) == 1:
+        ((key, value),) = state.items()
+        return sha256(b"JMT::LeafNode" + sha256(key) + sha256(value))
+    roots = (_root(half, depth + 1) for half in _halves(state, depth))
+    return sha256(b"JMT::IntrnalNode" + b"".join(roots))
+
+
+def _halves(state: dict[bytes, bytes], depth: int) -> list[dict[bytes, bytes]]:
+    return [{key: state[key] for key in state if _bit(key, depth) == side} for side in (0, 1)]
+
+
+def _bit(key: bytes, depth: int) -> int:
+    return sha256(key)[depth // 8] >> (7 - depth % 8) & 1

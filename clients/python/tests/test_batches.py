@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 import forge
-from fake_node import IMAGE, KEY, MODEL, FakeNode, Request
+from fake_node import IMAGE, KEY, MODEL, FakeClock, FakeNode, Request, client_of
 from palisade import (
     Client,
     MapError,
@@ -25,6 +25,8 @@ from palisade import (
 from palisade.jobs import Job, pause
 from palisade.node import Node
 from palisade.protocol.encoding import u64
+from palisade.protocol.keys import address_of
+from palisade.protocol.state import account_key
 
 
 def test_jobs_at_once_get_a_nonce_each(node: FakeNode, client: Client) -> None:
@@ -36,41 +38,29 @@ def test_jobs_at_once_get_a_nonce_each(node: FakeNode, client: Client) -> None:
     assert sorted(nonce for nonce, _ in node.jobs.values()) == list(range(20))
 
 
-def test_a_nonce_is_used_once(
-    node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A node that offers it again would take the same transfer for a repetition of the first."""
-    monkeypatch.setattr("palisade.payments.OUTAGE_SECONDS", 0)
-    offered = 5
-    node.replaced["GET /v1/accounts/"] = lambda request: request.document(
-        nonce=offered, next_nonce=offered
-    )
-    client.transfer(client.address, 1)
-    other = Client(node.url, Wallet(KEY), chain=forge.CHAIN.id.hex())
-    with pytest.raises(UnavailableError, match="offers nonce 5") as caught:
-        other.transfer(client.address, 1)
-    assert caught.value.transaction is None
-    offered = 6
-    other.transfer(client.address, 1)
-    assert [nonce for nonce, _ in node.jobs.values()] == [5, 6]
+def test_a_nonce_is_used_once(node: FakeNode, client: Client) -> None:
+    """A node that offers it again would take the same transfer for a retry of the first."""
+    old = node.chain.state_proof(account_key(address_of(KEY.public)))
+    node.replaced["GET /v1/accounts/"] = lambda request: request.document(next_nonce=0, **old)
+    for _ in range(2):
+        client_of(node).transfer(client.address, 1)
+    assert [nonce for nonce, _ in node.jobs.values()] == [0, 1]
 
 
 def test_no_more_transactions_wait_than_a_node_takes(
-    node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
+    node: FakeNode, client: Client, clock: FakeClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("palisade.payments._WAITING_MAX", 16)
-    node.waiting = 99
-    waited = []
-
-    def include(_: float) -> None:
-        waited.append(len(node.jobs))
-        node.waiting = 0
-
+    monkeypatch.setattr("palisade.payments.OUTAGE_SECONDS", 1)
+    node.chain.is_halted = True
     for _ in range(16):
         client.submit(MODEL, IMAGE)
-    monkeypatch.setattr(time, "sleep", include)
+    assert not clock.pauses
+    with pytest.raises(UnavailableError, match="16 transactions of this wallet wait"):
+        client.submit(MODEL, IMAGE)
+    clock.meanwhile = node.resume
     client.submit(MODEL, IMAGE)
-    assert waited == [16]
+    assert len(node.jobs) == 17
 
 
 def test_a_map_sends_nothing_after_a_failure_and_loses_nothing(
@@ -79,7 +69,7 @@ def test_a_map_sends_nothing_after_a_failure_and_loses_nothing(
     def third(request: Request) -> None:
         if len(node.jobs) < 2:
             return node.honest(request)
-        return request.problem(422, "tx.expired")
+        return request.problem(422, "tx.fee_too_low")
 
     node.replaced["POST /v1/tx"] = third
     with pytest.raises(MapError, match="1 of 6 inputs failed, 3 were not sent") as caught:
@@ -123,8 +113,12 @@ def test_a_further_job_takes_three_requests(
     node.stream = queue.SimpleQueue()
     client.run(MODEL, IMAGE)
     node.seen.clear()
-    job = client.run(MODEL, IMAGE).receipt.job
-    assert node.seen == ["POST /v1/tx", f"GET /v1/jobs/{job}/receipt", f"GET /v1/jobs/{job}/output"]
+    job = client.run(MODEL, IMAGE).proof.job
+    assert node.seen == [
+        "POST /v1/tx",
+        f"GET /v1/jobs/{job}/statement",
+        f"GET /v1/jobs/{job}/output",
+    ]
     assert node.inputs[0][32:] == node.inputs[1][32:] == IMAGE.tobytes()
     assert node.inputs[0][:32] != node.inputs[1][:32], "each job has a secret of its own"
 
@@ -143,12 +137,12 @@ def test_no_result_depends_on_the_stream(
     if stream == "closed":
         announced.put(None)
     refusals = iter(range(stream == "early"))
-    node.replaced[f"GET /v1/jobs/{job.id}/receipt"] = lambda request: (
+    node.replaced[f"GET /v1/jobs/{job.id}/statement"] = lambda request: (
         node.honest(request)
         if next(refusals, None) is None
-        else request.problem(404, "receipt.not_ended")
+        else request.problem(404, "job.not_decided")
     )
-    assert job.result(timeout=60).receipt.job == job.id
+    assert job.result(timeout=60).proof.job == job.id
     announced.put(None)
 
 
@@ -172,17 +166,17 @@ def test_a_map_fetches_results_side_by_side(
 
     node.replaced["GET /v1/jobs/"] = meet
     results = client.map(MODEL, [IMAGE] * 2)
-    assert [result.receipt.job for result in results] == list(node.jobs)
+    assert [result.proof.job for result in results] == list(node.jobs)
     assert not meeting.broken
 
 
 def test_several_inputs_in_one_job(node: FakeNode, client: Client) -> None:
-    node.result = bytes(32) + b"\0\1\1y\2\1" + u64(3) + bytes([7, 8, 9])
+    node.chain.result = bytes(32) + b"\0\1\1y\2\1" + u64(3) + bytes([7, 8, 9])
     twice = np.concatenate([IMAGE, IMAGE + 1])
     results = client.map(MODEL, [IMAGE, twice, twice, IMAGE], per_job=2)
     assert [result.outputs["y"].tolist() for result in results] == [[7], [8, 9], [7, 8], [9]]
     assert node.inputs[0][32:] == IMAGE.tobytes() + twice.tobytes()
-    assert results[0].receipt is results[1].receipt
-    assert results[0].cost + results[1].cost == results[0].receipt.cost
+    assert results[0].proof is results[1].proof
+    assert results[0].cost + results[1].cost == results[0].proof.cost
     with pytest.raises(MapError, match=r"2 of 2 inputs failed.*shape \[3\], not 2 rows"):
         client.map(MODEL, [IMAGE] * 2, per_job=2)

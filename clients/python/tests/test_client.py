@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 import forge
-from fake_node import IMAGE, MODEL, FakeClock, FakeNode, Request
+from fake_node import IMAGE, MODEL, FakeClock, FakeNode, Request, client_of
 from palisade import (
     Amount,
     Client,
@@ -17,18 +17,17 @@ from palisade import (
     PalisadeError,
     UnavailableError,
 )
+from palisade.proof import Run
 from palisade.protocol.digests import sha256, tagged
 from palisade.protocol.encoding import u8, u32
 
 
-def test_a_job_gives_arrays_and_a_receipt(node: FakeNode, client: Client) -> None:
+def test_a_job_gives_arrays_and_a_proof(node: FakeNode, client: Client) -> None:
     result = client.run(MODEL, {"image": IMAGE})
     assert result.outputs["label"].tolist() == [1]
     assert result.outputs["label"].dtype == np.int64
     result.outputs["label"] *= 100
-    assert result.receipt.is_for(MODEL, IMAGE)
-    assert not result.receipt.is_for(MODEL, IMAGE + 1)
-    assert [validator.name for validator in result.receipt.validators] == ["alice", "bob"]
+    assert [validator.name for validator in result.proof.validators] == ["alice", "bob"]
     assert str(result.cost).endswith(" PAL")
     assert len(node.jobs) == 1
 
@@ -72,19 +71,11 @@ def test_a_large_input_is_uploaded(node: FakeNode, client: Client) -> None:
 
 
 def test_a_job_without_a_result_says_why_and_what_it_cost(node: FakeNode, client: Client) -> None:
-    def failed(request: Request) -> None:
-        if not request.path.endswith("/receipt"):
-            return node.honest(request)
-        draft = node.draft(request.path.split("/")[3])
-        draft.answer = 4, tagged("outcome", u8(4), u32(2)), 0
-        for seat in draft.seats:
-            seat.answer = draft.answer
-        return request.send(forge.to_bytes(draft.receipt()))
-
-    node.replaced["GET /v1/jobs/"] = failed
+    run = Run(tagged("outcome", u8(4), u32(2)), 0, 0)
+    node.chain.changes = {"outcome": "engine_refused", "run": run}
     with pytest.raises(JobError, match="engine_refused, it uses an operator") as caught:
         client.run(MODEL, IMAGE)
-    assert caught.value.receipt.outcome == "engine_refused"
+    assert caught.value.proof.outcome == "engine_refused"
     assert "palisade job estimate" in caught.value.hint
 
 
@@ -167,6 +158,9 @@ def test_arguments_that_no_chain_takes_are_told(node: FakeNode, client: Client) 
     wrong = object()
     with pytest.raises(PalisadeError, match="object is no ONNX model"):
         client.run(wrong, IMAGE)
+    wrong = {"case": 17}
+    with pytest.raises(PalisadeError, match="maps strings to strings"):
+        client.run(MODEL, IMAGE, note=wrong)
     wrong = {"fuel_limit": 1e6}
     with pytest.raises(PalisadeError, match="fuel_limit: 1000000"):
         client.run(MODEL, IMAGE, **wrong)
@@ -180,30 +174,33 @@ def test_a_transaction_without_effect_is_an_error(node: FakeNode, client: Client
     )
     with pytest.raises(PalisadeError, match=r"node says .* had no effect") as caught:
         client.run(MODEL, IMAGE)
-    assert caught.value.code == "tx.stale_nonce"
+    assert caught.value.code == "tx.in_doubt"
     assert "Ask another node" in caught.value.hint
+    with FakeNode(chain=node.chain) as other:
+        other.replaced = node.replaced
+        with pytest.raises(PalisadeError, match="two nodes say") as caught:
+            client_of(node, other).run(MODEL, IMAGE)
+    assert caught.value.code == "tx.stale_nonce"
 
 
 def test_a_job_that_is_in_no_block_yet_is_waited_for(node: FakeNode, client: Client) -> None:
     """Another process that has only the id finds the job, or learns at once that there is none."""
+    node.chain.is_halted = True
     job = client.submit(MODEL, IMAGE)
-    node.waiting = 1
-    later = iter(range(3))
-    node.replaced[f"GET /v1/jobs/{job.id}"] = lambda request: (
-        node.honest(request) if next(later, None) is None else request.problem(404, "job.unknown")
-    )
-    assert client.job(job.id.upper()).result().receipt.job == job.id
-    node.waiting = 0
+    same = client.job(job.id.upper())
+    assert same.poll() is None
+    node.resume()
+    assert same.result().proof.job == job.id
     with pytest.raises(PalisadeError) as caught:
         client.job(sha256(b"none").hex()).poll()
     assert (caught.value.code, caught.value.transaction) == ("job.unknown", None)
 
 
-def test_a_forgotten_job_has_its_receipt(node: FakeNode, client: Client) -> None:
+def test_a_forgotten_job_has_its_proof(node: FakeNode, client: Client) -> None:
     """Nodes delete the record of a job some time after its end, and its output later."""
 
     def forgetful(request: Request) -> None:
-        if request.path.endswith(("/receipt", "/output")):
+        if request.path.endswith(("/statement", "/output")):
             return node.honest(request)
         return request.problem(404, "job.unknown")
 

@@ -75,7 +75,7 @@ def test_vectors_of_the_reference() -> None:
 def test_purposes_and_numbers_of_the_reference() -> None:
     """The page's purposes are tags of the Rust sources, and its numbers those of their table."""
     text = PAGE.read_text()
-    tags = (forge.REPOSITORY / "chain" / "protocol" / "src" / "digest.rs").read_text()
+    tags = (forge.REPOSITORY / "chain" / "primitives" / "src" / "digest.rs").read_text()
     purposes = set(re.findall(r'TH\("([a-z-]+)"', text))
     table = text[text.index("| purpose |") : text.index("Keys are on secp256k1")]
     purposes |= set(re.findall(r"`([a-z-]+)`", "".join(re.findall(r"^\| (.*?) \|", table, re.M))))

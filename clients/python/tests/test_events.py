@@ -13,7 +13,7 @@ from palisade.protocol.digests import sha256
 
 def block(node: FakeNode) -> None:
     """Adds a block with two events of jobs and its own."""
-    node.height += 1
+    node.chain.grow(1)
     node.events += [
         (node.height, at, domain) for at, domain in enumerate(("jobs", "jobs", "chain"))
     ]

@@ -20,23 +20,23 @@ from palisade import (
 )
 from palisade.pinning import pinned_genesis
 from palisade.protocol.digests import sha256
-from palisade.protocol.encoding import u32, u64
+from palisade.protocol.encoding import u64
+from palisade.protocol.state import PARAMS_KEY
 from palisade.transport import Transport
 
 
 def test_outputs_other_than_the_agreed_ones_are_refused(node: FakeNode, client: Client) -> None:
     elements = bytes(5_000)
-    node.result = bytes(32) + b"\0\1\1y\2\1" + u64(len(elements)) + elements
+    node.chain.result = bytes(32) + b"\0\1\1y\2\1" + u64(len(elements)) + elements
     assert client.run(MODEL, IMAGE).outputs["y"].shape == (5_000,)
-    forged = node.result[:-1] + b"\1"
+    forged = node.chain.result[:-1] + b"\1"
     node.replaced["GET /v1/jobs/"] = lambda request: (
         request.send(forged) if request.path.endswith("/output") else node.honest(request)
     )
-    with pytest.raises(UnprovenError, match="not the one agreed on: the result has root") as caught:
+    with pytest.raises(UnprovenError, match="not the one agreed on") as caught:
         client.run(MODEL, IMAGE)
     assert caught.value.code == "blob.digest"
-    with FakeNode() as other:
-        other.result = node.result
+    with FakeNode(chain=node.chain) as other:
         both = Client([node.url, other.url], Wallet(KEY), chain=forge.CHAIN.id.hex())
         assert both.run(MODEL, IMAGE).outputs["y"].shape == (5_000,)
 
@@ -44,10 +44,18 @@ def test_outputs_other_than_the_agreed_ones_are_refused(node: FakeNode, client: 
 @pytest.mark.usefixtures("clock")
 def test_other_parameters_need_a_proof(node: FakeNode, client: Client) -> None:
     dearer = forge.CHAIN.params | {"seat_base": 9_000_000}
-    node.replaced["GET /v1/chain/params"] = lambda request: request.document(params=dearer)
+    proof = node.chain.state_proof(PARAMS_KEY)
+    node.replaced["GET /v1/chain/params"] = lambda r: r.document(params=dearer, proof=proof)
     with pytest.raises(UnprovenError, match="cannot prove its parameters") as caught:
         client.run(MODEL, IMAGE)
     assert caught.value.transaction is None
+    node.chain.set_params(seat_base=9_000_000)
+    proof["record"] = node.chain.state[PARAMS_KEY].hex()
+    with pytest.raises(UnprovenError, match="the parameters: the path"):
+        client.params()
+    node.chain.grow(1)
+    proof = node.chain.state_proof(PARAMS_KEY)
+    assert client.params() == dearer
 
 
 def test_a_price_beyond_any_first_call_is_refused(node: FakeNode, client: Client) -> None:
@@ -57,29 +65,24 @@ def test_a_price_beyond_any_first_call_is_refused(node: FakeNode, client: Client
     assert caught.value.transaction is None
 
 
-def test_a_receipt_of_another_job_is_refused(node: FakeNode, client: Client) -> None:
-    client.run(MODEL, IMAGE)
-    first = next(iter(node.jobs))
-    node.replaced["GET /v1/jobs/"] = lambda request: (
-        request.send(forge.to_bytes(node.draft(first).receipt()))
-        if request.path.endswith("/receipt")
-        else node.honest(request)
-    )
-    with pytest.raises(UnprovenError, match="another job"):
+@pytest.mark.parametrize("field", ["job", "chain"])
+def test_a_statement_of_another_job_or_chain_is_refused(
+    node: FakeNode, client: Client, field: str
+) -> None:
+    node.chain.changes = {field: bytes(32)}
+    with pytest.raises(UnprovenError, match="another job or chain"):
         client.run(MODEL, IMAGE)
 
 
-def test_a_receipt_from_before_the_end_is_refused(node: FakeNode, client: Client) -> None:
-    def early(request: Request) -> None:
-        if not request.path.endswith("/receipt"):
-            return node.honest(request)
-        draft = node.draft(request.path.split("/")[3])
-        draft.phase, draft.answer = u32(1), None
-        return request.send(forge.to_bytes(draft.receipt()))
-
-    node.replaced["GET /v1/jobs/"] = early
-    with pytest.raises(UnprovenError, match="is still running"):
-        client.run(MODEL, IMAGE)
+@pytest.mark.parametrize("part", ["statement", "path", "light_block"])
+def test_an_altered_statement_is_refused(node: FakeNode, client: Client, part: str) -> None:
+    job = client.submit(MODEL, IMAGE)
+    answer = node.chain.certified_statement(job.id)
+    answer[part] = answer[part][:-2] + f"{int(answer[part][-2:], 16) ^ 1:02x}"
+    node.replaced["GET /v1/jobs/.*/statement"] = lambda request: request.document(**answer)
+    with pytest.raises(UnprovenError) as caught:
+        job.result()
+    assert caught.value.code == "proof.false"
 
 
 def test_another_chain_is_refused(node: FakeNode) -> None:
@@ -88,7 +91,7 @@ def test_another_chain_is_refused(node: FakeNode) -> None:
         Client(node.url, chain=other)
     node.replaced["GET /v1/status"] = lambda request: request.document(chain_id=other, height=1)
     with pytest.raises(UnprovenError, match=f"serves chain {other}"):
-        Client(node.url, chain=forge.DATA / "genesis.toml")
+        Client(node.url, chain=forge.GENESIS_FILE)
 
 
 def test_a_chain_must_be_named(
@@ -117,7 +120,9 @@ def test_a_local_chain_is_the_default_on_this_machine_only(
 
 
 def test_a_height_that_the_chain_cannot_have_is_refused(node: FakeNode, client: Client) -> None:
-    node.height = (1 << 64) - 1
+    node.replaced["GET /v1/status"] = lambda request: request.document(
+        chain_id=forge.CHAIN.id.hex(), height=(1 << 64) - 1
+    )
     with pytest.raises(UnprovenError, match="too young") as caught:
         client.transfer(client.address, 1)
     assert caught.value.transaction is None
@@ -126,11 +131,6 @@ def test_a_height_that_the_chain_cannot_have_is_refused(node: FakeNode, client: 
 @pytest.mark.parametrize(
     ("path", "members", "why"),
     [
-        (
-            "GET /v1/accounts/",
-            {"balance": "1000000000", "nonce": 0, "next_nonce": 1_024},
-            "1024 trans",
-        ),
         ("GET /v1/tx/", {"status": "pending"}, "is sent"),
         ("GET /v1/jobs/", {"state": "running"}, "is running"),
     ],
@@ -144,7 +144,6 @@ def test_every_wait_ends(
     why: str,
 ) -> None:
     monkeypatch.setattr("palisade.node.OUTAGE_SECONDS", 0)
-    monkeypatch.setattr("palisade.payments.OUTAGE_SECONDS", 0)
     node.replaced[path] = lambda request: request.document(**members)
     with pytest.raises(UnavailableError, match=why):
         client.run(MODEL, IMAGE, timeout=0)
@@ -198,6 +197,12 @@ def test_an_answer_that_trickles_is_given_up(
 
     node.replaced["GET /v1/accounts/"] = trickle
     with pytest.raises(UnavailableError):
+        client.balance()
+
+
+def test_what_would_take_much_memory_is_refused_unparsed(node: FakeNode, client: Client) -> None:
+    node.replaced["GET /v1/accounts/"] = lambda request: request.document(many=[[]] * 100_000)
+    with pytest.raises(UnprovenError, match="more than 65536 values"):
         client.balance()
 
 

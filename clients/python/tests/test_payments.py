@@ -15,12 +15,10 @@ from pathlib import Path
 import pytest
 
 import forge
-from fake_node import IMAGE, KEY, MODEL, FakeClock, FakeNode, Request
-from palisade import Client, PalisadeError, UnavailableError, UnprovenError, Wallet
+from fake_node import IMAGE, KEY, MODEL, FakeClock, FakeNode, Request, client_of
+from palisade import Client, PalisadeError, UnavailableError, UnprovenError
 from palisade.payments import choose_nonce
-from palisade.protocol.digests import tagged
-from palisade.protocol.encoding import items, octets
-from palisade.protocol.transactions import SignedTransaction, read_signed, sign, transfer
+from palisade.protocol.transactions import SignedTransaction, sign, transfer
 from palisade.sent import find, locked
 
 # A program that pays 5 upal, as several users of a wallet would start it at the same time.
@@ -39,15 +37,8 @@ print(client.transfer(client.address, 5))
 @pytest.fixture
 def other(node: FakeNode) -> Iterator[FakeNode]:
     """A second node, which has what the first one includes."""
-    with FakeNode() as other:
-        other.jobs = node.jobs
+    with FakeNode(chain=node.chain) as other:
         yield other
-
-
-def client_of(*nodes: FakeNode) -> Client:
-    client = Client([node.url for node in nodes], Wallet(KEY), chain=forge.CHAIN.id.hex())
-    client._node.clock = FakeClock()
-    return client
 
 
 def lost(request: Request) -> None:
@@ -113,81 +104,57 @@ def test_a_node_says_its_height_once_whenever_it_must_be_ready(
     assert node.seen.count("GET /v1/status") == node.seen.count("GET /readyz") > 0
 
 
-class Rival:
-    """A transaction of another host with the same wallet, in the block after the node's height."""
+RIVAL = sign(KEY, forge.CHAIN.id, 0, 300, transfer(bytes(20), 1))
 
-    def __init__(self, node: FakeNode) -> None:
-        self.transaction = sign(KEY, forge.CHAIN.id, 0, 300, transfer(bytes(20), 1))
-        body = items([octets(self.transaction.data)])
-        voters = [(voter.id, voter.key, voter.power) for voter in forge.CHAIN.voters.members]
-        draft = forge.Draft(b"", bytes(32), [], links=[forge.Link(node.height, voters)])
-        header = draft.header(node.height + 1, bytes(32), bytes(32), tagged("body", body))
-        self.block = header + body
-        self.proof = {
-            "chain_id": forge.CHAIN.id.hex(),
-            "header": header.hex(),
-            "certificate": draft.certificate(header, node.height + 1).hex(),
-            "trust_path": draft.trust_path(),
-        }
-        self._node = node
-        self._path = f"GET /v1/blocks/{node.height + 1}"
-        node.replaced["POST /v1/tx"] = self._overtake
 
-    def _overtake(self, request: Request) -> None:
-        """Refuses a transaction, because the rival was faster."""
-        node = self._node
+def overtake(node: FakeNode) -> None:
+    """Another host with the same wallet is faster than the next transaction."""
+
+    def refuse(request: Request) -> None:
         del node.replaced["POST /v1/tx"]
-        node.include(self.transaction.data)
-        node.height += 1
-        node.replaced[f"{self._path}/proof"] = lambda request: request.document(**self.proof)
-        node.replaced[self._path] = lambda request: request.send(self.block)
-        refused = read_signed(forge.CHAIN.id, request.body).id.hex()
-        node.replaced[f"GET /v1/tx/{refused}"] = lambda request: request.document(status="unknown")
-        request.problem(422, "tx.stale_nonce")
+        node.include(RIVAL.data)
+        node.honest(request)
+
+    node.replaced["POST /v1/tx"] = refuse
 
 
 def test_a_payment_is_signed_anew_after_proof_that_its_nonce_is_used(
     node: FakeNode, client: Client
 ) -> None:
-    Rival(node)
+    overtake(node)
     client.transfer(client.address, 5)
     assert sorted(nonce for nonce, _ in node.jobs.values()) == [0, 1]
 
 
-@pytest.mark.parametrize("code", ["block.pruned", "receipt.no_path"])
-def test_another_node_is_asked_for_deleted_blocks(
-    node: FakeNode, other: FakeNode, monkeypatch: pytest.MonkeyPatch, code: str
-) -> None:
-    Rival(node)
-    other.replaced, other.height = node.replaced, node.height + 1
-    answer = node.answer
-
-    def without_blocks(request: Request) -> None:
-        if request.path.startswith("/v1/blocks/"):
-            return request.problem(404, code)
-        return answer(request)
-
-    monkeypatch.setattr(node, "answer", without_blocks)
+def test_another_node_is_asked_for_deleted_blocks(node: FakeNode, other: FakeNode) -> None:
+    overtake(node)
+    node.pruned = 100
     client_of(node, other).transfer(client_of(other).address, 5)
     assert sorted(nonce for nonce, _ in node.jobs.values()) == [0, 1]
 
 
-def test_without_proof_a_payment_is_not_signed_anew(node: FakeNode, client: Client) -> None:
-    rival = Rival(node)
-    draft = forge.Draft(b"", bytes(32), [], voters=sorted(forge.CONSENSUS)[:2])
-    header = bytes.fromhex(str(rival.proof["header"]))
-    rival.proof["certificate"] = draft.certificate(header, node.height + 1).hex()
-    with pytest.raises(UnprovenError, match="not more than two thirds") as caught:
-        client.transfer(client.address, 5)
+@pytest.mark.parametrize(
+    "forged", ["blocks", "blocks|light-blocks|history/block", "blocks|history"]
+)
+def test_without_proof_a_payment_is_not_signed_anew(
+    node: FakeNode, client: Client, forged: str
+) -> None:
+    """The payment is included. The node shows a block with a rival, signed but not committed."""
+    with FakeNode() as fork:
+        fork.include(RIVAL.data)
+        node.replaced[f"GET /v1/({forged})"] = fork.honest
+        node.replaced["GET /v1/tx/"] = lambda request: request.document(status="unknown")
+        with pytest.raises(UnprovenError, match="history") as caught:
+            client.transfer(client.address, 5)
     assert "may be in a block" in str(caught.value)
-    assert len(node.jobs) == 1, "the rival's"
+    assert len(node.transactions) == len(node.jobs) == 1
 
 
 def test_a_job_is_signed_anew_and_named_anew(node: FakeNode, client: Client) -> None:
-    Rival(node)
+    overtake(node)
     job = client.submit(MODEL, IMAGE)
     first = job.id
-    assert job.result().receipt.job == job.id != first
+    assert job.result().proof.job == job.id != first
     assert sorted(nonce for nonce, _ in node.jobs.values()) == [0, 1]
 
 
@@ -255,44 +222,19 @@ def test_two_nodes_must_refuse_an_earlier_payment(node: FakeNode, other: FakeNod
     assert sorted(nonce for nonce, _ in node.jobs.values()) == [0, 1]
 
 
-def withhold_until_expiry(node: FakeNode, nonce: int, forged_height: int = 0) -> None:
-    """The node takes a transaction, and then shows empty blocks beyond its last height."""
-    first, body, parent = node.height + 1, items([]), bytes(32)
-    draft, voters = forge.Draft(b"", bytes(32), []), forge.CHAIN.voters
-    headers = {}
-    for height in range(first, first + 200):
-        header = draft.header(height, bytes(32), voters.digest(), tagged("body", body))
-        headers[height] = header[:17] + parent + header[49:]
-        parent = bytes(32) if height == forged_height else tagged("block", headers[height])
-
-    def certified(height: int) -> dict[str, str]:
-        certificate = draft.certificate(headers[height], height)
-        return {"header": headers[height].hex(), "certificate": certificate.hex()}
-
-    def block(request: Request) -> None:
-        height = int(request.path.split("/")[3])
-        if not request.path.endswith("/proof"):
-            return request.send(headers[height] + body)
-        return request.document(
-            chain_id=forge.CHAIN.id.hex(),
-            header=certified(height)["header"],
-            certificate=certified(height)["certificate"],
-            trust_path=[certified(height - 1) | {"set": voters.encode().hex()}],
-        )
+def withhold_until_expiry(node: FakeNode, nonce: int) -> None:
+    """The node keeps a transaction beyond its last height. Then the account gets this nonce."""
 
     def withhold(request: Request) -> None:
-        node.height = 1_000
-        node.replaced["GET /v1/accounts/"] = lambda request: request.document(
-            nonce=nonce, next_nonce=nonce
-        )
+        node.chain.grow(250)
+        if nonce:
+            node.include(RIVAL.data)
         request.document(202)
 
     node.replaced["POST /v1/tx"] = withhold
-    node.replaced["GET /v1/tx/"] = lambda request: request.document(status="unknown")
-    node.replaced["GET /v1/blocks/"] = block
 
 
-@pytest.mark.parametrize("nonce", [0, 100_000])
+@pytest.mark.parametrize("nonce", [0, 1])
 def test_blocks_prove_that_a_transaction_has_expired(
     node: FakeNode, client: Client, nonce: int
 ) -> None:
@@ -300,25 +242,29 @@ def test_blocks_prove_that_a_transaction_has_expired(
     with pytest.raises(PalisadeError, match="no block has the transaction") as caught:
         client.transfer(client.address, 5)
     assert caught.value.code == "tx.expired"
-    assert sum("/v1/blocks/" in asked for asked in node.seen) == 201, "and one proof"
+    assert sum("/v1/blocks/" in asked for asked in node.seen) == 201 * nonce
     assert caught.value.transaction is not None
     assert find(forge.CHAIN.id, caught.value.transaction) is None, "the next one gets its nonce"
 
 
 def test_a_node_that_swaps_a_block_does_not_prove_expiry(node: FakeNode, client: Client) -> None:
-    withhold_until_expiry(node, 0, forged_height=50)
+    def swap(request: Request) -> None:
+        block = node.chain.blocks[50]
+        request.send(block.header[:-1] + b"\1" + block.body)
+
+    withhold_until_expiry(node, 1)
+    node.replaced["GET /v1/blocks/50$"] = swap
     with pytest.raises(UnprovenError, match="block 51: it does not follow") as caught:
         client.transfer(client.address, 5)
     assert "may be in a block" in str(caught.value)
 
 
-def test_an_impossible_height_does_not_lock_out_other_nodes(node: FakeNode, client: Client) -> None:
+def test_an_unproven_height_does_not_lock_out_other_nodes(node: FakeNode, other: FakeNode) -> None:
     node.replaced["GET /v1/tx/"] = lambda request: request.document(
-        status="included", height=10**18, result={"applied": True}
+        status="included", height=1_000, result={"applied": True}
     )
-    with pytest.raises(UnprovenError, match="too young"):
-        client.transfer(client.address, 5)
-    del node.replaced["GET /v1/tx/"]
+    client = client_of(node, other)
+    client.transfer(client.address, 5)
     client.transfer(client.address, 5)
 
 
@@ -340,6 +286,7 @@ class Disk:
 def test_a_transaction_is_on_the_disk_before_it_is_sent(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    client.checkpoint()
     disk, then = Disk(monkeypatch), []
 
     def take(request: Request) -> None:
@@ -355,6 +302,7 @@ def test_a_transaction_is_on_the_disk_before_it_is_sent(
 def test_what_cannot_be_written_is_never_sent(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch, broken: str
 ) -> None:
+    client.checkpoint()
     disk = Disk(monkeypatch)
     disk.broken = broken
     with pytest.raises(PalisadeError, match="Nothing was sent") as caught:
@@ -410,21 +358,11 @@ def test_a_forked_process_does_not_keep_the_lock() -> None:
         os.waitpid(child, 0)
 
 
-def test_a_nonce_is_chosen_as_on_the_command_line() -> None:
-    """The rows of the test `a_nonce_is_used_once` in clients/rust/src/payments/decisions.rs."""
-
+def test_the_lowest_free_nonce_is_chosen() -> None:
     def sent(nonce: int) -> SignedTransaction:
         return SignedTransaction(b"", nonce, 0, 0, b"")
 
     earlier = [sent(5), sent(6), sent(8)]
-    rows = {
-        (5, 9): 9,
-        (5, 10): 10,
-        (5, 5): earlier[0],
-        (5, 6): earlier[1],
-        (5, 7): 7,
-        (5, 1_029): None,
-    }
-    for (nonce, following), chosen in rows.items():
-        assert choose_nonce(nonce, following, earlier) == chosen
-    assert [choose_nonce(0, following, []) for following in (0, 1_023, 1_024)] == [0, 1_023, None]
+    assert [choose_nonce(proven, earlier) for proven in range(4, 10)] == [4, 7, 7, 7, 9, 9]
+    many = [sent(nonce) for nonce in range(1_024)]
+    assert [choose_nonce(proven, many) for proven in (0, 1)] == [None, 1_024]

@@ -44,7 +44,7 @@ def bad_gateway(request: Request) -> None:
     "act",
     [
         lambda client: client.balance(),
-        lambda client: client.confirm("0" * 64),
+        lambda client: client.confirm(client.transfer(client.address, 1)),
         lambda client: client.transfer(client.address, 1),
         lambda client: client.submit(MODEL, IMAGE).cancel(),
     ],
@@ -84,18 +84,18 @@ def test_the_faucet_is_asked_once(node: FakeNode, client: Client, clock: FakeClo
 def test_a_refusal_after_a_lost_answer_does_not_say_that_nothing_was_paid(
     node: FakeNode, client: Client, clock: FakeClock
 ) -> None:
-    """A node that takes a transaction, restarts and is asked again can refuse it as expired."""
+    """A node that takes a transaction, restarts and is asked again can refuse it."""
 
     def forgetful(request: Request) -> None:
         if clock.pauses:
-            return request.problem(422, "tx.expired")
+            return request.problem(422, "tx.fee_too_low")
         node.include(request.body)
         return lost(request)
 
     node.replaced["POST /v1/tx"] = forgetful
     with pytest.raises(PalisadeError) as caught:
         client.run(MODEL, IMAGE)
-    assert caught.value.code == "tx.expired"
+    assert caught.value.code == "tx.fee_too_low"
     assert "may be in a block" in str(caught.value)
     assert "Nothing was paid" not in str(caught.value)
     assert caught.value.sent is not None

@@ -12,16 +12,10 @@ from test_wallet import changed, write
 
 import forge
 from fake_node import FakeNode, Request
-from palisade import Client, PalisadeError, Wallet, verify_receipt
+from palisade import Client, PalisadeError, Wallet, verify
 from palisade.protocol.digests import chain_id
 
 EVIL = "\x1b]0;evil\x07"
-
-
-def receipt() -> bytes:
-    members = json.loads((forge.DATA / "receipt.json").read_bytes())
-    text = json.dumps(members | {"chain_id": EVIL}, separators=(",", ":"), ensure_ascii=False)
-    return text.encode() + b"\n"
 
 
 @pytest.mark.usefixtures("clock")
@@ -30,7 +24,7 @@ def receipt() -> bytes:
     [
         lambda client, _: client.balance(),
         lambda _, wallet: Wallet.open(wallet, "x"),
-        lambda *_: verify_receipt(receipt(), forge.GENESIS),
+        lambda *_: verify(b"", checkpoint=f"https://{EVIL}"),
     ],
 )
 def test_tracebacks(

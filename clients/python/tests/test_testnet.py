@@ -12,16 +12,34 @@ import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import numpy as np
 import pytest
 from onnx import TensorProto, helper
 from PIL import Image
+from sigstore._internal import merkle
+from sigstore.errors import VerificationError
 from test_models import message
 
 import forge
-from palisade import Action, Amount, Client, JobError, Model, PalisadeError, Wallet, verify_receipt
+from palisade import (
+    Action,
+    Amount,
+    Client,
+    JobError,
+    Model,
+    PalisadeError,
+    Wallet,
+    update_proof,
+    verify,
+)
+from palisade.confirmation import wait_until
+from palisade.errors import problem
+from palisade.files import state_folder
 from palisade.payments import send_next
+from palisade.proof import Checkpoint, Proof
 from palisade.protocol.identifiers import address_text
 from palisade.protocol.manifests import CHUNK_BYTES
 from palisade.protocol.transactions import transfer
@@ -78,7 +96,7 @@ def test_the_readme_runs(client: Client) -> None:
     assert shown is not None
     code = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
     local = [block for block in code if "node.example" not in block]
-    assert (len(code), len(local)) == (5, 4)
+    assert (len(code), len(local)) == (6, 5)
     printed, names = io.StringIO(), {"client": client}
     with contextlib.redirect_stdout(printed):
         for block in local:
@@ -88,29 +106,117 @@ def test_the_readme_runs(client: Client) -> None:
     assert list(names["labels"]) == TRUTH[:6]  # type: ignore[call-overload]
 
 
-def test_the_cost_is_what_is_gone(net: Testnet, client: Client) -> None:
+def test_the_cost_is_what_is_gone(client: Client) -> None:
     before = client.balance()
     result = client.run(DIGITS / "digits.onnx", np.load(DIGITS / "samples" / "digit-01.npy"))
     assert before - client.balance() == result.cost
-    result.receipt.save(net.directory / "receipt.json")
-    told = net.run("verify", "receipt", "receipt.json")
-    assert (told["ok"], told["state"]) == (True, "final")
 
 
-def test_a_checkpoint_is_fetched_from_a_node(net: Testnet, client: Client) -> None:
+def test_the_command_line_verifies_a_proof_of_python(net: Testnet, client: Client) -> None:
+    model, sample = DIGITS / "digits.onnx", DIGITS / "samples" / "digit-01.npy"
+    proof = client.run(model, np.load(sample), note={"case": "17"}).proof
+    proof.save(file := net.directory / "python.json", with_input=True)
+    assert file.stat().st_size <= 8_000
+    expected = ["--model", str(model), "--input", str(sample), "--job", proof.job]
+    told = net.run("verify", file.name, "--checkpoint", proof.checkpoint, *expected)
+    own = verify(file, checkpoint=proof.checkpoint, model=model).report.to_json()
+    for name in ("verdict", "headline", "chain", "job", "model", "note", "caveats"):
+        assert told[name] == own[name]
+    assert client.job(proof.job).result().proof.to_bytes() == proof.to_bytes()
+    client.run(model, np.load(sample))
+    later, urls = client.checkpoint(), NetFiles("default", ".").urls
+    assert later != proof.checkpoint
+    file.write_bytes(update_proof(file, checkpoint=later, history=urls))
+    assert net.run("verify", file.name, "--checkpoint", later)["verdict"] == "proven"
+
+
+@pytest.mark.usefixtures("client")
+def test_python_verifies_a_proof_of_the_command_line(net: Testnet) -> None:
+    model, sample = DIGITS / "digits.onnx", DIGITS / "samples" / "digit-01.npy"
+    job = ["--model", str(model), "--input", str(sample)]
+    net.run("job", "submit", *job, "--watch", "--proof", "command.json")
+    url = NetFiles("default", ".").urls[0]
+    for source in (url, f"{url}/v1/history"):
+        shown = verify("command.json", checkpoint=source, model=model, inputs=np.load(sample))
+        assert shown.outputs
+        assert shown.outputs["label"].tolist() == TRUTH[1:2]
+
+
+def test_a_stock_rfc_6962_library_confirms_the_history(client: Client) -> None:
+    """Sigstore verifies the log of Rekor with this code. It has no public name for it."""
+    image = np.load(DIGITS / "samples" / "digit-00.npy")
+    first, _, _ = (client.run(DIGITS / "digits.onnx", image) for _ in range(3))
+    node, proof = client._node.transport, Proof.parse(first.proof.to_bytes())
+    newest = Checkpoint.parse(node.exchange("GET", "/v1/history/checkpoint").decode().strip())
+    # The job is alone in its block, so its statement's hash is the root of the block's results.
+    index, leaf = proof.path.index, proof.path.block + merkle._hash_leaf(proof.statement.encode())
+    siblings = node.get(f"/v1/history/path?index={index}&size={newest.size}")["siblings"]
+
+    def confirm(body: bytes) -> None:
+        path = SimpleNamespace(log_index=index, tree_size=newest.size, root_hash=newest.root)
+        path.hashes = [bytes.fromhex(sibling) for sibling in siblings]
+        inner = SimpleNamespace(inclusion_proof=path, canonicalized_body=body)
+        entry: Any = SimpleNamespace(_inner=inner)
+        merkle.verify_merkle_inclusion(entry)
+
+    confirm(leaf)
+    with pytest.raises(VerificationError, match="invalid root hash"):
+        confirm(leaf + b"!")
+
+    full, rest = divmod(newest.size, 256)
+    names = [f"{number:03}" for number in range(full)] + [f"{full:03}.p/{rest}"] * bool(rest)
+    tiles = b"".join(node.exchange("GET", f"/v1/history/tile/0/{name}") for name in names)
+    level = [tiles[at : at + 32] for at in range(0, len(tiles), 32)]
+    assert level[index] == merkle._hash_leaf(leaf)
+    while len(level) > 1:
+        unpaired = level[len(level) // 2 * 2 :]
+        level = [*map(merkle._hash_children, level[::2], level[1::2]), *unpaired]
+    assert level == [newest.root]
+
+
+def test_a_client_starts_from_a_checkpoint(net: Testnet, client: Client) -> None:
     job = client.submit(DIGITS / "digits.onnx", np.load(DIGITS / "samples" / "digit-01.npy"))
+    label, files = job.result().outputs["label"], NetFiles("default", net.directory)
     checkpoint = str(net.run("chain", "checkpoint")["checkpoint"])
-    files = NetFiles("default", net.directory)
-    wallet, label = files.wallet("client-0"), job.result().outputs["label"]
-    for forgets in (False, True):
-        pinned = Client(
-            files.urls,
-            wallet,
-            chain=files.genesis,
-            checkpoint=checkpoint,
-            ignore_remembered=forgets,
-        )
-        assert pinned.job(job.id).result().outputs["label"] == label
+    wallet = files.wallet("client-0")
+    pinned = Client(files.urls, wallet, chain=files.genesis, checkpoint=checkpoint)
+    assert pinned.job(job.id).result().outputs["label"] == label
+
+
+def test_the_command_line_shares_the_trusted_header(net: Testnet, client: Client) -> None:
+    """No block ends this checkpoint, so a client gets further only by the other one's cache."""
+    files, root = NetFiles("default", "."), "0" * 64
+    cache = state_folder() / "trusted" / f"{client._node.genesis.id.hex()}-genesis"
+    pinned = cache.with_name(cache.name.replace("genesis", root))
+    reader = Client(files.urls, chain=files.genesis, checkpoint=f"1:{root}")
+    with pytest.raises(PalisadeError, match="not the last one of the checkpoint"):
+        reader.checkpoint()
+    net.run("chain", "checkpoint")
+    cache.replace(pinned)
+    reader.checkpoint()
+    client.checkpoint()
+    cache.replace(pinned)
+    net.run("chain", "checkpoint", "--checkpoint", f"1:{root}")
+
+
+def test_the_command_line_resends_what_python_had_rejected(
+    net: Testnet, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Every node says no, and one gets the transaction included all the same."""
+
+    def reject(*_: object) -> None:
+        raise problem({"code": "tx.insufficient_balance"}, 422)
+
+    payee = address_text(b"\6" * 20)
+    monkeypatch.setattr(client._node, "post", reject)
+    with pytest.raises(PalisadeError) as caught:
+        client.transfer(payee, 100)
+    sent = caught.value.sent
+    assert sent
+    client._node.transport.post("/v1/tx", sent.data)
+    wait_until(client._node, lambda: client.balance(payee) > 0)
+    assert net.run("account", "transfer", payee, "100upal")["tx"] == sent.id.hex()
+    assert client.balance(payee) == 100
 
 
 def test_manifests_are_those_of_the_command_line(net: Testnet, client: Client) -> None:
@@ -152,7 +258,7 @@ def test_many_jobs_at_once(client: Client) -> None:
     joined = client.map(DIGITS / "digits.onnx", images, per_job=8)
     for together, alone in zip(joined, results, strict=True):
         assert np.array_equal(together.outputs["probs"], alone.outputs["probs"])
-    assert len({result.receipt.job for result in joined}) == 3
+    assert len({result.proof.job for result in joined}) == 3
 
 
 def test_connections_stay_open(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -170,7 +276,7 @@ def test_a_refused_model_is_told_and_paid(client: Client) -> None:
     model = message((1, 8), (7, message((1, node), *ports)), (8, message((2, 17))))
     with pytest.raises(JobError, match="engine_refused, it uses an operator") as caught:
         client.run(model, [1.0])
-    assert caught.value.receipt.cost > 20_000
+    assert caught.value.proof.cost > 20_000
     assert caught.value.transaction is not None
 
 
@@ -273,15 +379,14 @@ def test_examples_run(
     runpy.run_path(script)
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[1] for line in lines] == [f"[{label}]" for label in TRUTH[:3]]
-    receipts = sorted(images.glob("*.receipt.json"))
-    genesis = net.directory / "palisade-testnet" / "default" / "genesis.toml"
-    assert len({verify_receipt(receipt, genesis).job for receipt in receipts}) == 3
+    url = NetFiles("default", net.directory).urls[0]
+    assert len({verify(file, checkpoint=url).job for file in images.glob("*.proof.json")}) == 3
 
 
 def test_the_api_needs_no_library(net: Testnet, client: Client) -> None:
     """Python runs this example without access to installed packages."""
     image = np.load(DIGITS / "samples" / "digit-04.npy")
-    job = client.run(DIGITS / "digits.onnx", image).receipt.job
+    job = client.run(DIGITS / "digits.onnx", image).proof.job
     endpoints = net.run("testnet", "endpoints")
     script = str(HERE / "examples" / "http_api.py")
     command = [sys.executable, "-I", "-S", script, str(endpoints["api"])]
@@ -300,12 +405,11 @@ def test_a_lying_validator_changes_no_result(net: Testnet, client: Client) -> No
     for _ in range(40):
         result = client.run(DIGITS / "digits.onnx", image)
         assert result.outputs["label"].tolist() == TRUTH[:1]
-        if result.receipt.is_contested:
+        if result.proof.is_contested:
             break
-    assert result.receipt.is_contested
-    assert "mallory" not in {validator.name for validator in result.receipt.validators}
-    later = client.run(DIGITS / "digits.onnx", image)
-    assert json.loads(later.receipt.data)["trust_path"] == []
+    assert result.proof.is_contested
+    assert "mallory" not in {validator.name for validator in result.proof.validators}
+    assert client.run(DIGITS / "digits.onnx", image).outputs["label"].tolist() == TRUTH[:1]
 
 
 def honest_validator(client: Client) -> str:

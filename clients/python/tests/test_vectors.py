@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 import forge
+from palisade.models import summary_of
 from palisade.protocol.digests import chain_id, sha256
 from palisade.protocol.encoding import items, optional, u8, u16, u32, u64
 from palisade.protocol.identifiers import (
@@ -20,10 +21,9 @@ from palisade.protocol.manifests import (
     Port,
     Reference,
     input_manifest,
+    input_reference,
     model_manifest,
-    reference,
 )
-from palisade.protocol.state import Proof
 from palisade.protocol.tensors import root_of_result
 from palisade.protocol.transactions import (
     JobSpec,
@@ -51,15 +51,15 @@ def golden(path: str, name: str) -> list[str]:
 
 
 def test_identities() -> None:
-    begins, ends = golden("chain/protocol/src/digest.rs", "chain_id_vector")[1:3]
+    begins, ends = golden("chain/primitives/src/digest.rs", "chain_id_vector")[1:3]
     assert CHAIN.hex().startswith(begins)
     assert CHAIN.hex().endswith(ends)
     address = address_of(KEY.public)
-    text = golden("chain/protocol/src/text.rs", "address_vector")[0]
+    text = golden("chain/primitives/src/text.rs", "address_vector")[0]
     assert address_text(address) == text
     assert parse_address(text) == address
     identifier = validator_id(CHAIN, address, 0)
-    begins, ends = golden("chain/protocol/src/text.rs", "validator_vector")[1:3]
+    begins, ends = golden("chain/primitives/src/text.rs", "validator_vector")[1:3]
     assert identifier.hex().startswith(begins)
     assert identifier.hex().endswith(ends)
     assert len(validator_text(identifier)) == 66
@@ -119,16 +119,16 @@ def test_jobs() -> None:
 
 
 def test_manifests() -> None:
-    path = "chain/protocol/src/manifest.rs"
+    path = "chain/primitives/src/manifest.rs"
     file = b"\7" * ((256 << 10) + 1)
     image = Port("image", 1, (Axis(64), Axis(8)))
     # The vector bounds its first axis by 64, for which files have no word.
     manifest = model_manifest("digits", "Apache-2.0", file, [image], [Port("label", 7, (Axis(1),))])
     manifest = manifest.replace(u32(0) + u64(64), u32(1) + u64(64))
-    root = reference(manifest, file).model_root()
+    root = summary_of(manifest).reference().model_root()
     assert [root.hex()] == golden(path, "MODEL_ROOT")
     source = input_manifest([InputTensor("image", 1, (2, 8), 32)], bytes(96))
-    assert [reference(source, bytes(96)).input_root().hex()] == golden(path, "INPUT_ROOT")
+    assert [input_reference(source, bytes(96)).input_root().hex()] == golden(path, "INPUT_ROOT")
 
 
 def test_results() -> None:
@@ -146,7 +146,7 @@ def test_results() -> None:
         + probs
         + label
     )
-    expected = golden("chain/protocol/src/result.rs", "result_root_vector")
+    expected = golden("chain/primitives/src/result.rs", "result_root_vector")
     assert [root_of_result(blob).hex()] == expected
 
 
@@ -183,33 +183,6 @@ def test_the_state_root() -> None:
     found = re.search(r"^root ([0-9a-f]{64})$", vector, re.MULTILINE)
     assert found is not None
     root = bytes.fromhex(found[1])
-    hashes = {sha256(key): (key, value) for key, value in keyed.items()}
-    for position, (key, value) in hashes.items():
-        siblings = _siblings(hashes, position, 0)
-        Proof(tuple(siblings), (position, sha256(value))).check(root, key, value)
-
-
-def _siblings(leaves: dict[bytes, tuple[bytes, bytes]], position: bytes, depth: int) -> list[bytes]:
-    if len(leaves) == 1:
-        return []
-    halves: list[dict[bytes, tuple[bytes, bytes]]] = [{}, {}]
-    for at, leaf in leaves.items():
-        halves[_bit(at, depth)][at] = leaf
-    side = _bit(position, depth)
-    return [_subtree(halves[1 - side], depth + 1), *_siblings(halves[side], position, depth + 1)]
-
-
-def _subtree(leaves: dict[bytes, tuple[bytes, bytes]], depth: int) -> bytes:
-    if not leaves:
-        return b"SPARSE_MERKLE_PLACEHOLDER_HASH__"
-    if len(leaves) == 1:
-        ((position, (_, value)),) = leaves.items()
-        return sha256(b"JMT::LeafNode" + position + sha256(value))
-    halves: list[dict[bytes, tuple[bytes, bytes]]] = [{}, {}]
-    for at, leaf in leaves.items():
-        halves[_bit(at, depth)][at] = leaf
-    return sha256(b"JMT::IntrnalNode" + b"".join(_subtree(half, depth + 1) for half in halves))
-
-
-def _bit(position: bytes, depth: int) -> int:
-    return position[depth // 8] >> (7 - depth % 8) & 1
+    for key, value in keyed.items():
+        forge.state_path(keyed, key).check(root, key, value)
+        forge.state_path(keyed, key + b"?").check(root, key + b"?", None)

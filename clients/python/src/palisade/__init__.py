@@ -3,23 +3,27 @@
 from palisade import Client
 
 result = Client.testnet().run("digits.onnx", {"image": x})
-print(result.outputs["label"], result.receipt.validators, result.cost)
+print(result.outputs["label"], result.proof.validators, result.cost)
 """
 
 from palisade.amount import Amount
 from palisade.client import Client
 from palisade.errors import (
+    FalseProofError,
     JobError,
     MapError,
     PalisadeError,
+    ProofError,
     UnavailableError,
+    UndecidedProofError,
     UnprovenError,
 )
 from palisade.events import Event
 from palisade.governance import Action
+from palisade.job_proof import JobProof, Validator
 from palisade.jobs import Job, Result
 from palisade.models import Model
-from palisade.receipts import Receipt, Validator, verify_receipt
+from palisade.recipient import Verified, update_proof, verify
 from palisade.staking import Delegation
 from palisade.wallet import Wallet
 
@@ -29,16 +33,21 @@ __all__ = [
     "Client",
     "Delegation",
     "Event",
+    "FalseProofError",
     "Job",
     "JobError",
+    "JobProof",
     "MapError",
     "Model",
     "PalisadeError",
-    "Receipt",
+    "ProofError",
     "Result",
     "UnavailableError",
+    "UndecidedProofError",
     "UnprovenError",
     "Validator",
+    "Verified",
     "Wallet",
-    "verify_receipt",
+    "update_proof",
+    "verify",
 ]

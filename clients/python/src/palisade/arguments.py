@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import operator
+import re
 from typing import SupportsIndex
 
 from palisade.errors import PalisadeError
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.identifiers import parse_address, parse_validator
+
+HASH = "[0-9a-fA-F]{64}"
 
 
 def whole(what: str, value: SupportsIndex, least: int, most: int) -> int:
@@ -25,6 +28,14 @@ def account_bytes(address: str) -> bytes:
         return parse_address(address)
     except MalformedError as error:
         raise PalisadeError("account.malformed", error) from None
+
+
+def job_bytes(identifier: str) -> bytes:
+    """Returns the bytes of a job's id; raises `PalisadeError` for mistyped text."""
+    if not re.fullmatch(HASH, identifier):
+        detail = f"{identifier!r}: an id has 64 hexadecimal digits"
+        raise PalisadeError("job.unknown", detail, "palisade job list")
+    return bytes.fromhex(identifier)
 
 
 def validator_bytes(identifier: str) -> bytes:

@@ -7,7 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from palisade.errors import MapError, PalisadeError, resume_hint
 from palisade.jobs import Job, Result, announced, pause
-from palisade.models import File
+from palisade.models import InputFile
 from palisade.node import Node
 from palisade.progress import Progress
 from palisade.rows import Group
@@ -20,7 +20,7 @@ class Batch:
     """The state of a `map`: for each input nothing yet, its job, its result or its error."""
 
     def __init__(
-        self, node: Node, submit: Callable[[File], Job], groups: Sequence[Group], parallel: int
+        self, node: Node, submit: Callable[[InputFile], Job], groups: Sequence[Group], parallel: int
     ) -> None:
         self._node, self._submit, self._groups = node, submit, groups
         self._parallel = max(1, parallel)

@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from palisade.amount import Amount
-from palisade.arguments import account_bytes, whole
+from palisade.arguments import account_bytes, job_bytes, whole
 from palisade.batch import Batch
-from palisade.errors import PalisadeError, after_sending, printable
+from palisade.chain_state import newest_checkpoint, refresh_params
+from palisade.confirmation import confirm, confirm_id
+from palisade.errors import after_sending, printable
 from palisade.events import Event, after_block, stream
 from palisade.governance import Governance
 from palisade.jobs import TIMEOUT_SECONDS, Job, Result
-from palisade.models import File, Inputs, Model, ModelSource
+from palisade.models import InputFile, Inputs, Model, ModelSource
 from palisade.node import U64_MAX, Node, number
-from palisade.params import refresh_params
-from palisade.payments import confirm, confirm_id, pay, send
+from palisade.payments import pay, send
 from palisade.pinning import pinned_genesis
 from palisade.protocol.transactions import SignedTransaction, transfer
 from palisade.rows import groups
+from palisade.sources import CheckpointSource
 from palisade.staking import Stake
 from palisade.submission import submit
 from palisade.testnet import Testnet
@@ -31,17 +32,15 @@ from palisade.wallet import Wallet
 class Client:
     """Connects to a node of a Palisade network, with the wallet that pays for jobs.
 
-    Of several urls, the first is asked, and the others while it is not available.
+    Of several urls, the first is asked, and the others if it is not available or lies.
 
-    `chain` is the id of the chain, or the path of its genesis file; receipts are verified against
+    `chain` is the id of the chain, or the path of its genesis file; results are verified against
     it. The default is the genesis in palisade's home, then that of the testnet below the working
     directory, as on the command line; that of a local chain only for a node on this machine.
 
-    `checkpoint` is a recent block from somebody you trust, as `HEIGHT:HASH` or as a file of
-    `palisade chain checkpoint --to`. Its validators must sign every receipt, as must the newest
-    ones that this user has verified. That protects against keys that were retired before.
-    `ignore_remembered` does without those, to fetch the result of a job whose signers have been
-    replaced since; ask only a node that you trust then.
+    `checkpoint` is `SIZE:ROOT` from somebody you trust, or the https:// address of such a source;
+    the default is `$PALISADE_CHECKPOINT`. It is needed if the newest header that this user has
+    verified is older than the unbonding period, or if no node has kept the blocks since.
 
     `ca` is a PEM file with the authorities to trust for `https`, by default the system's.
 
@@ -55,19 +54,19 @@ class Client:
         wallet: Wallet | str | os.PathLike[str] | None = None,
         *,
         chain: str | os.PathLike[str] | None = None,
-        checkpoint: str | os.PathLike[str] | None = None,
-        ignore_remembered: bool = False,
+        checkpoint: str | None = None,
         password: str | None = None,
         ca: str | os.PathLike[str] | None = None,
     ) -> None:
         transports = [Transport(node, ca) for node in ([url] if isinstance(url, str) else url)]
+        if checkpoint is None:
+            checkpoint = os.environ.get("PALISADE_CHECKPOINT") or None
+        source = None if checkpoint is None else CheckpointSource(checkpoint, ca)
         genesis = pinned_genesis(transports, chain)
         if wallet is not None and not isinstance(wallet, Wallet):
             wallet = Wallet.open(wallet, password)
-        self._node = Node(transports, Trust(genesis, remembers=not ignore_remembered), wallet)
+        self._node = Node(transports, Trust(genesis, source), wallet)
         self._node.reach()
-        if checkpoint is not None:
-            self._node.repeat(lambda: self._node.trust.pin(checkpoint, self._node.transport))
 
     @classmethod
     def testnet(
@@ -79,7 +78,12 @@ class Client:
     ) -> Client:
         """Connects to the testnet that `palisade testnet up` runs in `directory`."""
         net = Testnet(name, directory)
-        return cls(net.urls, net.wallet(account), chain=net.genesis)
+        client = cls(net.urls, net.wallet(account), chain=net.genesis)
+        # These nodes are the user's own, so they can be trusted for checkpoints.
+        trust, own = client._node.trust, client._node.transports()
+        sources = [CheckpointSource(node.url, None) for node in own if node.is_authentic]
+        trust.sources = trust.sources or sources
+        return client
 
     @property
     def address(self) -> str:
@@ -98,7 +102,14 @@ class Client:
 
     def params(self) -> dict[str, int]:
         """Returns the chain's current parameters, verified against a certified header."""
-        return dict(self._node.repeat(lambda: refresh_params(self._node)))
+        return dict(refresh_params(self._node))
+
+    def checkpoint(self) -> str:
+        """Returns the newest checkpoint, as `SIZE:ROOT`, for `palisade.verify` or a new client.
+
+        It follows the validators' signatures from what this client trusted before.
+        """
+        return str(newest_checkpoint(self._node))
 
     def run(
         self,
@@ -107,10 +118,12 @@ class Client:
         *,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
+        note: Mapping[str, str] | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> Result:
-        """Submits a job, waits for it and verifies its receipt. See `submit` and `Job.result`."""
-        return self.submit(model, inputs, outputs=outputs, fuel_limit=fuel_limit).result(timeout)
+        """Submits a job, waits for it and verifies its result. See `submit` and `Job.result`."""
+        job = self.submit(model, inputs, outputs=outputs, fuel_limit=fuel_limit, note=note)
+        return job.result(timeout)
 
     def submit(
         self,
@@ -119,6 +132,7 @@ class Client:
         *,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
+        note: Mapping[str, str] | None = None,
     ) -> Job:
         """Submits a job without waiting for it.
 
@@ -127,9 +141,12 @@ class Client:
         input. `outputs` are the names of those to return, by default all. `fuel_limit` bounds work
         and price; the default is the chain's largest, which locks more money and costs no more. If
         an error has no `transaction`, nothing was sent.
+
+        `note` binds your own words to the job, such as `{"case": "17"}`. Neither the model nor any
+        node sees them; a proof that is saved with its input shows them.
         """
         model = Model.of(model)
-        return submit(self._node, model, model.input(inputs), outputs, fuel_limit)
+        return submit(self._node, model, model.input(inputs, note=note), outputs, fuel_limit)
 
     def map(
         self,
@@ -140,6 +157,7 @@ class Client:
         per_job: int = 1,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
+        note: Mapping[str, str] | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> list[Result]:
         """Runs a model on many inputs, up to `parallel` jobs at a time; results keep their order.
@@ -153,26 +171,22 @@ class Client:
         errors. After Ctrl-C, the `results` of the `KeyboardInterrupt` have what there is.
         """
         model = Model.of(model)
-        jobs = groups(model, inputs, outputs, whole("per_job", per_job, 1, U64_MAX))
+        jobs = groups(model, inputs, outputs, whole("per_job", per_job, 1, U64_MAX), note)
 
-        def start(file: File) -> Job:
+        def start(file: InputFile) -> Job:
             return submit(self._node, model, file, outputs, fuel_limit).within(timeout)
 
         return Batch(self._node, start, jobs, parallel).run()
 
     def job(self, identifier: str) -> Job:
         """Returns a job that was submitted before, by its id of 64 digits."""
-        if not re.fullmatch("[0-9a-fA-F]{64}", identifier):
-            detail = f"{identifier!r}: an id has 64 hexadecimal digits"
-            raise PalisadeError("job.unknown", detail, "palisade job list")
-        return Job(self._node, identifier.lower(), self._node.trust.known())
+        return Job(self._node, job_bytes(identifier).hex())
 
     def balance(self, address: str | None = None) -> Amount:
         """Returns the balance of an account, by default the wallet's. The answer has no proof."""
         address = self.address if address is None else address
         account_bytes(address)
-        account = self._node.repeat(lambda: self._node.account(address))
-        return Amount(number(account, "balance"))
+        return Amount(self._node.repeat(lambda: number(self._node.account(address), "balance")))
 
     def transfer(self, to: str, amount: int) -> str:
         """Sends upal, such as `Amount.pal("1.5")`, and waits until a block has the transaction.
@@ -183,7 +197,7 @@ class Client:
         return pay(self._node, body).id.hex()
 
     def confirm(self, transaction: str) -> None:
-        """Waits until a block has the transaction with this id. The answer has no proof.
+        """Waits until a block has the transaction with this id.
 
         If a program of this user has sent it, and the nodes have lost it, it is sent again.
         """

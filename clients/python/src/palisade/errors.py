@@ -7,9 +7,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from palisade.job_proof import JobProof
     from palisade.jobs import Result
+    from palisade.proof import Failure
     from palisade.protocol.transactions import SignedTransaction
-    from palisade.receipts import Receipt
 
 _TEXT_MAX = 2_000
 # 502 comes from a proxy whose node is down.
@@ -28,6 +29,9 @@ class PalisadeError(Exception):
     `code` and `hint` are those of the node's problem document, if a node refused. Errors have no
     cause (`raise ... from None`): a traceback would show its text, which may come from the network.
     """
+
+    is_claim = False
+    """Whether it rests on the word of one node, so that another may answer differently."""
 
     def __init__(self, code: str, detail: object, hint: object = "") -> None:
         self.code, self.detail, self.hint = code, printable(detail), printable(hint)
@@ -73,15 +77,35 @@ class UnavailableError(PalisadeError):
 
 
 class UnprovenError(PalisadeError):
-    """The node's answer is malformed or contradicts what the chain's genesis proves."""
+    """The node's answer is malformed or contradicts what the trusted validators have signed."""
+
+    is_claim = True
+
+
+class ProofError(PalisadeError):
+    """A proof file is not proven. `reason` is a stable name, such as `not_in_history`."""
+
+    def __init__(self, failure: Failure, hint: str) -> None:
+        super().__init__(f"proof.{failure.verdict}", failure, hint)
+        self.reason = failure.code
+        self.needed_size = failure.needed_size
+        """The size of the checkpoint to ask a trusted source for, if that would decide it."""
+
+
+class FalseProofError(ProofError):
+    """The file contradicts itself, the checkpoint, or what its recipient expects."""
+
+
+class UndecidedProofError(ProofError):
+    """Something is missing, and the message says how to get it. The file may be true or forged."""
 
 
 class JobError(PalisadeError):
-    """The job ended without a result, as `receipt` proves."""
+    """The job ended without a result, as `proof` shows."""
 
-    def __init__(self, receipt: Receipt, detail: str, hint: str) -> None:
+    def __init__(self, proof: JobProof, detail: str, hint: str) -> None:
         super().__init__("job.not_paid", detail, hint)
-        self.receipt = receipt
+        self.proof = proof
 
     def _resume_hint(self) -> str:
         return f"Job {self.job}, transaction {self.transaction or 'unknown'}."
@@ -143,5 +167,5 @@ def problem(document: Mapping[str, Any], status: int) -> PalisadeError:
     detail = f"{document.get('title', status)}: {document.get('detail', '')}"
     error = kind(printable(document["code"]), detail, document.get("hint", ""))
     error.request_id = printable(document.get("request_id", ""))
-    error.status = status
+    error.status, error.is_claim = status, True
     return error

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from html import escape
 
 from palisade.amount import Amount
+from palisade.confirmation import Confirmation, ReplacedError, forget_rivals, wait_until
 from palisade.errors import (
     JobError,
     PalisadeError,
@@ -18,24 +19,32 @@ from palisade.errors import (
     after_sending,
     printable,
 )
+from palisade.job_proof import JobProof
+from palisade.models import summary_of
 from palisade.node import JobTransaction, Node
 from palisade.notices import Notices
-from palisade.payments import ReplacedError, is_included, send_next, wait_until
+from palisade.payments import send_next
 from palisade.progress import Progress
-from palisade.protocol.known_set import KnownSet
-from palisade.protocol.manifests import SECRET_BYTES
-from palisade.protocol.receipt import RECEIPT_BYTES_MAX
-from palisade.protocol.state import DECIDED
+from palisade.proof import Proof, Statement, StatementPath
+from palisade.protocol.digests import tagged
+from palisade.protocol.documents import decode_member, hex_member
+from palisade.protocol.encoding import MalformedError, u8, u32
+from palisade.protocol.light_client import LightBlock
 from palisade.protocol.tensors import RESULT_BYTES_MAX, Array
 from palisade.protocol.transactions import cancel_job, output_grant
-from palisade.receipts import Receipt
 from palisade.retry import OUTAGE_SECONDS
+from palisade.transport import Transport
+from palisade.trust import proving
 
 TIMEOUT_SECONDS = 600
 # How often a job is asked about while the event stream is silent about it.
 _CHECK_SECONDS = 5
 # The longest wait for the stream, so that progress is shown.
 _PAUSE_SECONDS = 0.5
+# How often another node is asked about a job that this one says is not decided.
+_DOUBT_SECONDS = 10
+_DECIDED = ("final", "settled", "failed", "ambiguous", "cancelled", "expired")
+_ENGINE_REFUSED = 4
 _GRANT_MS = 300_000
 _ESTIMATE = "palisade job estimate --model FILE --input FILE.npy says why, for nothing. Of several"
 _WHY = f"{_ESTIMATE} inputs, each needs its name: --input NAME=FILE.npy."
@@ -68,13 +77,13 @@ class Result:
 
     outputs: dict[str, Array]
     """Arrays by the names of the model's outputs."""
-    receipt: Receipt
+    proof: JobProof
     cost: Amount
     """What the job cost; of a job with several inputs, the share of this one."""
 
     def __repr__(self) -> str:
         shown = ", ".join(f"{name}={_describe(array)}" for name, array in self._rows())
-        count = len(self.receipt.validators)
+        count = len(self.proof.validators)
         return f"Result({shown}; {self.cost}, attested by {count} validators)"
 
     def _rows(self) -> list[tuple[str, Array]]:
@@ -85,7 +94,7 @@ class Result:
             f"<tr><th>{escape(name)}</th><td>{escape(_describe(array))}</td></tr>"
             for name, array in self._rows()
         )
-        return f"<table>{rows}</table>{self.receipt._repr_html_()}"
+        return f"<table>{rows}</table>{self.proof._repr_html_()}"
 
 
 def _describe(array: Array) -> str:
@@ -102,15 +111,18 @@ class Job:
         self,
         node: Node,
         identifier: str,
-        known: Sequence[KnownSet],
         sent: JobTransaction | None = None,
         send: Callable[[], JobTransaction] | None = None,
         notices: Notices | None = None,
     ) -> None:
         self._node, self._send, self._notices = node, send, notices
-        self._known = known
+        self._confirmation = None if sent is None else Confirmation(node, sent)
+        self._next_doubt, self._doubts = time.monotonic() + _DOUBT_SECONDS, 0
+        self._claims: set[Transport] = set()
+        """The nodes that have answered with an error, or with something false."""
         self._next_check = time.monotonic() + _CHECK_SECONDS
-        self._height, self._last_block = 0, time.monotonic()
+        self._heights: dict[Transport, int] = {}
+        self._last_block = time.monotonic()
         self._until = math.inf
         self._sent_after_failures = node.failures
         self.id = identifier
@@ -118,7 +130,7 @@ class Job:
         self.sent = sent
         """The transaction that asked for it, if this process sent it."""
         self.state = "sent"
-        """What the node said last. Only a receipt proves it."""
+        """What the node said last. It is not proven."""
 
     @property
     def transaction(self) -> str | None:
@@ -126,7 +138,7 @@ class Job:
         return None if self.sent is None else self.sent.id.hex()
 
     def result(self, timeout: float = TIMEOUT_SECONDS) -> Result:
-        """Waits until the job is decided, and verifies its receipt. `timeout` is in seconds.
+        """Waits until the job is decided, and verifies its result. `timeout` is in seconds.
 
         Raises `JobError` if there is no result, `UnprovenError` if the node's answers prove
         nothing, and `UnavailableError` if the time is over, or if for three minutes it is silent
@@ -163,17 +175,29 @@ class Job:
                 0,
                 UnavailableError("api.timeout", "the chain has made no block for minutes"),
             )
+            asked = self._node.transport
             try:
                 height = self._node.height()
-                if result := self._found():
+                if result := self._found() or self._found_elsewhere():
                     return result
                 self._restore_input()
+                self._claims.clear()
             except UnavailableError as error:
                 self._node.ask_next()
                 cause = error
+            except PalisadeError as error:
+                # It stands once every node has said so, or the others have had their turn.
+                is_repeated = asked in self._claims
+                self._claims.add(asked)
+                is_final = is_repeated or len(self._claims) == len(self._node.transports())
+                if is_final or not error.is_claim:
+                    self._claims.clear()
+                    raise
+                self._node.ask_next()
+                self._next_check = 0
             now = time.monotonic()
-            if height > self._height:
-                self._height, self._last_block = height, now
+            if height > self._heights.get(asked, 0):
+                self._heights[asked], self._last_block = height, now
             if now >= self._until:
                 raise UnavailableError("api.timeout", f"job {self.id[:12]} is {self.state}")
             if now > self._last_block + OUTAGE_SECONDS:
@@ -195,19 +219,19 @@ class Job:
                 self._sent_after_failures = failures
 
     def _announced(self) -> Result | None:
-        """Asks for the receipt that the stream has announced; without one, the job is polled."""
+        """Asks for the result that the stream has announced; without one, the job is polled."""
         if self._notices is None or not self._notices.has(self.id):
             return None
         self._notices = None
         try:
             return self._ended()
         except PalisadeError as error:
-            if isinstance(error, UnavailableError) or error.code == "job.unknown":
+            if isinstance(error, UnavailableError) or error.is_claim:
                 return None
             raise
 
     def _found(self) -> Result | None:
-        """Returns the result if there is one. The receipt of a job outlives its record."""
+        """Returns the result if there is one. The statement of a job outlives its record."""
         try:
             if not (self._is_included() and self._has_ended()):
                 return None
@@ -221,6 +245,23 @@ class Job:
                 error.hint = _FORGOTTEN
             raise
 
+    def _found_elsewhere(self) -> Result | None:
+        """Asks another node now and then, because this one could withhold the result."""
+        others = self._node.transports()[1:]
+        if not others or time.monotonic() < self._next_doubt:
+            return None
+        other, self._doubts = others[self._doubts % len(others)], self._doubts + 1
+        try:
+            is_decided = other.get(f"/v1/jobs/{self.id}", _PAUSE_SECONDS).get("state") in _DECIDED
+            proof = self._proof(other) if is_decided else None
+        except PalisadeError:
+            proof = None
+        self._next_doubt = time.monotonic() + _DOUBT_SECONDS
+        if proof is None:
+            return None
+        self._node.ask_next()
+        return self._result(proof)
+
     def _is_included(self) -> bool:
         """Returns whether a block has the job."""
         if self.state == "sent" and (self._is_known() if self.sent is None else self._is_sent()):
@@ -230,12 +271,12 @@ class Job:
     def _is_sent(self) -> bool:
         """Returns whether a block has the transaction, which may have to be signed anew."""
         try:
-            return self.sent is None or is_included(self._node, self.sent)
+            return self._confirmation is None or self._confirmation.is_included()
         except ReplacedError:
             if self._send is None:
                 raise
             self.sent = self._send()
-            self.id = self.sent.job
+            self.id, self._confirmation = self.sent.job, Confirmation(self._node, self.sent)
             return False
 
     def _is_known(self) -> bool:
@@ -252,43 +293,69 @@ class Job:
 
     def _has_ended(self) -> bool:
         self.state = printable(self._node.look_up(f"/v1/jobs/{self.id}").get("state"))
-        return self.state in DECIDED
+        return self.state in _DECIDED
 
     def _ended(self) -> Result | None:
-        """Verifies the receipt, which exists from the block after the decision on."""
-        path = f"/v1/jobs/{self.id}/receipt"
+        proof = self._proof(self._node.transport)
+        return None if proof is None else self._result(proof)
+
+    def _proof(self, transport: Transport) -> Proof | None:
+        """Verifies the job's statement, which a node has from the block after the decision on."""
         try:
-            data = self._node.transport.exchange("GET", path, limit=RECEIPT_BYTES_MAX)
+            answer = transport.get(f"/v1/jobs/{self.id}/statement")
         except PalisadeError as error:
-            if error.code == "receipt.not_ended":
+            if error.code == "job.not_decided":
                 return None
             raise
-        receipt = Receipt(data, self._node.trust, None, self._node.transport, self._known)
-        if receipt.job != self.id:
-            raise UnprovenError("receipt.false", "the node sent a receipt of another job")
-        if receipt.outcome != "ok":
-            raise _failure(receipt)
-        self.state = receipt.state
-        if self.sent is not None:
-            receipt.secret = self.sent.input.data[:SECRET_BYTES]
-        return Result(self._outputs(receipt), receipt, receipt.cost)
+        trust = self._node.trust
+        with proving("the job's statement"):
+            statement = Statement.decode(hex_member(answer, "statement"))
+            if (statement.chain, statement.job.hex()) != (trust.genesis.id, self.id):
+                raise MalformedError("it is of another job or chain")
+            proof = Proof(statement, StatementPath.decode(hex_member(answer, "path")))
+            block = decode_member(answer, "light_block", LightBlock.read)
+            if proof.checkpoint != block.header.history:
+                raise MalformedError("its path does not lead to its header")
+            if not trust.follow(block, transport):
+                trust.check_prefix(proof.checkpoint, transport)
+        return proof
 
-    def _outputs(self, receipt: Receipt) -> dict[str, Array]:
-        """Asks each known node in turn for the output that the receipt proves."""
+    def _result(self, proof: Proof) -> Result:
+        genesis, source = self._node.genesis, self.sent.input if self.sent else None
+        if self.sent and self.sent.has_rivals:
+            forget_rivals(self._node, self.sent)
+        proof = self._with_model(proof)
+        if proof.statement.output_root() is None:
+            raise _failure(JobProof(proof, genesis, source))
+        self.state = "final"
+        proof = self._with_output(proof)
+        own = JobProof(proof, genesis, source)
+        return Result({each.name: each.array() for each in proof.outputs or ()}, own, own.cost)
+
+    def _with_model(self, proof: Proof) -> Proof:
+        """Adds the model's name, if this process or the node has its manifest."""
+        if self.sent is not None:
+            return proof.with_model(self.sent.model.summary)
+        with suppress(PalisadeError, MalformedError):
+            answer = self._node.transport.get(f"/v1/models/{proof.statement.model_root.hex()}")
+            return proof.with_model(summary_of(hex_member(answer, "manifest")))
+        return proof
+
+    def _with_output(self, proof: Proof) -> Proof:
+        """Asks each known node in turn for the output that the statement names."""
         node, expires_ms = self._node, int(time.time() * 1_000) + _GRANT_MS
-        grant = output_grant(node.wallet.key, node.genesis.id, receipt.proven.job, expires_ms)
+        grant = output_grant(node.wallet.key, node.genesis.id, proof.statement.job, expires_ms)
         path, headers = f"/v1/jobs/{self.id}/output", {"Palisade-Output-Grant": grant.hex()}
-        errors = []
+        errors: list[PalisadeError] = []
         for transport in node.transports():
             try:
                 blob = transport.exchange("GET", path, extra=headers, limit=RESULT_BYTES_MAX)
-                outputs = receipt.read(blob)
+                return proof.with_output(blob)
+            except MalformedError:
+                errors.append(UnprovenError("blob.digest", "the output is not the one agreed on"))
             except PalisadeError as error:
                 error.hint = _NO_OUTPUT if error.code == "blob.missing" else error.hint
                 errors.append(error)
-            else:
-                receipt.result = blob
-                return outputs
         # A node that was not available may have it later.
         raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
 
@@ -315,14 +382,12 @@ def pause(node: Node, jobs: Collection[Job]) -> None:
         time.sleep(node.poll_seconds)
 
 
-def _failure(receipt: Receipt) -> JobError:
-    """Explains why a job has no result, from its receipt."""
-    cause = receipt.outcome or receipt.proven.record.failure or receipt.state
-    answer = receipt.proven.record.answer
-    why = (
-        _REFUSALS.get(answer.failure_code() or 0) if answer and cause == "engine_refused" else None
-    )
-    detail = (
-        f"the job ended without a result: {cause}{f', {why}' if why else ''}; {receipt.cost} paid"
-    )
-    return JobError(receipt, detail, _HINTS.get(cause, ""))
+def _failure(proof: JobProof) -> JobError:
+    """Explains why a job has no result."""
+    cause, run = proof.outcome, proof.statement.run
+    # The root of a failed run is the hash of its code. There are few codes, so they are tried.
+    for code, why in _REFUSALS.items():
+        if run and run.result_root == tagged("outcome", u8(_ENGINE_REFUSED), u32(code)):
+            cause = f"{cause}, {why}"
+    detail = f"the job ended without a result: {cause}; {proof.cost} paid"
+    return JobError(proof, detail, _HINTS.get(proof.outcome, ""))

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import BinaryIO
 
+from palisade.files import read_at_most
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.external_data import ExternalData, embed_external_data
 from palisade.protocol.manifests import MODEL_BYTES_MAX
-
-_PIECE_BYTES = 64 << 20
 
 
 def read_model(path: Path) -> bytes:
@@ -18,7 +16,7 @@ def read_model(path: Path) -> bytes:
     Raises `OSError` if the file cannot be read, and `MalformedError` if its external data cannot.
     """
     with path.open("rb") as opened:
-        file = _read(opened, MODEL_BYTES_MAX + 1)
+        file = read_at_most(opened, MODEL_BYTES_MAX + 1)
     bytes_left = MODEL_BYTES_MAX - len(file)
 
     def read(external: ExternalData) -> bytes:
@@ -31,15 +29,6 @@ def read_model(path: Path) -> bytes:
         return data
 
     return embed_external_data(file, read)
-
-
-def _read(file: BinaryIO, bytes_max: int) -> bytes:
-    """As `file.read(bytes_max)`, which would allocate that much however short the file is."""
-    pieces = []
-    while piece := file.read(min(bytes_max, _PIECE_BYTES)):
-        pieces.append(piece)
-        bytes_max -= len(piece)
-    return b"".join(pieces)
 
 
 def _read_external(model: Path, external: ExternalData, bytes_max: int) -> bytes:
@@ -63,7 +52,7 @@ def _read_external(model: Path, external: ExternalData, bytes_max: int) -> bytes
         file.seek(external.offset)
         # One byte more than allowed, to notice that there are too many.
         limit = bytes_max + 1
-        data = _read(file, limit if external.length is None else min(external.length, limit))
+        data = read_at_most(file, limit if external.length is None else min(external.length, limit))
     if len(data) > bytes_max:
         raise OSError(f"with it, the model has more than {MODEL_BYTES_MAX} bytes")
     if external.length not in (None, len(data)):

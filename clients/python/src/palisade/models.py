@@ -16,7 +16,9 @@ from numpy.typing import ArrayLike
 
 from palisade.errors import PalisadeError, printable
 from palisade.model_file import read_model
-from palisade.protocol.encoding import MalformedError
+from palisade.proof import ModelSummary, Note
+from palisade.protocol.digests import sha256
+from palisade.protocol.encoding import MalformedError, Reader
 from palisade.protocol.manifests import (
     LABEL_BYTES_MAX,
     MODEL_BYTES_MAX,
@@ -26,8 +28,8 @@ from palisade.protocol.manifests import (
     Port,
     Reference,
     input_manifest,
+    input_reference,
     model_manifest,
-    reference,
 )
 from palisade.protocol.onnx_file import ports
 from palisade.protocol.tensors import DTYPES, OUTPUTS_MAX, RANK_MAX, STRING, Array, elements_of
@@ -48,9 +50,54 @@ class File:
     data: bytes = field(repr=False)
     manifest: bytes = field(repr=False)
 
+
+class ModelFile(File):
+    """The file of a model."""
+
+    @cached_property
+    def summary(self) -> ModelSummary:
+        return summary_of(self.manifest)
+
     @cached_property
     def reference(self) -> Reference:
-        return reference(self.manifest, self.data)
+        return self.summary.reference()
+
+
+def summary_of(manifest: bytes) -> ModelSummary:
+    """Returns the part of a model's manifest that a proof shows; raises `MalformedError`."""
+    reader = Reader(manifest)
+    _version, _kind = reader.u8(), reader.u32()
+    name, licence, card, _file = reader.text(), reader.text(), reader.octets(), reader.take(32)
+    return ModelSummary(reader.u64(), name, licence, card, sha256(manifest))
+
+
+@dataclass(frozen=True)
+class InputFile(File):
+    """The input of one job: the job's secret, then the elements of its tensors."""
+
+    tensors: list[InputTensor]
+    note: Note | None
+
+    @classmethod
+    def of(
+        cls, tensors: list[InputTensor], elements: bytes, seed: bytes, words: Mapping[str, str]
+    ) -> InputFile:
+        note = Note(seed, tuple(words.items())) if words else None
+        data = (note.job_secret() if note else seed) + elements
+        return cls(data, input_manifest(tensors, data), tensors, note)
+
+    @cached_property
+    def reference(self) -> Reference:
+        return input_reference(self.manifest, self.data)
+
+    @property
+    def seed(self) -> bytes:
+        """Its random bytes: the secret, or the salt of the note from which the secret follows."""
+        return self.note.salt if self.note else self.data[:SECRET_BYTES]
+
+    def with_seed(self, seed: bytes) -> InputFile:
+        words = dict(self.note.entries) if self.note else {}
+        return self.of(self.tensors, self.data[SECRET_BYTES:], seed, words)
 
 
 class Model:
@@ -64,8 +111,13 @@ class Model:
         except MalformedError as error:
             raise _refused(str(error)) from None
         self.name = name.encode()[:LABEL_BYTES_MAX].decode(errors="ignore")
-        manifest = model_manifest(self.name, "NOASSERTION", data, self.inputs, self.outputs)
-        self.file = File(data, manifest)
+        self._data = data
+        self.file = self.file_named(self.name, "NOASSERTION")
+
+    def file_named(self, name: str, licence: str) -> ModelFile:
+        """Returns the file with a manifest that has these labels. Its root depends on them."""
+        manifest = model_manifest(name, licence, self._data, self.inputs, self.outputs)
+        return ModelFile(self._data, manifest)
 
     @classmethod
     def of(cls, source: ModelSource) -> Model:
@@ -135,20 +187,25 @@ class Model:
             raise self._unfit(f"unknown: {_listed(unknown)}")
         return arrays
 
-    def input(self, arrays: Inputs, secret: bytes | None = None) -> File:
-        """Encodes the input of one job. It begins with the job secret, by default a random one."""
-        arrays = self.named(arrays)
+    def input(
+        self, arrays: Inputs, seed: bytes | None = None, note: Mapping[str, str] | None = None
+    ) -> InputFile:
+        """Encodes the input of one job. `seed` is 32 secret bytes, by default random ones."""
+        arrays, note = self.named(arrays), note or {}
+        if not isinstance(note, Mapping) or not all(
+            isinstance(text, str) for entry in note.items() for text in entry
+        ):
+            raise PalisadeError("usage", 'a note maps strings to strings, such as {"case": "17"}')
         tensors: list[InputTensor] = []
-        bundle = bytearray(secrets.token_bytes(SECRET_BYTES) if secret is None else secret)
+        bundle = bytearray()
         for port in self.inputs:
             try:
-                tensor, elements = _tensor(port, arrays[port.name], len(bundle))
+                tensor, elements = _tensor(port, arrays[port.name], SECRET_BYTES + len(bundle))
             except ValueError as error:
                 raise self._unfit(f"{printable(port.name)}: {error}") from None
             tensors.append(tensor)
             bundle += elements
-        data = bytes(bundle)
-        return File(data, input_manifest(tensors, data))
+        return InputFile.of(tensors, bytes(bundle), seed or secrets.token_bytes(SECRET_BYTES), note)
 
     def _unfit(self, why: str) -> PalisadeError:
         taken = ", ".join(map(describe, self.inputs)) or "no input, and such models cannot run"

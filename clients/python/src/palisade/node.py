@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from palisade.errors import PalisadeError, UnavailableError, UnprovenError, printable
-from palisade.models import File
+from palisade.models import File, InputFile, ModelFile
 from palisade.notices import Notices
 from palisade.progress import Progress
 from palisade.protocol.digests import sha256
@@ -64,20 +64,28 @@ class JobTransaction(SignedTransaction):
 
     job: str
     """The id of the job."""
-    model: File
-    input: File
+    model: ModelFile
+    input: InputFile
+    has_rivals: bool
+    """Whether a rejected transaction had the same nonce."""
+
+
+@dataclass(frozen=True)
+class ProvenNonce:
+    """The nonce of an account's next transaction, after all blocks below `height`."""
+
+    height: int
+    nonce: int
 
 
 @dataclass
 class Known:
     """What a node has said lately, so that the next job needs fewer requests."""
 
-    height: int = 0
-    nonce: int = 0
-    """The wallet's next nonce in a block."""
+    proven: ProvenNonce | None = None
     last_sent: SignedTransaction | None = None
     nonces_until: float = 0
-    """Until when the next nonce is taken to be the one after that of `last_sent`."""
+    """Until when jobs use `proven`, if nobody has sent anything after `last_sent`."""
     seats: int = 0
     """The size of the largest first call."""
     balance: int = 0
@@ -104,6 +112,10 @@ class Node:
         self.optional_wallet = wallet
         self.clock = Clock()
         self.known = Known()
+        self._changed_at = 0.0
+        """When the client last moved on to another node, by its clock."""
+        self.included: dict[int, set[str]] = {}
+        """The ids of the transactions in the block that was verified last, by its height."""
         self._models: dict[tuple[str, bytes], float] = {}
         """Until when each node is assumed to have each model, by its manifest."""
         self._notices: Notices | None = None
@@ -122,7 +134,7 @@ class Node:
     def ask_next(self) -> None:
         """Asks the next of the known nodes from now on."""
         self._current += 1
-        self.known = Known()
+        self.known, self._changed_at = Known(), self.clock.now()
 
     def transports(self) -> list[Transport]:
         """Returns the connections to all known nodes, first that to the one which is asked."""
@@ -130,9 +142,15 @@ class Node:
         return [*self._transports[first:], *self._transports[:first]]
 
     def ask_another(self) -> bool:
-        """Asks the next of the known nodes from now on. Returns whether it is another one."""
-        self.ask_next()
+        """Asks the next of the known nodes from now on. Returns whether there is another one."""
+        if len(self._transports) > 1:
+            self.ask_next()
         return len(self._transports) > 1
+
+    def limit_wait(self, since: float) -> None:
+        """Moves on if this node has kept the client waiting: it could withhold a transaction."""
+        if self.clock.now() > max(since, self._changed_at) + self.patience_seconds:
+            self.ask_another()
 
     def ask_another_ready(self) -> bool:
         """Asks another known node from now on that is ready. Returns whether there is one."""
@@ -159,12 +177,17 @@ class Node:
         """Seconds between two requests for the same thing: the block interval, 0.1 at least."""
         return max(0.1, self.genesis.params["block_interval_ms"] / 1_000)
 
+    @property
+    def patience_seconds(self) -> float:
+        """How long a node's unproven word can make the client wait: three idle blocks."""
+        return 3 * self.params["idle_block_interval_ms"] / 1_000
+
     def reach(self) -> None:
         """Raises `UnavailableError` unless a known node answers, and asks that one first."""
         for _ in self._transports[1:]:
             try:
                 self.height()
-            except UnavailableError:
+            except PalisadeError:
                 self.ask_next()
             else:
                 return
@@ -173,18 +196,30 @@ class Node:
     def repeat(self, work: Callable[[], T]) -> T:
         """Calls `work` again for up to three minutes while no known node is available.
 
+        After an error that is only one node's claim, each of the others is tried once.
+
         Only for what is safe to repeat: reads, uploads of blobs, which are stored by their hash,
         and transactions that were sent. `Job.poll` does without, as it is called again anyway.
         """
-        backoff, failures = Backoff(self.clock, OUTAGE_SECONDS), 0
+        backoff = Backoff(self.clock, OUTAGE_SECONDS)
         while True:
-            try:
-                return work()
-            except UnavailableError:
-                self.ask_next()
-                failures += 1
-                if failures % len(self._transports) == 0 and not backoff.wait():
-                    raise
+            errors = []
+            for _ in self._transports:
+                asked = self._current
+                try:
+                    return work()
+                except PalisadeError as error:
+                    if not (error.is_claim or isinstance(error, UnavailableError)):
+                        raise
+                    errors.append(error)
+                # If each thread moved on after the same failure, they would skip nodes.
+                if self._current == asked:
+                    self.ask_next()
+            claims = [error for error in errors if not isinstance(error, UnavailableError)]
+            # A refusal is reported at once. After one false answer, the others are waited for.
+            is_lone_lie = len(errors) > len(claims) == 1 and claims[0].code == "proof.false"
+            if (claims and not is_lone_lie) or not backoff.wait():
+                raise (claims or errors)[-1]
 
     def check_ready(self) -> int:
         """Returns the height of the node; raises `UnavailableError` unless it is in sync.
@@ -203,8 +238,8 @@ class Node:
         return height
 
     def see(self, height: int) -> None:
-        """Notes the height of a block that a node has shown. Nodes below it are not ready."""
-        self._seen = max(self._seen, self._possible(height))
+        """Notes the height of a block that a node has proven. Nodes below it are not ready."""
+        self._seen = max(self._seen, height)
 
     def look_up(self, path: str) -> dict[str, Any]:
         """Requests something that exists. That it does not is final if a ready node says so."""
@@ -219,7 +254,7 @@ class Node:
         """Returns the height of the node.
 
         Raises `UnprovenError` if it serves another chain, or if the chain is too young for this
-        height: a transaction would be valid for longer than it should be.
+        height.
         """
         status = self.transport.get("/v1/status")
         if status.get("chain_id") != self.genesis.id.hex():
@@ -227,10 +262,7 @@ class Node:
             raise UnprovenError(
                 "chain.other", f"the node serves chain {theirs}, not {self.genesis.id.hex()}"
             )
-        return self._possible(number(status, "height"))
-
-    def _possible(self, height: int) -> int:
-        """Returns the height, unless the chain is too young for it."""
+        height = number(status, "height")
         age_ms = max(0, time.time() * 1_000 - self.genesis.time_ms) + _SKEW_SECONDS * 1_000
         if height * self.genesis.params["block_interval_ms"] > age_ms:
             detail = f"the node says height {height}, and the chain is too young for it"
@@ -250,8 +282,10 @@ class Node:
     def notices(self) -> Notices | None:
         """Returns the open stream of the wallet's jobs; `None` if the node gives none just now."""
         with self._notices_lock:
-            if self._notices is not None and self._notices.keep_open():
-                return self._notices
+            # The stream of a node that was given up may be silent about new jobs.
+            notices = self._notices
+            if notices and notices.transport is self.transport and notices.keep_open():
+                return notices
             self._notices = None
             if time.monotonic() >= self._next_stream:
                 self._next_stream = time.monotonic() + _STREAM_SECONDS
@@ -298,8 +332,11 @@ class Node:
 
         Begins anew if another node had to be asked meanwhile, which lacks others.
         """
-        for _ in range(len(self._transports) + 2):
-            missing = self._missing(file)
+        for attempt in range(len(self._transports) + 2):
+            missing = self.repeat(lambda: self._missing(file))
+            # This node may claim for ever that it lacks them.
+            if missing and attempt == 2 and self.ask_another():
+                continue
             if not missing:
                 return
             sent = 0
@@ -310,7 +347,7 @@ class Node:
                     self.repeat(partial(self._put_chunk, name, chunk))
                 sent += len(chunk)
                 progress.show(f"sending {sent >> 20} of {len(file.data) >> 20} MiB")
-        if self._missing(file):
+        if self.repeat(lambda: self._missing(file)):
             raise PalisadeError("blob.missing", "the node lacks chunks that it was sent")
 
     def _put_chunk(self, name: str, chunk: bytes) -> None:
@@ -318,9 +355,7 @@ class Node:
 
     def _missing(self, file: File) -> Counter[str]:
         """How often each chunk has to be sent."""
-        answer = self.repeat(
-            lambda: self.transport.post("/v1/blobs/manifests", file.manifest, self.signer)
-        )
+        answer = self.transport.post("/v1/blobs/manifests", file.manifest, self.signer)
         missing = answer.get("missing")
         if not isinstance(missing, list):
             raise UnprovenError(

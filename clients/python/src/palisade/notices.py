@@ -1,6 +1,6 @@
 """Learns from one event stream when the jobs of an account are decided, so that none is polled.
 
-Nothing depends on what the stream says: a notice only makes the client ask for a receipt.
+Nothing depends on what the stream says: a notice only makes the client ask for a statement.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ class Notices:
 
     def __init__(self, transport: Transport, address: str) -> None:
         """Opens the stream; raises `PalisadeError` if the node gives none."""
+        self.transport = transport
         self._changed = threading.Condition()
         self._decided: dict[str, None] = {}
         self._is_open, self._used, self._process = True, time.monotonic(), os.getpid()

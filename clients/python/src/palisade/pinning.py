@@ -8,16 +8,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from palisade.errors import PalisadeError, UnavailableError, UnprovenError
+from palisade.errors import PalisadeError, UnprovenError
+from palisade.files import PathOrBytes, bytes_of
 from palisade.protocol.digests import chain_id
+from palisade.protocol.encoding import MalformedError
 from palisade.protocol.genesis import GENESIS_BYTES_MAX, Genesis
-from palisade.receipts import load_genesis
 from palisade.testnet import Testnet
 from palisade.transport import Transport
-
-# Development keys are public. A node off this machine could sign with those of a local chain.
-_LOCAL_CHAINS = ("palisade-local-", "palisade-dev-")
-_LOOPBACK = re.compile(r"https?://(localhost|127(\.\d+){3}|\[::1\])(:\d+)?")
 
 
 def pinned_genesis(
@@ -28,30 +25,40 @@ def pinned_genesis(
     That of a local chain is the default for nodes on this machine only.
     """
     if isinstance(chain, str) and re.fullmatch("[0-9a-fA-F]{64}", chain):
-        served = _served(transports)
-        if chain_id(served).hex() != chain.lower():
-            detail = f"the node serves chain {chain_id(served).hex()}, not {chain}"
-            raise UnprovenError("chain.other", detail)
-        return load_genesis(served)
+        return load_genesis(_served(transports, chain.lower()))
     if chain is not None:
         return load_genesis(chain)
     for path in (_home() / "genesis.toml", Testnet("default", ".").genesis):
         if path.exists():
             genesis = load_genesis(path)
-            is_here = all(_LOOPBACK.fullmatch(transport.url) for transport in transports)
-            if is_here or not genesis.name.startswith(_LOCAL_CHAINS):
+            # A node off this machine could sign with the public keys of a local chain.
+            if not genesis.is_local or all(transport.is_loopback for transport in transports):
                 return genesis
     found = chain_id(_served(transports)).hex()
     hint = f'Compare it with a source that you trust, then Client(url, wallet, chain="{found}").'
     raise PalisadeError("home.missing", f"the node says that its chain is {found}", hint)
 
 
-def _served(transports: Sequence[Transport]) -> bytes:
-    """Returns the genesis of the first node that answers."""
+def load_genesis(source: PathOrBytes) -> Genesis:
+    try:
+        return Genesis.parse(bytes_of(source, GENESIS_BYTES_MAX))
+    except MalformedError as error:
+        raise PalisadeError("config.invalid", error) from None
+
+
+def _served(transports: Sequence[Transport], chain: str | None = None) -> bytes:
+    """Returns the genesis of the first node that serves this chain, or any chain."""
+
+    def ask(transport: Transport) -> bytes:
+        served = transport.exchange("GET", "/v1/genesis", limit=GENESIS_BYTES_MAX)
+        if chain not in (None, found := chain_id(served).hex()):
+            raise UnprovenError("chain.other", f"the node serves chain {found}, not {chain}")
+        return served
+
     for transport in transports[:-1]:
-        with suppress(UnavailableError):
-            return transport.exchange("GET", "/v1/genesis", limit=GENESIS_BYTES_MAX)
-    return transports[-1].exchange("GET", "/v1/genesis", limit=GENESIS_BYTES_MAX)
+        with suppress(PalisadeError):
+            return ask(transport)
+    return ask(transports[-1])
 
 
 def _home() -> Path:

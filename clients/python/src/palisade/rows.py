@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, pairwise
 
@@ -11,7 +11,7 @@ import numpy as np
 from palisade.amount import Amount
 from palisade.errors import PalisadeError, printable
 from palisade.jobs import Result
-from palisade.models import File, Inputs, Model, as_array, describe
+from palisade.models import InputFile, Inputs, Model, as_array, describe
 from palisade.protocol.tensors import Array
 
 _APART = "Leave out per_job, so that each input is a job of its own."
@@ -21,7 +21,7 @@ _APART = "Leave out per_job, so that each input is a job of its own."
 class Group:
     """The input of one job."""
 
-    file: File
+    file: InputFile
     rows: Sequence[int] = ()
     """The length of the first axis of each of its inputs; empty if it has only one."""
 
@@ -30,7 +30,7 @@ class Group:
         return max(1, len(self.rows))
 
     def split(self, result: Result) -> list[Result]:
-        """Returns a result for each input. They share the receipt and its cost."""
+        """Returns a result for each input. They share the proof and its cost."""
         if not self.rows:
             return [result]
         total, ends = sum(self.rows), [0, *accumulate(self.rows)]
@@ -38,13 +38,13 @@ class Group:
             if array.shape[:1] != (total,):
                 detail = f"output {printable(name)} has shape {list(array.shape)}, not {total} rows"
                 error = PalisadeError("model.refused", detail, _APART)
-                error.job = result.receipt.job
+                error.job = result.proof.job
                 raise error
         shares = [result.cost * at // len(self.rows) for at in range(len(ends))]
         return [
             Result(
                 {name: array[start:end] for name, array in result.outputs.items()},
-                result.receipt,
+                result.proof,
                 Amount(upper - lower),
             )
             for (start, end), (lower, upper) in zip(pairwise(ends), pairwise(shares), strict=True)
@@ -52,7 +52,11 @@ class Group:
 
 
 def groups(
-    model: Model, inputs: Iterable[Inputs], outputs: Sequence[str], per_job: int
+    model: Model,
+    inputs: Iterable[Inputs],
+    outputs: Sequence[str],
+    per_job: int,
+    note: Mapping[str, str] | None,
 ) -> list[Group]:
     """Encodes all inputs, `per_job` of them in each group. Raises unless all fit the model."""
     chosen = model.chosen(outputs)
@@ -65,15 +69,19 @@ def groups(
     given, files = list(inputs), []
     for at, arrays in enumerate(given):
         try:
-            files.append(model.input(arrays))
+            files.append(model.input(arrays, note=note))
         except PalisadeError as error:
             raise PalisadeError(error.code, f"inputs[{at}]: {error.detail}") from None
     if per_job == 1:
         return [Group(file) for file in files]
-    return [_joined(model, given[at : at + per_job], at) for at in range(0, len(given), per_job)]
+    return [
+        _joined(model, given[at : at + per_job], at, note) for at in range(0, len(given), per_job)
+    ]
 
 
-def _joined(model: Model, inputs: Sequence[Inputs], first: int) -> Group:
+def _joined(
+    model: Model, inputs: Sequence[Inputs], first: int, note: Mapping[str, str] | None
+) -> Group:
     named = [model.named(arrays) for arrays in inputs]
     columns: dict[str, list[Array]] = {
         port.name: [as_array(port, arrays[port.name]) for arrays in named] for port in model.inputs
@@ -84,4 +92,4 @@ def _joined(model: Model, inputs: Sequence[Inputs], first: int) -> Group:
     except ValueError:
         detail = f"inputs[{first}:{first + len(inputs)}] cannot be joined along their first axis"
         raise PalisadeError("input.refused", detail, _APART) from None
-    return Group(model.input(joined), rows)
+    return Group(model.input(joined, note=note), rows)

@@ -41,6 +41,7 @@ _TRUST = (
 _ADDRESS = re.compile(
     r"(https?)://((?:[\w-]{1,63}\.)*[\w-]{1,63}\.?|\[[\da-fA-F:]+\])(?::(\d{1,5}))?/?", re.ASCII
 )
+_LOOPBACK = re.compile(r"localhost|127(\.(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)){3}|::1")
 _NODE_ID = re.compile(r"[\w.]{1,128}", re.ASCII)
 
 T = TypeVar("T")
@@ -86,6 +87,9 @@ class Transport:
         self._host, self._port = host.strip("[]"), port or usual
         self.authority = host if self._port == usual else f"{host}:{port}"
         self.url = f"{scheme}://{self.authority}"
+        self.is_loopback = _LOOPBACK.fullmatch(self._host) is not None
+        self.is_authentic = self._is_secure or self.is_loopback
+        """Whether nobody on the way can change an answer."""
         # As last announced. The node refuses any other id, with an answer that has its own.
         self._node_id = "unknown"
         self._idle: list[_Idle] = []
@@ -139,7 +143,7 @@ class Transport:
             if signer is not None:
                 headers |= signer.headers(method, self.authority, node_id, path, body)
             status, wait, data = self._once(method, path, body, headers, limit, seconds)
-            if status < 400:
+            if status < 300:
                 return data
             if status == 401 and may_sign_again and node_id != self._node_id:
                 may_sign_again = False
@@ -165,7 +169,8 @@ class Transport:
             if _NODE_ID.fullmatch(node_id := answer.headers.get("Palisade-Node", "")):
                 self._node_id = node_id
             wait = answer.headers.get("Retry-After", "1")
-            return answer.status, float(wait) if wait.isdecimal() else 1.0, _read(answer, limit)
+            with answer:
+                return answer.status, float(wait) if wait.isdecimal() else 1.0, _read(answer, limit)
 
         connection = self._reuse() or self.connect(seconds)
         try:

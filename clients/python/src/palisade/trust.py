@@ -1,217 +1,209 @@
-"""The genesis, a checkpoint, and the newest validator set that this user has verified.
+"""The header that a paying client trusts, and how it moves forward.
 
-Whoever gets the keys of a past validator set can forge a path from the genesis. A header is
-therefore accepted only if the newest known validators have signed it too. The command line uses
-the same files, which docs/reference/transactions.md describes.
+Its cache is shared with the command line, and described in docs/reference/transactions.md.
 """
 
 from __future__ import annotations
 
-import os
-import re
-import sys
 import threading
 import time
+import warnings
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
 from functools import lru_cache
-from pathlib import Path
 
 from palisade.errors import PalisadeError, UnavailableError, UnprovenError
+from palisade.files import bytes_of, file_lock, replace_file, state_folder
+from palisade.proof import Checkpoint
 from palisade.protocol.blocks import Header
+from palisade.protocol.digests import sha256
+from palisade.protocol.documents import PART_BYTES_MAX, decode_member
+from palisade.protocol.encoding import MalformedError, decode
 from palisade.protocol.genesis import Genesis
-from palisade.protocol.known_set import FILE_BYTES_MAX, KnownSet
-from palisade.protocol.receipt import (
-    RECEIPT_BYTES_MAX,
-    FalseReceiptError,
-    ProvenHeader,
-    verify_header,
-)
-from palisade.sent import state_folder
+from palisade.protocol.light_client import CheckpointBlock, LightBlock, TrustedHeader
+from palisade.sources import CheckpointSource, node_path
 from palisade.transport import Transport
 
-if sys.platform != "win32":
-    import fcntl
-
-# A client may have to catch up from its checkpoint, and from the set that it remembers.
-_CATCH_UPS_MAX = 2
-# How long the block after a checkpoint is waited for.
-_PATIENCE_SECONDS = 60
-_POLL_SECONDS = 0.1
-_WRITE_HINT = "palisade chain checkpoint HEIGHT:HASH --to FILE writes a checkpoint file."
-_STORAGE_HINT = (
-    "Set XDG_STATE_HOME to a directory that you can write to. If the file is damaged, delete it, "
-    "then give the client a checkpoint."
-)
-_OUTDATED_HINT = (
-    "It is genuine if somebody you trust confirms the height and hash of its block, or if you have "
-    "had it since before the change. Then give Client or verify_receipt ignore_remembered=True."
-)
-_FALSE_HINT = (
-    "Do not believe it. With the url of a node, the changes of the validators are followed. If "
-    "that fails with a node that you trust, delete the file that the detail names, and give the "
-    "client a checkpoint from somebody you trust."
+# How far the cache may lag while the validator set stays the same.
+_CACHE_LAG_MS = 60_000
+# How long one node may take to lead through the changes of the set. Progress is kept.
+_CATCH_UP_SECONDS = 60
+_LACKING = ("block.pruned", "block.unknown", "history.missing", "history.unknown")
+_HINT = (
+    'Client(..., checkpoint="SIZE:ROOT") takes a recent checkpoint, or the https:// address of a '
+    "source of them. Ask somebody you trust: palisade chain checkpoint prints one."
 )
 
-_parse = lru_cache(maxsize=4)(KnownSet.parse)
+
+@contextmanager
+def proving(what: str) -> Iterator[None]:
+    """Tells a node's false answer from its lack of data, which it or another may have later."""
+    try:
+        yield
+    except MalformedError as error:
+        hint = "Do not believe this node. Ask another one."
+        raise UnprovenError("proof.false", f"{what}: {error}", hint) from None
+    except PalisadeError as error:
+        if error.code not in _LACKING:
+            raise
+        raise UnavailableError(error.code, error.detail, error.hint) from None
 
 
-@dataclass(frozen=True)
-class _Bypass:
-    """A header that a known validator set has not signed."""
+def light_block(node: Transport, height: int | str) -> LightBlock:
+    return decode_member(node.get(f"/v1/light-blocks/{height}"), "light_block", LightBlock.read)
 
-    block: Header
-    known: Header
-    file: Path | None
 
-    @property
-    def is_old(self) -> bool:
-        return self.block.height <= self.known.height
-
-    def error(self) -> UnprovenError:
-        source = "" if self.file is None else f", remembered in {self.file}"
-        detail = (
-            f"validators: block {self.block.checkpoint} is not signed by more than a third of the "
-            f"validators after block {self.known.checkpoint}{source}"
-        )
-        if self.is_old:
-            why = "it is older, and cannot be told from a forgery with keys that were retired since"
-            return UnprovenError("receipt.outdated", f"{detail}: {why}", _OUTDATED_HINT)
-        why = "it is forged with retired keys, or its path omits how those validators were replaced"
-        return UnprovenError("receipt.false", f"{detail}: {why}", _FALSE_HINT)
+def _checkpoint_block(node: Transport, size: int) -> CheckpointBlock:
+    return decode_member(node.get(f"/v1/history/block?size={size}"), "block", CheckpointBlock.read)
 
 
 class Trust:
-    """What receipts and blocks are verified against."""
+    """Verifies what nodes say about blocks. Call its methods inside `proving`."""
 
-    def __init__(self, genesis: Genesis, *, remembers: bool = True) -> None:
+    def __init__(self, genesis: Genesis, source: CheckpointSource | None) -> None:
         self.genesis = genesis
-        name = f"{genesis.id.hex()}.json"
-        self._file = state_folder() / "validators" / name if remembers else None
-        # Kept apart from the remembered set, which may be higher and yet come from a forged path.
-        self._pinned: KnownSet | None = None
+        self.sources: Sequence[CheckpointSource] = [source] if source else []
+        """The first one that answers is used."""
+        literal = source.literal if source else None
+        origin = literal.root.hex() if literal else "genesis"
+        self._file = state_folder() / "trusted" / f"{genesis.id.hex()}-{origin}"
+        # Whoever names a checkpoint no longer trusts the keys of the genesis.
+        is_first = literal in (None, genesis.history)
+        self._header = TrustedHeader.of_genesis(genesis) if is_first else None
+        self._saved: TrustedHeader | None = None
         self._lock = threading.Lock()
 
-    def pin(self, checkpoint: str | os.PathLike[str], transport: Transport | None) -> None:
-        """Trusts a checkpoint file, or `HEIGHT:HASH`, whose validator set any node can supply."""
-        if isinstance(checkpoint, str) and re.fullmatch(r"[1-9]\d*:[0-9a-fA-F]{64}", checkpoint):
-            if transport is None:
-                detail = "a checkpoint that is no file needs the url of a node"
-                raise PalisadeError("config.invalid", detail, _WRITE_HINT)
-            known = self._fetch_checkpoint(checkpoint.lower(), transport)
-        else:
-            try:
-                known = self._read(Path(checkpoint))
-            except (OSError, ValueError) as error:
-                code = "file.unreadable" if isinstance(error, OSError) else "config.invalid"
-                raise PalisadeError(code, f"{checkpoint}: {error}", _WRITE_HINT) from None
-        with self._lock:
-            self._remember(known)
-            self._pinned = known
+    def header(self, node: Transport) -> TrustedHeader:
+        """Returns the trusted header, which is never older than the unbonding period."""
+        if header := self._unexpired():
+            return header
+        why = self._ask_source(node)
+        if header := self._unexpired():
+            return header
+        detail = f"no trusted header is younger than the unbonding period, and {why}"
+        raise UnprovenError("checkpoint.needed", detail, _HINT)
 
-    def known(self) -> list[KnownSet]:
-        """Returns the sets that must sign a header now."""
-        return [known for known in (self._pinned, self._remembered()) if known is not None]
+    def follow(self, block: LightBlock, node: Transport) -> bool:
+        """Returns whether the trusted validators have signed a block, and moves on to it."""
+        newer = self.header(node).follow(block)
+        if newer:
+            self._advance(newer)
+        return newer is not None
 
-    def check(
-        self,
-        proven: ProvenHeader,
-        transport: Transport | None,
-        at_start: Sequence[KnownSet] | None = None,
-    ) -> None:
-        """Raises `UnprovenError` unless the known validators have signed a header.
-
-        If its path from the genesis skips them, the node is asked for a path through them.
-
-        `at_start` has the sets that were known when a job was submitted. They may prove an older
-        header too: the receipt of a later job can arrive first, and show their successors.
-        """
-        catch_ups = 0
-        while bypass := self._follow(proven):
-            if bypass.is_old and at_start is not None and all(k.follow(proven) for k in at_start):
-                return
-            if bypass.is_old or transport is None or catch_ups == _CATCH_UPS_MAX:
-                raise bypass.error()
-            catch_ups += 1
-            try:
-                longer = self.fetch(transport, bypass.block.height, f"?via={bypass.known.height}")
-            except UnavailableError:
-                raise
-            except PalisadeError:
-                raise bypass.error() from None
-            self._follow(longer)
-
-    def _follow(self, proven: ProvenHeader) -> _Bypass | None:
-        """Checks that the known validators have signed a header, and learns their successors."""
-        with self._lock:
-            if self._pinned is not None:
-                if (pinned := self._pinned.follow(proven)) is None:
-                    return _Bypass(proven.header, self._pinned.header, None)
-                self._pinned = pinned
-            known = self._remembered()
-            newer = KnownSet.last_of(proven) if known is None else known.follow(proven)
-            if known is not None and newer is None:
-                return _Bypass(proven.header, known.header, self._file)
-            if newer is not None and newer != known:
-                self._remember(newer)
-            return None
-
-    def fetch(self, transport: Transport, height: int, query: str = "") -> ProvenHeader:
-        """Returns a header with its path from the genesis, which `check` has yet to judge."""
-        path = f"/v1/blocks/{height}/proof{query}"
-        data = transport.exchange("GET", path, limit=RECEIPT_BYTES_MAX)
-        try:
-            return verify_header(data, self.genesis)
-        except FalseReceiptError as error:
-            raise UnprovenError("receipt.false", f"block {height}: {error}") from None
-
-    def _fetch_checkpoint(self, checkpoint: str, transport: Transport) -> KnownSet:
-        """The set is part of the proof of the next block."""
-        height, until = int(checkpoint.partition(":")[0]), time.monotonic() + _PATIENCE_SECONDS
-        while transport.get("/v1/status").get("height") == height and time.monotonic() < until:
-            time.sleep(_POLL_SECONDS)
-        known = KnownSet.last_of(self.fetch(transport, height + 1))
-        if known is None or known.header.checkpoint != checkpoint:
-            detail = f"the node's chain does not contain the checkpoint {checkpoint}"
-            hint = "Compare the checkpoint with its source, or ask another node."
-            raise UnprovenError("receipt.false", detail, hint)
-        return known
-
-    def _read(self, path: Path) -> KnownSet:
-        with path.open("rb") as file:
-            return _parse(file.read(FILE_BYTES_MAX), self.genesis.id)
-
-    def _remembered(self) -> KnownSet | None:
-        """A damaged file must not count as missing, or retired keys would be trusted again."""
-        with self._file_errors():
-            try:
-                return None if self._file is None else self._read(self._file)
-            except FileNotFoundError:
-                return None
-
-    def _remember(self, known: KnownSet) -> None:
-        """Writes a set to the file, unless that has a newer one."""
-        if self._file is None:
+    def catch_up(self, newest: LightBlock, node: Transport) -> None:
+        """Verifies a node's newest block, through the changes of the set or else the source."""
+        if self._bisect(newest, node):
             return
-        with self._file_errors():
-            self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with self._file.with_suffix(".lock").open("wb") as lock:
-                if sys.platform != "win32":
-                    fcntl.flock(lock, fcntl.LOCK_EX)
-                old = self._remembered()
-                if old is not None and (old.header.height > known.header.height or old == known):
-                    return
-                temporary = self._file.with_suffix(f".tmp-{os.getpid()}")
-                with temporary.open("wb") as file:
-                    file.write(known.encode(self.genesis.id))
-                    file.flush()
-                    os.fsync(file.fileno())
-                temporary.replace(self._file)
+        why = self._ask_source(node)
+        if self._bisect(newest, node):
+            return
+        height = self.header(node).height
+        if newest.header.height <= height:
+            raise UnavailableError("api.not_ready", f"{node.url} is not beyond height {height}")
+        detail = f"{node.url} cannot show who has followed the validators of height {height}"
+        raise UnprovenError("checkpoint.needed", f"{detail}, and {why}", _HINT)
 
-    @contextmanager
-    def _file_errors(self) -> Iterator[None]:
+    def check_prefix(self, checkpoint: Checkpoint, node: Transport) -> None:
+        """Raises unless the trusted history begins with that of a checkpoint."""
+        if checkpoint.size > self.header(node).history.size:
+            self.catch_up(light_block(node, "latest"), node)
+        trusted = self.header(node).history
+        if checkpoint.size > trusted.size:
+            raise MalformedError("the trusted validators have signed no header after its block")
+        if node_path(node, checkpoint.size - 1, trusted).prefix_of(trusted) != checkpoint:
+            raise MalformedError("its block is not in the chain's history")
+
+    def check_committed(self, header: Header, node: Transport) -> None:
+        """Raises unless the trusted history has a block.
+
+        Signatures cannot show that: honest validators may sign several blocks of one height.
+        """
+        last = _checkpoint_block(node, self.genesis.history.size + header.height)
+        if last.header != header or last.checkpoint.size <= self.genesis.history.size:
+            raise MalformedError("the history has another block at this height")
+        self.check_prefix(last.checkpoint, node)
+
+    def _bisect(self, target: LightBlock, node: Transport) -> bool:
+        """Looks for blocks that lead to `target` ("A Tendermint Light Client", 2020)."""
+        pending, pruned, until = [target], 0, time.monotonic() + _CATCH_UP_SECONDS
+        while pending:
+            low = max(self.header(node).height, pruned)
+            middle = (low + pending[-1].header.height) // 2
+            # Another thread may have passed a block that only led to the target.
+            if self.follow(pending[-1], node) or (pending[1:] and pending[-1].header.height <= low):
+                pending.pop()
+            elif middle <= low:
+                return False
+            elif time.monotonic() >= until:
+                raise UnavailableError("api.timeout", f"{node.url} sends its headers too slowly")
+            elif block := _kept_block(node, middle):
+                pending.append(block)
+            else:
+                pruned = middle
+        return True
+
+    def _ask_source(self, node: Transport) -> str:
+        """Moves on to the source's checkpoint. Returns what to say if that does not help."""
+        why = "the client has no checkpoint source"
+        for source in self.sources:
+            try:
+                checkpoint = source.fetch()
+            except PalisadeError as error:
+                why = error.detail
+                continue
+            if checkpoint.size > (self._header or self.genesis).history.size:
+                try:
+                    last = _checkpoint_block(node, checkpoint.size)
+                except PalisadeError as error:
+                    if error.code != "block.pruned":
+                        raise
+                else:
+                    self._advance(TrustedHeader.of_checkpoint(self.genesis, checkpoint, last))
+            return f"the checkpoint {checkpoint} is too old"
+        return why
+
+    def _unexpired(self) -> TrustedHeader | None:
+        # Another process may know of a change of the set that this one's node conceals.
+        if cached := self._cached():
+            self._saved = cached
+            self._advance(cached)
+        header, oldest_ms = self._header, time.time() * 1_000 - self.genesis.params["unbonding_ms"]
+        return header if header and (self.genesis.is_local or header.time_ms >= oldest_ms) else None
+
+    def _cached(self) -> TrustedHeader | None:
+        """A damaged file counts as missing: the age limit then applies to the origin."""
+        with suppress(PalisadeError, MalformedError):
+            data = bytes_of(self._file, PART_BYTES_MAX)
+            if data.startswith(self.genesis.id) and sha256(data[:-32]) == data[-32:]:
+                return _decode_header(data[:-32])
+        return None
+
+    def _advance(self, new: TrustedHeader) -> None:
+        with self._lock:
+            if self._header and self._header.height >= new.height:
+                return
+            self._header, saved = new, self._saved
+            if saved and saved.voters == new.voters and new.time_ms < saved.time_ms + _CACHE_LAG_MS:
+                return
+            self._saved = new
         try:
-            yield
-        except (OSError, ValueError) as error:
-            raise PalisadeError("storage.failed", f"{self._file}: {error}", _STORAGE_HINT) from None
+            with file_lock(self._file.with_suffix(".lock")):
+                if (cached := self._cached()) is None or cached.height < new.height:
+                    replace_file(self._file, new.encode() + sha256(new.encode()))
+        except OSError as error:
+            warnings.warn(f"cannot write {self._file}: {error.strerror}", stacklevel=1)
+
+
+@lru_cache(maxsize=4)
+def _decode_header(data: bytes) -> TrustedHeader:
+    return decode(data, TrustedHeader.read, PART_BYTES_MAX)
+
+
+def _kept_block(node: Transport, height: int) -> LightBlock | None:
+    try:
+        block = light_block(node, height)
+    except PalisadeError as error:
+        if error.code not in _LACKING:
+            raise
+        return None
+    return block if block.header.height == height else None

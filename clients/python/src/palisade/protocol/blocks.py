@@ -2,46 +2,44 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from itertools import accumulate
 
+from palisade.proof.history import Checkpoint
 from palisade.protocol.digests import tagged
 from palisade.protocol.encoding import MalformedError, Reader, decode, items, u8, u16, u32, u64
 from palisade.protocol.keys import SIGNATURE_BYTES, read_key, verify
 
-HEADER_BYTES = 325
-CERTIFICATE_BYTES_MAX = (36 << 10) - 57 - 64
-SET_BYTES_MAX = 8 + 256 * 73
+HEADER_BYTES = 365
 _U64_MAX = (1 << 64) - 1
 _PRECOMMIT = 2
 
 
 @dataclass(frozen=True)
 class Header:
-    """The fields of a block header that receipts need."""
+    """The fields of a block header that a client needs."""
 
     id: bytes
     height: int
+    time_ms: int
+    parent: bytes
     state_root: bytes
     """Root of the state after the block before."""
-    next_set: bytes
-    """Digest of the validator set of the next height."""
+    history: Checkpoint
+    """The history up to and including the block before."""
     body: bytes
     """Hash of the block's transactions."""
-    parent: bytes
-    encoded: bytes = field(repr=False)
-
-    @property
-    def checkpoint(self) -> str:
-        """The block as `HEIGHT:HASH`."""
-        return f"{self.height}:{self.id.hex()}"
+    next_set: bytes
+    """Digest of the validator set of the next height."""
 
     @classmethod
     def read(cls, reader: Reader) -> Header:
         encoded = reader.take(HEADER_BYTES)
-        fields = Reader(encoded[1:])
-        height, _time, parent = fields.u64(), fields.u64(), fields.take(32)
-        state_root, body, next_set = fields.take(32), fields.take(32), fields.take(32)
-        return cls(tagged("block", encoded), height, state_root, next_set, body, parent, encoded)
+        block, fields = tagged("block", encoded), Reader(encoded[1:])
+        height, time_ms = fields.u64(), fields.u64()
+        parent, state_root, history = fields.take(32), fields.take(32), Checkpoint.read(fields)
+        body, next_set = fields.take(32), fields.take(32)
+        return cls(block, height, time_ms, parent, state_root, history, body, next_set)
 
 
 def read_block(data: bytes) -> tuple[Header, list[bytes]]:
@@ -84,6 +82,12 @@ class ValidatorSet:
     def total_power(self) -> int:
         return min(sum(member.power for member in self.members), _U64_MAX)
 
+    def first_call_max(self) -> int:
+        """Returns how many of the smallest validators it takes to make a result final."""
+        total, powers = self.total_power(), sorted(member.power for member in self.members)
+        too_few = sum(3 * power <= total for power in accumulate(powers))
+        return min(max(too_few + 1, 2), len(powers))
+
 
 @dataclass(frozen=True)
 class Certificate:
@@ -107,8 +111,11 @@ class Certificate:
         head = u8(_PRECOMMIT) + u8(0) + u16(0) + signer + u64(self.height) + u32(self.round)
         return tagged("vote", chain, head, u32(33), b"\1" + self.block)
 
-    def check(self, header: Header, voters: ValidatorSet, chain: bytes) -> None:
-        """Raises `MalformedError` unless over two thirds of the voters' power signed the header."""
+    def proves(self, header: Header, voters: ValidatorSet, chain: bytes) -> bool:
+        """Returns whether more than two thirds of the voters' power have signed the header.
+
+        Signatures of others are ignored. Raises `MalformedError` if the rest is invalid.
+        """
         if (self.block, self.height) != (header.id, header.height):
             raise MalformedError("the certificate is for another block")
         powers: dict[bytes, int] = {}
@@ -116,14 +123,12 @@ class Certificate:
             powers.setdefault(member.key, member.power)
         power, last = 0, b""
         for signer, signature in self.signatures:
+            if signer not in powers:
+                continue
             if signer <= last:
                 raise MalformedError("signers are not in strictly ascending order")
             last = signer
-            if signer not in powers:
-                raise MalformedError(f"{signer.hex()} is not a validator at this height")
             if not verify(signer, self.vote_digest(chain, signer), signature):
                 raise MalformedError(f"signature of {signer.hex()} does not verify")
             power = min(power + powers[signer], _U64_MAX)
-        total = voters.total_power()
-        if power * 3 <= total * 2:
-            raise MalformedError(f"power {power} of {total} is not more than two thirds")
+        return power * 3 > voters.total_power() * 2

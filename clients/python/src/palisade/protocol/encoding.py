@@ -94,11 +94,14 @@ class Reader:
         # Each value takes a byte at least, so a false count ends with the data.
         return [read() for _ in range(self.u64())]
 
-    def optional(self, read: Callable[[], T]) -> T | None:
+    def flag(self) -> bool:
         flag = self.u8()
         if flag > 1:
             raise MalformedError(f"{flag} where 0 or 1 belongs")
-        return read() if flag else None
+        return flag == 1
+
+    def optional(self, read: Callable[[], T]) -> T | None:
+        return read() if self.flag() else None
 
     def variant(self, count: int) -> int:
         """Reads the variant of an enum that has `count` of them."""

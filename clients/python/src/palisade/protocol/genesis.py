@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 
+from palisade.proof import Checkpoint, Frontier
 from palisade.protocol.blocks import Member, ValidatorSet
 from palisade.protocol.digests import chain_id
 from palisade.protocol.encoding import MalformedError, Reader
@@ -34,6 +35,13 @@ class Genesis:
     voters: ValidatorSet
     names: dict[bytes, str] = field(repr=False)
     """What the first validators call themselves, by id."""
+    history: Checkpoint
+    """The history that this chain continues; empty unless it is a successor."""
+
+    @property
+    def is_local(self) -> bool:
+        """Whether this is a development chain, whose keys are public."""
+        return self.name.startswith(("palisade-local-", "palisade-dev-"))
 
     @classmethod
     def parse(cls, data: bytes) -> Genesis:
@@ -54,10 +62,11 @@ class Genesis:
                 names[identifier] = str(row["moniker"])
             params = {name: int(value) for name, value in tables["params"][0].items()}
             name, time_ms = str(tables[""][0]["chain_name"]), int(tables[""][0]["time_ms"])
+            history = Checkpoint.of(Frontier.parse(str(tables[""][0].get("history", 0))))
         except (KeyError, ValueError) as error:
             raise MalformedError(f"genesis: {error}") from error
         members.sort(key=lambda member: member.id)
-        return cls(chain, name, time_ms, params, ValidatorSet(tuple(members)), names)
+        return cls(chain, name, time_ms, params, ValidatorSet(tuple(members)), names, history)
 
 
 def price_min(params: dict[str, int], spec: JobSpec, seats: int) -> int:

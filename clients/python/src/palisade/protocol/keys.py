@@ -40,7 +40,7 @@ def read_key(reader: Reader) -> bytes:
     return key
 
 
-# The receipts of one block have the same certificate.
+# The results of one block come with the same certificate.
 @lru_cache(maxsize=1024)
 def verify(key: bytes, digest: bytes, signature: bytes) -> bool:
     """Returns whether the signature over this digest is valid and has a low s."""

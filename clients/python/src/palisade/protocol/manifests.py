@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.encoding import items, optional, text, u8, u32, u64
+from palisade.protocol.encoding import items, octets, optional, text, u8, u32, u64
 
 CHUNK_BYTES = 256 << 10
 MODEL_BYTES_MAX = 2 << 30
@@ -27,7 +27,7 @@ def _file(data: bytes) -> bytes:
 
 @dataclass(frozen=True)
 class Reference:
-    """How a job names a model or input: length of the file, SHA-256 of the manifest."""
+    """How a job names a model or input: length of the file, SHA-256 of summary or manifest."""
 
     file_bytes: int
     manifest: bytes
@@ -79,7 +79,8 @@ def model_manifest(
         rank = None if port.dims is None or len(port.dims) > 8 else u8(len(port.dims))
         return text(port.name) + optional(dtype) + optional(rank)
 
-    head = u8(_VERSION) + u32(0) + text(name) + text(licence)
+    no_card = octets(b"")
+    head = u8(_VERSION) + u32(0) + text(name) + text(licence) + no_card
     return head + _file(file) + items(map(taken, inputs)) + items(map(given, outputs))
 
 
@@ -102,5 +103,5 @@ def input_manifest(tensors: list[InputTensor], bundle: bytes) -> bytes:
     return u8(_VERSION) + items(tensor.encode() for tensor in tensors) + _file(bundle)
 
 
-def reference(manifest: bytes, file: bytes) -> Reference:
+def input_reference(manifest: bytes, file: bytes) -> Reference:
     return Reference(len(file), sha256(manifest))

@@ -56,7 +56,9 @@ class Tensor:
         if self.dtype != STRING:
             flat: Array = np.frombuffer(self.elements, DTYPES[self.dtype][1]).copy()
         else:
-            flat = np.array([text.decode() for text in _texts(self.elements)], object)
+            # The input in somebody's proof need not be UTF-8.
+            texts = [text.decode(errors="surrogateescape") for text in _texts(self.elements)]
+            flat = np.array(texts, object)
         try:
             return flat.reshape(self.dims)
         except (OverflowError, ValueError) as error:

@@ -11,7 +11,6 @@ from palisade.protocol.manifests import Reference
 
 ENGINE_ONNX = 2
 SIGNED_BYTES_MAX = 32 << 10
-SPEC_BYTES_MAX = 256 + 64 * 263
 _VERSION = 1
 _WALLET = 0
 _HEAD_BYTES = 60
@@ -150,6 +149,12 @@ def fee_min(body: bytes) -> int:
     return 100 + 2 * signed_bytes + 500
 
 
+def job_fee(outputs: tuple[str, ...]) -> int:
+    """Returns the least fee of a job's transaction, whose length depends only on these names."""
+    file = Reference(0, bytes(32))
+    return fee_min(submit_job(JobSpec(file, file, bytes(32), outputs, 0, 0, 0, 0, 0).encode()))
+
+
 @dataclass(frozen=True)
 class SignedTransaction:
     """A signed transaction. Sending it twice has the effect of sending it once."""
@@ -165,6 +170,11 @@ class SignedTransaction:
     def signer(self) -> bytes:
         """The public key that signed it."""
         return self.data[2 : 2 + KEY_BYTES]
+
+    @property
+    def body(self) -> bytes:
+        """What it does, without nonce, fee and validity."""
+        return self.data[_HEAD_BYTES:-SIGNATURE_BYTES]
 
 
 def read_signed(chain: bytes, data: bytes) -> SignedTransaction:
