@@ -1,0 +1,88 @@
+"""Operates the page through the controls that a recipient uses."""
+
+import json
+from pathlib import Path
+
+from selenium.webdriver.common.by import By
+
+REPOSITORY = Path(__file__).resolve().parents[3]
+PAGE = REPOSITORY / "clients/web/verify.html"
+VECTORS = REPOSITORY / "chain/proof/tests/vectors"
+LINES = (VECTORS / "cases.jsonl").read_bytes().splitlines()
+CASES = {case["name"]: case for case in map(json.loads, LINES)}
+
+CLEAR = """
+for (const field of document.querySelectorAll("input, textarea")) field.value = "";
+document.querySelector("#controls details").open = arguments[0];
+"""
+WAIT_FOR_VERDICT = """
+const done = arguments[0];
+const look = () => {
+  const banner = document.querySelector(".banner:not(.checking)");
+  if (!banner) return;
+  observer.disconnect();
+  done(banner.classList[2]);
+};
+const observer = new MutationObserver(look);
+observer.observe(document.body, { childList: true, subtree: true });
+look();
+"""
+
+
+class Page:
+    def __init__(self, browser):
+        self.browser = browser
+        self.run = browser.execute_script
+
+    def command(self, name, **settings):
+        return self.browser.execute_cdp_cmd(name, settings)
+
+    def open(self, address=None):
+        """Opens the page of a node, or else the local file without a network."""
+        unlimited = {"latency": 0, "downloadThroughput": -1, "uploadThroughput": -1}
+        self.command("Network.emulateNetworkConditions", offline=address is None, **unlimited)
+        self.browser.get(address or PAGE.as_uri())
+
+    def emulate(self, width=1280, scheme="light"):
+        screen = {"width": width, "height": 720, "deviceScaleFactor": 1, "mobile": False}
+        self.command("Emulation.setDeviceMetricsOverride", **screen)
+        features = [{"name": "prefers-color-scheme", "value": scheme}]
+        self.command("Emulation.setEmulatedMedia", features=features)
+
+    def find(self, selector):
+        return self.browser.find_element(By.CSS_SELECTOR, selector)
+
+    def texts(self, selector):
+        script = "return Array.from(document.querySelectorAll(arguments[0]), (e) => e.textContent)"
+        return self.run(script, selector)
+
+    def paste(self, field, text):
+        self.run("document.getElementById(arguments[0]).select()", field)
+        self.command("Input.insertText", text=text)
+
+    def choose(self, file):
+        """Chooses a file, and returns the verdict."""
+        self.find("#file").send_keys(str(file))
+        return self.verdict()
+
+    def choose_tiles(self, folder):
+        listen = "window.listed = new Promise((done) => (arguments[0].onchange = () => done()))"
+        self.run(listen, self.find("#tiles"))
+        self.find("#tiles").send_keys(str(folder))
+        self.run("return window.listed")
+
+    def enter(self, case):
+        """Fills in a case of the vectors, and returns the verdict."""
+        self.run(CLEAR, bool(case.get("job") or case.get("history")))
+        fields = {**case, "checkpoints": "\n".join(case["checkpoints"])}
+        for field in filter(fields.get, ["checkpoints", "model", "job"]):
+            self.paste(field, fields[field])
+        if case.get("history"):
+            self.choose_tiles(VECTORS / case["history"])
+        return self.choose(VECTORS / case["proof"])
+
+    def verdict(self):
+        return self.browser.execute_async_script(WAIT_FOR_VERDICT)
+
+    def report(self):
+        return json.loads(*self.texts("#json pre"))

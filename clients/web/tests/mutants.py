@@ -1,0 +1,140 @@
+"""Changed proofs. Most get new hashes and a new checkpoint, so that the change reaches the rules
+behind the hashes, as it would on a chain whose validators record anything.
+"""
+
+import struct
+from contextlib import suppress
+from dataclasses import replace
+
+from palisade.proof import Checkpoint, Proof, StatementPath, Token, Vocabulary
+from palisade.proof.file import read_parts, write_parts
+from palisade.proof.history import block_leaf
+from palisade.proof.merkle import leaf_hash
+from palisade.protocol.digests import sha256, tagged
+from palisade.protocol.encoding import MalformedError, u8, u16, u64
+from palisade.protocol.manifests import InputTensor, input_manifest
+from palisade.protocol.tensors import DTYPES, width
+
+NUMBERS = [0, 1, 2, 255, 256, 2**32 - 1, 2**32, 2**53 - 1, 2**53, 2**61, 2**63, 2**64 - 1]
+FLOATS = [0.0, -0.0, 1.0, -1.0, 0.5, 1e-45, 3e38, float("inf"), float("nan")]
+TEXTS = [
+    *(text.encode() for text in "\0\1\2\n\r\t\\\x7f\xa0é\u202e\ufeff\ufffd\U0001f600\U000e0041"),
+    *map(bytes.fromhex, ["", "ff", "c080", "e282", "e09f80", "eda080", "f08f8080", "f4908080"]),
+]
+SYNTAX = [
+    *(bytes([byte]) for byte in b' \n\r\t\f\0\xff,:"{}[]=\\-_.+0A'),
+    *rb'\/ \u0041 \u002c \ud800 \n ==== "note":"", "a":NaN, "sch\u0065ma":"",'.split(),
+]
+
+
+class Forgery:
+    """The parts of a proof. Changing one also changes the hash that covers it."""
+
+    def __init__(self, file):
+        self.proof, self.parts = Proof.parse(file), read_parts(file)[1]
+
+    def set(self, name, data):
+        old, self.parts[name] = self.parts[name], data
+        with suppress(MalformedError):
+            for parent, digest in self._covers(name):
+                self.set(parent, self.parts[parent].replace(digest(old), digest(data)))
+
+    def _covers(self, name):
+        if name == "note":
+            yield "input", lambda data: tagged("note", data)
+        elif name == "input":
+            yield "input_manifest", lambda data: input_manifest([], data)[9:]
+        elif name == "input_manifest":
+            # The bundle's length comes before its list of one chunk hash.
+            yield "statement", lambda data: tagged("input", data[-48:-40], sha256(data))
+        elif name == "output":
+            yield "statement", lambda data: tagged("result", data)
+        elif name == "model":
+            yield "statement", lambda data: tagged("model", data[:8], sha256(data))
+        elif name == "vocabulary" and (card := self.proof.card()):
+            yield "model", lambda data: Vocabulary.decode(data).narrow(card.vocabulary_size, ())[0]
+
+    def set_inputs(self, tensors):
+        bundle, declared = self.parts["input"][:32], []
+        for tensor in tensors:
+            declared.append(InputTensor(tensor.name, tensor.dtype, tensor.dims, len(bundle)))
+            bundle += tensor.elements
+        self.parts["input"] = bundle
+        self.set("input_manifest", input_manifest(declared, bundle))
+
+    def set_outputs(self, tensors):
+        blob = bytes(32) + u16(len(tensors))
+        for tensor in tensors:
+            name = tensor.name.encode()
+            blob += u8(len(name)) + name + u8(tensor.dtype) + u8(len(tensor.dims))
+            blob += b"".join(map(u64, tensor.dims)) + tensor.elements
+        self.set("output", blob)
+
+    def change_tokens(self, change):
+        tokens = tuple((number, change(token)) for number, token in self.proof.excerpt.tokens)
+        self.set("vocabulary", replace(self.proof.excerpt, tokens=tokens).encode())
+
+    def seal(self):
+        """Returns the file and its checkpoint: a history of one block with one statement."""
+        path = StatementPath(0, 1, (), bytes(32), 0, 1, ())
+        checkpoint = Checkpoint(1, block_leaf(path.block, leaf_hash(self.parts["statement"])))
+        return write_parts(checkpoint, {**self.parts, "path": path.encode()}), checkpoint
+
+
+def changed_bytes(random, data):
+    at = random.randrange(len(data) + 1)
+    new = random.choice([random.randbytes(1), random.choice(TEXTS), u64(random.choice(NUMBERS))])
+    removed = random.choices([len(new), 0, len(data)], [10, 1, 1])[0]
+    return data[:at] + new + data[at + removed :]
+
+
+def changed_tensors(random, tensors):
+    at = random.randrange(len(tensors))
+    tensor, dtype = tensors[at], random.choice(list(DTYPES))
+    value = random.choice([0, 1, random.choice(NUMBERS)]).to_bytes(8, "little")
+    if width(tensor.dtype) == 4:
+        value = struct.pack("<f", random.choice(FLOATS))
+    start = random.randrange(0, len(tensor.elements) or 1, len(value))
+    elements = tensor.elements[:start] + value + tensor.elements[start + len(value) :]
+    huge = random.sample([0, random.choice(NUMBERS)], 2)
+    changes = [
+        *[{"elements": elements}] * 6,
+        {"dtype": dtype},
+        {"dtype": dtype, "dims": (16,), "elements": random.randbytes(16 * width(dtype))},
+        {"dims": tensor.dims[::-1]},
+        {"dims": (1,) * random.choice([1, 7, 8]) + tensor.dims},
+        {"dims": random.choice([(0,), huge]), "elements": b""},
+        {"name": random.choice(["", "x" * 255, "\ufeff" + tensor.name, tensors[0].name])},
+    ]
+    changed = replace(tensor, **random.choice(changes))
+    new = random.choices([[changed], [tensor, changed], []], [10, 1, 1])[0]
+    return [*tensors[:at], *new, *tensors[at + 1 :]]
+
+
+def mutant(random, file):
+    """Returns a changed copy of a true proof, and the checkpoint to verify it with."""
+    forgery = Forgery(file)
+    proof, parts = forgery.proof, forgery.parts
+    name = random.choice(sorted(parts))
+    match random.randrange(10):
+        case 0:
+            marks = [at for at, byte in enumerate(file) if byte in b'"{}=:,']
+            at = max(0, random.choice(marks) + random.randint(-1, 1))
+            rest = file[at + random.randrange(2) :]
+            return file[:at] + random.choice(SYNTAX) + rest, proof.checkpoint
+        case 1:
+            parts[name] = random.choice([None, b"", changed_bytes(random, parts[name])])
+            return write_parts(proof.checkpoint, parts), proof.checkpoint
+        case 2 | 3 if proof.inputs:
+            forgery.set_inputs(changed_tensors(random, proof.inputs))
+        case 4 if proof.outputs:
+            forgery.set_outputs(changed_tensors(random, proof.outputs))
+        case 5 if isinstance(proof.excerpt, Vocabulary):
+            texts = [*TEXTS, *(random.randbytes(3) for _ in TEXTS)]
+            forgery.change_tokens(lambda _: Token(random.random() < 0.2, random.choice(texts)))
+        case _ if name == "path":
+            parts[name] = changed_bytes(random, parts[name])
+            return write_parts(proof.checkpoint, parts), proof.checkpoint
+        case _:
+            forgery.set(name, changed_bytes(random, parts[name]))
+    return forgery.seal()

@@ -1,0 +1,228 @@
+"""The page as a local file, without a network."""
+
+import importlib.resources
+import json
+import shutil
+from dataclasses import replace
+
+import pytest
+
+from driver import CASES, PAGE, VECTORS
+from mutants import Forgery
+from palisade.proof import Checkpoint, Note, Proof
+from palisade.proof.history import HistoryPath
+from palisade.proof.merkle import node_hash
+
+CHAT = CASES["chat"]
+MARKUP = '<img src=x onerror=alert(1)><bdi class="control"><|im_end|>'
+AXE = importlib.resources.files("axe_playwright_python").joinpath("axe.min.js").read_text()
+SHOWN = """
+const all = (selector, within = document) => [...within.querySelectorAll(selector)];
+const piece = (node) => ({ [node.className || "text"]: node.innerText });
+const passages = all(":is(#input, #answer) .passage");
+return {
+  report: document.querySelector("#json pre").textContent,
+  headline: all(".banner h2, .banner h2 + p").map((node) => node.innerText).join(": "),
+  cards: all("#report .card").map((node) => node.id),
+  caveats: all("#caveats li").map((node) => node.innerText),
+  passages: passages.map((passage) => all("bdi", passage).map(piece)),
+  values: all(".values bdi").map((node) => node.innerText),
+  note: all("#note bdi").map((node) => node.innerText),
+};
+"""
+DROP = """
+const dataTransfer = new DataTransfer();
+for (const text of arguments) dataTransfer.items.add(new File([text], "proof.json"));
+const drop = new DragEvent("drop", { dataTransfer, bubbles: true, cancelable: true });
+document.querySelector("h1").dispatchEvent(drop);
+return drop.defaultPrevented;
+"""
+# The sender's texts that could paint outside their box, or reorder their neighbours.
+UNCONFINED = """
+const clips = (node) => getComputedStyle(node).overflow === "hidden";
+const isConfined = (node) =>
+  (clips(node) || clips(node.parentNode)) && getComputedStyle(node).unicodeBidi === "isolate";
+const holds = (node) => node.nodeType === Node.TEXT_NODE && node.data.includes("onerror");
+const nodes = [...document.querySelectorAll("main *")].filter((e) => [...e.childNodes].some(holds));
+return [nodes.length, nodes.filter((node) => !isConfined(node)).map((node) => node.outerHTML)];
+"""
+# The page must not scroll sideways, and no box may hide a part of its text.
+TOO_WIDE = """
+const boxes = [...document.querySelectorAll("html, .card, .passage, .name, .control, .values bdi")];
+return boxes.filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.className);
+"""
+
+
+@pytest.fixture
+def hostile(tmp_path):
+    """A true proof with markup, Hebrew, stacked accents and a long word wherever text can be."""
+    text = MARKUP + "\u202e\u05d0\u05d1 a" + "\u030d" * 40 + "\nProven" + "W" * 80
+    forgery = Forgery((VECTORS / "proofs/chat-with-lying-note.json").read_bytes())
+    proof = forgery.proof
+    forgery.set("statement", replace(proof.statement, chain_name=text, outputs=(text,)).encode())
+    forgery.set("model", replace(proof.model, name=text).encode())
+    forgery.set("note", Note(bytes(32), ((text, text),)).encode())
+    forgery.change_tokens(lambda token: token._replace(data=text.encode()))
+    file, checkpoint = forgery.seal()
+    path = tmp_path / f"{MARKUP}\u202enosj.exe"
+    path.write_bytes(file)
+    return {"proof": path, "checkpoints": [str(checkpoint)]}
+
+
+def test_each_vector_gets_its_report_whatever_came_before(page):
+    # The page is not reloaded, so anything that it kept from an earlier file would show.
+    for name in sorted(CASES):
+        report = CASES[name]["report"]
+        assert page.enter(CASES[name]) == report["verdict"], name
+        check_shown(page.run(SHOWN), report)
+
+
+def check_shown(shown, report):
+    assert json.loads(shown["report"]) == report
+    assert shown["headline"].lower() == report["headline"].lower()
+    if report["verdict"] != "proven":
+        assert shown["cards"] == ["advice", "json"]
+        return
+    assert shown["caveats"] == [caveat["text"] for caveat in report["caveats"]]
+    assert shown["note"] == [text for entry in report["note"] or [] for text in entry.values()]
+    text = report["text"] or {}
+    read, written = text.get("read") or [], text.get("written")
+    assert shown["passages"] == read + ([] if written is None else [written])
+    sides = [not read and report["inputs"], written is None and report["outputs"]]
+    values = [value for side in sides for tensor in side or [] for value in tensor["values"]]
+    assert [
+        type(value)(cell) for value, cell in zip(values, shown["values"], strict=True)
+    ] == values
+
+
+def test_the_senders_text_stays_text_in_its_box(page, hostile):
+    assert page.enter(hostile) == "proven"
+    count, unconfined = page.run(UNCONFINED)
+    assert count > 8
+    assert not unconfined
+    assert not page.texts("img, a, bdi *")
+    assert "\u202e" not in page.texts("main")[0]
+    assert len(page.texts(".control")) == json.dumps(page.report()).count('{"control":')
+
+
+def test_nothing_is_wider_than_a_phone(page, hostile):
+    page.emulate(width=320)
+    for case in [hostile, CASES["all-types"], CASES["large-numbers"], {**CHAT, "checkpoints": []}]:
+        page.enter(case)
+        box = page.run("return document.querySelector('.banner').getBoundingClientRect()")
+        assert 0 <= box["top"] < box["bottom"] <= 720
+        page.run("for (const folded of document.querySelectorAll('details')) folded.open = true")
+        assert not page.run(TOO_WIDE)
+
+
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+def test_there_are_no_barriers(page, scheme):
+    page.emulate(scheme=scheme)
+    page.run(AXE)
+    page.paste("checkpoints", CHAT["checkpoints"][0])
+    for name, verdict in [("chat", "proven"), ("truncated", "false"), ("updated", "undecided")]:
+        assert page.choose(VECTORS / f"proofs/{name}.json") == verdict
+        assert not page.run("return axe.run({ preload: false }).then((found) => found.violations)")
+
+
+def test_a_printout_has_the_details_and_no_controls(page):
+    page.enter(CHAT)
+    assert CHAT["checkpoints"][0] not in page.find("body").text
+    page.browser.print_page()
+    page.command("Emulation.setEmulatedMedia", media="print")
+    assert CHAT["checkpoints"][0] in page.find("body").text
+    assert not page.find("#controls").is_displayed()
+
+
+@pytest.mark.parametrize(
+    ("field", "start", "reason"),
+    [
+        ("checkpoints", CHAT["checkpoints"][0][:-64], "not_in_history"),
+        ("model", "", "other_model"),
+        ("job", "", "other_job"),
+    ],
+)
+def test_a_changed_field_changes_the_verdict(page, field, start, reason):
+    assert page.enter(CHAT) == "proven"
+    page.find("#controls summary").click()
+    page.paste(field, start + "a" * 63)
+    assert page.verdict() == "unchecked"
+    assert page.texts("#report") == [""]
+    assert page.find("[aria-invalid]").get_attribute("id") == field
+    page.find(f"#{field}").send_keys("A")
+    assert (page.verdict(), page.report()["reason"]) == ("false", reason)
+
+
+def test_changed_tiles_or_a_changed_file_change_the_verdict(page, tmp_path):
+    file = shutil.copy(VECTORS / "proofs/score.json", tmp_path)
+    newest = (VECTORS / "history/checkpoint").read_text()
+    case = {"proof": file, "checkpoints": [newest], "history": "forged-history"}
+    assert page.enter(case) == "undecided"
+    page.choose_tiles(VECTORS / "history")
+    assert page.verdict() == "proven"
+    shutil.copy(VECTORS / "proofs/forged.json", file)
+    assert page.choose(file) == "false"
+
+
+def test_a_slow_check_does_not_replace_a_later_verdict(page):
+    assert page.enter(CHAT) == "proven"
+    page.run("""
+        const file = chosenFiles[0], read = file.arrayBuffer();
+        file.arrayBuffer = () => new Promise((done) => (window.resume = () => done(read)));
+        window.slow = update();
+    """)
+    assert page.texts(".banner h2, #report") == ["Checking", ""]
+    assert page.choose(VECTORS / "proofs/truncated.json") == "false"
+    page.run("resume(); return slow")
+    assert page.verdict() == "false"
+
+
+def test_one_file_can_be_dropped_anywhere(page):
+    page.paste("checkpoints", CHAT["checkpoints"][0])
+    file = (VECTORS / CHAT["proof"]).read_text()
+    assert page.run(DROP, file)
+    assert page.verdict() == "proven"
+    assert page.run(DROP, file, "forged")
+    assert page.verdict() == "unchecked"
+
+
+def test_a_file_that_is_too_long_is_not_read(page, tmp_path):
+    with (tmp_path / "huge").open("wb") as file:
+        file.truncate(8 << 30)
+    assert page.choose(tmp_path / "huge") == "false"
+
+
+def test_tiles_of_a_long_history_are_found(page, tmp_path):
+    # In a history of equal leaves, all hashes of a level are equal too.
+    proof = Proof.parse((VECTORS / CHAT["proof"]).read_bytes())
+    hashes = [proof.leaf]
+    for _ in range(24):
+        hashes.append(node_hash(hashes[-1], hashes[-1]))
+    size = 1_001 * 256 + 3
+    path = HistoryPath.read(proof.path.index, size, lambda subtree: hashes[subtree.level])
+    tiles = {"0/000": 256, "0/x001/001": 256, "1/000": 256, "1/003.p/233": 233, "2/000.p/3": 3}
+    for name, width in tiles.items():
+        (tmp_path / "tile" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "tile" / name).write_bytes(hashes[8 * int(name[0])] * width)
+    case = {**CHAT, "checkpoints": [str(path.checkpoint())], "history": tmp_path}
+    assert page.enter(case) == "proven"
+
+
+def test_neither_a_link_nor_an_earlier_visit_supplies_a_checkpoint(page):
+    assert page.enter(CHAT) == "proven"
+    line = CHAT["checkpoints"][0]
+    fields = f"checkpoint={line}&checkpoints={line}"
+    page.browser.get(f"{PAGE.as_uri()}?{fields}#{fields}")
+    assert page.choose(VECTORS / CHAT["proof"]) == "undecided"
+    assert Checkpoint.parse(line).root.hex()[:8] not in page.browser.page_source
+
+
+def test_the_policy_forbids_uploads_and_markup(page):
+    violate = """
+        addEventListener("securitypolicyviolation", (e) => arguments[0](e.effectiveDirective));
+        (async () => %s)().catch(() => {});
+    """
+    attempt = page.browser.execute_async_script
+    assert attempt(violate % "fetch('https://node.example', { method: 'POST' })") == "connect-src"
+    assert attempt(violate % "document.body.innerHTML = 'x'") == "require-trusted-types-for"
+    assert page.browser.get_log("browser")

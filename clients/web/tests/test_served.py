@@ -1,0 +1,132 @@
+"""The page as a node serves it: a real one, and one that misbehaves."""
+
+import json
+import subprocess
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+import pytest
+
+from driver import CASES, PAGE, REPOSITORY, VECTORS
+from mutants import Forgery
+from palisade.proof import Checkpoint, Proof, path_from_tiles
+
+FILE = VECTORS / CASES["score"]["proof"]
+PROOF = Proof.parse(FILE.read_bytes())
+NEWEST = Checkpoint.parse((VECTORS / "history/checkpoint").read_text().strip())
+SERVED = PAGE.read_text().replace('source" content=""', 'source" content="/v1/history"')
+CHECKPOINT = "/v1/history/checkpoint"
+PATH = f"/v1/history/path?index={PROOF.path.index}&size={NEWEST.size}"
+
+
+def true_path(index, checkpoint=NEWEST):
+    path = path_from_tiles(
+        lambda name: (VECTORS / "history" / name).read_bytes(), index, checkpoint
+    )
+    document = {"index": index, "size": path.size, "leaf": path.leaf, "siblings": path.siblings}
+    return path, json.dumps(document, default=bytes.hex)
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        """Gives the server's answer for the path. An answer that is a path is a redirect."""
+        self.server.asked.append(self.path)
+        answer = str(self.server.answers.get(self.path, ""))
+        self.send_response(302 if answer.startswith("/") else 200 if answer else 404)
+        if answer.startswith("/"):
+            self.send_header("Location", answer)
+        self.end_headers()
+        self.wfile.write(answer.encode())
+
+
+@pytest.fixture
+def node(page):
+    """A server with the history of the vectors, from which the page is open."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as node:
+        node.answers = {"/verify": SERVED, CHECKPOINT: NEWEST, PATH: true_path(PROOF.path.index)[1]}
+        node.asked = []
+        Thread(target=node.serve_forever, args=[0.01], daemon=True).start()
+        page.open(f"http://127.0.0.1:{node.server_port}/verify")
+        yield node
+        node.shutdown()
+
+
+@pytest.fixture
+def testnet(palisade, tmp_path):
+    """Runs a command beside a testnet, and returns its document."""
+
+    def run(*arguments):
+        command = [palisade, "--quiet", "--output", "json", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, stdout=subprocess.PIPE, check=True)
+        return json.loads(done.stdout or "null")
+
+    try:
+        run("testnet", "up", "--detach")
+        yield run
+    finally:
+        run("testnet", "down")
+
+
+def test_a_real_node_decides_proofs(page, testnet, tmp_path):
+    digits, file = REPOSITORY / "examples/digits", tmp_path / "proof.json"
+    job = ["--model", digits / "digits.onnx", "--input", digits / "samples/digit-00.npy"]
+    testnet("job", "submit", *job, "--watch", "--proof", file)
+    api = testnet("testnet", "endpoints")["api"]
+    # The command waits until this node has the job's block.
+    wanted = testnet("verify", file, "--checkpoint", api)
+    page.open(f"{api}/verify")
+    assert page.choose(file) == "proven"
+    report = page.report()
+    for name in ["headline", "chain", "job", "model", "inputs", "caveats"]:
+        assert report[name] == wanted[name]
+    for place in ["#source", "#verdict"]:
+        assert api.removeprefix("http://") in page.find(place).text
+
+    # Only a path from the node links two checkpoints.
+    page.paste("checkpoints", str(Proof.parse(file.read_bytes()).checkpoint))
+    assert page.verdict() == "proven"
+    forged = tmp_path / "forged.json"
+    forged.write_bytes(Forgery(file.read_bytes()).seal()[0])
+    assert (page.choose(forged), page.report()["reason"]) == ("false", "not_in_history")
+
+
+def test_the_node_learns_only_the_block(page, node):
+    assert page.choose(FILE) == "proven"
+    assert node.asked == ["/verify", CHECKPOINT, PATH]
+
+
+def test_a_bad_path_is_never_false(page, node):
+    too_long = node.answers[PATH] + " " * 20_000
+    for answer in ["", "null", "{", '{"leaf":1,"siblings":[]}', true_path(0)[1], too_long]:
+        node.answers[PATH] = answer
+        assert (page.choose(FILE), page.report()["reason"]) == ("undecided", "no_path")
+    node.answers[f"{CHECKPOINT}?size={PROOF.checkpoint.size}"] = PROOF.checkpoint
+    assert page.choose(FILE) == "proven"
+
+
+def test_a_node_without_a_checkpoint_is_not_ignored(page, node):
+    page.paste("checkpoints", str(PROOF.checkpoint))
+    for answer in ["", "7:abc", "/elsewhere"]:
+        node.answers |= {CHECKPOINT: answer, "/elsewhere": NEWEST}
+        assert page.choose(FILE) == "unchecked"
+
+
+def test_a_pasted_checkpoint_cannot_add_a_block_to_the_nodes_history(page, node):
+    path, document = true_path(PROOF.path.index - 1, PROOF.checkpoint)
+    node.answers[CHECKPOINT] = path.prefix_of(PROOF.checkpoint)
+    node.answers[f"/v1/history/path?index={path.index}&size={path.size}"] = document
+    page.paste("checkpoints", str(PROOF.checkpoint))
+    assert (page.choose(FILE), page.report()["reason"]) == ("undecided", "early_checkpoint")
+
+
+def test_plain_http_gives_no_verdict(page, node):
+    page.open(f"http://node.example:{node.server_port}/verify")
+    assert page.enter(CASES["score"]) == "unchecked"
+    assert "HTTPS" in page.find("#verdict").text
+    assert CHECKPOINT not in node.asked
+
+
+def test_a_saved_copy_asks_for_a_checkpoint(page, tmp_path):
+    (tmp_path / "saved.html").write_text(SERVED)
+    page.browser.get((tmp_path / "saved.html").as_uri())
+    assert (page.choose(FILE), page.report()["reason"]) == ("undecided", "no_checkpoint")
