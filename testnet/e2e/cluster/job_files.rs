@@ -62,7 +62,7 @@ fn outputs_are_delivered_and_withheld_files_do_no_harm() {
     }
     assert_eq!(net.balance("alice", "client-2"), balance - cost);
 
-    receipt_and_output_outlive_the_record(&net, &own_node, &echo);
+    statement_and_output_outlive_the_record(&net, &own_node, &echo);
     net.assert_holds(&["supply_conserved", "none(slash_held, validators)", "slashes == 0"]);
 }
 
@@ -105,22 +105,18 @@ fn an_output_comes_through_a_full_node(net: &Cluster, own_node: &ExtraNode) -> V
     ran.document
 }
 
-fn receipt_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, job: &Value) {
+fn statement_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, job: &Value) {
     let id = text(&job["id"]);
     net.wait("metric(bob, \"jobs_records\") == 0");
 
-    let (receipt, result) = (net.cli.path("receipt.json"), net.cli.path("result.bin"));
+    let file = net.cli.path("fetched.json");
     for api in [&own_node.api, &net.api("bob")] {
-        let fetch = ["receipt", "fetch", id, "--to", arg(&receipt), "--result", arg(&result)];
-        let fetched = net.try_ask_at(api, &fetch);
+        let fetched = net.try_ask_at(api, &["proof", "fetch", id, "--to", arg(&file)]);
         assert_eq!(fetched.code, 0, "{api}: {}", fetched.stderr);
-        assert!(std::fs::read(&result).unwrap().ends_with(&echo_array(8 << 10).elements), "{api}");
-        let genesis = net.file("genesis.toml");
-        let verify = ["verify", "receipt", arg(&receipt), "--genesis", arg(&genesis)];
-        net.cli.json(&[&verify[..], &["--job", id, "--result", arg(&result)]].concat());
-        for file in [&receipt, &result] {
-            std::fs::remove_file(file).unwrap();
-        }
+        let proof = palisade_sdk::read_proof(&file).unwrap();
+        assert!(proof.outputs().unwrap()[0].elements == echo_array(8 << 10).elements, "{api}");
+        net.cli.json(&["verify", arg(&file), "--checkpoint", api, "--job", id]);
+        std::fs::remove_file(&file).unwrap();
     }
 }
 
@@ -133,9 +129,9 @@ fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
     let input = Input::read(&model, example("digits/samples/digit-00.npy")).unwrap();
     let ids = Mutex::new(Vec::new());
     let orders = std::iter::repeat_n(JobOrder::new(&model, &input, DIGITS_FUEL), JOBS);
-    let ran = sdk.run_many(&wallet, orders, JOBS, |_, receipt| {
-        let result = receipt.and_then(|receipt| sdk.result(&receipt, &wallet));
-        ids.lock().unwrap().push(result.map(|result| result.receipt().job().to_string()));
+    let ran = sdk.run_many(&wallet, orders, JOBS, |_, proven| {
+        let result = proven.and_then(|proven| sdk.result(&proven, &wallet));
+        ids.lock().unwrap().push(result.map(|result| result.job().to_string()));
     });
     ran.unwrap();
     let ids: Vec<_> = ids.into_inner().unwrap().into_iter().map(Result::unwrap).collect();
@@ -214,6 +210,6 @@ fn accomplices_get_no_result(net: &Cluster) {
         );
     }
     assert!(job.cost.unwrap().0 > 0 && job.paid.0 == 0, "{job:?}");
-    let receipt = net.sdk().receipt(&id.parse().unwrap()).unwrap();
-    assert!(receipt.answer().is_none() && !receipt.has_outputs(), "{receipt:?}");
+    let proven = net.sdk().proven_job(&id.parse().unwrap()).unwrap();
+    assert!(proven.statement().run.is_none() && !proven.has_outputs(), "{proven:?}");
 }

@@ -14,7 +14,8 @@ use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::paths::example;
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Fuel;
-use palisade_sdk::read_array;
+use palisade_sdk::proof::Failure;
+use palisade_sdk::{read_array, read_proof, read_proof_file};
 use serde_json::Value;
 
 /// The true label of a sample, from the list that comes with the samples.
@@ -67,9 +68,8 @@ fn models_run_and_seats_are_paid() {
         let job = run_job(&net, "digits/digits.onnx", &image, &folder);
         let label = tensor(&job, "label");
         assert_eq!(label, [Value::from(label_of(sample))], "{sample}");
-        assert_eq!(job["receipt"]["verified"], true, "{job}");
-        let receipt = &text(&job["receipt"]["file"]);
-        assert!(Path::new(receipt).starts_with(&folder), "{receipt}");
+        let proof = text(&job["proof"]);
+        assert!(Path::new(proof).starts_with(&folder), "{proof}");
         for name in ["label", "probs"] {
             let array = std::fs::read(folder.join(format!("{name}.npy"))).unwrap();
             assert!(array.starts_with(b"\x93NUMPY"), "{name}");
@@ -82,7 +82,7 @@ fn models_run_and_seats_are_paid() {
     // A job id may be given in upper case or as a prefix. The output always has its canonical form.
     let (id, file) = (text(&job["id"]), folder.join("again.json"));
     for id_arg in [id.to_uppercase().as_str(), &id[..8]] {
-        let args = ["receipt", "fetch", id_arg, "--to", arg(&file)];
+        let args = ["proof", "fetch", id_arg, "--to", arg(&file)];
         assert_eq!(net.ask("alice", &args)["job"], id);
     }
     net.assert_holds(&[
@@ -118,71 +118,46 @@ fn assert_payments(net: &Cluster, job: &Job, input_bytes: usize, before: u64) {
     }
 }
 
-/// A receipt and its result verify offline, and a changed byte in either file is detected.
+/// The file that `job submit --watch` saves verifies offline, and not with a changed byte.
 #[test]
-fn receipt_verifies_offline() {
-    let net = Cluster::with_jobs("receipt");
+fn the_saved_proof_verifies_offline() {
+    let net = Cluster::with_jobs("proof");
     let (model, image) = (example("digits/digits.onnx"), example("digits/samples/digit-02.npy"));
     let submit = ["job", "submit", "--model", arg(&model), "--input", arg(&image), "--watch"];
     let job = net.ask("alice", &submit);
-    let (id, bundle) = (text(&job["id"]), text(&job["receipt"]["input"]));
-    let (receipt, result) = (net.cli.path("receipt.json"), net.cli.path("result.bin"));
-    let fetch = ["receipt", "fetch", id, "--to", arg(&receipt), "--result", arg(&result)];
-    // Another node can be a block behind.
-    net.wait_until("a receipt", || net.try_ask("bob", &fetch).code == 0);
-    let genesis = net.cli.path("genesis-of-the-chain.toml");
-    std::fs::copy(net.file("genesis.toml"), &genesis).unwrap();
+    let file = net.cli.path(text(&job["proof"]));
+    let size = read_proof(&file).unwrap().checkpoint().size.to_string();
+    let derived = net.ask("alice", &["chain", "checkpoint", "--size", &size]);
     net.testnet("down", &[]);
 
-    let verify = |receipt: &std::path::Path, result: &std::path::Path| {
-        net.cli.run(&[
-            "verify",
-            "receipt",
-            arg(receipt),
-            "--genesis",
-            arg(&genesis),
-            "--result",
-            arg(result),
-        ])
+    let verify = |file: &Path, options: &[&str]| {
+        let args = ["verify", arg(file), "--checkpoint", text(&derived["checkpoint"])];
+        net.cli.run(&[&args, options].concat())
     };
-    let valid = verify(&receipt, &result);
+    let valid = verify(&file, &[]);
     assert_eq!(valid.code, 0, "{}", valid.stderr);
-    for part in "ok attestations certificate inclusion trust result".split(' ') {
-        assert_eq!(valid.document[part], true, "{part}: {}", valid.document);
+    let (original, changed) = (std::fs::read(&file).unwrap(), net.cli.path("changed"));
+    assert!(original.len() <= 8_000, "{} bytes", original.len());
+    for offset in sample_offsets(original.len()) {
+        let mut bytes = original.clone();
+        bytes[offset] ^= 1;
+        std::fs::write(&changed, bytes).unwrap();
+        let output = verify(&changed, &[]);
+        let is_version = matches!(read_proof_file(&changed), Ok(Err(Failure::UnknownVersion)));
+        assert_eq!(
+            output.code,
+            if is_version { 10 } else { 8 },
+            "byte {offset}: {}",
+            output.document
+        );
     }
-    assert_eq!(valid.document["outcome"], "ok");
+    let other_chain = format!("{size}:{}", "ab".repeat(32));
+    assert_eq!(net.cli.run(&["verify", arg(&file), "--checkpoint", &other_chain]).code, 8);
 
-    for (path, name) in [(&receipt, "receipt"), (&result, "result")] {
-        let original = std::fs::read(path).unwrap();
-        let changed = net.cli.path("changed");
-        for offset in sample_offsets(original.len()) {
-            let mut bytes = original.clone();
-            bytes[offset] ^= 1;
-            std::fs::write(&changed, bytes).unwrap();
-            let output = match name {
-                "receipt" => verify(&changed, &result),
-                _ => verify(&receipt, &changed),
-            };
-            assert_eq!(output.code, 8, "byte {offset} of the {name}: {}", output.document);
-            assert_eq!(output.document["ok"], false, "byte {offset} of the {name}");
-            assert!(
-                output.document["cause"].is_string(),
-                "byte {offset} of the {name}: {}",
-                output.document
-            );
-        }
-    }
-    another_genesis_is_not_trusted(&net, &receipt, &genesis);
-
-    // Model and input can be demanded as the files that were submitted. The saved bundle has the
-    // job secret.
-    for (sample, code, cause) in [("digit-02.npy", 0, None), ("digit-03.npy", 8, Some("input"))] {
+    for (sample, code) in [("digit-02.npy", 0), ("digit-03.npy", 8)] {
         let input = example(&format!("digits/samples/{sample}"));
-        let mut args = vec!["verify", "receipt", arg(&receipt), "--genesis", arg(&genesis)];
-        args.extend(["--job", id, "--model", arg(&model), "--input", arg(&input)]);
-        args.extend(["--bundle", bundle]);
-        let output = net.cli.run(&args);
-        assert_eq!((output.code, output.document["cause"].as_str()), (code, cause), "{sample}");
+        let expected = ["--job", text(&job["id"]), "--model", arg(&model), "--input", arg(&input)];
+        assert_eq!(verify(&file, &expected).code, code, "{sample}");
     }
 }
 
@@ -190,23 +165,6 @@ fn receipt_verifies_offline() {
 fn sample_offsets(length: usize) -> Vec<usize> {
     let step = (length / 60).max(1);
     (0..length).step_by(step).chain([length - 1]).collect()
-}
-
-fn another_genesis_is_not_trusted(
-    net: &Cluster,
-    receipt: &std::path::Path,
-    genesis: &std::path::Path,
-) {
-    let text = std::fs::read_to_string(genesis).unwrap();
-    let other = net.cli.path("other.toml");
-    std::fs::write(&other, text.replace("palisade-local-1", "palisade-local-2")).unwrap();
-    let output = net.cli.run(&["verify", "receipt", arg(receipt), "--genesis", arg(&other)]);
-    assert_eq!(
-        (output.code, output.document["cause"].as_str()),
-        (8, Some("trust")),
-        "{}",
-        output.document
-    );
 }
 
 /// Fuel limits. The limit determines how long a run may take, so slow attacks need the higher one.

@@ -163,7 +163,7 @@ fn rotation_misses_no_block_and_old_key_stays_slashable() {
     }
     assert_old_keys_are_erased(&net, &before);
     restart(&net);
-    assert_receipt_verifies(&net, &jobs[1].id);
+    assert_statement_verifies(&net, &jobs[1].id);
     net.testnet("fault", &["resume", OFFLINE]);
     net.wait("all(synced, validators) && agree");
     net.assert_holds(&["none(slashed, validators)", "none(jailed, validators)"]);
@@ -179,12 +179,10 @@ fn rotation_misses_no_block_and_old_key_stays_slashable() {
     net.assert_holds(&["none(slashed, alice, bob, carol)", "supply_conserved"]);
 }
 
-/// Asserts that a client with only the genesis file can verify the receipt of a job. To do so, it
+/// Asserts that a client with only the genesis file can verify the statement of a job. To do so, it
 /// must follow the change of the validator set to the new key.
-fn assert_receipt_verifies(net: &Cluster, job: &str) {
-    let (receipt, genesis) = (net.cli.path("receipt.json"), net.file("genesis.toml"));
-    let fetch = ["receipt", "fetch", job, "--to", arg(&receipt)];
-    net.wait_until("a receipt", || net.try_ask("alice", &fetch).code == 0);
-    let verify = ["verify", "receipt", arg(&receipt), "--genesis", arg(&genesis)];
-    assert_eq!(net.cli.json(&verify)["trust"], true);
+fn assert_statement_verifies(net: &Cluster, job: &str) {
+    let new_user = palisade_sdk::Client::new(net.sdk().transport().clone(), net.genesis())
+        .with_state_dir(&net.cli.path("new-user"));
+    new_user.proven_job(&job.parse().unwrap()).unwrap();
 }

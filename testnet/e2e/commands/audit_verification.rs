@@ -7,9 +7,9 @@ use std::time::Duration;
 use palisade_clock::poll;
 use palisade_fixtures::command::{problem, run_line, stdout};
 use palisade_fixtures::node::{Node, home};
-use palisade_protocol::audit::leaf_hash;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::keys::SecretKey;
+use palisade_protocol::merkle::leaf_hash;
 use palisade_storage::audit::checkpoint::LogIdentity;
 use palisade_testnet::home::{KeySource, NodeKeys};
 

@@ -93,7 +93,7 @@ fn incomplete_answers_and_answers_about_something_else_are_errors() {
     let other_hash = json!("ab".repeat(32));
     let (second, third) = (node.json("/v1/blocks/2"), node.json("/v1/blocks/3"));
     let by_id = format!("chain block {}", second["id"].as_str().unwrap());
-    let other_proof = node.json("/v1/blocks/3/proof");
+    let other_proof = node.json("/v1/light-blocks/2");
     // The command, the path, the JSON pointer that is replaced (`null` removes the member), its
     // new value, and a part of the expected error.
     let cases = [
@@ -109,7 +109,7 @@ fn incomplete_answers_and_answers_about_something_else_are_errors() {
         (by_id.as_str(), "/v1/blocks/", "", third, "different block"),
         ("chain block 2", "/v1/blocks/2", "/id", other_hash.clone(), "differs from the block"),
         ("chain block 2", "/v1/blocks/2", "/txs", json!([other_hash]), "differs from the block"),
-        ("chain block 2", "/v1/blocks/2/proof", "", other_proof, "for another block"),
+        ("chain block 2", "/v1/light-blocks/3", "", other_proof, "different"),
         ("chain validators", "/v1/validators", "/validators", Value::Null, "validators"),
         ("validator status", "/v1/validators/", "/id", other_validator, "different validator"),
         ("validator status", "/v1/status", "/validator", json!("../status"), "malformed"),

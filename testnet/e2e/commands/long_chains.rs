@@ -137,8 +137,8 @@ fn start_reads_a_bounded_number_of_blocks() {
             let states: Vec<_> = states.map(|job| job["state"].as_str().unwrap()).collect();
             assert_eq!(states, ["cancelled"; 2]);
             let job = jobs["jobs"][0]["id"].as_str().unwrap();
-            let receipt = node.json(&format!("/v1/jobs/{job}/receipt"));
-            assert!(receipt.is_object(), "{receipt}");
+            let statement = node.json(&format!("/v1/jobs/{job}/statement"));
+            assert!(statement["statement"].is_string(), "{statement}");
             assert_ids_are_found_by_prefix(&node, job);
         }
         let read = node.started["blocks_read"].as_u64().unwrap();
@@ -201,7 +201,7 @@ fn lists_do_not_skip_lost_blocks() {
     assert!(status == 503 && text.contains("check.sync"), "{text}");
 }
 
-/// Creates the home of a full node that joins the chain of `server`, with the block at `height` as
+/// Creates the home of a full node that joins the chain of `server`, with the history up to `height` as
 /// its trusted checkpoint. Returns the path of its password file.
 fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
     let password = dir.join("password");
@@ -212,17 +212,17 @@ fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
     let peers: Value = serde_json::from_slice(&peers.stdout).unwrap();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let (address, id) = (text(&peers["listening"][0]), text(&server.started["peer_id"]));
-    let block = server.json(&format!("/v1/blocks/{height}"));
+    let (_, response) = server.get(&format!("/v1/history/checkpoint?size={height}"));
     let (_, chain) = server.account("faucet");
     let (genesis, hash) = (server.dir.path().join("net/genesis.toml"), chain.to_string());
     let peer = format!("{address}/p2p/{id}");
-    let checkpoint = format!("{height}:{}", text(&block["id"]));
+    let checkpoint = response.lines().last().unwrap();
     let init = [
         &json[..],
         &["init", "--chain", genesis.to_str().unwrap()],
         &["--genesis-hash", &hash, "--role", "full"],
         &["--listen", "/ip4/127.0.0.1/tcp/0", "--peer", &peer],
-        &["--checkpoint", &checkpoint],
+        &["--checkpoint", checkpoint],
     ];
     let password = password.to_str().unwrap();
     let keys = [&json[..], &["--password-file", password], &["keys", "new", "--role", "peer"]];

@@ -1,22 +1,22 @@
 //! Goal: no lie of a node is printed or written as a result. Method: the SDK's fake node serves
-//! recorded jobs with one lie. The command must fail for that reason, print no result and leave the
+//! example jobs with one lie. The command must fail for that reason, print no result and leave the
 //! working directory as it was.
 
 use std::path::PathBuf;
 use std::process::Output;
 
 use palisade_api::ErrorCode;
+use palisade_api::history::CertifiedStatement;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, problem, stdout};
-use palisade_protocol::digest::{Digest, JobId};
+use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::Height;
+use palisade_sdk::test_utils::chain::output;
+use palisade_sdk::test_utils::example::{self, GENESIS, agreed, contested, genesis};
 use palisade_sdk::test_utils::fake_node::{
     self, FakeNode, SharedChain, example_file, example_model,
 };
-use palisade_sdk::test_utils::recorded::{
-    AGREED, BUNDLE, CONTESTED, GENESIS, RESULT, genesis, verified,
-};
-use palisade_sdk::{SignedTx, Wallet};
+use palisade_sdk::{SignedTx, Wallet, read_proof};
 use serde_json::{Value, json};
 
 const WALLET: &str = "the user's own file";
@@ -25,7 +25,7 @@ const WALLET: &str = "the user's own file";
 struct Setup {
     dir: tempfile::TempDir,
     node: FakeNode,
-    /// The id of the recorded job `AGREED`.
+    /// The id of the example job [`agreed`].
     job: String,
 }
 
@@ -40,7 +40,7 @@ impl Setup {
             std::fs::write(path, content).unwrap();
         }
         let node = FakeNode::start(&SharedChain::default());
-        Self { dir, node, job: verified(AGREED).job().to_string() }
+        Self { dir, node, job: agreed().job().to_string() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -85,31 +85,30 @@ impl Setup {
     /// Asserts that every command that reports the result of `job` fails like this.
     #[track_caller]
     fn assert_no_result(&self, job: &str, code: &str, exit: i32, reason: &str) {
-        for options in [&[][..], &["--no-receipt"], &["--output-dir", "../out"]] {
+        for options in [&[][..], &["--no-proof"], &["--output-dir", "../out"]] {
             self.assert_refused(&[&["job", "watch", job], options].concat(), code, exit, reason);
         }
     }
 }
 
 #[test]
-fn an_honest_node_yields_outputs_and_a_receipt() {
+fn an_honest_node_yields_outputs_and_a_proof() {
     let setup = Setup::new();
     let job = setup.json(&["job", "watch", &setup.job[..8], "--output-dir", "../out"]);
     assert_eq!((&job["schema"], &job["id"]), (&json!("palisade.job-watch/1"), &json!(setup.job)));
-    assert_eq!(job["receipt"]["verified"], true);
-    let read =
-        |file: &Value| std::fs::read(setup.path("work").join(file.as_str().unwrap())).unwrap();
-    assert_eq!(read(&job["receipt"]["file"]), AGREED);
-    assert_eq!(read(&job["receipt"]["result"]), RESULT);
+    assert_eq!(job["proof"], "../out/proof.json");
+    let proof = read_proof(&setup.path("out/proof.json")).unwrap();
+    assert_eq!(proof.statement(), agreed().statement());
+    assert_eq!(proof.output_blob().unwrap(), output(&agreed().job()));
     let output = job["outputs"][0]["name"].as_str().unwrap();
     assert!(setup.path(&format!("out/{output}.npy")).exists());
     assert_eq!(setup.json(&["job", "show", &setup.job])["verified"], true);
-    assert_eq!(setup.json(&["receipt", "fetch", &setup.job])["job"], setup.job);
+    assert_eq!(setup.json(&["proof", "fetch", &setup.job])["job"], setup.job);
 }
 
 /// Goal: a job is reported in a few lines, and what it saves suffices to show input and answer.
 #[test]
-fn a_submitted_job_can_be_shown_with_the_saved_files() {
+fn a_submitted_job_can_be_shown_with_the_saved_proof() {
     let setup = Setup::new();
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
@@ -117,30 +116,24 @@ fn a_submitted_job_can_be_shown_with_the_saved_files() {
     let submit = ["job", "submit", "--watch", "--no-estimate", "--fuel-limit", "1000"];
     let printed = stdout(&setup.run(&[&submit[..], &files].concat()));
     let starts: Vec<_> = printed.lines().filter_map(|line| line.split(' ').next()).collect();
-    assert_eq!(
-        starts,
-        ["submitted", "output", "attested", "cost", "receipt", "next:"],
-        "{printed}"
-    );
+    assert_eq!(starts, ["submitted", "output", "attested", "cost", "proof", "next:"], "{printed}");
 
     let mut verify: Vec<&str> = printed.lines().last().unwrap().split(' ').skip(2).collect();
-    let bundle = verify[2].replace(".json", "-input.bin");
     verify.extend(files);
-    assert_contains(&assert_fails(&setup.run(&verify), "usage", 2).detail, "--bundle");
-    verify.extend(["--bundle", &bundle]);
     let verdict = stdout(&setup.run(&verify));
-    assert!(verdict.ends_with("with 50 % of the stake\noutput label i64 [1] = 1\n"), "{verdict}");
+    assert_contains(&verdict, "the expected model gave this answer to this input.\n");
+    assert_contains(&verdict, "with 50.0 % of the voting power");
 }
 
 #[test]
-fn a_true_receipt_of_another_job_fails_the_command() {
+fn a_true_proof_of_another_job_fails_the_command() {
     let setup = Setup::new();
     setup.node.pass_off_another_job();
-    let reason = format!("job: the receipt is for {}", setup.job);
-    let other = verified(CONTESTED).job().to_string();
-    setup.assert_no_result(&other, "receipt.false", 8, &reason);
-    for command in [["receipt", "fetch"], ["job", "show"], ["job", "explain"]] {
-        setup.assert_refused(&[command[0], command[1], &other], "receipt.false", 8, &reason);
+    let reason = format!("statement is for job {}", setup.job);
+    let other = contested().job().to_string();
+    setup.assert_no_result(&other, "proof.false", 8, &reason);
+    for command in [["proof", "fetch"], ["job", "show"], ["job", "explain"]] {
+        setup.assert_refused(&[command[0], command[1], &other], "proof.false", 8, &reason);
     }
 
     let (model, input) = (example_file("demo/echo.onnx"), example_file("demo/echo-x.npy"));
@@ -168,11 +161,11 @@ fn no_path_comes_from_a_response() {
 #[test]
 fn forged_outputs_fail_the_command() {
     let setup = Setup::new();
-    let mut forged = RESULT.to_vec();
+    let mut forged = output(&agreed().job());
     *forged.last_mut().unwrap() ^= 1;
     setup.node.replace("/output", 200, &forged);
-    setup.assert_no_result(&setup.job, "receipt.false", 8, "result: the result has root");
-    setup.assert_refused(&["receipt", "fetch", &setup.job], "receipt.false", 8, "result: ");
+    setup.assert_no_result(&setup.job, "proof.false", 8, "the output is not");
+    setup.assert_refused(&["proof", "fetch", &setup.job], "proof.false", 8, "the output is not");
 }
 
 #[test]
@@ -180,33 +173,37 @@ fn withheld_outputs_fail_the_command_of_their_client() {
     let setup = Setup::new();
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     setup.assert_no_result(&setup.job, "blob.missing", 3, "");
-    let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job, "--no-receipt"]);
+    let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job, "--no-proof"]);
     assert_eq!((&watched["state"], watched.get("outputs")), (&json!("final"), None));
 }
 
 #[test]
 fn a_forged_certificate_fails_the_command() {
     let setup = Setup::new();
-    let mut forged = palisade_api::receipt::Receipt::parse(AGREED).unwrap();
-    forged.certificate = palisade_api::receipt::Receipt::parse(CONTESTED).unwrap().certificate;
-    setup.node.replace("/receipt", 200, &forged.to_bytes());
-    setup.assert_no_result(&setup.job, "receipt.false", 8, "certificate: ");
-    setup.assert_refused(&["receipt", "fetch", &setup.job], "receipt.false", 8, "certificate: ");
+    let (_, body) = fake_node::statement_of(&example::chain(), &agreed().job());
+    let mut forged: CertifiedStatement = serde_json::from_slice(&body).unwrap();
+    // The header matches the forged statement, so only its certificate is wrong.
+    forged.statement.payer = Address([7; 20]);
+    let path = forged.path.history_path(&forged.statement).unwrap();
+    forged.light_block.header.history = path.checkpoint().unwrap();
+    setup.node.replace("/statement", 200, &serde_json::to_vec(&forged).unwrap());
+    setup.assert_no_result(&setup.job, "proof.false", 8, "history");
+    setup.assert_refused(&["proof", "fetch", &setup.job], "proof.false", 8, "history");
 }
 
 #[test]
 fn an_inflated_cost_fails_the_command() {
     let setup = Setup::new();
     setup.node.edit("palisade.job/1", |job| job["cost"] = json!("999000000"));
-    setup.assert_no_result(&setup.job, "receipt.false", 8, "cost: ");
-    setup.assert_refused(&["job", "show", &setup.job], "receipt.false", 8, "cost: ");
+    setup.assert_no_result(&setup.job, "proof.false", 8, "cost: ");
+    setup.assert_refused(&["job", "show", &setup.job], "proof.false", 8, "cost: ");
 }
 
 #[test]
-fn an_end_without_a_receipt_is_not_a_result() {
+fn an_end_without_a_proof_is_not_a_result() {
     let setup = Setup::new();
-    setup.node.lie("/receipt", |_, _| fake_node::problem(ErrorCode::ReceiptNoPath));
-    setup.assert_no_result(&setup.job, "receipt.no_path", 3, "");
+    setup.node.lie("/statement", |_, _| fake_node::problem(ErrorCode::BlockPruned));
+    setup.assert_no_result(&setup.job, "block.pruned", 3, "");
     assert_eq!(setup.json(&["job", "show", &setup.job])["verified"], false);
     assert!(stdout(&setup.run(&["job", "show", &setup.job])).contains("\nnot verified: "));
 }
@@ -251,37 +248,20 @@ fn a_node_cannot_say_what_a_name_stands_for() {
 }
 
 #[test]
-fn verify_receipt_names_and_demands_job_model_and_input() {
+fn the_nonce_of_an_unsigned_transaction_is_proven() {
     let setup = Setup::new();
-    std::fs::write(setup.path("receipt.json"), AGREED).unwrap();
-    let verify = ["verify", "receipt", "../receipt.json"];
-    let spec = verified(AGREED).spec().clone();
-    let (model, input) = (spec.model_root().to_string(), spec.input_root().to_string());
-    let demands = ["--job", &setup.job, "--model", &model, "--input", &input];
-    let (verdict, text) =
-        (setup.json(&[&verify[..], &demands].concat()), stdout(&setup.run(&verify)));
-    for (member, value) in [("job", &setup.job), ("model", &model), ("input", &input)] {
-        assert_eq!(verdict[member], *value);
-        assert!(text.contains(&format!("\n{member:<6} {value}")), "{text}");
-    }
-
-    let echo = example_file("demo/echo.onnx").display().to_string();
-    std::fs::write(setup.path("other.bin"), &BUNDLE[1..]).unwrap();
-    let other_job = verified(CONTESTED).job().to_string();
-    for (demand, cause) in [
-        (&["--job", &other_job][..], "job"),
-        (&["--model", &echo], "model"),
-        (&["--model", &input], "model"),
-        (&["--input", &model], "input"),
-        (&["--bundle", "../other.bin"], "bundle"),
-    ] {
-        let output = setup.run(&[&["--output", "json"], &verify[..], demand].concat());
-        assert_eq!(
-            (output.status.code(), problem(&output).code),
-            (Some(8), ErrorCode::ReceiptFalse)
-        );
-        let verdict: Value = serde_json::from_slice(&output.stdout).unwrap();
-        assert_eq!((&verdict["ok"], &verdict["cause"]), (&json!(false), &json!(cause)));
-        assert!(verdict["result_root"].is_null() && verdict["cost"].is_null(), "{verdict}");
-    }
+    setup.node.edit("palisade.account/1", |account| account["next_nonce"] = json!(3));
+    let own = Wallet::dev("client-0").unwrap().address().to_string();
+    setup.json(&[
+        "account",
+        "transfer",
+        "client-1",
+        "1upal",
+        "--unsigned",
+        "../tx",
+        "--from",
+        &own,
+    ]);
+    let file: Value = serde_json::from_slice(&std::fs::read(setup.path("tx")).unwrap()).unwrap();
+    assert_eq!(file["nonce"], 2);
 }

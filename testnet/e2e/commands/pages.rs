@@ -29,11 +29,12 @@ const ESCAPED: &str = "&lt;img src=x onerror=alert(1)&gt;";
 const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
-const ELEMENT_IDS: [(&str, &str); 15] = [
+const ELEMENT_IDS: [(&str, &str); 16] = [
     ("/", "height finality validators jobs slash-banner health charts job-rows earnings"),
     ("/validators", "validator-rows earnings"),
     ("/proposals", "proposal-rows"),
     ("/blocks", "block-rows"),
+    ("/history", "checkpoint by-size missing-tiles"),
     ("/jobs", "job-rows"),
     ("/evidence", "evidence-rows slash-rows"),
     ("/network", "graph peer-rows"),
@@ -88,7 +89,8 @@ fn checked_page(node: &Node, path: &str, status: u16, ids: &str) -> String {
 /// Checks every page without parameters, and the pages of the first validator and the first job, if
 /// there are any.
 pub(crate) fn assert_all_pages_are_complete(node: &Node) {
-    for row in rows() {
+    // The verifier is a program of its own, which `testnet/suite/explorer.py` runs in a browser.
+    for row in rows().into_iter().filter(|row| row.path != "/verify") {
         let is_listed = ELEMENT_IDS.iter().any(|(path, _)| *path == row.path);
         assert!(!row.is_page || row.path.contains("{}") || is_listed, "{row:?}");
     }

@@ -26,7 +26,9 @@ use palisade_net::{
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
-use palisade_protocol::snapshot::{SNAPSHOT_CHUNK_BYTES_MAX, SnapshotOffer};
+use palisade_protocol::snapshot::{
+    SNAPSHOT_CHUNK_BYTES_MAX, SnapshotOffer, SnapshotRequest, SnapshotResponse,
+};
 use palisade_protocol::units::{Height, TimeMs};
 use palisade_testnet::address_slot::SLOTS;
 use palisade_testnet::files::NetDir;
@@ -75,9 +77,12 @@ fn true_offer(net: &Cluster) -> SnapshotOffer {
     let mut peer = connect_stranger(net, 50, "127.188.0.1");
     let validator = net.endpoint(NAMES[0]).peer_id.parse().unwrap();
     let offer = poll(WAIT_TIMEOUT, || {
-        peer.handle.fetch_snapshot_offer(validator, CHECKPOINT).unwrap();
-        let offer = next(&mut peer.events.snapshot, "an offer", Some).offer?;
-        decode_canonical::<SnapshotOffer>(&offer).ok().filter(|offer| offer.snapshot.is_some())
+        peer.handle.request_snapshot(validator, 0, &SnapshotRequest::Offer(CHECKPOINT)).unwrap();
+        let offer = next(&mut peer.events.snapshot, "an offer", Some).response?;
+        match decode_canonical(&offer) {
+            Ok(SnapshotResponse::Offer(offer)) => Some(*offer),
+            _ => None,
+        }
     });
     offer.expect("a snapshot is written")
 }
@@ -125,11 +130,11 @@ fn offering_peer(
     };
     let chunks: HashMap<_, _> = (0..false_chunks).map(chunk).collect();
     if false_chunks > 0 {
-        offer.snapshot.as_mut().unwrap().manifest.chunks = chunks.keys().copied().collect();
+        offer.manifest.chunks = chunks.keys().copied().collect();
     }
     let blobs = Arc::new(SlowChunks { chunks, delay, was_asked: AtomicBool::new(false) });
     let (world, registry) = (Arc::new(World::default()), Registry::new());
-    *lock(&world.snapshot) = offer;
+    *lock(&world.snapshot) = SnapshotResponse::Offer(Box::new(offer));
     let interface = NodeInterface {
         blobs: blobs.clone(),
         chain: world.clone(),
@@ -164,15 +169,14 @@ async fn flooder(number: u16) -> (Multiaddr, impl Future<Output = ()>) {
 
 /// Joins with these static peers, and returns the time until the new node is in sync.
 fn join(net: &Cluster, peers: &[Multiaddr]) -> Duration {
-    let block = net.block(NAMES[0], CHECKPOINT.0);
+    let checkpoint = net.block(NAMES[0], CHECKPOINT.next().0).history;
     let peers: Vec<String> = peers.iter().map(|peer| format!("--peer {peer}")).collect();
     let script = format!(
         "set -eu
         (umask 077 && echo secret > password)
         palisade --home host init --chain $1 --genesis-hash $2 --role full \
-            --listen /ip4/127.0.0.1/udp/0/quic-v1 --checkpoint {CHECKPOINT}:{} {}
+            --listen /ip4/127.0.0.1/udp/0/quic-v1 --checkpoint {checkpoint} {}
         palisade --home host --password-file password keys new --role peer",
-        block.id,
         peers.join(" "),
     );
     let clock = Stopwatch::start();

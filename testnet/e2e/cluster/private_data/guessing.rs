@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashSet};
 use palisade_fixtures::client::DIGITS_FUEL;
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::paths::example;
-use palisade_protocol::digest::{Digest, ValidatorId};
+use palisade_protocol::digest::Digest;
 use palisade_protocol::job::{JobSecret, input_proof};
 use palisade_protocol::result::Dtype;
 use palisade_runner::{ENGINE_ONNX, RunRequest};
@@ -32,8 +32,8 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     let job = sdk.submit(&wallet, &JobOrder::new(&model, &input, DIGITS_FUEL)).unwrap();
     // A job is settled only after its trace was revealed.
     net.wait_until_settled(&[job.id.to_string()]);
-    let receipt = sdk.receipt(&job.id).unwrap();
-    let (spec, attester): (_, ValidatorId) = (receipt.spec(), receipt.attesters()[0]);
+    let proven = sdk.proven_job(&job.id).unwrap();
+    let (statement, attester) = (proven.statement(), proven.statement().attesters[0].validator);
     let blocks = blocks(&net, "alice");
     let public: HashSet<&[u8]> = blocks.windows(32).collect();
 
@@ -44,9 +44,9 @@ fn four_small_numbers_cannot_be_found_by_trying() {
             model: model.manifest.clone(),
             input: input.manifest.clone(),
             outputs: Vec::new(),
-            fuel_limit: spec.fuel_limit,
-            out_bytes: spec.params.out_bytes,
-            mem_bytes: spec.params.mem_bytes,
+            fuel_limit: statement.limits.fuel,
+            out_bytes: statement.limits.output_bytes,
+            mem_bytes: statement.limits.memory_bytes,
             threads: 1,
         };
         let report = engine.run(&request, model.file.clone(), &input.bundle);
@@ -63,7 +63,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
         ]
     };
     // Blocks have the hash of the manifest, from which anybody computes the root.
-    let is_public = |hash: &Digest| public.contains(&hash.0[..]) || *hash == spec.input_root();
+    let is_public = |hash: &Digest| public.contains(&hash.0[..]) || *hash == statement.input_root;
     let search = |secret: JobSecret| -> BTreeSet<([u8; 4], &str)> {
         let candidate = |number: u8| [0, 1, 2, 3].map(|place| number / BASE.pow(place) % BASE);
         let hits = |numbers: [u8; 4]| {

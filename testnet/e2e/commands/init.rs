@@ -1,16 +1,14 @@
-//! Goal: `init` creates a home only from a genesis with the expected hash and from valid settings,
-//! and `verify receipt` checks the receipt of a job offline. No test here needs a running node.
+//! Goal: `init` creates a home only from a genesis with the expected hash and from valid settings.
+//! No test here needs a running node.
 
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 use std::process::Output;
 
-use palisade_fixtures::command::{assert_contains, assert_fails, problem, run, run_line, stdout};
+use palisade_fixtures::command::{assert_contains, assert_fails, run, run_line, stdout};
 
 const GENESIS: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/rust/tests/data/genesis.toml");
-const RECEIPT: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/rust/tests/data/receipt.json");
 
 fn genesis_hash() -> String {
     let genesis = std::fs::read(GENESIS).unwrap();
@@ -52,50 +50,14 @@ fn a_new_home_belongs_to_the_owner_of_its_folder() {
     }
 }
 
-#[test]
-fn command_line_verifies_receipts() {
-    let dir = tempfile::tempdir().unwrap();
-    let verify = |file: &str| {
-        let args = ["verify", "receipt", file, "--genesis", GENESIS];
-        let output = run(dir.path(), &[&["--output", "json"][..], &args].concat());
-        let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-        // The problem line on stderr also has the code and a hint.
-        if output.status.code() == Some(8) {
-            let malformed = document["cause"] == "malformed";
-            let code = if malformed { "receipt.malformed" } else { "receipt.false" };
-            let problem = problem(&output);
-            assert_eq!((problem.code.as_str(), problem.exit_code), (code, 8));
-            assert_contains(&problem.hint, "palisade receipt fetch");
-            let detail = document["detail"].as_str().unwrap();
-            assert_contains(&problem.detail, detail);
-        }
-        (output.status.code(), document)
-    };
-    let (exit, document) = verify(RECEIPT);
-    assert_eq!((exit, &document["ok"]), (Some(0), &serde_json::json!(true)));
-    for part in ["attestations", "certificate", "inclusion", "trust"] {
-        assert_eq!(document[part], true, "{part}");
-    }
-    let text = std::fs::read_to_string(RECEIPT).unwrap().replace("\"spec\":\"0", "\"spec\":\"1");
-    std::fs::write(dir.path().join("changed.json"), text).unwrap();
-    let (exit, document) = verify("changed.json");
-    assert_eq!((exit, &document["ok"]), (Some(8), &serde_json::json!(false)));
-    std::fs::write(dir.path().join("none.json"), "nonsense").unwrap();
-    let (exit, document) = verify("none.json");
-    assert_eq!((exit, &document["cause"]), (Some(8), &serde_json::json!("malformed")));
-}
-
 /// Goal: a missing genesis file is not reported as a missing home.
 #[test]
 fn missing_genesis_file_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let hash = "ab".repeat(32);
     let init = format!("init --chain nofile --genesis-hash {hash} --role full");
-    let verify = ["verify", "receipt", RECEIPT, "--genesis", "nofile"];
-    for output in [run_line(dir.path(), &init), run(dir.path(), &verify)] {
-        let problem = assert_fails(&output, "file.unreadable", 3);
-        assert_contains(&problem.detail, "nofile");
-    }
+    let problem = assert_fails(&run_line(dir.path(), &init), "file.unreadable", 3);
+    assert_contains(&problem.detail, "nofile");
 }
 
 /// Goal: if a node listens only on loopback but has remote peers, a warning names the setting to

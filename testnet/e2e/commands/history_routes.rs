@@ -1,0 +1,94 @@
+//! The routes for checkpoints, tiles, light blocks and account proofs, on a single node.
+
+use std::time::Duration;
+
+use palisade_api::ErrorCode;
+use palisade_api::history::{
+    CheckpointBlockResponse, HistoryPathResponse, LightBlockResponse, StateProof,
+};
+use palisade_clock::poll;
+use palisade_fixtures::node::Node;
+use palisade_ledger::state_proof::verify_account;
+use palisade_protocol::codec::decode_canonical;
+use palisade_protocol::digest::{Address, Digest};
+use palisade_protocol::history::{Checkpoint, HistoryPath};
+use palisade_protocol::merkle::root_of;
+use palisade_sdk::{Options, Transport};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Connects to a node that has at least three blocks.
+fn connect(node: &Node) -> Transport {
+    let api = Transport::new(&[format!("http://{}", node.api)], Options::default()).unwrap();
+    poll(TIMEOUT, || api.status().ok().filter(|status| status.height.0 >= 3)).unwrap();
+    api
+}
+
+#[test]
+fn paths_tiles_and_blocks_lead_to_the_checkpoint() {
+    let node = Node::start();
+    let api = connect(&node);
+    let checkpoint = |query: &str| -> Checkpoint {
+        let line = api.get_text(&format!("/v1/history/checkpoint{query}")).unwrap();
+        line.strip_suffix('\n').unwrap().parse().unwrap()
+    };
+    let header = |height: &str| {
+        let path = format!("/v1/light-blocks/{height}");
+        api.get::<LightBlockResponse>(&path).unwrap().light_block.header
+    };
+    assert_eq!(checkpoint("?size=1"), header("2").history);
+    for expected in [header("latest").history, api.status().unwrap().checkpoint, checkpoint("")] {
+        let size = expected.size;
+        let path: HistoryPathResponse =
+            api.get(&format!("/v1/history/path?index=1&size={size}")).unwrap();
+        assert_eq!(HistoryPath::from(path).checkpoint(), Some(expected));
+        let last: CheckpointBlockResponse =
+            api.get(&format!("/v1/history/block?size={size}")).unwrap();
+        assert_eq!(last.block.checkpoint(), expected);
+        assert_eq!(checkpoint(&format!("?size={size}")), expected);
+    }
+    let tile = api.get_bytes("/v1/history/tile/0/000.p/3").unwrap();
+    assert_eq!(root_of(tile.as_chunks().0.iter().copied().map(Digest)), checkpoint("?size=3").root);
+}
+
+#[test]
+fn requests_beyond_the_history_are_refused() {
+    let node = Node::start();
+    let api = connect(&node);
+    for (path, code) in [
+        ("history/checkpoint?size=9000000", ErrorCode::HistoryUnknown),
+        ("history/path?index=0&size=9223372036854775807", ErrorCode::HistoryUnknown),
+        ("history/path?index=2&size=2", ErrorCode::ApiBadRequest),
+        ("history/path?size=2", ErrorCode::ApiBadRequest),
+        ("history/block?size=9000000", ErrorCode::HistoryUnknown),
+        ("history/block?size=0", ErrorCode::BlockPruned),
+        ("history/tile/0/x001/000", ErrorCode::HistoryUnknown),
+        ("history/tile/255/x018/x446/x744/x073/x709/x551/615", ErrorCode::HistoryUnknown),
+        ("history/tile/0/0", ErrorCode::ApiBadRequest),
+        ("light-blocks/0", ErrorCode::BlockUnknown),
+        ("light-blocks/9000000", ErrorCode::BlockUnknown),
+    ] {
+        assert_eq!(api.get_bytes(&format!("/v1/{path}")).unwrap_err().code, code, "{path}");
+    }
+}
+
+#[test]
+fn a_restarted_node_proves_accounts_and_their_absence() {
+    let node = Node::start();
+    connect(&node);
+    let node = node.restart();
+    let api = connect(&node);
+    let funded = node.account("client-0").0.public().address();
+    for address in [funded, Address([9; 20])] {
+        let ask = || match api.get::<StateProof>(&format!("/v1/accounts/{address}/proof")) {
+            // On a busy machine, the first block can take longer than the request waits.
+            Err(problem) if problem.code == ErrorCode::ApiNotReady => None,
+            other => Some(other.unwrap()),
+        };
+        let StateProof { record, path, light_block, .. } = poll(TIMEOUT, ask).unwrap();
+        assert_eq!(record.is_some(), address == funded);
+        let (root, path) = (light_block.header.state_root, decode_canonical(&path).unwrap());
+        let account = verify_account(&root, &address, record.as_deref(), &path).unwrap();
+        assert_eq!(account.balance, api.account(&address).unwrap().balance);
+    }
+}

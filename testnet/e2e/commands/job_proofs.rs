@@ -1,0 +1,224 @@
+//! Goal: the proof that a real job saves is all that a recipient needs besides a checkpoint. Method:
+//! a node runs the digits model. The recipient has only the files, in another folder.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Output;
+
+use palisade_fixtures::cli::text;
+use palisade_fixtures::command::{
+    assert_contains, assert_fails, palisade, problem, run_line, stdout,
+};
+use palisade_fixtures::node::Node;
+use palisade_fixtures::paths::example;
+use palisade_protocol::digest::Digest;
+use palisade_protocol::result::root_of_blob;
+use palisade_sdk::proof::Proof;
+use palisade_sdk::{read_array, read_proof};
+use serde_json::Value;
+
+use crate::verify::names_in;
+
+const SUBMIT: &str = "job submit --model digits.onnx --input four.npy";
+
+fn copy_examples(dir: &Path) {
+    for (name, source) in [
+        ("digits.onnx", "digits/digits.onnx"),
+        ("echo.onnx", "demo/echo.onnx"),
+        ("four.npy", "digits/samples/digit-00.npy"),
+        ("other.npy", "digits/samples/digit-01.npy"),
+    ] {
+        fs::copy(example(source), dir.join(name)).unwrap();
+    }
+}
+
+#[track_caller]
+fn document(output: &Output, exit: i32) -> Value {
+    assert_eq!(output.status.code(), Some(exit), "{output:?}");
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+#[track_caller]
+fn client(node: &Node, line: &str) -> Value {
+    document(&node.client(&line.split(' ').collect::<Vec<_>>()), 0)
+}
+
+#[track_caller]
+fn verify(dir: &Path, arguments: &str, exit: i32) -> Value {
+    document(&run_line(dir, &format!("--output json verify {arguments}")), exit)
+}
+
+/// A node whose folder has the `proof.json` of a job.
+fn node_with_proof() -> (Node, Proof) {
+    let node = Node::start();
+    copy_examples(node.dir.path());
+    assert_eq!(client(&node, &format!("{SUBMIT} --watch"))["proof"], "proof.json");
+    let proof = read_proof(&node.dir.path().join("proof.json")).unwrap();
+    (node, proof)
+}
+
+/// A recipient's folder with `proof.json`, whose node has stopped.
+fn recipient() -> (tempfile::TempDir, Proof) {
+    let (dir, (node, proof)) = (tempfile::tempdir().unwrap(), node_with_proof());
+    copy_examples(dir.path());
+    fs::copy(node.dir.path().join("proof.json"), dir.path().join("proof.json")).unwrap();
+    (dir, proof)
+}
+
+#[test]
+fn the_saved_proof_is_small_and_proves_the_values_of_its_input_offline() {
+    let (dir, proof) = recipient();
+    let (dir, own) = (dir.path(), format!("proof.json --checkpoint {}", proof.checkpoint()));
+    let file = dir.join("proof.json").metadata().unwrap();
+    assert!(file.len() <= 8_000, "{} bytes", file.len());
+    assert_eq!(file.permissions().mode() & 0o777, 0o600);
+
+    let report =
+        verify(dir, &format!("{own} --model digits.onnx --input four.npy --extract out"), 0);
+    assert_eq!(report["inputs"][0]["compared"], true);
+    let name = text(&report["inputs"][0]["name"]);
+    let extracted = format!("input-{name}.npy");
+    assert_eq!(names_in(&dir.join("out")), [&extracted, "output-label.npy", "output-probs.npy"]);
+    let four = read_array(&dir.join("four.npy")).unwrap();
+    assert_eq!(read_array(&dir.join("out").join(extracted)).unwrap(), four);
+
+    let shown = stdout(&run_line(dir, &format!("verify {own}")));
+    let values = four
+        .elements
+        .as_chunks()
+        .0
+        .iter()
+        .map(|bytes| format!(" {:?}", f32::from_le_bytes(*bytes)));
+    assert_contains(&shown.replace("\n              | ", ""), &values.collect::<String>());
+    assert_contains(&shown, "| label\n  type        i64 [1]\n  values      | 4\n");
+
+    // The sender's file with the name of the whole argument does not replace the recipient's.
+    let named = format!("{name}=other.npy");
+    fs::copy(dir.join("four.npy"), dir.join(&named)).unwrap();
+    for input in ["other.npy", &named, "unknown=four.npy"] {
+        assert_eq!(verify(dir, &format!("{own} --input {input}"), 8)["reason"], "other_input");
+    }
+    assert_no_file_poses_as_the_expected_model(dir, &own);
+}
+
+/// The job ran the sender's model, of which the working directory has copies under tempting names.
+fn assert_no_file_poses_as_the_expected_model(dir: &Path, own: &str) {
+    let root = Digest::ZERO.to_string();
+    for name in ["mine", &root] {
+        fs::copy(dir.join("digits.onnx"), dir.join(name)).unwrap();
+    }
+    assert_fails(&run_line(dir, &format!("verify {own} --model mine")), "model.unknown", 3);
+    assert!(run_line(dir, "model import echo.onnx --name mine").status.success());
+    for name in ["mine", &root] {
+        assert_eq!(verify(dir, &format!("{own} --model {name}"), 8)["reason"], "other_model");
+    }
+    assert_eq!(verify(dir, &format!("{own} --model ./mine"), 0)["model"]["name_confirmed"], false);
+
+    // Without a home directory, the folder of imports would be ./palisade.
+    assert!(run_line(dir, "model import digits.onnx --name mine").status.success());
+    verify(dir, &format!("{own} --model mine"), 0);
+    fs::rename(dir.join("xdg/palisade"), dir.join("palisade")).unwrap();
+    let homeless =
+        palisade(dir).env_clear().args(format!("verify {own} --model mine").split(' ')).output();
+    assert_fails(&homeless.unwrap(), "model.unknown", 3);
+}
+
+/// The proof of a chain whose validators attested another label, with an engine of this digest.
+fn with_wrong_answer(proof: &Proof, conformance: Digest) -> Proof {
+    let (mut statement, mut blob) =
+        (proof.statement().clone(), proof.output_blob().unwrap().to_vec());
+    *blob.last_mut().unwrap() ^= 1;
+    statement.run.as_mut().unwrap().result_root = root_of_blob(&blob).unwrap();
+    statement.conformance = conformance;
+    let (manifest, bundle) = proof.input_file().unwrap();
+    let forged = Proof::new(statement, proof.path().clone()).unwrap().with_output(blob).unwrap();
+    forged.with_input(manifest.clone(), bundle.to_vec()).unwrap()
+}
+
+#[test]
+fn a_rerun_has_a_verdict_of_its_own() {
+    let (dir, proof) = recipient();
+    let (dir, rerun, statement) =
+        (dir.path(), "proof.json --rerun --model digits.onnx", proof.statement());
+    let both = verify(dir, &format!("{rerun} --checkpoint {}", proof.checkpoint()), 0);
+    assert_eq!([&both["verdict"], &both["rerun"]["verdict"]], ["proven", "reproduced"]);
+
+    let alone = verify(dir, &format!("{rerun} --extract reproduced"), 10);
+    assert_eq!([&alone["verdict"], &alone["rerun"]["verdict"]], ["undecided", "reproduced"]);
+    assert_eq!(alone["rerun"]["outputs"], both["outputs"]);
+    assert_eq!(names_in(&dir.join("reproduced")).len(), 3);
+    let shown = stdout(&run_line(dir, &format!("verify {rerun}"))) + &alone.to_string();
+    assert!(shown.starts_with("Reproduced: "), "{shown}");
+    let claims =
+        [&both["chain"]["id"], &both["chain"]["name"], &both["job"]["payer"], &both["checkpoint"]];
+    for claim in claims.map(text).into_iter().chain(["roven", "UTC", "time_ms"]) {
+        assert!(!shown.contains(claim), "{claim}: {shown}");
+    }
+
+    let (wrong, other) = (with_wrong_answer(&proof, statement.conformance), Digest([7; 32]));
+    let recorded = format!(" --checkpoint {}", wrong.checkpoint());
+    for (file, options, exit, reason, part) in [
+        (&wrong, "", 8, "rerun_differs", "False: "),
+        (&wrong, &recorded, 8, "rerun_differs_from_chain", "the chain recorded it"),
+        (&with_wrong_answer(&proof, other), "", 10, "rerun_other_engine", &other.to_string()),
+        (&proof.clone().without_input(), "", 10, "rerun_withheld", "Undecided: "),
+    ] {
+        fs::write(dir.join("proof.json"), file.to_bytes()).unwrap();
+        let report = verify(dir, &format!("{rerun} --extract out{options}"), exit);
+        assert_eq!(report["reason"], reason);
+        assert_contains(text(&report["headline"]), part);
+        assert!(!report.to_string().contains("label") && !dir.join("out").exists(), "{report}");
+    }
+    let not_imported = format!("verify proof.json --rerun --model {}", statement.model_root);
+    assert_fails(&run_line(dir, &not_imported), "model.unknown", 3);
+}
+
+#[test]
+fn saving_a_proof_never_loses_an_input() {
+    let (node, first) = node_with_proof();
+    let saved = |name: &Value| read_proof(&node.dir.path().join(text(name))).unwrap();
+    let submitted = client(&node, &format!("{SUBMIT} --save-input input.bin"));
+    let second = text(&submitted["job"]);
+    let name = &client(&node, &format!("job watch {second}"))["proof"];
+    assert_eq!(*name, format!("proof-{second:.12}.json"));
+    assert!(saved(name).inputs().is_none());
+    client(&node, &format!("proof fetch {second} --saved-input input.bin"));
+    assert_eq!(saved(name).inputs(), first.inputs());
+
+    let job = first.statement().job.to_string();
+    let mixed_up = node.client(&["proof", "fetch", &job, "--saved-input", "input.bin"]);
+    assert_eq!(problem(&mixed_up).code.as_str(), "input.refused");
+    assert_eq!(saved(&client(&node, &format!("proof fetch {job}"))["file"]), first);
+    let public =
+        saved(&client(&node, &format!("--key client-5 proof fetch {job} --to public"))["file"]);
+    assert_eq!((public.model(), public.inputs(), public.outputs()), (first.model(), None, None));
+}
+
+#[test]
+fn a_mirror_proves_and_updates_a_proof_after_the_node_is_gone() {
+    let (dir, (node, proof)) = (tempfile::tempdir().unwrap(), node_with_proof());
+    let (dir, own) = (dir.path(), proof.checkpoint());
+    fs::write(dir.join("proof.json"), proof.to_bytes()).unwrap();
+    let mirror = format!("chain mirror {}", dir.join("tiles").display());
+    let earlier = client(&node, &mirror);
+    client(&node, &format!("{SUBMIT} --watch --no-proof --checkpoint {own}"));
+    let later = client(&node, &mirror);
+    assert_ne!(earlier["checkpoint"], later["checkpoint"]);
+    assert_eq!(
+        client(&node, &format!("chain checkpoint --size {}", own.size))["checkpoint"],
+        own.to_string()
+    );
+    let online = run_line(dir, &format!("verify proof.json --checkpoint http://{}", node.api));
+    assert_contains(&stdout(&online), &format!("from        http://{}", node.api));
+    node.stop();
+
+    let later = format!("--checkpoint {}", text(&later["checkpoint"]));
+    assert_eq!(verify(dir, &format!("proof.json {later}"), 10)["reason"], "no_path");
+    let before = verify(dir, &format!("proof.json {later} --history tiles"), 0);
+    let updated =
+        run_line(dir, &format!("proof update proof.json {later} --history tiles --to new.json"));
+    assert!(updated.status.success(), "{updated:?}");
+    assert_eq!(verify(dir, &format!("new.json {later}"), 0), before);
+    assert_eq!(read_proof(&dir.join("proof.json")).unwrap(), proof);
+}

@@ -1,0 +1,318 @@
+//! Goal: `palisade verify` gives the reference verdicts from its options alone, and nothing that a
+//! sender controls looks like its own words. Method: the shared test vectors, without any node.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use palisade_fixtures::command::{
+    assert_contains, assert_fails, palisade, problem, run, run_line, stdout,
+};
+use palisade_fixtures::paths::binary;
+use palisade_sdk::read_proof;
+use palisade_sdk::test_utils::example::{GENESIS, agreed};
+use palisade_sdk::test_utils::fake_node::{FakeNode, SharedChain};
+use serde::Deserialize;
+use serde_json::Value;
+
+const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../chain/proof/tests/vectors");
+
+#[derive(Deserialize)]
+struct Case {
+    name: String,
+    proof: String,
+    checkpoints: Vec<String>,
+    history: Option<String>,
+    model: Option<String>,
+    job: Option<String>,
+    report: Value,
+}
+
+fn vector(name: &str) -> String {
+    format!("{VECTORS}/{name}")
+}
+
+fn cases() -> Vec<Case> {
+    let lines = fs::read_to_string(vector("cases.jsonl")).unwrap();
+    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn case(name: &str) -> Case {
+    cases().into_iter().find(|case| case.name == name).unwrap()
+}
+
+impl Case {
+    fn options(&self) -> Vec<String> {
+        let checkpoints = self.checkpoints.iter().map(|line| format!("--checkpoint={line}"));
+        checkpoints
+            .chain(self.history.iter().map(|dir| format!("--history={}", vector(dir))))
+            .chain(self.model.iter().map(|root| format!("--model={root}")))
+            .chain(self.job.iter().map(|id| format!("--job={id}")))
+            .collect()
+    }
+
+    fn command(&self, dir: &Path) -> Command {
+        let mut command = palisade(dir);
+        command.env("HOME", dir).env("TMPDIR", dir);
+        command.args(["verify", &vector(&self.proof)]).args(self.options());
+        command
+    }
+
+    fn text(&self) -> String {
+        stdout(&self.command(tempfile::tempdir().unwrap().path()).output().unwrap())
+    }
+
+    #[track_caller]
+    fn assert_exit(&self, output: &Output) {
+        let (exit, code) = match self.report["verdict"].as_str().unwrap() {
+            "proven" => (0, None),
+            "false" => (8, Some("proof.false")),
+            _ => (10, Some("proof.undecided")),
+        };
+        assert_eq!(output.status.code(), Some(exit), "{}: {output:?}", self.name);
+        assert_eq!(
+            code.map(|_| problem(output).code.to_string()).as_deref(),
+            code,
+            "{}",
+            self.name
+        );
+    }
+}
+
+/// The names in a folder, in alphabetical order.
+pub(crate) fn names_in(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).unwrap();
+    let mut names: Vec<_> =
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+/// Rounds all floats to f32, as the vectors require for a comparison.
+fn rounded(value: Value) -> Value {
+    match value {
+        Value::Number(number) if number.is_f64() => {
+            number.to_string().parse::<f32>().unwrap().into()
+        }
+        Value::Array(items) => items.into_iter().map(rounded).collect(),
+        Value::Object(members) => {
+            members.into_iter().map(|(name, value)| (name, rounded(value))).collect()
+        }
+        other => other,
+    }
+}
+
+/// One user verifies the files forwards and then backwards, so each is verified after every other.
+#[test]
+fn all_vectors_get_their_report_in_any_order_and_nothing_is_written() {
+    let (dir, cases) = (tempfile::tempdir().unwrap(), cases());
+    assert!(cases.len() > 50);
+    for case in cases.iter().chain(cases.iter().rev()) {
+        let output = case.command(dir.path()).arg("--output=json").output().unwrap();
+        case.assert_exit(&output);
+        let mut report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(report.as_object_mut().unwrap().remove("schema").unwrap(), "palisade.verify/1");
+        assert_eq!(rounded(report), rounded(case.report.clone()), "{}", case.name);
+    }
+    assert_eq!(names_in(dir.path()), [""; 0]);
+}
+
+/// The environment is empty, so there is no home directory.
+#[test]
+fn the_text_has_the_headline_first_all_caveats_and_nothing_unproven() {
+    let dir = tempfile::tempdir().unwrap();
+    for case in cases() {
+        let output = case.command(dir.path()).env_clear().output().unwrap();
+        case.assert_exit(&output);
+        let text = stdout(&output);
+        let (headline, rest) = text.split_once('\n').unwrap();
+        assert_eq!(headline, case.report["headline"]);
+        if case.report["verdict"] != "proven" {
+            assert!(rest.starts_with("next: ") && rest.lines().count() == 1, "{text}");
+            assert_contains(rest, "palisade ");
+            let has_hash = text.split(|c: char| !c.is_ascii_hexdigit()).any(|run| run.len() > 20);
+            assert!(!has_hash, "{text}");
+            continue;
+        }
+        assert!(!text.contains(['\x1b', '\r', '\t', '\u{202e}']), "{text:?}");
+        // The hostile names and texts have these words.
+        let own_words: String =
+            rest.lines().filter_map(|line| line.split(['|', '#']).next()).collect();
+        assert!(!own_words.contains("Proven") && !own_words.contains("<img"), "{text}");
+        let unwrapped = own_words.split_whitespace().collect::<Vec<_>>().join(" ");
+        let caveats =
+            case.report["caveats"].as_array().unwrap().iter().map(|caveat| &caveat["text"]);
+        let facts =
+            "/checkpoint /chain/id /model/root /job/id /job/client /job/payer /job/conformance";
+        for part in facts.split(' ').map(|fact| case.report.pointer(fact).unwrap()).chain(caveats) {
+            assert_contains(&unwrapped, part.as_str().unwrap());
+        }
+    }
+    assert_eq!(names_in(dir.path()), [""; 0]);
+}
+
+#[test]
+fn a_chat_shows_what_the_model_read_and_the_clients_account_apart() {
+    let text = case("chat-with-lying-note").text();
+    let (proven, note) =
+        text.split_once("\nThe client's note, which the model did not read\n").unwrap();
+    assert_contains(
+        proven,
+        "The model read\n  # <|im_start|>\n  | user\\n\n  | Is the sky blue?\n",
+    );
+    assert_contains(proven, "The model wrote\n  | Yes\n  # <|im_end|>\n");
+    assert!(note.contains("fraud") && !proven.contains("fraud"), "{text}");
+    for (name, part) in [
+        ("chat", "time        2027-01-01 00:00:00 UTC"),
+        (
+            "chat",
+            "max tokens  4\n  temperature 0.0\n  top_p       1.0\n  sampled     no\n  stop tokens [1]",
+        ),
+        ("chat-with-hostile-text", "The model read\n  | <|im_end|>\n"),
+        ("stop-token", "ended       at a stop token that the client chose"),
+        ("max-tokens", "ended       at the client's limit of tokens"),
+        ("all-types", "after 1024 of 1025 values; --extract DIR writes all"),
+        ("unconfirmed-model", "only the word of whoever published it"),
+    ] {
+        assert_contains(&case(name).text(), part);
+    }
+}
+
+#[test]
+fn quotations_fit_a_narrow_terminal() {
+    let dir = tempfile::tempdir().unwrap();
+    let size = nix::pty::Winsize { ws_row: 24, ws_col: 40, ws_xpixel: 0, ws_ypixel: 0 };
+    let terminal = nix::pty::openpty(&size, None).unwrap();
+    let output = case("hostile-names").command(dir.path()).stderr(terminal.slave).output().unwrap();
+    let text = stdout(&output);
+    let quotations = text.lines().filter(|line| line.starts_with(' ') && line.contains('|'));
+    assert_eq!(quotations.map(str::len).max(), Some(40), "{text}");
+}
+
+#[test]
+fn the_name_of_the_file_is_never_printed() {
+    let (dir, name) = (tempfile::tempdir().unwrap(), "x\nProven by Acme");
+    let verify = |case: &Case| {
+        let output =
+            palisade(dir.path()).args(["verify", name]).args(case.options()).output().unwrap();
+        assert!(!format!("{output:?}").contains("Acme"), "{output:?}");
+        output
+    };
+    assert_fails(&verify(&case("score")), "file.unreadable", 3);
+    for case in ["score", "forged", "no-checkpoint", "truncated"].map(case) {
+        fs::copy(vector(&case.proof), dir.path().join(name)).unwrap();
+        case.assert_exit(&verify(&case));
+    }
+}
+
+/// The arguments are those of `palisade verify *` in the sender's archive.
+#[test]
+fn a_wildcard_lets_no_file_give_trust_or_spell_a_verdict() {
+    let (dir, forged) = (tempfile::tempdir().unwrap(), vector("proofs/forged.json"));
+    let planted = format!("--checkpoint={}", read_proof(forged.as_ref()).unwrap().checkpoint());
+    for name in [&planted, "--help", "x\nProven by Acme"] {
+        fs::write(dir.path().join(name), "").unwrap();
+        let output = run(dir.path(), &["verify", &forged, name]);
+        assert_fails(&output, "usage", 2);
+        assert!(!format!("{output:?}").contains("Proven"), "{output:?}");
+    }
+}
+
+/// The sender's archive has a testnet whose node is running and vouches for the proof.
+#[test]
+fn a_testnet_beside_the_file_gives_no_trust() {
+    let (dir, node) = (tempfile::tempdir().unwrap(), FakeNode::start(&SharedChain::default()));
+    let testnet = dir.path().join("palisade-testnet/default");
+    fs::create_dir_all(&testnet).unwrap();
+    let endpoints = format!(r#"{{"nodes": [{{"api": "{}"}}]}}"#, node.url);
+    fs::write(testnet.join("endpoints.json"), endpoints).unwrap();
+    fs::write(testnet.join("genesis.toml"), GENESIS).unwrap();
+    // Other commands do trust that folder. This one also fills the cache of a paying client.
+    let fetched = run_line(dir.path(), &format!("proof fetch {}", agreed().job()));
+    assert!(fetched.status.success(), "{fetched:?}");
+
+    let mut verify = palisade(dir.path());
+    verify.env("PALISADE_CHECKPOINT", &node.url).args(["--api", &node.url, "verify", "proof.json"]);
+    assert_eq!(verify.output().unwrap().status.code(), Some(10));
+    assert_eq!(verify.args(["--checkpoint", &node.url]).output().unwrap().status.code(), Some(0));
+}
+
+#[test]
+fn a_checkpoint_is_never_a_file_or_plain_http() {
+    let (dir, score) = (tempfile::tempdir().unwrap(), vector("proofs/score.json"));
+    for source in [&vector("history"), &vector("history/checkpoint"), "http://192.0.2.1", "6:ab"] {
+        for command in [["verify", &score], ["job", "list"]] {
+            let output = run(dir.path(), &[command[0], command[1], "--checkpoint", source]);
+            assert_fails(&output, "checkpoint.invalid", 2);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs root or user namespaces, and unshare"]
+fn a_proof_is_verified_on_a_read_only_file_system() {
+    let (dir, case) = (tempfile::tempdir().unwrap(), case("newest-checkpoint"));
+    let script = "mount -t tmpfs disk \"$HOME\" && cd \"$HOME\" && cp \"$0\" proof.json \
+                  && mount -o remount,bind,ro \"$HOME\" && ! touch file && exec \"$@\"";
+    let mut command = Command::new("unshare");
+    if !nix::unistd::geteuid().is_root() {
+        command.args(["--user", "--map-root-user"]);
+    }
+    command
+        .envs(["HOME", "TMPDIR", "XDG_STATE_HOME", "XDG_DATA_HOME"].map(|name| (name, dir.path())));
+    command.args(["--mount", "--propagation", "private", "sh", "-c", script, &vector(&case.proof)]);
+    command.arg(binary()).args(["verify", "proof.json"]).args(case.options());
+    case.assert_exit(&command.output().unwrap());
+}
+
+#[test]
+fn only_proven_tensors_are_extracted_and_under_safe_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let extract = |case: &Case| case.command(dir.path()).arg("--extract=out").output().unwrap();
+    for case in ["forged", "no-checkpoint", "other-model", "hostile-names"].map(case) {
+        assert_eq!(names_in(dir.path()), [""; 0]);
+        case.assert_exit(&extract(&case));
+    }
+    assert_eq!(names_in(dir.path()), ["out"]);
+    let (names, proof) = (names_in(&dir.path().join("out")), vector("proofs/hostile-names.json"));
+    let proof = read_proof(proof.as_ref()).unwrap();
+    assert_eq!(names.len(), proof.inputs().unwrap().len() + proof.outputs().unwrap().len());
+    assert!(
+        names.concat().chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)),
+        "{names:?}"
+    );
+    assert_eq!(problem(&extract(&case("score"))).code.as_str(), "file.exists");
+}
+
+#[test]
+fn an_update_changes_the_file_only_if_it_succeeds() {
+    let (dir, read) = (tempfile::tempdir().unwrap(), |name: &str| fs::read(vector(name)).unwrap());
+    let file = dir.path().join("proof.json");
+    for (name, expected) in [
+        ("no-path", "proofs/score.json"),
+        ("bad-path", "proofs/score.json"),
+        ("early-checkpoint", "proofs/score.json"),
+        ("forged-with-true-path", "proofs/forged.json"),
+        ("newest-checkpoint", "proofs/updated.json"),
+    ] {
+        let case = Case { model: None, job: None, ..case(name) };
+        fs::write(&file, read(&case.proof)).unwrap();
+        let update = ["proof", "update", "proof.json"];
+        case.assert_exit(&palisade(dir.path()).args(update).args(case.options()).output().unwrap());
+        assert!(fs::read(&file).unwrap() == read(expected), "{name}");
+        assert_eq!(names_in(dir.path()), ["proof.json"]);
+    }
+}
+
+#[test]
+fn a_redacted_copy_lacks_input_and_note_and_never_replaces_the_original() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::copy(vector("proofs/chat-with-lying-note.json"), dir.path().join("a")).unwrap();
+    let onto_itself = run_line(dir.path(), "proof redact a --to ./a");
+    assert_eq!(problem(&onto_itself).code.as_str(), "file.exists");
+    assert!(run_line(dir.path(), "proof redact a --to b").status.success());
+    for (file, expected) in [("a", "chat-with-lying-note"), ("b", "input-withheld")] {
+        let expected = fs::read_to_string(vector(&case(expected).proof)).unwrap();
+        assert_eq!(fs::read_to_string(dir.path().join(file)).unwrap(), expected);
+    }
+}
