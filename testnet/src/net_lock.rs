@@ -33,7 +33,7 @@ const NET_ENTRIES: [&str; 19] = [
     "monitoring",
     "nodes",
     "plan.json",
-    "receipt.json",
+    "proof.json",
     "run.json",
     // Written by the demo of earlier releases.
     "secret.txt",
@@ -249,7 +249,7 @@ mod tests {
     /// The demo's folder can be removed even without its `plan.json`.
     #[test]
     fn files_of_the_demo_are_recognized() {
-        let entries = ["audit-tampered", "models", "nodes", "receipt.json"];
+        let entries = ["audit-tampered", "models", "nodes", "proof.json"];
         let (_folder, net_lock) = locked_folder(&entries);
         net_lock.remove_net().unwrap();
     }

@@ -58,12 +58,6 @@ impl PalisadeCli {
         Self { api: api.to_owned(), genesis: dir.file("genesis.toml"), home: dir.file("client") }
     }
 
-    /// Path of the genesis file of the testnet.
-    #[must_use]
-    pub fn genesis(&self) -> &Path {
-        &self.genesis
-    }
-
     fn command(&self, arguments: &[&str]) -> Result<Command> {
         // The client needs the genesis in its home, because it never trusts a server for the chain id.
         std::fs::create_dir_all(&self.home)?;
@@ -137,7 +131,7 @@ impl PalisadeCli {
             arguments.extend(["--input", input]);
         }
         if watch {
-            arguments.extend(["--watch", "--no-receipt"]);
+            arguments.extend(["--watch", "--no-proof"]);
         }
         arguments.extend(flags);
         let document: Value = self.json(&arguments)?;

@@ -7,6 +7,7 @@ use palisade_keystore::{KeyRole, mnemonic};
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator, is_local_name};
 use palisade_protocol::keys::SecretKey;
+use palisade_protocol::merkle::Frontier;
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::error;
@@ -130,8 +131,8 @@ impl<'a> Setup<'a> {
             self.dir.write("plan.json", &plan)
         };
         write().map_err(error::from_io)?;
-        // An earlier testnet with the same genesis may have replaced its validators.
-        palisade_sdk::Trust::forget(&chain_id);
+        // An earlier testnet with the same genesis had other blocks, which clients may still trust.
+        palisade_sdk::forget_chain(&chain_id);
         Ok(plan)
     }
 
@@ -266,6 +267,7 @@ impl<'a> Setup<'a> {
             self_bond: node.stake,
         };
         Ok(Genesis {
+            history: Frontier::new(),
             // A placeholder: `Genesis::parse` computes the chain id from the text of the file.
             chain_id: ChainId::ZERO,
             chain_name: self.manifest.chain_name.clone(),

@@ -24,15 +24,16 @@ from selenium.webdriver.support.wait import WebDriverWait
 
 # The ids on each page. A path that ends in a slash is followed by the id of something on the testnet.
 PAGES = {
-    "/": "height health search finality validators jobs slash-banner charts job-rows earnings",
+    "/": "height health search finality validators jobs slash-banner charts job-rows earnings checkpoint",
     "/validators": "validator-rows earnings",
     "/validators/": "state earned uptime delegation-rows held-slashes",
     "/proposals": "proposal-rows",
     "/proposals/": "state changes votes",
     "/blocks": "block-rows",
-    "/blocks/": "signatures transactions",
+    "/blocks/": "signatures transactions checkpoint",
+    "/history?size=2": "checkpoint by-size requested missing-tiles",
     "/jobs": "job-rows",
-    "/jobs/": "support timeline seat-rows dispute escrow",
+    "/jobs/": "support timeline seat-rows dispute escrow proof",
     "/models": "model-rows",
     "/models/": "inputs outputs",
     "/evidence": "evidence-rows",
@@ -48,7 +49,9 @@ PAGES = {
 PAGE_MS_MAX = 300
 PAGE_BYTES_MAX = 100_000
 HOSTILE = "<img src=x onerror=alert(1)>"
-DIGITS = pathlib.Path(__file__).resolve().parents[2] / "examples/digits"
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+DIGITS = ROOT / "examples/digits"
+PROOF_OF_ANOTHER_CHAIN = ROOT / "chain/proof/tests/vectors/proofs/chat.json"
 AXE = importlib.resources.files("axe_playwright_python").joinpath("axe.min.js").read_text()
 # Milliseconds until a page is loaded, and its bytes with style sheet and script.
 COST = """
@@ -230,7 +233,7 @@ def test_they_read_the_same_without_scripts(browser, page):
         emulate(browser, "setScriptExecutionDisabled", value=is_disabled)
         browser.get(page[1])
         # On a busy machine, Selenium's `text` of a long table is too slow to read it twice between two blocks.
-        return re.sub(r"[0-9.]+", "", browser.execute_script("return document.body.innerText"))
+        return re.sub(r":[0-9a-f]{64}|[0-9.]+", "", browser.execute_script("return document.body.innerText"))
 
     # A block can come between the two.
     WebDriverWait(browser, 30).until(lambda _: text(True) == text(False))
@@ -284,3 +287,29 @@ def test_search_finds_a_validator(browser, api):
     browser.get(api)
     browser.find_element(By.NAME, "q").send_keys("alice\n")
     WebDriverWait(browser, 30).until(lambda _: "/validators/" in browser.current_url)
+
+
+def test_the_checkpoint_of_a_size_is_that_of_the_next_header(browser, api):
+    with urllib.request.urlopen(api + "/v1/blocks/4") as response:
+        signed = json.load(response)["history"]
+    browser.get(f"{api}/history")
+    browser.find_element(By.NAME, "size").send_keys("3\n")
+    assert WebDriverWait(browser, 30).until(lambda _: browser.find_element(By.ID, "requested")).text == signed
+    browser.get(f"{api}/blocks/3")
+    assert browser.find_element(By.ID, "checkpoint").text == signed
+
+
+def test_the_nodes_verifier_takes_the_checkpoint_from_the_node(palisade, browser, api, links, tmp_path):
+    def verdict(file):
+        browser.get(api + links["/jobs/"])
+        browser.find_element(By.CSS_SELECTOR, '#proof a[href="/verify"]').click()
+        browser.find_element(By.ID, "file").send_keys(str(file))
+        banner = (By.CSS_SELECTOR, ".banner:not(.checking)")
+        return WebDriverWait(browser, 30).until(lambda _: browser.find_element(*banner)).get_attribute("class").split()
+
+    palisade("proof", "fetch", links["/jobs/"].removeprefix("/jobs/"), "--to", tmp_path / "proof.json")
+    browser.get_log("browser")
+    assert "proven" in verdict(tmp_path / "proof.json")
+    assert api.removeprefix("http://") in browser.find_element(By.ID, "source").text
+    assert [entry for entry in browser.get_log("browser") if entry["source"] == "security"] == []
+    assert "proven" not in verdict(PROOF_OF_ANOTHER_CHAIN)

@@ -49,7 +49,7 @@ def honest_jobs(net, before_round):
             start = time.monotonic()
             result = client.run(model, image, fuel_limit=fuel)
             seconds.append(time.monotonic() - start)
-            record = ended(net, result.receipt.job)
+            record = ended(net, result.proof.job)
             assert record["state"] == "settled" and result.outputs["label"] == [4], record
             blocks.append(record["end_height"] - record["inclusion_height"])
     return blocks, seconds

@@ -51,18 +51,18 @@ def measure(program, path):
     model, inputs = Model.of(path), inputs_of(session)
     with local_net.running(program) as net:
         client = Client.testnet(directory=net.folder)
-        fuel = client.run(model, inputs).receipt.fuel
+        fuel = client.run(model, inputs).proof.fuel
         # Every validator gets a seat, and so fetches and loads the model.
         seen = set()
         while len(seen) < len(net.nodes()):
-            seen.update(map(str, client.run(model, inputs).receipt.validators))
+            seen.update(map(str, client.run(model, inputs).proof.validators))
         peer, seats = [], {parallel: [] for parallel in PARALLEL}
         for _ in range(ROUNDS):
             peer.append(session_ms(session, inputs))
             for parallel, times in seats.items():
                 before = net.cpu_seconds()
                 results = client.map(model, [inputs] * PARALLEL[parallel], parallel=parallel, fuel_limit=fuel)
-                count = sum(len(result.receipt.validators) for result in results)
+                count = sum(len(result.proof.validators) for result in results)
                 times.append(1_000 * (net.cpu_seconds() - before) / count)
         peer, seats = statistics.median(peer), [statistics.median(times) for times in seats.values()]
         costs = [f"{seat:.1f} ms, {seat / peer:.2f} ×" for seat in seats]

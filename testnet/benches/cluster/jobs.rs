@@ -1,4 +1,4 @@
-//! Measures jobs as a client of the Rust SDK sees them: from the submission to the verified receipt
+//! Measures jobs as a client of the Rust SDK sees them: from the submission to the verified statement
 //! and outputs. The model is `demo/digits`, a small classifier of handwritten digits, so the results
 //! show the cost of the protocol and not that of inference.
 
@@ -75,8 +75,8 @@ impl Customer {
     fn run_while(&self, goes_on: impl Fn(u64) -> bool) -> Result<u64> {
         let orders = (0..).take_while(|sent| goes_on(*sent)).map(|_| self.order());
         let ends = Mutex::new(Vec::new());
-        self.client.run_many(&self.wallet, orders, IN_FLIGHT, |_, receipt| {
-            let result = receipt.and_then(|receipt| self.client.result(&receipt, &self.wallet));
+        self.client.run_many(&self.wallet, orders, IN_FLIGHT, |_, job| {
+            let result = job.and_then(|job| self.client.result(&job, &self.wallet));
             if let Ok(mut ends) = ends.lock() {
                 ends.push(result.map(drop).map_err(anyhow::Error::from));
             }

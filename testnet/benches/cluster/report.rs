@@ -188,7 +188,7 @@ impl Report {
         }
         let counts: Vec<String> = rounds.iter().map(|round| round.jobs.to_string()).collect();
         let method = format!(
-            "default testnet of four; one account of the Rust SDK keeps {IN_FLIGHT} jobs going, each to its verified receipt \
+            "default testnet of four; one account of the Rust SDK keeps {IN_FLIGHT} jobs going, each to its verified statement \
              and outputs; median (least to most) of fresh nets with {} jobs",
             counts.join(", ")
         );
@@ -213,7 +213,7 @@ impl Report {
             }
         };
         let method = format!(
-            "`Client::run` of the Rust SDK on an idle chain, to the verified receipt and outputs; the model is known, and \
+            "`Client::run` of the Rust SDK on an idle chain, to the verified statement and outputs; the model is known, and \
              the client's own link has no delay; median (least to most) of {}",
             seconds.len()
         );

@@ -21,7 +21,7 @@ impl ByzantineProfile for WrongResult {
     }
 }
 
-/// Helps a client that wants a false receipt: attests a wrong result, and keeps a large input from the
+/// Helps a client that wants a proof of a false answer: attests a wrong result, and keeps a large input from the
 /// validators that would contradict it.
 #[derive(Debug)]
 pub(super) struct Accomplice;

@@ -201,6 +201,10 @@ fn describe(net: &Net, endpoints: &Endpoints) -> String {
         text.push_str(&format!("  {:<8} API {}   {}\n", node.name, node.api, node.validator));
     }
     text.push_str(&format!("explorer: {}/\n", endpoints.api));
+    text.push_str(&format!(
+        "proofs:   palisade verify FILE --checkpoint {0}   (or open {0}/verify)\n",
+        endpoints.api
+    ));
     let accounts = net.dir.file("accounts.json");
     text.push_str(&format!("accounts: {}\n", accounts.display()));
     text.push_str("DEV ONLY — publicly known keys");

@@ -1,4 +1,4 @@
-//! Check 2 of `palisade demo`: a job is executed and paid, and its receipt can be verified offline.
+//! Check 2 of `palisade demo`: a job is executed and paid, and its proof verifies against a checkpoint.
 //!
 //! Validators with more than a third of the stake must attest the same answer, and the amount locked
 //! in escrow must equal the sum of payment, refund and fee.
@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use palisade_api::jobs::JobState;
-use serde::Serialize;
+use palisade_protocol::history::Checkpoint;
+use palisade_protocol::units::Height;
+use serde::{Deserialize, Serialize};
 
 use super::demo_net::{DemoNet, unexpected_end};
 use super::{CheckResult, VALIDATORS, holds};
@@ -20,6 +22,7 @@ struct Data<'a> {
     job: String,
     attesters: Vec<&'a str>,
     result_root: String,
+    checkpoint: String,
     locked: u64,
     paid: u64,
     refunded: u64,
@@ -42,29 +45,58 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         "{locked} locked, but {paid} paid, {refunded} refunded and {fee} charged as fee"
     );
     let id = id.to_string();
-    verify_receipt(demo, &id)?;
+    let checkpoint = verify_proof(demo, &id)?.to_string();
     let detail = format!(
-        "job {}: attested by {}, {paid} upal paid, {refunded} refunded; the receipt verifies offline",
+        "job {}: attested by {}, {paid} upal paid, {refunded} refunded; proven offline by a checkpoint",
         &id[..12],
         attesters.join(" and ")
     );
     holds(
         detail,
-        Data { job: id, attesters, result_root: root.to_string(), locked, paid, refunded, fee },
+        Data {
+            job: id,
+            attesters,
+            result_root: root.to_string(),
+            checkpoint,
+            locked,
+            paid,
+            refunded,
+            fee,
+        },
     )
 }
 
-/// Fetches the receipt and verifies it offline, with only the genesis file.
-fn verify_receipt(demo: &DemoNet, id: &str) -> anyhow::Result<()> {
-    let file = demo.net.dir.file("receipt.json");
+/// The parts of the report of `palisade verify` that the check needs.
+#[derive(Deserialize)]
+struct Verification {
+    verdict: String,
+    headline: String,
+}
+
+/// Fetches the proof from one node, and verifies the file as its recipient would: offline, with only a
+/// checkpoint from another node. Returns that checkpoint.
+fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<Checkpoint> {
+    let file = demo.net.dir.file("proof.json");
     let path = file.display().to_string();
-    let genesis = demo.client.genesis().display().to_string();
-    let fetched = demo.wait("the receipt", Duration::from_secs(10), || {
-        let output = demo.client.run(&["receipt", "fetch", id, "--to", &path]).ok()?;
+    let fetched = demo.wait("the proof", Duration::from_secs(10), || {
+        let output = demo.client.run(&["proof", "fetch", id, "--to", &path]).ok()?;
         output.status.success().then_some(())
     });
-    fetched.context("the node has no receipt")?;
-    let verified = demo.client.run(&["verify", "receipt", &path, "--genesis", &genesis])?;
-    ensure!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stderr));
-    Ok(())
+    fetched.context("the node has no proof")?;
+    // This chain has no predecessor, so the header after block N has the checkpoint of size N.
+    let next = Height(palisade_sdk::read_proof(&file)?.checkpoint().size).next();
+    let source = demo.api_of(VALIDATORS[1])?;
+    let checkpoint = demo.wait("the checkpoint", Duration::from_secs(10), || {
+        Some(source.block(next).ok()?.history)
+    })?;
+    let report: Verification = demo.client.json(&[
+        "verify",
+        &path,
+        "--job",
+        id,
+        "--checkpoint",
+        &checkpoint.to_string(),
+    ])?;
+    ensure!(report.verdict == "proven", report.headline);
+    Ok(checkpoint)
 }

@@ -118,6 +118,36 @@ def assert_nobody_is_punished(host):
         assert row["state"] not in ("jailed", "tombstoned") and not row["held_slashes"], row
 
 
+def assert_proven(machine, file, source):
+    """Verifies a proof on a machine, with the newest checkpoint and the history of the host `source`."""
+    wait("all tiles", lambda: status(source).get("missing_tiles") == 0)
+    checkpoint = get(source, "/v1/status")["checkpoint"]
+    report = machine.ask(f"verify {file} --checkpoint {checkpoint} --history {source.url}")
+    assert report["verdict"] == "proven", report
+
+
+def metric(host, name):
+    return float(re.search(f"(?m)^{name} (.*)", host.must("curl -s localhost:9464/metrics"))[1])
+
+
+def metric_becomes(host, name, value):
+    """Actors set their metrics after the API shows the block."""
+    wait(f"{name} {value}", lambda: metric(host, name) == value)
+
+
+def decide(proposer, voters):
+    """Submits the proposal that the proposer has written, and votes it through."""
+    proposer.follow("governing", "Submit it")
+    number = get(proposer.host, "/v1/proposals")["proposals"][0]["id"]
+    metric_becomes(proposer.host, "palisade_governance_proposals_to_vote", 1)
+    assert f"palisade gov show {number}" in proposer.host.must("palisade status")
+    each(voters, lambda it: get(it.host, f"/v1/proposals/{number}"))
+    each(voters, lambda it: it.follow("governing", "Vote", PROPOSAL=number))
+    state = lambda host: get(host, f"/v1/proposals/{number}")["state"]
+    wait("the decision", lambda: all(state(it.host) not in ("voting", "scheduled") for it in voters))
+    assert state(voters[0].host) == "executed"
+
+
 class Operator:
     """An organisation with a host and an offline machine, which share removable media."""
 
@@ -173,10 +203,14 @@ class Operator:
         """Returns a new operator, whose node has joined at a checkpoint of this one."""
         other = Operator(self.site, name, binary, self.retention)
         self.send_file("genesis.toml", [other])
-        peer = f"/ip4/{self.host.address}/udp/8640/quic-v1/p2p/{status(self.host)['peer_id']}"
-        trusted = {"HASH": self.variables["HASH"], "CHECKPOINT": self.checkpoint(), "PEER": peer}
-        other.follow("joining", "1. Run the node", **trusted)
+        other.join_at(self)
         return other
+
+    def join_at(self, other):
+        """Starts a new node from a checkpoint of another operator, whose node is its first peer."""
+        peer = f"/ip4/{other.host.address}/udp/8640/quic-v1/p2p/{status(other.host)['peer_id']}"
+        trusted = {"HASH": other.variables["HASH"], "CHECKPOINT": other.checkpoint(), "PEER": peer}
+        self.follow("joining", "1. Run the node", **trusted)
 
     def checkpoint(self):
         return self.follow("backup", "Reset", 0).strip()

@@ -28,7 +28,7 @@ class Checker:
         self.included, self.submitted = collections.Counter(), collections.Counter()
         # What the clients were told.
         self.acknowledged, self.refused = set(), set()
-        self.receipts, self.outputs = collections.Counter(), 0
+        self.proven, self.outputs = collections.Counter(), 0
 
     def read(self, host):
         """Reads a node's next blocks, and fails on a fork."""
@@ -60,6 +60,7 @@ class Checker:
         kind = body.u32()
         if kind == SUBMIT_JOB and sender in self.balances:
             self.submitted[sender] += 1
+            self.balances[sender] -= transaction.fee
         if kind not in (TRANSFER, BOND, UNBOND):
             return
         if kind == TRANSFER:
@@ -72,19 +73,19 @@ class Checker:
             self.stakes[validator] += {BOND: amount, UNBOND: -amount}[kind]
         self.included[amount] += 1
 
-    def add_receipt(self, client, receipt):
-        assert receipt.outputs or receipt.proven.record.cost == 0, f"paid, and no output: {receipt}"
+    def add_job(self, client, statement, outputs):
+        assert outputs or statement.cost_max == 0, f"paid, and no output: {statement}"
         with self.lock:
-            self.balances[client] -= int(receipt.cost)
-            self.receipts[client] += 1
-            self.outputs += receipt.outputs is not None
+            self.balances[client] -= statement.cost_max
+            self.proven[client] += 1
+            self.outputs += outputs is not None
 
     def judge(self, hosts):
         """Compares clients, blocks and each node's state, once all clients have stopped."""
         assert not (twice := [it for it, count in self.included.items() if count > 1]), twice
         assert not (lost := self.acknowledged - set(self.included)), f"lost: {lost}"
         assert not (paid := set(self.included) - self.acknowledged), f"paid, though refused: {paid}"
-        assert self.submitted == self.receipts, f"jobs {self.submitted}, receipts {self.receipts}"
+        assert self.submitted == self.proven, f"jobs {self.submitted}, proofs {self.proven}"
         for host in hosts:
             book.assert_nobody_is_punished(host)
             found = {address: book.balance(host, address) for address in self.balances}

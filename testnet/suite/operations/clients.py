@@ -135,10 +135,10 @@ def run_job(checker, client, random):
         result = outlast(job.result)
     except JobError as error:
         note(error.code, error.detail)
-        checker.add_receipt(client.address, error.receipt)
+        checker.add_job(client.address, error.proof.statement, None)
     else:
         assert result.outputs["label"][0] == label, sample
-        checker.add_receipt(client.address, result.receipt)
+        checker.add_job(client.address, result.proof.statement, result.outputs)
 
 
 def change_stake(checker, machine, palisade, operator):

@@ -26,7 +26,8 @@ def first_job(ada, *_):
     for name in ["digits.onnx", "samples/digit-00.npy"]:
         shutil.copy(book.DIGITS / name, ada.media)
     shown = ada.follow("founding", "5. Pay for a job")
-    assert "label i64 [1] = 4" in shown and "it verifies" in shown, shown
+    assert "label i64 [1] = 4" in shown, shown
+    book.assert_proven(ada.host, "proof.json", ada.host)
     ada.variables["OLD_TX"] = re.search(r"transaction (\w{64})", shown)[1]
 
 
@@ -74,6 +75,20 @@ def backup_and_restore(*founders):
     assert ada.host.ask("node restore $PALISADE_HOME/data/former")["height"] >= tip
     ada.host.cut_off([])
     ada.follow("backup", "Restore", BACKUP="backup")
+
+
+def mirror_and_refill(ada, *others):
+    """The node loses its tiles, and has no peer to ask."""
+    ada.follow("history", "Publish a mirror", MIRROR="mirror")
+    ada.host.cut_off([it.host for it in others])
+    first = fetch(ada.host, "/v1/history/checkpoint?size=1")
+    ada.host.must("systemctl stop palisade; rm -r $PALISADE_HOME/data/history")
+    ada.host.must("systemctl start palisade")
+    ada.follow("history", "Refill from a folder", MIRROR="mirror")
+    wait("all tiles", lambda: status(ada.host).get("missing_tiles") == 0)
+    assert first and fetch(ada.host, "/v1/history/checkpoint?size=1") == first
+    ada.host.cut_off([])
+    ada.host.must("palisade status --until earning")
 
 
 def wrong_release(ada, bob, *_):
@@ -124,6 +139,7 @@ def host_died(ada, bob, _, dan):
     assert "Do not pay again" in dan.host.type(f"palisade tx show {old} --wait", code=9)
     bob.send_file("payout.signed", [dan])
     assert "Do not pay again" in dan.host.type("palisade tx send payout.signed", code=9)
+    book.assert_proven(ada.host, "proof.json", dan.host)
 
     lost.power_on()
     wait("the old host", lambda: failing(lost) & {"check.replaced", "check.pruned"})
@@ -205,7 +221,9 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     assert balance(bob.host, client) == before[client]
     assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL + int(stake["rewards"])
     assert "signature" in ada.host.type("palisade tx send tx.signed", code=5)
-    assert "it verifies" in ada.host.type(f"palisade --home wallet-2 {JOB} --watch")
+    ada.host.type(f"palisade --home wallet-2 {JOB} --watch --proof successor.json")
+    for proof in ["proof.json", "successor.json"]:
+        book.assert_proven(ada.host, proof, ada.host)
     assert get(bob.host, "/v1/governance")["protocol"] == 2
     bob.host.install(BINARY)
     bob.host.run("systemctl restart palisade")
@@ -217,6 +235,7 @@ DRILLS = [
     offline_key,
     two_crashes_do_not_pause_the_chain,
     backup_and_restore,
+    mirror_and_refill,
     wrong_release,
     host_died,
     wiped_data_and_pruned_peers,

@@ -158,7 +158,7 @@ def damage_the_log(hosts, random):
 
 
 def damage_the_chain(hosts, random):
-    parts = ["blocks", "state", "snapshots", "headers"]
+    parts = ["blocks", "state", "snapshots", "history"]
     return damage(hosts[0], random, random.sample(parts, random.randint(1, 4)))
 
 

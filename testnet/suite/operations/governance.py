@@ -9,13 +9,12 @@ NEXT is the build with the feature `rehearsal`: the next protocol, and an engine
 import hashlib
 import json
 import pathlib
-import re
 import shutil
 import sys
 
 import book
 import clients
-from book import PAL, balance, blocks_pass, get, height, status, validators
+from book import PAL, balance, blocks_pass, decide, get, height, metric_becomes, status, validators
 from checker import Checker
 from machines import PASSWORD, each, isolated, say, wait
 from palisade import Client, Wallet
@@ -36,15 +35,6 @@ RULES = {
 }
 
 
-def metric(host, name):
-    return float(re.search(f"(?m)^{name} (.*)", host.must("curl -s localhost:9464/metrics"))[1])
-
-
-def metric_becomes(host, name, value):
-    """Actors set their metrics after the API shows the block."""
-    wait(f"{name} {value}", lambda: metric(host, name) == value)
-
-
 def installed(host):
     return host.must("sha256sum /usr/local/bin/palisade")[:64]
 
@@ -58,19 +48,6 @@ def stops(host):
 def settled(host, job):
     """The record of a job, once it has been paid."""
     return wait("the payment", lambda: (record := get(host, f"/v1/jobs/{job}"))["state"] == "settled" and record)
-
-
-def decide(proposer, voters):
-    """Submits the proposal that the proposer has written, and votes it through."""
-    proposer.follow("governing", "Submit it")
-    number = get(proposer.host, "/v1/proposals")["proposals"][0]["id"]
-    metric_becomes(proposer.host, "palisade_governance_proposals_to_vote", 1)
-    assert f"palisade gov show {number}" in proposer.host.must("palisade status")
-    each(voters, lambda it: get(it.host, f"/v1/proposals/{number}"))
-    each(voters, lambda it: it.follow("governing", "Vote", PROPOSAL=number))
-    state = lambda host: get(host, f"/v1/proposals/{number}")["state"]
-    wait("the decision", lambda: all(state(it.host) not in ("voting", "scheduled") for it in voters))
-    assert state(voters[0].host) == "executed"
 
 
 def delegation_of(ada):
@@ -93,7 +70,7 @@ def delegation(ada, _bob, _cyd, dan):
 def a_parameter_changes(ada, bob, cyd, _):
     def cost():
         job = ada.host.ask(f"{JOB} --watch")["job"]
-        ada.host.must(f"palisade {WALLET} receipt fetch {job} --to {job}.receipt")
+        ada.host.must(f"palisade {WALLET} proof fetch {job} --to fetched-{job}.json")
         return int(settled(ada.host, job)["cost"])
 
     before = cost()
@@ -191,11 +168,11 @@ def a_new_node_joins(ada, *_):
     eve.host.must("systemctl stop palisade; palisade node reset; systemctl start palisade")
     eve.host.must("palisade status --until synced; palisade chain block 1")
     assert status(eve.host)["governance"]["protocol"] == 2
+    proofs = list(ada.media.glob("fetched-*.json"))
+    assert len(proofs) == 2
+    for proof in proofs:
+        book.assert_proven(ada.host, proof.name, eve.host)
     eve.host.power_off()
-    receipts = list(ada.media.glob("*.receipt"))
-    assert len(receipts) == 2
-    for receipt in receipts:
-        ada.host.must(f"palisade verify receipt {receipt.name}")
 
 
 def burned_in_a_block(host):
@@ -247,7 +224,7 @@ def main(site):
     print(f"errors that clients have seen: {dict(clients.ERRORS)}")
     print(
         f"{tip} blocks without a fork; {len(checker.acknowledged)} payments made once; "
-        f"{checker.outputs} outputs of {checker.receipts.total()} jobs; nobody slashed"
+        f"{checker.outputs} outputs of {checker.proven.total()} jobs; nobody slashed"
     )
     print(f"governance: {len(DRILLS)} passed, 0 failed")
 

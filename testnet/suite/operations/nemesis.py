@@ -96,7 +96,7 @@ def main(site, options):
     print(
         f"seed {options.seed}: {tip} blocks without a fork; {len(checker.acknowledged)} payments and "
         f"changes of stake made once, {len(checker.refused)} refused and not made; "
-        f"{checker.outputs} outputs of {checker.receipts.total()} jobs; nobody slashed"
+        f"{checker.outputs} outputs of {checker.proven.total()} jobs; nobody slashed"
     )
     print(f"nemesis: {sum(map(len, times.values()))} passed, 0 failed")
 
