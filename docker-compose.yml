@@ -130,7 +130,7 @@ services:
       - --input=/examples/digits/samples/digit-00.npy
     healthcheck: { disable: true }
     restart: "no"
-    # Where the job's receipt is written.
+    # Where the job's proof is written.
     working_dir: /net/clients/client
     # Clients that run at the same time share the nonces of their account.
     environment: { XDG_STATE_HOME: /net/clients/client/state }

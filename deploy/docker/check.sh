@@ -118,11 +118,15 @@ timeout 120 docker wait "$client" >/dev/null || fail "the job did not end: $(doc
 [ "$(docker inspect -f '{{.State.ExitCode}}' "$client")" = 0 ] ||
     fail "the job was not paid: $(docker logs "$client" 2>&1 | tail -20)"
 docker logs "$client" 2>&1 | grep -E '^(cost|attested by|output label)'
-docker logs "$client" 2>&1 | grep 'receipt .*: it verifies' ||
-    fail "no receipt: $(docker logs "$client" 2>&1 | tail -3)"
+
+step "its proof verifies against the checkpoint of a node"
+docker cp "$client:/net/clients/client/proof.json" "$context/proof.json" >/dev/null ||
+    fail "no proof: $(docker logs "$client" 2>&1 | tail -3)"
+report=$("${compose[@]}" -p "$project" exec -T alice palisade --output json \
+    verify /dev/stdin --checkpoint http://127.0.0.1:8645 <"$context/proof.json") || fail "not proven: $report"
 
 step "a job's output is for who paid, on a listener off loopback"
-job=$(docker logs "$client" 2>&1 | sed -n 's/^receipt .*receipt-\([0-9a-f]*\)\.json: .*/\1/p')
+job=$(grep -o '"job":{.*' <<<"$report" | field id)
 code=0
 "${compose[@]}" -p "$project" exec -T alice palisade \
     --api http://127.0.0.1:8645 job watch "$job" --output-dir /tmp/asked >/dev/null 2>"$context/asked" || code=$?

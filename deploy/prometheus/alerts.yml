@@ -283,6 +283,14 @@ groups:
           summary: "The clock is off"
           impact: "Proposals are refused as too early or too late."
           runbook_url: docs/operations/runbooks.md#clock-skew
+      - alert: PalisadeHistoryIncomplete
+        expr: palisade_history_tiles_missing > 0 and delta(palisade_history_tiles_missing[10m]) >= 0
+        for: 30m
+        labels: { incident_level: INC-4, severity: notice }
+        annotations:
+          summary: "Tiles of the history are missing, and no peer supplies them"
+          impact: "This node cannot give the paths of some old proofs."
+          runbook_url: docs/operations/runbooks.md#history-incomplete
       - alert: PalisadeWatchdog
         expr: vector(1)
         labels: { incident_level: INC-4, severity: notice }

@@ -499,6 +499,20 @@ tests:
               summary: "The clock is off"
               impact: "Proposals are refused as too early or too late."
               runbook_url: "docs/operations/runbooks.md#clock-skew"
+  - name: HistoryIncomplete
+    interval: 1m
+    input_series:
+      - { series: 'palisade_history_tiles_missing{job="palisade",instance="alice"}', values: '3x40' }
+      - { series: 'palisade_history_tiles_missing{job="palisade",instance="bob"}', values: '900-10x40' }
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: PalisadeHistoryIncomplete
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-4", "severity": "notice", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "Tiles of the history are missing, and no peer supplies them"
+              impact: "This node cannot give the paths of some old proofs."
+              runbook_url: docs/operations/runbooks.md#history-incomplete
   - name: Watchdog
     interval: 1m
     input_series: []
@@ -520,6 +534,7 @@ tests:
       - { series: 'palisade_economy_supply_invariant_ok{job="palisade",instance="alice"}', values: '1x60' }
       - { series: 'palisade_audit_write_failures_total{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_audit_gaps{job="palisade",instance="alice"}', values: '1x60' }
+      - { series: 'palisade_history_tiles_missing{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_consensus_commit_age_seconds{job="palisade",instance="alice"}', values: '2x60' }
       - { series: 'palisade_chain_time_ahead_seconds{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_chain_block_time_seconds{job="palisade",instance="alice"}', values: '0.5x60' }
@@ -560,6 +575,7 @@ tests:
       - { eval_time: 60m, alertname: PalisadeHalted, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeSupplyInvariantBroken, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeAuditWriteFailed, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeHistoryIncomplete, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeAuditGap, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeConsensusStalled, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeNodeDown, exp_alerts: [] }

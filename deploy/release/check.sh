@@ -55,6 +55,7 @@ enter_with() {
 step "checksums and bill of materials"
 (cd "$dist" && sha256sum --check --quiet SHA256SUMS)
 [ "$(wc -l <"$dist/SHA256SUMS")" = "$(find "$dist" -type f ! -name SHA256SUMS | wc -l)" ] || fail "a file has no checksum"
+cmp "$dist/verify.html" clients/web/verify.html
 for crate in libp2p tokenizers glibc; do
     grep -q "\"name\": \"$crate\"" "$dist"/*.cdx.json || fail "the bill of materials lacks $crate"
 done
@@ -72,11 +73,14 @@ start=$SECONDS
 bash -e steps.sh >log 2>&1 || fail "the documented steps: $(<log)"
 seconds=$((SECONDS - start))
 grep 'output label .* = 4$' log || fail "no answer: $(<log)"
-grep 'it verifies' log || fail "no receipt: $(<log)"
+[ -s proof.json ] || fail "no proof: $(<log)"
 echo "$seconds s"
 [ $seconds -le $ANSWER_SECONDS_MAX ] || fail "that is more than $ANSWER_SECONDS_MAX s"
 .venv/bin/python example.py | grep '^\[4\]' || fail "the documented Python gave no answer"
 same_binaries .venv/bin
+cmp "$dist/verify.html" .venv/share/palisade/verify.html
+api=$(.venv/bin/palisade --output json testnet endpoints | python3 -c 'import json, sys; print(json.load(sys.stdin)["api"])')
+.venv/bin/palisade verify proof.json --checkpoint "$api" >log 2>&1 || fail "not proven: $(<log)"
 
 # It takes the longest, and so runs beside all that is not timed.
 lintian --allow-root --fail-on error,warning "$dist"/*.deb >"$work/lintian" 2>&1 &
@@ -93,6 +97,7 @@ enter_with archive "$dist"/*-linux.tar.gz
 documented "The archive" sh >steps.sh
 bash -e steps.sh
 same_binaries palisade-*/bin
+cmp "$dist/verify.html" palisade-*/share/palisade/verify.html
 
 step "Debian package: a node in a container"
 enter_with debian "$dist"/*.deb
@@ -100,6 +105,7 @@ documented "The Debian package" sh >steps.sh
 cat >>steps.sh <<'END'
 systemd-analyze verify --man=no /lib/systemd/system/palisade*
 test "$(systemctl is-enabled palisade)" = disabled
+test -s /usr/share/palisade/verify.html
 palisade testnet init --dir /net --names alice --addr 127.0.0.1 --keys random
 export PALISADE_HOME=/net/nodes/alice
 $(sed -n 's/^ExecStart=//p' /lib/systemd/system/palisade.service) &

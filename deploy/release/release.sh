@@ -64,6 +64,7 @@ lay_out() {
     [ "$("$prefix/bin/palisade" --version)" = "palisade $version" ] || fail "the binary is not of version $version"
     install -Dm644 -t "$share/palisade/digits" examples/digits/{digits.onnx,README.md}
     install -Dm644 -t "$share/palisade/digits/samples" examples/digits/samples/*
+    install -Dm644 -t "$share/palisade" clients/web/verify.html
     install -Dm644 -t "$share/man/man1" deploy/release/palisade-gateway.1
     # Not in /etc/apparmor.d, where the parser of Debian 12 would reject it at every boot.
     install -Dm644 -t "$share/palisade/apparmor" deploy/apparmor/palisade
@@ -143,7 +144,7 @@ package() {
     wheels
     debian_package
     wait $imaging
-    cp "$prefix"/bin/* "$out"
+    cp "$prefix"/bin/* "$prefix/share/palisade/verify.html" "$out"
     (cd "$out" && sha256sum -- * >"$work/SHA256SUMS")
     cp "$work/SHA256SUMS" "$out"
     cat "$out/SHA256SUMS"
