@@ -16,7 +16,7 @@ use palisade_node::home::{Chain, Home};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_sdk::{CheckpointSource, Client, Options, ProvenJob, Tls, Transport, Wallet};
 
-use super::discovery::{known_nodes, local_chain, testnet_source};
+use super::discovery::{default_source, known_nodes, local_chain};
 
 use crate::global_options::Global;
 use crate::output::Output;
@@ -70,7 +70,7 @@ impl NodeClient {
     /// The SDK's client, which verifies the answers of the nodes against this chain.
     pub(crate) fn client(&self, chain: &Chain) -> Client {
         let client = Client::new(self.transport.clone(), chain.genesis.clone());
-        match self.checkpoint.clone().or_else(|| testnet_source(&self.global, &self.home)) {
+        match self.checkpoint.clone().or_else(|| default_source(&self.global, &self.home)) {
             Some(source) => client.with_checkpoint(source.with_tls(tls(&self.global, &self.home))),
             None => client,
         }

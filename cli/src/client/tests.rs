@@ -1,4 +1,5 @@
-//! Goal: a command signs with the key that its user expects. Method: create home directories for a
+//! Goal: a command signs with the key, and trusts the checkpoint, that its user expects.
+//! Method: create home directories for a
 //! local chain with different keys, and check which key the client selects.
 
 use clap::Parser as _;
@@ -11,6 +12,7 @@ use palisade_node::problem::from_error;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 
 use crate::cli::Cli;
+use crate::client::discovery::default_source;
 use crate::client::node_client::NodeClient;
 
 const GENESIS: &[u8] = include_bytes!("../../../clients/rust/tests/data/genesis.toml");
@@ -68,4 +70,20 @@ fn missing_operator_key_hint_points_to_another_home() {
     let hint = problem.hint;
     assert!(hint.contains("palisade --home HOME"), "{hint}");
     assert!(!hint.contains("keys new"), "{hint}");
+}
+
+/// Without a source, an operator could send no transaction once the genesis is too old.
+#[test]
+fn a_home_trusts_its_own_node_or_else_its_configured_checkpoint() {
+    let dir = tempfile::tempdir().unwrap();
+    let (home, global) = (Home::at(dir.path()), Cli::parse_from(["palisade", "status"]).global);
+    let trusted = || default_source(&global, &home).map(|source| source.fetch().unwrap().size);
+    std::fs::write(home.genesis_file(), GENESIS).unwrap();
+    assert_eq!(trusted(), None);
+    let root = "ab".repeat(32);
+    std::fs::write(home.config_file(), format!("[node]\ncheckpoint = \"7:{root}\"")).unwrap();
+    assert_eq!(trusted(), Some(7));
+    std::fs::create_dir_all(home.data_dir().join("history")).unwrap();
+    std::fs::write(home.data_dir().join("history/checkpoint"), format!("9:{root}\n")).unwrap();
+    assert_eq!(trusted(), Some(9));
 }

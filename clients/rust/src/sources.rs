@@ -68,6 +68,14 @@ impl CheckpointSource {
         Self::of_urls(&crate::testnet::node_urls(dir)?)
     }
 
+    /// The folder of tiles that the user's own node writes. No text is parsed as this source, because
+    /// a folder could also have come with a proof.
+    #[must_use]
+    pub fn own_tiles(dir: &Path) -> Self {
+        let folder = HistorySource { location: dir.display().to_string(), tls: Tls::default() };
+        Self { literal: None, servers: vec![folder] }
+    }
+
     fn of_urls(urls: &[String]) -> Result<Self> {
         let servers = urls.iter().filter(|url| is_authentic(url)).map(|url| url.parse());
         let servers = servers.collect::<Result<Vec<_>>>()?;
@@ -163,7 +171,10 @@ impl HistorySource {
                 return Ok(checkpoint);
             }
         }
-        refuse!(ErrorCode::ApiUnreachable, "{self} serves no checkpoint")
+        refuse!(
+            ErrorCode::ApiUnreachable,
+            "{self} serves no checkpoint; for a node, give its address without a path"
+        )
     }
 
     /// The verified path of the leaf `index` to a checkpoint.

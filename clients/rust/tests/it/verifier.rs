@@ -140,7 +140,7 @@ fn a_redirect_or_an_endless_response_is_not_a_checkpoint() {
             }
         });
         let problem = source.parse::<CheckpointSource>().unwrap().fetch().unwrap_err();
-        assert!(problem.detail.ends_with("serves no checkpoint"), "{problem}");
+        assert!(problem.detail.contains("serves no checkpoint"), "{problem}");
     }
 }
 
