@@ -105,6 +105,7 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
     command.output_dir().map(outputs::create_writable_dir).transpose()?;
     if let JobCommand::Submit { save: SaveArgs { proof: Some(file), .. }, .. } = command {
         outputs::create_writable_dir(palisade_fs::parent_dir(file))?;
+        files::check_replaceable(file, None)?;
     }
     let node = context.node_client()?;
     match command {

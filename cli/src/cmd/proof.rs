@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
-use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_api::Exit;
 use palisade_protocol::digest::JobId;
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{Model, ProvenJob, is_withheld, not_proven};
@@ -90,7 +90,8 @@ pub(crate) fn run(context: &Context, command: &ProofCommand) -> Result<Exit> {
             ("palisade.proof-update/1", proof, path.clone(), text)
         }
         ProofCommand::Redact { file, to } => {
-            let proof = redact(file, to)?;
+            let proof = read(file)?.map_err(not_proven)?.without_input();
+            files::write(to, &proof)?;
             let text = files::describe(&proof, to);
             ("palisade.proof-redact/1", proof, to.clone(), text)
         }
@@ -127,15 +128,4 @@ pub(super) fn public_proof(node: &NodeClient, job: &ProvenJob) -> Proof {
     let model = Model::find(&node.transport, &job.statement().model_root);
     let named = model.and_then(|model| job.clone().with_model(&model));
     named.as_ref().unwrap_or(job).proof().clone()
-}
-
-fn redact(file: &Path, to: &Path) -> Result<Proof, Problem> {
-    let proof = read(file)?.map_err(not_proven)?.without_input();
-    if to.canonicalize().is_ok_and(|to| file.canonicalize().is_ok_and(|file| file == to)) {
-        let text = "--to is the proof itself, which may have the only copy of the job's secret";
-        return Err(Problem::new(ErrorCode::FileExists, text)
-            .hint("Name a new file: palisade proof redact FILE --to COPY"));
-    }
-    files::write(to, &proof)?;
-    Ok(proof)
 }

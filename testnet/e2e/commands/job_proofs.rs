@@ -186,6 +186,11 @@ fn saving_a_proof_never_loses_an_input() {
     client(&node, &format!("proof fetch {second} --saved-input input.bin"));
     assert_eq!(saved(name).inputs(), first.inputs());
 
+    for command in [format!("{SUBMIT} --proof"), format!("proof fetch {second} --to")] {
+        let args: Vec<_> = command.split_whitespace().chain(["proof.json"]).collect();
+        assert_eq!(problem(&node.client(&args)).code.as_str(), "file.exists");
+    }
+
     let job = first.statement().job.to_string();
     let mixed_up = node.client(&["proof", "fetch", &job, "--saved-input", "input.bin"]);
     assert_eq!(problem(&mixed_up).code.as_str(), "input.refused");

@@ -1,7 +1,7 @@
 //! Saves the proofs and inputs of this user's jobs, readable only by this user.
 //!
 //! A saved proof may have the only copy of a job's secret, without which its input can never be
-//! proven. So a default name never replaces another file, and saving a job again keeps what was there.
+//! proven. So such a proof is never replaced, and saving its job again keeps what was there.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -53,7 +53,20 @@ pub(in crate::cmd) fn save(
 
 /// Replaces a file atomically, so a failure leaves the old one.
 pub(super) fn write(path: &Path, proof: &Proof) -> Result<(), Problem> {
+    check_replaceable(path, Some(proof))?;
     write_private(path, &proof.to_bytes()).map_err(as_file_problem)
+}
+
+/// Fails if the file is a proof with an input that `new` lacks. `None` stands for the proof of a job
+/// that is not submitted yet.
+pub(in crate::cmd) fn check_replaceable(path: &Path, new: Option<&Proof>) -> Result<(), Problem> {
+    let old = path.is_file().then(|| read_proof(path).ok()).flatten();
+    let input = old.as_ref().and_then(Proof::input_file);
+    if input.is_none() || input == new.and_then(Proof::input_file) {
+        return Ok(());
+    }
+    let text = "the file to write is a proof that may have the only copy of its job's secret";
+    Err(Problem::new(ErrorCode::FileExists, text).hint("Name another file, or delete that one."))
 }
 
 /// The proof with the tokens that make it readable; `None` unless its model is an imported text model.

@@ -81,8 +81,8 @@ pub(super) fn next_step(failure: Failure) -> String {
         }
         Failure::OtherJob => "Do not rely on this file. palisade proof fetch JOB gets your job's proof.",
         Failure::OtherModel => {
-            "Do not rely on this file. For a text model, --model needs the name of your import, not its \
-             file: palisade model names"
+            "Do not rely on this file. A root also covers the model's name; --model FILE.onnx accepts any \
+             name. For a text model, --model needs the name of your import: palisade model names"
         }
         Failure::OtherInput => {
             "Do not rely on this file for your input. Name, type, shape and values must all be equal; \
