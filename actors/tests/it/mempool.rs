@@ -105,7 +105,10 @@ fn a_report_is_dropped_when_a_block_makes_it_stale() {
     // Another proposer had only the older report, which leaves the newer one without an effect.
     let older = older.verify(&chain.genesis.chain_id).unwrap();
     assert_eq!(chain.commit_with(&[older.into()]), 1);
-    assert!(!chain.is_busy() && chain.mempool.pool().is_empty());
+    assert!(chain.mempool.pool().is_empty());
+    // One more block follows any transaction at once, because its header proves the new state.
+    assert_eq!(chain.commit(), 0);
+    assert!(!chain.is_busy());
 }
 
 /// The transactions arrive in the worst order, and the last one before the block that admits it.
