@@ -237,3 +237,15 @@ def test_without_a_testnet_the_next_command_is_named(tmp_path: Path) -> None:
 def test_without_a_wallet_it_says_how_to_make_one(node: FakeNode) -> None:
     with pytest.raises(PalisadeError, match=r"Wallet\.create"):
         Client(node.url, chain=forge.CHAIN.id.hex()).run(MODEL, IMAGE)
+
+
+@pytest.mark.parametrize("wrong", [None, "5", -1, float("nan"), pytest.param(10**400, id="huge")])
+def test_a_wrong_option_pays_nothing(node: FakeNode, client: Client, wrong: Any) -> None:
+    with pytest.raises(PalisadeError, match="timeout: "):
+        client.run(MODEL, IMAGE, timeout=wrong)
+    for name in ("timeout", "parallel", "per_job"):
+        with pytest.raises(PalisadeError, match=f"{name}: "):
+            client.map(MODEL, [IMAGE], **{name: wrong})
+    with pytest.raises(PalisadeError, match="yes: "):
+        client.gov.vote(1, yes=wrong)
+    assert not node.transactions

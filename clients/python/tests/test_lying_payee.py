@@ -205,3 +205,20 @@ def test_an_honest_rejection_is_prompt(nodes: list[FakeNode], liar: int | None) 
         transfer_100(client)
     assert (caught.value.code, caught.value.is_refusal) == ("tx.insufficient_balance", True)
     assert client._node.clock.now() <= (0 if liar is None else 1), "by the fake clock"
+
+
+@pytest.mark.usefixtures("clock")
+@pytest.mark.parametrize("status", [500, 503])
+@pytest.mark.parametrize("pay", [transfer_100, plain_job, lambda it: it.map(MODEL, [IMAGE])])
+def test_a_node_cannot_advise_on_a_payment_in_doubt(
+    node: FakeNode, client: Client, pay: Payment, status: int
+) -> None:
+    node.replaced["POST /v1/tx"] = lambda request: request.problem(
+        status, "internal", Retry_After="0"
+    )
+    with pytest.raises(PalisadeError) as caught:
+        pay(client)
+    error = caught.value
+    for shown in (str(error), repr(error), str(error.args), error.hint):
+        assert "hint of" not in shown
+        assert shown.count("a new one is paid again") == 1

@@ -183,3 +183,10 @@ def test_one_false_source_cannot_extend_the_true_history(
         file = forgery(node, false.chain)
         assert verdict(file, checkpoint=false.url) == "proven"
         assert verdict(file, checkpoint=[false.url, node.url]) == "proof.undecided early_checkpoint"
+
+
+def test_a_program_gets_the_codes_of_the_caveats(proof: JobProof) -> None:
+    bare = verify(proof.to_bytes(), checkpoint=proof.checkpoint)
+    assert {"unconfirmed_model", "input_withheld"} <= set(bare.caveats)
+    full = verify(proof.to_bytes(with_input=True), checkpoint=proof.checkpoint, model=MODEL)
+    assert set(full.caveats) - {"local_chain"} == {"note"}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import operator
 import re
+from contextlib import suppress
+from numbers import Real
 from typing import SupportsIndex
 
 from palisade.errors import PalisadeError
@@ -20,6 +22,22 @@ def whole(what: str, value: SupportsIndex, least: int, most: int) -> int:
         taken = f"this chain takes whole numbers from {least} to {most}"
         raise PalisadeError("usage", f"{what}: {value}, {taken}")
     return number
+
+
+def seconds(what: str, value: object) -> float:
+    """Returns a time limit of zero or more; raises `PalisadeError` for anything else."""
+    with suppress(OverflowError):
+        if isinstance(value, Real) and float(value) >= 0:
+            return float(value)
+    hint = "Give zero or more seconds, or math.inf for no limit."
+    raise PalisadeError("usage", f"{what}: {value!r} is not a time limit", hint)
+
+
+def flag(what: str, value: object) -> bool:
+    """Returns `True` or `False`; raises `PalisadeError` for anything else."""
+    if not isinstance(value, bool):
+        raise PalisadeError("usage", f"{what}: {value!r} is neither True nor False")
+    return value
 
 
 def account_bytes(address: str) -> bytes:

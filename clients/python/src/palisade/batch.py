@@ -23,7 +23,7 @@ class Batch:
         self, node: Node, submit: Callable[[InputFile], Job], groups: Sequence[Group], parallel: int
     ) -> None:
         self._node, self._submit, self._groups = node, submit, groups
-        self._parallel = max(1, parallel)
+        self._parallel = parallel
         self._waiting = list(range(len(groups)))[::-1]
         self._running: dict[int, Job] = {}
         self._ended: dict[int, Sequence[Result | PalisadeError]] = {}

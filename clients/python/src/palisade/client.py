@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from palisade.amount import Amount
-from palisade.arguments import account_bytes, job_bytes, whole
+from palisade.arguments import account_bytes, job_bytes, seconds, whole
 from palisade.batch import Batch
 from palisade.chain_state import newest_checkpoint, refresh_params
 from palisade.confirmation import confirm, confirm_id
@@ -122,6 +122,7 @@ class Client:
         timeout: float = TIMEOUT_SECONDS,
     ) -> Result:
         """Submits a job, waits for it and verifies its result. See `submit` and `Job.result`."""
+        timeout = seconds("timeout", timeout)
         job = self.submit(model, inputs, outputs=outputs, fuel_limit=fuel_limit, note=note)
         return job.result(timeout)
 
@@ -171,6 +172,8 @@ class Client:
         errors. After Ctrl-C, the `results` of the `KeyboardInterrupt` have what there is.
         """
         model = Model.of(model)
+        timeout = seconds("timeout", timeout)
+        parallel = whole("parallel", parallel, 1, U64_MAX)
         jobs = groups(model, inputs, outputs, whole("per_job", per_job, 1, U64_MAX), note)
 
         def start(file: InputFile) -> Job:

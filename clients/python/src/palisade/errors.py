@@ -23,6 +23,12 @@ def printable(text: object) -> str:
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in shown)
 
 
+class _NodeHint(str):
+    """A node's advice, made printable. It keeps this type when another error takes it over."""
+
+    __slots__ = ()
+
+
 class PalisadeError(Exception):
     """The base of all errors. `transaction` is `None` if no transaction was sent.
 
@@ -34,7 +40,8 @@ class PalisadeError(Exception):
     """Whether it rests on the word of one node, so that another may answer differently."""
 
     def __init__(self, code: str, detail: object, hint: object = "") -> None:
-        self.code, self.detail, self.hint = code, printable(detail), printable(hint)
+        self.code, self.detail = code, printable(detail)
+        self.hint = hint if isinstance(hint, _NodeHint) else printable(hint)
         super().__init__(self.code, self.detail, self.hint)
         self.request_id: str | None = None
         self.status: int | None = None
@@ -53,7 +60,18 @@ class PalisadeError(Exception):
 
     def __str__(self) -> str:
         lines = [f"{self.detail} ({self.code})", self.hint, self._resume_hint()]
-        return "\n".join(line for line in lines if line)
+        return "\n".join(line for line in dict.fromkeys(lines) if line)
+
+    def _attach(self, sent: SignedTransaction | None, job: str | None) -> None:
+        """Records what was sent. The warning goes into `args` too, which `repr` shows."""
+        self.sent, self.job = self.sent or sent, self.job or job
+        if self.sent is None:
+            return
+        warning = self._resume_hint()
+        # A node could advise paying again, which is safe only after a recorded refusal.
+        if isinstance(self.hint, _NodeHint) and not self.is_refusal:
+            self.hint = warning
+        self.args = (self.code, self.detail, warning)
 
     def __reduce__(self) -> tuple[Any, ...]:
         # By default, pickle would call the subclass with `args`, which are those of this class.
@@ -126,7 +144,7 @@ class MapError(PalisadeError):
         super().__init__(
             self._first.code, f"{detail}; the first: {self._first.detail}", self._first.hint
         )
-        self.sent, self.job = self._first.sent, self._first.job
+        self._attach(self._first.sent, self._first.job)
         self.results = list(results)
 
     def _resume_hint(self) -> str:
@@ -149,7 +167,7 @@ def after_sending(sent: SignedTransaction | None, job: str | None) -> Iterator[N
     try:
         yield
     except PalisadeError as error:
-        error.sent, error.job = error.sent or sent, error.job or job
+        error._attach(sent, job)
         raise
     except KeyboardInterrupt as error:
         # Not a subclass: Python would exit with code 1, and a shell's loop would submit more jobs.
@@ -157,7 +175,7 @@ def after_sending(sent: SignedTransaction | None, job: str | None) -> Iterator[N
         raise
     except Exception as error:  # noqa: BLE001
         wrapped = PalisadeError("internal", f"{type(error).__name__}: {error}")
-        wrapped.sent, wrapped.job = sent, job
+        wrapped._attach(sent, job)
         raise wrapped.with_traceback(error.__traceback__) from None
 
 
@@ -165,7 +183,8 @@ def problem(document: Mapping[str, Any], status: int) -> PalisadeError:
     """Converts a node's problem document."""
     kind = UnavailableError if status in TRY_AGAIN else PalisadeError
     detail = f"{document.get('title', status)}: {document.get('detail', '')}"
-    error = kind(printable(document["code"]), detail, document.get("hint", ""))
+    hint = _NodeHint(printable(document.get("hint", "")))
+    error = kind(printable(document["code"]), detail, hint)
     error.request_id = printable(document.get("request_id", ""))
     error.status, error.is_claim = status, True
     return error

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from palisade.arguments import account_bytes, validator_bytes, whole
+from palisade.arguments import account_bytes, flag, validator_bytes, whole
 from palisade.errors import PalisadeError
 from palisade.node import U64_MAX, Node, objects
 from palisade.payments import pay
@@ -86,7 +86,8 @@ class Governance:
 
     def vote(self, number: int, *, yes: bool) -> str:
         """Casts or changes the vote of the validator that the wallet operates."""
-        return pay(self._node, vote(whole("number", number, 1, U64_MAX), yes=yes)).id.hex()
+        body = vote(whole("number", number, 1, U64_MAX), yes=flag("yes", yes))
+        return pay(self._node, body).id.hex()
 
     def pause(self) -> str:
         """Asks for a pause of new jobs, as one of the guardian's addresses."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from html import escape
 
 from palisade.amount import Amount
+from palisade.arguments import seconds
 from palisade.confirmation import Confirmation, ReplacedError, forget_rivals, wait_until
 from palisade.errors import (
     JobError,
@@ -154,7 +155,7 @@ class Job:
     def within(self, timeout: float) -> Job:
         """Lets `poll` raise `UnavailableError` from `timeout` seconds on, and returns the job."""
         self._last_block = time.monotonic()
-        self._until = self._last_block + timeout
+        self._until = self._last_block + seconds("timeout", timeout)
         return self
 
     def is_due(self) -> bool:

@@ -40,6 +40,8 @@ class Verified:
     """`None` if the sender withholds them, or if the job ended without a result."""
     note: dict[str, str]
     """The client's own words. If a name occurs twice, its values are joined by a newline."""
+    caveats: tuple[str, ...]
+    """The codes of what the proof does not show, such as `cut_off`. A program must check them."""
     report: Report
     """`report.proven` has chain, time, payer, model, decoded text and caveats."""
 
@@ -94,6 +96,7 @@ def verify(
         inputs=_arrays(proof.inputs),
         outputs=_arrays(proof.outputs),
         note={name: "\n".join(lines) for name, lines in values.items()},
+        caveats=tuple(caveat.code for caveat in proven.caveats),
         report=Report(proven),
     )
 
