@@ -100,7 +100,7 @@ def test_the_senders_text_stays_text_in_its_box(page, hostile):
     count, unconfined = page.run(UNCONFINED)
     assert count > 8
     assert not unconfined
-    assert not page.texts("img, a, bdi *")
+    assert not page.texts("img, a, bdi :not(span.feed)")
     assert "\u202e" not in page.texts("main")[0]
     assert len(page.texts(".control")) == json.dumps(page.report()).count('{"control":')
 
@@ -226,3 +226,27 @@ def test_the_policy_forbids_uploads_and_markup(page):
     assert attempt(violate % "fetch('https://node.example', { method: 'POST' })") == "connect-src"
     assert attempt(violate % "document.body.innerHTML = 'x'") == "require-trusted-types-for"
     assert page.browser.get_log("browser")
+
+
+def test_blank_space_cannot_hide_the_rest_of_a_text(page, tmp_path):
+    texts = [f"Yes{run}unless" for run in ("\n" * 300, " " * 900, " \n" * 50)]
+    texts.append("300 line feeds ↵\n\n    indented")
+    forgery = Forgery((VECTORS / "proofs/chat-with-lying-note.json").read_bytes())
+    forgery.set("note", Note(bytes(32), tuple(("case", text) for text in texts)).encode())
+    file, checkpoint = forgery.seal()
+    (tmp_path / "proof").write_bytes(file)
+    assert page.enter({"proof": tmp_path / "proof", "checkpoints": [str(checkpoint)]}) == "proven"
+    assert page.texts("#note .gap") == ["300 line feeds", "900 spaces", "50 line feeds, 50 spaces"]
+    assert page.find("#note .passage").size["height"] < 60
+    assert page.texts("#note .passage")[-1] == texts[-1]
+    assert len(page.texts("#note .feed")) == 2
+    mark = "return getComputedStyle(arguments[0], '::before').content"
+    assert "↵" in page.run(mark, page.find("#input .feed"))
+    assert [entry["value"] for entry in page.report()["note"]] == texts
+    assert page.run(r"return foreign('a\n'.repeat(20000)).lastChild.data").endswith(r"a\u{a}")
+
+
+def test_the_advice_for_another_model_mentions_its_name(page):
+    assert page.enter({**CHAT, "model": "a" * 64}) == "false"
+    assert "under another name" in page.find("#advice").text
+    assert "palisade verify --model FILE.onnx" in page.find("#advice").text
