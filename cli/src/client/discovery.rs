@@ -8,7 +8,6 @@ use palisade_api::{ErrorCode, refuse};
 use palisade_keystore::file::read_user_file;
 use palisade_node::home::{Chain, Home};
 use palisade_sdk::CheckpointSource;
-use palisade_storage::history;
 use palisade_storage::paths::HISTORY;
 use palisade_testnet::files::{NETS, check_name};
 
@@ -57,15 +56,13 @@ pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
 }
 
 /// The source of checkpoints for [`local_chain`] if the command names none: the home's own node, else
-/// the checkpoint that `init` has saved there, or the nodes of the testnet. The own node is asked
-/// through its files, because another process may have its port.
+/// the checkpoint that `init` has saved there, or the nodes of the testnet.
 pub(super) fn default_source(global: &Global, home: &Home) -> Option<CheckpointSource> {
     if !home.genesis_file().exists() {
         return CheckpointSource::testnet(&testnet_dir(global).ok()?).ok();
     }
-    let tiles = home.data_dir().join(HISTORY);
-    if history::checkpoint_in(&tiles).is_some() {
-        return Some(CheckpointSource::own_tiles(&tiles));
+    if home.data_dir().join(HISTORY).exists() || home.admin_socket().exists() {
+        return Some(CheckpointSource::own_node(home.admin_socket()));
     }
     home.load_config(global.config.as_deref()).ok()?.config.node.checkpoint?.parse().ok()
 }

@@ -77,13 +77,12 @@ fn missing_operator_key_hint_points_to_another_home() {
 fn a_home_trusts_its_own_node_or_else_its_configured_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let (home, global) = (Home::at(dir.path()), Cli::parse_from(["palisade", "status"]).global);
-    let trusted = || default_source(&global, &home).map(|source| source.fetch().unwrap().size);
+    let trusted = || default_source(&global, &home).map(|source| source.to_string());
     std::fs::write(home.genesis_file(), GENESIS).unwrap();
     assert_eq!(trusted(), None);
     let root = "ab".repeat(32);
     std::fs::write(home.config_file(), format!("[node]\ncheckpoint = \"7:{root}\"")).unwrap();
-    assert_eq!(trusted(), Some(7));
+    assert_eq!(trusted(), Some(format!("7:{root}")));
     std::fs::create_dir_all(home.data_dir().join("history")).unwrap();
-    std::fs::write(home.data_dir().join("history/checkpoint"), format!("9:{root}\n")).unwrap();
-    assert_eq!(trusted(), Some(9));
+    assert_eq!(trusted().unwrap(), "your own node");
 }

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use palisade_api::history::HistoryPathResponse;
+use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_clock::Deadline;
 use palisade_keystore::file::read_user_file;
@@ -16,7 +17,7 @@ use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, TILE_BYTES_MAX, Tile};
 use ureq::http::Uri;
 
-use crate::{Options, Result, Tls, Transport};
+use crate::{Options, Result, Tls, Transport, admin_socket};
 
 /// A full tile is the largest thing that a source sends.
 const FILE_BYTES_MAX: u64 = TILE_BYTES_MAX as u64;
@@ -26,15 +27,19 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A checkpoint that the user trusts (`SIZE:ROOT`), or the URL of a node or mirror that the user trusts
 /// for the newest one. A false checkpoint proves anything, so the URL must use HTTPS or loopback.
 #[derive(Clone, Debug)]
-pub struct CheckpointSource {
-    literal: Option<Checkpoint>,
+pub struct CheckpointSource(Source);
+
+#[derive(Clone, Debug)]
+enum Source {
+    Literal(Checkpoint),
     /// The first that answers counts. Only a testnet has several.
-    pub(crate) servers: Vec<HistorySource>,
+    Servers(Vec<HistorySource>),
+    AdminSocket(PathBuf),
 }
 
 impl From<Checkpoint> for CheckpointSource {
     fn from(checkpoint: Checkpoint) -> Self {
-        Self { literal: Some(checkpoint), servers: Vec::new() }
+        Self(Source::Literal(checkpoint))
     }
 }
 
@@ -54,8 +59,13 @@ impl FromStr for CheckpointSource {
 
 impl fmt::Display for CheckpointSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.literal.iter().try_for_each(|checkpoint| checkpoint.fmt(f))?;
-        f.write_str(&self.servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+        match &self.0 {
+            Source::Literal(checkpoint) => checkpoint.fmt(f),
+            Source::Servers(servers) => {
+                f.write_str(&servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+            }
+            Source::AdminSocket(_) => f.write_str("your own node"),
+        }
     }
 }
 
@@ -68,12 +78,11 @@ impl CheckpointSource {
         Self::of_urls(&crate::testnet::node_urls(dir)?)
     }
 
-    /// The folder of tiles that the user's own node writes. No text is parsed as this source, because
-    /// a folder could also have come with a proof.
+    /// The user's own node on this host, by its admin socket. Unlike its port, no other user's process
+    /// can take that.
     #[must_use]
-    pub fn own_tiles(dir: &Path) -> Self {
-        let folder = HistorySource { location: dir.display().to_string(), tls: Tls::default() };
-        Self { literal: None, servers: vec![folder] }
+    pub const fn own_node(socket: PathBuf) -> Self {
+        Self(Source::AdminSocket(socket))
     }
 
     fn of_urls(urls: &[String]) -> Result<Self> {
@@ -83,21 +92,27 @@ impl CheckpointSource {
             let urls = printable(&urls.join(","));
             refuse!(ErrorCode::CheckpointInvalid, "{urls} is neither HTTPS nor HTTP on loopback");
         }
-        Ok(Self { literal: None, servers })
+        Ok(Self(Source::Servers(servers)))
     }
 
     /// Uses these certificates instead of only the system's.
     #[must_use]
     pub fn with_tls(mut self, tls: Tls) -> Self {
-        let copies = std::iter::repeat(tls);
-        self.servers.iter_mut().zip(copies).for_each(|(server, tls)| server.tls = tls);
+        if let Source::Servers(servers) = &mut self.0 {
+            servers.iter_mut().zip(std::iter::repeat(tls)).for_each(|(it, tls)| it.tls = tls);
+        }
         self
     }
 
-    /// The checkpoint, unless this is a URL.
+    /// The checkpoint, if it was given as a line.
     #[must_use]
     pub const fn literal(&self) -> Option<Checkpoint> {
-        self.literal
+        if let Source::Literal(checkpoint) = self.0 { Some(checkpoint) } else { None }
+    }
+
+    /// The servers of this source, which supply paths too.
+    pub(crate) fn servers(&self) -> &[HistorySource] {
+        if let Source::Servers(servers) = &self.0 { servers } else { &[] }
     }
 
     /// The source's checkpoint. Redirects are not followed.
@@ -105,8 +120,16 @@ impl CheckpointSource {
     /// # Errors
     /// If the source cannot be reached, or serves no checkpoint.
     pub fn fetch(&self) -> Result<Checkpoint> {
-        let literal = self.literal.ok_or_else(|| Problem::new(ErrorCode::Internal, "no source"));
-        self.servers.iter().fold(literal, |found, server| found.or_else(|_| server.checkpoint()))
+        match &self.0 {
+            Source::Literal(checkpoint) => Ok(*checkpoint),
+            Source::Servers(servers) => {
+                let none = Err(Problem::new(ErrorCode::Internal, "no source"));
+                servers.iter().fold(none, |found, server| found.or_else(|_| server.checkpoint()))
+            }
+            Source::AdminSocket(socket) => {
+                Ok(admin_socket::get::<Status>(socket, "/v1/admin/status")?.checkpoint)
+            }
+        }
     }
 }
 

@@ -127,7 +127,7 @@ impl Verifier {
         checkpoint: &Checkpoint,
         errors: &mut Vec<Problem>,
     ) -> Option<HistoryPath> {
-        let trusted = self.checkpoints.iter().flat_map(|source| &source.servers);
+        let trusted = self.checkpoints.iter().flat_map(CheckpointSource::servers);
         self.histories.iter().chain(trusted).find_map(|source| {
             self.progress.iter().for_each(|show| show(&format!("asking {source} for a path")));
             source.path(index, checkpoint).map_err(|problem| errors.push(problem)).ok()
