@@ -10,6 +10,7 @@ a genesis, and never upgrades. After each step a new client also pays for a job,
 import pathlib
 import shutil
 import sys
+import threading
 
 import book
 from book import PAL, blocks_pass, fetch, get, height, status, validators
@@ -95,11 +96,15 @@ def two_thirds_of_the_stake_leave(_users, ada, *_):
 
 
 def all_keys_rotate_twelve_times(_users, *founders):
+    # Encrypting new keys takes seconds of processor time, which all machines share here.
+    processor = threading.Lock()
+
     def rotate(operator):
         key = lambda: validators(operator.host)[operator.name]["consensus_pk"]
         keys = {key()}
         while len(keys) <= 12:
-            operator.sign("validator rotate")
+            with processor:
+                operator.sign("validator rotate")
             operator.host.must("palisade tx send tx.signed --wait")
             # A validator may rotate four times in an unbonding period.
             blocks_pass(operator.host, book.TERMS["unbonding_blocks"] // 4 + 1)
