@@ -32,6 +32,8 @@ fn testnet_with_a_client_is_created_once() {
     let address = key["keys"][0]["address"].as_str().unwrap();
     let genesis = std::fs::read_to_string(client.join("genesis.toml")).unwrap();
     assert!(genesis.contains(address), "{address} is not funded");
+    // With the local preset's period, the client would stop trusting this genesis after a minute.
+    assert_contains(&genesis, "unbonding_ms = 1814400000");
     let home = dir.path().join("net/nodes/alice/genesis.toml");
     assert_eq!(std::fs::read_to_string(home).unwrap(), genesis);
     // A second run changes nothing and reports the same chain.

@@ -1,6 +1,7 @@
 //! Builds the chain parameters of a testnet: a [`Preset`], overridden by the keys of the manifest's
 //! section `[genesis]`.
 
+use palisade_protocol::genesis::is_local_name;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -63,6 +64,10 @@ impl Manifest {
     /// [`ManifestError`] with the name of the invalid parameter.
     pub(crate) fn params(&self) -> Result<Params, ManifestError> {
         let mut params = self.paced_preset();
+        if !is_local_name(&self.chain_name) {
+            // Clients of such a chain need a new checkpoint after each unbonding period without use.
+            params.unbonding_ms = Params::network().unbonding_ms;
+        }
         for (key, value) in &self.genesis.params {
             let key_path = || format!("genesis.{key}");
             // `features` is not a parameter, but the genesis file's list of protocol extensions.
