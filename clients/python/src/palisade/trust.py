@@ -85,7 +85,11 @@ class Trust:
 
     def follow(self, block: LightBlock, node: Transport) -> bool:
         """Returns whether the trusted validators have signed a block, and moves on to it."""
-        newer = self.header(node).follow(block)
+        trusted = self.header(node)
+        # A block wakes the threads of all its jobs. The first verifies the signatures, and the
+        # others then find them in the cache.
+        with self._lock:
+            newer = trusted.follow(block)
         if newer:
             self._advance(newer)
         return newer is not None

@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from palisade.protocol.digests import tagged
 from palisade.protocol.encoding import MalformedError, u64
 
@@ -69,6 +71,7 @@ def parse_address(text: str) -> bytes:
     return _read(text, "pal", 20)
 
 
+@lru_cache(maxsize=256)
 def validator_text(identifier: bytes) -> str:
     return _write("palval", identifier)
 
