@@ -213,6 +213,8 @@ impl Client {
                 view => view?,
             };
             let mut sent = self.sent.lock(chain, account)?;
+            // The wait for the lock can be long, and a transaction's validity counts from the view.
+            let view = if fresh_until.passed() { self.view(account)? } else { view };
             sent.prune(&view)?;
             let node = self.transport.pinned();
             let claimed = self.resend_lost(&node, account, &view, &mut sent)?;
