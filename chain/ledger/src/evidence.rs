@@ -11,13 +11,13 @@ use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::evidence::{Equivocation, EvidenceKind, evidence_id};
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::tx::SubmitEvidence;
-use palisade_protocol::units::{Amount, Height, TimeMs};
+use palisade_protocol::units::{Height, TimeMs};
 
 use crate::authorization::TxSender;
 use crate::context::Context;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
-use crate::staking::{DoubleSigning, Exit, expel, hold_double_signing};
+use crate::staking::{Exit, hold_double_signing, tombstone};
 use crate::state::State;
 use crate::table::Record;
 
@@ -71,18 +71,17 @@ pub(crate) fn submit(
         return Err(TxError::AlreadyTombstoned);
     }
     pair.verify(&ctx.state.chain_id())?;
-    punish(ctx, sender, pair.kind(), member.id, height, Amount(member.power), id)?;
+    punish(ctx, sender, pair.kind(), member.id, height, id)?;
     Ok(())
 }
 
-/// Tombstones a validator and holds its slash; `stake` is its voting power at the height of the offence.
+/// Tombstones a validator and holds its slash.
 fn punish(
     ctx: &mut Context,
     sender: TxSender,
     kind: EvidenceKind,
     validator: ValidatorId,
     height: Height,
-    stake: Amount,
     evidence: EvidenceId,
 ) -> Result<(), InvariantBroken> {
     let offence = match kind {
@@ -98,10 +97,8 @@ fn punish(
         .evidence
         .put(evidence, EvidenceRecord { version: 1, kind, validator, height, accepted });
     ctx.emit(Event::EvidenceAccepted { evidence, kind, validator, reporter });
-    let total_stake = ctx.state.set_at(height).map_or(stake, |set| Amount(set.total_power()));
-    let proved = DoubleSigning { height, accepted, stake, total_stake };
-    hold_double_signing(ctx, validator, offence, proved, (evidence, reporter))?;
-    expel(ctx, validator, Exit::Tombstoned(evidence))?;
+    hold_double_signing(ctx, validator, offence, (evidence, reporter))?;
+    tombstone(ctx, validator, evidence)?;
     ctx.emit(Event::Tombstoned { validator, evidence });
     Ok(())
 }

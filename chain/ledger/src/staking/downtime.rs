@@ -2,15 +2,16 @@
 //! earlier rounds have missed a turn.
 //!
 //! Jail raises everybody else's share of the power, also that of an attacker who makes honest rounds fail.
-//! So it takes at most `downtime_jailed_percent` of the stake, and nobody of a small set.
+//! So it takes at most `downtime_jailed_percent` of the stake, and nobody of a small set. Stake that stays
+//! jailed for a whole unbonding period no longer counts, or abandoned validators would use up that budget.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::JailReason;
 use palisade_protocol::units::{Amount, Round, TimeMs};
 
-use super::jail::put_in_jail;
-use crate::context::Context;
+use super::jail::{Jail, put_in_jail};
+use crate::context::{BlockContext, Context};
 use crate::money::InvariantBroken;
 use crate::state::State;
 
@@ -53,7 +54,7 @@ fn record_turn(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken
     let down_since =
         (missed.count_ones() >= WINDOW_TURNS / 2).then(|| row.turns.down_since.unwrap_or(now));
     let is_long = down_since.is_some_and(|since| now.saturating_sub(since) >= params.downtime_ms);
-    if is_miss && is_long && ctx.state.can_spare(row.active_stake) {
+    if is_miss && is_long && ctx.state.can_spare(row.active_stake, &ctx.block) {
         let until = ctx.block.height.plus(params.jail_absence_blocks);
         return put_in_jail(ctx, id, JailReason::Downtime, until);
     }
@@ -62,11 +63,13 @@ fn record_turn(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken
 
 impl State {
     /// Whether this much more stake may be jailed for downtime.
-    fn can_spare(&self, stake: Amount) -> bool {
+    fn can_spare(&self, stake: Amount, block: &BlockContext) -> bool {
+        let counts =
+            |jail: Jail| jail.reason == JailReason::Downtime && !block.has_reached(jail.abandoned);
         let jailed = self
             .validators
             .iter()
-            .filter(|(_, row)| row.jail.is_some_and(|jail| jail.reason == JailReason::Downtime))
+            .filter(|(_, row)| row.jail.is_some_and(counts))
             .fold(Amount::ZERO, |sum, (_, row)| sum.saturating_add(row.active_stake));
         let all = self
             .active_validators()

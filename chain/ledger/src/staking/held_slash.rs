@@ -2,21 +2,24 @@
 //! proposal can cancel the slash for a wrong result. That for double signing waits for the evidence against
 //! others, on which its amount depends.
 //!
-//! Meanwhile no stake enters or leaves the pool. A validator that was found wrong keeps its vote, and gets
-//! seats only if the others do not suffice.
+//! |offence|who bears it|during the hold|
+//! |---|---|---|
+//! |wrong result|the operator, who alone is paid for seats|the operator's payouts wait; the validator votes, but gets no seat|
+//! |double signing|the whole pool|no stake enters or leaves the pool|
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, EvidenceId, JobId, ValidatorId};
-use palisade_protocol::events::{Event, Offence};
+use palisade_protocol::events::{Event, JailReason, Offence};
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::limits::VALIDATORS_MAX;
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::{Amount, Height, Round, Shares};
 
 use super::activation::limit_active_stake;
-use super::jail::jail_for_wrong_result;
+use super::bonding::cancel_shares;
+use super::jail::put_in_jail;
 use super::slashing::{DoubleSigning, for_double_signing, for_wrong_result, reporter_reward};
-use crate::context::Context;
+use crate::context::{BlockContext, Context};
 use crate::deadline::Deadline;
 use crate::layout::{PeriodKey, SlashKey};
 use crate::money::{Compartment, InvariantBroken, Reason};
@@ -35,7 +38,7 @@ pub struct HeldSlash {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Cause {
     WrongResult {
-        /// The first job in which the validator was found wrong at that height.
+        /// The job in which the validator was found wrong.
         job: JobId,
         /// What the correct seats of its disputes lack of their rewards, for each holder.
         claims: Vec<(ValidatorId, Amount)>,
@@ -87,6 +90,28 @@ impl State {
         rows.take_while(move |((owner, ..), _)| *owner == id).map(|((_, at, _), row)| (*at, row))
     }
 
+    /// Whether a held slash for double signing keeps all stake from entering or leaving a pool.
+    #[must_use]
+    pub fn is_pool_frozen(&self, id: &ValidatorId) -> bool {
+        self.held_slashes_of(id).any(|(_, row)| row.offence() != Offence::WrongResult)
+    }
+
+    /// This state with all held slashes taken and paid out, for a successor chain. Nobody is jailed.
+    pub(crate) fn with_slashes_taken(&self) -> Result<Self, InvariantBroken> {
+        let head = self.head();
+        let block = BlockContext {
+            height: head.height,
+            time_ms: head.time_ms,
+            id: head.block,
+            builder: ValidatorId::ZERO,
+            round: Round::ZERO,
+            beacon: self.beacon(),
+        };
+        let mut ctx = Context::new(self.clone(), block);
+        self.held_slashes.iter().try_for_each(|(key, _)| take(&mut ctx, key))?;
+        Ok(ctx.state)
+    }
+
     /// Verdict, job and amount of the slashes that a proposal of the height `submitted` can cancel.
     pub(crate) fn cancellable_slashes(
         &self,
@@ -107,17 +132,25 @@ fn hold(ctx: &mut Context, validator: ValidatorId, cause: Cause, amount: Amount)
     ctx.emit(Event::SlashHeld { validator, offence, job, amount, until: until.height });
 }
 
-/// Records the slash for a wrong result. All wrong results of one height are one offence.
+/// The bonded and unbonding shares of a validator's operator.
+fn operator_shares(ctx: &Context, validator: ValidatorId) -> Result<Shares, InvariantBroken> {
+    let own = ctx.state.delegation(validator, ctx.validator(&validator)?.operator);
+    Ok(ctx.state.slashable_shares(validator, &own))
+}
+
+/// Records the slash for a wrong result, unless one is held already. Its amount is fixed now, so what the
+/// operator bonds or unbonds during the hold does not change it.
 pub(crate) fn hold_wrong_result(
     ctx: &mut Context,
     validator: ValidatorId,
-    stake: Amount,
     job: JobId,
-) {
-    if !ctx.state.held_slashes.contains(&(validator, ctx.block.height, Offence::WrongResult)) {
-        let amount = for_wrong_result(ctx.state.params(), stake);
+) -> Result<(), InvariantBroken> {
+    if ctx.state.held_slashes_of(&validator).all(|(_, row)| row.offence() != Offence::WrongResult) {
+        let own = ctx.validator(&validator)?.pool.value(operator_shares(ctx, validator)?);
+        let amount = for_wrong_result(ctx.state.params(), own);
         hold(ctx, validator, Cause::WrongResult { job, claims: Vec::new() }, amount);
     }
+    Ok(())
 }
 
 /// Records the slash for double signing, and raises the held ones with which it counts together.
@@ -125,19 +158,26 @@ pub(crate) fn hold_double_signing(
     ctx: &mut Context,
     validator: ValidatorId,
     offence: Offence,
-    proved: DoubleSigning,
     (evidence, reporter): (EvidenceId, Address),
 ) -> Result<(), InvariantBroken> {
+    let proved = DoubleSigning::of(&ctx.state, validator);
     ctx.update_validator(validator, |row| row.double_signing = Some(proved))?;
+    update_double_signings(ctx)?;
+    let amount = for_double_signing(&ctx.state, &proved, ctx.validator(&validator)?.pool.tokens);
+    hold(ctx, validator, Cause::DoubleSigning { offence, evidence, reporter }, amount);
+    Ok(())
+}
+
+/// Computes the held slashes for double signing again, after a change of the offenders or of a pool.
+fn update_double_signings(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let held = ctx.state.held_slashes.clone();
-    for (key @ (other, ..), row) in held.iter().filter(|(_, row)| row.job().is_none()) {
-        if let Some(earlier) = ctx.validator(other)?.double_signing {
-            let amount = for_double_signing(&ctx.state, &earlier);
-            ctx.state.held_slashes.put(*key, HeldSlash { amount, ..row.clone() });
+    for (key @ (validator, ..), slash) in held.iter().filter(|(_, row)| row.job().is_none()) {
+        let row = ctx.validator(validator)?;
+        if let Some(proved) = row.double_signing {
+            let amount = for_double_signing(&ctx.state, &proved, row.pool.tokens);
+            ctx.state.held_slashes.put(*key, HeldSlash { amount, ..slash.clone() });
         }
     }
-    let amount = for_double_signing(&ctx.state, &proved);
-    hold(ctx, validator, Cause::DoubleSigning { offence, evidence, reporter }, amount);
     Ok(())
 }
 
@@ -173,24 +213,48 @@ pub(crate) fn cancel_slashes(ctx: &mut Context, validator: ValidatorId, submitte
 /// Executes the slashes whose hold has ended, at the end of a block.
 pub(crate) fn execute_held_slashes(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let held = ctx.state.held_slashes.clone();
-    for (key @ (validator, ..), row) in held.iter() {
+    for (key @ (validator, _, offence), row) in held.iter() {
         if ctx.block.has_reached(row.until) {
-            ctx.state.held_slashes.remove(key);
-            execute(ctx, *validator, row)?;
+            take(ctx, key)?;
+            if *offence == Offence::WrongResult {
+                let until = ctx.block.height.plus(ctx.state.params().jail_wrong_blocks);
+                put_in_jail(ctx, *validator, JailReason::WrongResult, until)?;
+            }
         }
     }
     Ok(())
 }
 
-/// Takes a slash from the pool's tokens, which lowers the value of every share alike.
-fn execute(
+/// Takes a held slash from the pool's tokens. For double signing, that lowers the value of every share
+/// alike. For a wrong result, the operator loses the shares of these tokens, so the others keep their value.
+fn take(ctx: &mut Context, key @ &(validator, ..): &SlashKey) -> Result<(), InvariantBroken> {
+    let slash = ctx.state.held_slashes.get(key).cloned();
+    let slash = slash.ok_or_else(|| InvariantBroken(format!("{validator} has no held slash")))?;
+    ctx.state.held_slashes.remove(key);
+    let (row, own) = (ctx.validator(&validator)?, operator_shares(ctx, validator)?);
+    let (pool, operator) = (row.pool, row.operator);
+    let factor = if InjectedFault::DoubleSlash.is_active() { 2 } else { 1 };
+    let amount = slash.amount.share(factor, 1).min(pool.tokens);
+    if slash.offence() == Offence::WrongResult {
+        let amount = amount.min(pool.value(own));
+        cancel_shares(ctx, validator, operator, pool.shares_covering(amount))?;
+        pay_out(ctx, validator, &HeldSlash { amount, ..slash }, amount)?;
+        update_double_signings(ctx)?;
+    } else {
+        let own_loss = amount.share(own.0, pool.shares().0);
+        pay_out(ctx, validator, &HeldSlash { amount, ..slash }, own_loss)?;
+    }
+    limit_active_stake(ctx, validator)
+}
+
+/// Pays the claims against a slash, of which the operator bears `own_loss`, and burns the rest.
+fn pay_out(
     ctx: &mut Context,
     validator: ValidatorId,
     slash: &HeldSlash,
+    own_loss: Amount,
 ) -> Result<(), InvariantBroken> {
-    let (row, from) = (ctx.validator(&validator)?, Compartment::Stake(validator));
-    let factor = if InjectedFault::DoubleSlash.is_active() { 2 } else { 1 };
-    let amount = slash.amount.share(factor, 1).min(row.pool.tokens);
+    let (amount, from) = (slash.amount, Compartment::Stake(validator));
     let (claims, reason, evidence) = match &slash.cause {
         Cause::WrongResult { claims, .. } => {
             let claims = claims.iter().map(|(id, claim)| Ok((ctx.payout_of(id)?, *claim)));
@@ -202,9 +266,8 @@ fn execute(
     };
     // At most half of the operator's own loss is paid out, so an operator that collects every claim itself
     // still loses, however much its delegators have bonded.
-    let own = ctx.state.slashable_shares(validator, &ctx.state.delegation(validator, row.operator));
     let claimed = claims.iter().fold(Amount::ZERO, |sum, (_, claim)| sum.saturating_add(*claim));
-    let payable = claimed.min(amount.share(own.0, row.pool.shares().0).share(1, 2));
+    let payable = claimed.min(own_loss.share(1, 2));
     let mut burned = amount;
     for (to, claim) in claims {
         let amount = claim.share(payable.0, claimed.0);
@@ -215,9 +278,5 @@ fn execute(
     ctx.move_money(from, Compartment::Burned, burned, Reason::SlashBurn)?;
     let (offence, job) = (slash.offence(), slash.job());
     ctx.emit(Event::Slashed { validator, offence, amount, burned, job, evidence });
-    limit_active_stake(ctx, validator)?;
-    if offence == Offence::WrongResult {
-        jail_for_wrong_result(ctx, validator)?;
-    }
     Ok(())
 }

@@ -1,13 +1,12 @@
-//! The arithmetic of a validator's pool of stake. Every conversion rounds against the account that asks
-//! for it, so only a slash lowers the value of a share.
+//! The arithmetic of a validator's pool of stake. A share is worth one upal until a slash for double signing
+//! lowers its value. From then on, every conversion rounds against the account that it concerns.
 //!
 //! Rewards are counted per share (Batog, Boca and Johnson, "Scalable Reward Distribution on the Ethereum
-//! Blockchain", 2018). A slash changes no number of shares, so it needs no entry in a history of rewards.
+//! Blockchain", 2018). That slash changes no number of shares, so it needs no entry in a history of rewards.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, ValidatorId};
-use palisade_protocol::limits::POOL_SHARES_MAX;
 use palisade_protocol::units::{Amount, Shares};
 
 use crate::state::State;
@@ -59,18 +58,6 @@ impl Delegation {
 }
 
 impl Pool {
-    /// The pool of a validator of the genesis.
-    pub(crate) fn founded(tokens: Amount) -> Self {
-        let shares = Shares(tokens.0);
-        Self {
-            tokens,
-            bonded_shares: shares,
-            own_shares: shares,
-            delegations: 1,
-            ..Self::default()
-        }
-    }
-
     /// All shares, bonded and unbonding.
     #[must_use]
     pub const fn shares(&self) -> Shares {
@@ -83,11 +70,10 @@ impl Pool {
         self.tokens.share(shares.0, self.shares().0)
     }
 
-    /// The shares that this amount buys, rounded down; `None` if that is none, or too many.
-    pub(super) fn shares_for(&self, amount: Amount) -> Option<Shares> {
-        let issued = self.shares().0;
-        let bought = if issued == 0 { amount.0 } else { amount.share(issued, self.tokens.0).0 };
-        (bought > 0 && issued.checked_add(bought)? <= POOL_SHARES_MAX).then_some(Shares(bought))
+    /// The fewest shares that are worth this amount.
+    pub(super) fn shares_covering(&self, amount: Amount) -> Shares {
+        let rounded_down = Shares(amount.share(self.shares().0, self.tokens.0).0);
+        rounded_down.saturating_add(Shares((self.value(rounded_down) < amount).into()))
     }
 
     /// Credits a reward to the bonded shares.

@@ -5,7 +5,7 @@ use bincode::{Decode, Encode};
 use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::limits::COMMISSION_BPS_MAX;
+use palisade_protocol::limits::{COMMISSION_BPS_MAX, RECENT_BLOCKS};
 use palisade_protocol::tx::{ClaimRewards, SetCommission};
 use palisade_protocol::units::{Amount, Height, Shares, TimeMs};
 
@@ -16,10 +16,14 @@ use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::TxError;
 use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::state::State;
 
 /// The block time for which `reward_pool / reward_divisor` is paid, and the most that one block counts. So
 /// neither a busy chain nor a late block earns more.
 const REWARD_PERIOD_MS: u64 = 2_000;
+/// A block counts the mean interval of this many blocks before it. Its own timestamp is its builder's choice.
+const REWARD_WINDOW_BLOCKS: u64 = 64;
+const _: () = assert!(REWARD_WINDOW_BLOCKS <= RECENT_BLOCKS);
 
 /// The operator's part of the reward of a block, in basis points.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -56,14 +60,21 @@ pub struct Earnings {
     pub shared: Amount,
 }
 
+/// The mean interval of the last [`REWARD_WINDOW_BLOCKS`], or of as many as there are; zero at genesis.
+fn mean_interval_ms(state: &State) -> u64 {
+    let head = state.head();
+    let blocks = head.height.0.min(REWARD_WINDOW_BLOCKS);
+    let start = state.blocks.get(&head.height.minus(blocks)).map_or(head.time_ms, |it| it.time_ms);
+    head.time_ms.saturating_sub(start).0.checked_div(blocks).unwrap_or(0)
+}
+
 /// Pays the builder of this block. Its part of the transaction `fees` is in the reward pool already.
 pub(crate) fn reward_builder(ctx: &mut Context, fees: Amount) -> Result<(), InvariantBroken> {
     let (id, from) = (ctx.block.builder, Compartment::RewardPool);
-    let elapsed = ctx.block.time_ms.saturating_sub(ctx.state.head().time_ms);
     let reward = ctx
         .held(from)
         .saturating_sub(fees)
-        .share(elapsed.0.min(REWARD_PERIOD_MS), REWARD_PERIOD_MS)
+        .share(mean_interval_ms(&ctx.state).min(REWARD_PERIOD_MS), REWARD_PERIOD_MS)
         .share(1, ctx.state.params().reward_divisor)
         .saturating_add(fees);
     let row = ctx.validator(&id)?;

@@ -2,58 +2,81 @@
 //!
 //! |offence|slashed|paid out of it|
 //! |---|---|---|
-//! |double signing ([`crate::evidence`])|(3x)² of the stake in the set of that height, from 5 % to all|5 % to the reporter, at most 1,000 PAL|
-//! |wrong result|5 % of the stake at the job's start, at least `wrong_slash_min`|what the seats of its disputes lack|
+//! |double signing ([`crate::evidence`])|(3x)² of the whole pool, from 5 % to all|5 % to the reporter, at most 1,000 PAL|
+//! |wrong result|5 % of the operator's own stake, at least `wrong_slash_min`|what the seats of its disputes lack|
 //!
-//! x is the share of the stake that has signed twice at about the same time, as in Polkadot's slash for
+//! x is the share of the power that has signed twice at about the same time, as in Polkadot's slash for
 //! equivocation. An accident of a small validator costs 5 %, and a fork by a third of the stake costs
 //! everything. Wrong results do not add up so, because a fault of the engine hits honest validators together.
 
+use std::collections::BTreeMap;
+
 use bincode::{Decode, Encode};
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::limits::SET_DELAY_BLOCKS;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Height};
 
 use crate::state::State;
 
 const REPORTER_REWARD_MAX: Amount = Amount::pal(1_000);
-/// Shares of the stake are counted in this many parts. A third is a whole number, and the square fits.
+/// Shares of the power are counted in this many parts. A third is a whole number, and the square fits.
 const PARTS: u64 = 3_000_000_000;
 
-/// A proved double signing.
+/// A proved double signing. It does not depend on the height that the evidence names: a validator is
+/// tombstoned only once, so it would report itself for the height that costs it least.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct DoubleSigning {
-    /// Height of the offence.
-    pub height: Height,
-    /// Height of the block with the evidence.
-    pub accepted: Height,
-    /// The offender's voting power at the offence.
-    pub stake: Amount,
-    /// The power of the whole set at the offence.
-    pub total_stake: Amount,
+    /// The lowest height whose evidence was valid when the offence was proved.
+    first: Height,
+    /// The last height at which the offender can be in the set.
+    last: Height,
+    /// Its highest share of the power from `first` to `last`, in [`PARTS`].
+    parts: u64,
 }
 
 impl DoubleSigning {
-    /// The offender's share of the stake in [`PARTS`], rounded up.
-    fn parts(&self) -> u64 {
-        let others = self.total_stake.saturating_sub(self.stake);
-        PARTS.saturating_sub(Amount(PARTS).share(others.0, self.total_stake.0).0)
+    /// The offence of a validator that the block after `state`'s last one tombstones.
+    pub(super) fn of(state: &State, offender: ValidatorId) -> Self {
+        let (first, last) = (state.evidence_height_min(), state.height().plus(SET_DELAY_BLOCKS));
+        Self { first, last, parts: highest_parts(state, offender, first) }
+    }
+
+    /// Whether both offenders can have signed twice at the same height.
+    fn overlaps(&self, other: &Self) -> bool {
+        self.first <= other.last && other.first <= self.last
     }
 }
 
-/// The slash for double signing, with all evidence that the chain has accepted so far.
-///
-/// Offences that were proved at about the same time count together too. A group could otherwise report itself
-/// for heights that lie far apart, before the evidence of its fork is included.
-pub(super) fn for_double_signing(state: &State, own: &DoubleSigning) -> Amount {
-    let is_near = |a: Height, b: Height| a.0.abs_diff(b.0) <= state.params().evidence_age_blocks;
+/// A validator's highest share of the power in the sets from the height `first` on, in [`PARTS`] and
+/// rounded up. It visits each change of power once, because there can be too many sets to build them all.
+fn highest_parts(state: &State, validator: ValidatorId, first: Height) -> u64 {
+    let mut changes: BTreeMap<Height, Vec<(ValidatorId, Amount)>> = BTreeMap::new();
+    for (&(id, from), row) in state.powers.iter() {
+        changes.entry(from.max(first)).or_default().push((id, row.power));
+    }
+    let (mut powers, mut total, mut highest) = (BTreeMap::new(), Amount::ZERO, 0);
+    for changed in changes.into_values() {
+        for (id, power) in changed {
+            let before = powers.insert(id, power).unwrap_or_default();
+            total = total.saturating_sub(before).saturating_add(power);
+        }
+        let others = total.saturating_sub(powers.get(&validator).copied().unwrap_or_default());
+        highest = PARTS.saturating_sub(Amount(PARTS).share(others.0, total.0).0).max(highest);
+    }
+    highest
+}
+
+/// The slash for double signing of a pool with these tokens, by all evidence that the chain has accepted.
+pub(super) fn for_double_signing(state: &State, own: &DoubleSigning, tokens: Amount) -> Amount {
     let x = state
         .validators
         .iter()
         .filter_map(|(_, row)| row.double_signing)
-        .filter(|other| is_near(other.height, own.height) || is_near(other.accepted, own.accepted))
-        .fold(0_u64, |sum, other| sum.saturating_add(other.parts()));
+        .filter(|other| other.overlaps(own))
+        .fold(0_u64, |sum, other| sum.saturating_add(other.parts));
     let tripled = x.saturating_mul(3).min(PARTS);
-    own.stake.share(tripled.saturating_pow(2), PARTS.pow(2)).max(own.stake.share(5, 100))
+    tokens.share(tripled.saturating_pow(2), PARTS.pow(2)).max(tokens.share(5, 100))
 }
 
 /// What the reporter of the evidence claims of a slash for double signing.
@@ -61,7 +84,7 @@ pub(super) fn reporter_reward(slashed: Amount) -> Amount {
     slashed.share(5, 100).min(REPORTER_REWARD_MAX)
 }
 
-/// The slash for a wrong result; `stake` is the voting power at the job's start.
-pub(super) fn for_wrong_result(params: &Params, stake: Amount) -> Amount {
-    stake.share(5, 100).max(params.wrong_slash_min)
+/// The slash for a wrong result of an operator with this much bonded and unbonding stake.
+pub(super) fn for_wrong_result(params: &Params, own: Amount) -> Amount {
+    own.share(5, 100).max(params.wrong_slash_min).min(own)
 }

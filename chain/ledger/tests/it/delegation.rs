@@ -3,10 +3,11 @@
 use palisade_ledger::TxError;
 use palisade_ledger::money::Reason;
 use palisade_protocol::events::Event;
+use palisade_protocol::job::DeclineReason;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{ClaimRewards, SetCommission, Tx, TxBody};
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::{Amount, Height, Round};
 
 use crate::evidence::double_vote;
 use crate::seats::Conduct;
@@ -108,14 +109,38 @@ fn nobody_moves_the_stake_or_rewards_of_another() {
 }
 
 #[test]
-fn a_block_earns_by_its_time_up_to_two_seconds() {
+fn a_block_earns_by_the_interval_before_it_up_to_two_seconds() {
     for (block_ms, reward) in [(500, 250_000), (2_000, 1_000_000), (60_000, 1_000_000)] {
         let mut world = World { block_ms, ..World::new().rewarding() };
+        world.blocks(1);
+        world.block_ms = 1_000;
         world.blocks(1);
         assert_eq!(
             (world.moved(Reason::Commission), world.moved(Reason::Reward)),
             (reward / 10, reward / 10 * 9)
         );
+    }
+}
+
+/// Blocks come every half second, and mallory stamps its own 950 ms later.
+#[test]
+fn a_clock_that_is_ahead_earns_no_more_than_its_blocks() {
+    let mut world = World::new().rewarding();
+    let (mut clock, mut blocks, mut rewards) = (world.state.head().time_ms.0, [0; 2], [0; 2]);
+    for _ in 0..400 {
+        let roster = world.state.roster(world.height().next()).unwrap();
+        let is_ahead = roster.proposer(Round::ZERO).unwrap().id == world.validator("mallory");
+        clock += 500;
+        let stamp = clock + if is_ahead { 950 } else { 0 };
+        world.block_ms = stamp.saturating_sub(world.state.head().time_ms.0);
+        world.blocks(1);
+        if world.height() > Height(64) {
+            blocks[usize::from(is_ahead)] += 1;
+            rewards[usize::from(is_ahead)] += world.moved(Reason::Reward);
+        }
+    }
+    for mean in [0, 1].map(|group| rewards[group] / blocks[group]) {
+        assert!(mean.abs_diff(225_000) < 2_250, "{rewards:?} for {blocks:?} blocks");
     }
 }
 
@@ -146,26 +171,53 @@ fn a_higher_commission_waits_for_the_unbonding_period() {
     assert_eq!(world.moved(Reason::Reward), 0);
 }
 
+/// Two copies of one chain, in which mallory either declines its seat or gets it wrong.
 #[test]
-fn unbonding_before_the_verdict_or_during_the_hold_does_not_avoid_the_slash() {
+fn a_delegator_does_no_better_with_a_validator_that_runs_no_job() {
+    let mut world = World::new().rewarding();
+    world.back("rich", "mallory", 400);
+    let job = world.submit_to(&["mallory"]);
+    let mut idle = world.fork();
+    idle.tell(["mallory"], Conduct::Decline(DeclineReason::Unavailable));
+    world.tell(["mallory"], Conduct::Wrong(1));
+    world.run(job);
+    world.end_holds();
+    idle.step_until(|idle| idle.height() == world.height());
+    assert_eq!(world.row("mallory").self_bond(), Amount::pal(950));
+    assert_eq!(world.stake("rich", "mallory"), idle.stake("rich", "mallory"));
+    assert!(idle.rewards("rich", "mallory") > Amount::ZERO);
+    assert!(world.rewards("rich", "mallory") >= idle.rewards("rich", "mallory").share(999, 1_000));
+}
+
+#[test]
+fn moving_stake_around_a_verdict_does_not_change_the_slash() {
     let mut world = World::new();
-    for account in ["rich", "sponsor", "client-1"] {
-        world.back(account, "mallory", 100);
-    }
     world.tell(["mallory"], Conduct::Wrong(1));
     let job = world.submit_to(&["mallory"]);
-    world.block(&[world.undelegate("rich", "mallory", Amount::pal(100))]);
+    world.block(&[world.unbond_own("mallory/operator", Amount::pal(700))]);
     world.run(job);
+    world.block(&[world.bond_own("mallory/operator", Amount::pal(333))]);
+    world.block(&[world.unbond_own("mallory/operator", Amount::pal(7))]);
+    world.block(&[world.delegate("rich", "mallory", Amount::pal(100))]);
+    world.end_holds();
+    assert_eq!(world.stake("mallory/operator", "mallory"), Amount::pal(1_333 - 50));
+    assert_eq!(world.stake("rich", "mallory"), Amount::pal(100));
+}
+
+/// The entry of `rich` matures during the hold.
+#[test]
+fn no_delegator_leaves_a_pool_that_has_signed_twice() {
+    let mut world = World::with(Params::local(), &[("a", 100_000), ("mallory", 1_000)]);
+    world.back("rich", "mallory", 100);
+    world.back("sponsor", "mallory", 100);
+    world.block(&[world.undelegate("rich", "mallory", Amount::pal(100))]);
+    world.blocks(60);
+    let evidence = double_vote(&world, "mallory", world.height()).message().body.clone();
+    world.block(&[world.session("a", evidence)]);
     world.block(&[world.undelegate("sponsor", "mallory", Amount::pal(100))]);
-    assert_eq!(
-        world.refused(world.delegate("client-0", "mallory", Amount::pal(100))),
-        TxError::SlashHeld
-    );
-    let before =
-        ["rich", "sponsor"].map(|name| world.balance(name).saturating_add(Amount::pal(95)));
+    let due = ["rich", "sponsor"].map(|name| world.balance(name).saturating_add(Amount::pal(95)));
     world.step_until(|world| world.state.unbonding.is_empty());
-    assert_eq!(["rich", "sponsor"].map(|name| world.balance(name)), before);
-    assert_eq!(world.stake("client-1", "mallory"), Amount::pal(95));
+    assert_eq!(["rich", "sponsor"].map(|name| world.balance(name)), due);
 }
 
 #[test]
@@ -175,10 +227,10 @@ fn the_slash_for_double_signing_grows_with_the_stake_that_takes_part() {
         let mut world = World::of_equals(12);
         world.blocks(1);
         let names = &["a", "b", "c", "d"][..offenders];
-        for name in names {
-            world.block(&[double_vote(&world, name, Height(1))]);
-            world.blocks(5);
-        }
+        let evidence = |name: &&str| double_vote(&world, name, Height(1)).message().body.clone();
+        let reports =
+            names.iter().zip(0..).map(|(it, nonce)| world.wallet_at("rich", nonce, evidence(it)));
+        world.block(&reports.collect::<Vec<_>>());
         world.end_holds();
         assert!(
             names.iter().all(|name| world.row(name).pool.tokens == Amount(left)),

@@ -2,7 +2,7 @@
 
 use palisade_ledger::TxError;
 use palisade_protocol::events::JailReason;
-use palisade_protocol::units::{Amount, Round};
+use palisade_protocol::units::{Amount, Round, TimeMs};
 
 use crate::staking::activate;
 use crate::world::World;
@@ -17,6 +17,10 @@ fn without(world: &mut World, down: &[&str], minutes: u64) {
         let header = world.header_of_round((0..12).map(Round).find(is_up).unwrap(), &[]);
         world.state = world.state.apply(&header, &[]).unwrap().state;
     }
+}
+
+fn of_equals(count: usize) -> World {
+    World::of_equals(count).founded(|genesis| genesis.params.unbonding_ms = TimeMs(30 * 60_000))
 }
 
 fn jailed(world: &World) -> usize {
@@ -51,8 +55,18 @@ fn reboots_are_not_enough() {
 #[test]
 fn an_attacker_that_fails_honest_rounds_cannot_exceed_the_limit() {
     for (size, most) in [(12, 1), (4, 0)] {
-        let mut world = World::of_equals(size);
+        let mut world = of_equals(size);
         without(&mut world, &["b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"], 25);
         assert_eq!(jailed(&world), most, "of {size}");
     }
+}
+
+/// The budget has room for one of twelve. The unbonding period is half an hour.
+#[test]
+fn abandoned_stake_leaves_the_budget_after_an_unbonding_period() {
+    let mut world = of_equals(12);
+    without(&mut world, &["a", "b"], 35);
+    assert_eq!(jailed(&world), 1);
+    without(&mut world, &["a", "b"], 15);
+    assert_eq!(jailed(&world), 2);
 }

@@ -123,6 +123,50 @@ fn the_reporters_share_is_capped() {
     assert_eq!(world.balance("rich"), Amount::pal(6_000));
 }
 
+/// The offender grows from 3 % to 35 % of the power, where it can fork the chain, and shrinks again.
+#[test]
+fn double_signing_with_35_percent_costs_all_whichever_height_is_reported() {
+    let mut world = World::with(Params::local(), &[("a", 3_250), ("b", 3_250), ("mallory", 200)]);
+    world.blocks(1);
+    world.back("mallory/operator", "mallory", 3_300);
+    let large = world.height();
+    world.block(&[unbond(&world, "mallory/operator", 3_300)]);
+    world.blocks(2);
+    for reported in [Height(1), large, world.height()] {
+        let mut world = world.fork();
+        world.block(&[double_vote(&world, "mallory", reported)]);
+        world.end_holds();
+        assert_eq!(world.row("mallory").pool.tokens, Amount::ZERO, "reported for {reported}");
+    }
+    // Once the evidence of those heights has expired, their share no longer counts.
+    world.blocks(41);
+    world.block(&[double_vote(&world, "mallory", world.height())]);
+    assert_eq!(world.state.held_slashes.first().unwrap().1.amount, Amount::pal(175));
+}
+
+/// A tombstoned validator votes for one more height. The offender times its new stake for that one.
+#[test]
+fn power_that_begins_after_the_evidence_counts() {
+    let mut world = World::with(Params::local(), &[("a", 3_250), ("b", 3_250), ("mallory", 200)]);
+    world.block(&[world.bond_own("mallory/operator", Amount::pal(3_300))]);
+    world.block(&[crate::staking::activate(&world, "mallory")]);
+    world.block(&[double_vote(&world, "mallory", Height(1))]);
+    assert_eq!(world.state.held_slashes.first().unwrap().1.amount, Amount::pal(3_500));
+}
+
+/// On a busy chain, evidence outlives `evidence_age_blocks`. Two sixths fork at height 50, and keep both
+/// their reports and the reported heights further apart than that.
+#[test]
+fn accomplices_count_together_however_they_spread_their_reports() {
+    let mut world = World { block_ms: 200, ..World::of_equals(6) };
+    world.blocks(50);
+    world.block(&[double_vote(&world, "a", Height(1))]);
+    world.blocks(90);
+    world.block(&[double_vote(&world, "b", world.height())]);
+    world.end_holds();
+    assert_eq!(["a", "b"].map(|name| world.row(name).pool.tokens), [Amount::ZERO; 2]);
+}
+
 #[test]
 fn nothing_is_punished_twice() {
     let mut world = World::new();

@@ -58,7 +58,7 @@ fn a_block_touches_the_same_rows_with_10_and_with_100_000_delegators() {
         assert!(
             world.moved(Reason::Reward) > 0
                 && world.moved(Reason::Claim) > 0
-                && world.moved(Reason::SlashBurn) > Amount::pal(69).0
+                && world.moved(Reason::SlashBurn) > Amount::pal(49).0
         );
         let rows: Vec<_> =
             world.last.unwrap().changes.into_iter().map(|change| change.key).collect();

@@ -115,11 +115,12 @@ impl Trial {
 
     fn follow_end_of_block(&mut self, event: &Event) {
         match *event {
-            Event::Slashed { amount, .. } => {
+            Event::Slashed { amount, job, .. } => {
                 let parts: Vec<_> = self
                     .model
-                    .values_mut()
-                    .flat_map(|it| it.unbonding.iter_mut().chain([&mut it.bonded]))
+                    .iter_mut()
+                    .filter(|(owner, _)| job.is_none() || **owner == address("a/operator"))
+                    .flat_map(|(_, it)| it.unbonding.iter_mut().chain([&mut it.bonded]))
                     .collect();
                 let total = parts.iter().fold(exact(0), |sum, part| sum + &**part);
                 let kept = (&total - exact(amount.0)) / total;
@@ -147,9 +148,9 @@ impl Trial {
                 Some(world.wallet(DELEGATORS[who], TxBody::Unbond(Unbond { validator, shares })))
             }
             Step::Claim(who) => Some(world.claim(DELEGATORS[who], "a")),
-            // A third slash would expel the validator.
+            // After two slashes it still has a third of the power, which `loses_all` needs.
             Step::WrongResult
-                if row.wrong_results.len() < 2
+                if row.self_bond() > Amount::pal(1_400)
                     && world.state.live_jobs().next().is_none()
                     && world.state.held_slashes.is_empty() =>
             {

@@ -2,11 +2,14 @@
 
 use palisade_ledger::jobs::{Phase, SeatState};
 use palisade_protocol::events::Event;
+use palisade_protocol::job::DeclineReason;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, TimeMs};
 
+use crate::evidence::double_vote;
 use crate::founders::short_hold;
-use crate::seats::{Conduct, REWARD};
+use crate::seats::{Conduct, RESERVATION, REWARD};
+use crate::staking::unjail;
 use crate::world::World;
 
 /// The amounts that were slashed and burned, for each slash.
@@ -35,7 +38,8 @@ fn a_wrong_result_is_slashed_after_the_hold_and_pays_the_dispute() {
         head.seats.iter().map(|seat| seat.paid.0).collect::<Vec<_>>(),
         [0, REWARD.0, half, half]
     );
-    assert!(head.cost() <= palisade_protocol::params::price_with_fee(REWARD, 2));
+    let price = palisade_protocol::params::price_with_fee(REWARD, 2);
+    assert!(head.cost().0 <= price.0 + 2 * RESERVATION);
     assert!(!world.state.is_callable(&world.validator("mallory")));
     let before = world.balance("bob/operator");
     // The five blocks of the hold pass long before its three seconds.
@@ -155,26 +159,79 @@ fn abstaining_from_a_dispute_does_not_stop_it() {
     assert_eq!((world.head(job).attesters().count(), world.state.held_slashes.len()), (6, 1));
 }
 
+/// The validator lies again as soon as it has seats, so that a slash is held nearly all the time.
 #[test]
-fn the_second_wrong_result_doubles_the_jail_term_and_the_third_expels() {
-    let mut world = World::new();
-    for (term, wrong_results) in [(40_u64, 1), (80, 2)] {
-        world.slash_for_wrong_result("mallory");
-        let row = world.row("mallory");
-        assert_eq!(row.wrong_results.len(), wrong_results);
-        assert_eq!(row.jail.unwrap().until, world.height().plus(term));
-        world.blocks(term);
-        let unjail = crate::staking::unjail(&world, "mallory", world.height());
-        world.block(&[unjail]);
-        assert_eq!(world.row("mallory").jail, None);
+fn one_lie_after_another_delays_no_delegator_and_costs_the_same_each_time() {
+    let mut world = World::with_params(Params { jail_wrong_blocks: 1, ..Params::local() });
+    world.back("rich", "mallory", 400);
+    unbond(&mut world, "mallory", 100);
+    world.block(&[world.undelegate("rich", "mallory", Amount::pal(400))]);
+    let (started, balance) = (world.height(), world.balance("rich"));
+    for round in 0..4 {
+        world.contradict("mallory");
+        if round == 1 {
+            world.step_until(|world| world.balance("rich") > balance);
+            assert_eq!(world.height(), started.plus(120), "the unbonding period of 60 seconds");
+            assert_eq!(world.balance("rich"), balance.saturating_add(Amount::pal(400)));
+            assert_eq!(world.unbonding("mallory"), [Amount::pal(95)], "the operator's older entry");
+        }
+        world.end_holds();
+        assert_eq!(world.row("mallory").jail.unwrap().until, world.height().next());
+        world.block(&[unjail(&world, "mallory", world.height())]);
         world.blocks(2);
     }
-    world.slash_for_wrong_result("mallory");
-    let row = world.row("mallory");
-    assert_eq!(row.exit, Some(palisade_ledger::staking::Exit::Gone));
-    assert_eq!(row.bonded(), Amount::ZERO);
-    let entries = world.unbonding("mallory");
-    let rest = entries.iter().fold(0, |sum, amount| sum + amount.0);
-    assert_eq!(rest, 1_000_000_000 - 50_000_000 - 47_500_000 - 45_125_000);
-    assert_eq!(rest, 857_375_000);
+    // 900 PAL × 0.95⁴
+    assert_eq!(world.row("mallory").active_stake, Amount(733_055_625));
+}
+
+/// The thief is a client too, and lies in every seat. Two honest validators decline, so that the
+/// chain looks for further seats.
+#[test]
+fn a_stolen_session_key_costs_one_slash_of_the_operator() {
+    let stakes = [("alice", 2_000), ("bob", 2_000), ("carol", 2_000), ("mallory", 200)];
+    let mut world = World::with(Params::local(), &stakes);
+    world.back("rich", "mallory", 1_800);
+    world.contradict("mallory");
+    let verdicts = world.events.len();
+    world.tell(["mallory"], Conduct::Wrong(1));
+    world.tell(["bob", "carol"], Conduct::Decline(DeclineReason::Unavailable));
+    let end = world.height().plus(220);
+    while world.height() < end {
+        world.submit(world.spec("m"));
+        world.step();
+    }
+    let mallory = world.validator("mallory");
+    let calls_it = |event: &Event| matches!(event, Event::Called { validators, .. } if validators.contains(&mallory));
+    assert!(!world.events[verdicts..].iter().any(calls_it));
+    assert_eq!((slashed(&world).len(), world.state.held_slashes.len()), (1, 0));
+    assert_eq!(
+        ["mallory/operator", "rich"].map(|account| world.stake(account, "mallory")),
+        [190, 1_800].map(Amount::pal)
+    );
+}
+
+#[test]
+fn a_slash_can_take_all_that_the_operator_has_and_no_more() {
+    let params = Params { wrong_slash_min: Amount::pal(100), ..Params::local() };
+    let mut world = World::with(params, &[("a", 500), ("b", 500), ("c", 500), ("mallory", 100)]);
+    world.back("rich", "mallory", 400);
+    world.contradict("mallory");
+    unbond(&mut world, "mallory", 30);
+    world.end_holds();
+    let pool = world.row("mallory").pool;
+    assert_eq!((pool.delegations, world.state.unbonding.len()), (1, 0));
+    assert_eq!([pool.tokens, world.stake("rich", "mallory")], [Amount::pal(400); 2]);
+}
+
+/// The pool has a quarter of the power, so double signing leaves 7/16 of it.
+#[test]
+fn a_wrong_result_does_not_raise_what_double_signing_costs_delegators() {
+    let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("mallory", 200)];
+    let mut world = World::with(Params::local(), &stakes);
+    world.back("rich", "mallory", 800);
+    world.contradict("mallory");
+    world.block(&[double_vote(&world, "mallory", world.height())]);
+    world.end_holds();
+    assert_eq!(world.stake("rich", "mallory"), Amount::pal(800).share(7, 16));
+    assert_eq!(world.stake("mallory/operator", "mallory"), Amount::pal(190).share(7, 16));
 }
