@@ -16,7 +16,7 @@ use palisade_protocol::history::block_leaf;
 use palisade_protocol::units::Height;
 use palisade_storage::blocks::BlockLog;
 use palisade_storage::file_system::OsFileSystem;
-use palisade_storage::paths::{BLOCKS, HISTORY, SIGN_STATE, STATE};
+use palisade_storage::paths::{BLOBS, BLOCKS, HISTORY, MODELS, SIGN_STATE, STATE};
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
 use palisade_storage::state::{Backend, StateStore};
@@ -126,7 +126,7 @@ impl<'a> StoppedChain<'a> {
     /// The successor with this name, in which the validators `without` do not go on.
     pub fn successor(&self, name: &str, without: &BTreeSet<ValidatorId>) -> Result<Chain> {
         let predecessor = &self.chain.genesis;
-        let bytes = self.state.successor_genesis(predecessor, name, without).into_bytes();
+        let bytes = self.state.successor_genesis(predecessor, name, without)?.into_bytes();
         let genesis = Genesis::parse(&bytes).map_err(|error| {
             Problem::new(ErrorCode::ConfigInvalid, error).hint("Check --name and --without.")
         })?;
@@ -178,6 +178,12 @@ impl<'a> StoppedChain<'a> {
         }
         file::private_dir(&data)?;
         file::write_private(&old_data.join("genesis.toml"), &self.chain.bytes)?;
+        // The leases continue, so the node keeps its models and reports them again.
+        let models = old_data.join(BLOBS).join(MODELS);
+        if models.exists() {
+            file::private_dir(&data.join(BLOBS))?;
+            std::fs::rename(models, data.join(BLOBS).join(MODELS)).map_err(failed)?;
+        }
         let (from, to, frontier) =
             (old_data.join(HISTORY), data.join(HISTORY), self.state.history());
         let missing_tiles =

@@ -6,11 +6,14 @@
 //! |---|---|
 //! | balance | stays |
 //! | escrow of an open job | refunded to its payer |
-//! | the operator's own active stake in a validator that goes on | stays bonded |
+//! | stake of the operator and the delegators of a validator that continues | stays bonded, with the same voting power |
 //! | other bonded stake, unbonding stake and unclaimed rewards | in the owner's balance |
-//! | held slash | taken from the stake |
+//! | held slash | executed as at the end of its hold, but without jail |
 //! | reward pool | stays |
 //! | burned money | gone |
+//!
+//! Only members of the last validator set continue. They keep their commission, delegation limit and payout
+//! address. Models keep their leases, and validators report again which of them they hold.
 //!
 //! It has the last parameters, no guardian, and the protocol and the engine of the release that writes it. That
 //! is how a chain is upgraded that can no longer vote. It continues the history, so its checkpoints prove the
@@ -23,24 +26,70 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
-use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
+use palisade_protocol::genesis::{
+    Genesis, GenesisAccount, GenesisLease, GenesisPool, GenesisValidator,
+};
+use palisade_protocol::limits::SUPPLY_MAX;
 use palisade_protocol::units::Amount;
 
 use crate::PROTOCOL_VERSION;
-use crate::staking::{Pool, Validator};
+use crate::money::InvariantBroken;
+use crate::staking::Validator;
 use crate::state::State;
 
 impl State {
     /// The genesis file of the chain `chain_name` that succeeds this state. `predecessor` is the genesis
     /// of this chain, and `without` are the validators that do not go on. [`Genesis::parse`] checks the
     /// result, which may for example have no validator.
-    #[must_use]
+    ///
+    /// # Errors
+    /// [`InvariantBroken`] if a held slash cannot be executed, which indicates a bug.
     pub fn successor_genesis(
         &self,
         predecessor: &Genesis,
         chain_name: &str,
         without: &BTreeSet<ValidatorId>,
-    ) -> String {
+    ) -> Result<String, InvariantBroken> {
+        let (state, head) = (self.with_slashes_taken()?, self.head());
+        // The set is that before the slashes: a waiting validator may have no running node.
+        let members = self.active_validators().into_iter().filter(|(id, _)| !without.contains(id));
+        let founders: BTreeMap<ValidatorId, GenesisValidator> = members
+            .filter_map(|(id, _)| {
+                let row = state.validators.get(&id)?;
+                row.is_active(self.params().self_bond_min).then(|| (id, state.founder(id, row)))
+            })
+            .collect();
+        let leases =
+            self.leases.iter().map(|(_, row)| GenesisLease { model: row.model, until: row.until });
+        let genesis = Genesis {
+            chain_name: chain_name.to_owned(),
+            time_ms: head.time_ms,
+            accounts: state.successor_accounts(&founders),
+            validators: founders.into_values().collect(),
+            leases: leases.filter(|lease| lease.until > head.time_ms).collect(),
+            protocol: PROTOCOL_VERSION,
+            conformance: CONFORMANCE_DIGEST,
+            history: self.history().clone(),
+            reward_pool: state.pools().reward_pool,
+            params: self.params().clone(),
+            guardian: None,
+            ..predecessor.clone()
+        };
+        Ok(format!(
+            "# Successor of {}, chain {}, after height {}, block {}.\n{}",
+            predecessor.chain_name,
+            predecessor.chain_id,
+            head.height,
+            head.block,
+            genesis.to_toml()
+        ))
+    }
+
+    /// The balances, with all money that does not stay bonded to one of the `founders`.
+    fn successor_accounts(
+        &self,
+        founders: &BTreeMap<ValidatorId, GenesisValidator>,
+    ) -> Vec<GenesisAccount> {
         let mut balances: BTreeMap<Address, Amount> =
             self.accounts.iter().map(|(address, row)| (*address, row.balance)).collect();
         // No sum saturates, because all are parts of the supply.
@@ -51,60 +100,48 @@ impl State {
         for (_, job) in self.jobs.iter() {
             pay(job.payer, job.amounts.held);
         }
-        let active: BTreeMap<ValidatorId, Amount> = self.active_validators().into_iter().collect();
-        let mut validators = Vec::new();
-        for (id, row) in self.validators.iter() {
-            let slashes = self.held_slashes_of(id).map(|(_, slash)| slash.amount);
-            let pool =
-                Pool { tokens: slashes.fold(row.pool.tokens, Amount::saturating_sub), ..row.pool };
-            let active =
-                active.get(id).copied().filter(|_| !without.contains(id)).unwrap_or_default();
+        for (id, Validator { pool, operator, .. }) in self.validators.iter() {
             for (delegator, delegation) in self.delegations_to(*id, None) {
-                let mut stake = pool.value(self.slashable_shares(*id, delegation));
-                let self_bond = stake.min(row.self_bond()).min(active);
-                if delegator == row.operator && self_bond >= self.params().self_bond_min {
-                    validators.push(founder(row, self_bond));
-                    stake = stake.saturating_sub(self_bond);
+                let mut released = self.slashable_shares(*id, delegation);
+                if founders.contains_key(id) {
+                    released = released.saturating_sub(delegation.shares);
                 }
-                pay(delegator, stake.saturating_add(pool.rewards_of(delegation)));
+                pay(delegator, pool.value(released));
+                let payout = self.payout_of(id).filter(|_| delegator == *operator);
+                pay(payout.unwrap_or(delegator), pool.rewards_of(delegation));
             }
         }
         let funded = balances.into_iter().filter(|(_, balance)| *balance > Amount::ZERO);
-        let head = self.head();
-        let genesis = Genesis {
-            chain_name: chain_name.to_owned(),
-            time_ms: head.time_ms,
-            accounts: funded
-                .map(|(address, balance)| GenesisAccount { address, balance })
-                .collect(),
-            validators,
-            protocol: PROTOCOL_VERSION,
-            conformance: CONFORMANCE_DIGEST,
-            history: self.history().clone(),
-            reward_pool: self.pools().reward_pool,
-            params: self.params().clone(),
-            guardian: None,
-            ..predecessor.clone()
-        };
-        format!(
-            "# Successor of {}, chain {}, after height {}, block {}.\n{}",
-            predecessor.chain_name,
-            predecessor.chain_id,
-            head.height,
-            head.block,
-            genesis.to_toml()
-        )
+        funded.map(|(address, balance)| GenesisAccount { address, balance }).collect()
     }
-}
 
-fn founder(row: &Validator, self_bond: Amount) -> GenesisValidator {
-    GenesisValidator {
-        moniker: row.moniker.clone(),
-        operator: row.operator,
-        consensus_pk: row.consensus_pk,
-        session_pk: row.session_pk,
-        vrf_pk: row.vrf_pk,
-        peer_id: row.peer_id.clone(),
-        self_bond,
+    fn founder(&self, id: ValidatorId, row: &Validator) -> GenesisValidator {
+        let delegations: Vec<(Address, Amount)> = self
+            .delegations_to(id, None)
+            .map(|(delegator, delegation)| (delegator, row.pool.value(delegation.shares)))
+            .filter(|(delegator, stake)| *delegator != row.operator && *stake > Amount::ZERO)
+            .collect();
+        // Each stake is rounded down, so their sum can be a few upal less than the pool's.
+        let bonded =
+            delegations.iter().fold(row.self_bond(), |sum, (_, stake)| sum.saturating_add(*stake));
+        let pool = GenesisPool {
+            power: row.active_stake.min(self.params().eligible_stake(bonded, row.self_bond())),
+            // A pending increase is dropped, because delegators could not leave while the chain stood still.
+            commission_bps: row.commission.at(self.height(), self.head().time_ms).rate_bps,
+            payout: self.payout_of(&id).unwrap_or(row.operator),
+            // TOML's integers are signed, and no operator may make the file unreadable.
+            delegation_limit: row.delegation_limit.filter(|limit| limit.0 < SUPPLY_MAX),
+            delegations,
+        };
+        GenesisValidator {
+            moniker: row.moniker.clone(),
+            operator: row.operator,
+            consensus_pk: row.consensus_pk,
+            session_pk: row.session_pk,
+            vrf_pk: row.vrf_pk,
+            peer_id: row.peer_id.clone(),
+            self_bond: row.self_bond(),
+            pool: Some(pool),
+        }
     }
 }

@@ -16,15 +16,19 @@
 //! ```
 //! All keys are required, except `history`, `[guardian]` and `[[account]]`. Unknown keys are
 //! refused. `features` lists the protocol extensions that a node must support. This
-//! release supports none, so the list must be empty.
+//! release supports none, so the list must be empty. A successor chain also has a
+//! [`GenesisPool`] for each validator, and a [`GenesisLease`] for each registered model.
 
 pub mod founding;
+mod inherited;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use serde::Deserialize;
 use thiserror::Error;
+
+pub use inherited::{GenesisLease, GenesisPool};
 
 use crate::digest::{Address, ChainId, Digest, ValidatorId};
 use crate::governance::Guardian;
@@ -36,6 +40,7 @@ use crate::merkle::Frontier;
 use crate::params::{Params, ParamsError};
 use crate::units::{Amount, TimeMs};
 use crate::vrf::VrfPublicKey;
+use inherited::{RawLease, RawPool};
 
 /// Name prefixes that mark a chain as local. A local chain allows development keys and the sandbox
 /// test engine (`ENGINE_PROBE`). Its nodes must listen for peers on loopback addresses, and relax
@@ -94,6 +99,8 @@ pub struct GenesisValidator {
     pub peer_id: String,
     /// Initial stake. It is not deducted from the operator's balance.
     pub self_bond: Amount,
+    /// `None` unless the chain is a successor.
+    pub pool: Option<GenesisPool>,
 }
 
 impl GenesisValidator {
@@ -102,6 +109,24 @@ impl GenesisValidator {
     #[must_use]
     pub fn id(&self, chain: &ChainId) -> ValidatorId {
         ValidatorId::derive(chain, &self.operator, 0)
+    }
+
+    /// Its voting power at height 1.
+    #[must_use]
+    pub fn power(&self) -> Amount {
+        self.pool.as_ref().map_or(self.self_bond, |pool| pool.power)
+    }
+
+    /// The bonded stake of its operator, and then that of each delegator.
+    pub fn stakes(&self) -> impl Iterator<Item = (Address, Amount)> {
+        let delegations = self.pool.iter().flat_map(|pool| pool.delegations.iter().copied());
+        std::iter::once((self.operator, self.self_bond)).chain(delegations)
+    }
+
+    /// The sum of [`Self::stakes`].
+    #[must_use]
+    pub fn bonded(&self) -> Amount {
+        self.stakes().fold(Amount::ZERO, |sum, (_, stake)| sum.saturating_add(stake))
     }
 }
 
@@ -130,6 +155,8 @@ pub struct Genesis {
     pub accounts: Vec<GenesisAccount>,
     /// In the order of the file.
     pub validators: Vec<GenesisValidator>,
+    /// Empty unless the chain is a successor.
+    pub leases: Vec<GenesisLease>,
 }
 
 #[derive(Deserialize)]
@@ -148,6 +175,8 @@ struct RawGenesis {
     account: Vec<RawAccount>,
     #[serde(default)]
     validator: Vec<RawValidator>,
+    #[serde(default)]
+    lease: Vec<RawLease>,
 }
 
 #[derive(Deserialize)]
@@ -174,6 +203,7 @@ struct RawValidator {
     vrf_pk: String,
     peer_id: String,
     self_bond: u64,
+    pool: Option<RawPool>,
 }
 
 impl Genesis {
@@ -212,6 +242,7 @@ impl Genesis {
             params: read_params(&raw.params)?,
             accounts: raw.account.iter().map(read_account).collect::<Result<_, _>>()?,
             validators: raw.validator.into_iter().map(read_validator).collect::<Result<_, _>>()?,
+            leases: raw.lease.iter().map(GenesisLease::read).collect::<Result<_, _>>()?,
         })
     }
 
@@ -227,7 +258,7 @@ impl Genesis {
     /// [`GenesisError::Supply`] unless it is below [`SUPPLY_MAX`].
     pub fn supply(&self) -> Result<Amount, GenesisError> {
         let balances = self.accounts.iter().map(|account| account.balance);
-        let bonds = self.validators.iter().map(|validator| validator.self_bond);
+        let bonds = self.validators.iter().map(GenesisValidator::bonded);
         balances
             .chain(bonds)
             .try_fold(self.reward_pool, Amount::checked_add)
@@ -272,8 +303,11 @@ impl Genesis {
             writeln!(out, "vrf_pk = \"{}\"", validator.vrf_pk)?;
             writeln!(out, "peer_id = {:?}", validator.peer_id)?;
             writeln!(out, "self_bond = {}", validator.self_bond)?;
+            if let Some(pool) = &validator.pool {
+                pool.write_toml(out)?;
+            }
         }
-        Ok(())
+        self.leases.iter().try_for_each(|lease| lease.write_toml(out))
     }
 
     fn check(&self) -> Result<(), GenesisError> {
@@ -290,6 +324,7 @@ impl Genesis {
         let keys = self.validators.iter().flat_map(|v| [v.consensus_pk, v.session_pk]);
         check_unique("key", keys)?;
         check_unique("vrf_pk", self.validators.iter().map(|v| v.vrf_pk))?;
+        check_unique("lease", self.leases.iter().map(|lease| lease.model.model_root()))?;
         self.check_validators()
     }
 
@@ -306,6 +341,9 @@ impl Genesis {
                     validator.self_bond, self.params.self_bond_min
                 );
                 return Err(GenesisError::Value { key: "self_bond", reason });
+            }
+            if let Some(pool) = &validator.pool {
+                pool.check(validator, &self.params)?;
             }
             if !moniker_is_valid(&validator.moniker) {
                 let reason = format!("{:?} is not a valid moniker", validator.moniker);
@@ -339,9 +377,15 @@ pub fn peer_id_is_valid(peer_id: &str) -> bool {
         && peer_id.bytes().all(|b| b.is_ascii_alphanumeric() && !b"0OIl".contains(&b))
 }
 
-/// The text as a TOML string, escaped where necessary.
-fn quoted(text: &str) -> toml::Value {
-    toml::Value::from(text)
+/// The text as a basic TOML string, the only form that the Python client reads. Any operator chooses a
+/// moniker, and must not make the genesis of a successor unreadable with it.
+fn quoted(text: &str) -> String {
+    let escaped = text.chars().map(|c| match c {
+        '"' | '\\' => format!("\\{c}"),
+        c if c.is_control() => format!("\\u{:04x}", u32::from(c)),
+        c => c.to_string(),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
 }
 
 fn check_chain_name(name: &str) -> Result<(), GenesisError> {
@@ -410,6 +454,7 @@ fn read_validator(raw: RawValidator) -> Result<GenesisValidator, GenesisError> {
         moniker: raw.moniker,
         peer_id: raw.peer_id,
         self_bond: Amount(raw.self_bond),
+        pool: raw.pool.as_ref().map(GenesisPool::read).transpose()?,
     })
 }
 
@@ -419,6 +464,7 @@ fn read_validator(raw: RawValidator) -> Result<GenesisValidator, GenesisError> {
 mod tests {
     use super::*;
     use crate::keys::SecretKey;
+    use crate::manifest::ManifestRef;
     use crate::vrf::VrfSecretKey;
 
     fn public(byte: u8) -> PublicKey {
@@ -434,6 +480,7 @@ mod tests {
             vrf_pk: VrfSecretKey::from_bytes(&[byte; 32]).public(),
             peer_id: "16Uiu2HAmPLe7Mzm8TsYUubgCAW1aJoeFScxrLj8ppHFivPo97bUZ".to_owned(),
             self_bond: Amount::pal(1_000),
+            pool: None,
         };
         Genesis {
             chain_id: ChainId::ZERO,
@@ -451,6 +498,7 @@ mod tests {
             params: Params::local(),
             accounts: vec![GenesisAccount { address: public(1).address(), balance: Amount(5) }],
             validators: vec![validator(1), validator(2)],
+            leases: Vec::new(),
         }
     }
 
@@ -489,6 +537,34 @@ mod tests {
         // Three leaves need two hashes.
         for size in [3, 2 * INHERITED_BLOCKS_MAX] {
             assert!(matches!(with(size), Err(GenesisError::Value { key: "history", .. })));
+        }
+    }
+
+    #[test]
+    fn inherited_pools_and_leases_round_trip_and_are_checked() {
+        let (mut successor, delegator) = (genesis(), Address([9; 20]));
+        successor.validators[0].pool = Some(GenesisPool {
+            power: Amount(1_000_000_007),
+            commission_bps: 250,
+            payout: Address([8; 20]),
+            delegation_limit: Some(Amount(3)),
+            delegations: vec![(delegator, Amount(7))],
+        });
+        let model = ManifestRef::new(11, Digest([2; 32]));
+        successor.leases.push(GenesisLease { model, until: TimeMs(13) });
+        let text = successor.to_toml();
+        assert_eq!(Genesis { chain_id: ChainId::ZERO, ..parse(&text).unwrap() }, successor);
+        assert_eq!(successor.supply().unwrap().0, genesis().supply().unwrap().0 + 7);
+        let (delegator, operator) = (delegator.to_string(), public(1).address().to_string());
+        for (from, to, key) in [
+            ("stake = 7", "stake = 6", "power"),
+            ("power = 1000000007", "power = 1", "power"),
+            ("commission_bps = 250", "commission_bps = 10001", "commission_bps"),
+            ("file_bytes = 11", "file_bytes = 0", "file_bytes"),
+            (delegator.as_str(), operator.as_str(), "delegator"),
+        ] {
+            let error = parse(&text.replace(from, to)).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("genesis: {key}")), "{error}");
         }
     }
 
@@ -532,7 +608,7 @@ mod tests {
         assert!(matches!(digest, Err(GenesisError::Value { key: "conformance", .. })));
         let peer = parse_with("16Uiu2", "0OIl");
         assert!(matches!(peer, Err(GenesisError::Value { key: "peer_id", .. })));
-        let moniker = parse_with("'node \"1\"'", "\"\\n\"");
+        let moniker = parse_with(r#""node \"1\"""#, "\"\\n\"");
         assert!(matches!(moniker, Err(GenesisError::Value { key: "moniker", .. })));
     }
 

@@ -1,14 +1,17 @@
-//! Tests that the genesis of a successor chain has all money that belongs to somebody.
+//! Tests that the genesis of a successor chain has all money that belongs to somebody, and keeps the
+//! shares of power.
 
 use std::collections::BTreeSet;
 
 use palisade_ledger::State;
-use palisade_protocol::genesis::Genesis;
+use palisade_protocol::digest::Digest;
+use palisade_protocol::genesis::{Genesis, GenesisLease};
+use palisade_protocol::light_client::TrustedHeader;
+use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Params;
-use palisade_protocol::units::Amount;
+use palisade_protocol::tx::{SetCommission, SetPayout, TxBody};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 
-use crate::founders::genesis_of;
-use crate::seats::Conduct;
 use crate::world::{World, address};
 
 const STAKES: [(&str, u64); 4] =
@@ -16,10 +19,11 @@ const STAKES: [(&str, u64); 4] =
 
 fn successor(world: &World, without: &[&str]) -> (Genesis, State) {
     let without: BTreeSet<_> = without.iter().map(|name| world.validator(name)).collect();
-    let predecessor = genesis_of(world.state.params().clone(), &STAKES);
-    let text = world.state.successor_genesis(&predecessor, "next", &without);
+    let text = world.state.successor_genesis(&world.genesis, "next", &without).unwrap();
     let genesis = Genesis::parse(text.as_bytes()).unwrap();
     let state = State::genesis(&genesis).unwrap();
+    state.check_invariants().unwrap();
+    assert_eq!(Some(TrustedHeader::of_genesis(&genesis).set()), state.validator_set(Height(1)));
     (genesis, state)
 }
 
@@ -36,7 +40,7 @@ fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
 
     let (genesis, state) = successor(&world, &["carol", "mallory"]);
     let mut bonds: Vec<_> =
-        genesis.validators.iter().map(|v| (v.moniker.as_str(), v.self_bond)).collect();
+        genesis.validators.iter().map(|v| (v.moniker.as_str(), v.power())).collect();
     bonds.sort_unstable();
     assert_eq!(bonds, [("alice", Amount::pal(990)), ("bob", Amount::pal(1_000))]);
     let gain = |account| state.balance(&account).saturating_sub(world.state.balance(&account));
@@ -59,29 +63,81 @@ fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
 #[test]
 fn a_successor_is_no_way_out_of_a_held_slash() {
     let mut world = World::with(Params::local(), &STAKES);
-    let mallory = world.validator("mallory");
-    world.tell(["mallory"], Conduct::Wrong(9));
-    world.submit_to(&["mallory"]);
-    world.step_until(|world| !world.state.held_slashes.is_empty());
-    let (_, slash) = world.state.held_slashes_of(&mallory).next().unwrap();
+    world.back("rich", "mallory", 100);
+    world.contradict("mallory");
     let (genesis, _) = successor(&world, &[]);
     let row = genesis.validators.iter().find(|row| row.moniker == "mallory").unwrap();
-    assert_eq!(row.self_bond, Amount::pal(1_000).saturating_sub(slash.amount));
+    let stakes = [(row.operator, Amount::pal(950)), (address("rich"), Amount::pal(100))];
+    assert_eq!(
+        (row.stakes().collect::<Vec<_>>(), row.power()),
+        (stakes.to_vec(), Amount::pal(1_050))
+    );
+}
+
+/// Goal: a validator with 70 % of the operators' own stake, but 10 % of the power, keeps its 10 %.
+#[test]
+fn a_successor_keeps_delegations_and_so_the_shares_of_power() {
+    let stakes = [("alice", 200), ("bob", 200), ("carol", 200), ("mallory", 1_400)];
+    let mut world = World::with(Params { delegation_ratio_max: 21, ..Params::local() }, &stakes)
+        .founded(|genesis| {
+            for account in &mut genesis.accounts {
+                account.balance = Amount::pal(20_000);
+            }
+        });
+    for name in ["alice", "bob", "carol"] {
+        world.back("rich", name, 4_000);
+    }
+    let (genesis, state) = successor(&world, &[]);
+    assert_eq!(state.validator_set(Height(1)).unwrap().total_power(), Amount::pal(14_000).0);
+    for row in &genesis.validators {
+        let (old, new) = (world.validator(&row.moniker), row.id(&genesis.chain_id));
+        assert_eq!(state.scheduled_power(&new), world.state.scheduled_power(&old));
+        assert_eq!(
+            state.delegation(new, address("rich")).shares.0,
+            world.stake("rich", &row.moniker).0
+        );
+    }
 }
 
 #[test]
-fn a_successor_pays_out_delegators_and_keeps_pool_and_parameters() {
-    let mut world = World::new().rewarding();
-    world.block(&[world.delegate("rich", "alice", Amount::pal(500))]);
+fn a_successor_keeps_settings_leases_and_parameters() {
+    let model = ManifestRef::new(9, Digest([1; 32]));
+    let mut world = World::new().rewarding().founded(|genesis| {
+        let until = genesis.time_ms.saturating_add(TimeMs(86_400_000));
+        genesis.leases.push(GenesisLease { model, until });
+    });
+    for name in ["alice", "carol"] {
+        world.back("rich", name, 500);
+    }
+    let (to, limit) = (address("treasury"), Some(Amount::pal(7)));
+    for body in [
+        TxBody::SetCommission(SetCommission { rate_bps: 250 }),
+        TxBody::SetPayout(SetPayout { to }),
+    ] {
+        world.block(&[world.wallet("alice/operator", body)]);
+    }
+    // Bob's limit does not fit an integer of TOML.
+    world.block(&[
+        world.limit("alice/operator", limit),
+        world.limit("bob/operator", Some(Amount(u64::MAX))),
+    ]);
     world.enact(crate::governance::set("seat_base", 15_000));
-    let rewards = world.rewards("rich", "alice");
-    assert!(rewards > Amount::ZERO);
-    let text = world.state.successor_genesis(&world.genesis, "next", &BTreeSet::new());
-    let state = State::genesis(&Genesis::parse(text.as_bytes()).unwrap()).unwrap();
+    let rewards = world.rewards("rich", "alice").0 + world.rewards("rich", "carol").0;
+    assert!(rewards > 0);
+
+    let (_, state) = successor(&world, &["carol"]);
+    let (id, row) = state.validator_of_operator(&address("alice/operator")).unwrap();
+    assert_eq!(
+        (row.commission.rate_bps, row.delegation_limit, state.payout_of(&id)),
+        (250, limit, Some(to))
+    );
     assert_eq!(
         state.balance(&address("rich")).0,
-        world.balance("rich").0 + Amount::pal(500).0 + rewards.0
+        world.balance("rich").0 + Amount::pal(500).0 + rewards
     );
+    let [old, new] =
+        [&world.state, &state].map(|state| state.leases.get(&model.model_root()).unwrap());
+    assert_eq!(old, new);
     assert_eq!(
         (state.pools().reward_pool, state.params()),
         (world.state.pools().reward_pool, world.state.params())

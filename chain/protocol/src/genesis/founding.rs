@@ -85,6 +85,7 @@ pub fn verify_entry(chain_name: &str, entry: &[u8]) -> Result<GenesisValidator, 
         vrf_pk: body.vrf_pk,
         peer_id: body.peer_id,
         self_bond: body.self_bond,
+        pool: None,
     })
 }
 
@@ -134,7 +135,7 @@ impl fmt::Display for RulesTemplate<'_> {
 ///
 /// # Errors
 /// [`GenesisError`] if the syntax, the chain name or a parameter is invalid, or the file lists
-/// validators or a history. The other checks follow in [`build_genesis`].
+/// validators, leases or a history. The other checks follow in [`build_genesis`].
 pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     let genesis = Genesis::parse_unchecked(rules)?;
     super::check_chain_name(&genesis.chain_name)?;
@@ -144,6 +145,10 @@ pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
             key: "validator",
             reason: "not allowed in a rules file: each validator signs an entry".to_owned(),
         });
+    }
+    if !genesis.leases.is_empty() {
+        let reason = "not allowed in a rules file: only a successor inherits leases".to_owned();
+        return Err(GenesisError::Value { key: "lease", reason });
     }
     if genesis.history.size() > 0 {
         let reason = "not allowed in a rules file: only a successor continues a history".to_owned();
@@ -244,7 +249,7 @@ mod tests {
     fn rules_template_is_commented_and_accepts_accounts() {
         let text = rules_of(&Params::network());
         for line in text.lines().filter(|line| line.contains(" = ")) {
-            let above = text.split(line).next().unwrap().lines().last();
+            let above = text.lines().take_while(|other| *other != line).last();
             let is_explained = above.is_some_and(|above| above.starts_with("# "));
             let is_self_explanatory =
                 line.starts_with("chain_name") || line.starts_with("features");
