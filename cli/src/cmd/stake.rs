@@ -12,12 +12,12 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::tx::{Bond, ClaimRewards, TxBody, Unbond};
 use palisade_protocol::units::Amount;
 
+use super::Context;
 use super::account::address_of;
 use super::chain::list_lines;
 use super::gov::describe_deadline;
 use super::sender::{Sender, SenderArgs};
-use super::validator::describe_share;
-use super::{Context, quorum};
+use super::stake_preview::ForceArgs;
 use crate::client::node_client::NodeClient;
 
 const SCHEMA: &str = "palisade.stake/1";
@@ -26,13 +26,15 @@ const SCHEMA: &str = "palisade.stake/1";
 pub(crate) enum StakeCommand {
     /// List the validators with what a delegator compares: commission, stake and missed turns.
     Validators,
-    /// Delegate stake. It shares the validator's rewards of blocks, and its slashes.
+    /// Delegate stake. It shares the validator's rewards of blocks, and a slash for double signing.
     Bond {
         /// Id of the validator, palval1...; on a local chain also its moniker.
         validator: String,
         /// Amount to delegate, such as 100PAL.
         #[arg(value_parser = parse_amount)]
         amount: u64,
+        #[command(flatten)]
+        force: ForceArgs,
         #[command(flatten)]
         sender: SenderArgs,
     },
@@ -65,9 +67,8 @@ pub(crate) struct UnbondArgs {
     /// Withdraw all. A validator whose operator withdraws all its stake exits.
     #[arg(long, conflicts_with = "amount")]
     all: bool,
-    /// Withdraw even if the validators that are online would then lack a quorum.
-    #[arg(long)]
-    force: bool,
+    #[command(flatten)]
+    force: ForceArgs,
     #[command(flatten)]
     pub(super) sender: SenderArgs,
 }
@@ -82,33 +83,18 @@ pub(crate) fn run(context: &Context, command: &StakeCommand) -> Result<Exit> {
             context.output.document(&list, || list_lines(&list.validators, offer_lines));
             Ok(Exit::Ok)
         }
-        StakeCommand::Bond { validator, amount, sender } => {
+        StakeCommand::Bond { validator, amount, force, sender } => {
             let row = find_validator(node, validator)?;
             context.output.progress(&offer_lines(&row));
             let params = node.chain()?.genesis.params;
-            let cap = row.self_bond.share(params.delegation_ratio_max, 1);
-            let room = cap.saturating_sub(row.stake).0;
-            if room > 0 {
-                let validators = node.transport.validators()?.validators;
-                context.output.progress(&describe_share(
-                    &validators,
-                    row.operator,
-                    room.min(*amount),
-                ));
-            }
-            if row.state != ValidatorState::Active {
-                context.output.progress("warning: it earns nothing while it is not active");
-            } else if *amount > room {
-                context.output.progress("warning: its operator's bond is too small for more power, so more stake only dilutes the rewards");
-            }
             context.output.progress(&format!(
-                "its slashes reach this stake too; unbonding takes {} blocks",
+                "a slash for double signing reaches this stake too; unbonding takes {} blocks",
                 params.unbonding_blocks
             ));
-            delegator(sender)?.send_one(
-                SCHEMA,
-                &TxBody::Bond(Bond { validator: row.id, amount: Amount(*amount) }),
-            )
+            let sender = delegator(sender)?;
+            let body = TxBody::Bond(Bond { validator: row.id, amount: Amount(*amount) });
+            force.check(context, node, &sender, &body)?;
+            sender.send_one(SCHEMA, &body)
         }
         StakeCommand::Unbond { validator, args } => {
             let (validator, sender) =
@@ -155,19 +141,9 @@ pub(super) fn unbond(
     node.transport.wait_until_ready()?;
     let shares =
         node.transport.shares_worth(&sender.address(), validator, args.amount.map(Amount))?;
-    let body = Unbond { validator, shares };
-    let row = node.transport.validator(&validator.to_text())?.validator;
-    let rest =
-        args.amount.map_or(Amount::ZERO, |amount| row.self_bond.saturating_sub(Amount(amount)));
-    let min = sender.chain.genesis.params.self_bond_min;
-    if row.operator == sender.address() && rest < min {
-        context.output.progress(&format!("warning: with less than {} of your own, the validator leaves the set, and its delegators earn nothing", format_pal(min.0)));
-    }
-    // A transaction that is signed offline is checked when it is sent.
-    if !args.force && sender.wallet().is_some() {
-        quorum::check_unbond(context, node, sender.address(), &body)?;
-    }
-    Ok(TxBody::Unbond(body))
+    let body = TxBody::Unbond(Unbond { validator, shares });
+    args.force.check(context, node, sender, &body)?;
+    Ok(body)
 }
 
 pub(super) fn claim(
@@ -195,23 +171,28 @@ pub(super) fn describe_unbonding(entry: &Unbonding) -> String {
 }
 
 fn heading(row: &Validator) -> String {
-    let held = row.held_slashes.iter().map(|slash| slash.amount).reduce(Amount::saturating_add);
-    let held = held.map(|amount| format!(", with a held slash of {}", format_pal(amount.0)));
+    let held = row.held_slashes.iter().map(|slash| {
+        let bearer = if slash.job.is_some() { "its operator's stake" } else { "all stake" };
+        format!(", with a held slash of {} from {bearer}", format_pal(slash.amount.0))
+    });
     format!(
         "{} {}\n  the validator is {}{}; commission {}",
         printable(&row.moniker),
         row.id.to_text(),
         row.state,
-        held.unwrap_or_default(),
+        held.collect::<String>(),
         describe_commission(row)
     )
 }
 
 fn offer_lines(row: &Validator) -> String {
-    let [stake, own, active] =
-        [row.stake, row.self_bond, row.active_stake].map(|it| format_pal(it.0));
+    let [stake, own, power] = [row.stake, row.self_bond, row.power].map(|it| format_pal(it.0));
+    let limit = row
+        .delegation_limit
+        .map(|limit| format!("; delegation limit {}", format_pal(limit.0)))
+        .unwrap_or_default();
     format!(
-        "{}\n  stake {stake} ({active} active, {own} the operator's); {} of its last 20 turns missed",
+        "{}\n  stake {stake} ({power} voting, {own} the operator's){limit}; {} of its last 20 turns missed",
         heading(row),
         row.missed_turns
     )

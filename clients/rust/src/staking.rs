@@ -1,17 +1,66 @@
 //! The transactions of delegators, and those of governance. Each method waits until a block has its
 //! transaction, and fails like [`Client::transact`].
 
+use std::time::Duration;
+
 use palisade_api::amount::format_pal;
 use palisade_api::delegations::Delegation;
-use palisade_api::{ErrorCode, refuse};
+use palisade_api::stake_preview::{Quorum, StakePreview, StakePreviewRequest};
+use palisade_api::validators::ValidatorState;
+use palisade_api::{ErrorCode, printable, refuse};
+use palisade_clock::Deadline;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::governance::Action;
-use palisade_protocol::tx::{Bond, ClaimRewards, Pause, Propose, TxBody, Unbond, Vote};
+use palisade_protocol::tx::{
+    Bond, ClaimRewards, LimitDelegation, Pause, Propose, TxBody, Unbond, Vote,
+};
 use palisade_protocol::units::{Amount, Shares};
 
 use crate::{Client, Inclusion, Result, Transport, Wallet};
 
+const PREVIEW_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Whether a change of stake has to pass [`Transport::check_stake`] before it is signed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StakeCheck {
+    #[default]
+    Preview,
+    /// Sends it even if it stops the chain or earns nothing.
+    Force,
+}
+
 impl Transport {
+    /// Has the node preview a staking transaction. For a withdrawal that takes a few blocks, in which the
+    /// node observes who votes. The answer is advice: nobody can prove that a validator is online.
+    ///
+    /// # Errors
+    /// `quorum.at_risk` if the chain would stop, `staking.earns_nothing` for a bond to a validator that
+    /// would stay outside a full set, and the ledger's error if the transaction would fail.
+    pub fn check_stake(&self, sender: Address, body: &TxBody) -> Result<StakePreview> {
+        self.wait_until_ready()?;
+        let deadline = Deadline::after(self.timeouts().retry);
+        let mut request = StakePreviewRequest { sender, body: body.clone(), since: None };
+        loop {
+            let preview = self.stake_preview(&request)?;
+            let reasons = printable(&preview.warnings.join("; "));
+            let is_idle =
+                matches!(body, TxBody::Bond(_)) && preview.state == ValidatorState::Waiting;
+            match preview.quorum {
+                Quorum::Lost => refuse!(ErrorCode::QuorumAtRisk, "{reasons}"),
+                Quorum::Kept if is_idle => refuse!(ErrorCode::StakingEarnsNothing, "{reasons}"),
+                Quorum::Kept => return Ok(preview),
+                Quorum::Undecided if deadline.passed() => {
+                    refuse!(ErrorCode::QuorumAtRisk, "the node cannot tell which validators vote")
+                }
+                Quorum::Undecided => {}
+            }
+            if request.since.replace(preview.since).is_none() {
+                self.progress("checking that enough validators vote");
+            }
+            std::thread::sleep(PREVIEW_INTERVAL);
+        }
+    }
+
     /// An account's delegation to a validator, by the node's word.
     pub fn delegation(
         &self,
@@ -51,14 +100,15 @@ impl Transport {
 }
 
 impl Client {
-    /// Delegates stake. It shares the validator's rewards of blocks, and its slashes.
+    /// Delegates stake. It shares the validator's rewards of blocks, and a slash for double signing.
     pub fn bond(
         &self,
         wallet: &Wallet,
         validator: ValidatorId,
         amount: Amount,
+        check: StakeCheck,
     ) -> Result<Inclusion> {
-        self.include(wallet, &TxBody::Bond(Bond { validator, amount }))
+        self.change_stake(wallet, &TxBody::Bond(Bond { validator, amount }), check)
     }
 
     /// Withdraws this much stake, or all. It is paid out after the unbonding period.
@@ -67,14 +117,20 @@ impl Client {
         wallet: &Wallet,
         validator: ValidatorId,
         amount: Option<Amount>,
+        check: StakeCheck,
     ) -> Result<Inclusion> {
         let shares = self.transport.shares_worth(&wallet.address(), validator, amount)?;
-        self.include(wallet, &TxBody::Unbond(Unbond { validator, shares }))
+        self.change_stake(wallet, &TxBody::Unbond(Unbond { validator, shares }), check)
     }
 
     /// Has the rewards of a delegation paid out.
     pub fn claim_rewards(&self, wallet: &Wallet, validator: ValidatorId) -> Result<Inclusion> {
         self.include(wallet, &TxBody::ClaimRewards(ClaimRewards { validator }))
+    }
+
+    /// Limits what delegators can together bond to the operator's validator. `None` removes the limit.
+    pub fn limit_delegation(&self, operator: &Wallet, limit: Option<Amount>) -> Result<Inclusion> {
+        self.include(operator, &TxBody::LimitDelegation(LimitDelegation { limit }))
     }
 
     /// Opens a vote. `text_hash` is the SHA-256 of the text that gives the reasons.
@@ -95,6 +151,15 @@ impl Client {
     /// Asks for a pause of new jobs, as one of the guardian's addresses.
     pub fn request_pause(&self, guardian: &Wallet) -> Result<Inclusion> {
         self.include(guardian, &TxBody::Pause(Pause))
+    }
+
+    fn change_stake(&self, wallet: &Wallet, body: &TxBody, check: StakeCheck) -> Result<Inclusion> {
+        if check == StakeCheck::Preview {
+            for warning in self.transport.check_stake(wallet.address(), body)?.warnings {
+                self.transport.progress(&format!("warning: {}", printable(&warning)));
+            }
+        }
+        self.include(wallet, body)
     }
 
     fn include(&self, wallet: &Wallet, body: &TxBody) -> Result<Inclusion> {
