@@ -112,3 +112,20 @@ impl ProposalState {
         matches!(self, Self::Voting | Self::Scheduled)
     }
 }
+
+byte_enum! {
+    /// Why an action is invalid. A failed proposal stores this code and no text, so that the wording of
+    /// messages is not a rule of the chain.
+    ActionFailure, "not a reason for a failed proposal" {
+        Malformed = 0, "malformed";
+        StepTooLarge = 1, "step_too_large";
+        ParamsConflict = 2, "params_conflict";
+        SetTooLarge = 3, "set_too_large";
+        UpgradePending = 4, "upgrade_pending";
+        HeightPassed = 5, "height_passed";
+        ProtocolNotNewer = 6, "protocol_not_newer";
+        NoUpgrade = 7, "no_upgrade";
+        NoHeldSlash = 8, "no_held_slash";
+        NotPaused = 9, "not_paused";
+    }
+}

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
-use palisade_protocol::governance::{self, ProposalState};
+use palisade_protocol::governance::{self, ActionFailure, ProposalState};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -206,6 +206,10 @@ pub struct Proposal {
     #[serde(with = "wire")]
     #[schema(value_type = named::ProposalState)]
     pub state: ProposalState,
+    /// Why its action could not be executed, if it has failed.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<named::ActionFailure>)]
+    pub failure: Option<ActionFailure>,
     /// The end of the voting period or of the timelock; once it is closed, the block that closed it.
     pub due: Deadline,
     #[serde(with = "wire")]
@@ -224,6 +228,25 @@ pub struct Proposal {
 }
 
 impl Proposal {
+    /// Its `failure` in words.
+    #[must_use]
+    pub fn failure_text(&self) -> Option<&'static str> {
+        Some(match self.failure? {
+            ActionFailure::Malformed => "the action is not allowed by the current rules",
+            ActionFailure::StepTooLarge => {
+                "another proposal changed a parameter, so the step became too large"
+            }
+            ActionFailure::ParamsConflict => "the new values contradict other parameters",
+            ActionFailure::SetTooLarge => "the set had more members than the new validators_max",
+            ActionFailure::UpgradePending => "another upgrade was pending",
+            ActionFailure::HeightPassed => "the height of the upgrade had passed",
+            ActionFailure::ProtocolNotNewer => "the chain already had this protocol or a newer one",
+            ActionFailure::NoUpgrade => "no upgrade was pending",
+            ActionFailure::NoHeldSlash => "none of the slashes was still held",
+            ActionFailure::NotPaused => "jobs were not paused",
+        })
+    }
+
     /// What happens at `due`, or has happened, as the beginning of a sentence.
     #[must_use]
     pub const fn outlook(&self) -> &'static str {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::governance::{Action, Upgrade};
+use palisade_protocol::governance::{Action, ActionFailure, Upgrade};
 use palisade_protocol::limits::{UPGRADE_BINARIES_MAX, VALIDATORS_MAX};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Height;
@@ -22,6 +22,11 @@ use crate::table::Record;
 
 /// The longest pause that a proposal sets, in units of `pause_blocks`.
 const PAUSES_MAX: u64 = 10;
+
+/// The most to which one proposal can raise each price from zero, where doubling has no effect. These are
+/// rules of the chain, so they must not follow later changes of a preset.
+const FIRST_PRICES_MAX: [(&str, u64); 2] =
+    [("fuel_price_per_million", 10), ("byte_price_per_mib", 1_000)];
 
 /// The parameters that proposals have set, sorted by name. All others have the values of the genesis.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -46,22 +51,34 @@ pub(super) enum Stage {
     Execution,
 }
 
-/// Returns from the function with this reason unless the condition holds.
+/// Why an action is invalid.
+pub(super) struct Invalid {
+    pub(super) failure: ActionFailure,
+    /// For the proposer. It is not stored, so its wording is not a rule of the chain.
+    pub(super) reason: String,
+}
+
+macro_rules! invalid {
+    ($failure:ident, $($reason:tt)*) => {
+        Invalid { failure: ActionFailure::$failure, reason: format!($($reason)*) }
+    };
+}
+
+/// Returns from the function with this failure and reason unless the condition holds.
 macro_rules! require {
-    ($condition:expr, $($reason:tt)*) => {
+    ($condition:expr, $($invalid:tt)*) => {
         if !$condition {
-            return Err(format!($($reason)*));
+            return Err(invalid!($($invalid)*));
         }
     };
 }
 
-/// The error says why the action is invalid. It is not stored, so its wording is no rule of the chain.
 pub(super) fn check(
     ctx: &Context,
     action: &Action,
     submitted: Height,
     stage: Stage,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let (state, params) = (&ctx.state, ctx.state.params());
     match action {
         Action::SetParams { changes } => check_params(state, changes)?,
@@ -70,12 +87,17 @@ pub(super) fn check(
             check_upgrade(state, upgrade, ctx.block.height.plus(timelock))?;
         }
         Action::SetGuardian { guardian, blocks } => {
-            guardian.check()?;
+            guardian.check().map_err(|reason| invalid!(Malformed, "{reason}"))?;
             let max = params.guardian_blocks_max;
-            require!((1..=max).contains(blocks), "a guardian's term is 1 to {max} blocks");
+            require!(
+                (1..=max).contains(blocks),
+                Malformed,
+                "a guardian's term is 1 to {max} blocks"
+            );
         }
         Action::CancelUpgrade => require!(
             state.pending_upgrade().is_some(),
+            NoUpgrade,
             "no upgrade is pending; one whose proposal is still open is stopped by voting no"
         ),
         Action::CancelSlashes { validators } => {
@@ -83,58 +105,79 @@ pub(super) fn check(
         }
         Action::SetPause { blocks } => {
             let max = params.pause_blocks.saturating_mul(PAUSES_MAX);
-            require!(*blocks <= max, "a pause lasts at most {max} blocks");
-            require!(*blocks > 0 || state.governance().pause.is_some(), "jobs are not paused");
+            require!(*blocks <= max, Malformed, "a pause lasts at most {max} blocks");
+            require!(
+                *blocks > 0 || state.governance().pause.is_some(),
+                NotPaused,
+                "jobs are not paused"
+            );
         }
     }
     Ok(())
 }
 
-fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), String> {
-    require!(!changes.is_empty(), "no parameter is named");
+fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), Invalid> {
+    require!(!changes.is_empty(), Malformed, "no parameter is named");
     let mut named = BTreeSet::new();
     for (name, new) in changes {
         let Some(old) = state.params().get(name).filter(|_| Params::GOVERNED.contains(&&**name))
         else {
-            return Err(format!(
+            return Err(invalid!(
+                Malformed,
                 "a proposal cannot change {name:.40}, only {}",
                 Params::GOVERNED.join(", ")
             ));
         };
-        require!(named.insert(name), "{name} is named twice");
-        let (min, max) = (old.div_ceil(2), old.saturating_mul(2));
+        require!(named.insert(name), Malformed, "{name} is named twice");
+        let (min, max) = (old.div_ceil(2), highest_after(name, old));
         require!(
             (min..=max).contains(new),
+            StepTooLarge,
             "{name} is {old}, so one proposal can set it to {min} to {max}, not {new}"
         );
     }
-    let params = state.params().with_changes(changes).map_err(|error| error.to_string())?;
+    let params = state
+        .params()
+        .with_changes(changes)
+        .map_err(|error| invalid!(ParamsConflict, "{error}"))?;
     params
         .check()
         .and_then(|()| params.check_supply(state.pools().supply))
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| invalid!(ParamsConflict, "{error}"))?;
     // Without some of its members, the set could lack a running quorum.
     let members = u64::try_from(state.active_validators().len()).unwrap_or(u64::MAX);
     require!(
         members <= params.validators_max,
+        SetTooLarge,
         "validators_max cannot be less than the {members} validators of the set"
     );
     Ok(())
 }
 
-fn check_upgrade(state: &State, upgrade: &Upgrade, executed: Height) -> Result<(), String> {
-    require!(state.pending_upgrade().is_none(), "another upgrade is pending");
+/// The highest value to which one proposal can set a parameter.
+fn highest_after(name: &str, old: u64) -> u64 {
+    if old > 0 {
+        return old.saturating_mul(2);
+    }
+    FIRST_PRICES_MAX.iter().find(|(price, _)| *price == name).map_or(1, |(_, max)| *max)
+}
+
+fn check_upgrade(state: &State, upgrade: &Upgrade, executed: Height) -> Result<(), Invalid> {
+    require!(state.pending_upgrade().is_none(), UpgradePending, "another upgrade is pending");
     require!(
         upgrade.height > executed,
+        HeightPassed,
         "the height must lie after the timelock, which ends at {executed} at the earliest"
     );
     let current = state.protocol();
     require!(
         upgrade.protocol > current,
+        ProtocolNotNewer,
         "the protocol must be newer than the current one, {current}"
     );
     require!(
         (1..=UPGRADE_BINARIES_MAX).contains(&upgrade.binary_hashes.len()),
+        Malformed,
         "an upgrade names 1 to {UPGRADE_BINARIES_MAX} binaries"
     );
     Ok(())
@@ -145,10 +188,11 @@ fn check_cancellation(
     validators: &[ValidatorId],
     submitted: Height,
     stage: Stage,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let count = validators.len();
     require!(
         (1..=VALIDATORS_MAX).contains(&count) && BTreeSet::from_iter(validators).len() == count,
+        Malformed,
         "a cancellation names 1 to {VALIDATORS_MAX} different validators"
     );
     let has_none = |id: &ValidatorId| state.cancellable_slashes(id, submitted).is_empty();
@@ -156,7 +200,7 @@ fn check_cancellation(
     if let Some(id) = validators.iter().find(|id| has_none(id))
         && (stage == Stage::Submission || validators.iter().all(has_none))
     {
-        return Err(format!("{} has no held slash for a wrong result", id.to_text()));
+        return Err(invalid!(NoHeldSlash, "{} has no held slash for a wrong result", id.to_text()));
     }
     Ok(())
 }

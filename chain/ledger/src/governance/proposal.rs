@@ -6,7 +6,7 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Address, Digest, TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::governance::{Action, ProposalState};
+use palisade_protocol::governance::{Action, ActionFailure, ProposalState};
 use palisade_protocol::limits::VALIDATORS_MAX;
 use palisade_protocol::tx::{ACCOUNT_FEE, Propose, Vote};
 use palisade_protocol::units::{Amount, Height, TimeMs};
@@ -33,6 +33,8 @@ pub struct Proposal {
     pub text_hash: Digest,
     pub submitted: Height,
     pub state: ProposalState,
+    /// Why its action could not be executed, if it has failed.
+    pub failure: Option<ActionFailure>,
     /// The end of the voting period or of the timelock; once it is closed, the block that closed it.
     pub due: Deadline,
     /// The validator set of its submission.
@@ -105,7 +107,7 @@ pub(crate) fn propose(
         return Err(TxError::ProposalOpen { proposal });
     }
     action::check(ctx, &body.action, submitted, Stage::Submission)
-        .map_err(|reason| TxError::BadAction { reason })?;
+        .map_err(|invalid| TxError::BadAction { reason: invalid.reason })?;
     let voters = set.members().iter().map(|member| Voter {
         validator: member.id,
         power: Amount(member.power),
@@ -118,6 +120,7 @@ pub(crate) fn propose(
         text_hash: body.text_hash,
         submitted,
         state: ProposalState::Voting,
+        failure: None,
         due: ctx.block.after(params.voting_blocks, params.voting_ms),
         voters: voters.collect(),
     };
@@ -166,17 +169,18 @@ pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
             Scheduled if is_due => Executed,
             _ => continue,
         };
+        let mut failure = None;
         if state == Executed {
             match action::check(ctx, &row.action, row.submitted, Stage::Execution) {
                 Ok(()) => action::execute(ctx, &row.action, row.submitted)?,
-                Err(_) => state = Failed,
+                Err(invalid) => (state, failure) = (Failed, Some(invalid.failure)),
             }
         }
         let due = match state {
             Scheduled => block.after(before.params().timelock_blocks, before.params().timelock_ms),
             _ => block.after(0, TimeMs::ZERO),
         };
-        ctx.state.proposals.put(number, Proposal { state, due, ..row.clone() });
+        ctx.state.proposals.put(number, Proposal { state, failure, due, ..row.clone() });
         ctx.emit(Event::ProposalChanged { proposal: number, state });
     }
     Ok(())

@@ -7,7 +7,7 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::governance::ProposalState::{
     self, Executed, Failed, Rejected, Scheduled, Vetoed, Voting,
 };
-use palisade_protocol::governance::{Action, Guardian, Upgrade};
+use palisade_protocol::governance::{Action, ActionFailure, Guardian, Upgrade};
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{Propose, Tx, TxBody, Vote};
@@ -94,6 +94,33 @@ fn a_change_needs_more_than_two_thirds_and_waits_for_blocks_and_time() {
 }
 
 #[test]
+fn a_failed_proposal_stores_its_reason() {
+    let mut world = World::of_equals(4);
+    let proposals =
+        [("a", 5_000), ("b", 20_000)].map(|(by, value)| world.propose(by, set("seat_base", value)));
+    for proposal in proposals {
+        world.vote(&["a", "b", "c"], proposal, true);
+    }
+    assert_eq!(proposals.map(|proposal| world.outcome(proposal)), [Executed, Failed]);
+    let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
+    let failures = proposals.map(|proposal| loaded.proposals.get(&proposal).unwrap().failure);
+    assert_eq!(failures, [None, Some(ActionFailure::StepTooLarge)]);
+}
+
+#[test]
+fn a_price_of_zero_can_be_raised() {
+    for (name, max) in [("fuel_price_per_million", 10), ("byte_price_per_mib", 1_000)] {
+        let mut world = World::new().founded(|genesis| genesis.params.set(name, 0).unwrap());
+        assert_eq!(
+            world.refused(world.proposal("alice", set(name, max + 1))).code(),
+            "gov.bad_action"
+        );
+        world.enact(set(name, max));
+        assert_eq!(world.state.params().get(name), Some(max));
+    }
+}
+
+#[test]
 fn more_than_half_veto_during_the_timelock() {
     let mut world = World::of_equals(4);
     let proposal = world.propose("a", set("seat_base", 20_000));
@@ -150,7 +177,7 @@ fn a_third_cannot_block_a_cancellation_which_leaves_every_share_its_value() {
         (world.stake("rich", "c"), world.stake("c/operator", "c")),
         (Amount::pal(300), Amount::pal(700))
     );
-    assert!(world.state.is_callable(&id) && world.row("c").wrong_results.is_empty());
+    assert!(world.state.is_callable(&id) && world.row("c").jail.is_none());
 }
 
 #[test]
@@ -171,14 +198,20 @@ fn a_cancellation_covers_neither_later_results_nor_double_signing() {
 
 #[test]
 fn of_two_changes_that_are_valid_only_alone_the_second_fails() {
-    let mut world = World::with_params(Params { jail_doubling_blocks: 240, ..Params::local() });
-    let longer = world.propose("alice", set("jail_wrong_blocks", 80));
-    let shorter = world.propose("bob", set("jail_doubling_blocks", 120));
-    for proposal in [longer, shorter] {
+    let params =
+        Params { model_bytes_max: 512 << 20, registry_bytes_max: 2 << 30, ..Params::local() };
+    let mut world = World::with_params(params);
+    let larger = world.propose("alice", set("model_bytes_max", 1 << 30));
+    let smaller = world.propose("bob", set("registry_bytes_max", 1 << 30));
+    for proposal in [larger, smaller] {
         world.vote(&["alice", "bob", "carol"], proposal, true);
     }
-    assert_eq!((world.outcome(longer), world.outcome(shorter)), (Executed, Failed));
-    assert_eq!(world.state.params().jail_doubling_blocks, 240);
+    assert_eq!((world.outcome(larger), world.outcome(smaller)), (Executed, Failed));
+    assert_eq!(
+        world.state.proposals.get(&smaller).unwrap().failure,
+        Some(ActionFailure::ParamsConflict)
+    );
+    assert_eq!(world.state.params().registry_bytes_max, 2 << 30);
 }
 
 #[test]
