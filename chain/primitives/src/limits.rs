@@ -68,7 +68,17 @@ pub const NONCE_AHEAD_MAX: u64 = 1_024;
 /// Number of blocks that a job may wait for its start.
 pub const JOB_EXPIRY_BLOCKS_MAX: u64 = 10_000;
 /// Number of entries of a validator's report: as many as fit a transaction.
-pub const REPORT_ENTRIES_MAX: usize = 224;
+pub const REPORT_ENTRIES_MAX: usize = 220;
+/// Number of models that one report can declare as held.
+pub const REPORT_MODELS_MAX: usize = 16;
+/// A smaller model counts as this long in the registry and in the memory of a lane, which bounds the number
+/// of models in both.
+pub const LEASE_BYTES_MIN: u64 = 16 << 20;
+/// The fuel of an answer and the fuel limit of a job are multiples of this, so that the public number says
+/// little about the data.
+pub const FUEL_STEP: u64 = 100_000;
+/// An output is padded to a multiple of this length, for the same reason.
+pub const OUTPUT_STEP_BYTES: u64 = 256;
 /// The least work of a seat, in fuel: five milliseconds, for starting a sandbox and storing the result.
 pub const SEAT_WORK_MIN: u64 = 5_000_000;
 /// Length of an input with its manifest that is sent along with its job, and pushed to the seats.
@@ -100,8 +110,6 @@ pub const ANCHOR_PROOF_HASHES_MAX: usize = 33;
 
 /// Number of unbonding entries of one delegation that have not matured.
 pub const UNBONDING_ENTRIES_MAX: usize = 8;
-/// Number of shares of one validator's pool. Slashes make shares cheaper, so the supply does not bound it.
-pub const POOL_SHARES_MAX: u64 = 1 << 63;
 /// A commission of 100 %, in basis points.
 pub const COMMISSION_BPS_MAX: u16 = 10_000;
 /// Lower bound of a guardian's number of addresses, and of its threshold.
@@ -129,13 +137,6 @@ pub const PARAM_MS_MAX: u64 = 315_360_000_000;
 pub const TIMEOUT_MS_MAX: u64 = 600_000;
 /// Number of blocks after which a change of the validator set takes effect.
 pub const SET_DELAY_BLOCKS: u64 = 2;
-/// Number of a validator's latest seats in which misses are counted.
-pub const MISS_WINDOW_SEATS: u32 = 20;
-/// Number of misses within [`MISS_WINDOW_SEATS`] for which a validator is suspended.
-pub const MISSES_TO_SUSPEND: u32 = 3;
-const _: () = assert!(MISSES_TO_SUSPEND <= MISS_WINDOW_SEATS && MISS_WINDOW_SEATS <= 32);
-/// A suspension within this time of the last one (a day) lasts twice as long.
-pub const SUSPENSION_REPEAT_MS: u64 = 86_400_000;
 
 /// Minimum difference between the times of a header and its parent.
 pub const BLOCK_TIME_STEP_MS_MIN: u64 = 1;

@@ -124,6 +124,20 @@ impl Height {
     }
 }
 
+impl Fuel {
+    /// The next multiple of [`FUEL_STEP`](crate::limits::FUEL_STEP), or the largest one.
+    #[must_use]
+    pub const fn rounded_up(self) -> Self {
+        Self(self.0.saturating_add(crate::limits::FUEL_STEP - 1)).rounded_down()
+    }
+
+    /// The largest multiple of [`FUEL_STEP`](crate::limits::FUEL_STEP) that is at most this.
+    #[must_use]
+    pub const fn rounded_down(self) -> Self {
+        Self(self.0.saturating_sub(self.0 % crate::limits::FUEL_STEP))
+    }
+}
+
 impl Round {
     /// The next round, saturating at the maximum.
     #[must_use]

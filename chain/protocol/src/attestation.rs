@@ -1,7 +1,8 @@
 //! Attestations: what validators state about the result of a job, and when that result is final.
 //!
-//! An answer is final when validators with more than a third of the stake have attested it, or with
-//! more than half if anybody has attested something else. Hostile validators hold less than a third,
+//! An answer is final when validators with more than a third of the voting power have attested it. If
+//! anybody has attested something else, it needs more than half for as long as more validators can
+//! answer; after that it must be the only one above a third. Hostile validators hold less than a third,
 //! so an honest one has computed every final answer (Yin et al., "Separating Agreement from Execution
 //! for Byzantine Fault Tolerant Services", SOSP 2003).
 //!
@@ -10,10 +11,13 @@
 //! [`crate::digest`].
 //!
 //! ```text
-//! trace      = TH("palisade/trace/v1", job ‖ job secret ‖ samples of the run)
+//! output     = TH("palisade/trace-output/v1", output blob, or nothing if the run has failed)
+//! trace      = TH("palisade/trace/v1", job ‖ job secret ‖ samples of the run ‖ output)
 //! trace_hash = TH("palisade/trace-hash/v1", trace)
 //! seal       = TH("palisade/seal/v1", validator ‖ trace)
 //! ```
+//! The samples show that every operator was run, but come from only a few rows of a batch. The output
+//! covers the other rows. Its tag is not that of the result root, which is public.
 
 use std::fmt;
 
@@ -30,9 +34,9 @@ pub struct Answer {
     pub outcome: Outcome,
     /// Hash of the output ([`crate::result`]), or of the failure ([`Outcome::root`]).
     pub result_root: Digest,
-    /// Length of the output; 0 unless the outcome is `Ok`.
+    /// Length of the padded output; 0 unless the outcome is `Ok`.
     pub output_bytes: u32,
-    /// Fuel that the run used.
+    /// Fuel that the run used, [rounded up](Fuel::rounded_up).
     pub fuel: Fuel,
     pub trace_hash: Digest,
 }
@@ -86,9 +90,11 @@ impl TraceHasher {
         self.0.update(samples);
     }
 
+    /// `output` is the [output blob](crate::result), or empty if the run has failed.
     #[must_use]
-    pub fn finish(self) -> Trace {
-        Trace(Digest(self.0.finalize().into()))
+    pub fn finish(self, output: &[u8]) -> Trace {
+        let output = tagged_hash(Tag::TraceOutput, &[output]);
+        Trace(Digest(self.0.chain_update(output).finalize().into()))
     }
 }
 
@@ -153,18 +159,18 @@ mod tests {
         let mut hasher = TraceHasher::new(&JobId(Digest([1; 32])), &JobSecret([7; 32]));
         hasher.update(b"sam");
         hasher.update(b"ples");
-        let trace = hasher.finish();
+        let trace = hasher.finish(b"output");
         assert_eq!(
             trace.0.to_string(),
-            "ffe86de5cc19074e68bc4faba5b5b0786025bc1143c9410d2673c943404ef956"
+            "51885d941423c804307d5339a5782351d8aa8d6f0dedcd021e6f2548991fcdfd"
         );
         assert_eq!(
             trace.hash().to_string(),
-            "363ade9883b4b5c9b3ba8519628e32201665e6b40e2cf803989c386d0aef63c1"
+            "dc1636acfb2a899f1edc83eacd8ce25598dec07a89a0c0b802bc06fbace66dcf"
         );
         assert_eq!(
             trace.seal(&ValidatorId(Digest([3; 32]))).to_string(),
-            "b7f27e4664ca8fccfdec16d34925836ece118f51524ed15885afdd13b1d0e3c5"
+            "da6d9750379f8ad014664e3c10f0ef31cae262eab500af06b10a706f9dc8c5ae"
         );
     }
 

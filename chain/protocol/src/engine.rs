@@ -11,6 +11,7 @@
 
 use crate::digest::Digest;
 use crate::limits::{JOB_MEM_BYTES_MAX, SEAT_WORK_MIN};
+use crate::units::Fuel;
 
 /// Test engine that tries attacks from within the sandbox. Only available on local chains.
 pub const ENGINE_PROBE: u16 = 0;
@@ -28,11 +29,18 @@ pub const CONFORMANCE_DIGEST: Digest = Digest([
 pub const RUN_NS_PER_FUEL: u64 = 5;
 /// Processor time in milliseconds that every run gets.
 pub const RUN_MS_MIN: u64 = 30;
-/// A seat's deadline allows for this multiple of its holder's other work. With the margin of a half that
-/// every deadline has, that covers runs that end only at their limit.
-pub const OPEN_WORK_FACTOR: u64 = 4;
-const _: () = assert!(2 * RUN_NS_PER_FUEL <= 3 * OPEN_WORK_FACTOR);
-const _: () = assert!(2 * RUN_MS_MIN * 1_000_000 <= 3 * OPEN_WORK_FACTOR * SEAT_WORK_MIN);
+/// A seat's deadline allows for this multiple of all work of its holder. With the margin of a half that
+/// every deadline has, that covers loads and runs that end only at their limit.
+pub const DEADLINE_FACTOR: u64 = 4;
+const _: () = assert!(2 * RUN_NS_PER_FUEL <= 3 * DEADLINE_FACTOR);
+const _: () = assert!(2 * RUN_MS_MIN * 1_000_000 <= 3 * DEADLINE_FACTOR * SEAT_WORK_MIN);
+
+/// The work of loading a model with a file of this length. Like the fuel limit of a run, it sets the price
+/// and, by [`RUN_NS_PER_FUEL`], the loader's limit of processor time. Published models need about half of it.
+#[must_use]
+pub const fn load_work(file_bytes: u64) -> Fuel {
+    Fuel(file_bytes.saturating_mul(20).saturating_add(50_000_000))
+}
 
 /// The most memory in bytes that the constants and attributes of a model may take, by the length of its
 /// file. The engine refuses a model that needs more.

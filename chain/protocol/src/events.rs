@@ -13,7 +13,7 @@ use crate::evidence::EvidenceKind;
 use crate::governance::ProposalState;
 use crate::job::DeclineReason;
 use crate::tx::UnavailableReason;
-use crate::units::{Amount, Height};
+use crate::units::{Amount, Height, TimeMs};
 
 /// Part of the system that an event belongs to. The actors for staking, escrow, jobs and evidence receive
 /// only the events of their own domain.
@@ -23,7 +23,7 @@ pub enum Domain {
     Staking,
     /// Money locked, released, refunded, burned.
     Escrow,
-    /// The life cycle of jobs, from submission to the end.
+    /// The life cycle of jobs, from submission to the end, and the registry of their models.
     Jobs,
     /// What the seats of jobs do, or fail to do.
     Execution,
@@ -100,12 +100,12 @@ named_enum! {
 named_enum! {
     /// The reason for which a job has no result.
     FailCode {
-        /// Validators with more than a third of the stake could not fetch model or input. The client
-        /// pays for the job's work.
-        FileMissing = "file_missing",
-        /// Validators with more than a third of the stake declined for the time that the run took, or
-        /// some of them for a missing file. The client pays for the job's work.
-        TimeExceeded = "time_exceeded",
+        /// Validators with more than a third of the voting power found the input missing. The client pays
+        /// the base price, the input's bytes and a tenth of the fuel limit.
+        InputMissing = "input_missing",
+        /// The sandboxes of validators with more than a third of the voting power ended the load or the run.
+        /// The client pays for the job's whole work, and the load.
+        RunAborted = "run_aborted",
         /// Too few validators attested, and the job is not to blame. The client pays nothing.
         NotAttested = "not_attested",
         /// It still ran in the last block before an upgrade. The client pays nothing.
@@ -129,10 +129,8 @@ pub enum Availability {
     Available,
     /// Set by its node.
     Unavailable(UnavailableReason),
-    /// Set by the ledger for missed seats. The node can end it once it has seen the block `until`.
-    Suspended {
-        until: Height,
-    },
+    /// Set by the ledger for a missed seat. The next report of the validator ends it.
+    Silent,
 }
 
 /// Defines [`Event`] and its accessors from groups of variants. Each group names its [`Domain`].
@@ -214,7 +212,8 @@ events! {
         Queued { job: JobId, client: Address, tx: TxId }
         /// These validators got seats. The job's first such event is its start.
         Called { job: JobId, validators: Vec<ValidatorId> }
-        /// Two attestations differ, so an answer now needs more than half of the stake.
+        /// Two attestations differ, so an answer now needs more than half of the voting power, for as long as
+        /// further validators can be called.
         Contested { job: JobId }
         /// The job has its result.
         Final { job: JobId, client: Address, answer: Answer }
@@ -227,6 +226,14 @@ events! {
         Cancelled { job: JobId, client: Address }
         /// The job could not start before its expiry, or its price no longer covers a first call.
         Expired { job: JobId, client: Address }
+        /// A job that ranks higher took its place in the full queue. All of its price is refunded.
+        Displaced { job: JobId, client: Address }
+        /// The lease of the model with this root was created or extended, to the block time `until`.
+        ModelRegistered { model: Digest, payer: Address, until: TimeMs, rent: Amount }
+        ModelHeld { model: Digest, validator: ValidatorId }
+        ModelLost { model: Digest, validator: ValidatorId }
+        /// The model has left the registry, and nodes may delete its file.
+        LeaseEnded { model: Digest }
     }
     Execution {
         Attested { job: JobId, validator: ValidatorId, answer: Answer, tx: TxId }
@@ -257,6 +264,8 @@ events! {
         RewardsClaimed { validator: ValidatorId, delegator: Address, to: Address, amount: Amount }
         /// The commission is `rate_bps` basis points, from the height `from` at the earliest.
         CommissionChanged { validator: ValidatorId, rate_bps: u16, from: Height }
+        /// Delegators can together bond at most `limit` to the validator, or any amount without one.
+        DelegationLimited { validator: ValidatorId, limit: Option<Amount> }
         /// A proposal has removed the held slash for a wrong result of `job`.
         SlashCancelled { validator: ValidatorId, job: JobId, amount: Amount }
     }
@@ -299,6 +308,7 @@ impl Event {
             | Self::Failed { job, .. }
             | Self::Ambiguous { job, .. }
             | Self::Cancelled { job, .. }
+            | Self::Displaced { job, .. }
             | Self::Expired { job, .. }
             | Self::Attested { job, .. }
             | Self::Declined { job, .. }
@@ -323,6 +333,7 @@ impl Event {
             | Self::Failed { client, .. }
             | Self::Ambiguous { client, .. }
             | Self::Cancelled { client, .. }
+            | Self::Displaced { client, .. }
             | Self::Expired { client, .. } => Some(*client),
             _ => None,
         }

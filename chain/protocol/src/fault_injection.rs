@@ -39,10 +39,10 @@ pub enum InjectedFault {
     ExpiredEvidence,
     /// Unbonding stake is paid out while evidence against its validator may still arrive.
     EarlyMaturity,
-    /// A validator that misses three of its last twenty seats stays available.
+    /// A validator that misses a seat does not become silent.
     UncountedMisses,
-    /// The jail term for a repeated wrong result does not double.
-    ConstantJailTerm,
+    /// A lease ends although its model has an undecided job.
+    EarlyLeaseEnd,
     /// A delegation that claims its rewards can claim them again.
     RepeatedClaim,
     /// A change of the rules is executed as soon as it passes.

@@ -72,10 +72,14 @@ pub struct JobSpec {
     /// Proof that the client has the input ([`input_proof`]).
     pub input_proof: Digest,
     pub params: JobParams,
-    /// Maximum fuel (the unit of computation) that the run may use.
+    /// Maximum fuel (the unit of computation) that the run may use: a multiple of
+    /// [`FUEL_STEP`](crate::limits::FUEL_STEP).
     pub fuel_limit: Fuel,
     /// The amount that is locked in escrow for the job. The unspent part is refunded.
     pub max_price: Amount,
+    /// The part of `max_price` that buys an earlier place in the queue ([`priority`](crate::params::priority)).
+    /// It is refunded only if another job displaces this one.
+    pub priority_fee: Amount,
     /// The last height at which the job may start.
     pub expiry: Height,
 }
@@ -199,26 +203,59 @@ byte_enum! {
 }
 
 byte_enum! {
-    /// Why a host declined its seat. Such a seat is not paid, and is no miss.
+    /// Why a host declined its seat. Such a seat is not paid, and is not a miss.
     DeclineReason, "not a reason to decline" {
-        /// The run took longer than its fuel limit allows.
-        HostTimeout = 1, "host_timeout";
-        OutOfMemory = 2, "out_of_memory";
-        /// The sandbox ended the run.
-        SandboxKilled = 3, "sandbox_killed";
-        /// The engine itself failed.
-        EnginePanic = 4, "engine_panic";
+        /// Load or run has used up its processor time.
+        CpuLimit = 1, "cpu_limit";
+        /// Load or run has reached the job's own memory limit.
+        MemoryLimit = 2, "memory_limit";
+        /// Load or run has done something that the sandbox forbids.
+        SandboxViolation = 3, "sandbox_violation";
+        /// The engine has crashed on this model or input.
+        Crashed = 4, "crashed";
         /// This build or host fails the conformance test of the engine ([`crate::engine`]).
         NotConforming = 5, "not_conforming";
         /// The CPU lacks features that the engine needs.
         UnsupportedCpu = 6, "cpu_floor";
-        /// The node cannot run the job in time, for example because no sandbox is free or can be
-        /// started, its disk is full, or its operator is draining it.
+        /// The node cannot run the job, for example because no sandbox can be started, the run was killed
+        /// from outside, its disk is full, or its operator is draining it.
         Unavailable = 7, "unavailable";
-        /// Model or input could not be fetched.
-        FileMissing = 8, "file_missing";
+        /// The input did not come, although this node had the time and the bandwidth to take it.
+        InputMissing = 8, "input_missing";
         /// The job became final before this seat had a result.
         Superseded = 9, "superseded";
+        /// This node does not have the model, and could not get it.
+        ModelMissing = 10, "model_missing";
+        /// The deadline of the seat came first.
+        OutOfTime = 11, "out_of_time";
+    }
+}
+
+/// What a host has measured to be wrong with a job. Elapsed time is never such a measurement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Blame {
+    /// Its input is not available.
+    Input,
+    /// The sandbox has ended its load or its run.
+    Run,
+}
+
+impl DeclineReason {
+    /// What this reason holds against the job; `None` if the cause lies with the host.
+    #[must_use]
+    pub const fn blame(self) -> Option<Blame> {
+        match self {
+            Self::InputMissing => Some(Blame::Input),
+            Self::CpuLimit | Self::MemoryLimit | Self::SandboxViolation | Self::Crashed => {
+                Some(Blame::Run)
+            }
+            Self::NotConforming
+            | Self::UnsupportedCpu
+            | Self::Unavailable
+            | Self::Superseded
+            | Self::ModelMissing
+            | Self::OutOfTime => None,
+        }
     }
 }
 
@@ -292,6 +329,7 @@ mod tests {
             params: JobParams { outputs: vec!["probs".to_owned()], ..JobParams::default() },
             fuel_limit: Fuel(1),
             max_price: Amount(9),
+            priority_fee: Amount(1),
             expiry: Height(50),
         };
         assert_eq!(spec.bytes()[..4], [0, 0, 0, 5]);

@@ -5,14 +5,14 @@
 //! [`Params::check`] refuses values with which a chain would not work.
 
 mod check;
+mod prices;
+mod work;
 
-use bincode::{Decode, Encode};
 use thiserror::Error;
 
-use crate::attestation::Answer;
-use crate::engine::OPEN_WORK_FACTOR;
-use crate::job::JobSpec;
-use crate::limits::SEAT_WORK_MIN;
+pub use prices::{Prices, price_with_fee, priority, priority_fee_for, protocol_fee};
+pub use work::{Lane, counted_bytes};
+
 use crate::units::{Amount, Fuel, TimeMs};
 
 /// The type of a parameter, which a genesis file contains as a number.
@@ -155,7 +155,7 @@ params! {
     /// Blocks that a seat gets on top of one and a half times the expected time of its work. After
     /// them it is late, if another seat has attested, and the next validator is called.
     seat_slack_blocks: u64 = 6_u64, 6_u64;
-    /// Blocks for which a seat waits for a file of which nothing arrives. They extend its deadline.
+    /// Blocks for which a seat waits for an input of which nothing arrives. They extend its deadline.
     file_wait_blocks: u64 = 20_u64, 50_u64;
     /// Blocks after a job has become final within which its trace must be revealed, and a late seat
     /// must show that its node runs.
@@ -164,11 +164,26 @@ params! {
     fuel_per_block: Fuel = 500_000_000, 100_000_000;
     /// Bytes of models and inputs that a host is expected to fetch in one block interval.
     fetched_per_block: u64 = 4_u64 << 20, 1_280_u64 << 10;
-    /// The most work of a short job, in fuel: its fuel limit, and the time to fetch its files.
+    /// The most work of a short job, in fuel: its fuel limit, and the time to fetch its input.
     short_work_max: Fuel = 500_000_000, 250_000_000;
+    /// The longest model file of a short job, in bytes. The distinct models of a validator's open seats in a
+    /// lane have at most twice the length of that lane's longest.
+    short_model_bytes_max: u64 = 1_u64 << 30, 1_u64 << 30;
     /// Work in open seats of short jobs up to which a validator is in first calls, in fuel. Other jobs
     /// have a capacity of their own, that of three of the largest.
     short_capacity: Fuel = 8_000_000_000, 2_000_000_000;
+    /// Maximum number of jobs that wait in each lane.
+    queue_jobs_max: u64 = 2_048_u64, 2_048_u64;
+    /// Block time after a model's last result within which further jobs do not pay for loading it.
+    model_warm_ms: TimeMs = 300_000, 300_000;
+    /// Total length in bytes that registered models stay below: the disk that a validator provides for them.
+    registry_bytes_max: u64 = 64_u64 << 30, 16_u64 << 30;
+    /// Rent for one GiB and one day in an empty registry, in upal. It rises as the registry fills.
+    rent_per_gib_day: Amount = Amount::pal(1), Amount::pal(1);
+    /// The shortest new lease in block time. Its rent pays for sending the model to all validators.
+    lease_ms_min: TimeMs = 86_400_000, 86_400_000;
+    /// How far ahead a lease may end, in block time.
+    lease_ms_max: TimeMs = 2_592_000_000, 2_592_000_000;
     /// The highest fuel limit that a job may have; 1000000000 is about a second of computation.
     job_fuel_max: Fuel = 60_000_000_000, 10_000_000_000;
     /// Maximum length of a model file in bytes.
@@ -191,14 +206,8 @@ params! {
     slash_hold_blocks: u64 = 604_800_u64, 80_u64;
     /// Block time for which a slash is held.
     slash_hold_ms: TimeMs = 1_209_600_000, 40_000;
-    /// Jail term in blocks for a first wrong result. The term for a second is twice as long.
+    /// Jail term in blocks for a wrong result.
     jail_wrong_blocks: u64 = 43_200_u64, 40_u64;
-    /// Blocks for which a validator that missed 3 of its last 20 seats is not called early. This
-    /// doubles with each repetition within a day.
-    suspension_blocks: u64 = 240_u64, 20_u64;
-    /// Period in blocks over which a validator's wrong results are counted. The second wrong result
-    /// doubles the jail term, and the third removes the validator.
-    jail_doubling_blocks: u64 = 1_296_000_u64, 7_200_u64;
     /// Blocks for which the state keeps the record of a job that has ended. Nodes serve its statement
     /// for as long as they keep blocks.
     job_record_blocks: u64 = 1_200_u64, 60_u64;
@@ -230,21 +239,6 @@ params! {
     guardian_blocks_max: u64 = 7_776_000_u64, 7_200_u64;
 }
 
-/// The part of a validator's capacity that a job uses. Long jobs cannot take that of short ones.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Lane {
-    Short,
-    Long,
-}
-
-/// The parameters that price a seat. A job keeps those of its submission.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Prices {
-    seat_base: Amount,
-    fuel_price_per_million: Amount,
-    byte_price_per_mib: Amount,
-}
-
 impl Params {
     /// The parameters that a proposal can change. All others need an upgrade.
     pub const GOVERNED: &'static [&'static str] = &[
@@ -257,12 +251,12 @@ impl Params {
         "output_bytes_max",
         "job_mem_bytes_max",
         "short_capacity",
+        "registry_bytes_max",
+        "rent_per_gib_day",
         "validators_max",
         "reward_divisor",
         "jail_wrong_blocks",
-        "jail_doubling_blocks",
         "jail_absence_blocks",
-        "suspension_blocks",
     ];
 
     /// The value of the parameter with this name.
@@ -279,18 +273,6 @@ impl Params {
         let mut params = self.clone();
         changes.iter().try_for_each(|(name, value)| params.set(name, *value))?;
         Ok(params)
-    }
-
-    #[must_use]
-    pub const fn prices(&self) -> Prices {
-        let Self { seat_base, fuel_price_per_million, byte_price_per_mib, .. } = *self;
-        Prices { seat_base, fuel_price_per_million, byte_price_per_mib }
-    }
-
-    #[must_use]
-    pub const fn with_prices(&self, prices: Prices) -> Self {
-        let Prices { seat_base, fuel_price_per_million, byte_price_per_mib } = prices;
-        Self { seat_base, fuel_price_per_million, byte_price_per_mib, ..*self }
     }
 
     /// The block time of a pause, or of a guardian's term, of this many blocks.
@@ -330,7 +312,6 @@ impl Params {
             &mut self.seat_slack_blocks,
             &mut self.file_wait_blocks,
             &mut self.reveal_blocks,
-            &mut self.suspension_blocks,
             &mut self.job_record_blocks,
         ] {
             *blocks = blocks.saturating_mul(from).div_ceil(to);
@@ -339,94 +320,6 @@ impl Params {
             *work = work.saturating_mul(to).checked_div(from).unwrap_or(*work).max(1);
         }
         self
-    }
-
-    /// Work of a seat in fuel: this fuel, plus the time to fetch model and input converted to fuel,
-    /// and at least [`SEAT_WORK_MIN`].
-    #[must_use]
-    pub fn work(&self, fuel: Fuel, file_bytes: u64) -> Fuel {
-        let fetching = scale_up(file_bytes, self.fuel_per_block.0, self.fetched_per_block);
-        fuel.saturating_add(Fuel(fetching)).max(Fuel(SEAT_WORK_MIN))
-    }
-
-    /// [`Self::work`] of this job's seats, by its fuel limit.
-    #[must_use]
-    pub fn work_of(&self, spec: &JobSpec) -> Fuel {
-        self.work(spec.fuel_limit, spec.file_bytes())
-    }
-
-    /// Work of a seat in the largest possible job.
-    fn largest_work(&self) -> Fuel {
-        self.work(self.job_fuel_max, self.model_bytes_max.saturating_add(self.input_bytes_max))
-    }
-
-    /// The lane of a job with this work.
-    #[must_use]
-    pub fn lane(&self, work: Fuel) -> Lane {
-        if work <= self.short_work_max { Lane::Short } else { Lane::Long }
-    }
-
-    /// The work in a validator's open seats of one lane that a first call does not exceed.
-    #[must_use]
-    pub fn capacity(&self, lane: Lane) -> Fuel {
-        match lane {
-            Lane::Short => self.short_capacity,
-            Lane::Long => Fuel(self.largest_work().0.saturating_mul(3)),
-        }
-    }
-
-    /// Blocks that this much work may take: one and a half times the expected time, rounded up, plus
-    /// `seat_slack_blocks`.
-    #[must_use]
-    pub fn work_blocks(&self, work: Fuel) -> u64 {
-        scale_up(work.0, 3, self.fuel_per_block.0.saturating_mul(2))
-            .saturating_add(self.seat_slack_blocks)
-    }
-
-    /// Blocks from the call of a seat to its deadline. `open` is the holder's other work in that lane,
-    /// which counts [`OPEN_WORK_FACTOR`] times.
-    #[must_use]
-    pub fn deadline_blocks(&self, work: Fuel, open: Fuel) -> u64 {
-        let open =
-            Fuel(open.min(self.capacity(self.lane(work))).0.saturating_mul(OPEN_WORK_FACTOR));
-        self.work_blocks(work.saturating_add(open)).saturating_add(self.file_wait_blocks)
-    }
-
-    /// The price of one seat that uses this fuel, and this many bytes of input and output.
-    #[must_use]
-    pub fn seat_price(&self, fuel: Fuel, bytes: u64) -> Amount {
-        let fuel = scale_up(fuel.0, self.fuel_price_per_million.0, 1_000_000);
-        let bytes = scale_up(bytes, self.byte_price_per_mib.0, 1 << 20);
-        self.seat_base.saturating_add(Amount(fuel)).saturating_add(Amount(bytes))
-    }
-
-    /// The reward of a seat that has attested this final answer.
-    #[must_use]
-    pub fn seat_reward(&self, spec: &JobSpec, answer: &Answer) -> Amount {
-        let bytes = spec.input.file_bytes.saturating_add(answer.output_bytes.into());
-        self.seat_price(answer.fuel, bytes)
-    }
-
-    /// The most that a seat of this job can cost: the price of its work, its input and its longest
-    /// output.
-    #[must_use]
-    pub fn seat_price_max(&self, spec: &JobSpec) -> Amount {
-        let bytes = spec.input.file_bytes.saturating_add(spec.params.out_bytes);
-        self.seat_price(self.work_of(spec), bytes)
-    }
-
-    /// The least `max_price` with which this job can have a first call of this many seats. The field
-    /// `max_price` of `spec` is not read.
-    #[must_use]
-    pub fn price_min(&self, spec: &JobSpec, seats: u16) -> Amount {
-        price_with_fee(self.seat_price_max(spec), seats)
-    }
-
-    /// [`Self::price_min`] of the largest possible job.
-    #[must_use]
-    pub fn largest_price(&self, seats: u16) -> Amount {
-        let bytes = self.input_bytes_max.saturating_add(self.output_bytes_max);
-        price_with_fee(self.seat_price(self.largest_work(), bytes), seats)
     }
 
     /// The part of a validator's bonded stake that can have voting power: up to `delegation_ratio_max` times
@@ -445,19 +338,6 @@ impl Params {
     pub fn bond_change_min(&self) -> Amount {
         self.self_bond_min.share(1, 100)
     }
-}
-
-/// The protocol's fee on what the seats of a job are paid: two percent, rounded down.
-#[must_use]
-pub fn protocol_fee(paid: Amount) -> Amount {
-    paid.share(2, 100)
-}
-
-/// What a client pays for this many seats at this price each, with the [`protocol_fee`].
-#[must_use]
-pub fn price_with_fee(seat_price: Amount, seats: u16) -> Amount {
-    let paid = Amount(seat_price.0.saturating_mul(seats.into()));
-    paid.saturating_add(protocol_fee(paid))
 }
 
 /// `⌈value · numerator / denominator⌉`, or `u64::MAX` if that is larger.

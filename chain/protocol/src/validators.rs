@@ -80,6 +80,13 @@ impl ValidatorSet {
         tagged_hash(Tag::Set, &[&encode(self)])
     }
 
+    /// Whether this member has a third of the power or more, so that no block is committed without it.
+    #[must_use]
+    pub fn depends_on(&self, id: &ValidatorId) -> bool {
+        self.get(id)
+            .is_some_and(|member| !self.is_quorum(self.total_power().saturating_sub(member.power)))
+    }
+
     /// Whether this power is more than two thirds of the total.
     #[must_use]
     pub fn is_quorum(&self, power: u64) -> bool {

@@ -4,25 +4,30 @@
 //! Upper bounds keep sums and products within the range of their types, so that nothing saturates.
 //! "Supported" in the text of a rule refers to a fixed limit, most of them in [`crate::limits`].
 
-use super::{Params, ParamsError};
+use super::{Params, ParamsError, counted_bytes};
+use crate::engine::RUN_NS_PER_FUEL;
 use crate::limits::{
     BLOCK_TIME_STEP_MS_MAX, INPUT_BYTES_MAX, JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX,
-    OUTPUT_BYTES_MAX, PARAM_BLOCKS_MAX, PARAM_MS_MAX, SEAT_WORK_MIN, SET_DELAY_BLOCKS,
-    SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
+    OUTPUT_BYTES_MAX, OUTPUT_STEP_BYTES, PARAM_BLOCKS_MAX, PARAM_MS_MAX, SEAT_WORK_MIN,
+    SET_DELAY_BLOCKS, SLACK_BLOCKS_MIN, SUPPLY_MAX, TIMEOUT_MS_MAX, VALIDATORS_MAX,
 };
-use crate::units::{Amount, Fuel};
+use crate::units::Amount;
 
 /// A relation `left >= right`: its description, `left` and `right`.
 type Relation = (&'static str, u64, u64);
 
-/// Fuel that corresponds to one millisecond of CPU time.
-const FUEL_PER_MS: u64 = 1_000_000;
+/// Fuel for which the sandbox allows one millisecond of CPU time.
+const FUEL_PER_MS: u64 = 1_000_000 / RUN_NS_PER_FUEL;
 /// Upper bound of `fuel_per_block`: about twenty minutes of one processor.
 const BLOCK_FUEL_MAX: u64 = 1 << 40;
 /// Upper bound of `short_capacity`: about twenty minutes of one processor.
 const CAPACITY_MAX: u64 = 1 << 40;
 /// Upper bound of `fetched_per_block`, in bytes.
 const BLOCK_FETCH_MAX: u64 = 1 << 40;
+/// Upper bound of `registry_bytes_max`.
+const REGISTRY_BYTES_MAX: u64 = 1 << 40;
+/// Upper bound of `queue_jobs_max`. Every block ranks all queued jobs.
+const QUEUE_JOBS_MAX: u64 = 16_384;
 /// Blocks within which an offence is detected, reported and included, even if some proposers omit it.
 const EVIDENCE_BLOCKS_MIN: u64 = 10;
 
@@ -61,6 +66,7 @@ impl Params {
             &self.period_relations(),
             &self.price_relations(),
             &self.job_relations(),
+            &self.model_relations(),
             &self.governance_relations(),
         ]
         .concat()
@@ -96,7 +102,7 @@ impl Params {
         let validators = u64::try_from(VALIDATORS_MAX).unwrap_or(u64::MAX);
         // The minimum slack is needed to include a report, so the run cannot use it.
         let run_blocks =
-            self.deadline_blocks(self.job_fuel_max, Fuel::ZERO).saturating_sub(SLACK_BLOCKS_MIN);
+            self.deadline_blocks(self.job_fuel_max, 0).saturating_sub(SLACK_BLOCKS_MIN);
         let (short_work, short_capacity) = (self.short_work_max.0, self.short_capacity.0);
         [
             ("supported validators >= validators_max", validators, self.validators_max),
@@ -109,7 +115,7 @@ impl Params {
             ("job_record_blocks >= reveal_blocks", self.job_record_blocks, self.reveal_blocks),
             ("supported fuel of a block >= fuel_per_block", BLOCK_FUEL_MAX, self.fuel_per_block.0),
             (
-                "deadline of the largest job in ms >= its run time",
+                "deadline of the largest job in ms >= its limit of CPU time",
                 run_blocks.saturating_mul(self.block_interval_ms.0),
                 self.job_fuel_max.0.div_ceil(FUEL_PER_MS),
             ),
@@ -120,7 +126,7 @@ impl Params {
     }
 
     /// Requires that the limits of jobs are within what this release can store, fetch and run.
-    const fn job_relations(&self) -> [Relation; 6] {
+    const fn job_relations(&self) -> [Relation; 9] {
         [
             (
                 "supported bytes fetched in a block >= fetched_per_block",
@@ -148,20 +154,45 @@ impl Params {
                 JOB_MEM_BYTES_MAX,
                 self.job_mem_bytes_max,
             ),
+            (
+                "job_fuel_max rounded down to a multiple of 100000 >= job_fuel_max",
+                self.job_fuel_max.rounded_down().0,
+                self.job_fuel_max.0,
+            ),
+            (
+                "output_bytes_max rounded down to a multiple of 256 >= output_bytes_max",
+                self.output_bytes_max.saturating_sub(self.output_bytes_max % OUTPUT_STEP_BYTES),
+                self.output_bytes_max,
+            ),
+            ("supported length of a queue >= queue_jobs_max", QUEUE_JOBS_MAX, self.queue_jobs_max),
         ]
     }
 
-    /// Requires that stake is not paid out while it can be slashed, and that repeated wrong results add
-    /// up.
-    fn stake_relations(&self) -> [Relation; 7] {
+    /// Requires that the registry can take the largest model, and that leases are bounded.
+    fn model_relations(&self) -> [Relation; 7] {
+        let (registry, longest) = (self.registry_bytes_max, counted_bytes(self.model_bytes_max));
+        [
+            ("1 TiB >= registry_bytes_max", REGISTRY_BYTES_MAX, registry),
+            ("registry_bytes_max >= 2 * model_bytes_max", registry, longest.saturating_mul(2)),
+            (
+                "supported length of a model >= short_model_bytes_max",
+                MODEL_BYTES_MAX,
+                self.short_model_bytes_max,
+            ),
+            ("10 years >= lease_ms_max", PARAM_MS_MAX, self.lease_ms_max.0),
+            ("lease_ms_max >= lease_ms_min", self.lease_ms_max.0, self.lease_ms_min.0),
+            ("10 years >= model_warm_ms", PARAM_MS_MAX, self.model_warm_ms.0),
+            ("maximum supply >= rent_per_gib_day", SUPPLY_MAX, self.rent_per_gib_day.0),
+        ]
+    }
+
+    /// Requires that stake is not paid out while it can be slashed.
+    fn stake_relations(&self) -> [Relation; 6] {
         let (age, interval) = (self.evidence_age_blocks, self.idle_block_interval_ms.0);
         let (age_ms, report_ms) =
             (self.evidence_age_ms.0, EVIDENCE_BLOCKS_MIN.saturating_mul(interval));
         // A validator that unbonds still votes, and gets seats, until the next set is in force.
         let delay_ms = SET_DELAY_BLOCKS.saturating_mul(interval);
-        // A validator is removed for its third wrong result, so the first must still count after
-        // two jail terms, of which the second is twice as long.
-        let two_jail_terms = self.jail_wrong_blocks.saturating_mul(3);
         [
             ("evidence_age_blocks >= blocks to report an offence", age, EVIDENCE_BLOCKS_MIN),
             ("evidence_age_ms >= time to report an offence", age_ms, report_ms),
@@ -184,11 +215,6 @@ impl Params {
                 "unbonding_ms >= slash_hold_ms + time until the validator set changes",
                 self.unbonding_ms.0,
                 self.slash_hold_ms.0.saturating_add(delay_ms),
-            ),
-            (
-                "jail_doubling_blocks >= 3 * jail_wrong_blocks",
-                self.jail_doubling_blocks,
-                two_jail_terms,
             ),
         ]
     }
@@ -223,14 +249,13 @@ impl Params {
 
     /// Requires that no period in blocks exceeds `PARAM_BLOCKS_MAX`. Periods that are not listed
     /// here are bounded by a listed one through other relations.
-    fn period_relations(&self) -> [Relation; 10] {
+    fn period_relations(&self) -> [Relation; 9] {
         [
             ("supported blocks >= activation_blocks", self.activation_blocks),
             ("supported blocks >= unbonding_blocks", self.unbonding_blocks),
             ("supported blocks >= seat_slack_blocks", self.seat_slack_blocks),
             ("supported blocks >= file_wait_blocks", self.file_wait_blocks),
-            ("supported blocks >= suspension_blocks", self.suspension_blocks),
-            ("supported blocks >= jail_doubling_blocks", self.jail_doubling_blocks),
+            ("supported blocks >= jail_wrong_blocks", self.jail_wrong_blocks),
             ("supported blocks >= job_record_blocks", self.job_record_blocks),
             ("supported blocks >= jail_absence_blocks", self.jail_absence_blocks),
             ("supported blocks >= pause_blocks", self.pause_blocks),
@@ -298,7 +323,9 @@ mod tests {
         ("supported memory of a job >= job_mem_bytes_max", |p| {
             p.job_mem_bytes_max = JOB_MEM_BYTES_MAX + 1
         }),
-        ("deadline of the largest job in ms >= its run time", |p| p.block_interval_ms.0 = 40),
+        ("deadline of the largest job in ms >= its limit of CPU time", |p| {
+            p.block_interval_ms.0 = 40
+        }),
         ("supported fuel of a block >= fuel_per_block", |p| p.fuel_per_block.0 = u64::MAX),
         ("supported blocks >= job_record_blocks", |p| p.job_record_blocks = u64::MAX),
         ("supported blocks >= seat_slack_blocks", |p| p.seat_slack_blocks = u64::MAX),
@@ -321,11 +348,23 @@ mod tests {
             p.unbonding_ms = p.evidence_age_ms;
         }),
         ("supported blocks >= unbonding_blocks", |p| p.unbonding_blocks = u64::MAX),
-        ("supported blocks >= suspension_blocks", |p| p.suspension_blocks = u64::MAX),
-        ("supported blocks >= jail_doubling_blocks", |p| p.jail_doubling_blocks = u64::MAX),
-        ("jail_doubling_blocks >= 3 * jail_wrong_blocks", |p| {
-            p.jail_wrong_blocks = 2_401;
+        ("supported blocks >= jail_wrong_blocks", |p| p.jail_wrong_blocks = u64::MAX),
+        ("job_fuel_max rounded down to a multiple of 100000 >= job_fuel_max", |p| {
+            p.job_fuel_max.0 -= 1;
         }),
+        ("output_bytes_max rounded down to a multiple of 256 >= output_bytes_max", |p| {
+            p.output_bytes_max -= 1;
+        }),
+        ("supported length of a queue >= queue_jobs_max", |p| p.queue_jobs_max = 16_385),
+        ("1 TiB >= registry_bytes_max", |p| p.registry_bytes_max = u64::MAX),
+        ("registry_bytes_max >= 2 * model_bytes_max", |p| p.registry_bytes_max = 1 << 30),
+        ("supported length of a model >= short_model_bytes_max", |p| {
+            p.short_model_bytes_max = u64::MAX;
+        }),
+        ("10 years >= lease_ms_max", |p| p.lease_ms_max.0 = u64::MAX),
+        ("lease_ms_max >= lease_ms_min", |p| p.lease_ms_max.0 = 1),
+        ("10 years >= model_warm_ms", |p| p.model_warm_ms.0 = u64::MAX),
+        ("maximum supply >= rent_per_gib_day", |p| p.rent_per_gib_day = Amount::MAX),
         ("maximum supply >= self_bond_min", |p| p.self_bond_min = Amount::MAX),
         ("self_bond_min >= 100", |p| p.self_bond_min.0 = 99),
         ("self_bond_min >= wrong_slash_min", |p| p.wrong_slash_min = Amount::pal(101)),

@@ -2,6 +2,7 @@
 //! are derived from them.
 
 use super::*;
+use crate::limits::SEAT_WORK_MIN;
 
 #[test]
 fn presets_are_valid() {
@@ -15,7 +16,7 @@ fn presets_are_valid() {
 fn changing_the_block_interval_never_shortens_a_deadline() {
     for preset in [Params::local(), Params::network()] {
         let window_ms = |params: &Params| {
-            params.block_interval_ms.0 * params.deadline_blocks(params.job_fuel_max, Fuel(0))
+            params.block_interval_ms.0 * params.deadline_blocks(params.job_fuel_max, 0)
         };
         for interval in 1..=2_000 {
             let rescaled = preset.clone().with_block_interval(TimeMs(interval));
@@ -55,12 +56,45 @@ fn prices_and_deadlines_of_the_local_preset() {
     assert_eq!(params.seat_price(Fuel(1_000_000), 2 << 20), Amount(12_010));
     assert_eq!(price_with_fee(Amount(10_002), 2), Amount(20_404));
     assert_eq!(params.work(Fuel(1), 1), Fuel(SEAT_WORK_MIN));
-    // The files take one block.
+    // The input takes one block.
     assert_eq!(params.work(Fuel(7), 1_280 << 10), Fuel(100_000_007));
-    assert_eq!(params.lane(Fuel(250_000_000)), Lane::Short);
-    assert_eq!(params.lane(Fuel(250_000_001)), Lane::Long);
+    assert_eq!(params.short_fuel_max(0), Some(Fuel(250_000_000)));
+    assert_eq!(params.short_fuel_max(1), Some(Fuel(249_900_000)));
+    assert_eq!(params.short_fuel_max(3_200 << 10), None);
     assert_eq!(params.work_blocks(Fuel(SEAT_WORK_MIN)), 1 + 6);
-    assert_eq!(params.deadline_blocks(params.job_fuel_max, Fuel(0)), 150 + 6 + 50);
-    // Other work counts up to the capacity of the lane, which is 20 blocks, and four times.
-    assert_eq!(params.deadline_blocks(Fuel(200_000_000), Fuel(u64::MAX)), 123 + 6 + 50);
+    assert_eq!(params.deadline_blocks(params.job_fuel_max, 0), 600 + 6 + 50);
+    // The download takes ten blocks.
+    assert_eq!(params.deadline_blocks(Fuel(200_000_000), 12_800 << 10), 12 + 15 + 6 + 50);
+}
+
+/// The numbers of docs/concepts/registry.md.
+#[test]
+fn rent_grows_without_bound_as_the_registry_fills() {
+    const GIB: u64 = 1 << 30;
+    let params = Params::network();
+    let day = |other, bytes| params.rent(other, bytes, params.lease_ms_min).map(|rent| rent.0);
+    assert_eq!(day(0, 1), Some(15_629));
+    assert_eq!(day(0, 16 << 20), Some(15_629));
+    let one_more =
+        [0, 32, 48, 60, 62, 63, 65].map(|other| day(other * GIB, GIB).map(|upal| upal / 10_000));
+    assert_eq!(
+        one_more,
+        [Some(101), Some(412), Some(1_706), Some(34_133), Some(204_800), None, None]
+    );
+    let in_parts = (0..48).fold(0, |sum, other| sum + day(other * GIB, GIB).unwrap());
+    assert_eq!(day(0, 48 * GIB), Some(192_000_000));
+    assert!((192_000_000..192_000_100).contains(&in_parts), "{in_parts}");
+}
+
+#[test]
+fn the_fee_for_a_priority_is_the_least_that_buys_it() {
+    for work in [SEAT_WORK_MIN, 20_012_345, 60_000_000_001].map(Fuel) {
+        for wanted in [1, 2, 1_000] {
+            let fee = priority_fee_for(wanted, work);
+            assert_eq!(
+                [priority(Amount(fee.0 - 1), work), priority(fee, work)],
+                [wanted - 1, wanted]
+            );
+        }
+    }
 }

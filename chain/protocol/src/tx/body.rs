@@ -10,7 +10,8 @@ use crate::evidence::EvidenceKind;
 use crate::governance::Action;
 use crate::job::{JobSpec, Sponsor};
 use crate::keys::{PublicKey, SecretKey, Signature};
-use crate::units::{Amount, Height, Shares};
+use crate::manifest::ManifestRef;
+use crate::units::{Amount, Height, Shares, TimeMs};
 use crate::vrf::{VrfProof, VrfPublicKey, VrfSecretKey};
 
 /// Defines [`TxBody`] and [`TxKind`] from one row for each kind: number on the wire, fields, name.
@@ -79,7 +80,7 @@ transactions! {
     5 SubmitJob(SubmitJob) = "submit_job";
     /// Cancels a job that has not started.
     6 CancelJob(CancelJob) = "cancel_job";
-    /// States a validator's results, declines and traces, and its availability.
+    /// States a validator's results, declines and traces, its models and its availability.
     7 Report(Report) = "report";
     /// Submits evidence of equivocation.
     8 SubmitEvidence(SubmitEvidence) = "submit_evidence";
@@ -103,9 +104,19 @@ transactions! {
     16 Vote(Vote) = "vote";
     /// Asks for a pause of new jobs, as one of the guardian's addresses.
     17 Pause(Pause) = "pause";
+    /// Creates or extends the lease of a model, which validators then store.
+    18 RegisterModel(RegisterModel) = "register_model";
+    /// Limits the stake that others can delegate to the sender's validator.
+    19 LimitDelegation(LimitDelegation) = "limit_delegation";
 }
 
 impl TxKind {
+    /// Whether a transaction of this kind can change voting power, so that nodes offer a preview of it.
+    #[must_use]
+    pub const fn has_preview(self) -> bool {
+        matches!(self, Self::RegisterValidator | Self::Bond | Self::Unbond | Self::Unjail)
+    }
+
     /// Whether this is a validator transaction: signed with the session key, free of charge, no nonce.
     #[must_use]
     pub const fn is_validator_tx(self) -> bool {
@@ -196,6 +207,14 @@ pub struct ClaimRewards {
 pub struct SetCommission {
     /// In basis points: 100 are one percent.
     pub rate_bps: u16,
+}
+
+/// Limits the bonded stake of all delegators together. The operator's own stake does not count, and stake
+/// that is already delegated stays.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct LimitDelegation {
+    /// `None` removes the limit.
+    pub limit: Option<Amount>,
 }
 
 /// Opens a vote. It does not count as the sender's own vote.
@@ -313,6 +332,16 @@ pub struct NewVrfKey {
     pub key: VrfPublicKey,
     /// Proof of possession, as for a registration.
     pub proof: VrfProof,
+}
+
+/// Creates or extends the lease of a model. Anybody may send it, and pays only for the time that it adds.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RegisterModel {
+    pub model: ManifestRef,
+    /// The block time at which the lease ends. A new lease lasts at least `lease_ms_min`.
+    pub until: TimeMs,
+    /// The most that the sender pays. The rent rises as the registry fills.
+    pub max_rent: Amount,
 }
 
 /// Submits a job and locks its price.

@@ -7,13 +7,13 @@ use crate::attestation::{Answer, Trace};
 use crate::codec::byte_enum;
 use crate::digest::{Digest, JobId};
 use crate::job::DeclineReason;
-use crate::limits::{REPORT_ENTRIES_MAX, SIGNED_TX_BYTES_MAX};
+use crate::limits::{REPORT_ENTRIES_MAX, REPORT_MODELS_MAX, SIGNED_TX_BYTES_MAX};
 use crate::units::Height;
 
 /// A report is valid if it is newer than its validator's last one in the chain, and a part of it has
 /// an effect. Its other parts are ignored. Each report of a node repeats what the chain does not show
 /// yet, so it replaces all earlier ones.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Report {
     /// The last block that the node had applied. Only later blocks can include the report.
     pub seen: Height,
@@ -23,6 +23,11 @@ pub struct Report {
     pub availability: Option<HostStatus>,
     /// At most [`REPORT_ENTRIES_MAX`], in ascending order of their jobs, and one for each job.
     pub entries: Vec<ReportEntry>,
+    /// Roots of at most [`REPORT_MODELS_MAX`] registered models whose files the node has checked and stores.
+    pub models_held: Vec<Digest>,
+    /// The root of a model that it no longer stores. A report is free, so only one is allowed: that bounds
+    /// how fast a validator can rewrite the registry by changing its mind.
+    pub model_lost: Option<Digest>,
 }
 
 impl Report {
@@ -42,7 +47,10 @@ pub struct ReportEntry {
 
 /// Length of the longest entry: job, kind, answer and seal.
 const ENTRY_BYTES_MAX: usize = 32 + 4 + Answer::LEN + 32;
-const _: () = assert!(REPORT_ENTRIES_MAX * ENTRY_BYTES_MAX + 256 <= SIGNED_TX_BYTES_MAX);
+const _: () = assert!(
+    REPORT_ENTRIES_MAX * ENTRY_BYTES_MAX + (REPORT_MODELS_MAX + 2) * 32 + 256
+        <= SIGNED_TX_BYTES_MAX
+);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Statement {
@@ -57,7 +65,6 @@ pub enum Statement {
 /// Whether a node wants seats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum HostStatus {
-    /// Also ends a suspension, in a report that has seen the last block of its term.
     Available,
     Unavailable(UnavailableReason),
 }

@@ -11,7 +11,7 @@ use crate::job::{DeclineReason, JobParams, JobSpec, Outcome, Sponsor};
 use crate::keys::SecretKey;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
 use crate::manifest::ManifestRef;
-use crate::units::{Fuel, Shares};
+use crate::units::{Fuel, Shares, TimeMs};
 use crate::vrf::{VrfProof, VrfSecretKey};
 
 fn key() -> SecretKey {
@@ -52,7 +52,7 @@ fn every_body() -> Vec<TxBody> {
     };
     let statements = [
         Statement::Attest { answer, seal: sha256(b"seal") },
-        Statement::Decline(DeclineReason::OutOfMemory),
+        Statement::Decline(DeclineReason::MemoryLimit),
         Statement::RevealTrace(Trace(sha256(b"trace"))),
     ];
     let spec = JobSpec {
@@ -63,6 +63,7 @@ fn every_body() -> Vec<TxBody> {
         params: JobParams::default(),
         fuel_limit: Fuel(1),
         max_price: Amount(9),
+        priority_fee: Amount(2),
         expiry: Height(50),
     };
     vec![
@@ -88,6 +89,8 @@ fn every_body() -> Vec<TxBody> {
             number: 1,
             availability: Some(HostStatus::Unavailable(UnavailableReason::DiskShort)),
             entries: statements.map(|statement| ReportEntry { job, statement }).to_vec(),
+            models_held: vec![sha256(b"held")],
+            model_lost: Some(sha256(b"lost")),
         }),
         TxBody::SubmitEvidence(SubmitEvidence {
             kind: EvidenceKind::DoubleVote,
@@ -111,6 +114,12 @@ fn every_body() -> Vec<TxBody> {
         }),
         TxBody::Vote(Vote { proposal: 3, yes: true }),
         TxBody::Pause(Pause),
+        TxBody::RegisterModel(RegisterModel {
+            model: ManifestRef::new(1, sha256(b"model")),
+            until: TimeMs(8),
+            max_rent: Amount(9),
+        }),
+        TxBody::LimitDelegation(LimitDelegation { limit: Some(Amount(5)) }),
     ]
 }
 
@@ -229,7 +238,7 @@ fn fees_count_bytes_and_signatures() {
     let session = Tx { key_kind: KeyKind::Session, ..transfer() };
     assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
-    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1]);
+    assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 3, 3, 2, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
 }
 
 /// Fails on any change of the encoding.
@@ -242,15 +251,15 @@ fn transfer_id_and_bodies_match_golden_hashes() {
 }
 
 const GOLDEN_TRANSFER_ID: &str = "9f6b551c8669490102127684aa96ac3f16059aa61d0ab928ec9070c4294be70c";
-const GOLDEN_BODIES: [&str; 18] = [
+const GOLDEN_BODIES: [&str; 20] = [
     "a23ac23ede6c07787c57b3927292a8eae91d5800c93cef3daee9e8d2c64ae720",
     "71b64ffc49c71d921a61b546b0f3347b70a42070b8f4b1a514942b9e649247b7",
     "dfc8b408cb70aff8d01382e26241e797cc3da0d81a1e097fbdb973d0c72db5a5",
     "4bb0b0c9997aaedd0c4a519296f60fcfb9aac1a0fbffa0fd1a9f8aa7c896541f",
     "c90abd1e6e6dfb84d8780634428406752b190bfbc7eca3be1593fcf4ec78ceac",
-    "f19108c6a7f12e8d3c7d31036295f97fc248c4be024bc6f9c7f50d36a5e08c86",
+    "45dcf97bd30044ef59b3f3e2c2f1397acb0adfe4fd18c89bc06f6ae714db2052",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
-    "b05671afe63f15c9efb6c32c44c1bd79764a1555a8c12f951ace7edf1382f9e6",
+    "f4b18255effe500d90ad0aa70a4abc218af987c66c193f92d1d550fac7f84523",
     "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
     "2a9ba0e9d77bfb2b352bf696f99a3b83fa0399f60f80076655aa108dd8a2fcda",
     "bcdc2dc7b14f4d0deb7b8d0d11babde34480ab3236b8937e0adf73c1497bd4c8",
@@ -261,4 +270,6 @@ const GOLDEN_BODIES: [&str; 18] = [
     "6a86ec153e02a842acf4955bea7e15e2a4b0416c29b5e6380fac9dd63f92603d",
     "79d9e85be4611ba9b2d96fb9f2c2ab5740ff91b5d5a3375b5624ae99fb703a36",
     "8e00d1c0c8ffe94540e534e256d4589be3e3865dc0559a732697aef38a364e83",
+    "34be871738fa27294e3965e0ce1945379f5ca793a23c658cbe68176e5d3de80b",
+    "44939788c8afc1aed424a3ee8b2306bf265b157ce62dd3e7dc14f41eab02a46e",
 ];

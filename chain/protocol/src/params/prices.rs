@@ -1,0 +1,148 @@
+//! What clients pay: for seats, for a place in the queue, and for a place in the registry of models.
+
+use bincode::{Decode, Encode};
+
+use super::{Params, counted_bytes, scale_up};
+use crate::attestation::Answer;
+use crate::engine::load_work;
+use crate::job::{Blame, JobSpec};
+use crate::units::{Amount, Fuel, TimeMs};
+
+const MILLION: u64 = 1_000_000;
+/// Fuel that a job has reserved and not used costs its price divided by this.
+const RESERVATION_DIVISOR: u64 = 10;
+/// The unit of `rent_per_gib_day`, in bytes times milliseconds.
+const GIB_DAY: u128 = 86_400_000 << 30;
+
+/// The parameters that price a seat. A job keeps those of its submission.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Prices {
+    seat_base: Amount,
+    fuel_price_per_million: Amount,
+    byte_price_per_mib: Amount,
+}
+
+impl Params {
+    #[must_use]
+    pub const fn prices(&self) -> Prices {
+        let Self { seat_base, fuel_price_per_million, byte_price_per_mib, .. } = *self;
+        Prices { seat_base, fuel_price_per_million, byte_price_per_mib }
+    }
+
+    #[must_use]
+    pub const fn with_prices(&self, prices: Prices) -> Self {
+        let Prices { seat_base, fuel_price_per_million, byte_price_per_mib } = prices;
+        Self { seat_base, fuel_price_per_million, byte_price_per_mib, ..*self }
+    }
+
+    /// The price of one seat that uses this fuel, and this many bytes of input and output.
+    #[must_use]
+    pub fn seat_price(&self, fuel: Fuel, bytes: u64) -> Amount {
+        let fuel = scale_up(fuel.0, self.fuel_price_per_million.0, MILLION);
+        let bytes = scale_up(bytes, self.byte_price_per_mib.0, 1 << 20);
+        self.seat_base.saturating_add(Amount(fuel)).saturating_add(Amount(bytes))
+    }
+
+    /// The reward of a seat that has attested this final answer. `load` is the [`load_work`] of the model if
+    /// the job pays for that, and otherwise zero.
+    #[must_use]
+    pub fn seat_reward(&self, spec: &JobSpec, answer: &Answer, load: Fuel) -> Amount {
+        let bytes = spec.input.file_bytes.saturating_add(answer.output_bytes.into());
+        self.seat_price(answer.fuel.saturating_add(load), bytes)
+    }
+
+    /// What a job with this final answer pays for the fuel that it has reserved on `seats` hosts and not used:
+    /// a tenth of its price, rounded down for each seat.
+    #[must_use]
+    pub fn reservation_fee(&self, spec: &JobSpec, answer: &Answer, seats: u16) -> Amount {
+        let unused = spec.fuel_limit.saturating_sub(answer.fuel);
+        times(self.fuel_price_per_million.share(unused.0, MILLION * RESERVATION_DIVISOR), seats)
+    }
+
+    /// What a job with a first call of `seats` pays if it is to blame for having no result.
+    #[must_use]
+    pub fn blame_price(&self, spec: &JobSpec, blame: Blame, seats: u16) -> Amount {
+        let fuel = match blame {
+            Blame::Input => Fuel(spec.fuel_limit.0 / RESERVATION_DIVISOR),
+            Blame::Run => self.work_with_load(spec),
+        };
+        times(self.seat_price(fuel, spec.input.file_bytes), seats)
+    }
+
+    fn work_with_load(&self, spec: &JobSpec) -> Fuel {
+        self.work_of(spec).saturating_add(load_work(spec.model.file_bytes))
+    }
+
+    /// The most that a seat of this job can cost: the price of its work, a load, its input and its longest
+    /// output.
+    #[must_use]
+    pub fn seat_price_max(&self, spec: &JobSpec) -> Amount {
+        let bytes = spec.input.file_bytes.saturating_add(spec.params.out_bytes);
+        self.seat_price(self.work_with_load(spec), bytes)
+    }
+
+    /// The least `max_price` that covers the job's priority fee and a first call of this many seats. The field
+    /// `max_price` of `spec` is not read.
+    #[must_use]
+    pub fn price_min(&self, spec: &JobSpec, seats: u16) -> Amount {
+        price_with_fee(self.seat_price_max(spec), seats).saturating_add(spec.priority_fee)
+    }
+
+    /// [`Self::price_min`] of the largest possible job without a priority fee.
+    #[must_use]
+    pub fn largest_price(&self, seats: u16) -> Amount {
+        let bytes = self.input_bytes_max.saturating_add(self.output_bytes_max);
+        let work = self.largest_work().saturating_add(load_work(self.model_bytes_max));
+        price_with_fee(self.seat_price(work, bytes), seats)
+    }
+
+    /// The rent of a model for `span`, in a registry whose other leases have `other_bytes`. `None` if the
+    /// model does not fit.
+    ///
+    /// With `u` of `C` bytes leased, a byte costs the base rent times `(C / (C − u))²`. The mean of that
+    /// factor over the bytes from `a` to `b` is `C / (C − a) · C / (C − b)`. So splitting a lease into
+    /// several saves nothing, and no amount of money leases the last byte. Each step is rounded up.
+    #[must_use]
+    pub fn rent(&self, other_bytes: u64, model_bytes: u64, span: TimeMs) -> Option<Amount> {
+        let (total, bytes) = (self.registry_bytes_max, counted_bytes(model_bytes));
+        let free_before = total.checked_sub(other_bytes)?;
+        let free_after = free_before.checked_sub(bytes).filter(|free| *free > 0)?;
+        let weighted = scale_up(scale_up(bytes, total, free_before), total, free_after);
+        let rent = u128::from(weighted)
+            .saturating_mul(span.0.into())
+            .saturating_mul(self.rent_per_gib_day.0.into())
+            .div_ceil(GIB_DAY);
+        Some(Amount(u64::try_from(rent).unwrap_or(u64::MAX)))
+    }
+}
+
+/// The priority in the queue that a fee buys for this much work: whole upal for each million of it.
+///
+/// Fractions do not count. Otherwise a fee of one upal would put a flood ahead of all clients that pay none.
+#[must_use]
+pub fn priority(fee: Amount, work: Fuel) -> u64 {
+    fee.share(MILLION, work.0).0
+}
+
+/// The least fee that buys this [`priority`] for this much work.
+#[must_use]
+pub fn priority_fee_for(priority: u64, work: Fuel) -> Amount {
+    Amount(scale_up(priority, work.0, MILLION))
+}
+
+/// The protocol's fee on what the seats of a job are paid: two percent, rounded down.
+#[must_use]
+pub fn protocol_fee(paid: Amount) -> Amount {
+    paid.share(2, 100)
+}
+
+/// What a client pays for this many seats at this price each, with the [`protocol_fee`].
+#[must_use]
+pub fn price_with_fee(seat_price: Amount, seats: u16) -> Amount {
+    let paid = times(seat_price, seats);
+    paid.saturating_add(protocol_fee(paid))
+}
+
+fn times(price: Amount, seats: u16) -> Amount {
+    Amount(price.0.saturating_mul(seats.into()))
+}

@@ -1,0 +1,100 @@
+//! What a job occupies on a host, and how long that may take: work, lanes, capacity and deadlines.
+
+use super::{Params, scale_up};
+use crate::codec::byte_enum;
+use crate::engine::DEADLINE_FACTOR;
+use crate::job::JobSpec;
+use crate::limits::{LEASE_BYTES_MIN, SEAT_WORK_MIN};
+use crate::units::Fuel;
+
+byte_enum! {
+    /// The queue, capacity and memory that a job uses. Long jobs cannot take those of short ones.
+    Lane, "not a lane" {
+        Short = 0, "short";
+        Long = 1, "long";
+    }
+}
+
+/// The length with which a model counts in the registry and in the memory of a lane.
+#[must_use]
+pub fn counted_bytes(model_bytes: u64) -> u64 {
+    model_bytes.max(LEASE_BYTES_MIN)
+}
+
+impl Params {
+    /// The expected time to fetch this many bytes, as fuel.
+    fn fetch_work(&self, bytes: u64) -> Fuel {
+        Fuel(scale_up(bytes, self.fuel_per_block.0, self.fetched_per_block))
+    }
+
+    /// Work of a seat in fuel: this fuel plus the time to fetch the input, and at least [`SEAT_WORK_MIN`].
+    #[must_use]
+    pub fn work(&self, fuel: Fuel, input_bytes: u64) -> Fuel {
+        fuel.saturating_add(self.fetch_work(input_bytes)).max(Fuel(SEAT_WORK_MIN))
+    }
+
+    /// [`Self::work`] of this job's seats, by its fuel limit.
+    #[must_use]
+    pub fn work_of(&self, spec: &JobSpec) -> Fuel {
+        self.work(spec.fuel_limit, spec.input.file_bytes)
+    }
+
+    /// Work of a seat in the largest possible job.
+    pub(super) fn largest_work(&self) -> Fuel {
+        self.work(self.job_fuel_max, self.input_bytes_max)
+    }
+
+    /// A job is short if it has little work and a small model.
+    #[must_use]
+    pub fn lane_of(&self, spec: &JobSpec) -> Lane {
+        let is_short = self.work_of(spec) <= self.short_work_max
+            && spec.model.file_bytes <= self.short_model_bytes_max;
+        if is_short { Lane::Short } else { Lane::Long }
+    }
+
+    /// The largest fuel limit with which a job with this input and a small model is short; `None` if the
+    /// input alone makes it long.
+    #[must_use]
+    pub fn short_fuel_max(&self, input_bytes: u64) -> Option<Fuel> {
+        let fuel = self.short_work_max.saturating_sub(self.fetch_work(input_bytes));
+        Some(fuel.min(self.job_fuel_max).rounded_down()).filter(|fuel| *fuel > Fuel::ZERO)
+    }
+
+    /// The work in a validator's open seats of one lane that a first call does not exceed.
+    #[must_use]
+    pub fn capacity(&self, lane: Lane) -> Fuel {
+        match lane {
+            Lane::Short => self.short_capacity,
+            Lane::Long => Fuel(self.largest_work().0.saturating_mul(3)),
+        }
+    }
+
+    /// The [`counted_bytes`] of the distinct models in a validator's open seats of one lane that a first
+    /// call does not exceed.
+    #[must_use]
+    pub fn model_memory(&self, lane: Lane) -> u64 {
+        let longest = match lane {
+            Lane::Short => self.short_model_bytes_max.min(self.model_bytes_max),
+            Lane::Long => self.model_bytes_max,
+        };
+        counted_bytes(longest).saturating_mul(2)
+    }
+
+    /// Blocks after which a seat with this much work is late: one and a half times the expected time,
+    /// rounded up, plus `seat_slack_blocks`.
+    #[must_use]
+    pub fn work_blocks(&self, work: Fuel) -> u64 {
+        scale_up(work.0, 3, self.fuel_per_block.0.saturating_mul(2))
+            .saturating_add(self.seat_slack_blocks)
+    }
+
+    /// Blocks from the call of a seat to its deadline. `work` is all that its holder has to do in that lane,
+    /// with this seat and with the loads of the models. `download_bytes` is the length of the model if the
+    /// validator does not hold it.
+    #[must_use]
+    pub fn deadline_blocks(&self, work: Fuel, download_bytes: u64) -> u64 {
+        let at_limits = Fuel(work.0.saturating_mul(DEADLINE_FACTOR));
+        self.work_blocks(at_limits.saturating_add(self.fetch_work(download_bytes)))
+            .saturating_add(self.file_wait_blocks)
+    }
+}
