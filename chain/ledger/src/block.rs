@@ -25,7 +25,7 @@ use crate::money::{InvariantBroken, Move};
 use crate::state::State;
 use crate::table::LeafChange;
 use crate::transaction::{NonceRule, TxOutcome, execute};
-use crate::{evidence, fees, governance, history, jobs, staking};
+use crate::{evidence, fees, governance, history, jobs, registry, staking};
 
 /// Release builds check all invariants once in this many blocks.
 const INVARIANT_CHECK_BLOCKS: u64 = 100;
@@ -171,6 +171,7 @@ fn end_block(
     // A pause or a cancellation that passes in this block comes in time for its jobs and slashes.
     governance::end_block(ctx)?;
     jobs::end_block(ctx)?;
+    registry::remove_ended(ctx);
     staking::execute_held_slashes(ctx)?;
     staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);

@@ -70,8 +70,7 @@ tx_errors! {
     BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "the bond {bonded} is below the minimum of {needed}";
     UnknownValidator = "staking.unknown_validator", "no validator has this id";
     NotBonded { bonded: Shares, asked: Shares } = "staking.not_bonded", "cannot unbond {asked} shares: this account has {bonded} bonded to the validator";
-    SlashHeld = "staking.slash_held", "the validator has a held slash, which new stake would share";
-    PoolDiluted = "staking.pool_diluted", "slashes have left the validator's shares nearly worthless, so it can issue no more";
+    DelegationLimit { amount: Amount, accepted: Amount } = "staking.delegation_limit", "the validator accepts {accepted} upal of further delegation, not {amount}";
     NoRewards = "staking.no_rewards", "this account has no rewards to claim from the validator";
     BadCommission { rate_bps: u16 } = "staking.bad_commission", "a commission is at most 10000 basis points, not {rate_bps}";
     BondChangeTooSmall { amount: Amount, min: Amount } = "staking.change_too_small", "a bond must change by at least {min} upal, not {amount}, unless all stake is unbonded";
@@ -98,15 +97,23 @@ tx_errors! {
 
     UnknownEngine { engine: u16 } = "job.unknown_engine", "engine {engine} is not available on this chain";
     BadParams { what: &'static str } = "job.bad_params", "{what}";
-    FuelLimit { fuel: u64, max: u64 } = "job.fuel_limit", "the fuel limit must be 1 to {max}, not {fuel}";
+    FuelLimit { fuel: u64, max: u64 } = "job.fuel_limit", "the fuel limit must be a multiple of 100000 from 100000 to {max}, not {fuel}";
     PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "the max price {price} is below the required {needed}";
     BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "the expiry height must be {first} to {last}, not {expiry}";
     BadSponsor = "job.bad_sponsor", "the sponsor's signature does not verify";
     UnknownJob { job: JobId } = "job.unknown", "no live job {job}";
     NotClient = "job.not_yours", "only the client may cancel a job";
     NotQueued = "job.not_queued", "the job is not queued any more";
+    QueueFull { lane: &'static str, fee: Amount } = "job.queue_full", "the queue of {lane} jobs is full; a priority fee of {fee} upal would outbid its last job";
 
-    BadReport = "report.malformed", "the report has too many entries, or they are not in ascending order of their jobs";
+    ModelNotRegistered { model: Digest } = "model.not_registered", "model {model} is not registered, or its lease has ended";
+    ModelNotReady { model: Digest, percent: u64 } = "model.not_ready", "validators with {percent} % of the voting power hold model {model}; jobs need more than half";
+    ModelLength { bytes: u64, max: u64 } = "model.bad_length", "a model file must have 1 to {max} bytes, not {bytes}";
+    LeaseTooLong { until: TimeMs, latest: TimeMs } = "model.lease_too_long", "the lease would end at block time {until}, but must end by {latest}";
+    RegistryFull { bytes: u64, free: u64 } = "model.registry_full", "the model counts {bytes} bytes, and the registry has only {free} left";
+    RentTooHigh { rent: Amount, max: Amount } = "model.rent_too_high", "the rent is {rent} upal, above the limit of {max}";
+
+    BadReport = "report.malformed", "the report has too many entries or models, or its entries are not in ascending order of their jobs";
     ReportAhead { seen: Height, height: Height } = "report.ahead", "a report that has seen block {seen} cannot be in block {height}";
     StaleReport = "report.stale", "the report has no effect, or a newer one was included";
     SecondReport = "report.second", "the block already has a report of this validator";

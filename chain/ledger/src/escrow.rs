@@ -1,5 +1,5 @@
 //! Escrow: the maximum price of a job is locked at submission. By the end of the job all of it has
-//! been paid to seats, charged as protocol fee, refunded or
+//! been paid to seats, charged as fees, refunded or
 //! burned. `jobs::settlement` determines the payments.
 //!
 //! I3, I4 and I8 are invariants that `invariants.rs` lists.
@@ -21,7 +21,7 @@ pub struct Pools {
     pub version: u8,
     /// All money. Set by genesis; no money is ever minted.
     pub supply: Amount,
-    /// Pays the builders of blocks. The genesis funds it, and it receives the protocol fees of jobs.
+    /// Pays the builders of blocks. The genesis funds it, and it receives the fees of jobs and the rent of models.
     pub reward_pool: Amount,
     /// All money burned since genesis; never decreases (I8).
     pub burned: Amount,
@@ -46,7 +46,7 @@ pub struct EscrowAmounts {
     pub held: Amount,
     /// Paid to seats from escrow. Rewards that come from slashed stake are not included.
     pub paid: Amount,
-    /// Moved to the reward pool.
+    /// Moved to the reward pool: protocol fee, reservation fee and priority fee.
     pub fee: Amount,
     pub refunded: Amount,
     /// The price of the work of a job that is to blame for having no result.
@@ -92,13 +92,17 @@ pub(crate) fn pay_seat(
     })
 }
 
-pub(crate) fn charge_protocol_fee(
+pub(crate) fn charge_fee(
     ctx: &mut Context,
     job: JobId,
     fee: Amount,
+    reason: Reason,
 ) -> Result<(), InvariantBroken> {
-    ctx.move_money(Compartment::Escrow(job), Compartment::RewardPool, fee, Reason::ProtocolFee)?;
-    ctx.update_job(job, |head| head.amounts.fee = fee)
+    if fee == Amount::ZERO {
+        return Ok(());
+    }
+    ctx.move_money(Compartment::Escrow(job), Compartment::RewardPool, fee, reason)?;
+    ctx.update_job(job, |head| head.amounts.fee = head.amounts.fee.saturating_add(fee))
 }
 
 pub(crate) fn burn(ctx: &mut Context, job: JobId, amount: Amount) -> Result<(), InvariantBroken> {

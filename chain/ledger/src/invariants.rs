@@ -8,8 +8,8 @@
 //! - I4: the amounts of a job add up to its locked price.
 //! - I5: the shares of a pool's delegations and unbonding entries add up to its totals.
 //! - I6: a validator's unclaimed rewards cover all claims against it.
-//! - I7: the attesters of a final answer hold more than a third of the stake, and more than half if
-//!   it was contested.
+//! - I7: the attesters of a final answer hold more than a third of the voting power, and more than half if
+//!   another answer has that much too.
 //! - I8: burned money never decreases, because no money moves out of that compartment.
 //! - I9: money moves only by `Context::move_money`, with source, target and reason.
 //! - I10: the history has one leaf for each block, after those that the genesis has inherited.

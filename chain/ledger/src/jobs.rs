@@ -1,8 +1,9 @@
 //! Jobs: their records, and their phases from submission to the end.
 //!
 //! ```text
-//! Queued  -> Running | Cancelled | Expired
+//! Queued  -> Running | Cancelled | Expired | Displaced
 //! Running -> Final       one answer has reached the threshold (palisade_protocol::attestation)
+//!                        or nobody is left to call, and exactly one answer has more than a third
 //!         -> Failed      every validator has attested or given up, with at most one answer; or an upgrade
 //!         -> Ambiguous   the same, with several answers
 //! Final   -> Settled     the seats are paid
@@ -13,10 +14,12 @@
 //! All deadlines are heights, and the ledger acts on them at the end of a block, so nobody has to claim
 //! a payment or refund.
 //!
-//! Reading order: `submit`, `lifecycle`, `calls`, `report`, `settlement`.
+//! Reading order: `submit`, `queue`, `lifecycle`, `calls`, `report`, `settlement`, `loads`.
 
 mod calls;
 mod lifecycle;
+mod loads;
+mod queue;
 mod report;
 mod seat;
 mod settlement;
@@ -27,14 +30,16 @@ use std::collections::BTreeMap;
 use bincode::{Decode, Encode};
 use palisade_protocol::attestation::{Answer, Support, Threshold};
 use palisade_protocol::codec::Canonical;
-use palisade_protocol::digest::{Address, JobId, TxId, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, JobId, TxId, ValidatorId};
 use palisade_protocol::events::FailCode;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::VALIDATORS_MAX;
-use palisade_protocol::params::Prices;
+use palisade_protocol::params::{Lane, Prices};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 pub(crate) use lifecycle::end_block;
+pub(crate) use loads::LoadedModels;
+pub use queue::QueuePlace;
 pub(crate) use report::{is_padded, report};
 pub use seat::{Attestation, Seat, SeatState};
 pub(crate) use submit::{cancel, submit};
@@ -45,7 +50,7 @@ use crate::table::Record;
 /// The phase of a job; see the diagram of this module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Phase {
-    /// Waits until available validators with free capacity can form a first call.
+    /// Waits until available holders of its model with free capacity can form a first call.
     Queued,
     Running,
     /// Has its result, and waits for the trace.
@@ -56,6 +61,8 @@ pub enum Phase {
     Cancelled,
     /// Could not start in time, or its price no longer covers a first call.
     Expired,
+    /// Lost its place in the full queue to a job that ranks higher.
+    Displaced,
 }
 
 impl Phase {
@@ -83,6 +90,7 @@ impl Phase {
             Self::Ambiguous => "ambiguous",
             Self::Cancelled => "cancelled",
             Self::Expired => "expired",
+            Self::Displaced => "displaced",
         }
     }
 }
@@ -100,10 +108,16 @@ pub struct JobHead {
     pub threshold: Threshold,
     /// Work of each seat ([`Params::work_of`](palisade_protocol::params::Params::work_of)).
     pub work: Fuel,
+    pub lane: Lane,
+    pub model_root: Digest,
+    /// Length of the model's file.
+    pub model_bytes: u64,
+    /// The work of loading the model that the job pays for. It is set at the start, and falls to zero if
+    /// another job has paid for that load first.
+    pub load: Fuel,
+    pub priority_fee: Amount,
     pub submitted: Height,
-    /// Rank in the queue, lowest first: the height of the submission, plus the blocks of work that the
-    /// client's unfinished jobs had then. So clients with little work overtake those with much.
-    pub queue_rank: Height,
+    pub place: QueuePlace,
     /// The height at which the job became final, or ended without a result.
     pub decided: Option<Height>,
     /// The height at whose end the ledger next acts on the job: its expiry, a seat's lateness or
@@ -119,7 +133,7 @@ pub struct JobHead {
 }
 
 impl Canonical for JobHead {
-    const BYTES_MAX: usize = 512 + VALIDATORS_MAX * Seat::BYTES_MAX;
+    const BYTES_MAX: usize = 640 + VALIDATORS_MAX * Seat::BYTES_MAX;
 }
 
 impl Record for JobHead {
@@ -171,8 +185,20 @@ impl JobHead {
         self.tally().into_iter().max_by_key(|(_, support)| *support)
     }
 
-    /// Whether the job has an answer exactly if its phase requires one, and the attesters of that answer
-    /// reach the threshold.
+    /// The answer that would be final if nobody had contradicted it, unless there are two of them. An honest
+    /// validator has computed it.
+    #[must_use]
+    pub fn sole_supported_answer(&self) -> Option<Answer> {
+        let mut supported = self
+            .tally()
+            .into_iter()
+            .filter(|(_, by)| by.reaches(Threshold::Third, self.total_stake));
+        let (answer, _) = supported.next()?;
+        supported.next().is_none().then_some(answer)
+    }
+
+    /// Whether the job has an answer exactly if its phase requires one, and that answer has reached the
+    /// threshold or is the [only one with enough support](Self::sole_supported_answer).
     #[must_use]
     pub fn is_supported(&self) -> bool {
         if !matches!(self.phase, Phase::Final | Phase::Settled) {
@@ -180,6 +206,7 @@ impl JobHead {
         }
         let support = Support::of(self.attesters().map(|seat| seat.stake));
         support.reaches(self.threshold, self.total_stake)
+            || self.answer.is_some() && self.answer == self.sole_supported_answer()
     }
 
     /// What a decided job costs its payer, without the transaction's fee. That of a `Final` job falls

@@ -21,12 +21,15 @@
 //! ||1|–|[`ChangedParams`](crate::governance::ChangedParams)|
 //! ||2|number 8|[`Proposal`](crate::governance::Proposal)|
 //! |6 evidence|0|evidence 32|[`EvidenceRecord`](crate::evidence::EvidenceRecord)|
+//! |7 models|0|model root 32|[`Lease`](crate::registry::Lease)|
+//! ||1|lane 1|[`LoadedModels`](crate::jobs::LoadedModels)|
 //!
 //! The number after each part of a key is its width in bytes. Keys are big-endian; values are canonical encodings.
 //! A change of the layout changes the state root and would fork the chain; golden roots in the tests detect it.
 
 use palisade_protocol::digest::{Address, Digest, EvidenceId, JobId, ValidatorId};
 use palisade_protocol::events::Offence;
+use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 
 use crate::table::Key;
@@ -48,6 +51,24 @@ impl Key for Address {
     }
     fn read(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
+    }
+}
+
+impl Key for Digest {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.as_ref());
+    }
+    fn read(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self)
+    }
+}
+
+impl Key for Lane {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.push(self.code());
+    }
+    fn read(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(u8::from_be_bytes).and_then(Self::from_code)
     }
 }
 

@@ -40,6 +40,11 @@ pub enum Reason {
     /// The reward of a validator for its seat in a job.
     SeatPay,
     ProtocolFee,
+    /// For fuel that a job has reserved and not used.
+    ReservationFee,
+    PriorityFee,
+    /// For the lease of a model.
+    Rent,
     Refund,
     /// Burned for a job that is to blame for having no result.
     WastedWork,

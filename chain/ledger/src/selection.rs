@@ -246,6 +246,9 @@ impl BlockDraft<'_> {
                     queue.extend(senders.take_next(sender, &self.ctx.state, self.pool))
                 }
                 Attempt::Postponed => {}
+                Attempt::Invalid(error @ TxError::QueueFull { .. }) => {
+                    self.drop_with(index, error, senders.remove_rest(sender, &self.ctx.state));
+                }
                 Attempt::Failed(_) if dropped >= FREE_DROPS_MAX => failed.push((sender, index)),
                 Attempt::Failed(error) | Attempt::Invalid(error) => {
                     dropped = dropped.saturating_add(1);
@@ -297,6 +300,9 @@ impl BlockDraft<'_> {
         if matches!(attempt, Attempt::Included) {
             self.space = left;
             self.selection.taken.push(index);
+        } else if matches!(attempt, Attempt::Invalid(TxError::QueueFull { .. })) {
+            // This can never be charged, so a flood must not use up the effort that others need.
+            self.ctx.roll_back(savepoint);
         } else {
             self.ctx.roll_back(savepoint);
             let cost = fee_for(tx.byte_len(), tx.message().body.signature_checks());

@@ -2,9 +2,10 @@
 //!
 //! ```text
 //! registered -> active        Activate transaction
+//! active    <-> waiting       `validators_max` others have more active stake, or no longer
 //! active     -> jailed        slash for a wrong result | downtime
 //! jailed     -> active        Unjail transaction | Activate transaction
-//! any        -> gone          all of the operator's stake unbonded, third wrong result
+//! any        -> gone          all of the operator's stake unbonded
 //! any        -> tombstoned    double signing
 //! ```
 //! Bonded stake gets voting power only after the validator's node has shown that it is running,
@@ -17,17 +18,19 @@
 //! No rule iterates over delegators: their stake is shares of one [`Pool`] for each validator.
 //!
 //! Reading order: `registration`, `pool`, `bonding`, `activation`, `validator_set`, `rewards`, `rotation`,
-//! `availability`, `slashing`, `held_slash`, `jail`, `downtime`, `payout`, `anchors`.
+//! `availability`, `slashing`, `held_slash`, `jail`, `downtime`, `payout`, `anchors`, `preview`, `founders`.
 
 mod activation;
 mod anchors;
 mod availability;
 mod bonding;
 mod downtime;
+mod founders;
 mod held_slash;
 mod jail;
 mod payout;
 mod pool;
+mod preview;
 mod registration;
 mod rewards;
 mod rotation;
@@ -47,10 +50,9 @@ use palisade_protocol::vrf::VrfPublicKey;
 pub(crate) use activation::activate;
 pub(crate) use anchors::update_anchor;
 pub use anchors::{AnchoredLog, AuditGap};
-pub use availability::LastSuspension;
-pub(crate) use availability::{Attendance, record_attendance, set_availability};
+pub(crate) use availability::{mark_silent, set_availability};
 pub use bonding::Unbonding;
-pub(crate) use bonding::{bond, pay_matured, unbond};
+pub(crate) use bonding::{bond, limit_delegation, pay_matured, unbond};
 pub use downtime::Turns;
 pub(crate) use downtime::record_turns;
 pub use held_slash::{Cause, HeldSlash};
@@ -58,10 +60,11 @@ pub(crate) use held_slash::{
     add_claim, cancel_slashes, execute_held_slashes, hold_double_signing, hold_wrong_result,
 };
 pub use jail::{Exit, Jail};
-pub(crate) use jail::{expel, unjail};
+pub(crate) use jail::{tombstone, unjail};
 pub use payout::Payout;
 pub(crate) use payout::set_payout;
 pub use pool::{Delegation, Pool};
+pub use preview::StakePreview;
 pub(crate) use registration::{change_peer, operated_validator, register};
 pub use rewards::{Commission, Earnings};
 pub(crate) use rewards::{claim_rewards, reward_builder, set_commission};
@@ -71,6 +74,7 @@ pub use slashing::DoubleSigning;
 pub use validator_set::Power;
 pub(crate) use validator_set::schedule_set;
 
+use crate::state::State;
 use crate::table::Record;
 
 /// The record of a validator. It is never deleted, so that its keys cannot be registered again.
@@ -91,6 +95,8 @@ pub struct Validator {
     pub peer_id: String,
     pub pool: Pool,
     pub commission: Commission,
+    /// The most that delegators can together bond to it.
+    pub delegation_limit: Option<Amount>,
     pub earnings: Earnings,
     /// The part of the bonded stake that the last heartbeat has activated. It determines voting power.
     pub active_stake: Amount,
@@ -103,14 +109,7 @@ pub struct Validator {
     pub double_signing: Option<DoubleSigning>,
     pub turns: Turns,
     pub availability: Availability,
-    /// Bitmap of its last [`MISS_WINDOW_SEATS`](palisade_protocol::limits::MISS_WINDOW_SEATS) seats, with
-    /// the newest in the lowest bit. A set bit is a miss.
-    pub misses: u32,
-    pub last_suspension: Option<LastSuspension>,
     pub last_report: Option<LastReport>,
-    /// Heights of its last slashes for wrong results, at most three. Those older than
-    /// `jail_doubling_blocks` are removed only when the next one is added.
-    pub wrong_results: Vec<Height>,
     /// `None` until it has published an anchor of its audit log.
     pub audit: Option<AnchoredLog>,
 }
@@ -150,6 +149,7 @@ impl Validator {
             peer_id: peer_id.to_owned(),
             pool: Pool::default(),
             commission: Commission::INITIAL,
+            delegation_limit: None,
             earnings: Earnings::default(),
             active_stake: Amount::ZERO,
             active_from: Height::ZERO,
@@ -158,10 +158,7 @@ impl Validator {
             double_signing: None,
             turns: Turns::default(),
             availability: Availability::Available,
-            misses: 0,
-            last_suspension: None,
             last_report: None,
-            wrong_results: Vec::new(),
             audit: None,
         }
     }
@@ -197,21 +194,27 @@ impl Validator {
     pub fn awaits_heartbeat(&self, height: Height, params: &Params) -> bool {
         let voting = match self.jail {
             None => self.active_stake,
-            Some(Jail { reason: JailReason::Downtime, until }) if until <= height => Amount::ZERO,
+            Some(Jail { reason: JailReason::Downtime, until, .. }) if until <= height => {
+                Amount::ZERO
+            }
             Some(_) => return false,
         };
         self.exit.is_none() && self.active_from <= height && self.eligible_stake(params) > voting
     }
+}
 
-    /// Name of its state in metrics and JSON.
+impl State {
+    /// Name of a validator's state in metrics and JSON.
     #[must_use]
-    pub fn state_name(&self, self_bond_min: Amount) -> &'static str {
-        match (self.exit, self.jail) {
+    pub fn state_name(&self, id: &ValidatorId, row: &Validator) -> &'static str {
+        let self_bond_min = self.params().self_bond_min;
+        match (row.exit, row.jail) {
             (Some(Exit::Tombstoned(_)), _) => "tombstoned",
             (Some(Exit::Gone), _) => "gone",
             (None, Some(_)) => "jailed",
-            (None, None) if self.self_bond() < self_bond_min => "below_min_bond",
-            (None, None) if self.active_stake < self_bond_min => "activating",
+            (None, None) if row.self_bond() < self_bond_min => "below_min_bond",
+            (None, None) if row.active_stake < self_bond_min => "activating",
+            (None, None) if self.scheduled_power(id) == Amount::ZERO => "waiting",
             (None, None) => "active",
         }
     }

@@ -5,6 +5,7 @@
 
 mod index;
 mod job_index;
+mod lease_index;
 mod leaves;
 
 use std::sync::Arc;
@@ -23,13 +24,12 @@ use crate::escrow::Pools;
 use crate::evidence::EvidenceRecord;
 use crate::governance::{ChangedParams, Governance, Proposal};
 use crate::history::History;
-use crate::jobs::{JobHead, JobRequest};
+use crate::jobs::{JobHead, JobRequest, LoadedModels};
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
+use crate::registry::Lease;
 use crate::root::{Proof, Tree};
-use crate::staking::{
-    Delegation, HeldSlash, Payout, Pool, Power, SigningKeys, Unbonding, Validator,
-};
+use crate::staking::{Delegation, HeldSlash, Payout, Power, SigningKeys, Unbonding, Validator};
 use crate::table::{LeafChange, Record, Table, leaf_key};
 use index::Index;
 
@@ -75,6 +75,9 @@ pub struct State {
     pub proposals: Table<Proposal>,
     /// Accepted evidence that has not expired.
     pub evidence: Table<EvidenceRecord>,
+    /// The registered models, by root.
+    pub leases: Table<Lease>,
+    pub(crate) loaded_models: Table<LoadedModels>,
     index: Index,
     tree: Tree,
 }
@@ -105,6 +108,8 @@ impl State {
             held_slashes: Table::default(),
             payouts: Table::default(),
             evidence: Table::default(),
+            leases: Table::default(),
+            loaded_models: Table::default(),
             index: Index::default(),
             tree: Tree::default(),
         }
@@ -127,19 +132,10 @@ impl State {
             state.accounts.put(account.address, row);
         }
         for validator in &genesis.validators {
-            let mut operator = state.account(&validator.operator);
-            // Nonce 0 is used up: the id of a genesis validator is derived from it.
-            operator.nonce = 1;
-            state.accounts.put(validator.operator, operator);
-            let (id, pool) = (validator.id(&genesis.chain_id), Pool::founded(validator.self_bond));
-            let own = Delegation { shares: pool.own_shares, ..Delegation::EMPTY };
-            state.delegations.put((id, validator.operator), own);
-            let row = Validator::new(
-                validator.operator,
-                (&validator.moniker, &validator.peer_id),
-                (validator.consensus_pk, validator.session_pk, validator.vrf_pk),
-            );
-            state.add_validator(id, Validator { pool, active_stake: validator.self_bond, ..row });
+            state.add_founder(validator);
+        }
+        for lease in &genesis.leases {
+            state.put_lease(Lease::new(lease.model, lease.until));
         }
         state.init_validator_sets(Height(1));
         state.init_chain_head(genesis.time_ms);
@@ -294,6 +290,8 @@ impl State {
         self.changed_params.drain_changes(&mut changes)?;
         self.proposals.drain_changes(&mut changes)?;
         self.evidence.drain_changes(&mut changes)?;
+        self.leases.drain_changes(&mut changes)?;
+        self.loaded_models.drain_changes(&mut changes)?;
         let updates = changes.iter().map(|change| (change.key.as_slice(), change.value.as_deref()));
         self.tree = self.tree.update(updates);
         Ok(changes)

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::money::{Compartment, Move, Reason};
 use crate::state::State;
-use crate::{account, evidence, fees, governance, jobs, staking};
+use crate::{account, evidence, fees, governance, jobs, registry, staking};
 
 /// Which nonces of a wallet are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -132,6 +132,8 @@ pub(crate) fn execute(
     let refused = match apply(ctx, sender, message, id) {
         Ok(()) => None,
         Err(TxError::InvariantBroken(broken)) => return Err(TxError::InvariantBroken(broken)),
+        // Others have caused this, so no builder may charge the sender for it.
+        Err(error @ TxError::QueueFull { .. }) => return Err(error),
         Err(error) if message.key_kind == KeyKind::Session => return Err(error),
         Err(error) => {
             ctx.roll_back(savepoint);
@@ -190,8 +192,10 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
         TxBody::SetPayout(body) => staking::set_payout(ctx, account, body, id),
         TxBody::ClaimRewards(body) => staking::claim_rewards(ctx, account, body),
         TxBody::SetCommission(body) => staking::set_commission(ctx, account, body),
+        TxBody::LimitDelegation(body) => staking::limit_delegation(ctx, account, body),
         TxBody::Propose(body) => governance::propose(ctx, account, body, id),
         TxBody::Vote(body) => governance::vote(ctx, account, body),
         TxBody::Pause(_) => governance::request_pause(ctx, account),
+        TxBody::RegisterModel(body) => registry::register(ctx, account, body),
     }
 }

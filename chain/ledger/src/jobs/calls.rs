@@ -3,17 +3,19 @@
 //! The ledger calls the next validators in the job's [`CallOrder`] until the leading answer would reach
 //! the threshold if all open seats that are not late attested it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use palisade_protocol::attestation::{Support, Threshold};
 use palisade_protocol::call_order::{CallOrder, first_call_max};
-use palisade_protocol::digest::{JobId, ValidatorId};
-use palisade_protocol::events::{Availability, Event};
+use palisade_protocol::digest::{Digest, JobId, ValidatorId};
+use palisade_protocol::engine::load_work;
+use palisade_protocol::events::{Availability, Event, JailReason};
 use palisade_protocol::job::JobSpec;
-use palisade_protocol::limits::BLOCK_TXS_MAX;
-use palisade_protocol::params::Lane;
+use palisade_protocol::params::{Lane, counted_bytes};
 use palisade_protocol::units::{Amount, Fuel, Height};
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, Seat, SeatState, settlement};
+use super::{JobHead, Phase, Seat, SeatState, queue, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -26,42 +28,91 @@ type Call = Vec<(ValidatorId, Amount)>;
 enum Standing {
     Free,
     Full,
+    /// It has to download the model first.
+    WithoutModel,
+    Silent,
     /// Unavailable, or no longer in the set.
     Away,
-    /// It has a held slash. If its engine is faulty, another seat means another slash.
-    Contradicted,
+}
+
+/// The validators from which the first calls for one model are formed.
+#[derive(Default)]
+pub(super) struct Candidates {
+    available: BTreeSet<ValidatorId>,
+    /// Empty unless the others are too few. So builders that omit reports cannot stop all jobs.
+    silent: BTreeSet<ValidatorId>,
 }
 
 impl State {
     /// The validator set with which jobs start in the next block. While a block is executed, that is
     /// the block's own set.
-    fn starting_set(&self) -> Option<&ValidatorSet> {
+    pub(crate) fn starting_set(&self) -> Option<&ValidatorSet> {
         self.validator_set(self.height().next())
+    }
+
+    /// The voting power of all validators in the next block.
+    #[must_use]
+    pub fn starting_power(&self) -> Amount {
+        Amount(self.starting_set().map_or(0, ValidatorSet::total_power))
+    }
+
+    /// Whether a validator is in the set of the next block.
+    #[must_use]
+    pub fn is_member(&self, id: &ValidatorId) -> bool {
+        self.starting_set().is_some_and(|set| set.get(id).is_some())
+    }
+
+    /// A validator gets no seat from a verdict until its operator releases it from jail. If its engine is
+    /// faulty or its key stolen, another seat would mean another wrong result.
+    fn may_get_seats(&self, id: &ValidatorId) -> bool {
+        let jail = self.validators.get(id).and_then(|row| row.jail);
+        self.held_slashes_of(id).next().is_none()
+            && jail.is_none_or(|jail| jail.reason != JailReason::WrongResult)
+    }
+
+    /// The availability of a validator that is in the set, stays in it, and may get seats.
+    fn availability_for_calls(&self, id: &ValidatorId) -> Option<Availability> {
+        let row =
+            self.validators.get(id).filter(|row| row.is_active(self.params().self_bond_min))?;
+        (self.is_member(id) && self.may_get_seats(id)).then_some(row.availability)
     }
 
     /// Whether a validator is called before those that are not: it is in the set, available, and has no
     /// held slash.
     #[must_use]
     pub fn is_callable(&self, id: &ValidatorId) -> bool {
-        let self_bond_min = self.params().self_bond_min;
-        self.starting_set().is_some_and(|set| set.get(id).is_some())
-            && self.validators.get(id).is_some_and(|row| {
-                row.availability == Availability::Available && row.is_active(self_bond_min)
-            })
-            && self.held_slashes_of(id).next().is_none()
+        self.availability_for_calls(id) == Some(Availability::Available)
     }
 
-    /// Whether the callable validators suffice for a first call. Otherwise all jobs stay queued.
-    #[must_use]
-    pub fn can_start_jobs(&self) -> bool {
-        self.first_call(&JobId::ZERO, |id| self.is_callable(id)).is_some()
+    /// `None` if the holders of the model cannot form a first call even when they have no other work.
+    pub(super) fn candidates(&self, model: &Digest) -> Option<Candidates> {
+        let (lease, set) = (self.leases.get(model)?, self.starting_set()?);
+        let mut candidates = Candidates::default();
+        let (mut available, mut all) = (Support::default(), Support::default());
+        for member in set.members().iter().filter(|member| lease.is_held_by(&member.id)) {
+            match self.availability_for_calls(&member.id) {
+                Some(Availability::Available) => {
+                    candidates.available.insert(member.id);
+                    available = available.with(Amount(member.power));
+                }
+                Some(Availability::Silent) => _ = candidates.silent.insert(member.id),
+                _ => continue,
+            }
+            all = all.with(Amount(member.power));
+        }
+        let suffices = |group: Support| group.reaches(Threshold::Third, Amount(set.total_power()));
+        if suffices(available) {
+            candidates.silent.clear();
+        }
+        suffices(all).then_some(candidates)
     }
 
-    /// The first call of a job that starts in the next block, if none of its validators lacks capacity.
+    /// The first call of a job with this model that starts in the next block, if none of its validators lacks
+    /// capacity.
     #[must_use]
-    pub fn likely_seats(&self, job: &JobId) -> Vec<ValidatorId> {
-        let call = self.first_call(job, |id| self.is_callable(id)).unwrap_or_default();
-        call.into_iter().map(|(id, _)| id).collect()
+    pub fn likely_seats(&self, job: &JobId, model: &Digest) -> Vec<ValidatorId> {
+        let call = self.candidates(model).and_then(|among| self.first_call(job, &among, |_| true));
+        call.into_iter().flatten().map(|(id, _)| id).collect()
     }
 
     /// The number of seats of the largest first call that the validator set allows.
@@ -77,7 +128,7 @@ impl State {
     }
 
     /// Blocks after its call at which an open seat of this job is late: the time of a job with the fuel
-    /// of the leading answer. `None` without an attestation.
+    /// of the leading answer, and of its load. `None` without an attestation.
     ///
     /// The holder's other work does not count. A host that is down would otherwise be waited for longer
     /// with each seat that it gets.
@@ -85,33 +136,68 @@ impl State {
     pub fn late_after_blocks(&self, head: &JobHead, spec: &JobSpec) -> Option<u64> {
         let (answer, _) = head.leading()?;
         let params = self.params();
-        Some(params.work_blocks(params.work(answer.fuel, spec.file_bytes())))
+        let work = params.work(answer.fuel, spec.input.file_bytes);
+        Some(params.work_blocks(work.saturating_add(head.load)))
     }
 
-    fn has_room(&self, id: &ValidatorId, work: Fuel) -> bool {
-        let lane = self.params().lane(work);
-        // A job that was submitted under higher limits can exceed the whole capacity.
-        self.open_work(id, lane).saturating_add(work) <= self.params().capacity(lane).max(work)
+    /// The lengths of the models other than this job's that a validator's open seats in its lane use.
+    fn other_open_models(&self, id: &ValidatorId, head: &JobHead) -> impl Iterator<Item = u64> {
+        let models = self.open_models(*id, head.lane);
+        models.filter(|(root, _)| *root != head.model_root).map(|(_, bytes)| bytes)
     }
 
-    fn standing(&self, id: &ValidatorId, work: Fuel) -> Standing {
-        if self.held_slashes_of(id).next().is_some() {
-            Standing::Contradicted
-        } else if !self.is_callable(id) {
-            Standing::Away
-        } else if self.has_room(id, work) {
-            Standing::Free
-        } else {
-            Standing::Full
+    /// Whether a validator has the capacity for a seat of this job, and the memory for its model. A job that
+    /// was submitted under higher limits can exceed either by itself.
+    fn has_room(&self, id: &ValidatorId, head: &JobHead) -> bool {
+        let (params, lane, own_bytes) = (self.params(), head.lane, counted_bytes(head.model_bytes));
+        let others = self.other_open_models(id, head).map(counted_bytes);
+        self.open_work(id, lane).saturating_add(head.work) <= params.capacity(lane).max(head.work)
+            && others.fold(own_bytes, u64::saturating_add)
+                <= params.model_memory(lane).max(own_bytes)
+    }
+
+    fn holds_model(&self, id: &ValidatorId, head: &JobHead) -> bool {
+        self.leases.get(&head.model_root).is_some_and(|lease| lease.is_held_by(id))
+    }
+
+    fn standing(&self, id: &ValidatorId, head: &JobHead) -> Standing {
+        match self.availability_for_calls(id) {
+            Some(Availability::Available) if !self.holds_model(id, head) => Standing::WithoutModel,
+            Some(Availability::Available) if self.has_room(id, head) => Standing::Free,
+            Some(Availability::Available) => Standing::Full,
+            Some(Availability::Silent) => Standing::Silent,
+            Some(Availability::Unavailable(_)) | None => Standing::Away,
         }
     }
 
-    fn first_call(&self, job: &JobId, is_eligible: impl Fn(&ValidatorId) -> bool) -> Option<Call> {
+    /// Blocks from the call of a new seat to its deadline. Every load counts, because a host may have been
+    /// restarted, or may have had no seat for a warm model yet.
+    fn seat_blocks(&self, id: &ValidatorId, head: &JobHead) -> u64 {
+        let params = self.params();
+        let runs = self.open_work(id, head.lane).min(params.capacity(head.lane));
+        let loads = self.other_open_models(id, head).chain([head.model_bytes]).map(load_work);
+        let work = loads.fold(runs.saturating_add(head.work), Fuel::saturating_add);
+        params.deadline_blocks(work, if self.holds_model(id, head) { 0 } else { head.model_bytes })
+    }
+
+    /// Whether a running job can still call a validator of the set of its start.
+    pub(super) fn can_call(&self, id: &ValidatorId, head: &JobHead) -> bool {
+        head.seat(id).is_none() && self.may_get_seats(id)
+    }
+
+    fn first_call(
+        &self,
+        job: &JobId,
+        among: &Candidates,
+        has_room: impl Fn(&ValidatorId) -> bool,
+    ) -> Option<Call> {
         let set = self.starting_set()?;
         let total = Amount(set.total_power());
         let (mut call, mut support) = (Call::new(), Support::default());
-        let order = CallOrder::new(&self.chain_id(), job, set);
-        for (id, stake) in order.filter(|(id, _)| is_eligible(id)) {
+        let order = [&among.available, &among.silent].into_iter().flat_map(|group| {
+            CallOrder::new(&self.chain_id(), job, set).filter(|(id, _)| group.contains(id))
+        });
+        for (id, stake) in order.filter(|(id, _)| has_room(id)) {
             call.push((id, stake));
             support = support.with(stake);
             if support.reaches(Threshold::Third, total) {
@@ -122,17 +208,22 @@ impl State {
     }
 }
 
-/// Starts the queued jobs of a lane by rank, up to the first that finds no capacity, so that smaller
+/// Starts the queued jobs of a lane in their order, up to the first that finds no capacity, so that smaller
 /// jobs cannot keep a large one waiting.
 pub(super) fn start_queued(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
+    queue::reorder(ctx, lane)?;
     // A clone shares its rows, and can be read while jobs leave the queue.
     let before = ctx.state.clone();
-    let total_stake = Amount(before.starting_set().map_or(0, ValidatorSet::total_power));
-    for job in before.queued_jobs(lane).take(BLOCK_TXS_MAX) {
+    let total_stake = before.starting_power();
+    let mut candidates = BTreeMap::new();
+    for job in before.queued_jobs(lane) {
         let (mut head, spec) = (ctx.job(job)?, before.spec(job)?);
-        let is_eligible = |id: &_| before.is_callable(id) && ctx.state.has_room(id, head.work);
-        let Some(call) = ctx.state.first_call(&job, is_eligible) else {
+        let among =
+            candidates.entry(head.model_root).or_insert_with_key(|root| before.candidates(root));
+        let has_room = |id: &_| ctx.state.has_room(id, &head);
+        let Some(call) = among.as_ref().and_then(|among| before.first_call(&job, among, has_room))
+        else {
             break;
         };
         let seats = u16::try_from(call.len()).unwrap_or(u16::MAX);
@@ -143,9 +234,11 @@ pub(super) fn start_queued(ctx: &mut Context, lane: Lane) -> Result<(), Invarian
             continue;
         }
         (head.phase, head.total_stake, head.first_call) = (Phase::Running, total_stake, seats);
+        head.load = before.load_of(lane, &head.model_root, head.model_bytes);
         give_seats(ctx, job, &mut head, call);
         head.due = next_due(&head, None, height);
         ctx.state.put_job(job, head);
+        settlement::charge_priority_fee(ctx, job)?;
     }
     Ok(())
 }
@@ -170,8 +263,8 @@ pub(super) fn call_further(
     let mut call = Call::new();
     if !suffices(prospect) {
         let order = CallOrder::new(&state.chain_id(), &job, set);
-        let mut left: Call = order.filter(|(id, _)| head.seat(id).is_none()).collect();
-        left.sort_by_cached_key(|(id, _)| state.standing(id, head.work));
+        let mut left: Call = order.filter(|(id, _)| state.can_call(id, head)).collect();
+        left.sort_by_cached_key(|(id, _)| state.standing(id, head));
         for (id, stake) in left {
             call.push((id, stake));
             prospect = prospect.with(stake);
@@ -194,13 +287,12 @@ fn give_seats(ctx: &mut Context, job: JobId, head: &mut JobHead, call: Call) {
     if call.is_empty() {
         return;
     }
-    let (params, called) = (ctx.state.params(), ctx.block.height);
-    let lane = params.lane(head.work);
-    head.seats.extend(call.iter().map(|&(validator, stake)| {
-        let open = ctx.state.open_work(&validator, lane);
-        let deadline = called.plus(params.deadline_blocks(head.work, open));
-        Seat { validator, stake, called, deadline, state: SeatState::Open, paid: Amount::ZERO }
-    }));
+    let called = ctx.block.height;
+    for &(validator, stake) in &call {
+        let deadline = called.plus(ctx.state.seat_blocks(&validator, head));
+        let (state, paid) = (SeatState::Open, Amount::ZERO);
+        head.seats.push(Seat { validator, stake, called, deadline, state, paid });
+    }
     ctx.emit(Event::Called { job, validators: call.into_iter().map(|(id, _)| id).collect() });
 }
 

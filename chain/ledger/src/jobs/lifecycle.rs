@@ -1,55 +1,59 @@
 //! What happens to jobs at the end of a block: all are judged, then the seats of validators that were
-//! found wrong are dropped, then running jobs call further seats, then queued jobs start.
+//! found wrong are dropped, then queued jobs start, then running jobs call further seats.
+//!
+//! Further calls do not wait for capacity. If they came before the queue, jobs that fail on one validator
+//! after the other would keep the capacity that their first seats have freed, and nobody could outbid them.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_protocol::attestation::Threshold;
+use palisade_protocol::attestation::{Answer, Threshold};
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::limits::BLOCK_TXS_MAX;
 use palisade_protocol::params::Lane;
+use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, Seat, SeatState, calls, settlement};
+use super::{JobHead, Phase, Seat, SeatState, calls, loads, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
-use crate::staking::{Attendance, hold_wrong_result, record_attendance};
+use crate::staking::{hold_wrong_result, mark_silent};
+use crate::state::State;
+
+/// The validator sets with which running jobs have started, each computed once in a block.
+#[derive(Default)]
+struct StartingSets(BTreeMap<Height, ValidatorSet>);
+
+impl StartingSets {
+    fn of(&mut self, state: &State, head: &JobHead) -> Result<&ValidatorSet, InvariantBroken> {
+        let started = head.started().unwrap_or(head.submitted);
+        Ok(match self.0.entry(started) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(state.set_at(started).ok_or_else(|| {
+                InvariantBroken(format!("the validator set of height {started} is missing"))
+            })?),
+        })
+    }
+}
 
 pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
-    let mut offenders = BTreeSet::new();
+    let mut sets = StartingSets::default();
+    judge_due_jobs(ctx, &mut sets)?;
+    let is_last_before_upgrade = ctx.state.upgrade_at(height.next()).is_some();
+    if !is_last_before_upgrade && ctx.state.governance().pause.is_none() {
+        calls::start_queued(ctx, Lane::Short)?;
+        calls::start_queued(ctx, Lane::Long)?;
+    }
     for job in ctx.state.due_jobs(height) {
-        match ctx.job(job)? {
-            head if head.phase == Phase::Running => offenders.extend(judge(ctx, job, head)?),
-            _ => settlement::settle(ctx, job, None)?,
-        }
+        advance(ctx, job, &mut sets)?;
     }
-    for offender in offenders {
-        drop_seats(ctx, offender)?;
-    }
-    let mut sets = BTreeMap::new();
-    for job in ctx.state.due_jobs(height) {
-        let head = ctx.job(job)?;
-        let started = head.started().unwrap_or(height);
-        let set = match sets.entry(started) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => {
-                unknown.insert(ctx.state.set_at(started).ok_or_else(|| {
-                    InvariantBroken(format!("the validator set of running job {job} is missing"))
-                })?)
-            }
-        };
-        advance(ctx, job, head, set)?;
-    }
-    if ctx.state.upgrade_at(height.next()).is_some() {
+    if is_last_before_upgrade {
         for job in ctx.state.running_jobs() {
             settlement::end_for_upgrade(ctx, job)?;
         }
-    } else if ctx.state.governance().pause.is_none() {
-        calls::start_queued(ctx, Lane::Short)?;
-        calls::start_queued(ctx, Lane::Long)?;
     }
     // More jobs than a block can add, so this does not fall behind for long.
     for job in ctx.state.jobs_to_clear(height, BLOCK_TXS_MAX) {
@@ -58,20 +62,62 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     Ok(())
 }
 
-/// Makes a running job final if an answer has reached the threshold. Returns the validators that have
-/// attested something else.
+/// A verdict can leave other jobs without anybody to wait for, so they are judged again. That ends, because
+/// an offender keeps no seat in a running job.
+fn judge_due_jobs(ctx: &mut Context, sets: &mut StartingSets) -> Result<(), InvariantBroken> {
+    loop {
+        let mut offenders = BTreeSet::new();
+        for job in ctx.state.due_jobs(ctx.block.height) {
+            match ctx.job(job)? {
+                head if head.phase == Phase::Running => {
+                    offenders.extend(judge(ctx, job, head, sets)?)
+                }
+                _ => settlement::settle(ctx, job, None)?,
+            }
+        }
+        if offenders.is_empty() {
+            return Ok(());
+        }
+        offenders.into_iter().try_for_each(|offender| drop_seats(ctx, offender))?;
+    }
+}
+
+/// Makes a running job final if it has a result, and otherwise closes the seats that have reached their
+/// deadlines. Returns the validators that have attested something other than the result.
 fn judge(
     ctx: &mut Context,
     job: JobId,
     mut head: JobHead,
+    sets: &mut StartingSets,
 ) -> Result<Vec<ValidatorId>, InvariantBroken> {
     let threshold =
         if InjectedFault::ContestedByThird.is_active() { Threshold::Third } else { head.threshold };
-    let leading = head.leading();
-    let Some((answer, _)) = leading.filter(|(_, by)| by.reaches(threshold, head.total_stake))
-    else {
-        return Ok(Vec::new());
-    };
+    if let Some((answer, by)) = head.leading()
+        && by.reaches(threshold, head.total_stake)
+    {
+        return make_final(ctx, job, head, answer);
+    }
+    let height = ctx.block.height;
+    record_misses(ctx, job, &mut head, |seat| seat.is_open() && seat.deadline <= height)?;
+    // Otherwise liars could void every job without a slash, as soon as one honest validator is away.
+    if !head.seats.iter().any(Seat::is_open)
+        && let Some(answer) = head.sole_supported_answer()
+        && let members = sets.of(&ctx.state, &head)?.members()
+        && !members.iter().any(|member| ctx.state.can_call(&member.id, &head))
+    {
+        return make_final(ctx, job, head, answer);
+    }
+    ctx.state.put_job(job, head);
+    Ok(Vec::new())
+}
+
+/// Returns the validators that have attested something other than `answer`.
+fn make_final(
+    ctx: &mut Context,
+    job: JobId,
+    mut head: JobHead,
+    answer: Answer,
+) -> Result<Vec<ValidatorId>, InvariantBroken> {
     let height = ctx.block.height;
     let late_after = ctx.state.late_after_blocks(&head, ctx.state.spec(job)?);
     for seat in head.seats.iter_mut().filter(|seat| seat.is_open()) {
@@ -80,10 +126,11 @@ fn judge(
     }
     (head.phase, head.answer, head.decided) = (Phase::Final, Some(answer), Some(height));
     head.due = height.plus(ctx.state.params().reveal_blocks);
+    loads::record_result(ctx, &mut head);
     ctx.emit(Event::Final { job, client: head.client, answer });
     let mut offenders = Vec::new();
     for seat in head.seats.iter().filter(|seat| seat.answer().is_some_and(|own| own != answer)) {
-        hold_wrong_result(ctx, seat.validator, seat.stake, job);
+        hold_wrong_result(ctx, seat.validator, job)?;
         offenders.push(seat.validator);
     }
     ctx.state.put_job(job, head);
@@ -109,16 +156,10 @@ fn drop_seats(ctx: &mut Context, validator: ValidatorId) -> Result<(), Invariant
     Ok(())
 }
 
-/// Closes the seats of a running job that have reached their deadlines, and calls others. Ends the job
-/// if nobody is left.
-fn advance(
-    ctx: &mut Context,
-    job: JobId,
-    mut head: JobHead,
-    set: &ValidatorSet,
-) -> Result<(), InvariantBroken> {
-    let height = ctx.block.height;
-    record_misses(ctx, job, &mut head, |seat| seat.is_open() && seat.deadline <= height)?;
+/// Calls the further validators that a running job needs. Ends the job if nobody is left.
+fn advance(ctx: &mut Context, job: JobId, sets: &mut StartingSets) -> Result<(), InvariantBroken> {
+    let mut head = ctx.job(job)?;
+    let set = sets.of(&ctx.state, &head)?;
     calls::call_further(ctx, job, &mut head, set)?;
     let goes_on = head.seats.iter().any(Seat::is_open);
     ctx.state.put_job(job, head);
@@ -132,7 +173,7 @@ fn clear(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
         return settlement::expire(ctx, job);
     }
     record_misses(ctx, job, &mut head, |seat| seat.state == SeatState::Overdue)?;
-    head.due = head.decided.unwrap_or(head.due).plus(ctx.state.params().job_record_blocks);
+    head.due = settlement::next_visit(ctx.state.params(), &head);
     if head.due <= ctx.block.height {
         ctx.state.remove_job(job);
     } else {
@@ -150,7 +191,7 @@ fn record_misses(
     for seat in head.seats.iter_mut().filter(|seat| has_missed(seat)) {
         seat.state = SeatState::Missed;
         ctx.emit(Event::Missed { job, validator: seat.validator });
-        record_attendance(ctx, seat.validator, Attendance::Missed)?;
+        mark_silent(ctx, seat.validator)?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The transaction `Report`: a validator's attestations, declines and traces, and its availability.
+//! The transaction `Report`: a validator's attestations, declines and traces, its models and its availability.
 //!
 //! A report is free. What bounds it is that a block holds one of each validator, and that it must have
 //! an effect. An entry without one is ignored, because a node cannot know what the block before its
@@ -8,14 +8,17 @@ use palisade_protocol::attestation::{Answer, Threshold};
 use palisade_protocol::digest::{TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
-use palisade_protocol::limits::REPORT_ENTRIES_MAX;
+use palisade_protocol::limits::{
+    FUEL_STEP, OUTPUT_STEP_BYTES, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
+};
 use palisade_protocol::tx::{Report, ReportEntry, Statement};
 
 use super::{Attestation, Phase, SeatState, settlement};
 use crate::context::Context;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
-use crate::staking::{Attendance, LastReport, record_attendance, set_availability};
+use crate::registry;
+use crate::staking::{LastReport, set_availability};
 use crate::state::State;
 
 /// Stale entries that never make a report count as padded.
@@ -44,7 +47,10 @@ pub(crate) fn report(
     tx: TxId,
 ) -> Result<(), TxError> {
     let entries = &report.entries;
-    if entries.len() > REPORT_ENTRIES_MAX || !entries.is_sorted_by(|a, b| a.job < b.job) {
+    if entries.len() > REPORT_ENTRIES_MAX
+        || report.models_held.len() > REPORT_MODELS_MAX
+        || !entries.is_sorted_by(|a, b| a.job < b.job)
+    {
         return Err(TxError::BadReport);
     }
     let (seen, height) = (report.seen, ctx.block.height);
@@ -62,11 +68,15 @@ pub(crate) fn report(
     for entry in entries {
         has_effect |= apply_entry(ctx, validator, entry, tx)?;
     }
-    // A validator can change its availability at will, so that must not carry many entries for free.
-    if let Some(status) = report.availability
-        && (has_effect || entries.len() <= STALE_ENTRIES_USUAL)
-    {
-        has_effect |= set_availability(ctx, validator, status, seen)?;
+    // A validator can change its models and availability at will, so they must not carry many entries for free.
+    if has_effect || entries.len() <= STALE_ENTRIES_USUAL {
+        for model in &report.models_held {
+            has_effect |= registry::add_holder(ctx, validator, *model);
+        }
+        if let Some(model) = report.model_lost {
+            has_effect |= registry::remove_holder(ctx, validator, model);
+        }
+        has_effect |= set_availability(ctx, validator, report.availability)?;
     }
     if !has_effect {
         return Err(TxError::StaleReport);
@@ -90,7 +100,7 @@ fn apply_entry(
     let mut is_first_contradiction = false;
     let state = match (seat.state, statement) {
         (SeatState::Open, Statement::Attest { answer, seal })
-            if is_within_limits(&answer, ctx.state.spec(job)?) =>
+            if is_possible(&answer, ctx.state.spec(job)?) =>
         {
             let mut answers = head.seats.iter().filter_map(|seat| seat.answer());
             is_first_contradiction = !head.is_contested() && answers.any(|other| other != answer);
@@ -127,11 +137,14 @@ fn apply_entry(
             head.due = at;
         }
     })?;
-    record_attendance(ctx, validator, Attendance::Served)?;
     Ok(true)
 }
 
-/// Whether the escrow covers this answer. No run gives one beyond the job's limits.
-fn is_within_limits(answer: &Answer, spec: &JobSpec) -> bool {
-    answer.fuel <= spec.fuel_limit && u64::from(answer.output_bytes) <= spec.params.out_bytes
+/// Whether a run can have given this answer: it is rounded, and within the job's limits, which the escrow covers.
+fn is_possible(answer: &Answer, spec: &JobSpec) -> bool {
+    let output_bytes = u64::from(answer.output_bytes);
+    answer.fuel <= spec.fuel_limit
+        && answer.fuel.0.is_multiple_of(FUEL_STEP)
+        && output_bytes <= spec.params.out_bytes
+        && output_bytes.is_multiple_of(OUTPUT_STEP_BYTES)
 }

@@ -11,7 +11,7 @@
 use bincode::{Decode, Encode};
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::{Digest, ValidatorId};
-use palisade_protocol::job::DeclineReason;
+use palisade_protocol::job::{Blame, DeclineReason};
 use palisade_protocol::units::{Amount, Height};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -61,6 +61,15 @@ impl Seat {
     #[must_use]
     pub const fn is_open(&self) -> bool {
         matches!(self.state, SeatState::Open)
+    }
+
+    /// What its holder has found wrong with the job.
+    #[must_use]
+    pub const fn blame(&self) -> Option<Blame> {
+        match self.state {
+            SeatState::Declined(reason) => reason.blame(),
+            _ => None,
+        }
     }
 
     /// The answer that it has attested, unless that was dropped.

@@ -1,44 +1,65 @@
 //! Who gets the money of a job. R is the reward of a seat
-//! ([`Params::seat_reward`](palisade_protocol::params::Params::seat_reward)), and a seat is *correct* if it has
+//! ([`Params::seat_reward`]), and a seat is *correct* if it has
 //! attested the final answer with a valid seal.
 //!
 //! 1. A correct seat of the first call earns R. The client never pays for more seats than the first
 //!    call has, so nothing that validators do raises its price.
 //! 2. What seats of the first call did not earn is divided among the correct later seats, up to R each.
 //! 3. In a dispute, these seats claim what they still lack of R from the held slashes.
-//! 4. A job without a result costs its client only if the job is to blame.
+//! 4. A job with a result also pays for the fuel that it has reserved and not used.
+//! 5. A job without a result costs its client only if the job is to blame.
+//! 6. The priority fee is paid when the job leaves the queue, unless it is displaced.
+//!
+//! Fees go to the reward pool, so that no validator can pay them to itself.
 
-use palisade_protocol::attestation::{Support, Trace};
+use palisade_protocol::attestation::{Answer, Support, Trace};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::{Event, FailCode};
 use palisade_protocol::fault_injection::InjectedFault;
-use palisade_protocol::job::DeclineReason;
-use palisade_protocol::params::{price_with_fee, protocol_fee};
-use palisade_protocol::units::Amount;
+use palisade_protocol::job::Blame;
+use palisade_protocol::params::{Params, price_with_fee, protocol_fee};
+use palisade_protocol::units::{Amount, Height};
 
 use super::{JobHead, Phase, Seat, SeatState};
 use crate::context::Context;
 use crate::escrow;
 use crate::layout::PeriodKey;
-use crate::money::InvariantBroken;
-use crate::staking::{Attendance, add_claim, record_attendance};
+use crate::money::{InvariantBroken, Reason};
+use crate::staking::add_claim;
 
-fn seat_reward(ctx: &Context, job: JobId, head: &JobHead) -> Result<Amount, InvariantBroken> {
-    let answer = head.answer.ok_or_else(|| InvariantBroken(format!("job {job} is not final")))?;
-    Ok(ctx.state.params_of(job)?.seat_reward(ctx.state.spec(job)?, &answer))
+fn final_answer(job: JobId, head: &JobHead) -> Result<Answer, InvariantBroken> {
+    head.answer.ok_or_else(|| InvariantBroken(format!("job {job} is not final")))
 }
 
-/// Refunds all that a job which has just become final cannot cost any more, so that its statement
-/// shows the price.
+fn seat_reward(ctx: &Context, job: JobId, head: &JobHead) -> Result<Amount, InvariantBroken> {
+    let answer = final_answer(job, head)?;
+    Ok(ctx.state.params_of(job)?.seat_reward(ctx.state.spec(job)?, &answer, head.load))
+}
+
+pub(super) fn charge_priority_fee(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+    let fee = ctx.state.spec(job)?.priority_fee;
+    escrow::charge_fee(ctx, job, fee, Reason::PriorityFee)
+}
+
+/// Charges the reservation fee of a job that has just become final, and refunds all that it cannot cost any
+/// more, so that its statement shows the price.
 pub(super) fn refund_excess(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let attesters = u16::try_from(head.attesters().count()).unwrap_or(u16::MAX);
     let price = price_with_fee(seat_reward(ctx, job, &head)?, attesters.min(head.first_call));
-    escrow::refund(ctx, job, head.payer, head.amounts.held.saturating_sub(price))
+    let (params, answer) = (ctx.state.params_of(job)?, final_answer(job, &head)?);
+    let fee = params.reservation_fee(ctx.state.spec(job)?, &answer, head.first_call);
+    escrow::charge_fee(ctx, job, fee, Reason::ReservationFee)?;
+    escrow::refund(
+        ctx,
+        job,
+        head.payer,
+        head.amounts.held.saturating_sub(price).saturating_sub(fee),
+    )
 }
 
 /// Pays the seats of a final job, whose trace the caller has checked. Without a trace, no seal can be
-/// checked, and the price is refunded.
+/// checked, and their price is refunded.
 pub(super) fn settle(
     ctx: &mut Context,
     job: JobId,
@@ -64,7 +85,6 @@ fn pay_seats(
     });
     for seat in copied {
         ctx.emit(Event::Missed { job, validator: seat.validator });
-        record_attendance(ctx, seat.validator, Attendance::Missed)?;
     }
     let (first, later): (Vec<&Seat>, Vec<&Seat>) =
         correct.into_iter().partition(|seat| Some(seat.called) == head.started());
@@ -79,7 +99,7 @@ fn pay_seats(
             paid = paid.saturating_add(amount);
         }
     }
-    escrow::charge_protocol_fee(ctx, job, protocol_fee(paid))?;
+    escrow::charge_fee(ctx, job, protocol_fee(paid), Reason::ProtocolFee)?;
 
     let slashes = slashes_of_dispute(head);
     let parts = u64::try_from(slashes.len()).unwrap_or(u64::MAX);
@@ -105,26 +125,26 @@ fn slashes_of_dispute(head: &JobHead) -> Vec<PeriodKey> {
 
 /// Ends a job in which every validator has attested or given up.
 ///
-/// If more than a third of the stake has declined for a fault of the job, an honest validator has. The
-/// price of its work is then burned: paying it to the seats would reward declining.
+/// If more than a third of the voting power has blamed the job, an honest validator has. What the job then
+/// pays is burned: paying it to the seats would reward declining. Mixed reasons count as the cheaper one.
 pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
-    let a_third_declined = |reasons: &[DeclineReason]| {
-        let declined = head.seats.iter().filter(
-            |seat| matches!(seat.state, SeatState::Declined(reason) if reasons.contains(&reason)),
-        );
-        Support::of(declined.map(|seat| seat.stake)).exceeds(1, 3, head.total_stake)
+    let a_third_says = |blames: &[Blame]| {
+        let seats =
+            head.seats.iter().filter(|seat| seat.blame().is_some_and(|own| blames.contains(&own)));
+        Support::of(seats.map(|seat| seat.stake)).exceeds(1, 3, head.total_stake)
     };
-    let code = if a_third_declined(&[DeclineReason::FileMissing]) {
-        FailCode::FileMissing
-    } else if a_third_declined(&[DeclineReason::FileMissing, DeclineReason::HostTimeout]) {
-        FailCode::TimeExceeded
+    let (code, blame) = if a_third_says(&[Blame::Run]) {
+        (FailCode::RunAborted, Some(Blame::Run))
+    } else if a_third_says(&[Blame::Run, Blame::Input]) {
+        (FailCode::InputMissing, Some(Blame::Input))
     } else {
-        FailCode::NotAttested
+        (FailCode::NotAttested, None)
     };
-    if code != FailCode::NotAttested {
-        let seat_price = ctx.state.params_of(job)?.seat_price(head.work, 0);
-        escrow::burn(ctx, job, Amount(seat_price.0.saturating_mul(head.first_call.into())))?;
+    if let Some(blame) = blame {
+        let price =
+            ctx.state.params_of(job)?.blame_price(ctx.state.spec(job)?, blame, head.first_call);
+        escrow::burn(ctx, job, price)?;
     }
     let client = head.client;
     if head.tally().len() > 1 {
@@ -149,7 +169,14 @@ pub(super) fn end_for_upgrade(ctx: &mut Context, job: JobId) -> Result<(), Invar
 /// Ends a queued job that cannot start.
 pub(super) fn expire(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     ctx.emit(Event::Expired { job, client: ctx.job(job)?.client });
+    charge_priority_fee(ctx, job)?;
     end(ctx, job, Phase::Expired)
+}
+
+/// Ends the last job of a full queue.
+pub(super) fn displace(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+    ctx.emit(Event::Displaced { job, client: ctx.job(job)?.client });
+    end(ctx, job, Phase::Displaced)
 }
 
 /// The last step of every job: refunds what is left.
@@ -158,9 +185,18 @@ pub(super) fn end(ctx: &mut Context, job: JobId, phase: Phase) -> Result<(), Inv
     if !(InjectedFault::MissingRefund.is_active() && phase == Phase::Expired) {
         escrow::refund(ctx, job, head.payer, head.amounts.held)?;
     }
-    let (params, decided) = (ctx.state.params(), head.decided.unwrap_or(ctx.block.height));
-    let awaits_seats = head.seats.iter().any(|seat| seat.state == SeatState::Overdue);
-    let due =
-        decided.plus(if awaits_seats { params.reveal_blocks } else { params.job_record_blocks });
-    ctx.update_job(job, |head| (head.phase, head.decided, head.due) = (phase, Some(decided), due))
+    let mut head = ctx.job(job)?;
+    (head.phase, head.decided) = (phase, head.decided.or(Some(ctx.block.height)));
+    head.due = next_visit(ctx.state.params(), &head);
+    ctx.state.put_job(job, head);
+    Ok(())
+}
+
+/// The height at which the ledger stops waiting for the overdue seats of an ended job, or else deletes its
+/// record. A job that never started has paid for no more than its transaction, so its record goes early.
+pub(super) fn next_visit(params: &Params, head: &JobHead) -> Height {
+    let is_early =
+        head.seats.is_empty() || head.seats.iter().any(|seat| seat.state == SeatState::Overdue);
+    let blocks = if is_early { params.reveal_blocks } else { params.job_record_blocks };
+    head.decided.unwrap_or(head.due).plus(blocks)
 }

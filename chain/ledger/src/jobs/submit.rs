@@ -6,12 +6,14 @@ use palisade_protocol::digest::{Address, JobId, TxId};
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::{JobSpec, sponsor_digest};
-use palisade_protocol::limits::{JOB_EXPIRY_BLOCKS_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
+use palisade_protocol::limits::{
+    FUEL_STEP, JOB_EXPIRY_BLOCKS_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUT_STEP_BYTES, OUTPUTS_MAX,
+};
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{CancelJob, SubmitJob};
-use palisade_protocol::units::Amount;
+use palisade_protocol::units::{Amount, Fuel};
 
-use super::{JobHead, JobRequest, Phase, settlement};
+use super::{JobHead, JobRequest, Phase, QueuePlace, queue, settlement};
 use crate::account::check_balance;
 use crate::context::Context;
 use crate::error::TxError;
@@ -32,11 +34,10 @@ pub(crate) fn submit(
     let job = spec.job_id(&ctx.state.chain_id(), &client, nonce);
     let payer = payer(client, body, job)?;
     check_balance(ctx, payer, spec.max_price)?;
-    let height = ctx.block.height;
+    let model_root = spec.model_root();
+    ctx.state.check_ready(model_root, ctx.block.time_ms)?;
     let params = ctx.state.params();
-    let (_, unfinished_work) = ctx.state.unfinished_of(&client);
-    let delay = unfinished_work.0.checked_div(params.fuel_per_block.0).unwrap_or(0);
-    let head = JobHead {
+    let mut head = JobHead {
         version: 1,
         client,
         payer,
@@ -44,8 +45,13 @@ pub(crate) fn submit(
         answer: None,
         threshold: Threshold::Third,
         work: params.work_of(spec),
-        submitted: height,
-        queue_rank: height.plus(delay),
+        lane: params.lane_of(spec),
+        model_root,
+        model_bytes: spec.model.file_bytes,
+        load: Fuel::ZERO,
+        priority_fee: spec.priority_fee,
+        submitted: ctx.block.height,
+        place: QueuePlace::default(),
         decided: None,
         due: spec.expiry,
         total_stake: Amount::ZERO,
@@ -54,6 +60,7 @@ pub(crate) fn submit(
         seats: Vec::new(),
     };
     let request = JobRequest { version: 1, nonce, tx, spec: spec.clone(), prices: params.prices() };
+    head.place = queue::enter(ctx, &head)?;
     ctx.state.requests.put(job, request);
     ctx.state.put_job(job, head);
     escrow::lock(ctx, job, payer, spec.max_price)?;
@@ -84,10 +91,13 @@ fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
         return Err(TxError::UnknownEngine { engine: spec.engine });
     }
     let (fuel, max) = (spec.fuel_limit.0, params.job_fuel_max.0);
-    if fuel == 0 || fuel > max {
+    if fuel == 0 || fuel > max || !fuel.is_multiple_of(FUEL_STEP) {
         return Err(TxError::FuelLimit { fuel, max });
     }
     check_sizes(params, spec)?;
+    if !spec.params.out_bytes.is_multiple_of(OUTPUT_STEP_BYTES) {
+        return Err(TxError::BadParams { what: "out_bytes must be a multiple of 256" });
+    }
     check_outputs(&spec.params.outputs)?;
     let needed = ctx.state.price_min(spec);
     if spec.max_price < needed {
@@ -143,7 +153,7 @@ fn check_expiry(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     Ok(())
 }
 
-/// Cancels a job that has not started, and refunds its price.
+/// Cancels a job that has not started, and refunds its price except for the priority fee.
 pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Result<(), TxError> {
     let job = body.job;
     let head = ctx.state.jobs.get(&job).ok_or(TxError::UnknownJob { job })?;
@@ -154,5 +164,6 @@ pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Re
         return Err(TxError::NotQueued);
     }
     ctx.emit(Event::Cancelled { job, client });
+    settlement::charge_priority_fee(ctx, job)?;
     Ok(settlement::end(ctx, job, Phase::Cancelled)?)
 }

@@ -8,11 +8,11 @@ use palisade_protocol::digest::{Address, TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::limits::{SET_DELAY_BLOCKS, UNBONDING_ENTRIES_MAX};
-use palisade_protocol::tx::{Bond, DELEGATION_FEE, Unbond};
+use palisade_protocol::tx::{Bond, DELEGATION_FEE, LimitDelegation, Unbond};
 use palisade_protocol::units::{Amount, Height, Shares};
 
 use super::activation::limit_active_stake;
-use super::registration::check_not_exited;
+use super::registration::{check_not_exited, operated_validator};
 use super::rewards::pay_rewards;
 use super::{Delegation, Exit};
 use crate::account::check_balance;
@@ -72,13 +72,15 @@ pub(crate) fn bond(
 ) -> Result<(), TxError> {
     let row = ctx.state.validators.get(&validator).ok_or(TxError::UnknownValidator)?;
     check_not_exited(row)?;
-    if ctx.state.held_slashes_of(&validator).next().is_some() {
-        return Err(TxError::SlashHeld);
-    }
     check_bond_change(ctx, amount)?;
     if row.operator == delegator {
         let height = ctx.block.height;
         ctx.update_validator(validator, |row| row.active_from = row.active_from.max(height))?;
+    } else if let Some(limit) = row.delegation_limit {
+        let accepted = limit.saturating_sub(row.bonded().saturating_sub(row.self_bond()));
+        if amount > accepted {
+            return Err(TxError::DelegationLimit { amount, accepted });
+        }
     }
     if !ctx.state.delegations.contains(&(validator, delegator)) {
         fees::burn_storage_fee(ctx, delegator, DELEGATION_FEE, tx)?;
@@ -86,6 +88,19 @@ pub(crate) fn bond(
     buy_shares(ctx, validator, delegator, amount)?;
     let bonded = ctx.validator(&validator)?.bonded();
     ctx.emit(Event::Bonded { validator, delegator, amount, bonded });
+    Ok(())
+}
+
+/// Sets the limit with which an operator keeps others from raising its share of the power, or from
+/// diluting the rewards of its pool.
+pub(crate) fn limit_delegation(
+    ctx: &mut Context,
+    operator: Address,
+    &LimitDelegation { limit }: &LimitDelegation,
+) -> Result<(), TxError> {
+    let (validator, _) = operated_validator(ctx, &operator)?;
+    ctx.update_validator(validator, |row| row.delegation_limit = limit)?;
+    ctx.emit(Event::DelegationLimited { validator, limit });
     Ok(())
 }
 
@@ -97,7 +112,8 @@ pub(super) fn buy_shares(
 ) -> Result<(), TxError> {
     let mut delegation = pay_rewards(ctx, id, delegator)?;
     check_balance(ctx, delegator, amount)?;
-    let shares = ctx.validator(&id)?.pool.shares_for(amount).ok_or(TxError::PoolDiluted)?;
+    // Only the shares of a tombstoned validator have another price, and it takes no stake.
+    let shares = Shares(amount.0);
     ctx.move_money(Compartment::Balance(delegator), Compartment::Stake(id), amount, Reason::Bond)?;
     delegation.shares = delegation.shares.saturating_add(shares);
     Ok(store_delegation(ctx, id, delegator, delegation)?)
@@ -161,6 +177,36 @@ pub(super) fn start_unbonding(
     limit_active_stake(ctx, id)
 }
 
+/// Cancels shares that a delegator has: the same fraction of its bonded shares and of each unbonding entry.
+/// The caller takes their tokens out of the pool.
+pub(super) fn cancel_shares(
+    ctx: &mut Context,
+    id: ValidatorId,
+    delegator: Address,
+    shares: Shares,
+) -> Result<(), InvariantBroken> {
+    let mut delegation = pay_rewards(ctx, id, delegator)?;
+    let (mut due, mut left) = (shares, ctx.state.slashable_shares(id, &delegation));
+    for number in std::mem::take(&mut delegation.unbonding) {
+        let entry = ctx.state.unbonding.get(&(id, number)).cloned();
+        let entry = entry.ok_or_else(|| InvariantBroken(format!("{id} lacks entry {number}")))?;
+        let part = Shares(Amount(due.0).share(entry.shares.0, left.0).0);
+        (due, left) = (due.saturating_sub(part), left.saturating_sub(entry.shares));
+        if part == entry.shares {
+            ctx.state.unbonding.remove(&(id, number));
+        } else {
+            let shares = entry.shares.saturating_sub(part);
+            ctx.state.unbonding.put((id, number), Unbonding { shares, ..entry });
+            delegation.unbonding.push(number);
+        }
+        ctx.update_validator(id, |row| {
+            row.pool.unbonding_shares = row.pool.unbonding_shares.saturating_sub(part)
+        })?;
+    }
+    delegation.shares = delegation.shares.saturating_sub(due);
+    store_delegation(ctx, id, delegator, delegation)
+}
+
 /// Writes or deletes a delegation, and keeps the pool's counts of bonded shares and delegations in step.
 pub(super) fn store_delegation(
     ctx: &mut Context,
@@ -189,6 +235,7 @@ pub(super) fn store_delegation(
 }
 
 /// Pays out matured stake, that of each validator oldest first. Stake that can still be slashed waits.
+/// A held slash for a wrong result concerns only the operator's entries, so the others pass them.
 pub(crate) fn pay_matured(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let (before, block) = (ctx.state.clone(), ctx.block);
     // Withdrawn stake still votes at the height after its withdrawal, so it must stay slashable
@@ -201,10 +248,12 @@ pub(crate) fn pay_matured(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let matured = before
         .validators
         .iter()
-        .filter(|(id, row)| {
-            row.pool.unbonding_shares > Shares::ZERO && before.held_slashes_of(id).next().is_none()
-        })
-        .flat_map(|(id, _)| before.unbonding_of(id).take_while(|(_, entry)| is_free(entry)));
+        .filter(|(id, row)| row.pool.unbonding_shares > Shares::ZERO && !before.is_pool_frozen(id))
+        .flat_map(|(id, row)| {
+            let liable = before.held_slashes_of(id).next().map(|_| row.operator);
+            let free = before.unbonding_of(id).take_while(|(_, entry)| is_free(entry));
+            free.filter(move |(_, entry)| Some(entry.delegator) != liable)
+        });
     for (&(id, number), &Unbonding { delegator, shares, .. }) in matured.take(PAYOUTS_MAX) {
         let amount = ctx.validator(&id)?.pool.value(shares);
         ctx.move_money(

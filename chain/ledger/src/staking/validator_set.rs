@@ -54,6 +54,13 @@ impl State {
         active
     }
 
+    /// A validator's voting power in the newest set, which is in force within [`SET_DELAY_BLOCKS`]
+    /// heights. It is zero outside that set, however much stake the validator has.
+    #[must_use]
+    pub fn scheduled_power(&self, id: &ValidatorId) -> Amount {
+        Amount(self.last_set().and_then(|set| set.get(id)).map_or(0, |member| member.power))
+    }
+
     /// The validator set of the last block or of one of the next two heights.
     #[must_use]
     pub fn validator_set(&self, height: Height) -> Option<&ValidatorSet> {

@@ -10,6 +10,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
 use super::job_index::JobIndex;
+use super::lease_index::LeaseIndex;
 use crate::layout::PeriodKey;
 use crate::staking::{Power, SigningKeys, Validator};
 
@@ -20,6 +21,7 @@ pub(super) struct Index {
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
     vrf_keys: RedBlackTreeSetSync<VrfPublicKey>,
     pub(super) jobs: JobIndex,
+    pub(super) leases: LeaseIndex,
     /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
     superseded: RedBlackTreeSetSync<(Height, PeriodKey)>,
     /// Pending key rotations, by the height at which the new keys become valid.
@@ -35,6 +37,7 @@ impl Default for Index {
             keys: RedBlackTreeMapSync::new_sync(),
             vrf_keys: RedBlackTreeSetSync::new_sync(),
             jobs: JobIndex::default(),
+            leases: LeaseIndex::default(),
             superseded: RedBlackTreeSetSync::new_sync(),
             scheduled_keys: RedBlackTreeSetSync::new_sync(),
             sets: RedBlackTreeMapSync::new_sync(),
@@ -181,6 +184,9 @@ impl State {
             index.index_keys(*key, row, next);
         }
         index.jobs = self.index_jobs();
+        for (model, lease) in self.leases.iter() {
+            index.leases.add(*model, lease);
+        }
         // Rows are sorted by validator, then by height.
         let mut previous: Option<PeriodKey> = None;
         for (key, row) in self.powers.iter() {

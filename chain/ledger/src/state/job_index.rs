@@ -1,38 +1,43 @@
 //! Indexes over the records of jobs, so that the work of a block does not grow with their number. All
 //! follow from the rows of [`JobHead`], and [`State::put_job`] keeps them up to date.
 
-use palisade_protocol::digest::{Address, JobId, ValidatorId};
+use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::params::{Lane, Params};
 use palisade_protocol::units::{Fuel, Height};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
-use crate::jobs::{JobHead, JobRequest, Phase, Seat, SeatState};
+use crate::jobs::{JobHead, JobRequest, Phase, QueuePlace, Seat, SeatState};
 use crate::money::InvariantBroken;
 
 /// Jobs sorted by a height, then by id.
-type Queue = RedBlackTreeSetSync<(Height, JobId)>;
+type ByHeight = RedBlackTreeSetSync<(Height, JobId)>;
 
 /// A number of jobs or seats, and their work.
-type Load = (u32, Fuel);
+type Total = (u32, Fuel);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct JobIndex {
-    queued: RedBlackTreeSetSync<(Lane, Height, JobId)>,
+    short_queue: RedBlackTreeSetSync<(QueuePlace, JobId)>,
+    long_queue: RedBlackTreeSetSync<(QueuePlace, JobId)>,
     /// Running jobs, by their start.
-    running: Queue,
+    running: ByHeight,
     /// Running and final jobs, by [`JobHead::due`].
-    due: Queue,
+    due: ByHeight,
     /// Queued and ended jobs, by [`JobHead::due`].
-    to_clear: Queue,
+    to_clear: ByHeight,
     /// Decided jobs, by [`JobHead::decided`].
-    decided: Queue,
+    decided: ByHeight,
     /// See [`State::pending_seats`].
     pending: RedBlackTreeSetSync<(ValidatorId, JobId)>,
-    open_seats: RedBlackTreeMapSync<(ValidatorId, Lane), Load>,
+    open_seats: RedBlackTreeMapSync<(ValidatorId, Lane), Total>,
+    /// Open seats by holder, lane, and the root and length of their model.
+    open_models: RedBlackTreeMapSync<(ValidatorId, Lane, Digest, u64), Total>,
     /// Jobs that are not decided, by client.
-    undecided: RedBlackTreeMapSync<Address, Load>,
+    undecided: RedBlackTreeMapSync<Address, Total>,
+    /// The same jobs, by the root of their model.
+    undecided_of_model: RedBlackTreeMapSync<Digest, Total>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,18 +54,20 @@ impl Change {
         }
     }
 
-    fn in_loads<K: Ord + Clone>(
+    fn in_totals<K: Ord + Clone>(
         self,
-        loads: &mut RedBlackTreeMapSync<K, Load>,
+        totals: &mut RedBlackTreeMapSync<K, Total>,
         key: K,
         work: Fuel,
     ) {
-        let (count, sum) = loads.get(&key).copied().unwrap_or_default();
+        let (count, sum) = totals.get(&key).copied().unwrap_or_default();
         match self {
-            Self::Add => loads.insert_mut(key, (count.saturating_add(1), sum.saturating_add(work))),
-            Self::Remove if count <= 1 => _ = loads.remove_mut(&key),
+            Self::Add => {
+                totals.insert_mut(key, (count.saturating_add(1), sum.saturating_add(work)))
+            }
+            Self::Remove if count <= 1 => _ = totals.remove_mut(&key),
             Self::Remove => {
-                loads.insert_mut(key, (count.saturating_sub(1), sum.saturating_sub(work)));
+                totals.insert_mut(key, (count.saturating_sub(1), sum.saturating_sub(work)));
             }
         }
     }
@@ -78,18 +85,12 @@ fn seat_status(head: Option<&JobHead>, place: usize) -> (bool, bool) {
 
 impl JobIndex {
     /// Replaces the entries of one record of a job by those of the next.
-    pub(super) fn replace(
-        &mut self,
-        params: &Params,
-        job: JobId,
-        old: Option<&JobHead>,
-        new: Option<&JobHead>,
-    ) {
-        let position = |head: Option<&JobHead>| head.map(|head| (head.phase, head.due));
+    pub(super) fn replace(&mut self, job: JobId, old: Option<&JobHead>, new: Option<&JobHead>) {
+        let position = |head: Option<&JobHead>| head.map(|head| (head.phase, head.due, head.place));
         if position(old) != position(new) {
             for (head, change) in [(old, Change::Remove), (new, Change::Add)] {
                 if let Some(head) = head {
-                    self.change_job(params, job, head, change);
+                    self.change_job(job, head, change);
                 }
             }
         }
@@ -100,8 +101,10 @@ impl JobIndex {
             let ((was_open, was_pending), (is_open, is_pending)) =
                 (seat_status(old, place), seat_status(new, place));
             if was_open != is_open {
-                let key = (seat.validator, params.lane(head.work));
-                change(is_open).in_loads(&mut self.open_seats, key, head.work);
+                let key = (seat.validator, head.lane);
+                change(is_open).in_totals(&mut self.open_seats, key, head.work);
+                let key = (seat.validator, head.lane, head.model_root, head.model_bytes);
+                change(is_open).in_totals(&mut self.open_models, key, head.work);
             }
             if was_pending != is_pending {
                 change(is_pending).in_set(&mut self.pending, (seat.validator, job));
@@ -109,10 +112,14 @@ impl JobIndex {
         }
     }
 
-    fn change_job(&mut self, params: &Params, job: JobId, head: &JobHead, change: Change) {
+    fn change_job(&mut self, job: JobId, head: &JobHead, change: Change) {
         match (head.phase, head.started()) {
             (Phase::Queued, _) => {
-                change.in_set(&mut self.queued, (params.lane(head.work), head.queue_rank, job));
+                let queue = match head.lane {
+                    Lane::Short => &mut self.short_queue,
+                    Lane::Long => &mut self.long_queue,
+                };
+                change.in_set(queue, (head.place, job));
             }
             (Phase::Running, Some(started)) => change.in_set(&mut self.running, (started, job)),
             _ => {}
@@ -123,13 +130,23 @@ impl JobIndex {
         }
         match head.decided {
             Some(decided) => change.in_set(&mut self.decided, (decided, job)),
-            None => change.in_loads(&mut self.undecided, head.client, head.work),
+            None => {
+                change.in_totals(&mut self.undecided, head.client, head.work);
+                change.in_totals(&mut self.undecided_of_model, head.model_root, head.work);
+            }
+        }
+    }
+
+    const fn queue(&self, lane: Lane) -> &RedBlackTreeSetSync<(QueuePlace, JobId)> {
+        match lane {
+            Lane::Short => &self.short_queue,
+            Lane::Long => &self.long_queue,
         }
     }
 }
 
-fn up_to(queue: &Queue, height: Height) -> impl Iterator<Item = JobId> {
-    queue.iter().take_while(move |(at, _)| *at <= height).map(|(_, job)| *job)
+fn up_to(jobs: &ByHeight, height: Height) -> impl Iterator<Item = JobId> {
+    jobs.iter().take_while(move |(at, _)| *at <= height).map(|(_, job)| *job)
 }
 
 impl State {
@@ -138,7 +155,7 @@ impl State {
     #[must_use]
     pub fn has_work(&self) -> bool {
         let jobs = &self.index.jobs;
-        !jobs.queued.is_empty()
+        !jobs.undecided.is_empty()
             || !jobs.due.is_empty()
             || self.head().has_txs
             || self.last_decided_jobs().next().is_some()
@@ -182,16 +199,41 @@ impl State {
         self.index.jobs.undecided.get(client).copied().unwrap_or_default()
     }
 
+    /// Root and length of the distinct models of a validator's open seats in a lane.
+    pub(crate) fn open_models(
+        &self,
+        validator: ValidatorId,
+        lane: Lane,
+    ) -> impl Iterator<Item = (Digest, u64)> {
+        let models = self.index.jobs.open_models.range((validator, lane, Digest::ZERO, 0)..);
+        models
+            .take_while(move |((holder, own, ..), _)| (*holder, *own) == (validator, lane))
+            .map(|((.., root, bytes), _)| (*root, *bytes))
+    }
+
+    pub(crate) fn has_undecided_jobs(&self, model: &Digest) -> bool {
+        self.index.jobs.undecided_of_model.contains_key(model)
+    }
+
+    pub(crate) fn queue(&self, lane: Lane) -> impl DoubleEndedIterator<Item = (QueuePlace, JobId)> {
+        self.index.jobs.queue(lane).iter().copied()
+    }
+
+    /// The number of queued jobs in a lane.
+    #[must_use]
+    pub fn queue_len(&self, lane: Lane) -> u64 {
+        u64::try_from(self.index.jobs.queue(lane).size()).unwrap_or(u64::MAX)
+    }
+
     /// The queued jobs of a lane, in the order in which they start.
     pub fn queued_jobs(&self, lane: Lane) -> impl Iterator<Item = JobId> {
-        let queued = self.index.jobs.queued.range((lane, Height::ZERO, JobId::ZERO)..);
-        queued.take_while(move |(own, ..)| *own == lane).map(|(.., job)| *job)
+        self.queue(lane).map(|(_, job)| job)
     }
 
     /// The jobs that have not ended: queued, running and final ones.
     pub fn live_jobs(&self) -> impl Iterator<Item = JobId> {
-        let jobs = &self.index.jobs;
-        jobs.queued.iter().map(|(.., job)| *job).chain(jobs.due.iter().map(|(_, job)| *job))
+        let queued = Lane::ALL.iter().flat_map(|lane| self.queued_jobs(*lane));
+        queued.chain(up_to(&self.index.jobs.due, Height::MAX))
     }
 
     pub(crate) fn running_jobs(&self) -> Vec<JobId> {
@@ -228,12 +270,12 @@ impl State {
     }
 
     pub(crate) fn put_job(&mut self, job: JobId, head: JobHead) {
-        self.index.jobs.replace(&self.params, job, self.jobs.get(&job), Some(&head));
+        self.index.jobs.replace(job, self.jobs.get(&job), Some(&head));
         self.jobs.put(job, head);
     }
 
     pub(crate) fn remove_job(&mut self, job: JobId) {
-        self.index.jobs.replace(&self.params, job, self.jobs.get(&job), None);
+        self.index.jobs.replace(job, self.jobs.get(&job), None);
         self.jobs.remove(&job);
         self.requests.remove(&job);
     }
@@ -242,7 +284,7 @@ impl State {
     pub(super) fn index_jobs(&self) -> JobIndex {
         let mut index = JobIndex::default();
         for (job, head) in self.jobs.iter() {
-            index.replace(self.params(), *job, None, Some(head));
+            index.replace(*job, None, Some(head));
         }
         index
     }

@@ -53,6 +53,8 @@ impl State {
             .chain(self.changed_params.leaves())
             .chain(self.proposals.leaves())
             .chain(self.evidence.leaves())
+            .chain(self.leases.leaves())
+            .chain(self.loaded_models.leaves())
     }
 
     /// Loads a state from its leaves, in any order. Leaves carry no proofs: compare [`State::root`]
@@ -114,5 +116,7 @@ impl State {
             .or_else(|| self.changed_params.load(key, value))
             .or_else(|| self.proposals.load(key, value))
             .or_else(|| self.evidence.load(key, value))
+            .or_else(|| self.leases.load(key, value))
+            .or_else(|| self.loaded_models.load(key, value))
     }
 }

@@ -132,6 +132,7 @@ fn session_keys_carry_no_nonce_and_no_fee_and_move_no_money() {
         number: 0,
         availability: None,
         entries: Vec::new(),
+        ..Default::default()
     };
     let body = TxBody::Report(report);
     let by_wallet = world.wallet("client-0", body.clone());

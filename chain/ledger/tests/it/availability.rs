@@ -1,4 +1,4 @@
-//! Availability and suspension. Neither changes the validator set.
+//! Availability and silence. Neither changes the validator set.
 
 use palisade_ledger::TxError;
 use palisade_ledger::jobs::{Phase, SeatState};
@@ -9,49 +9,56 @@ use palisade_protocol::tx::{HostStatus, UnavailableReason};
 use crate::seats::Conduct;
 use crate::world::World;
 
-const DRAINED: Option<HostStatus> = Some(HostStatus::Unavailable(UnavailableReason::Drained));
-
-/// Lets mallory miss one seat, by being late and staying silent.
-fn miss(world: &mut World) {
-    world.tell(["mallory"], Conduct::Silent);
-    let job = world.submit_to(&["mallory"]);
-    world.step_until(|world| world.seat(job, "mallory").state == SeatState::Missed);
-    world.conduct.clear();
-}
+pub(crate) const DRAINED: Option<HostStatus> =
+    Some(HostStatus::Unavailable(UnavailableReason::Drained));
 
 #[test]
-fn three_misses_suspend_for_a_term_that_doubles() {
+fn a_validator_that_misses_a_seat_is_silent_until_its_next_report() {
     let mut world = World::new();
-    for term in [20, 40, 80] {
-        (0..3).for_each(|_| miss(&mut world));
-        let until = world.height().plus(term);
-        assert_eq!(world.row("mallory").availability, Availability::Suspended { until });
-        for status in [Some(HostStatus::Available), DRAINED] {
-            assert_eq!(
-                world.refused(world.report("mallory", status, Vec::new())),
-                TxError::StaleReport
-            );
-        }
+    for _ in 0..4 {
+        world.tell(["mallory"], Conduct::Silent);
+        let job = world.submit_to(&["mallory"]);
+        world.step_until(|world| world.seat(job, "mallory").state == SeatState::Missed);
+        assert_eq!(world.row("mallory").availability, Availability::Silent);
         let jobs = world.submit_many("client-0", &world.spec("m"), 20);
         assert!(jobs.iter().all(|job| !world.holders(*job).contains(&"mallory".to_owned())));
-        world.step_until(|world| world.row("mallory").availability == Availability::Available);
-        assert_eq!(world.height(), until.next());
+        world.block(&[world.report("mallory", None, Vec::new())]);
+        assert_eq!(world.row("mallory").availability, Availability::Available);
+        assert_eq!(world.refused(world.report("mallory", None, Vec::new())), TxError::StaleReport);
     }
     assert!(!world.events.iter().any(|event| matches!(event, Event::SetChanged { .. })));
 }
 
+/// Builders have omitted all honest reports until every honest validator has missed a seat.
 #[test]
-fn only_the_last_twenty_seats_count() {
-    for (served, is_suspended) in [(17, true), (18, false)] {
-        let mut world = World::new();
-        (0..2).for_each(|_| miss(&mut world));
-        for _ in 0..served {
-            world.submit_to(&["mallory"]);
-            world.step();
-        }
-        miss(&mut world);
-        assert_eq!(world.row("mallory").availability != Availability::Available, is_suspended);
-    }
+fn silent_validators_are_called_if_the_others_are_too_few() {
+    let mut world = World::new();
+    world.tell(["alice", "bob", "carol"], Conduct::Silent);
+    let stalled = world.submit(world.spec("m"));
+    world.run(stalled);
+    assert_eq!(
+        world.state.validators.iter().filter(|(id, _)| world.state.is_callable(id)).count(),
+        1
+    );
+    world.conduct.clear();
+    let job = world.submit(world.spec("m"));
+    assert_eq!(world.holders(job)[0], "mallory");
+    world.step();
+    assert_eq!(world.phase(job), Phase::Final);
+    assert!(world.state.validators.iter().all(|(id, _)| world.state.is_callable(id)));
+}
+
+#[test]
+fn a_miss_does_not_end_a_drain() {
+    let mut world = World::new();
+    world.tell(["bob"], Conduct::Silent);
+    let job = world.submit_to(&["bob"]);
+    world.block(&[world.report("bob", DRAINED, Vec::new())]);
+    world.step_until(|world| world.seat(job, "bob").state == SeatState::Missed);
+    assert_eq!(
+        world.row("bob").availability,
+        Availability::Unavailable(UnavailableReason::Drained)
+    );
 }
 
 /// The client withholds its input from bob until others have made the job final.
@@ -65,18 +72,24 @@ fn a_late_seat_that_speaks_afterwards_has_not_missed() {
     world.conduct.clear();
     world.step();
     world.blocks(40);
-    assert_eq!((world.seat(job, "bob").state, world.row("bob").misses), (SeatState::Released, 0));
+    assert_eq!(
+        (world.seat(job, "bob").state, world.row("bob").availability),
+        (SeatState::Released, Availability::Available)
+    );
 }
 
 #[test]
 fn a_decline_is_no_miss_and_silence_until_the_deadline_is() {
     let mut world = World::new();
-    world.tell(["alice"], Conduct::Decline(DeclineReason::OutOfMemory));
+    world.tell(["alice"], Conduct::Decline(DeclineReason::MemoryLimit));
     world.tell(["bob", "carol", "mallory"], Conduct::Silent);
     let job = world.submit_to(&["alice", "bob"]);
     world.step_until(|world| world.seat(job, "bob").state == SeatState::Missed);
     assert_eq!(world.height(), world.seat(job, "bob").deadline);
-    assert_eq!((world.row("alice").misses, world.row("bob").misses), (0, 1));
+    assert_eq!(
+        ["alice", "bob"].map(|name| world.row(name).availability),
+        [Availability::Available, Availability::Silent]
+    );
 }
 
 #[test]

@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!(world.state.root().to_string(), ROOT_AFTER_JOB);
 }
 
-const GENESIS_ROOT: &str = "f345b67286311511182ce58c1119e8bd18148c1a738d396b97c8acefe1478132";
-const ROOT_AFTER_JOB: &str = "3c237d3b3f4e236accaa10e3fca5b11b182849fb74d23397c067abfa5c0740f3";
+const GENESIS_ROOT: &str = "b23a0ce5755308c57b7861f711b24d02857dbd676925fa84a39914e38c58daf6";
+const ROOT_AFTER_JOB: &str = "c0790242a64e19343f04729218259e076e156b524cf72a1d56d5dab24babcb08";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

@@ -9,16 +9,15 @@ use palisade_protocol::units::{Amount, Fuel};
 use crate::seats::Conduct;
 use crate::world::World;
 
-fn small(world: &World) -> JobSpec {
+pub(crate) fn small(world: &World) -> JobSpec {
     world.priced(JobSpec { fuel_limit: Fuel(1_000_000), ..world.spec("small") })
 }
 
-/// The largest job, whose files need not exist.
+/// The job with the most work.
 fn largest(world: &World) -> JobSpec {
     let params = world.state.params();
     let mut spec = JobSpec { fuel_limit: params.job_fuel_max, ..world.spec("largest") };
-    (spec.model.file_bytes, spec.input.file_bytes) =
-        (params.model_bytes_max, params.input_bytes_max);
+    spec.input.file_bytes = params.input_bytes_max;
     world.priced(spec)
 }
 
@@ -36,7 +35,7 @@ fn a_burst_of_a_thousand_jobs_of_one_client_settles_and_nobody_misses() {
     }
     assert!((780..=800).contains(&count(&world, &jobs, Phase::Running)));
     assert!(world.step_until(|world| count(world, &jobs, Phase::Settled) == 1_000) <= 8);
-    assert!(world.names.iter().all(|name| world.row(name).misses == 0));
+    assert!(world.names.iter().all(|name| world.state.is_callable(&world.validator(name))));
 }
 
 #[test]
@@ -46,17 +45,17 @@ fn long_jobs_cannot_take_the_capacity_of_short_ones() {
     assert!((5..=6).contains(&count(&world, &long, Phase::Running)));
     let short = world.submit(small(&world));
     let seat = world.head(short).seats[0];
-    assert_eq!(seat.deadline, seat.called.plus(1 + 6 + 50));
+    assert_eq!(seat.deadline, seat.called.plus(4 + 6 + 50));
 }
 
 #[test]
-fn deadlines_follow_the_files_and_the_other_open_work() {
+fn deadlines_cover_the_limits_of_the_seat_and_of_the_other_open_work() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
     let jobs = world.submit_many("client-0", &largest(&world), 2);
     let mut blocks: Vec<_> = jobs.iter().map(|job| world.seat(*job, "a").deadline.0 - 1).collect();
     blocks.sort_unstable();
-    // The fuel takes 100 blocks, and the files 870.4. Other open work counts four times.
-    assert_eq!(blocks, [1_456 + 56, 7_278 + 56]);
+    // The fuel takes 100 blocks, the input 51.2 and the load 0.5. All count six times.
+    assert_eq!(blocks, [911 + 56, 1_818 + 56]);
 }
 
 #[test]
@@ -115,17 +114,17 @@ fn a_job_whose_escrow_no_longer_covers_a_first_call_expires() {
     assert_eq!(world.head(cheap).cost(), Amount::ZERO);
 }
 
-/// The others are full, and alice declines everything.
 #[test]
-fn a_validator_with_a_held_slash_is_called_after_those_that_are_full() {
+fn a_validator_with_a_held_slash_is_not_called_even_if_the_job_then_fails() {
     let mut world = World { block_ms: 1, ..World::new() };
     world.tell(["mallory"], Conduct::Wrong(1));
     let disputed = world.submit_to(&["mallory"]);
     world.run(disputed);
-    let jobs = world.submit_many("client-0", &largest(&world), 4);
-    world.tell(["bob", "carol"], Conduct::Silent);
-    world.tell(["alice"], Conduct::Decline(palisade_protocol::job::DeclineReason::Unavailable));
-    world.step();
-    assert!(jobs.iter().any(|job| world.holders(*job).len() == 3));
-    assert_eq!(world.state.pending_seats(&world.validator("mallory")).count(), 0);
+    world.tell(
+        ["alice", "bob"],
+        Conduct::Decline(palisade_protocol::job::DeclineReason::Unavailable),
+    );
+    let job = world.submit(world.spec("m"));
+    assert!(matches!(world.run(job), Phase::Failed(_)));
+    assert_eq!((world.holders(job).len(), world.head(job).cost()), (3, Amount::ZERO));
 }

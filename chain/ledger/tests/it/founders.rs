@@ -36,6 +36,7 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         vrf_pk: vrf(name).public(),
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond: Amount::pal(*pal),
+        pool: None,
     });
     let operators = stakes.iter().map(|(name, _)| format!("{name}/operator"));
     let accounts = ["client-0", "client-1", "sponsor", "rich"]
@@ -49,6 +50,7 @@ pub(crate) fn genesis_of(params: Params, stakes: &[(&str, u64)]) -> Genesis {
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::digest::Digest::ZERO,
         history: Frontier::new(),
+        leases: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,

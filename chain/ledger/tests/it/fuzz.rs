@@ -15,6 +15,7 @@ use palisade_protocol::tx::{Bond, CancelJob, SubmitJob, Tx, TxBody, Unbond};
 use palisade_protocol::units::{Amount, Fuel, Shares};
 
 use crate::evidence::double_vote_with;
+use crate::registry::model;
 use crate::seats::Conduct;
 use crate::world::{World, address, transfer_to};
 
@@ -100,6 +101,8 @@ impl Run {
         let stakes: Vec<(&str, u64)> = VALIDATORS.iter().map(|name| (*name, 1_000)).collect();
         let mut params = crate::founders::short_hold();
         params.job_record_blocks = 40;
+        params.queue_jobs_max = 3;
+        params.lease_ms_min.0 = 5_000;
         params.unbonding_ms.0 = 30_000;
         let world = World::with(params, &stakes);
         let model = BalanceModel::of(&world);
@@ -126,13 +129,14 @@ impl Run {
             33..=34 => Conduct::Silent,
             35 => Conduct::Withhold,
             36..=37 => Conduct::Decline(DeclineReason::Unavailable),
-            _ => Conduct::Decline(DeclineReason::FileMissing),
+            _ => Conduct::Decline(DeclineReason::InputMissing),
         }
     }
 
     fn job_body(&mut self) -> TxBody {
         let mut spec = self.world.spec(&format!("m{}", self.rng.below(30)));
-        spec.fuel_limit = Fuel(1_000_000 + self.rng.below(4_000_000_000));
+        spec.fuel_limit = Fuel(1_000_000 + self.rng.below(4_000_000_000)).rounded_up();
+        spec.priority_fee = Amount(self.rng.below(3) * 5_000);
         let price_min = self.world.state.price_min(&spec).0;
         spec.max_price = Amount(price_min - 1 + self.rng.below(100_000));
         spec.expiry = self.world.height().plus(3 + self.rng.below(40));
@@ -155,7 +159,11 @@ impl Run {
             }
             60..=74 => (staker, TxBody::Bond(Bond { validator, amount })),
             75..=89 => (staker, TxBody::Unbond(Unbond { validator, shares: Shares(amount.0) })),
-            90..=98 => return None,
+            90..=92 => {
+                let model = model("fuzzed", (1 + self.rng.below(30)) << 25);
+                (wallet, self.world.lease_of(model, self.rng.below(20_000)))
+            }
+            93..=98 => return None,
             _ => (wallet, transfer_to("x", Amount::MAX)),
         })
     }
@@ -355,6 +363,7 @@ fn fuzz_invariants() {
         "bond",
         "unbond",
         "unjail",
+        "register_model",
         "submit_job",
         "report",
         "submit_evidence",
@@ -372,7 +381,7 @@ fn every_job_terminates() {
         Conduct::Wrong(50),
         Conduct::Silent,
         Conduct::CopySeal,
-        Conduct::Decline(DeclineReason::FileMissing),
+        Conduct::Decline(DeclineReason::InputMissing),
     ];
     let short =
         Params { seat_slack_blocks: 3, file_wait_blocks: 1, reveal_blocks: 3, ..Params::local() };
@@ -389,11 +398,11 @@ fn every_job_terminates() {
         }
         let phase: Phase = trial.run(job);
         *ends.entry(format!("{phase:?}")).or_default() += 1;
-        let height_max = world.height().plus(20);
+        let height_max = world.height().plus(32);
         assert!(trial.height() <= height_max, "{:?}", trial.conduct);
         assert_eq!(trial.head(job).amounts.held, Amount::ZERO);
     }
-    for end in ["Settled", "Ambiguous", "Failed(NotAttested)", "Failed(FileMissing)"] {
+    for end in ["Settled", "Ambiguous", "Failed(NotAttested)", "Failed(InputMissing)"] {
         assert!(ends.contains_key(end), "{end} was never reached: {ends:?}");
     }
 }

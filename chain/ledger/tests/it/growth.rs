@@ -14,9 +14,10 @@ use palisade_protocol::tx::{
     ACCOUNT_FEE, Bond, CancelJob, ChangePeer, FEE_PER_BYTE, HostStatus, Pause, SetCommission,
     SetPayout, Tx, TxBody, TxKind, UnavailableReason, Unbond, VALIDATOR_FEE,
 };
-use palisade_protocol::units::{Amount, Height, Shares};
+use palisade_protocol::units::{Amount, Height, Shares, TimeMs};
 
 use crate::evidence::double_vote;
+use crate::registry::model;
 use crate::rotation::{ALL, rotation};
 use crate::staking::{activate, registration, unjail};
 use crate::world::World;
@@ -41,7 +42,13 @@ pub(crate) enum Payer {
 }
 
 fn world() -> World {
-    let params = Params { job_record_blocks: 30, ..Params::local() };
+    // The shortest lease costs as much as with the preset, but ends within the test.
+    let params = Params {
+        job_record_blocks: 30,
+        lease_ms_min: TimeMs(400_000),
+        rent_per_gib_day: Amount::pal(216),
+        ..Params::local()
+    };
     World::with_params(params)
 }
 
@@ -100,6 +107,13 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             Payer::Sender,
             wallet_tx("alice/operator", TxBody::SetCommission(SetCommission { rate_bps: 500 })),
         ),
+        TxKind::LimitDelegation => {
+            // The registration has paid for the eight bytes of a limit. Further limits must add nothing.
+            let mut world = world();
+            world.block(&[world.limit("alice/operator", Some(Amount::ZERO))]);
+            let tx = world.limit("alice/operator", Some(Amount::pal(500)));
+            (Payer::Sender, (world, tx))
+        }
         TxKind::Propose => {
             let world = world();
             let tx = world.proposal("alice", Action::SetPause { blocks: 1 });
@@ -125,6 +139,9 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             let world = world();
             let (_, tx) = world.submission("client-0", 0, world.spec("m"));
             (Payer::Job, (world, tx))
+        }
+        TxKind::RegisterModel => {
+            (Payer::Sender, wallet_tx("rich", world().lease_of(model("m", 1), 0)))
         }
         TxKind::CancelJob => {
             let mut world = drained(world());
@@ -202,7 +219,7 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
         let slashed = with.state.held_slashes.first().map_or(0, |(_, slash)| slash.amount.0);
         let storage_fee = moved(Reason::StorageFee);
         let paid = match payer {
-            Payer::Sender => fee + storage_fee,
+            Payer::Sender => fee + storage_fee + moved(Reason::Rent),
             Payer::Job => fee + with.state.params().seat_base.0,
             Payer::Offender => slashed,
             Payer::Registration => VALIDATOR_FEE.0,

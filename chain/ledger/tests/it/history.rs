@@ -16,7 +16,7 @@ use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::Height;
 
 use crate::jobs::reach;
-use crate::seats::{Conduct, answer};
+use crate::seats::{Conduct, RESERVATION, answer};
 use crate::upgrade::upgrade_at;
 use crate::world::World;
 
@@ -89,7 +89,7 @@ fn a_contested_statement_names_only_the_attesters_of_its_result() {
 #[test]
 fn a_job_costs_at_most_what_its_statement_says() {
     for conduct in
-        [Conduct::Honest, Conduct::Withhold, Conduct::Decline(DeclineReason::FileMissing)]
+        [Conduct::Honest, Conduct::Withhold, Conduct::Decline(DeclineReason::InputMissing)]
     {
         let mut world = World::new();
         world.tell(world.names.clone(), conduct);
@@ -101,7 +101,11 @@ fn a_job_costs_at_most_what_its_statement_says() {
         world.run(job);
         let paid = before - world.balance("client-0").0;
         assert!(stated > 0);
-        assert_eq!(paid, if conduct == Conduct::Withhold { 0 } else { stated }, "{conduct:?}");
+        assert_eq!(
+            paid,
+            if conduct == Conduct::Withhold { 2 * RESERVATION } else { stated },
+            "{conduct:?}"
+        );
     }
 }
 
@@ -125,7 +129,9 @@ fn the_last_block_before_an_upgrade_names_the_old_engine() {
 
 #[test]
 fn no_two_outcomes_have_the_same_name() {
-    let mut names = [Phase::Ambiguous, Phase::Cancelled, Phase::Expired].map(Phase::name).to_vec();
+    let mut names = [Phase::Ambiguous, Phase::Cancelled, Phase::Expired, Phase::Displaced]
+        .map(Phase::name)
+        .to_vec();
     names.extend(Outcome::ALL.iter().map(|outcome| outcome.name()));
     names.extend(FailCode::ALL.iter().map(|code| code.name()));
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "{names:?}");
@@ -142,7 +148,7 @@ fn a_successor_continues_the_history() {
         Checkpoint::of(world.state.history())
     };
     let old = grow(&mut world);
-    let text = world.state.successor_genesis(&world.genesis, "next", &BTreeSet::new());
+    let text = world.state.successor_genesis(&world.genesis, "next", &BTreeSet::new()).unwrap();
     let mut world = world.founded(|genesis| *genesis = Genesis::parse(text.as_bytes()).unwrap());
     assert_eq!(world.header(&[]).history, old);
     let new = grow(&mut world);

@@ -12,7 +12,7 @@ use palisade_protocol::params::{Params, price_with_fee};
 use palisade_protocol::units::{Fuel, TimeMs};
 use proptest::prelude::*;
 
-use crate::seats::{Conduct, REWARD, answer};
+use crate::seats::{Conduct, answer};
 use crate::world::{World, address};
 
 const NAMES: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -35,7 +35,7 @@ fn job() -> impl Strategy<Value = Job> {
         Conduct::Silent,
         Conduct::Withhold,
         Conduct::CopySeal,
-        Conduct::Decline(DeclineReason::FileMissing),
+        Conduct::Decline(DeclineReason::InputMissing),
     ]);
     (
         prop::sample::select(vec![1_000_000, 250_000_000, 4_000_000_000]),
@@ -82,7 +82,7 @@ fn play(stakes: &[u64], jobs: &[Job]) {
     let mut submitted = BTreeMap::<JobId, (&Job, u64)>::new();
     let mut waiting = jobs.iter();
     while waiting.len() > 0 || world.state.has_work() {
-        assert!(world.height().0 < 3_000, "a job never ends");
+        assert!(world.height().0 < 9_000, "a job never ends");
         let builder = world.name_of(&world.header(&[]).builder);
         let mut txs = Vec::new();
         for (place, name) in NAMES.iter().take(stakes.len()).enumerate() {
@@ -91,7 +91,7 @@ fn play(stakes: &[u64], jobs: &[Job]) {
                 Some((job, at)) if world.height().0 - at < job.hidden_blocks => {
                     let has_waited = world.height() >= world.seat(id, name).called.plus(16);
                     if has_waited {
-                        Conduct::Decline(DeclineReason::FileMissing)
+                        Conduct::Decline(DeclineReason::InputMissing)
                     } else {
                         Conduct::Silent
                     }
@@ -106,16 +106,13 @@ fn play(stakes: &[u64], jobs: &[Job]) {
         if let Some(job) = waiting.next() {
             let nonce = world.state.account(&address("client-0")).nonce;
             let specs = (0..20).map(|number| {
-                let spec = world.spec(&format!("model {number}"));
+                let spec = world.spec(&format!("input {number}"));
                 let expiry = world.height().plus(2_000);
                 world.priced(JobSpec { fuel_limit: Fuel(job.fuel_limit), expiry, ..spec })
             });
             let spec = specs.max_by_key(|spec| {
-                let seats = world.state.likely_seats(&spec.job_id(
-                    &world.chain(),
-                    &address("client-0"),
-                    nonce,
-                ));
+                let id = spec.job_id(&world.chain(), &address("client-0"), nonce);
+                let seats = world.state.likely_seats(&id, &spec.model_root());
                 seats.iter().filter(|id| hostile.contains(world.name_of(id).as_str())).count()
             });
             let (id, tx) = world.submission("client-0", nonce, spec.unwrap());
@@ -129,7 +126,13 @@ fn play(stakes: &[u64], jobs: &[Job]) {
         assert!(head.answer.is_none_or(|found| found == answer(id, 0)), "a wrong answer is final");
         if job.hidden_blocks != u64::MAX {
             assert_eq!(head.phase, Phase::Settled, "{head:?}");
-            assert!(head.cost() <= price_with_fee(REWARD, head.first_call));
+            let (params, spec) =
+                (world.state.params(), &world.state.requests.get(&id).unwrap().spec);
+            let reward = params.seat_reward(spec, &answer(id, 0), head.load);
+            let reservation = params.reservation_fee(spec, &answer(id, 0), head.first_call);
+            assert!(
+                head.cost() <= price_with_fee(reward, head.first_call).saturating_add(reservation)
+            );
         }
     }
     for event in &world.events {

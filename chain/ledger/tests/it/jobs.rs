@@ -13,14 +13,16 @@ use palisade_protocol::tx::{
 };
 use palisade_protocol::units::{Amount, Fuel, Height};
 
-use crate::seats::{Conduct, JOB_FUEL, REWARD, answer, trace};
+use crate::seats::{Conduct, JOB_FUEL, RESERVATION, REWARD, answer, trace};
 use crate::world::{World, address, key};
 
-/// Two rewards and the protocol's fee.
-const PRICE: u64 = 2 * 10_011 + 400;
-/// What a job that is to blame costs: for two seats the base, the fuel limit, and its two bytes of files.
-const WORK_PRICE: u64 = 2 * (10_000 + 5_001);
-const FILE_MISSING: Conduct = Conduct::Decline(DeclineReason::FileMissing);
+/// Two rewards, the protocol's fee, and the reservation fee.
+const PRICE: u64 = 2 * 10_011 + 400 + 2 * RESERVATION;
+/// For two seats: the base, a tenth of the fuel limit, and the byte of the input.
+const INPUT_BLAME: u64 = 2 * (10_000 + 500 + 1);
+/// For two seats: the base, the work with the load, and the byte of the input.
+const RUN_BLAME: u64 = 2 * (10_000 + 5_501 + 1);
+const NO_INPUT: Conduct = Conduct::Decline(DeclineReason::InputMissing);
 const BUSY: Conduct = Conduct::Decline(DeclineReason::Unavailable);
 
 fn attest(world: &World, name: &str, job: JobId) -> Statement {
@@ -32,10 +34,9 @@ fn pay(world: &World, job: JobId) -> Vec<u64> {
 }
 
 /// Sets alice, bob and carol unavailable, so that jobs stay queued.
-fn drain_three(world: &mut World) {
+pub(crate) fn drain_three(world: &mut World) {
     let drained = Some(HostStatus::Unavailable(UnavailableReason::Drained));
     world.block(&["alice", "bob", "carol"].map(|name| world.report(name, drained, Vec::new())));
-    assert!(!world.state.can_start_jobs());
 }
 
 #[test]
@@ -54,7 +55,7 @@ fn a_job_is_final_one_block_after_its_inclusion_and_pays_to_the_unit() {
     let head = world.head(job);
     assert_eq!(
         (head.phase, head.cost(), head.amounts.fee),
-        (Phase::Settled, Amount(PRICE), Amount(400))
+        (Phase::Settled, Amount(PRICE), Amount(400 + 2 * RESERVATION))
     );
     assert_eq!(world.balance("bob/operator"), before.saturating_add(REWARD));
     let expected = "Locked Queued Called Attested Attested Final Refunded TraceRevealed Released Released Settled";
@@ -136,13 +137,17 @@ fn statements_without_an_effect_are_refused() {
     let mut world = World::new();
     let job = world.submit_to(&["alice", "bob"]);
     let seal = trace(job, 0).seal(&world.validator("alice"));
-    let too_much_fuel = Answer { fuel: JOB_FUEL.saturating_add(Fuel(1)), ..answer(job, 0) };
-    let too_long = Answer { output_bytes: u32::MAX, ..answer(job, 0) };
+    let too_much_fuel = Answer { fuel: JOB_FUEL.saturating_add(Fuel(100_000)), ..answer(job, 0) };
+    let too_long = Answer { output_bytes: 1 << 30, ..answer(job, 0) };
+    let exact_fuel = Answer { fuel: Fuel(999_999), ..answer(job, 0) };
+    let unpadded = Answer { output_bytes: 255, ..answer(job, 0) };
     for tx in [
         world.say("carol", job, attest(&world, "carol", job)),
         world.say("alice", JobId::ZERO, attest(&world, "alice", job)),
         world.say("alice", job, Statement::Attest { answer: too_much_fuel, seal }),
         world.say("alice", job, Statement::Attest { answer: too_long, seal }),
+        world.say("alice", job, Statement::Attest { answer: exact_fuel, seal }),
+        world.say("alice", job, Statement::Attest { answer: unpadded, seal }),
         world.report("alice", Some(HostStatus::Available), Vec::new()),
     ] {
         assert_eq!(world.refused(tx), TxError::StaleReport);
@@ -169,7 +174,8 @@ fn a_block_has_one_report_of_a_validator_and_a_stale_entry_spoils_nothing() {
     let entry =
         |job| ReportEntry { job, statement: Statement::Decline(DeclineReason::Unavailable) };
     let report = |world: &World, seen, number, entries| {
-        world.session("alice", TxBody::Report(Report { seen, number, availability: None, entries }))
+        world
+            .session("alice", TxBody::Report(Report { seen, number, entries, ..Report::default() }))
     };
     let seen = world.height();
     let too_many = (0..=REPORT_ENTRIES_MAX)
@@ -204,6 +210,38 @@ fn exactly_a_third_or_a_half_decides_nothing() {
     assert_eq!(world.phase(job), Phase::Running);
     world.block(&[world.say(&fifth, job, attest(&world, &fifth, job))]);
     assert_eq!(world.phase(job), Phase::Final);
+}
+
+/// The three honest attesters have exactly half, so the threshold of a contested job is out of reach.
+#[test]
+fn a_third_that_lies_while_one_of_six_is_drained_voids_no_job_and_is_slashed() {
+    let mut world = World::of_equals(6);
+    world.block(&[world.report("f", crate::availability::DRAINED, Vec::new())]);
+    world.tell(["f"], BUSY);
+    world.tell(["a", "b"], Conduct::Wrong(1));
+    let jobs = world.submit_many("client-0", &world.spec("m"), 40);
+    for job in &jobs {
+        assert_eq!(
+            (world.run(*job), world.head(*job).answer),
+            (Phase::Settled, Some(answer(*job, 0)))
+        );
+    }
+    assert!(jobs.iter().any(|job| world.head(*job).is_contested()));
+    let slashes = |name: &String| world.state.held_slashes_of(&world.validator(name)).count();
+    assert_eq!(world.names.iter().map(slashes).collect::<Vec<_>>(), [1, 1, 0, 0, 0, 0]);
+}
+
+#[test]
+fn a_contested_job_is_not_decided_by_a_third_while_a_seat_is_open() {
+    let mut world = World::new();
+    world.tell(["mallory"], Conduct::Wrong(1));
+    world.tell(["carol"], Conduct::Silent);
+    let job = world.submit_to(&["mallory"]);
+    world.step_until(|world| world.phase(job).is_decided());
+    assert_eq!(
+        (world.phase(job), world.height()),
+        (Phase::Final, world.seat(job, "carol").deadline)
+    );
 }
 
 #[test]
@@ -252,14 +290,17 @@ fn a_late_seat_may_still_attest_and_the_price_stays() {
 }
 
 #[test]
-fn a_copied_attestation_is_unpaid_and_a_miss() {
+fn a_copied_attestation_is_unpaid() {
     for conduct in [Conduct::CopyAnswer, Conduct::CopySeal] {
         let mut world = World::new();
         world.tell(["mallory"], conduct);
         let job = world.submit_to(&["alice", "mallory"]);
         assert_eq!(world.run(job), Phase::Settled);
-        assert_eq!((pay(&world, job), world.head(job).cost().0), (vec![REWARD.0, 0], PRICE / 2));
-        assert_eq!(world.row("mallory").misses, 1);
+        assert_eq!(
+            (pay(&world, job), world.head(job).cost().0),
+            (vec![REWARD.0, 0], PRICE / 2 + RESERVATION)
+        );
+        assert!(world.names_of_events(job).contains(&"Missed"));
     }
 }
 
@@ -273,27 +314,32 @@ fn without_a_trace_the_price_is_refunded_and_the_result_stands() {
     let head = world.head(job);
     assert_eq!(
         (head.phase, head.answer, head.cost()),
-        (Phase::Settled, Some(answer(job, 0)), Amount::ZERO)
+        (Phase::Settled, Some(answer(job, 0)), Amount(2 * RESERVATION))
     );
 }
 
 #[test]
 fn a_job_without_a_result_costs_only_if_it_is_to_blame() {
-    let timeout = Conduct::Decline(DeclineReason::HostTimeout);
+    use DeclineReason::{
+        CpuLimit, Crashed, MemoryLimit, ModelMissing, OutOfTime, SandboxViolation,
+    };
+    let [cpu, memory, crash, violation, no_model, slow] =
+        [CpuLimit, MemoryLimit, Crashed, SandboxViolation, ModelMissing, OutOfTime]
+            .map(Conduct::Decline);
     let (honest, silent, wrong) = (Conduct::Honest, Conduct::Silent, Conduct::Wrong(1));
     for (conducts, phase, cost) in [
-        ([FILE_MISSING; 4], Phase::Failed(FailCode::FileMissing), WORK_PRICE),
-        ([FILE_MISSING, timeout, BUSY, silent], Phase::Failed(FailCode::TimeExceeded), WORK_PRICE),
-        ([FILE_MISSING, BUSY, BUSY, honest], Phase::Failed(FailCode::NotAttested), 0),
+        ([NO_INPUT; 4], Phase::Failed(FailCode::InputMissing), INPUT_BLAME),
+        ([NO_INPUT, cpu, BUSY, silent], Phase::Failed(FailCode::InputMissing), INPUT_BLAME),
+        ([cpu, memory, NO_INPUT, NO_INPUT], Phase::Failed(FailCode::RunAborted), RUN_BLAME),
+        ([crash, violation, BUSY, honest], Phase::Failed(FailCode::RunAborted), RUN_BLAME),
+        ([slow, slow, no_model, crash], Phase::Failed(FailCode::NotAttested), 0),
+        ([NO_INPUT, BUSY, BUSY, honest], Phase::Failed(FailCode::NotAttested), 0),
         ([silent; 4], Phase::Failed(FailCode::NotAttested), 0),
         // The client gives its input to an accomplice only.
-        (
-            [wrong, FILE_MISSING, FILE_MISSING, FILE_MISSING],
-            Phase::Failed(FailCode::FileMissing),
-            WORK_PRICE,
-        ),
-        ([wrong, Conduct::Wrong(2), FILE_MISSING, FILE_MISSING], Phase::Ambiguous, WORK_PRICE),
-        ([wrong, honest, honest, silent], Phase::Ambiguous, 0),
+        ([wrong, NO_INPUT, NO_INPUT, NO_INPUT], Phase::Failed(FailCode::InputMissing), INPUT_BLAME),
+        ([wrong, Conduct::Wrong(2), NO_INPUT, NO_INPUT], Phase::Ambiguous, INPUT_BLAME),
+        ([wrong, honest, BUSY, silent], Phase::Ambiguous, 0),
+        ([wrong, honest, honest, wrong], Phase::Ambiguous, 0),
     ] {
         let mut world = World::new();
         world.conduct = world.names.iter().cloned().zip(conducts).collect();
@@ -368,10 +414,12 @@ fn sponsors_lock_and_get_the_rest_back() {
 fn every_field_of_the_spec_is_checked_at_submission() {
     let mut world = World::new();
     type Change = fn(&mut JobSpec);
-    let rows: [(&str, Change); 16] = [
+    let rows: [(&str, Change); 18] = [
+        ("job.fuel_limit", |s| s.fuel_limit.0 -= 1),
+        ("job.bad_params", |s| s.params.out_bytes = 257),
         ("job.unknown_engine", |s| s.engine = 1),
         ("job.fuel_limit", |s| s.fuel_limit = Fuel(0)),
-        ("job.fuel_limit", |s| s.fuel_limit = Fuel(10_000_000_001)),
+        ("job.fuel_limit", |s| s.fuel_limit = Fuel(10_000_100_000)),
         ("job.price_too_low", |s| s.max_price.0 -= 1),
         ("job.bad_expiry", |s| s.expiry = Height(0)),
         ("job.bad_expiry", |s| s.expiry = Height(10_100)),

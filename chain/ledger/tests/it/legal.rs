@@ -121,7 +121,6 @@ slash_hold_blocks: 10, voting_blocks: 5, voting_ms: TimeMs(5 * interval),
             wrong_slash_min: Amount(100),
             activation_blocks,
             jail_wrong_blocks: 1,
-            jail_doubling_blocks: 3,
             ..Params::local()
         }
     }
@@ -156,8 +155,7 @@ proptest! {
                 let fits = params.validators_max >= 4
                     && params.self_bond_min < Amount::pal(1_000_000)
                     && params.largest_price(2) < Amount::pal(1_000)
-                    && params.job_fuel_max >= Fuel(1_000_000)
-                    && params.output_bytes_max >= 100;
+                    && params.job_fuel_max >= Fuel(1_000_000);
                 if blocks < 1_000 && fits {
                     assert_chain_works(params, 4);
                 }

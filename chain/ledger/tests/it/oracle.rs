@@ -77,6 +77,7 @@ fn documented_state() -> State {
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::digest::Digest::ZERO,
         history: Frontier::new(),
+        leases: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,
@@ -93,6 +94,7 @@ fn documented_state() -> State {
             vrf_pk: VrfSecretKey::from_bytes(&[4; 32]).public(),
             peer_id: "16Uiu2HAm".to_owned(),
             self_bond: Amount::pal(1_000),
+            pool: None,
         }],
     };
     State::genesis(&genesis).unwrap()

@@ -255,7 +255,7 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
         trial.end_holds();
         let mut moves = trial.last.as_ref().unwrap().moves.iter();
         assert!(moves.any(|moved| moved.reason == Reason::SlashBurn), "{signer} at {height}");
-        assert_eq!(trial.row("mallory").state_name(Amount::ZERO), "tombstoned");
+        assert_eq!(trial.state_name("mallory"), "tombstoned");
     }
     let age = world.state.params().evidence_age_blocks;
     world.blocks(from.0 + age - world.height().0);

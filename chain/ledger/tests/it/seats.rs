@@ -13,6 +13,7 @@ use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{HostStatus, Report, ReportEntry, Statement, SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
 
+use crate::registry::COMMON_MODEL;
 use crate::world::{World, address};
 
 /// How a validator behaves when it holds a seat.
@@ -36,6 +37,8 @@ pub(crate) enum Conduct {
 pub(crate) const JOB_FUEL: Fuel = Fuel(500_000_000);
 /// The reward of a seat: the base, a million units of fuel, and less than a KiB.
 pub(crate) const REWARD: Amount = Amount(10_011);
+/// The reservation fee of [`World::spec`] for each seat of the first call, in upal.
+pub(crate) const RESERVATION: u64 = 499;
 
 pub(crate) fn trace(job: JobId, number: u8) -> Trace {
     Trace(sha256(&[job.as_ref(), &[number]].concat()))
@@ -45,7 +48,7 @@ pub(crate) fn answer(job: JobId, number: u8) -> Answer {
     Answer {
         outcome: Outcome::Ok,
         result_root: sha256(&[number]),
-        output_bytes: 100,
+        output_bytes: 256,
         fuel: Fuel(1_000_000),
         trace_hash: trace(job, number).hash(),
     }
@@ -83,16 +86,17 @@ impl Conduct {
 }
 
 impl World {
-    /// A job for the model with this name, at the minimum price.
+    /// A job for [`COMMON_MODEL`] and the input with this name, at the minimum price.
     pub(crate) fn spec(&self, name: &str) -> JobSpec {
         self.priced(JobSpec {
-            model: ManifestRef::new(1, sha256(name.as_bytes())),
+            model: COMMON_MODEL,
             engine: ENGINE_ONNX,
-            input: ManifestRef::new(1, sha256(b"input")),
+            input: ManifestRef::new(1, sha256(name.as_bytes())),
             input_proof: Digest::ZERO,
             params: JobParams::of(self.state.params()),
             fuel_limit: JOB_FUEL,
             max_price: Amount::ZERO,
+            priority_fee: Amount::ZERO,
             expiry: self.height().plus(200),
         })
     }
@@ -139,10 +143,10 @@ impl World {
     pub(crate) fn submit_to(&mut self, first: &[&str]) -> JobId {
         let wanted: Vec<_> = first.iter().map(|name| self.validator(name)).collect();
         let nonce = self.state.account(&address("client-0")).nonce;
-        let mut specs = (0..10_000).map(|number| self.spec(&format!("model {number}")));
+        let mut specs = (0..10_000).map(|number| self.spec(&format!("input {number}")));
         let spec = specs.find(|spec| {
             let job = spec.job_id(&self.chain(), &address("client-0"), nonce);
-            self.state.likely_seats(&job).starts_with(&wanted)
+            self.state.likely_seats(&job, &spec.model_root()).starts_with(&wanted)
         });
         self.submit(spec.unwrap_or_else(|| panic!("{first:?} are never called first")))
     }
@@ -180,7 +184,7 @@ impl World {
         availability: Option<HostStatus>,
         entries: Vec<ReportEntry>,
     ) -> Verified<Tx> {
-        let report = Report { seen: self.height(), number: 0, availability, entries };
+        let report = Report { seen: self.height(), availability, entries, ..Report::default() };
         self.session(name, TxBody::Report(report))
     }
 
@@ -190,7 +194,7 @@ impl World {
     }
 
     /// The report that a validator sends now, if it behaves in each job as `conduct` says. Unless it is
-    /// silent in all, it ends a suspension as soon as it can.
+    /// silent in all, it also reports when the chain shows it as silent, or not as a holder of [`COMMON_MODEL`].
     pub(crate) fn report_of(
         &self,
         name: &str,
@@ -202,11 +206,15 @@ impl World {
         });
         let entries: Vec<_> = entries.take(REPORT_ENTRIES_MAX).collect();
         let row = self.row(name);
-        let returns = matches!(row.availability, Availability::Suspended { until } if until <= self.height())
+        let (id, model) = (self.validator(name), COMMON_MODEL.model_root());
+        let is_new = self.state.is_member(&id)
+            && self.state.leases.get(&model).is_some_and(|lease| !lease.is_held_by(&id));
+        let has_news = (is_new || row.availability == Availability::Silent)
             && row.is_active(self.state.params().self_bond_min)
             && conduct(JobId::ZERO) != Conduct::Silent;
-        (returns || !entries.is_empty())
-            .then(|| self.report(name, returns.then_some(HostStatus::Available), entries))
+        let report =
+            Report { seen: self.height(), entries, models_held: vec![model], ..Report::default() };
+        (has_news || !report.entries.is_empty()).then(|| self.session(name, TxBody::Report(report)))
     }
 
     /// The reports that the validators send now, according to [`World::tell`].

@@ -31,13 +31,9 @@ fn the_last_block_of_a_release_refunds_running_jobs_and_starts_none() {
         (Phase::Failed(FailCode::Upgrade), Amount::ZERO)
     );
     assert_eq!(world.phase(queued), Phase::Queued);
-    assert!(
-        world
-            .state
-            .validators
-            .iter()
-            .all(|(id, row)| row.misses == 0 && world.state.pending_seats(id).next().is_none())
-    );
+    assert!(world.state.validators.iter().all(
+        |(id, _)| world.state.is_callable(id) && world.state.pending_seats(id).next().is_none()
+    ));
 
     // A restart changes nothing.
     world.state = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();

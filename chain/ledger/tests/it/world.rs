@@ -21,6 +21,7 @@ use palisade_protocol::units::{Amount, Height, Round, Shares, TimeMs};
 use palisade_protocol::vrf::VrfSecretKey;
 
 use crate::founders::genesis_of;
+use crate::registry::with_common_model;
 use crate::rotation::{key_name, vrf_key};
 use crate::seats::Conduct;
 
@@ -89,7 +90,7 @@ impl World {
     /// A chain with these genesis validators, each given as `(name, stake in PAL)`.
     pub(crate) fn with(params: Params, stakes: &[(&str, u64)]) -> Self {
         let genesis = genesis_of(params, stakes);
-        let state = State::genesis(&genesis).unwrap();
+        let state = with_common_model(&genesis);
         let names = stakes.iter().map(|(name, _)| (*name).to_owned()).collect();
         let (conduct, events, last) = (BTreeMap::new(), Vec::new(), None);
         Self { genesis, state, conduct, names, block_ms: 500, events, last }
@@ -98,7 +99,7 @@ impl World {
     /// This chain, before its first block, with another genesis.
     pub(crate) fn founded(mut self, change: impl FnOnce(&mut Genesis)) -> Self {
         change(&mut self.genesis);
-        Self { state: State::genesis(&self.genesis).unwrap(), ..self }
+        Self { state: with_common_model(&self.genesis), ..self }
     }
 
     pub(crate) fn chain(&self) -> ChainId {

@@ -1,0 +1,109 @@
+//! The queue of each lane: its order, and who stays when it is full.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeMap;
+
+use bincode::{Decode, Encode};
+use palisade_protocol::params::{Lane, priority, priority_fee_for};
+use palisade_protocol::units::{Amount, Fuel, Height};
+
+use super::{JobHead, settlement};
+use crate::context::Context;
+use crate::error::TxError;
+use crate::money::InvariantBroken;
+use crate::state::State;
+
+/// The place of a job in its queue. The lesser place starts first, and the fields count in their order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct QueuePlace {
+    /// Too few holders of its model are available to start it, so it must not keep others waiting.
+    pub lacks_holders: bool,
+    /// The [`priority`] that its fee buys for its work and its load; the highest is first. Without the load,
+    /// tiny jobs that keep the loaders busy could hardly be outbid.
+    pub priority: u64,
+    /// The height of the submission, plus the blocks of work that the client's unfinished jobs had then. So
+    /// clients with little work overtake those with much.
+    pub rank: Height,
+}
+
+impl Ord for QueuePlace {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let key = |place: &Self| (place.lacks_holders, Reverse(place.priority), place.rank);
+        key(self).cmp(&key(other))
+    }
+}
+
+impl PartialOrd for QueuePlace {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// What the place of a job takes from its model. It changes while the job waits.
+#[derive(Clone, Copy)]
+struct ModelStatus {
+    lacks_holders: bool,
+    load: Fuel,
+}
+
+impl ModelStatus {
+    fn of(state: &State, head: &JobHead) -> Self {
+        Self {
+            lacks_holders: state.candidates(&head.model_root).is_none(),
+            load: state.load_of(head.lane, &head.model_root, head.model_bytes),
+        }
+    }
+
+    fn place(self, head: &JobHead, rank: Height) -> QueuePlace {
+        let priority = priority(head.priority_fee, head.work.saturating_add(self.load));
+        QueuePlace { lacks_holders: self.lacks_holders, priority, rank }
+    }
+}
+
+impl State {
+    /// The least priority fee that puts a job ahead of all that wait in a lane; zero if none waits that could
+    /// start. `work` includes the job's [load](Self::load_of).
+    #[must_use]
+    pub fn suggested_priority_fee(&self, lane: Lane, work: Fuel) -> Amount {
+        let first = self.queue(lane).next().filter(|(place, _)| !place.lacks_holders);
+        first.map_or(Amount::ZERO, |(place, _)| fee_to_outbid(place, work))
+    }
+}
+
+fn fee_to_outbid(place: QueuePlace, work: Fuel) -> Amount {
+    priority_fee_for(place.priority.saturating_add(1), work)
+}
+
+/// Finds the place of a new job. In a full queue it displaces the last job, if it ranks higher.
+pub(super) fn enter(ctx: &mut Context, head: &JobHead) -> Result<QueuePlace, TxError> {
+    let (state, lane) = (&ctx.state, head.lane);
+    let (_, unfinished_work) = state.unfinished_of(&head.client);
+    let delay = unfinished_work.0.checked_div(state.params().fuel_per_block.0).unwrap_or(0);
+    let model = ModelStatus::of(state, head);
+    let place = model.place(head, head.submitted.plus(delay));
+    let is_full = state.queue_len(lane) >= state.params().queue_jobs_max;
+    let last = state.queue(lane).next_back().filter(|_| is_full);
+    if let Some((last_place, last)) = last {
+        if place >= last_place {
+            let fee = fee_to_outbid(last_place, head.work.saturating_add(model.load));
+            return Err(TxError::QueueFull { lane: lane.name(), fee });
+        }
+        settlement::displace(ctx, last)?;
+    }
+    Ok(place)
+}
+
+/// Brings the places of a lane's jobs up to date with their models.
+pub(super) fn reorder(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBroken> {
+    let mut models = BTreeMap::new();
+    for (old, job) in ctx.state.queue(lane).collect::<Vec<_>>() {
+        let head = ctx.job(job)?;
+        let model =
+            models.entry(head.model_root).or_insert_with(|| ModelStatus::of(&ctx.state, &head));
+        let place = model.place(&head, old.rank);
+        if place != old {
+            ctx.state.put_job(job, JobHead { place, ..head });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! The registry of models. A model is sent to the validators once, before its jobs, so that no job waits
+//! or pays for a download.
+//!
+//! ```text
+//! unregistered -> pending        RegisterModel pays the rent of a lease
+//! pending     <-> ready          its holders have more than half of the voting power
+//! any          -> unregistered   the lease has ended, and so have the model's jobs
+//! ```
+//! Hostile validators have less than a third, so an honest one holds every ready model and can supply the
+//! others. Holding earns nothing, so nothing is gained by a false report.
+
+use bincode::{Decode, Encode};
+use palisade_protocol::attestation::Support;
+use palisade_protocol::codec::Canonical;
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
+use palisade_protocol::events::Event;
+use palisade_protocol::fault_injection::InjectedFault;
+use palisade_protocol::limits::VALIDATORS_MAX;
+use palisade_protocol::manifest::ManifestRef;
+use palisade_protocol::params::counted_bytes;
+use palisade_protocol::tx::RegisterModel;
+use palisade_protocol::units::{Amount, TimeMs};
+
+use crate::account::check_balance;
+use crate::context::Context;
+use crate::error::TxError;
+use crate::money::{Compartment, Reason};
+use crate::state::State;
+use crate::table::Record;
+
+/// A registered model. Its key is the model's root, which covers the length of the file, so a registration
+/// with a false length is that of another model.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Lease {
+    pub version: u8,
+    pub model: ManifestRef,
+    /// The block time from which no further job is accepted.
+    pub until: TimeMs,
+    /// The validators that have reported that they store the file, in ascending order. Some may have left
+    /// the set since.
+    pub holders: Vec<ValidatorId>,
+}
+
+impl Canonical for Lease {
+    const BYTES_MAX: usize = 64 + VALIDATORS_MAX * 32;
+}
+
+impl Record for Lease {
+    type Key = Digest;
+    const MODULE: u8 = 7;
+    const KIND: u8 = 0;
+}
+
+impl Lease {
+    /// A lease without holders.
+    #[must_use]
+    pub const fn new(model: ManifestRef, until: TimeMs) -> Self {
+        Self { version: 1, model, until, holders: Vec::new() }
+    }
+
+    #[must_use]
+    pub fn is_held_by(&self, validator: &ValidatorId) -> bool {
+        self.holders.binary_search(validator).is_ok()
+    }
+}
+
+impl State {
+    /// The voting power that the holders of a model have in the next block.
+    #[must_use]
+    pub fn held_power(&self, lease: &Lease) -> Amount {
+        let members = self.starting_set().into_iter().flat_map(|set| set.members());
+        let holders = members.filter(|member| lease.is_held_by(&member.id));
+        Support::of(holders.map(|member| Amount(member.power))).stake
+    }
+
+    /// Whether jobs may name the model with this root, at the time of the last block.
+    #[must_use]
+    pub fn is_ready(&self, model: &Digest) -> bool {
+        self.check_ready(*model, self.head().time_ms).is_ok()
+    }
+
+    pub(crate) fn check_ready(&self, model: Digest, now: TimeMs) -> Result<(), TxError> {
+        let lease = self.leases.get(&model).filter(|lease| now < lease.until);
+        let held = self.held_power(lease.ok_or(TxError::ModelNotRegistered { model })?);
+        let total = self.starting_power();
+        if held <= total.share(1, 2) {
+            return Err(TxError::ModelNotReady { model, percent: held.share(100, total.0).0 });
+        }
+        Ok(())
+    }
+}
+
+/// Creates or extends a lease. A registration that adds no time succeeds without rent, because clients that
+/// use a model for the first time cannot know of each other.
+pub(crate) fn register(
+    ctx: &mut Context,
+    payer: Address,
+    body: &RegisterModel,
+) -> Result<(), TxError> {
+    let (state, now) = (&ctx.state, ctx.block.time_ms);
+    let (params, model, bytes) = (state.params(), body.model.model_root(), body.model.file_bytes);
+    if bytes == 0 || bytes > params.model_bytes_max {
+        return Err(TxError::ModelLength { bytes, max: params.model_bytes_max });
+    }
+    let latest = now.saturating_add(params.lease_ms_max);
+    if body.until > latest {
+        return Err(TxError::LeaseTooLong { until: body.until, latest });
+    }
+    let old = state.leases.get(&model);
+    let (from, until) = match old.filter(|lease| now < lease.until) {
+        Some(lease) if body.until <= lease.until => return Ok(()),
+        Some(lease) => (lease.until, body.until),
+        None => {
+            // Its sender would pay for a model that no job can use.
+            state.check_not_paused()?;
+            (now, body.until.max(now.saturating_add(params.lease_ms_min)))
+        }
+    };
+    let others = state.registry_bytes().saturating_sub(old.map_or(0, |_| counted_bytes(bytes)));
+    let rent = params.rent(others, bytes, until.saturating_sub(from)).ok_or_else(|| {
+        let free = params.registry_bytes_max.saturating_sub(others);
+        TxError::RegistryFull { bytes: counted_bytes(bytes), free }
+    })?;
+    if rent > body.max_rent {
+        return Err(TxError::RentTooHigh { rent, max: body.max_rent });
+    }
+    check_balance(ctx, payer, rent)?;
+    let holders = old.map(|lease| lease.holders.clone()).unwrap_or_default();
+    ctx.state.put_lease(Lease { holders, ..Lease::new(body.model, until) });
+    ctx.move_money(Compartment::Balance(payer), Compartment::RewardPool, rent, Reason::Rent)?;
+    ctx.emit(Event::ModelRegistered { model, payer, until, rent });
+    Ok(())
+}
+
+/// Records that a member of the set stores a model. Returns whether that had an effect.
+pub(crate) fn add_holder(ctx: &mut Context, validator: ValidatorId, model: Digest) -> bool {
+    let state = &ctx.state;
+    let lease = state.leases.get(&model).filter(|lease| !lease.is_held_by(&validator));
+    let Some(mut lease) = lease.filter(|_| state.is_member(&validator)).cloned() else {
+        return false;
+    };
+    // This bounds the row by the size of a set. A validator that returns reports again.
+    lease.holders.retain(|holder| state.is_member(holder));
+    lease.holders.push(validator);
+    lease.holders.sort_unstable();
+    ctx.state.put_lease(lease);
+    ctx.emit(Event::ModelHeld { model, validator });
+    true
+}
+
+/// Records that a member of the set no longer stores a model. Returns whether that had an effect.
+pub(crate) fn remove_holder(ctx: &mut Context, validator: ValidatorId, model: Digest) -> bool {
+    let lease = ctx.state.leases.get(&model).filter(|lease| lease.is_held_by(&validator));
+    let Some(mut lease) = lease.filter(|_| ctx.state.is_member(&validator)).cloned() else {
+        return false;
+    };
+    lease.holders.retain(|holder| *holder != validator);
+    ctx.state.put_lease(lease);
+    ctx.emit(Event::ModelLost { model, validator });
+    true
+}
+
+/// Removes the leases that have ended, unless jobs still need their models.
+pub(crate) fn remove_ended(ctx: &mut Context) {
+    for model in ctx.state.leases_ended_at(ctx.block.time_ms) {
+        if !ctx.state.has_undecided_jobs(&model) || InjectedFault::EarlyLeaseEnd.is_active() {
+            ctx.state.remove_lease(model);
+            ctx.emit(Event::LeaseEnded { model });
+        }
+    }
+}

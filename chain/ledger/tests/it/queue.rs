@@ -1,0 +1,141 @@
+//! The bounded queue, and the priority fee.
+
+use palisade_ledger::jobs::Phase;
+use palisade_ledger::money::{Compartment, Reason};
+use palisade_ledger::{BlockInvalid, TxError};
+use palisade_protocol::job::{DeclineReason, JobSpec};
+use palisade_protocol::params::{Lane, Params};
+use palisade_protocol::tx::{CancelJob, TxBody};
+use palisade_protocol::units::{Amount, Fuel};
+
+use crate::capacity::small;
+use crate::registry::{GIB, model};
+use crate::seats::Conduct;
+use crate::world::World;
+
+const QUEUE: u64 = 8;
+
+/// A short job of which eight fill the capacity of a validator.
+fn heavy(world: &World, priority_fee: u64) -> JobSpec {
+    let (fuel_limit, priority_fee) = (Fuel(249_900_000), Amount(priority_fee));
+    world.priced(JobSpec { fuel_limit, priority_fee, ..world.spec("heavy") })
+}
+
+/// Two validators whose short lane is full, and an empty queue.
+fn busy() -> World {
+    let params = Params { queue_jobs_max: QUEUE, ..Params::local() };
+    let mut world = World::with(params, &[("a", 100), ("b", 100)]);
+    world.submit_many("client-1", &heavy(&world, 0), 8);
+    world
+}
+
+fn with_suggested_fee(world: &World, spec: JobSpec) -> JobSpec {
+    let work = world.state.params().work_of(&spec);
+    world.priced(JobSpec {
+        priority_fee: world.state.suggested_priority_fee(Lane::Short, work),
+        ..spec
+    })
+}
+
+#[test]
+fn the_suggested_fee_starts_a_job_as_soon_as_running_work_allows() {
+    let mut world = busy();
+    assert_eq!(with_suggested_fee(&world, small(&world)).priority_fee, Amount::ZERO);
+    world.submit_many("client-1", &heavy(&world, 750), QUEUE);
+    let last = world.state.queued_jobs(Lane::Short).last().unwrap();
+    let spec = with_suggested_fee(&world, small(&world));
+    assert_eq!(spec.priority_fee, Amount(4 * 5));
+    let job = world.submit(spec);
+    assert_eq!((world.phase(last), world.head(last).cost()), (Phase::Displaced, Amount::ZERO));
+    assert_eq!(world.statements()[0].outcome, "displaced");
+    assert_eq!(world.state.queued_jobs(Lane::Short).next(), Some(job));
+    world.step();
+    assert_eq!(world.phase(job), Phase::Running);
+    let moves = &world.last.as_ref().unwrap().moves;
+    let paid = moves.iter().find(|moved| moved.from == Compartment::Escrow(job)).unwrap();
+    assert_eq!(
+        (paid.to, paid.amount, paid.reason),
+        (Compartment::RewardPool, Amount(20), Reason::PriorityFee)
+    );
+}
+
+#[test]
+fn no_block_can_charge_for_a_job_that_finds_the_queue_full() {
+    let mut world = busy();
+    world.submit_many("client-1", &heavy(&world, 250), QUEUE);
+    let (_, tx) = world.job_of("client-0", small(&world));
+    let error = TxError::QueueFull { lane: "short", fee: Amount(10) };
+    assert_eq!(world.state.admit(&tx), Err(error.clone()));
+    assert_eq!(world.try_block(&[tx]), Err(BlockInvalid::Tx { index: 0, error }));
+    let long = world.submit(world.spec("long"));
+    assert_eq!(world.phase(long), Phase::Running);
+}
+
+#[test]
+fn a_token_fee_does_not_put_a_flood_ahead_of_other_clients() {
+    let mut world = busy();
+    world.submit_many("client-1", &heavy(&world, 249), QUEUE);
+    let job = world.submit(small(&world));
+    assert_eq!(world.state.queued_jobs(Lane::Short).next(), Some(job));
+}
+
+#[test]
+fn the_priority_fee_is_kept_on_cancellation_and_on_expiry() {
+    let mut world = busy();
+    let cancelled = world.submit(heavy(&world, 900));
+    let expired = world.submit(JobSpec { expiry: world.height().plus(2), ..heavy(&world, 900) });
+    world.block(&[world.wallet("client-0", TxBody::CancelJob(CancelJob { job: cancelled }))]);
+    for (job, phase) in [(cancelled, Phase::Cancelled), (expired, Phase::Expired)] {
+        assert_eq!((world.phase(job), world.head(job).cost()), (phase, Amount(900)));
+    }
+}
+
+#[test]
+fn a_flood_that_displaces_itself_leaves_a_bounded_state() {
+    let mut world = busy();
+    for priority in 1..=60 {
+        world.submit_many("client-1", &heavy(&world, 250 * priority), QUEUE);
+        assert_eq!(world.state.queue_len(Lane::Short), QUEUE);
+    }
+    let displaced = QUEUE * world.state.params().reveal_blocks;
+    assert_eq!(world.state.jobs.len() as u64, 8 + QUEUE + displaced);
+}
+
+#[test]
+fn a_job_without_enough_holders_ranks_last_until_they_return() {
+    let mut world = busy();
+    let rare = world.distribute(model("rare", 100));
+    let rare = world.priced(JobSpec { priority_fee: Amount::pal(1), ..rare });
+    let stuck = world.submit(rare.clone());
+    world.block(&[world.loses("b", rare.model)]);
+    assert_eq!(with_suggested_fee(&world, small(&world)).priority_fee, Amount::ZERO);
+
+    let mut crowded = world.fork();
+    crowded.submit_many("client-1", &heavy(&crowded, 0), QUEUE);
+    assert_eq!(crowded.phase(stuck), Phase::Displaced);
+
+    let other = world.submit(small(&world));
+    assert_eq!((world.run(other), world.phase(stuck)), (Phase::Settled, Phase::Queued));
+    world.block(&[world.holds("b", rare.model)]);
+    assert_eq!(world.phase(stuck), Phase::Running);
+}
+
+#[test]
+fn a_tiny_job_with_a_large_load_is_outbid_by_all_that_it_occupies() {
+    let mut world = busy();
+    let cold = world.distribute(model("large", GIB));
+    world.submit(world.priced(JobSpec { priority_fee: Amount(50_000), ..cold }));
+    assert_eq!(with_suggested_fee(&world, small(&world)).priority_fee, Amount(3 * 5));
+}
+
+#[test]
+fn jobs_without_inputs_do_not_keep_the_capacity_for_their_later_calls() {
+    let mut world = World::new();
+    let flood = world.submit_many("client-1", &heavy(&world, 0), 48);
+    let job = world.submit(heavy(&world, 0));
+    assert_eq!(world.phase(job), Phase::Queued);
+    world.tell(world.names.clone(), Conduct::Decline(DeclineReason::InputMissing));
+    world.step();
+    assert_eq!(world.phase(job), Phase::Running);
+    assert!(flood.iter().all(|job| !world.phase(*job).is_decided()));
+}
