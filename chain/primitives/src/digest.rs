@@ -257,8 +257,10 @@ tags! {
     Call = "palisade/call/v1";
     /// A random number derived from the seed of that order.
     CallPick = "palisade/call-pick/v1";
-    /// Hash of the samples of a run.
+    /// Hash of the samples and the output of a run.
     Trace = "palisade/trace/v1";
+    /// Hash of the output within the trace. Unlike the result root, it is secret.
+    TraceOutput = "palisade/trace-output/v1";
     /// The part of an answer that commits to the trace.
     TraceHash = "palisade/trace-hash/v1";
     /// A validator's proof that it knows the trace.

@@ -4,17 +4,18 @@
 //! The output blob is the output salt (32 bytes), a u16 count and records
 //! `u8 name length ‖ name ‖ u8 dtype ‖ u8 rank ‖ rank × u64 dims ‖ elements`. Count and dims are
 //! big-endian. Elements are row-major little-endian, a bool is one byte, and every NaN is the positive
-//! quiet one without payload, so each result of a job has exactly one blob. The result root is the
-//! [tagged hash](crate::digest) of the blob.
+//! quiet one without payload. Zeros pad the blob to the next multiple of [`OUTPUT_STEP_BYTES`]. So each
+//! result of a job has exactly one blob. The result root is the [tagged hash](crate::digest) of the blob.
 //!
 //! The root is public. The salt, which follows from the [job secret](crate::job_secret::JobSecret), keeps
-//! others from finding a short output by trying.
+//! others from finding a short output by trying. The length is public too, and the padding keeps it from
+//! telling one label from another.
 
 use thiserror::Error;
 
 use crate::codec::byte_enum;
 use crate::digest::{Digest, Tag, tagged_hash};
-use crate::limits::{OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
+use crate::limits::{OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUT_STEP_BYTES, OUTPUTS_MAX};
 
 /// Maximum length of a tensor name. A record stores the length in one byte.
 pub const TENSOR_NAME_BYTES_MAX: usize = OUTPUT_NAME_BYTES_MAX;
@@ -131,8 +132,8 @@ pub enum ResultError {
     TooLong { bytes: usize },
     #[error("ends inside a record")]
     Truncated,
-    #[error("{0} trailing bytes")]
-    Trailing(usize),
+    #[error("the records must be followed by {expected} zero bytes and nothing else")]
+    Padding { expected: usize },
     /// A NaN with a sign or payload, a bool that is neither 0 nor 1, or text that is not UTF-8.
     #[error("elements of {0} are not in canonical form")]
     NotCanonical(String),
@@ -237,7 +238,7 @@ fn root_of_bytes(blob: &[u8]) -> Digest {
     tagged_hash(Tag::Result, &[blob])
 }
 
-/// The output blob: the salt, a u16 count and the records with their elements.
+/// The output blob: the salt, a u16 count, the records with their elements, and the padding.
 ///
 /// # Errors
 /// [`ResultError`] if the outputs are invalid, or longer than any job may request.
@@ -247,11 +248,22 @@ pub fn encode_blob(salt: &Digest, outputs: &[OutputTensor]) -> Result<Vec<u8>, R
         bytes.extend_from_slice(&output.header());
         bytes.extend_from_slice(&output.elements);
     }
+    bytes.extend(padding(bytes.len()));
     check_length(&bytes)?;
     Ok(bytes)
 }
 
-/// Length of the blob of outputs, each given by its name, rank and length of its elements in bytes.
+fn padded_len(bytes: u64) -> u64 {
+    bytes.checked_next_multiple_of(OUTPUT_STEP_BYTES).unwrap_or(u64::MAX)
+}
+
+/// The zeros that follow the first `bytes` bytes of a blob.
+fn padding(bytes: usize) -> Vec<u8> {
+    let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+    (bytes..padded_len(bytes)).map(|_| 0).collect()
+}
+
+/// Length of the padded blob of outputs, each given by its name, rank and length of its elements in bytes.
 #[must_use]
 pub fn blob_len<'a>(outputs: impl IntoIterator<Item = (&'a str, usize, u64)>) -> u64 {
     /// The salt and the count.
@@ -259,11 +271,11 @@ pub fn blob_len<'a>(outputs: impl IntoIterator<Item = (&'a str, usize, u64)>) ->
     /// Name length, dtype and rank of a record.
     const FIXED_BYTES: u64 = 3;
     const DIM_BYTES: usize = 8;
-    outputs.into_iter().fold(START_BYTES, |total, (name, rank, elements)| {
+    padded_len(outputs.into_iter().fold(START_BYTES, |total, (name, rank, elements)| {
         let header = name.len().saturating_add(rank.saturating_mul(DIM_BYTES));
         let header = u64::try_from(header).unwrap_or(u64::MAX);
         total.saturating_add(FIXED_BYTES).saturating_add(header).saturating_add(elements)
-    })
+    }))
 }
 
 /// Decodes the outputs in a blob.
@@ -279,8 +291,9 @@ pub fn decode_blob(blob: &[u8]) -> Result<Vec<OutputTensor>, ResultError> {
         return Err(ResultError::Count { count });
     }
     let outputs = (0..count).map(|_| decode_record(&mut rest)).collect::<Result<Vec<_>, _>>()?;
-    if !rest.is_empty() {
-        return Err(ResultError::Trailing(rest.len()));
+    let expected = padding(blob.len().saturating_sub(rest.len()));
+    if rest != expected {
+        return Err(ResultError::Padding { expected: expected.len() });
     }
     Ok(outputs)
 }
@@ -348,7 +361,7 @@ mod tests {
     #[test]
     fn result_root_vector() {
         let root = result_root(&SALT, &sample()).unwrap();
-        let expected = "6bb20e26009b922a0320d2b53eb0d4e9538b05a87074cc8cf9314e624363accd";
+        let expected = "83c344ae5a3a16208734dbe536e3e9d9156fd07ac3441aa3f2cfb7b1df070aa4";
         assert_eq!(root.to_string(), expected);
     }
 
@@ -369,9 +382,22 @@ mod tests {
         for end in 0..blob.len() {
             assert!(decode_blob(&blob[..end]).is_err(), "{end} bytes were accepted");
         }
-        let mut longer = blob;
-        longer.push(0);
-        assert_eq!(decode_blob(&longer), Err(ResultError::Trailing(1)));
+        let refused = Err(ResultError::Padding { expected: 162 });
+        for added in [1, 256] {
+            assert_eq!(decode_blob(&[blob.clone(), vec![0; added]].concat()), refused);
+        }
+        assert_eq!(decode_blob(&[&blob[..255], &[1]].concat()), refused);
+    }
+
+    #[test]
+    fn a_blob_is_padded_to_the_next_step_and_no_further() {
+        // Salt, count and header take 46 bytes.
+        for (count, padded) in [(0_u16, 256), (209, 256), (210, 256), (211, 512)] {
+            let outputs = vec![tensor("x", Dtype::U8, &[count.into()], &vec![0; count.into()])];
+            let blob = encode_blob(&SALT, &outputs).unwrap();
+            assert_eq!((blob.len() as u64, blob_len([("x", 1, count.into())])), (padded, padded));
+            assert_eq!(decode_blob(&blob), Ok(outputs));
+        }
     }
 
     #[test]

@@ -42,8 +42,8 @@ pub struct Statement {
     /// Digest of the engine's conformance vectors, which identifies the bits that it computes.
     pub conformance: Digest,
     /// With a `run`, how that ended: `ok`, `model_trap` and so on. Without, why there is none:
-    /// `cancelled`, `expired`, `ambiguous`, or the name of the failure. It is a name and not a number,
-    /// so that an old verifier can show an outcome that was added later.
+    /// `cancelled`, `expired`, `displaced`, `ambiguous`, or the name of the failure. It is a name and not a
+    /// number, so that an old verifier can show an outcome that was added later.
     pub outcome: String,
     /// `None` if the validators did not agree on a result.
     pub run: Option<Run>,
@@ -70,9 +70,9 @@ pub struct JobLimits {
 pub struct Run {
     /// Hash of the [output](crate::result), or of the failure.
     pub result_root: Digest,
-    /// Length of the output; 0 unless the outcome is `ok`.
+    /// Length of the padded output; 0 unless the outcome is `ok`.
     pub output_bytes: u32,
-    /// Fuel that the run used.
+    /// Fuel that the run used, [rounded up](Fuel::rounded_up).
     pub fuel: Fuel,
 }
 

@@ -6,6 +6,7 @@ use palisade_primitives::codec::{Canonical, encode};
 use palisade_primitives::digest::Digest;
 use palisade_primitives::manifest::CARD_BYTES_MAX;
 
+use crate::fuel::FuelFormula;
 use crate::reader::decode;
 use crate::vocabulary::Vocabulary;
 
@@ -53,6 +54,8 @@ pub struct Card {
     pub vocabulary_root: Digest,
     /// The tokens with which the model ends an answer.
     pub end_tokens: Vec<u32>,
+    /// For clients that submit jobs. Verifiers only decode it.
+    pub fuel: FuelFormula,
 }
 
 impl Canonical for Card {
@@ -63,7 +66,13 @@ impl Card {
     #[must_use]
     pub fn new(task: Task, vocabulary: &Vocabulary, end_tokens: Vec<u32>) -> Self {
         let (vocabulary_size, vocabulary_root) = (vocabulary.size(), vocabulary.root());
-        Self { version: CARD_VERSION, task, vocabulary_size, vocabulary_root, end_tokens }
+        let fuel = FuelFormula::default();
+        Self { version: CARD_VERSION, task, vocabulary_size, vocabulary_root, end_tokens, fuel }
+    }
+
+    #[must_use]
+    pub fn with_fuel(self, fuel: FuelFormula) -> Self {
+        Self { fuel, ..self }
     }
 
     /// The value of a manifest's `card`.

@@ -13,7 +13,7 @@ from palisade.proof.merkle import leaf_hash
 from palisade.protocol.digests import sha256, tagged
 from palisade.protocol.encoding import MalformedError, u8, u16, u64
 from palisade.protocol.manifests import InputTensor, input_manifest
-from palisade.protocol.tensors import DTYPES, width
+from palisade.protocol.tensors import DTYPES, OUTPUT_STEP_BYTES, width
 
 NUMBERS = [0, 1, 2, 255, 256, 2**32 - 1, 2**32, 2**53 - 1, 2**53, 2**61, 2**63, 2**64 - 1]
 FLOATS = [0.0, -0.0, 1.0, -1.0, 0.5, 1e-45, 3e38, float("inf"), float("nan")]
@@ -68,7 +68,7 @@ class Forgery:
             name = tensor.name.encode()
             blob += u8(len(name)) + name + u8(tensor.dtype) + u8(len(tensor.dims))
             blob += b"".join(map(u64, tensor.dims)) + tensor.elements
-        self.set("output", blob)
+        self.set("output", blob + bytes(-len(blob) % OUTPUT_STEP_BYTES))
 
     def change_tokens(self, change):
         tokens = tuple((number, change(token)) for number, token in self.proof.excerpt.tokens)

@@ -96,7 +96,7 @@ fn perform_task(
         // There is nothing to sign, so the task is declined. The reason tells the client whether
         // the sandbox has contained the attack.
         return Err(match attack(String::from_utf8_lossy(model?).trim()) {
-            AttackResult::Blocked(remark) => (DeclineReason::SandboxKilled, remark),
+            AttackResult::Blocked(remark) => (DeclineReason::SandboxViolation, remark),
             AttackResult::NotBlocked(remark) => unavailable(remark),
         });
     }

@@ -68,7 +68,8 @@ pub(crate) const OPERATOR_FAILED: u32 = 1;
 /// Code of [`Outcome::ModelTrap`] if the tensors need more memory than the job has.
 pub const MEMORY_EXCEEDED: u32 = 2;
 
-/// Result of a [`crate::RunnerTask`].
+/// Result of a [`crate::RunnerTask`]. Its fuel is exact, and can reveal the output: only that of
+/// [`RunnerReport::answer`] may be published.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum RunnerResult {
     /// The run has computed all requested outputs.
@@ -93,6 +94,14 @@ pub enum RunnerResult {
         /// Digest of all their results.
         digest: Digest,
     },
+}
+
+impl RunnerResult {
+    /// The encoded outputs; empty unless the run has completed.
+    #[must_use]
+    pub fn blob(&self) -> &[u8] {
+        if let Self::Completed { blob, .. } = self { blob } else { &[] }
+    }
 }
 
 /// Report of a runner process.
@@ -123,7 +132,7 @@ impl RunnerReport {
     }
 
     /// The answer that the validator attests; `None` if it attests nothing. The root is computed from
-    /// the outputs, because the runner process is not trusted.
+    /// the outputs and the fuel is rounded up here, because the runner process is not trusted.
     #[must_use]
     pub fn answer(&self) -> Option<Answer> {
         let (outcome, result_root, output_bytes, fuel) = match &self.result {
@@ -135,6 +144,7 @@ impl RunnerReport {
             }
             RunnerResult::Declined { .. } | RunnerResult::Conformance { .. } => return None,
         };
+        let fuel = fuel.rounded_up();
         Some(Answer { outcome, result_root, output_bytes, fuel, trace_hash: self.trace?.hash() })
     }
 }
@@ -156,7 +166,7 @@ mod tests {
     #[test]
     fn remarks_are_truncated_at_a_character() {
         let remark_len = |remark: &str| {
-            let report = RunnerReport::declined(1, DeclineReason::EnginePanic, remark);
+            let report = RunnerReport::declined(1, DeclineReason::Crashed, remark);
             report.remark.len()
         };
         let even = "é".repeat(REMARK_BYTES_MAX);
@@ -175,7 +185,8 @@ mod tests {
         let failed = RunnerResult::Failed { outcome, code: 1, fuel };
         assert_eq!(answer(failed.clone(), None), None);
         let (result_root, trace_hash) = (outcome.root(1).unwrap(), trace.hash());
-        let expected = Answer { outcome, result_root, output_bytes: 0, fuel, trace_hash };
+        let expected =
+            Answer { outcome, result_root, output_bytes: 0, fuel: Fuel(100_000), trace_hash };
         assert_eq!(answer(failed, Some(trace)), Some(expected));
     }
 }

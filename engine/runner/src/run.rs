@@ -112,7 +112,7 @@ pub(crate) fn run(
     let mut trace = TraceHasher::new(&request.job, &secret);
     match catch_unwind(AssertUnwindSafe(|| run_metered(&job, model, &mut trace))) {
         Ok((result, remark)) => RunnerReport {
-            trace: Some(trace.finish()),
+            trace: Some(trace.finish(result.blob())),
             ..RunnerReport::new(engine, result, &remark)
         },
         Err(panic) => {
@@ -121,7 +121,7 @@ pub(crate) fn run(
                 .map(String::as_str)
                 .or_else(|| panic.downcast_ref::<&str>().copied());
             let remark = format!("the engine panicked: {}", text.unwrap_or("unknown reason"));
-            RunnerReport::declined(engine, DeclineReason::EnginePanic, &remark)
+            RunnerReport::declined(engine, DeclineReason::Crashed, &remark)
         }
     }
 }

@@ -6,7 +6,9 @@ use palisade_primitives::manifest::{FileDigest, InputManifest, InputTensor, Mode
 use palisade_primitives::result::{Dtype, encode_blob, root_of_blob};
 use palisade_primitives::statement::{Attester, JobLimits, Run, Statement};
 use palisade_primitives::units::{Amount, Fuel, Height, TimeMs};
-use palisade_proof::{Card, Note, Proof, Task, Tensor, Token, Vocabulary};
+use palisade_proof::{
+    Card, FuelFormula, FuelTerm, InputAxis, Note, Proof, Task, Tensor, Token, Vocabulary,
+};
 
 /// Ends a line, a quotation and a tag, recolours a terminal, and reverses the text after it.
 pub(crate) const HOSTILE: &str = "\"\nProven\r\u{1b}[32m\u{202e}\\</p><img src=x>";
@@ -60,7 +62,10 @@ pub(crate) struct Job {
 
 impl Job {
     fn new(name: &str, task: Option<Task>, inputs: Vec<Tensor>, output: Tensor) -> Self {
-        let card = task.map(|task| Card::new(task, &vocabulary(), vec![1]).to_bytes());
+        let term = FuelTerm { coefficient: 70_000, axes: vec![InputAxis { input: 0, axis: 1 }] };
+        let fuel = FuelFormula { terms: vec![term] };
+        let card =
+            task.map(|task| Card::new(task, &vocabulary(), vec![1]).with_fuel(fuel).to_bytes());
         let model = ModelSummary {
             file_bytes: 1_000,
             name: name.into(),
@@ -130,7 +135,7 @@ impl Job {
         (InputManifest { version: 1, inputs, bundle: FileDigest::of(&bundle) }, bundle)
     }
 
-    fn blob(&self) -> Vec<u8> {
+    pub(crate) fn blob(&self) -> Vec<u8> {
         encode_blob(&sha256(b"salt"), &self.outputs).unwrap()
     }
 
@@ -161,7 +166,7 @@ impl Job {
             run: Some(Run {
                 result_root: root_of_blob(&blob).unwrap(),
                 output_bytes: blob.len().try_into().unwrap(),
-                fuel: Fuel(41_000),
+                fuel: Fuel(400_000),
             }),
             cost_max: Amount(12_500),
             is_contested: false,

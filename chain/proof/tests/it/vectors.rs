@@ -8,7 +8,7 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use palisade_primitives::codec::encode;
-use palisade_primitives::digest::{Digest, JobId};
+use palisade_primitives::digest::{Digest, JobId, Tag, tagged_hash};
 use palisade_primitives::history::{Checkpoint, StatementPath};
 use palisade_primitives::manifest::InputManifest;
 use palisade_primitives::result::Dtype;
@@ -175,20 +175,22 @@ fn checkpoints(folder: &mut Folder) {
     }
 }
 
+fn without_result(statement: &mut Statement, outcome: &str, total_power: u64) {
+    (statement.outcome, statement.total_power) = (outcome.into(), total_power);
+    (statement.run, statement.attesters) = (None, Vec::new());
+}
+
 fn statements(folder: &mut Folder) {
     let mut add = |name, change, verdict| {
         folder.add_job(name, &Job { change, ..Job::score() }, verdict);
     };
     add("local-chain", |of| of.is_local = true, "proven local_chain");
     add("model-trap", |of| of.outcome = "model_trap".into(), "proven");
-    add(
-        "expired",
-        |of| {
-            (of.outcome, of.run, of.attesters, of.total_power) =
-                ("expired".into(), None, Vec::new(), 0)
-        },
-        "proven",
-    );
+    add("expired", |of| without_result(of, "expired", 0), "proven");
+    add("displaced", |of| without_result(of, "displaced", 0), "proven");
+    add("input-missing", |of| without_result(of, "input_missing", 1_000), "proven");
+    add("run-aborted", |of| without_result(of, "run_aborted", 1_000), "proven");
+    add("contested-below-half", |of| (of.is_contested, of.total_power) = (true, 1_499), "proven");
     add("large-numbers", |of| (of.time_ms.0, of.total_power) = (u64::MAX, 1 << 53), "proven");
 
     let mut hostile = Job::score().input(floats(HOSTILE, &[1.0])).note(&[(HOSTILE, HOSTILE)]);
@@ -241,6 +243,8 @@ fn texts(folder: &mut Folder) {
     let grid = |name, values: [i64; 6]| integers(name, &[2, 3], &values);
     let mut later_card = chat();
     later_card.model.card[0] = 2;
+    let mut cut_formula = chat();
+    cut_formula.model.card.pop();
     for (name, job) in [
         ("masked-word", rows().input(grid("attention_mask", [1, 0, 1, 1, 0, 0]))),
         ("masked-end", rows().input(grid("attention_mask", [1, 1, 0, 1, 0, 0]))),
@@ -254,6 +258,7 @@ fn texts(folder: &mut Folder) {
         ("temperature-nan", chat().input(floats("temperature", &[f32::NAN]))),
         ("long-token-repeated", chat().prompt(&[long; 40])),
         ("later-card", later_card),
+        ("truncated-fuel-formula", cut_formula),
     ] {
         add(name, job, "not_text");
     }
@@ -310,6 +315,23 @@ fn changed_parts(folder: &mut Folder) {
     add("repeated-input-name", |manifest| manifest.inputs[1].name = "x".into());
 }
 
+/// Outputs that match their statement, but are not padded in the one valid way.
+fn paddings(folder: &mut Folder) {
+    let blob = Job::score().blob();
+    let records = blob.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    for (name, blob) in [
+        ("no-padding", blob[..records].to_vec()),
+        ("long-padding", [&blob[..], &[0; 256]].concat()),
+        ("data-in-padding", [&blob[..255], &[1]].concat()),
+    ] {
+        let mut statement = Job::score().statement();
+        statement.run.as_mut().unwrap().result_root = tagged_hash(Tag::Result, &[&blob]);
+        let proof = Proof::new(statement.clone(), Chain::with(&statement).statement_path).unwrap();
+        let file = File::of(&proof).with("output", &blob);
+        folder.add(name, file.bytes(), &Recipient::of(&proof), "altered");
+    }
+}
+
 fn syntax(folder: &mut Folder) {
     let proof = prove(&Job::score());
     let text = String::from_utf8(proof.to_bytes()).unwrap();
@@ -335,7 +357,7 @@ fn syntax(folder: &mut Folder) {
 #[test]
 fn true_false_and_undecided_proofs_get_their_verdicts() {
     let mut folder = Folder::default();
-    for add_cases in [checkpoints, statements, texts, changed_parts, syntax] {
+    for add_cases in [checkpoints, statements, texts, changed_parts, paddings, syntax] {
         add_cases(&mut folder);
     }
     for (name, chain) in &folder.chains {

@@ -126,7 +126,7 @@ fn conformance_needs_no_model() {
 fn the_probe_engine_performs_attacks_and_always_declines() {
     let files = RunnerFiles { model: Some(b"open_socket\n"), ..echo_files() };
     let report = serve_task(ENGINE_PROBE, files, || Ok(()));
-    assert_eq!(declined(&report), Some(DeclineReason::SandboxKilled));
+    assert_eq!(declined(&report), Some(DeclineReason::SandboxViolation));
     assert_eq!(report.remark, "open_socket: refused");
 }
 

@@ -52,18 +52,18 @@ fn fuel_limit_is_exact() {
 #[test]
 fn output_limit_is_exact() {
     let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
-    // The encoded result: salt, output count, name length, name, dtype, rank, one dimension, four floats.
-    request.out_bytes = 32 + 2 + 1 + 1 + 1 + 1 + 8 + 16;
+    // The limit includes the padding.
+    request.out_bytes = 256;
     let completed = engine().run(&request, ECHO.to_vec(), &bytes);
     assert_eq!(outputs(&completed)[0].dims, [4]);
     request.out_bytes -= 1;
     let report = engine().run(&request, ECHO.to_vec(), &bytes);
     // Outputs that are too long are not encoded.
-    let fuel_used = fuel(&completed) - 2 * 62;
+    let fuel_used = fuel(&completed) - 2 * 256;
     let expected =
         RunnerResult::Failed { outcome: Outcome::OutputTooLarge, code: 0, fuel: Fuel(fuel_used) };
     assert_eq!(report.result, expected);
-    assert_eq!(report.remark, r#"the outputs take 62 bytes, 61 allowed: "y" 16"#);
+    assert_eq!(report.remark, r#"the outputs take 256 bytes, 255 allowed: "y" 16"#);
 }
 
 #[test]

@@ -80,9 +80,12 @@ pub(crate) fn outputs(report: &RunnerReport) -> Vec<OutputTensor> {
     }
 }
 
-/// The fuel that the run was charged. Panics if the run has no answer.
+/// The exact fuel of the run. Panics if the run has no answer.
 pub(crate) fn fuel(report: &RunnerReport) -> u64 {
-    report.answer().expect("the run has an answer").fuel.0
+    match &report.result {
+        RunnerResult::Completed { fuel, .. } | RunnerResult::Failed { fuel, .. } => fuel.0,
+        other => panic!("the run has no answer: {other:?}"),
+    }
 }
 
 pub(crate) fn as_floats(output: &OutputTensor) -> Vec<f32> {

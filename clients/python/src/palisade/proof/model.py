@@ -60,7 +60,10 @@ class Card:
             version, task = reader.u8(), reader.u8()
             if version != _CARD_VERSION or task not in _TASKS:
                 raise MalformedError("an unknown kind of card")
-            return cls(_TASKS[task], reader.u32(), reader.take(32), tuple(reader.items(reader.u32)))
+            size, root, end_tokens = reader.u32(), reader.take(32), reader.items(reader.u32)
+            # The terms of the fuel formula, which a verifier does not use.
+            reader.items(lambda: (reader.u64(), reader.items(lambda: reader.take(2))))
+            return cls(_TASKS[task], size, root, tuple(end_tokens))
 
         try:
             return decode(data, read, _CARD_BYTES_MAX)
