@@ -1,10 +1,11 @@
-//! Brings the models and inputs of jobs to the seats, and deletes inputs when their jobs have ended.
+//! Brings leased models to validators and inputs to seats, and deletes inputs when their jobs have ended.
 //!
 //! A small input stays in memory (`inputs`, `held_inputs`). The node that accepts its job pushes it
 //! to the likely seats, and a seat that lacks it asks for a push (`exchange`). Models and larger
 //! inputs are downloaded in chunks: `workflow` decides which piece to request from which peer, and
 //! `effects` sends the requests to the network and to storage. `job_files` tells storage what to
-//! keep, and `actor` connects all of these. `saved_inputs` lets small inputs survive a restart.
+//! keep, `registry` compares the leases with it, and `actor` connects all of these.
+//! `saved_inputs` lets small inputs survive a restart.
 
 pub(crate) mod actor;
 pub(crate) mod effects;
@@ -12,6 +13,7 @@ pub(crate) mod exchange;
 pub(crate) mod held_inputs;
 pub(crate) mod inputs;
 pub(crate) mod job_files;
+pub(crate) mod registry;
 pub(crate) mod saved_inputs;
 mod workflow;
 
@@ -19,6 +21,9 @@ use palisade_protocol::digest::{Digest, JobId};
 use palisade_storage::blobs::BlobClass;
 
 pub use inputs::{InputError, Inputs};
+
+/// The transfer of an input is too slow only below the expected rate divided by this.
+pub(crate) const SLOW_DIVISOR: u32 = 8;
 
 /// A manifest with its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,6 +43,10 @@ impl Artifact {
         match self {
             Self::Model(root) | Self::Input { root, .. } => *root,
         }
+    }
+
+    const fn is_input(&self) -> bool {
+        matches!(self, Self::Input { .. })
     }
 
     const fn class(&self) -> BlobClass {

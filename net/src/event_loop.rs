@@ -422,7 +422,9 @@ impl EventLoop {
             request_response::Event::Message { peer, message, .. } => match message {
                 Message::Request { request_id: id, request, channel } => {
                     let is_charged = protocol.is_costly() && self.connections.is_stranger(&peer);
-                    self.on_request(Responder { protocol, peer, channel, id, is_charged }, request);
+                    let responder =
+                        Responder { protocol, peer, channel, id, is_charged, is_input: false };
+                    self.on_request(responder, request);
                 }
                 Message::Response { request_id, response } => {
                     self.on_response(protocol, request_id, &response);

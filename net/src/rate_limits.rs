@@ -80,6 +80,14 @@ pub(crate) fn uplink_share(uplink_bytes_per_second: u32, percent: u32) -> Rate {
     Rate::per_second(bytes, bytes.max(percent * MIB))
 }
 
+/// The part of the uplink for models and snapshots, which is within [`FILES_PERCENT`] and leaves the
+/// rest of that to inputs and outputs. Its burst is short, because all validators ask for a new model at
+/// once, and what the link cannot send would delay votes.
+pub(crate) fn public_files_share(uplink_bytes_per_second: u32) -> Rate {
+    let bytes = uplink_bytes_per_second / 2;
+    Rate::per_second(bytes, bytes.max(MIB))
+}
+
 /// Limits of one gossip topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicLimits {

@@ -10,7 +10,7 @@
 //! serves outputs on any thread.
 //!
 //! An output is served for the retention period. Its segment is deleted soon after that, but not
-//! while one of its jobs may still be open.
+//! while one of its jobs may still be open. If the disk is short, the oldest segments are deleted earlier.
 
 mod index;
 mod reader;

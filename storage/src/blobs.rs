@@ -30,6 +30,7 @@ use std::io;
 use palisade_protocol::digest::{Address, Digest, Tag, sha256};
 use palisade_protocol::manifest::verify_manifest;
 
+pub use eviction::{capacity_for_models, store_capacity};
 pub use retention::{DisputedInput, Retention, UPLOAD_RETENTION};
 pub use store::{BlobConfig, BlobStore, FileChunk};
 
@@ -75,10 +76,7 @@ pub enum BlobError {
     ManifestMismatch { root: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
     Offset { key: Digest, offset: u64 },
-    /// Another call of the same client is assembling this file.
-    #[error("the file of manifest {root} is being assembled")]
-    Assembling { root: Digest },
-    #[error("{held} bytes not used by a job; the quota is {quota}")]
+    #[error("{held} bytes that no job or lease names; the quota is {quota}")]
     UploadQuota { held: u64, quota: u64 },
     /// The blob fits neither the quota nor the disk beside its reserve, and nothing may be evicted.
     #[error("no room for {needed} bytes: {used} of {room} in use")]

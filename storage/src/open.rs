@@ -190,7 +190,9 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         reserve: config.disk_reserve,
     })?;
     let history = History::new(data.join(HISTORY), blocks.reader(), state_store.index());
-    let input_files = InputFiles::new(data.join(INPUTS), config.disk_reserve);
+    // With a margin for the next blocks, because a node with less than the reserve takes no jobs.
+    let kept_free = config.disk_reserve.saturating_add(ByteLen(config.disk_reserve.0 / 16));
+    let input_files = InputFiles::new(data.join(INPUTS), kept_free);
     let audit_dir = data.join(AUDIT);
     let (audit, audit_intact) = AuditLog::open(
         Arc::clone(fs),

@@ -10,7 +10,9 @@ pub const AUDIT: &str = "audit";
 pub const STATE: &str = "state";
 pub const SNAPSHOTS: &str = "snapshots";
 pub const HISTORY: &str = "history";
-pub(crate) const BLOBS: &str = "blobs";
+pub const BLOBS: &str = "blobs";
+/// Within [`BLOBS`].
+pub const MODELS: &str = "models";
 pub const INPUTS: &str = "inputs";
 
 /// Segment size of the evidence log, which grows slowly.

@@ -1,31 +1,36 @@
-//! The blob fetch actor, which gets the models and inputs (artifacts) of this validator's seats.
+//! The blob fetch actor, which gets leased models and the inputs of this validator's seats (artifacts).
 //!
 //! Owns: the active transfers. Consumes: requests of the jobs actor, committed blocks, chunks and
 //! small inputs from peers, replies from storage. Emits: requests and small inputs to peers,
 //! requests to storage, `Fetched` to the jobs actor.
 
 use std::collections::BTreeSet;
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use palisade_clock::steady_wall;
 use palisade_ledger::State;
 use palisade_net::{ChunkEvent, InputEvent};
-use palisade_protocol::digest::{JobId, ValidatorId};
+use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use tokio::sync::watch;
 
-use super::effects::BlobFetchEffects;
+use super::effects::{BlobFetchEffects, holders_of, witnesses};
 use super::exchange::Exchange;
 use super::job_files::JobFiles;
-use super::workflow::{Fetcher, Intent, Moment};
-use super::{Artifact, Inputs};
+use super::workflow::{Fetcher, Intent, ModelSpace, Moment, Patience};
+use super::{Artifact, Inputs, registry};
 use crate::catalogue::{BlobFetchMessage, DomainEvents};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
+
+/// Number of validators that a node dials to offer its models, and the blocks after which it tries others.
+const OFFER_PEERS: usize = 3;
+const OFFER_BLOCKS: u64 = 16;
 
 #[derive(Debug)]
 pub(crate) struct BlobFetchActor {
@@ -40,7 +45,7 @@ pub(crate) struct BlobFetchActor {
     own: Option<ValidatorId>,
     /// Whether [`BlobFetchMessage::AskForInputs`] is in the mailbox.
     is_about_to_ask: bool,
-    /// Fetches that this host's storage has failed. They start again after the next block.
+    /// Inputs that this host's storage has failed to take. Their fetches start again after the next block.
     interrupted: BTreeSet<Artifact>,
     /// Jobs of this node's clients that have open seats.
     accepted: BTreeSet<JobId>,
@@ -60,8 +65,11 @@ impl BlobFetchActor {
         let params = snapshot.state.params();
         let blocks = params.file_wait_blocks;
         let time = Duration::from_millis(params.block_interval_ms.0.saturating_mul(blocks));
+        let expected = params.fetched_per_block.saturating_mul(1_000) / params.block_interval_ms.0;
+        let bytes_per_second =
+            effects.uplink_bytes_per_second.min(expected.try_into().unwrap_or(u32::MAX));
         Self {
-            workflow: Fetcher::new(Moment { time, blocks }),
+            workflow: Fetcher::new(Patience { wait: Moment { time, blocks }, bytes_per_second }),
             exchange,
             files: JobFiles::new(&snapshot.state),
             inputs,
@@ -125,7 +133,10 @@ impl BlobFetchActor {
     }
 
     fn report_arrived(&mut self) {
-        for artifact in self.exchange.take_arrived() {
+        let mut arrived = self.exchange.take_arrived();
+        // A client may upload a file to this very node after its job has started.
+        arrived.extend(self.workflow.needed().filter(|artifact| self.effects.is_stored(artifact)));
+        for artifact in arrived {
             self.forget(artifact);
             self.effects.report(artifact, true);
         }
@@ -152,20 +163,17 @@ impl BlobFetchActor {
         self.files.committed(state, &committed.events, self.own, &self.inputs);
         self.apply_retention();
         self.inputs.retain(state, self.own);
+        self.inputs.retain_uploaded(|job| self.files.was_submitted_here(job));
         self.exchange.committed(state);
-        let mut new_models = BTreeSet::new();
         for event in &committed.events {
             match event {
-                Event::Queued { job, .. } if self.own.is_some() => {
-                    new_models.extend(self.files.model_of(job));
-                }
                 Event::Called { job, .. }
                     if self.files.was_submitted_here(job)
                         || self.inputs.held().is_from_client(job) =>
                 {
                     self.accepted.insert(*job);
                 }
-                Event::Declined { job, validator, reason: DeclineReason::FileMissing }
+                Event::Declined { job, validator, reason: DeclineReason::InputMissing }
                     if self.accepted.contains(job)
                         && self.effects.routes.towards(validator, job).is_none() =>
                 {
@@ -176,19 +184,68 @@ impl BlobFetchActor {
             }
         }
         self.connect_to_seats(state);
-        new_models.retain(|root| !self.effects.is_stored(&Artifact::Model(*root)));
-        if self.workflow.is_prefetching() {
-            self.workflow.keep_prefetches_of(&self.files.models());
+        for input in std::mem::take(&mut self.interrupted) {
+            self.fetch(input);
         }
-        let interrupted = std::mem::take(&mut self.interrupted);
-        if !new_models.is_empty() || !interrupted.is_empty() {
-            self.step_with_peers(|fetcher| {
-                let mut intents: Vec<_> =
-                    interrupted.into_iter().flat_map(|artifact| fetcher.fetch(artifact)).collect();
-                intents.extend(new_models.into_iter().flat_map(|root| fetcher.prefetch(root)));
-                intents
-            });
+        if self.snapshot().height == committed.height {
+            self.follow_leases(state);
         }
+    }
+
+    /// A validator fetches the leased models even before it is in the set, so that it can take seats at
+    /// once. A model that storage has lost is missing again at the next block.
+    fn follow_leases(&mut self, state: &State) {
+        self.offer_models(state);
+        if self.keys.validator(state).is_none() {
+            return self.workflow.set_leases(&[], ModelSpace::default());
+        }
+        let (missing, space) =
+            registry::compare(state, self.effects.storage.blobs(), &self.effects.metrics);
+        let view = self.effects.routes.net.view();
+        self.step_with_peers(|fetcher| {
+            fetcher.set_leases(&missing, space);
+            fetcher.take_turns(|root| holders_of(state, &view, root))
+        });
+    }
+
+    /// Validators ask only their peers, and a model may have been uploaded to a node that has no validator
+    /// among its own. That node dials a few until the model is ready.
+    fn offer_models(&self, state: &State) {
+        if self.own.is_some_and(|own| state.is_member(&own)) {
+            return;
+        }
+        let is_wanted = |root: &&Digest| {
+            self.effects.is_stored(&Artifact::Model(**root)) && !state.is_ready(root)
+        };
+        let Some(root) = state.leases.iter().map(|(root, _)| root).find(is_wanted) else { return };
+        let (snapshot, period) = (self.snapshot(), state.height().0 / OFFER_BLOCKS);
+        let mut members: Vec<_> =
+            snapshot.next_validator_set().members().iter().map(|it| it.id).collect();
+        members.sort_by_cached_key(|id| self.effects.peer_order.hash_one((*id, period)));
+        for validator in members.iter().take(OFFER_PEERS) {
+            self.effects.routes.reach(state, validator, &JobId(*root));
+        }
+    }
+
+    fn tick(&mut self) {
+        let mut intents = self.effects.take_deferred();
+        self.ask_for_inputs();
+        let (snapshot, view) = (self.snapshot(), self.effects.routes.net.view());
+        self.workflow.set_witnesses(witnesses(&snapshot, &view, self.own));
+        self.step(|fetcher| {
+            intents.extend(fetcher.take_turns(|root| holders_of(&snapshot.state, &view, root)));
+            intents.extend(fetcher.tick());
+            intents
+        });
+    }
+
+    fn storage_failed(&mut self, artifact: Artifact) {
+        match artifact {
+            _ if !self.workflow.is_needed(&artifact) => {}
+            Artifact::Model(_) => self.effects.report(artifact, false),
+            Artifact::Input { .. } => _ = self.interrupted.insert(artifact),
+        }
+        self.workflow.storage_failed(&artifact);
     }
 
     /// A seat can ask only its peers, and this node may be the only one with the files. This is
@@ -230,11 +287,19 @@ impl BlobFetchActor {
 impl Receive for BlobFetchActor {
     type Message = BlobFetchMessage;
 
+    fn started(&mut self) {
+        self.follow_leases(&self.snapshot().state);
+    }
+
     fn receive(&mut self, message: BlobFetchMessage) {
         match message {
             BlobFetchMessage::Committed(committed) => self.committed(&committed),
-            BlobFetchMessage::JobSubmitted { job, roots, valid_until } => {
-                self.files.submitted(job, roots, valid_until);
+            BlobFetchMessage::JobSubmitted { job, named, valid_until } => {
+                let input = Artifact::Input { job, root: named.root };
+                // A small input is in memory, so storage has nothing to keep for its job.
+                if self.effects.is_stored(&input) && self.files.submitted(job, named, valid_until) {
+                    self.inputs.note_uploaded(job);
+                }
             }
             BlobFetchMessage::FetchBlob(artifact) => self.fetch(artifact),
             BlobFetchMessage::LeaveBlob(artifact) => self.forget(artifact),
@@ -248,24 +313,12 @@ impl Receive for BlobFetchActor {
             BlobFetchMessage::ChunkStored { artifact, stored } => {
                 self.step(|fetcher| fetcher.chunk_stored(artifact, stored));
             }
-            BlobFetchMessage::StorageFailed(artifact) => {
-                if self.workflow.is_needed(&artifact) {
-                    self.interrupted.insert(artifact);
-                }
-                self.workflow.forget(&artifact);
-            }
+            BlobFetchMessage::StorageFailed(artifact) => self.storage_failed(artifact),
             BlobFetchMessage::SweepBlobs => {
                 self.apply_retention();
                 self.effects.set_sweep_timer();
             }
-            BlobFetchMessage::RetryBlobs => {
-                let mut intents = self.effects.take_deferred();
-                self.ask_for_inputs();
-                self.step(|fetcher| {
-                    intents.extend(fetcher.tick());
-                    intents
-                });
-            }
+            BlobFetchMessage::RetryBlobs => self.tick(),
         }
     }
 }

@@ -1,24 +1,59 @@
 //! Effects of the blob fetch actor: requests to peers and storage, results to the jobs actor.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use palisade_net::{BlobRequest, Offence, PeerId, PeerInfo, Role};
+use palisade_ledger::State;
+use palisade_net::{BlobRequest, NetworkView, Offence, PeerId, PeerInfo, Role};
+use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_storage::blobs::{BlobError, BlobStore, Retention, Sender};
 use palisade_storage::handle::StorageHandle;
 
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Artifact;
 use crate::blob_fetch::job_files::SWEEP_INTERVAL;
-use crate::blob_fetch::workflow::{Fetcher, Intent};
+use crate::blob_fetch::registry::RegistryMetrics;
+use crate::blob_fetch::workflow::{Fetcher, Intent, Witnesses};
 use crate::catalogue::{BlobFetchMessage, JobsMessage};
 use crate::mailbox::Outbox;
 use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
+use crate::snapshot::ChainSnapshot;
 use crate::timers::{TimerKey, Timers};
 
 /// Interval at which pending transfers are checked for late responses.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
+/// No model is requested while this many writes are deferred, so that a slow disk does not fill the memory.
+const DEFERRED_MAX: usize = 64;
+
+/// The connected peers of the validators that have reported a model.
+pub(super) fn holders_of(state: &State, view: &NetworkView, root: &Digest) -> BTreeSet<PeerId> {
+    let Some(lease) = state.leases.get(root) else { return BTreeSet::new() };
+    let is_holder = |row: &&PeerInfo| {
+        row.validator.iter().chain(&row.further_validators).any(|id| lease.is_held_by(id))
+    };
+    view.peers.iter().filter(is_holder).map(|row| row.peer).collect()
+}
+
+/// A sentry of this node responds for all validators, because it asks them.
+pub(super) fn witnesses(
+    snapshot: &ChainSnapshot,
+    view: &NetworkView,
+    own: Option<ValidatorId>,
+) -> Witnesses {
+    let mut witnesses = Witnesses::default();
+    for member in snapshot.next_validator_set().members() {
+        if Some(member.id) == own {
+            witnesses.own_power = member.power;
+        } else {
+            let peers =
+                view.peers.iter().filter(|row| row.is_own_sentry || row.belongs_to(&member.id));
+            witnesses.others.push((member.power, peers.map(|row| row.peer).collect()));
+        }
+    }
+    witnesses
+}
 
 #[derive(Debug)]
 pub(crate) struct BlobFetchEffects {
@@ -29,6 +64,9 @@ pub(crate) struct BlobFetchEffects {
     pub(crate) own: Outbox<BlobFetchMessage>,
     pub(crate) jobs: Outbox<JobsMessage>,
     pub(crate) timers: Timers<TimerKey>,
+    pub(crate) metrics: RegistryMetrics,
+    /// The speed of this host's link, as its operator has configured it.
+    pub(crate) uplink_bytes_per_second: u32,
     /// Requests that storage was too busy to accept.
     pub(crate) deferred: Vec<Intent>,
     /// Whether the timer is set.
@@ -77,13 +115,18 @@ impl BlobFetchEffects {
     /// Performs an intent. Requests that storage cannot accept are deferred to the next tick.
     ///
     /// # Errors
-    /// Returns the unsent request and its peer if the queue of the network is full.
+    /// Returns the unsent request and its peer if the queue of the network is full, or storage is behind.
     pub(crate) fn perform(
         &mut self,
         intent: Intent,
         workflow: &Fetcher,
     ) -> Result<(), (PeerId, BlobRequest)> {
         match intent {
+            Intent::Request(peer, request)
+                if self.deferred.len() >= DEFERRED_MAX && request.input_piece().is_none() =>
+            {
+                return Err((peer, request));
+            }
             Intent::Request(peer, request) => {
                 let hash = workflow.expected_hash(&peer, &request);
                 return self
@@ -115,7 +158,8 @@ impl BlobFetchEffects {
         Ok(())
     }
 
-    /// Tells the jobs actor that an artifact is here, or that its job is to blame for its absence.
+    /// Tells the jobs actor that an artifact is here, or that it will not come. For an input, that blames
+    /// the job.
     pub(crate) fn report(&self, artifact: Artifact, held: bool) {
         self.jobs.tell(JobsMessage::Fetched { artifact, held });
     }

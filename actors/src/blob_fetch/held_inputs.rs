@@ -136,16 +136,29 @@ impl HeldInputs {
         if !self.has_room(&job, &source, input.bytes()) {
             return Err(NoRoom);
         }
+        Ok(self.insert_promised(job, input, source, until))
+    }
+
+    /// As [`Self::insert`], for an input that [had room](Self::has_room) when its job was accepted. Others
+    /// may have taken that room since, but without the input the job would be blamed. The number of
+    /// concurrent API requests bounds the excess.
+    pub(crate) fn insert_promised(
+        &mut self,
+        job: JobId,
+        input: Arc<SmallInput>,
+        source: InputSource,
+        until: Height,
+    ) -> bool {
         if self.is_charged_to(&job, &source) {
             let entry = Entry { input, source, until };
             self.usage.add(&entry);
-            return Ok(self.entries.insert(job, entry).is_none());
+            return self.entries.insert(job, entry).is_none();
         }
         if let Some(entry) = self.entries.get_mut(&job).filter(|_| source.is_client()) {
             // The client has signed the job again, with a later expiry.
             entry.until = entry.until.max(until);
         }
-        Ok(false)
+        false
     }
 
     /// Drops what is not needed after the block at `height`.
@@ -249,6 +262,19 @@ mod tests {
         assert_eq!(insert(&mut held, late, client), Err(NoRoom));
         assert_eq!(insert(&mut held, early, client), Ok(false));
         assert_eq!(held.usage.sources[&client], 32 * MIB);
+    }
+
+    #[test]
+    fn a_flood_does_not_take_the_input_of_an_accepted_job() {
+        let (mut held, honest) = (HeldInputs::default(), InputSource::Client(Address([0; 20])));
+        assert!(held.has_room(&JobId::ZERO, &honest, BYTES));
+        let flood = (1..=200).map(|byte| fill(&mut held, InputSource::Client(Address([byte; 20]))));
+        assert_eq!(flood.sum::<usize>(), 128 * MIB);
+        assert!(held.insert_promised(JobId::ZERO, input(), honest, Height(9)));
+        held.retain(Height(99), |job| {
+            if *job == JobId::ZERO { JobStatus::Queued } else { JobStatus::Decided }
+        });
+        assert_eq!(Vec::from_iter(held.entries.keys()), [&JobId::ZERO]);
     }
 
     #[test]

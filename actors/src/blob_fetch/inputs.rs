@@ -1,6 +1,6 @@
 //! Access to the inputs of jobs, whether they are in memory or on disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -90,6 +90,8 @@ pub struct Inputs {
     held: Arc<Mutex<HeldInputs>>,
     /// Jobs of this node's clients that the thread which saves inputs has not seen yet.
     accepted: Arc<Mutex<Vec<(JobId, Submission)>>>,
+    /// Unfinished jobs of this node's clients whose input is on disk.
+    uploaded: Arc<Mutex<BTreeSet<JobId>>>,
     /// For running jobs whose input was loaded, whether it matches their proof of possession.
     proven: Arc<Mutex<BTreeMap<JobId, bool>>>,
 }
@@ -103,6 +105,20 @@ impl Inputs {
     #[must_use]
     pub fn holds(&self, job: &JobId) -> bool {
         self.small(job).is_some()
+    }
+
+    /// Whether this node has the input of a job that has not started in `state`.
+    pub(crate) fn awaits_start(&self, state: &State, job: &JobId) -> bool {
+        matches!(job_status(state, job, None), JobStatus::Unknown | JobStatus::Queued)
+            && (self.holds(job) || lock(&self.uploaded).contains(job))
+    }
+
+    pub(super) fn note_uploaded(&self, job: JobId) {
+        lock(&self.uploaded).insert(job);
+    }
+
+    pub(super) fn retain_uploaded(&self, is_unfinished: impl FnMut(&JobId) -> bool) {
+        lock(&self.uploaded).retain(is_unfinished);
     }
 
     /// Returns manifest and bundle of a job's input. Blocks if they are on disk.

@@ -1,4 +1,4 @@
-//! Follows the jobs of the chain, to tell storage which files to keep and which to delete. Pure.
+//! Follows jobs and leases, to tell storage which files to keep and which to delete. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,31 +13,34 @@ use super::inputs::Inputs;
 
 /// Interval at which storage looks for old uploads.
 pub(super) const SWEEP_INTERVAL: TimeMs = TimeMs(60_000);
+/// Number of submitted jobs that are remembered. The input of a further one is pinned by its block.
+const SUBMITTED_MAX: usize = 16_384;
 
-/// The roots of a job's model and input, and the client that has named them.
+/// The root of a job's input, and the client that has named it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct JobRoots {
-    pub(crate) model: Digest,
-    pub(crate) input: Digest,
+pub(crate) struct NamedInput {
+    pub(crate) root: Digest,
     pub(crate) client: Address,
 }
 
-impl JobRoots {
+impl NamedInput {
     pub(crate) fn of(spec: &JobSpec, client: Address) -> Self {
-        Self { model: spec.model_root(), input: spec.input_root(), client }
+        Self { root: spec.input_root(), client }
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct JobFiles {
     /// The queued and running jobs, and when each was first seen.
-    open: BTreeMap<JobId, (JobRoots, TimeMs)>,
+    open: BTreeMap<JobId, (NamedInput, TimeMs)>,
     /// Jobs that were submitted through this node, and the expiry of their transactions. Their
     /// files are kept from the submission on, even if another job with the same input ends.
-    submitted: BTreeMap<JobId, (JobRoots, Height)>,
+    submitted: BTreeMap<JobId, (NamedInput, Height)>,
     /// Inputs that are to be deleted as soon as no job of their client names them. Anybody can name
     /// a root, so the jobs of others do not keep an input.
     ended: BTreeSet<(Digest, Address)>,
+    /// The leased models. A lease outlasts the jobs of its model.
+    leased: Vec<Digest>,
     /// What storage has not been told yet.
     untold: Retention,
     has_changed: bool,
@@ -47,6 +50,7 @@ pub(crate) struct JobFiles {
 impl JobFiles {
     pub(crate) fn new(state: &State) -> Self {
         let mut files = Self::default();
+        files.read_leases(state);
         for job in state.live_jobs() {
             if state.jobs.get(&job).is_some_and(|head| !head.phase.is_decided()) {
                 files.add(state, job, TimeMs(0));
@@ -57,27 +61,28 @@ impl JobFiles {
 
     fn add(&mut self, state: &State, job: JobId, seen: TimeMs) {
         if let (Some(head), Some(request)) = (state.jobs.get(&job), state.requests.get(&job)) {
-            self.open.insert(job, (JobRoots::of(&request.spec, head.client), seen));
+            self.open.insert(job, (NamedInput::of(&request.spec, head.client), seen));
             self.has_changed = true;
         }
     }
 
-    pub(crate) fn submitted(&mut self, job: JobId, roots: JobRoots, valid_until: Height) {
-        self.submitted.insert(job, (roots, valid_until));
+    fn read_leases(&mut self, state: &State) {
+        self.leased = state.leases.iter().map(|(root, _)| *root).collect();
         self.has_changed = true;
+    }
+
+    /// Returns whether the job is remembered.
+    pub(crate) fn submitted(&mut self, job: JobId, named: NamedInput, valid_until: Height) -> bool {
+        let has_room = self.submitted.len() < SUBMITTED_MAX;
+        if has_room {
+            self.submitted.insert(job, (named, valid_until));
+            self.has_changed = true;
+        }
+        has_room
     }
 
     pub(crate) fn was_submitted_here(&self, job: &JobId) -> bool {
         self.submitted.contains_key(job)
-    }
-
-    pub(crate) fn model_of(&self, job: &JobId) -> Option<Digest> {
-        self.open.get(job).map(|(roots, _)| roots.model)
-    }
-
-    /// The models of the queued and running jobs.
-    pub(crate) fn models(&self) -> BTreeSet<Digest> {
-        self.open.values().map(|(roots, _)| roots.model).collect()
     }
 
     /// Follows a block. `inputs` must still hold the inputs of the jobs that it has decided.
@@ -88,6 +93,12 @@ impl JobFiles {
         own: Option<ValidatorId>,
         inputs: &Inputs,
     ) {
+        if events
+            .iter()
+            .any(|it| matches!(it, Event::ModelRegistered { .. } | Event::LeaseEnded { .. }))
+        {
+            self.read_leases(state);
+        }
         for event in events {
             match event {
                 Event::Queued { job, .. } => self.add(state, *job, state.head().time_ms),
@@ -107,6 +118,7 @@ impl JobFiles {
                 Event::Failed { job, .. }
                 | Event::Ambiguous { job, .. }
                 | Event::Cancelled { job, .. }
+                | Event::Displaced { job, .. }
                 | Event::Expired { job, .. } => _ = self.decided(job, inputs.is_proven(job)),
                 _ => {}
             }
@@ -125,12 +137,12 @@ impl JobFiles {
     /// another client's upload, so the input of a job without proof of possession is left to the sweep.
     fn decided(&mut self, job: &JobId, is_proven: bool) -> Option<Digest> {
         self.submitted.remove(job);
-        let (roots, _) = self.open.remove(job)?;
+        let (named, _) = self.open.remove(job)?;
         if is_proven {
-            self.ended.insert((roots.input, roots.client));
+            self.ended.insert((named.root, named.client));
         }
         self.has_changed = true;
-        Some(roots.input)
+        Some(named.root)
     }
 
     /// Passes the changes to `tell`, if there are any. If it returns false, they are kept for the
@@ -140,14 +152,13 @@ impl JobFiles {
         if !self.has_changed && sweep_at.is_none() {
             return;
         }
-        let submitted = self.submitted.values().map(|(roots, _)| (*roots, now));
-        let (mut pinned, mut still_named) = (BTreeMap::new(), BTreeSet::new());
-        for (roots, seen) in self.open.values().copied().chain(submitted) {
-            for root in [roots.model, roots.input] {
-                let oldest = pinned.entry(root).or_insert(seen);
-                *oldest = seen.min(*oldest);
-            }
-            still_named.extend(self.ended.get(&(roots.input, roots.client)).copied());
+        let submitted = self.submitted.values().map(|(named, _)| (*named, now));
+        let mut pinned: BTreeMap<_, _> = self.leased.iter().map(|root| (*root, now)).collect();
+        let mut still_named = BTreeSet::new();
+        for (named, seen) in self.open.values().copied().chain(submitted) {
+            let oldest = pinned.entry(named.root).or_insert(seen);
+            *oldest = seen.min(*oldest);
+            still_named.extend(self.ended.get(&(named.root, named.client)).copied());
         }
         let ended = self.ended.difference(&still_named).map(|(root, _)| *root).collect();
         if tell(Retention { pinned, ended, sweep_at, ..self.untold.clone() }) {
@@ -168,9 +179,7 @@ mod tests {
     #[test]
     fn only_a_job_with_proof_of_possession_ends_an_input() {
         let input = Digest([9; 32]);
-        let job = |client| {
-            (JobRoots { model: Digest::ZERO, input, client: Address([client; 20]) }, TimeMs(0))
-        };
+        let job = |client| (NamedInput { root: input, client: Address([client; 20]) }, TimeMs(0));
         let mut files = JobFiles::default();
         let [first, own, last_own, other] = [1, 2, 3, 4].map(|byte| JobId(Digest([byte; 32])));
         let end = |files: &mut JobFiles, job, is_proven| {

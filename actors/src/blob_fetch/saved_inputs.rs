@@ -114,10 +114,8 @@ impl Saved {
                 };
                 let (input, source) =
                     (Arc::new(SmallInput { manifest, bundle }), InputSource::Client(client));
-                if is_needed
-                    && input.check(&client, spec).is_ok()
-                    && self.inputs.held().insert(job, input, source, valid_until).is_ok()
-                {
+                if is_needed && input.check(&client, spec).is_ok() {
+                    self.inputs.held().insert_promised(job, input, source, valid_until);
                     self.jobs.insert(job, Job { submission, file: Some(number) });
                 }
             }
@@ -229,6 +227,7 @@ mod tests {
             input_proof: Digest::ZERO,
             params: JobParams::default(),
             fuel_limit: Fuel(1),
+            priority_fee: Amount::ZERO,
             max_price: Amount(1),
             expiry: Height(9),
         };

@@ -15,8 +15,8 @@
 //! ([`peer_backoff`]). All this concerns only peers that belong to validators; the others are asked
 //! separately ([`strangers`]).
 //!
-//! The fetch fails when no validator has sent a piece for the chain's `file_wait_blocks`. A piece that
-//! may come from a stranger adds only [`PIECE_TIME`] to that wait. While no peer is connected, it waits.
+//! A fetch continues until it is cancelled, its file turns out to be invalid, or an input is found to be
+//! missing ([`blame`]). Leased models are fetched without a request ([`leases`]).
 #![cfg_attr(
     not(test),
     deny(
@@ -30,6 +30,8 @@
     )
 )]
 
+mod blame;
+mod leases;
 mod manifests;
 mod peer_backoff;
 mod peer_ranking;
@@ -45,19 +47,20 @@ use palisade_net::{BlobRequest, PeerId};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 
+use self::blame::Blame;
+pub(crate) use self::blame::{Patience, Witnesses};
+use self::leases::Leases;
+pub(crate) use self::leases::{MissingModel, ModelSpace};
 use self::peer_backoff::{Failure, PeerBackoff};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
+use self::scheduling::Pace;
 use self::strangers::Strangers;
 use crate::blob_fetch::Artifact;
 
 /// [`CHUNK_BYTES`] as `u64`, the type of offsets.
 const CHUNK_LEN: u64 = 256 << 10;
 const _: () = assert!(CHUNK_BYTES == 256 << 10);
-/// Maximum number of models that are prefetched at once.
-const PREFETCHES_MAX: usize = 4;
-/// A stranger keeps a fetch alive only with one piece in this time, which is 1 MiB a second.
-const PIECE_TIME: Duration = Duration::from_millis(250);
 
 /// A point or a span of time, by the host's clock and by the chain's height. A wait ends only by both,
 /// because a host can stall, and blocks come faster while a node catches up.
@@ -84,8 +87,8 @@ pub(crate) enum Intent {
     PutManifest(Artifact, Vec<u8>),
     /// Report a peer whose data do not match the requested key or the size stated in its response.
     Report(PeerId),
-    /// The fetch has ended. `true`: the artifact is complete and stored. `false`: no peer served it in
-    /// time, or it is invalid.
+    /// The fetch has ended. `true`: the artifact is complete and stored. `false`: it is invalid, a
+    /// missing input, or a model for which this host has no space.
     Finished(Artifact, bool),
 }
 
@@ -128,15 +131,16 @@ fn request_for(&(artifact, key, offset): &PieceKey) -> BlobRequest {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetcher {
     now: Moment,
-    /// How long a fetch may make no progress.
-    patience: Moment,
-    /// When each fetch last made progress.
-    progress: BTreeMap<Artifact, Moment>,
+    blame: Blame,
+    leases: Leases,
+    paces: BTreeMap<Artifact, Pace>,
+    /// Number of all requests so far.
+    request_count: u64,
     /// Number of requests to each peer since the last tick, for artifacts that no peer had.
     retries: BTreeMap<PeerId, usize>,
     transfers: BTreeMap<Artifact, Stage>,
-    /// Artifacts that no seat of this node needs yet. They are fetched with low priority.
-    prefetches: BTreeSet<Artifact>,
+    /// Models that no seat of this node needs yet. They are fetched with low priority.
+    background: BTreeSet<Artifact>,
     /// Missing pieces with their expected hashes; `None` for manifests, which are verified as a
     /// whole.
     pieces: BTreeMap<PieceKey, Option<Digest>>,
@@ -150,9 +154,12 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    /// `patience` is how long a fetch may make no progress.
-    pub(crate) fn new(patience: Moment) -> Self {
-        Self { patience, ..Self::default() }
+    pub(crate) fn new(patience: Patience) -> Self {
+        Self { blame: Blame::new(patience), ..Self::default() }
+    }
+
+    pub(crate) fn set_witnesses(&mut self, witnesses: Witnesses) {
+        self.blame.witnesses = witnesses;
     }
 
     /// Sets the current time, from any monotonic clock, and the height.
@@ -181,50 +188,44 @@ impl Fetcher {
         self.sentries = sentries;
     }
 
-    /// Whether pieces are missing, so that [`Fetcher::tick`] must be called regularly.
+    /// Whether pieces or leased models are missing, so that [`Fetcher::tick`] must be called regularly.
     pub(crate) fn is_requesting(&self) -> bool {
-        !self.pieces.is_empty()
+        !self.pieces.is_empty() || !self.leases.is_empty()
     }
 
-    /// Starts to fetch an artifact that is not stored. If it is being prefetched, it gets normal priority instead.
+    /// Fetches an artifact that a seat needs and that is not stored.
     pub(crate) fn fetch(&mut self, artifact: Artifact) -> Vec<Intent> {
-        if self.prefetches.remove(&artifact) {
-            self.progress.insert(artifact, self.now);
+        if matches!(artifact, Artifact::Model(root) if self.leases.is_hopeless(&root)) {
+            return vec![Intent::Finished(artifact, false)];
         }
+        self.background.remove(&artifact);
         self.start(artifact)
     }
 
-    /// Starts to fetch a model that a seat may need later, unless too many are being prefetched.
-    pub(crate) fn prefetch(&mut self, model: Digest) -> Vec<Intent> {
-        let artifact = Artifact::Model(model);
-        if self.prefetches.len() >= PREFETCHES_MAX || self.transfers.contains_key(&artifact) {
-            return Vec::new();
-        }
-        self.prefetches.insert(artifact);
-        self.start(artifact)
+    /// The artifacts for which seats wait.
+    pub(crate) fn needed(&self) -> impl Iterator<Item = Artifact> {
+        self.transfers.keys().copied().filter(|artifact| self.is_needed(artifact))
     }
 
-    pub(crate) fn is_prefetching(&self) -> bool {
-        !self.prefetches.is_empty()
-    }
-
-    /// Cancels the prefetches of all other models.
-    pub(crate) fn keep_prefetches_of(&mut self, models: &BTreeSet<Digest>) {
-        for artifact in self.prefetches.clone() {
-            if !models.contains(&artifact.root()) {
-                self.forget(&artifact);
-            }
+    /// Stops a fetch whose data this host's disk could not take.
+    pub(crate) fn storage_failed(&mut self, artifact: &Artifact) {
+        if let Artifact::Model(root) = artifact {
+            self.leases.record_storage_failure(root, self.now.time);
         }
+        self.forget(artifact);
     }
 
     /// Whether a seat waits for this artifact.
     pub(crate) fn is_needed(&self, artifact: &Artifact) -> bool {
-        self.transfers.contains_key(artifact) && !self.prefetches.contains(artifact)
+        self.transfers.contains_key(artifact) && !self.background.contains(artifact)
     }
 
     fn start(&mut self, artifact: Artifact) -> Vec<Intent> {
         if self.transfers.contains_key(&artifact) {
             return Vec::new();
+        }
+        if artifact.is_input() {
+            self.blame.begin(artifact, self.now, self.strangers.peers.clone());
         }
         self.transfers.insert(artifact, Stage::FetchingManifest);
         self.pieces.insert((artifact, artifact.root(), 0), None);
@@ -262,7 +263,7 @@ impl Fetcher {
     }
 
     fn request_new_pieces(&mut self, artifact: Artifact) -> Vec<Intent> {
-        self.progress.entry(artifact).or_insert(self.now);
+        self.paces.entry(artifact).or_default().last_piece_at = self.now.time;
         let mut intents = self.schedule_requests();
         intents.extend(self.ask_strangers(None, Some(artifact)));
         intents
@@ -287,7 +288,7 @@ impl Fetcher {
     }
 
     /// Handles timeouts: late requests are sent to other peers, peers that failed may be asked
-    /// again, and fetches without progress fail.
+    /// again, and missing inputs are reported.
     pub(crate) fn tick(&mut self) -> Vec<Intent> {
         for (peer, artifact) in self.requests.mark_late(self.now.time) {
             self.ranking.record_slow(peer);
@@ -297,15 +298,13 @@ impl Fetcher {
         }
         self.retries.clear();
         self.strangers.tick(self.now.time);
-        let is_alone = self.ranking.peers().is_empty() && self.strangers.peers.is_empty();
         self.backoff.end_pauses(self.now.time);
         let mut intents = Vec::new();
-        for (artifact, since) in self.progress.clone() {
-            if is_alone || self.pieces_of(&artifact).next().is_none() {
-                self.progress.insert(artifact, self.now);
-            } else if self.now.is_after(since, self.patience) {
-                intents.extend(self.finish(artifact, false));
-            } else {
+        for input in self.missing_inputs() {
+            intents.extend(self.finish(input, false));
+        }
+        for artifact in self.transfers.keys().copied().collect::<Vec<_>>() {
+            if self.pieces_of(&artifact).next().is_some() {
                 self.end_round(&artifact);
             }
         }
@@ -332,25 +331,31 @@ impl Fetcher {
 
     /// Ends the fetch. `held` says whether the artifact is complete and stored.
     fn finish(&mut self, artifact: Artifact, held: bool) -> Vec<Intent> {
-        // A seat that has just asked for the model would take the failure of a prefetch for its own.
-        let is_reported = held || self.is_needed(&artifact);
+        match artifact {
+            Artifact::Model(root) if held => self.leases.record_stored(&root),
+            Artifact::Model(root) => self.leases.record_invalid(&root),
+            Artifact::Input { .. } => {}
+        }
         self.forget(&artifact);
-        is_reported.then_some(Intent::Finished(artifact, held)).into_iter().collect()
+        vec![Intent::Finished(artifact, held)]
     }
 
     /// Stops fetching an artifact. Responses that still arrive are ignored.
     pub(crate) fn forget(&mut self, artifact: &Artifact) {
         self.transfers.remove(artifact);
-        self.prefetches.remove(artifact);
+        self.background.remove(artifact);
         self.manifests.remove(artifact);
         self.backoff.forget(artifact);
         self.strangers.forget(artifact);
-        self.progress.remove(artifact);
+        self.paces.remove(artifact);
+        self.blame.forget(artifact);
         for piece in self.pieces_of(artifact).collect::<Vec<_>>() {
             self.pieces.remove(&piece);
         }
     }
 }
 
+#[cfg(test)]
+mod simulation;
 #[cfg(test)]
 mod tests;

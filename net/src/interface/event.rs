@@ -144,6 +144,10 @@ pub enum FetchFailure {
     /// The peer does not have the chunk, or does not allow this node to read it.
     #[error("the peer does not provide the chunk")]
     NotHeld,
+    /// The peer may have this piece of an input, but a rate limit holds it back, or the peer has not
+    /// seen the block with the seat yet.
+    #[error("the chunk cannot be sent now")]
+    Busy,
     /// No connection, a timeout, an interrupted stream, or more requests than the peer accepts.
     #[error("no response")]
     NoAnswer,

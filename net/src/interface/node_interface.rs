@@ -162,6 +162,12 @@ pub trait Blobs: Send + Sync + 'static {
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk>;
     /// Whether one of these validators has a seat in the job. Must not block.
     fn has_seat(&self, job: &JobId, validators: &[ValidatorId]) -> bool;
+    /// Whether this node has the input of a job that it has not seen start. A validator that asks for
+    /// the input is probably some blocks ahead.
+    fn has_input_of_waiting_job(&self, _job: &JobId) -> bool {
+        false
+    }
+
     /// Whether these bytes are the chunk with this hash, or the manifest with this root. Must not block.
     fn has_hash(&self, bytes: &[u8], hash: &Digest) -> bool;
 }

@@ -13,6 +13,10 @@
 //! requester. A validator tells its sentry the hash that it expects, so a stranger cannot get ahead
 //! of the others with false data either. A request without a hash goes to no stranger.
 //!
+//! A validator blames a job if its sentry keeps responding that the input is missing. So the sentry
+//! responds that it is busy while a validator may still send the piece, and silent peers do not keep it
+//! from responding that the piece is missing.
+//!
 //! An outside peer applies one rate limit to the sentry, regardless of which validator a request
 //! came from. Each validator behind the sentry gets an equal share of that limit, so that none can
 //! starve the others. In the other direction, the validators do not limit their sentry; the sentry
@@ -26,7 +30,7 @@ use libp2p::PeerId;
 use palisade_protocol::digest::Digest;
 
 use super::inbound::{InboundRequests, Responder};
-use super::messages::{BlobRequest, decode_blob_response, encode_blob_response};
+use super::messages::{BUSY_RESPONSE, BlobRequest, decode_blob_response, encode_blob_response};
 use super::outbound::{OutboundRequests, RequestKind};
 use super::request_protocol::RequestProtocol;
 use super::wire::WireError;
@@ -74,6 +78,10 @@ struct RelayedRequest {
     favourite: Option<PeerId>,
     /// Whether all sources so far have responded that they do not have the blob.
     is_missing: bool,
+    /// How many more validators must deny an input before it counts as missing.
+    denials_needed: usize,
+    /// Whether a validator may have the piece, and could not send it or could not be asked.
+    is_busy: bool,
     widen_at: Duration,
     /// When the strangers are asked or, after that, the request fails. A request without a hash has
     /// none, because a late response to it could not be kept.
@@ -192,6 +200,7 @@ impl BlobRelay {
         self.turn = self.turn.wrapping_add(1);
         let first = self.turn.checked_rem(validators.len()).unwrap_or(0);
         validators.rotate_left(first);
+        let denials_needed = validators.len().div_ceil(2).max(1);
         let favourite = self.history.arrange(peer, request, &mut validators);
         // Beside a stranger, one validator is asked for each piece, so that a stranger cannot keep a
         // download slow after the validators have got the file.
@@ -209,6 +218,8 @@ impl BlobRelay {
             pending: Vec::new(),
             favourite: None,
             is_missing: true,
+            denials_needed,
+            is_busy: false,
             widen_at: now + WIDEN_AFTER,
             deadline: hash.map(|_| now + VALIDATOR_WAIT),
         };
@@ -258,14 +269,40 @@ impl BlobRelay {
                 relayed.deadline = Some(end);
             }
         }
-        if !relayed.pending.is_empty() {
-            if !is_overdue(&relayed) {
-                self.waiting.push(relayed);
-            }
-        } else if relayed.is_missing {
-            // Otherwise the blob may exist, and dropping the channel makes the request fail.
-            links.inbound.respond(links.connections, relayed.responder, encode_blob_response(None));
+        if !relayed.pending.is_empty() && !is_overdue(&relayed) {
+            return self.waiting.push(relayed);
         }
+        // Without a response, dropping the channel makes the request fail.
+        if let Some(response) = self.response_without_piece(links.connections, &relayed) {
+            links.inbound.respond(links.connections, relayed.responder, response);
+        }
+    }
+
+    fn response_without_piece(
+        &self,
+        connections: &Connections,
+        relayed: &RelayedRequest,
+    ) -> Option<Vec<u8>> {
+        if !relayed.responder.is_input {
+            return (relayed.is_missing && relayed.pending.is_empty())
+                .then(|| encode_blob_response(None));
+        }
+        let is_sending = |source| self.is_sending(connections, source, relayed.request);
+        if relayed.is_busy
+            || !relayed.validators.is_empty()
+            || relayed.pending.iter().any(is_sending)
+        {
+            return Some(BUSY_RESPONSE.to_vec());
+        }
+        (relayed.denials_needed == 0).then(|| encode_blob_response(None))
+    }
+
+    /// Whether `source` is a validator that has sent the last piece of this file, or of another one
+    /// for which this node is waiting. Its silence then shows only that its link is slow.
+    fn is_sending(&self, connections: &Connections, source: &PeerId, request: BlobRequest) -> bool {
+        let others = self.asked.keys().filter(|(peer, _)| peer == source).map(|(_, other)| other);
+        let has_sent = |it: &BlobRequest| self.history.last_sources.get(&it.key) == Some(source);
+        !connections.is_stranger(source) && others.chain([&request]).any(has_sent)
     }
 
     fn ask(&mut self, links: &mut RelayLinks<'_>, relayed: &mut RelayedRequest, source: PeerId) {
@@ -275,13 +312,17 @@ impl BlobRelay {
             let bytes = request.encode(None);
             if self.env.config.private_peers.contains(&peer) && !self.shares.take(peer, source) {
                 self.env.metrics.count_request(RequestProtocol::Blob, "held_back");
+                relayed.is_busy |= !links.connections.is_stranger(&source);
             } else if links.outbound.try_request(links.connections, source, bytes, kind).is_ok() {
                 self.asked.insert((source, request), relayed.hash);
             }
         }
         match self.asked.contains_key(&(source, request)) {
             true => relayed.pending.push(source),
-            false => relayed.is_missing = false,
+            false => {
+                relayed.is_missing = false;
+                relayed.is_busy |= self.is_sending(links.connections, &source, request);
+            }
         }
     }
 
@@ -294,6 +335,10 @@ impl BlobRelay {
         request: BlobRequest,
         response: &[u8],
     ) -> Result<(), WireError> {
+        if response == BUSY_RESPONSE {
+            self.end_asking(links, source, request, FetchFailure::Busy);
+            return Ok(());
+        }
         let hash = self.asked.get(&(source, request)).copied().flatten();
         let failure = match decode_blob_response(response)? {
             None => FetchFailure::NotHeld,
@@ -357,7 +402,8 @@ impl BlobRelay {
         request: BlobRequest,
         failure: FetchFailure,
     ) {
-        if self.history.last_sources.get(&request.key) == Some(&source) {
+        let may_have_input = failure == FetchFailure::NoAnswer && request.input_piece().is_some();
+        if !may_have_input && self.history.last_sources.get(&request.key) == Some(&source) {
             self.history.last_sources.remove(&request.key);
         }
         self.end_asking(links, source, request, failure);
@@ -378,6 +424,16 @@ impl BlobRelay {
             relayed.pending.retain(|pending| *pending != source);
             relayed.favourite.take_if(|favourite| *favourite == source);
             relayed.is_missing &= failure == FetchFailure::NotHeld;
+            match failure {
+                _ if links.connections.is_stranger(&source) => {}
+                FetchFailure::Busy => relayed.is_busy = true,
+                FetchFailure::NoAnswer => {
+                    relayed.is_busy |= self.is_sending(links.connections, &source, request)
+                }
+                FetchFailure::NotHeld | FetchFailure::Malformed => {
+                    relayed.denials_needed = relayed.denials_needed.saturating_sub(1)
+                }
+            }
             let more = if relayed.favourite.is_some() { 0 } else { 2 };
             self.advance(links, relayed, more);
         }

@@ -6,7 +6,7 @@ use palisade_protocol::digest::{BlockId, Digest};
 use palisade_protocol::units::Height;
 
 use super::messages::{
-    BlobRequest, decode_blob_response, decode_block_response, decode_sync_response,
+    BUSY_RESPONSE, BlobRequest, decode_blob_response, decode_block_response, decode_sync_response,
     encode_block_request, encode_height_request,
 };
 use super::request_protocol::RequestProtocol;
@@ -64,7 +64,10 @@ impl Fetch {
                 events.consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks })
             }
             Self::Blob { request, .. } => {
-                let outcome = decode_blob_response(bytes)?.ok_or(FetchFailure::NotHeld);
+                let outcome = match bytes {
+                    BUSY_RESPONSE => Err(FetchFailure::Busy),
+                    _ => decode_blob_response(bytes)?.ok_or(FetchFailure::NotHeld),
+                };
                 events.bulk(ChunkEvent { peer, request, outcome })
             }
         };

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::frame::Request;
 use super::messages::{
-    BlobRequest, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, encode_blob_response,
+    BUSY_RESPONSE, BlobRequest, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, encode_blob_response,
     encode_block_response, encode_sync_response, tokens_of_batch,
 };
 use super::request_protocol::RequestProtocol;
@@ -38,18 +38,22 @@ use crate::interface::event_queues::SendResult;
 use crate::interface::node_interface::BlobAccess;
 use crate::metrics::{INBOUND, OUTBOUND};
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::rate_limits::{FILES_PERCENT, OUTPUTS_PERCENT, STRANGERS_PERCENT, uplink_share};
+use crate::rate_limits::{
+    FILES_PERCENT, OUTPUTS_PERCENT, STRANGERS_PERCENT, public_files_share, uplink_share,
+};
 
 /// Maximal number of simultaneous disk reads for one peer.
 const DISK_READS_PER_PEER_MAX: usize = 4;
 /// Maximal number of simultaneous disk reads for all peers but strangers.
 const DISK_READS_MAX: usize = 16;
+/// Further reads that only inputs may take, so that the download of a model does not delay them.
+const INPUT_DISK_READS: usize = 8;
 /// Maximal number of simultaneous disk reads for all strangers together.
 const STRANGER_DISK_READS_MAX: usize = 2;
 /// Maximal length of all responses that strangers have not read yet.
 const STRANGER_UNSENT_BYTES_MAX: usize = 32 << 20;
 /// Maximal number of prepared responses that wait for the event loop.
-const PREPARED_MAX: usize = DISK_READS_MAX + STRANGER_DISK_READS_MAX;
+const PREPARED_MAX: usize = DISK_READS_MAX + INPUT_DISK_READS + STRANGER_DISK_READS_MAX;
 
 /// Where the response to a request goes. Dropping it refuses the request.
 #[derive(Debug)]
@@ -60,6 +64,8 @@ pub(crate) struct Responder {
     pub(crate) id: InboundRequestId,
     /// Whether the request counts against the share of strangers.
     pub(crate) is_charged: bool,
+    /// Whether the request has turned out to be for a piece of an input.
+    pub(crate) is_input: bool,
 }
 
 /// A response to a stranger that is still in memory.
@@ -107,6 +113,10 @@ pub(crate) struct InboundRequests {
     /// The part of `uplink` that outputs may take. Validators also request them for their clients
     /// and for strangers, who must not take the uplink from the seats in that way.
     output_uplink: TokenBuckets<()>,
+    /// The part of `uplink` that models and snapshots may take.
+    public_uplink: TokenBuckets<()>,
+    /// Takes the place of `response_limits` for pieces of inputs, which must not wait for models.
+    input_limit: TokenBuckets<PeerId>,
     /// Number of responses that are being read from disk, for all peers but strangers.
     disk_reads: usize,
     stranger_disk_reads: usize,
@@ -135,6 +145,11 @@ impl InboundRequests {
             response_limits: limits.map(|limits| TokenBuckets::new(limits.response_bytes, clock)),
             uplink: TokenBuckets::new(share(FILES_PERCENT), clock),
             output_uplink: TokenBuckets::new(share(OUTPUTS_PERCENT), clock),
+            public_uplink: TokenBuckets::new(
+                public_files_share(env.config.uplink_bytes_per_second),
+                clock,
+            ),
+            input_limit: TokenBuckets::new(env.config.limits.blob.response_bytes, clock),
             disk_reads: 0,
             stranger_disk_reads: 0,
             stranger_queue: StrangerQueue::new(share(STRANGERS_PERCENT).count),
@@ -232,8 +247,15 @@ impl InboundRequests {
             false => BlobAccess::Peer(peers.validators_of(&responder.peer)),
         };
         let blobs = Arc::clone(&self.env.node.blobs);
+        let job = request.input_piece().map(|(job, _)| job);
+        // An unstaked peer does not learn which node has accepted a job.
+        let awaited = job.filter(|_| access != BlobAccess::Peer(Vec::new()));
+        let responder = Responder { is_input: job.is_some(), ..responder };
         self.respond_from_disk(peers, responder, move || match blobs.chunk(request, access) {
             Some(chunk) => ReadResponse::Bytes(encode_blob_response(Some(&chunk))),
+            None if awaited.is_some_and(|job| blobs.has_input_of_waiting_job(&job)) => {
+                ReadResponse::Bytes(BUSY_RESPONSE.to_vec())
+            }
             None => ReadResponse::MissingBlob(request, hash),
         });
     }
@@ -296,9 +318,10 @@ impl InboundRequests {
         let Some(entry) = peers.get_mut(&responder.peer) else {
             return;
         };
+        let reads_max = DISK_READS_MAX + if responder.is_input { INPUT_DISK_READS } else { 0 };
         if responder.is_charged {
             self.stranger_disk_reads += 1;
-        } else if entry.disk_reads < DISK_READS_PER_PEER_MAX && self.disk_reads < DISK_READS_MAX {
+        } else if entry.disk_reads < DISK_READS_PER_PEER_MAX && self.disk_reads < reads_max {
             entry.disk_reads += 1;
             self.disk_reads += 1;
         } else {
@@ -345,28 +368,27 @@ impl InboundRequests {
     }
 
     /// Sends a response, or refuses the request if the response would exceed the byte limit for
-    /// this peer or, for a file, the limit of the uplink.
+    /// this peer or, for a file, the limit of the uplink. For an input the peer is told so, because it
+    /// would otherwise take the input for missing.
     pub(crate) fn respond(
         &mut self,
         connections: &mut Connections,
         responder: Responder,
-        bytes: Vec<u8>,
+        mut bytes: Vec<u8>,
     ) {
-        let Responder { protocol, peer, channel, id, is_charged } = responder;
+        let is_allowed = self.take_bytes(&responder, bytes.len());
+        let Responder { protocol, peer, channel, id, is_charged, is_input } = responder;
         if is_charged {
             self.stranger_queue.refund(&peer, protocol, bytes.len());
         }
-        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        let peer_limit = &self.response_limits[protocol.index()];
-        let allowed = (self.is_relayed_file(protocol, &peer)
-            || peer_limit.take(&peer, length) == Taken::Yes)
-            && (is_charged || self.take_uplink(protocol, length));
-        if !allowed {
+        if !is_allowed {
             self.env.metrics.count_rate_limited("egress", 1);
-            self.env.metrics.count_request(protocol, "refused");
-            return;
+            if !is_input {
+                return self.env.metrics.count_request(protocol, "refused");
+            }
+            bytes = BUSY_RESPONSE.to_vec();
         }
-        self.env.metrics.count_bytes(OUTBOUND, u64::from(length));
+        self.env.metrics.count_bytes(OUTBOUND, bytes.len() as u64);
         let requests = connections.behaviour_mut().requests(protocol);
         let unsent = UnsentResponse { request: (protocol, id), peer, length: bytes.len() };
         if requests.send_response(channel, bytes).is_err() {
@@ -377,10 +399,22 @@ impl InboundRequests {
         }
     }
 
-    fn take_uplink(&self, protocol: RequestProtocol, length: u32) -> bool {
+    /// Counts a response against the limits of its peer and of the uplink, if they allow it.
+    fn take_bytes(&self, responder: &Responder, length: usize) -> bool {
+        let &Responder { protocol, peer, is_charged, is_input, .. } = responder;
+        let length = u32::try_from(length).unwrap_or(u32::MAX);
+        let peer_limit =
+            if is_input { &self.input_limit } else { &self.response_limits[protocol.index()] };
+        let part = match protocol {
+            RequestProtocol::Output => Some(&self.output_uplink),
+            RequestProtocol::Blob if !is_input => Some(&self.public_uplink),
+            _ => None,
+        };
         let take = |share: &TokenBuckets<()>| share.take(&(), length) == Taken::Yes;
-        (protocol != RequestProtocol::Output || take(&self.output_uplink))
-            && (!protocol.carries_job_files() || take(&self.uplink))
+        (self.is_relayed_file(protocol, &peer) || peer_limit.take(&peer, length) == Taken::Yes)
+            && (is_charged
+                || !protocol.carries_job_files()
+                || part.is_none_or(take) && take(&self.uplink))
     }
 
     /// Frees memory by disconnecting the strangers with the oldest unsent responses. Waiting for them
@@ -414,5 +448,6 @@ impl InboundRequests {
     pub(crate) fn prune(&self) {
         let requests = self.request_limits.iter().chain(&self.validator_limits);
         requests.chain(&self.response_limits).for_each(TokenBuckets::prune);
+        self.input_limit.prune();
     }
 }

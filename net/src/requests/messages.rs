@@ -225,6 +225,9 @@ impl BlobRequest {
     }
 }
 
+/// The response that means [`crate::FetchFailure::Busy`]. [`decode_blob_response`] reads all others.
+pub(crate) const BUSY_RESPONSE: &[u8] = &[2];
+
 pub(crate) fn encode_blob_response(chunk: Option<&Chunk>) -> Vec<u8> {
     let Some(chunk) = chunk else { return vec![0] };
     let mut out = Vec::with_capacity(CHUNK_HEADER_BYTES + chunk.bytes.len());

@@ -203,6 +203,12 @@ impl OutboundRequests {
 
     fn report_not_sent(&self, peer: PeerId, kind: RequestKind) {
         match kind {
+            // This node's own limits must not count as evidence that an input is missing.
+            RequestKind::Fetch(fetch @ Fetch::Blob { request, .. })
+                if request.input_piece().is_some() =>
+            {
+                fetch.fail(&self.env.events, peer, FetchFailure::Busy);
+            }
             RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, FetchFailure::NoAnswer),
             RequestKind::Snapshot { id } => end_snapshot(&self.env.events, peer, id, None),
             _ => {}

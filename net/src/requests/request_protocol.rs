@@ -105,7 +105,8 @@ impl RequestProtocol {
             Self::Voteset => 2,
             Self::Peers | Self::Input | Self::Output => 5,
             Self::Sync | Self::Snapshot => 15,
-            Self::Blob => 10,
+            // A timeout discards a partly sent chunk. Callers ask other peers long before it.
+            Self::Blob => 30,
         })
     }
 

@@ -9,8 +9,8 @@ use palisade_net::test_utils::support::{
 };
 use palisade_net::test_utils::world::lock;
 use palisade_net::{
-    BlobRequest, CHUNK_BYTES, Clock, Config, DecidedBlock, PeerProof, RateLimits, RequestProtocol,
-    Role,
+    BlobRequest, CHUNK_BYTES, Clock, Config, DecidedBlock, FetchFailure, PeerProof, RateLimits,
+    RequestProtocol, Role,
 };
 use palisade_protocol::digest::{JobId, sha256};
 use tokio::runtime::Runtime;
@@ -62,6 +62,34 @@ fn strangers_that_use_up_their_share_leave_validators_theirs() {
         }
         false
     });
+}
+
+/// Method: the host's clock stands still, so its limits never refill.
+#[test]
+fn models_leave_uplink_to_inputs_and_an_input_that_is_held_back_is_not_denied() {
+    let (clock, uplink_bytes_per_second) = (Clock::manual(), 1 << 20);
+    let host = Node::start(Config {
+        clock: clock.clone(),
+        uplink_bytes_per_second,
+        ..config(1, Transport::Quic)
+    });
+    *lock(&host.world.blob) = vec![7; CHUNK_BYTES];
+    lock(&host.world.seats).push(validator(2));
+    let (key, peer) = (session_key(2), node_key(2).peer_id());
+    let proof =
+        PeerProof::sign(&key, &chain(), Role::Validator, validator(2), peer, clock.unix_ms());
+    let limits = RateLimits::local();
+    let mut seat =
+        Node::connect(Config { proof: Some(proof), limits, ..config(2, Transport::Quic) }, &host);
+    let mut first_failure = |request| {
+        (0..100).find_map(|served| {
+            seat.fetch_chunk(&host, request);
+            Some((served, next(&mut seat.events.bulk, "a response", Some).outcome.err()?))
+        })
+    };
+    let model = BlobRequest { key: sha256(&[7; CHUNK_BYTES]), offset: 0 };
+    assert_eq!(first_failure(model), Some((3, FetchFailure::NoAnswer)));
+    assert_eq!(first_failure(BlobRequest::input(JobId::ZERO, 0)), Some((63, FetchFailure::Busy)));
 }
 
 /// Method: each stranger requests 12 MiB of blocks, and its runtime stops before the responses come.
@@ -142,8 +170,11 @@ fn relay_among_hostile_strangers() -> Duration {
         lock(&holder.world.blob).clear();
     }
     let missing = BlobRequest::input(JobId::ZERO, 0);
-    hidden.handle.fetch_piece(sentry.handle.peer_id(), missing, Some(sha256(b""))).unwrap();
-    assert!(next(&mut hidden.events.bulk, "a failure", Some).outcome.is_err());
+    let is_denied = (0..100).any(|_| {
+        hidden.handle.fetch_piece(sentry.handle.peer_id(), missing, Some(sha256(b""))).unwrap();
+        next(&mut hidden.events.bulk, "a failure", Some).outcome == Err(FetchFailure::NotHeld)
+    });
+    assert!(is_denied, "silent strangers keep the sentry from denying an input");
     clock.now()
 }
 
@@ -163,4 +194,17 @@ fn a_sentry_keeps_the_late_piece_of_a_stranger_for_the_next_attempt() {
     sentry.wait_count("p2p_requests_total", &[("protocol", "blob"), ("outcome", "ok")], 2.0);
     lock(&full_node.world.blob).clear();
     assert_eq!(attempts_to_fetch(&mut hidden, &sentry, 1, b"late"), 1);
+}
+
+/// Method: the disk of the public validator is blocked after its first piece.
+#[test]
+fn a_sentry_does_not_deny_an_input_that_a_validator_sends_slowly() {
+    let (mut hidden, sentry, public) = start_with(&RateLimits::local());
+    lock(&sentry.world.seats).push(validator(HIDDEN));
+    *lock(&public.world.blob) = b"first".to_vec();
+    attempts_to_fetch(&mut hidden, &sentry, 1, b"first");
+    let _blocked = lock(&public.world.blob);
+    let request = BlobRequest::input(JobId(sha256(&[1])), 1);
+    hidden.handle.fetch_piece(sentry.handle.peer_id(), request, Some(sha256(b"second"))).unwrap();
+    assert_eq!(next(&mut hidden.events.bulk, "a failure", Some).outcome, Err(FetchFailure::Busy));
 }

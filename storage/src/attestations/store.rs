@@ -24,6 +24,8 @@ use crate::record::{RecordFold as _, read_with, summary};
 /// A segment takes records for at most this fraction of the retention period, which bounds how long
 /// an output stays on the disk after that period.
 pub(super) const SEGMENTS_PER_RETENTION: u32 = 24;
+/// Time that a client has to fetch its output even if the disk is short.
+const SHORT_DISK_RETENTION_MS: u64 = 10 * 60_000;
 
 /// The attestations' record file, open for appending.
 #[derive(Debug)]
@@ -170,13 +172,41 @@ impl AttestationStore {
         if active.is_some_and(|begun_at| filled_for(begun_at) >= limit) {
             self.log.rotate()?;
         }
+        self.delete_oldest(oldest_open, |store, stored_at| store.reader.has_expired(stored_at, now))
+    }
+
+    /// Deletes the oldest segments before their retention is over, until `free` bytes of the disk stay
+    /// free beside a new segment. Otherwise jobs with large outputs could fill the disk, and keep this
+    /// validator from serving others for the whole retention period. Returns their numbers.
+    ///
+    /// # Errors
+    /// When the record file fails.
+    pub fn make_room(
+        &mut self,
+        free: ByteLen,
+        now: TimeMs,
+        oldest_open: Height,
+    ) -> Result<Vec<u32>, LogError> {
+        if self.has_room(&[], free) {
+            return Ok(Vec::new());
+        }
+        self.delete_oldest(oldest_open, |store, stored_at| {
+            now.0.saturating_sub(stored_at.0) >= SHORT_DISK_RETENTION_MS
+                && !store.has_room(&[], free)
+        })
+    }
+
+    /// Deletes segments without open jobs while `is_due` holds for the time of their last record.
+    fn delete_oldest(
+        &mut self,
+        oldest_open: Height,
+        is_due: impl Fn(&Self, TimeMs) -> bool,
+    ) -> Result<Vec<u32>, LogError> {
         self.sync()?;
         let mut deleted = Vec::new();
         while let Some(ordinal) = self.log.oldest_sealed() {
             let mut index = self.reader.index_mut();
-            let is_needed = |age: Age| {
-                age.started >= oldest_open || !self.reader.has_expired(age.stored_at, now)
-            };
+            let is_needed = |age: Age| age.started >= oldest_open || !is_due(self, age.stored_at);
             if index.segments.get(&ordinal).is_some_and(|segment| is_needed(segment.age)) {
                 break;
             }

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 use palisade_protocol::digest::JobId;
-use palisade_protocol::units::{ByteLen, Height};
+use palisade_protocol::units::{ByteLen, Height, TimeMs};
 
 use super::store::SEGMENTS_PER_RETENTION;
 use super::{Attestation, AttestationStore};
@@ -21,6 +21,9 @@ use crate::shared_status::SharedStatus;
 pub(crate) const ATTESTATION_QUEUE: usize = 4_096;
 /// Maximum number of requests that share a sync.
 const GROUP_REQUESTS_MAX: usize = 256;
+/// Outputs leave this part of the reserve free in addition, for the next blocks, because a node with
+/// less than the reserve takes no jobs.
+const MARGIN_DIVISOR: u64 = 8;
 /// Bounds of the time between two searches for expired segments.
 const EXPIRY_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const EXPIRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -74,6 +77,7 @@ impl AttestationThread {
             }
             if expiry_due <= palisade_clock::now() {
                 self.delete_expired();
+                self.make_room(0);
                 expiry_due = palisade_clock::now() + interval;
             }
         }
@@ -82,10 +86,15 @@ impl AttestationThread {
     /// Returns false if the group contains `Stop`.
     fn handle_group(&mut self, group: Vec<AttestationRequest>) -> bool {
         let (mut replies, mut goes_on) = (PendingReplies::new(), true);
+        let output_bytes = group.iter().map(|request| match request {
+            AttestationRequest::Insert { output, .. } => output.len() as u64,
+            _ => 0,
+        });
+        self.make_room(output_bytes.sum());
         for request in group {
             let (outcome, reply) = match request {
                 AttestationRequest::Insert { attestation, output, reply }
-                    if !self.store.has_room(&output, self.reserve) =>
+                    if !self.store.has_room(&output, self.reserve_with(MARGIN_DIVISOR)) =>
                 {
                     tracing::warn!(job = %attestation.job, "storage.no_room_for_output");
                     (self.store.get(&attestation.job, attestation.started), reply)
@@ -121,6 +130,25 @@ impl AttestationThread {
     fn delete_expired(&mut self) {
         let time = palisade_clock::steady_wall();
         let deleted = self.store.delete_expired(time, self.status.oldest_open_job());
+        self.audit(time, deleted);
+    }
+
+    /// Frees twice the margin, so that other writes do not take the room before the outputs do.
+    fn make_room(&mut self, output_bytes: u64) {
+        let time = palisade_clock::steady_wall();
+        let free = self.reserve_with(MARGIN_DIVISOR / 2).saturating_add(ByteLen(output_bytes));
+        let deleted = self.store.make_room(free, time, self.status.oldest_open_job());
+        if deleted.as_ref().is_ok_and(|deleted| !deleted.is_empty()) {
+            tracing::warn!("storage.outputs_deleted_early");
+        }
+        self.audit(time, deleted);
+    }
+
+    fn reserve_with(&self, margin_divisor: u64) -> ByteLen {
+        self.reserve.saturating_add(ByteLen(self.reserve.0 / margin_divisor))
+    }
+
+    fn audit(&self, time: TimeMs, deleted: Result<Vec<u32>, LogError>) {
         let deleted = deleted.inspect_err(|error| self.report_fatal(error)).unwrap_or_default();
         if !deleted.is_empty() {
             let names = deleted.iter().map(u32::to_string).collect();

@@ -130,6 +130,12 @@ impl Catalog {
         }
     }
 
+    /// Whether this client has uploaded a model that contains the chunk.
+    fn has_model_with_chunk(&self, sender: Sender, chunk: &Digest) -> bool {
+        let mut models = self.manifests.iter().take_while(|(key, _)| key.0 == BlobClass::Model);
+        models.any(|(_, model)| model.sender == Some(sender) && model.file.chunks.contains(chunk))
+    }
+
     /// Notes that a stored manifest was sent again. Returns false if it is not stored.
     fn renew(
         &mut self,
@@ -164,7 +170,10 @@ impl BlobStore {
             known.copies += 1;
             return Ok(());
         }
-        self.make_room(&mut catalog, counted, sender.account())?;
+        if let Err(error) = self.make_room(&mut catalog, counted, sender.account()) {
+            // A parallel upload of the same model may have finished, and filled the quota with it.
+            return if catalog.has_model_with_chunk(sender, &key) { Ok(()) } else { Err(error) };
+        }
         catalog.promised_bytes += counted;
         drop(catalog);
         let written = self.0.layout.temporary(bytes);
@@ -181,7 +190,7 @@ impl BlobStore {
 
     /// Stores a manifest with its file, and returns its root when both are durable. If the sender has
     /// not sent all chunks, also returns the missing ones, each as often as it has to be sent, and
-    /// stores nothing. A second call for a file that is being assembled from peers waits for the first.
+    /// stores nothing. A second call for a file that is being assembled waits for the first.
     ///
     /// # Errors
     /// When the manifest is invalid or does not match its file, there is no room, or writing fails.
@@ -195,9 +204,6 @@ impl BlobStore {
         let root = manifest.root;
         let mut catalog = self.catalog();
         while catalog.assembling.contains(&(sender, root)) {
-            if sender.account().is_some() {
-                return Err(BlobError::Assembling { root });
-            }
             catalog = self.0.assembled.wait(catalog).unwrap_or_else(PoisonError::into_inner);
         }
         let has_file = catalog.has_file_for(sender, &manifest)?;
@@ -217,8 +223,13 @@ impl BlobStore {
             return Ok((root, Vec::new()));
         }
         let needed = counted_bytes(bytes.len()) + if has_file { 0 } else { manifest.file.size };
-        let mut outcome =
-            self.make_room(&mut catalog, needed, sender.account()).map(|()| Vec::new());
+        let mut outcome = self.make_room(&mut catalog, needed, sender.account());
+        if outcome.is_err() && manifest.class == BlobClass::Model {
+            // Parallel uploads of this model have left copies of its chunks, which they will not need.
+            manifest.file.chunks.iter().for_each(|key| catalog.remove(Key::Chunk(sender, *key)));
+            outcome = self.make_room(&mut catalog, needed, sender.account());
+        }
+        let mut outcome = outcome.map(|()| Vec::new());
         if outcome.is_ok() {
             catalog.promised_bytes += needed;
             catalog.assembling.insert((sender, root));

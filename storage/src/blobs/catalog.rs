@@ -86,7 +86,7 @@ impl Catalog {
         }
     }
 
-    /// Whether an open job names this root, or may name it as far as the store knows.
+    /// Whether an open job or a lease names this root, or may name it as far as the store knows.
     pub(super) fn is_pinned(&self, root: &Digest) -> bool {
         self.pinned.as_ref().is_none_or(|pinned| pinned.contains_key(root))
     }

@@ -1,17 +1,17 @@
 //! Decides what fits into the blob store, and what is evicted for it.
 //!
-//! An *upload* is what a client has sent and no job has named yet. Uploads cost no fee, so those of
+//! An *upload* is what a client has sent and no job or lease has named yet. Uploads cost no fee, so those of
 //! one account have a quota, and all together get half of the room. Beyond that, the oldest uploads
 //! of other accounts are evicted: accounts cost little, and refusing the newest would let a few of
 //! them keep everybody out. Everything else is the *cache*, which is evicted least recently used
-//! first. What an open job names is never evicted.
+//! first. What an open job or a lease names is never evicted.
 
 use std::collections::BTreeMap;
 
-use palisade_protocol::digest::Address;
+use palisade_protocol::digest::{Address, Digest};
 
 use super::catalog::{Catalog, Key};
-use super::{BlobError, BlobStore, Sender, io_error};
+use super::{BlobClass, BlobError, BlobStore, Sender, io_error};
 
 #[derive(Clone, Copy, Debug)]
 struct Upload {
@@ -94,13 +94,44 @@ impl Catalog {
     }
 }
 
+/// The most that a store may hold if its disk has `usable_bytes` for it beyond the reserve. It leaves
+/// an eighth of them to the blocks, because a node with less than the reserve takes no jobs.
+#[must_use]
+pub fn store_capacity(quota_bytes: u64, usable_bytes: u64) -> u64 {
+    quota_bytes.min(usable_bytes / 8 * 7)
+}
+
+/// The capacity that a store needs for models of this total length. The largest is on the disk twice
+/// while it is assembled, and an eighth of the capacity stays free for the inputs of jobs.
+#[must_use]
+pub const fn capacity_for_models(total_bytes: u64, largest_bytes: u64) -> u64 {
+    total_bytes.saturating_add(largest_bytes).div_ceil(7).saturating_mul(8)
+}
+
 impl BlobStore {
-    /// The most that the store may hold now. It leaves an eighth of the space beyond the reserve to
-    /// the blocks, because a node with less than the reserve takes no jobs.
+    /// The [`store_capacity`] with the disk as it is now; zero if that cannot be measured.
+    #[must_use]
+    pub fn capacity(&self) -> u64 {
+        self.room(&self.catalog()).unwrap_or(0)
+    }
+
+    /// Returns whether an input is stored, and makes it the last to be evicted. That protects it from
+    /// a flood of uploads between the admission of its job and the next block, which pins it.
+    #[must_use]
+    pub fn renew_input(&self, root: Digest) -> bool {
+        let (order, key) = (&mut self.catalog().order, Key::Manifest(BlobClass::Input, root));
+        let Some(place) = order.places.get(&key) else { return false };
+        match order.uploads.get(place).copied() {
+            Some(upload) => order.add_upload(key, upload.account, upload.bytes),
+            None => order.add_cached(key),
+        }
+        true
+    }
+
     fn room(&self, catalog: &Catalog) -> Result<u64, BlobError> {
         let free = (self.0.free_space)(&self.0.layout.dir).map_err(io_error("measure"))?;
         let usable = free.saturating_add(catalog.bytes).saturating_sub(self.0.config.reserve.0);
-        Ok(self.0.config.quota_bytes.min(usable / 8 * 7))
+        Ok(store_capacity(self.0.config.quota_bytes, usable))
     }
 
     /// Evicts until `needed` more bytes fit. `account` is the client that uploads them.
@@ -141,7 +172,7 @@ impl BlobStore {
 mod tests {
     use std::path::Path;
 
-    use palisade_protocol::digest::{Digest, sha256};
+    use palisade_protocol::digest::sha256;
     use palisade_protocol::units::{ByteLen, TimeMs};
 
     use super::super::{BlobConfig, CHUNK_BYTES, Retention};

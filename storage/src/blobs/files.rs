@@ -45,7 +45,7 @@ impl Layout {
 
     pub(super) fn folder(&self, class: BlobClass) -> PathBuf {
         self.dir.join(match class {
-            BlobClass::Model => "models",
+            BlobClass::Model => crate::paths::MODELS,
             BlobClass::Input => "inputs",
         })
     }

@@ -3,7 +3,7 @@
 //! | data | deleted |
 //! |---|---|
 //! | an input | when a job that has proved its possession has ended |
-//! | an input or chunks that this node has fetched | when no open job names them |
+//! | an input or chunks that this node has fetched | when no open job or lease names them |
 //! | an uploaded input | after an hour, or when the jobs that have named it within that hour have ended |
 //! | an uploaded chunk | after an hour |
 //! | the copy in `disputed/` of an input whose job contradicted this validator | when the hold of its slash has ended |
@@ -43,8 +43,8 @@ impl std::fmt::Debug for DisputedInput {
 /// What the committed blocks mean for the stored blobs.
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
-    /// The roots that open jobs name, each with the time at which the oldest of these jobs was
-    /// seen. They are never evicted.
+    /// The roots that open jobs and leases name. They are never evicted. An input has the time at
+    /// which the oldest of its jobs was seen.
     pub pinned: BTreeMap<Digest, TimeMs>,
     /// Roots of inputs to delete now, even if they are pinned.
     pub ended: Vec<Digest>,
@@ -122,6 +122,10 @@ impl BlobStore {
             if let Err(error) = self.keep_disputed(input) {
                 tracing::warn!(%job, %error, "blobs.disputed_not_kept");
             }
+        }
+        // A model whose file was deleted or truncated must not count as held until a job needs it.
+        for root in retention.sweep_at.iter().flat_map(|_| retention.pinned.keys()) {
+            let _is_forgotten_if_damaged = self.open_file(BlobClass::Model, *root);
         }
         let is_hold_over = retention.sweep_at.is_some() && !retention.is_slash_held;
         let mut deleted = if is_hold_over { self.delete_disputed() } else { Vec::new() };

@@ -25,7 +25,7 @@ pub struct BlobConfig {
     pub dir: PathBuf,
     /// Maximum total length of all blobs.
     pub quota_bytes: u64,
-    /// Maximum length of the uploads of one account that no job has named.
+    /// Maximum length of the uploads of one account that no job or lease has named.
     pub upload_quota_bytes: u64,
     /// Disk space that stays free.
     pub reserve: ByteLen,
@@ -113,6 +113,12 @@ impl BlobStore {
     #[must_use]
     pub fn contains(&self, class: BlobClass, root: Digest) -> bool {
         self.catalog().manifests.contains_key(&(class, root))
+    }
+
+    /// The roots of all stored models. Each was verified when it was written.
+    #[must_use]
+    pub fn held_models(&self) -> BTreeSet<Digest> {
+        self.models(Bound::Unbounded, usize::MAX).into_iter().collect()
     }
 
     /// The first `limit` roots of models from `start` on, in ascending order.

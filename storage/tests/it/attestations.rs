@@ -12,7 +12,7 @@ use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::job::Outcome;
 use palisade_protocol::manifest::CHUNK_BYTES;
-use palisade_protocol::units::{Fuel, Height, TimeMs};
+use palisade_protocol::units::{ByteLen, Fuel, Height, TimeMs};
 use palisade_storage::attestations::{Attestation, AttestationStore};
 use palisade_storage::record::format::{SEGMENT_HEADER_BYTES, decode_record};
 use palisade_storage::request::StorePart;
@@ -222,6 +222,24 @@ fn an_output_does_not_take_the_disk_reserve() {
     assert!(!is_on_disk(&home.path().join("data/attestations"), b"private output"));
     // A seat that has attested must not decline after a restart.
     assert_eq!(store(1, b"earlier output"), Some(earlier));
+}
+
+#[test]
+fn old_outputs_make_room_on_a_short_disk_unless_their_jobs_are_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open_store(dir.path(), DAY);
+    for number in [1, 2] {
+        insert(&mut store, number, b"output", number * HOUR_MS);
+        store.sync().unwrap();
+        // This closes the segment.
+        store.delete_expired(TimeMs((number + 1) * HOUR_MS), Height(9)).unwrap();
+    }
+    let mut kept = |free, oldest_open| {
+        store.make_room(ByteLen(free), TimeMs(2 * HOUR_MS + 1), Height(oldest_open)).unwrap();
+        [1, 2].map(|number| get(&store, number).is_some())
+    };
+    assert_eq!([kept(0, 9), kept(u64::MAX, 1)], [[true, true]; 2]);
+    assert_eq!(kept(u64::MAX, 9), [false, true], "a new output stays");
 }
 
 #[test]

@@ -2,8 +2,9 @@
 //! fill the store from many accounts.
 
 use palisade_protocol::manifest::FileDigest;
+use palisade_protocol::units::TimeMs;
 use palisade_storage::blobs::BlobClass::{Input, Model};
-use palisade_storage::blobs::{BlobError, BlobStore, CHUNK_BYTES, Sender};
+use palisade_storage::blobs::{BlobError, BlobStore, CHUNK_BYTES, Retention, Sender};
 
 use crate::blobs::{MIB, client, model, open, pinning, send_chunks, upload_input, upload_model};
 use crate::setup::noise;
@@ -82,4 +83,42 @@ fn the_least_recently_used_model_that_no_job_names_is_evicted() {
     store.chunk(Model, roots[1], 0).unwrap();
     upload_model(&store, client(1), &file(4, 2));
     assert_eq!(roots.map(|root| store.contains(Model, root)), [true, true, false]);
+}
+
+/// Method: the model takes most of the quota. Two uploads end together, and a third sends its chunks
+/// afterwards.
+#[test]
+fn parallel_uploads_of_one_model_need_its_quota_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, bytes) = (open(dir.path()), file(1, 5));
+    let manifest = model("m", FileDigest::of(&bytes));
+    (0..2).for_each(|_| send_chunks(&store, client(1), &bytes).unwrap());
+    std::thread::scope(|scope| {
+        for _ in 0..2 {
+            scope.spawn(|| assert_eq!(store.put_manifest(client(1), &manifest).unwrap().1, []));
+        }
+    });
+    upload_model(&store, client(1), &bytes);
+    assert!(store.used_bytes() < 6 * MIB);
+}
+
+#[test]
+fn the_input_of_an_admitted_job_is_the_last_upload_to_be_evicted() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let [admitted, other] = [1, 2].map(|seed| upload_input(&store, client(seed), &file(seed, 3)));
+    assert!(store.renew_input(admitted));
+    send_chunks(&store, client(3), &file(3, 3)).unwrap();
+    assert!(store.contains(Input, admitted) && !store.renew_input(other));
+}
+
+#[test]
+fn a_sweep_notices_that_the_file_of_a_leased_model_is_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let [kept, lost] = [b"kept", b"lost"].map(|bytes| upload_model(&store, client(1), bytes));
+    let path = dir.path().join(format!("models/{}", FileDigest::of(b"lost").sha256));
+    std::fs::remove_file(path).unwrap();
+    store.retain(Retention { sweep_at: Some(TimeMs(0)), ..pinning(&[kept, lost]) });
+    assert_eq!(store.held_models(), [kept].into());
 }

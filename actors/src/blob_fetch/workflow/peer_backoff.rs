@@ -27,8 +27,8 @@ struct Backoff {
     failed: BTreeMap<PeerId, Failure>,
     /// Peers that have sent a valid piece of this artifact. They are preferred for the rest.
     served_by: BTreeSet<PeerId>,
-    /// Number of failures since the last success.
-    failures: usize,
+    /// Peers of validators that have reported on the chain that they hold this model.
+    holders: BTreeSet<PeerId>,
     /// Whether a round has failed since the last success.
     has_failed_round: bool,
     paused_until: Option<Duration>,
@@ -44,7 +44,6 @@ impl PeerBackoff {
         if backoff.failed.get(&peer) != Some(&Failure::InvalidData) {
             backoff.failed.insert(peer, failure);
         }
-        backoff.failures = backoff.failures.saturating_add(1);
     }
 
     /// Called when a peer has sent a valid piece. Resets the backoff of the artifact.
@@ -54,7 +53,6 @@ impl PeerBackoff {
         if backoff.failed.get(&peer) != Some(&Failure::InvalidData) {
             backoff.failed.remove(&peer);
         }
-        backoff.failures = 0;
         backoff.has_failed_round = false;
         backoff.paused_until = None;
     }
@@ -63,14 +61,25 @@ impl PeerBackoff {
         self.0.get(artifact).is_some_and(|entry| entry.served_by.contains(peer))
     }
 
+    /// A peer that had no room during a round may be asked during the pause, too.
     pub(super) fn may_request(&self, artifact: &Artifact, peer: &PeerId) -> bool {
-        self.0
-            .get(artifact)
-            .is_none_or(|entry| entry.paused_until.is_none() && !entry.failed.contains_key(peer))
+        self.0.get(artifact).is_none_or(|entry| !entry.failed.contains_key(peer))
     }
 
-    pub(super) fn failures(&self, artifact: &Artifact) -> usize {
-        self.0.get(artifact).map_or(0, |entry| entry.failures)
+    /// A new holder may be asked at once, although it has denied the model in this round.
+    pub(super) fn set_holders(&mut self, artifact: Artifact, holders: BTreeSet<PeerId>) {
+        let backoff = self.0.entry(artifact).or_default();
+        for new in holders.difference(&backoff.holders) {
+            if backoff.failed.get(new) == Some(&Failure::NotServed) {
+                backoff.failed.remove(new);
+                backoff.paused_until = None;
+            }
+        }
+        backoff.holders = holders;
+    }
+
+    pub(super) fn is_holder(&self, artifact: &Artifact, peer: &PeerId) -> bool {
+        self.0.get(artifact).is_some_and(|entry| entry.holders.contains(peer))
     }
 
     /// Number of peers that have failed in this round.

@@ -57,16 +57,18 @@ impl PeerRanking {
     }
 
     /// Returns the best peer for which `can_serve` is true: one that has already served a piece of
-    /// the artifact and is not slow, or else the least slow one.
+    /// the artifact and is not slow, or else the least slow holder, or else the least slow peer.
     pub(super) fn choose(
         &self,
         has_served: impl Fn(&PeerId) -> bool,
+        is_holder: impl Fn(&PeerId) -> bool,
         can_serve: impl Fn(&PeerId) -> bool,
     ) -> Option<PeerId> {
         let is_preferred = |peer: &&PeerId| has_served(peer) && !self.slowness.contains_key(*peer);
         let mut preferred = self.peers.iter().filter(is_preferred);
         let first = preferred.find(|peer| can_serve(peer));
-        first.or_else(|| self.peers.iter().find(|peer| can_serve(peer))).copied()
+        let holder = || self.peers.iter().find(|peer| is_holder(peer) && can_serve(peer));
+        first.or_else(holder).or_else(|| self.peers.iter().find(|peer| can_serve(peer))).copied()
     }
 
     fn sort(&mut self) {

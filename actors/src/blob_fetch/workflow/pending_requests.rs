@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use palisade_net::{BlobRequest, PeerId};
+use palisade_net::{BlobRequest, PeerId, RequestProtocol};
 
+use super::scheduling::{MODELS_PER_PEER_MAX, PER_PEER_MAX};
 use super::{PieceKey, request_for};
 use crate::blob_fetch::Artifact;
 
@@ -19,7 +20,8 @@ pub(super) const LATE_AFTER: Duration = Duration::from_millis(500);
 pub(super) const SLOW_AFTER: Duration = Duration::from_millis(250);
 /// Time after which a request is removed. The network reports a response or a timeout earlier, unless this
 /// report was lost.
-const LOST_AFTER: Duration = Duration::from_secs(20);
+const LOST_AFTER: Duration =
+    RequestProtocol::Blob.timeout().saturating_add(Duration::from_secs(10));
 
 #[derive(Clone, Copy, Debug)]
 struct PendingRequest {
@@ -70,6 +72,13 @@ impl PendingRequests {
         self.0.get(peer).map_or(0, BTreeMap::len)
     }
 
+    /// Whether a peer may get another request for this artifact.
+    pub(super) fn has_room(&self, peer: &PeerId, artifact: &Artifact) -> bool {
+        let models = self.artifacts_at(peer).filter(|other| !other.is_input());
+        self.count_for(peer) < PER_PEER_MAX
+            && (artifact.is_input() || models.count() < MODELS_PER_PEER_MAX)
+    }
+
     /// The artifact of each pending request to this peer.
     pub(super) fn artifacts_at(&self, peer: &PeerId) -> impl Iterator<Item = &Artifact> {
         self.0.get(peer).into_iter().flat_map(BTreeMap::keys).map(|(artifact, ..)| artifact)
@@ -80,9 +89,10 @@ impl PendingRequests {
         requests.is_some_and(|requests| requests.contains_key(piece))
     }
 
-    /// Number of pending requests that are not late.
-    pub(super) fn in_time_count(&self) -> usize {
-        self.0.values().flat_map(BTreeMap::values).filter(|pending| !pending.late).count()
+    /// Number of pending requests for an artifact that were sent at this time or later.
+    pub(super) fn count_since(&self, artifact: &Artifact, time: Duration) -> usize {
+        let all = self.0.values().flatten();
+        all.filter(|((owner, ..), pending)| owner == artifact && pending.since >= time).count()
     }
 
     /// Whether to request a piece from another peer. `width` peers are asked at once, or as many as

@@ -14,7 +14,7 @@ use palisade_storage::blobs::is_blob_with_key;
 use super::manifests::file_in_manifest;
 use super::peer_backoff::Failure;
 use super::pending_requests::SLOW_AFTER;
-use super::{CHUNK_LEN, Fetcher, Intent, PIECE_TIME, PieceKey};
+use super::{CHUNK_LEN, Fetcher, Intent, PieceKey};
 use crate::blob_fetch::Artifact;
 
 /// The peer that has responded.
@@ -59,6 +59,9 @@ impl Fetcher {
         outcome: Result<Chunk, FetchFailure>,
     ) -> Vec<Intent> {
         if let Some((piece, _)) = self.strangers.requests.remove(&peer, &request, self.now.time) {
+            if outcome == Err(FetchFailure::NotHeld) {
+                self.blame.record_denial(&piece.0, peer, self.now.time);
+            }
             let mut intents = self.verify(piece, Sender::Stranger(peer), outcome);
             intents.extend(self.ask_strangers(Some(peer), None));
             return intents;
@@ -71,8 +74,13 @@ impl Fetcher {
         } else if outcome.is_ok() {
             self.ranking.record_prompt(peer);
         }
+        match (&outcome, self.paces.get_mut(&piece.0)) {
+            (Err(failure), _) => self.note_failure(&piece.0, peer, *failure, took),
+            (Ok(_), Some(pace)) => pace.record_response(self.now.time, took),
+            (Ok(_), None) => {}
+        }
         let mut intents = self.verify(piece, Sender::Validator(peer), outcome);
-        intents.extend(self.schedule_requests());
+        intents.extend(self.schedule_after_response(&peer, &piece.0));
         // All validators have failed.
         if self.backoff.is_paused(&piece.0) {
             intents.extend(self.ask_strangers(None, Some(piece.0)));
@@ -98,13 +106,14 @@ impl Fetcher {
             return Vec::new();
         };
         if let Some(chunk) = expected.filter(|chunk| sha256(&response.bytes) == *chunk) {
-            self.piece_received(piece, sender);
+            self.piece_received(piece, sender, response.bytes.len());
+            self.leases.record_chunk(&artifact.root(), self.now.time);
             return vec![Intent::Store(artifact, chunk, response.bytes)];
         }
         if expected.is_none()
             && let Some(file) = file_in_manifest(&artifact, &response.bytes)
         {
-            self.piece_received(piece, sender);
+            self.piece_received(piece, sender, response.bytes.len());
             self.manifests.insert(artifact, (response.bytes, file));
             return self.put_manifest(artifact);
         }
@@ -116,10 +125,11 @@ impl Fetcher {
         // Unless the response contradicts itself, the manifest may be wrong instead of the peer.
         self.peer_failed(artifact, sender, Failure::InvalidData);
         let (Sender::Validator(peer) | Sender::Stranger(peer)) = sender;
+        self.blame.record_false_data(&artifact, peer);
         Vec::from_iter((check == ResponseCheck::Contradictory).then_some(Intent::Report(peer)))
     }
 
-    fn piece_received(&mut self, piece: PieceKey, sender: Sender) {
+    fn piece_received(&mut self, piece: PieceKey, sender: Sender, bytes: usize) {
         let ((artifact, ..), now) = (piece, self.now);
         self.pieces.remove(&piece);
         match sender {
@@ -129,13 +139,8 @@ impl Fetcher {
             }
             Sender::Stranger(peer) => self.strangers.record_success(artifact, peer),
         }
-        // The fetches share this host's link, so each may be slower the more there are.
-        let earned = PIECE_TIME.saturating_mul(self.progress.len().try_into().unwrap_or(u32::MAX));
-        let since = self.progress.entry(artifact).or_insert(now);
-        match sender {
-            Sender::Validator(peer) if !self.sentries.contains(&peer) => *since = now,
-            _ => since.time = since.time.saturating_add(earned).min(now.time),
-        }
+        let (Sender::Validator(peer) | Sender::Stranger(peer)) = sender;
+        self.blame.record_piece(&artifact, peer, bytes, now.time);
     }
 
     /// Pauses the requests for this artifact to this peer, and ends them after invalid data. Invalid

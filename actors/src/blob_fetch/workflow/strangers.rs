@@ -51,6 +51,10 @@ impl Strangers {
         self.searches.entry(artifact).or_default().unserved_since = now;
     }
 
+    pub(super) fn has_responded(&self, artifact: &Artifact, peer: &PeerId) -> bool {
+        self.searches.get(artifact).is_some_and(|search| search.attempts.contains_key(peer))
+    }
+
     pub(super) fn record_success(&mut self, artifact: Artifact, peer: PeerId) {
         let attempts = Attempts { has_served: true, ..Attempts::default() };
         self.searches.entry(artifact).or_default().attempts.insert(peer, attempts);
@@ -136,13 +140,25 @@ impl Fetcher {
             let is_unserved = self.ranking.peers().is_empty()
                 || self.backoff.has_failed_round(artifact)
                 || now.saturating_sub(search.unserved_since) >= LATE_AFTER;
-            let is_due = attempts.paused_until <= now && (attempts.pauses == 0 || may_retry);
-            let turn = (self.prefetches.contains(artifact), pending, attempts.pauses, *artifact);
+            let is_due = attempts.paused_until <= now
+                && (attempts.pauses == 0 || may_retry)
+                && requests.has_room(peer, artifact);
+            // An input that is arriving goes before the search for others, which may be a flood.
+            let turn = (
+                self.priority(artifact),
+                pending,
+                attempts.pauses,
+                (
+                    artifact.is_input() && !attempts.has_served,
+                    self.leases.last_chunk_at(&artifact.root()),
+                ),
+                *artifact,
+            );
             (is_due && (attempts.has_served || is_unserved && pending == 0)).then_some(turn)
         };
         let mut turns: Vec<_> = artifacts.iter().filter_map(turn_of).collect();
         turns.sort_unstable();
-        turns.into_iter().find_map(|(_, _, pauses, artifact)| {
+        turns.into_iter().find_map(|(_, _, pauses, _, artifact)| {
             let open = || self.pieces_of(&artifact).filter(|it| !requests.is_requested(peer, it));
             let piece = open().find(|piece| !counts.contains_key(piece));
             Some((piece.or_else(|| open().min_by_key(|piece| counts.get(piece)))?, pauses > 0))

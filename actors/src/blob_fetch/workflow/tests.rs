@@ -12,7 +12,10 @@ use palisade_protocol::result::Dtype;
 
 use super::peer_backoff::{FIRST_PAUSE, ROUND_PAUSE};
 use super::pending_requests::LATE_AFTER;
-use super::scheduling::{BACKGROUND_IN_FLIGHT_MAX, IN_FLIGHT_MAX, PER_PEER_MAX, RETRIES_PER_TICK};
+use super::scheduling::{
+    BACKGROUND_IN_FLIGHT_MAX, IN_FLIGHT_MAX, MODELS_PER_PEER_MAX, PER_PEER_MAX, RETRIES_PER_TICK,
+};
+use super::simulation::ms;
 use super::*;
 
 fn peer() -> PeerId {
@@ -20,7 +23,10 @@ fn peer() -> PeerId {
 }
 
 /// Five seconds and ten blocks.
-pub(super) const PATIENCE: Moment = Moment { time: Duration::from_secs(5), blocks: 10 };
+pub(super) const PATIENCE: Patience = Patience {
+    wait: Moment { time: Duration::from_secs(5), blocks: 10 },
+    bytes_per_second: 8 << 20,
+};
 
 /// A model with this file, and its manifest.
 pub(super) fn model_of(bytes: &[u8]) -> (Artifact, ModelManifest) {
@@ -87,10 +93,6 @@ fn request_chunks(fetcher: &mut Fetcher, artifact: Artifact, file: &FileDigest) 
     fetcher.manifest_put(artifact, Some(file.chunks.clone()))
 }
 
-fn ms(ms: u64) -> Duration {
-    Duration::from_millis(ms)
-}
-
 /// Advances the fetcher's clock, with ten blocks a second, and runs one tick.
 fn advance(fetcher: &mut Fetcher, time: Duration) -> Vec<Intent> {
     let time = fetcher.now.time + time;
@@ -153,62 +155,6 @@ fn pieces_are_fetched_and_verified() {
     fetcher.received(other, request(file.sha256, 0), answer(&bytes, 0));
     assert_eq!(fetcher.chunk_stored(artifact, true), [Intent::PutManifest(artifact, encoded)]);
     assert_eq!(fetcher.manifest_put(artifact, Some(vec![])), [Intent::Finished(artifact, true)]);
-}
-
-/// Denies every request for this long. Returns the intents that are not requests, and when they came.
-fn deny_all(
-    fetcher: &mut Fetcher,
-    mut intents: Vec<Intent>,
-    time: Duration,
-) -> Vec<(Duration, Intent)> {
-    let (end, mut others) = (fetcher.now.time + time, Vec::new());
-    loop {
-        while let Some(intent) = intents.pop() {
-            match intent {
-                Intent::Request(peer, request) => {
-                    intents.extend(fetcher.received(peer, request, Err(NotHeld)));
-                }
-                other => others.push((fetcher.now.time, other)),
-            }
-        }
-        if fetcher.now.time >= end {
-            return others;
-        }
-        intents = advance(fetcher, ms(100));
-    }
-}
-
-#[test]
-fn a_fetch_fails_after_the_wait_and_finds_a_file_until_then() {
-    let ((artifact, manifest, _), peers) = (model(), [peer(), peer()]);
-    let (mut fetcher, intents) = start_fetch(artifact, &peers);
-    assert_eq!(deny_all(&mut fetcher, intents, ms(4_000)), []);
-    let mut late = fetcher.clone();
-    let failed = deny_all(&mut fetcher, Vec::new(), ms(9_000));
-    assert_eq!(failed, [(PATIENCE.time, Intent::Finished(artifact, false))]);
-
-    assert_eq!(advance(&mut late, ROUND_PAUSE), [Intent::Request(peers[0], root(artifact))]);
-    late.received(peers[0], root(artifact), answer(&encode(&manifest), 0));
-    let intents = late.manifest_put(artifact, Some(manifest.file.chunks));
-    let failed = deny_all(&mut late, intents, ms(9_000));
-    assert_eq!(failed, [(ms(4_500) + PATIENCE.time, Intent::Finished(artifact, false))]);
-}
-
-#[test]
-fn a_silent_peer_does_not_prolong_a_search() {
-    let (artifact, ..) = model();
-    let (mut fetcher, _) = start_fetch(artifact, &[peer()]);
-    assert_eq!(advance(&mut fetcher, PATIENCE.time), [Intent::Finished(artifact, false)]);
-}
-
-#[test]
-fn neither_a_stalled_host_nor_a_burst_of_blocks_ends_the_wait() {
-    let (artifact, ..) = model();
-    for now in [Moment { time: ms(60_000), blocks: 9 }, Moment { time: ms(4_000), blocks: 999 }] {
-        let (mut fetcher, _) = start_fetch(artifact, &[peer()]);
-        fetcher.set_time(now);
-        assert!(!fetcher.tick().contains(&Intent::Finished(artifact, false)), "{now:?}");
-    }
 }
 
 /// Goal: a missing response is not a denial: the peer is asked again.
@@ -287,7 +233,7 @@ fn a_second_attempt_gets_its_turn_beside_a_long_download() {
     let ((denied, ..), (long, file), holder) = (model(), long_model(20), peer());
     let (mut fetcher, _) = start_fetch(denied, &[holder]);
     fetcher.received(holder, root(denied), Err(NotHeld));
-    assert_eq!(request_chunks(&mut fetcher, long, &file).len(), PER_PEER_MAX);
+    assert_eq!(request_chunks(&mut fetcher, long, &file).len(), MODELS_PER_PEER_MAX);
     assert_eq!(advance(&mut fetcher, FIRST_PAUSE), []);
     let chunk = Chunk { size: file.size, bytes: vec![20; CHUNK_BYTES] };
     let next = fetcher.received(holder, request(file.sha256, 0), Ok(chunk));
@@ -322,8 +268,7 @@ fn no_peer_is_reported_for_a_false_manifest() {
     fetcher.received(first, root(artifact), answer(&encode(&manifest), 0));
     let file = manifest.file.clone();
     let mut intents = fetcher.manifest_put(artifact, Some(file.chunks));
-    let mut rounds = 0;
-    while intents != [Intent::Finished(artifact, false)] {
+    for _ in 0..100 {
         intents = match intents.pop() {
             Some(Intent::Request(peer, request)) => {
                 let answer = answer(&bytes, index(request));
@@ -333,9 +278,8 @@ fn no_peer_is_reported_for_a_false_manifest() {
             Some(other) => panic!("{other:?}"),
             None => advance(&mut fetcher, ROUND_PAUSE),
         };
-        rounds += 1;
-        assert!(rounds < 100, "not given up");
     }
+    assert_eq!(advance(&mut fetcher, ROUND_PAUSE), [], "neither peer is asked again");
 }
 
 /// Goal: peers that lack a large file are not asked for each of its pieces, and their quick
@@ -487,7 +431,7 @@ fn seats_have_priority_over_prefetches() {
     let ((prefetched, prefetched_file), (needed, needed_file)) = (long_model(40), long_model(60));
     let peers: Vec<_> = (0..8).map(|_| peer()).collect();
     let mut fetcher = fetcher(&peers);
-    fetcher.prefetches.insert(prefetched);
+    fetcher.background.insert(prefetched);
     let first = request_chunks(&mut fetcher, prefetched, &prefetched_file);
     let prefetches = count_requests(&first, prefetched_file.sha256);
     assert_eq!(prefetches, BACKGROUND_IN_FLIGHT_MAX);
@@ -508,7 +452,7 @@ fn a_prefetch_can_be_cancelled() {
     let (artifact, file) = long_model(5);
     let only = peer();
     let mut fetcher = fetcher(&[only]);
-    fetcher.prefetches.insert(artifact);
+    fetcher.background.insert(artifact);
     let intents = request_chunks(&mut fetcher, artifact, &file);
     let Some(Intent::Request(_, request)) = intents.first() else { panic!("{intents:?}") };
     fetcher.forget(&artifact);

@@ -1,0 +1,47 @@
+//! Compares the chain's leases with the models that this node stores.
+
+use palisade_ledger::State;
+use palisade_metrics::{IntGaugeVec, Registry};
+use palisade_storage::blobs::BlobStore;
+
+use super::workflow::{MissingModel, ModelSpace};
+
+#[derive(Clone, Debug)]
+pub(crate) struct RegistryMetrics {
+    models: IntGaugeVec,
+}
+
+impl RegistryMetrics {
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        let models = registry.gauges(
+            "palisade_leased_models",
+            "Leased models that this validator holds, lacks although they are ready (missing), or lacks like most others (pending)",
+            &[("state", &["held", "missing", "pending"])],
+        )?;
+        Ok(Self { models })
+    }
+}
+
+/// Returns the leased models that are not stored and the space for them, and updates the metrics.
+pub(super) fn compare(
+    state: &State,
+    blobs: &BlobStore,
+    metrics: &RegistryMetrics,
+) -> (Vec<MissingModel>, ModelSpace) {
+    let (stored, mut absent, mut held_bytes) = (blobs.held_models(), Vec::new(), 0);
+    let (mut held, mut missing, mut pending) = (0, 0, 0);
+    for (&root, lease) in state.leases.iter() {
+        let bytes = lease.model.file_bytes;
+        if stored.contains(&root) {
+            held += 1;
+            held_bytes += bytes;
+        } else {
+            *(if state.is_ready(&root) { &mut missing } else { &mut pending }) += 1;
+            absent.push(MissingModel { root, bytes, holders: lease.holders.len() });
+        }
+    }
+    for (label, count) in [("held", held), ("missing", missing), ("pending", pending)] {
+        metrics.models.with_label_values(&[label]).set(count);
+    }
+    (absent, ModelSpace { capacity_bytes: blobs.capacity(), held_bytes })
+}
