@@ -20,7 +20,7 @@ use palisade_sandbox::SharedFile;
 use tokio::sync::oneshot;
 
 use crate::blob_fetch::Artifact;
-use crate::blob_fetch::job_files::JobRoots;
+use crate::blob_fetch::job_files::NamedInput;
 use crate::engine::RunEnd;
 use crate::execution::workflow::{ModelKey, RunOrder};
 use crate::mailbox::{ActorMessage, MessageClass};
@@ -123,7 +123,7 @@ messages! {
         Vital Committed(DomainEvents),
         /// The mempool holds a job that a client of this node has submitted.
         /// api -> blob_fetch; Shed
-        Shed JobSubmitted { job: JobId, roots: JobRoots, valid_until: Height },
+        Shed JobSubmitted { job: JobId, named: NamedInput, valid_until: Height },
         /// jobs -> blob_fetch; Flow
         Flow FetchBlob(Artifact),
         /// Asks peers for the small inputs of all `FetchBlob` messages before it.

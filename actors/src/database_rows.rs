@@ -96,6 +96,7 @@ fn job_records(applied: &AppliedBlock) -> BTreeMap<JobId, Vec<u8>> {
         | Event::Failed { job, .. }
         | Event::Ambiguous { job, .. }
         | Event::Cancelled { job, .. }
+        | Event::Displaced { job, .. }
         | Event::Expired { job, .. } => Some((*job, encode(applied.state.jobs.get(job)?))),
         _ => None,
     });

@@ -3,6 +3,7 @@
 //! A slot loads or runs one model at a time on its own thread (`slots`). The execution actor requests that,
 //! and `sandboxed` performs it as long as the engine passes the check in `conformance`.
 
+mod blame;
 mod conformance;
 mod run_limits;
 pub mod sandboxed;
@@ -23,6 +24,7 @@ use crate::byzantine::ByzantineProfile;
 use crate::execution::workflow::{Attempt, RunOrder};
 use crate::seat::SeatResult;
 
+pub use blame::EXIT_HOST_FAILED;
 pub use conformance::{EngineStatus, VectorResults, VectorsFailed};
 pub use run_limits::{fuel_limit_for, of_load as load_limits};
 
@@ -66,7 +68,7 @@ impl RunEnd {
     #[must_use]
     pub fn input_not_shown(work: &SeatWork) -> Self {
         let secret = JobSecret::of_bundle(&work.bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
-        let trace = TraceHasher::new(&work.order.job, &secret).finish();
+        let trace = TraceHasher::new(&work.order.job, &secret).finish(&[]);
         let outcome = Outcome::InputNotShown;
         let answer = Answer {
             outcome,
@@ -105,7 +107,8 @@ pub trait RunSlot {
     /// until that has ended or is cancelled.
     ///
     /// # Errors
-    /// The reason to decline the seats that wait for the model.
+    /// The reason to decline the seats that wait for the model. It is `ModelMissing` if the file may be
+    /// damaged.
     fn load(
         &mut self,
         engine: u16,
@@ -122,9 +125,6 @@ pub trait RunSlot {
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Number of slots; zero if this host cannot run models.
     fn slots(&self) -> usize;
-
-    /// Bytes of memory for models that stay loaded.
-    fn model_memory(&self) -> u64;
 
     /// Creates a slot. Called on the slot's own thread, because the sandbox launcher dies with the thread
     /// that started it.
@@ -160,10 +160,6 @@ pub struct ClosedEngine {
 
 impl Engine for ClosedEngine {
     fn slots(&self) -> usize {
-        0
-    }
-
-    fn model_memory(&self) -> u64 {
         0
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod actor;
 pub(crate) mod effects;
+mod model_memory;
 pub mod workflow;
 
 #[cfg(test)]

@@ -59,7 +59,9 @@ mod tests {
     use palisade_protocol::audit::Anchor;
     use palisade_protocol::digest::{Digest, JobId};
     use palisade_protocol::job::Outcome;
-    use palisade_protocol::limits::{ANCHOR_PROOF_HASHES_MAX, REPORT_ENTRIES_MAX};
+    use palisade_protocol::limits::{
+        ANCHOR_PROOF_HASHES_MAX, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
+    };
     use palisade_protocol::tx::{Report, ReportEntry, Statement};
     use palisade_protocol::units::Fuel;
 
@@ -79,8 +81,12 @@ mod tests {
             ReportEntry { job: JobId::ZERO, statement: Statement::Attest { answer, seal: hash } };
         for (count, has_anchor) in [(1, true), (REPORT_ENTRIES_MAX, false)] {
             let entries = vec![entry; count];
-            let body =
-                TxBody::Report(Report { seen: Height(1), number: 0, availability: None, entries });
+            let body = TxBody::Report(Report {
+                entries,
+                models_held: vec![hash; REPORT_MODELS_MAX],
+                model_lost: Some(hash),
+                ..Report::default()
+            });
             let (anchor, proof) =
                 (Anchor { size: 1, root: hash }, vec![hash; ANCHOR_PROOF_HASHES_MAX]);
             let update = AnchorUpdate { replaces: None, anchor, proof };

@@ -275,6 +275,7 @@ mod tests {
             vrf_pk: VrfSecretKey::from_bytes(&[3; 32]).public(),
             peer_id: String::new(),
             self_bond: Amount::pal(1_000),
+            pool: None,
         };
         let id = validator.id(&chain_id);
         let genesis = Genesis {
@@ -284,6 +285,7 @@ mod tests {
             params: Params::local(),
             conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
             history: palisade_protocol::merkle::Frontier::new(),
+            leases: Vec::new(),
             protocol: 1,
             reward_pool: Amount::ZERO,
             guardian: None,

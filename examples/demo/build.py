@@ -6,7 +6,7 @@
 
 `echo.onnx` returns its input unchanged. `spin.onnx` burns about 10^9 units of fuel, one second of
 an average host, in a file of a few hundred bytes. `wide.onnx` has an output that is too large for
-a job. All are deterministic.
+a job. `fragment.onnx` needs more memory than its tensors do. All are deterministic.
 """
 
 import pathlib
@@ -69,10 +69,35 @@ def spin():
     save("spin", nodes, [value("x")], [value("y")], weights)
 
 
+def fragment():
+    """Computes a product, and then takes 468 MiB of memory with less than 256 MiB of live tensors.
+
+    Fifteen tensors of 16 MiB fill the heap. The last one stays alive, so the allocator cannot return the
+    memory of the others, and the next tensor is too large for the hole that they leave.
+    """
+    sizes = {"zero": [0], "one": [1], "side": [256, 256], "block": [4 << 20], "large": [57 << 20]}
+    weights = [numpy_helper.from_array(np.array(dims, np.int64), name) for name, dims in sizes.items()]
+    first = lambda name: helper.make_node("Slice", [name, "zero", "one"], [f"{name}_first"])
+    blocks = [f"b{i}" for i in range(15)]
+    nodes = [
+        helper.make_node("Expand", ["x", "side"], ["matrix"]),
+        helper.make_node("MatMul", ["matrix", "matrix"], ["product"]),
+        helper.make_node("ReduceMax", ["product"], ["top"], keepdims=0),
+        *[helper.make_node("Expand", ["top", "block"], [name]) for name in blocks],
+        *map(first, blocks[:-1]),
+        helper.make_node("Expand", ["top", "large"], ["last"]),
+        *map(first, ["last", blocks[-1]]),
+        helper.make_node("Sum", [f"{name}_first" for name in [*blocks, "last"]], ["y"]),
+    ]
+    value = lambda name: helper.make_tensor_value_info(name, TensorProto.FLOAT, [1])
+    save("fragment", nodes, [value("x")], [value("y")], weights)
+
+
 def main():
     echo()
     spin()
     wide()
+    fragment()
     np.save(HERE / "echo-x.npy", np.array([1.0, -2.5, 0.0, 3.25], np.float32))
     np.save(HERE / "spin-x.npy", np.array([0.5], np.float32))
 

@@ -3,7 +3,11 @@
 //! other bits would be slashed for wrong results, so it runs no jobs.
 //!
 //! The check has a thread of its own, and delays neither the start of the node nor a job's slot.
+//!
+//! Jobs can exhaust the memory or the processors of a host, and must not be able to take its validator
+//! out of service in that way. So a check that ends without a digest counts only if no job ran beside it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
@@ -104,9 +108,32 @@ impl LastRun {
 pub(super) struct SharedStatus {
     last: Mutex<LastRun>,
     ended: Condvar,
+    tasks: TaskCounts,
+}
+
+/// The loads and runs of jobs so far.
+#[derive(Debug, Default)]
+struct TaskCounts {
+    begun: AtomicU64,
+    ended: AtomicU64,
+}
+
+/// A load or run, which ends when this is dropped.
+pub(super) struct RunningTask(Arc<SharedStatus>);
+
+impl Drop for RunningTask {
+    fn drop(&mut self) {
+        self.0.tasks.ended.fetch_add(1, Ordering::SeqCst);
+    }
 }
 
 impl SharedStatus {
+    /// Call this only after [`Self::checked`], so that the first check always counts.
+    pub(super) fn begin_task(self: &Arc<Self>) -> RunningTask {
+        self.tasks.begun.fetch_add(1, Ordering::SeqCst);
+        RunningTask(self.clone())
+    }
+
     fn lock(&self) -> MutexGuard<'_, LastRun> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -145,7 +172,8 @@ impl ConformanceCheck {
         run_vectors: impl FnMut(&CancelToken) -> Result<VectorResults, VectorsFailed> + Send + 'static,
     ) -> io::Result<Self> {
         let last = Mutex::new(LastRun { results: None, expected });
-        let status = Arc::new(SharedStatus { last, ended: Condvar::new() });
+        let status =
+            Arc::new(SharedStatus { last, ended: Condvar::new(), tasks: TaskCounts::default() });
         let cancel = CancelToken::new()?;
         let (sender, requests) = channel();
         let checker = Checker { status: status.clone(), cancel: cancel.clone(), requests };
@@ -186,12 +214,17 @@ impl Checker {
     ) {
         let mut profile: CheckRequest = None;
         loop {
+            let ended_before = self.status.tasks.ended.load(Ordering::SeqCst);
             let mut results = run_vectors(&self.cancel);
+            let is_disturbed =
+                results.is_err() && self.status.tasks.begun.load(Ordering::SeqCst) > ended_before;
             if let (Ok(results), Some(profile)) = (&mut results, &profile) {
                 results.digest = profile.conformance(results.digest);
             }
             let previous = self.status.get();
-            self.status.lock().results = Some(results);
+            if !is_disturbed {
+                self.status.lock().results = Some(results);
+            }
             self.status.ended.notify_all();
             let status = self.status.get();
             let waiting = self.requests.try_recv();
@@ -200,12 +233,14 @@ impl Checker {
                 return;
             }
             match status {
+                _ if is_disturbed => tracing::warn!(target: LOG_TARGET, "engine_check_disturbed"),
                 _ if status == previous => {}
                 EngineStatus::Conforming => tracing::info!(target: LOG_TARGET, "engine_conforms"),
                 _ => tracing::error!(target: LOG_TARGET, reason = %status, "engine_check_failed"),
             }
             let pause = match status {
                 EngineStatus::SandboxFailed(_) => RETRY_INTERVAL,
+                _ if is_disturbed => RETRY_INTERVAL,
                 _ => INTERVAL,
             };
             match waiting.or_else(|_| self.requests.recv_timeout(pause)) {
@@ -261,6 +296,29 @@ mod tests {
         check.repeat(None);
         results.send(found(EXPECTED)).unwrap();
         assert_eq!(next_status(&check, &status), EngineStatus::Conforming);
+    }
+
+    #[test]
+    fn a_failure_beside_a_job_counts_only_if_it_has_another_digest() {
+        let (check, results) = start();
+        let end_check = |end| {
+            check.repeat(None);
+            results.send(end).unwrap();
+        };
+        let killed = || Err(VectorsFailed::Sandbox("killed".to_owned()));
+        results.send(found(EXPECTED)).unwrap();
+        check.status.checked();
+        let task = check.status.begin_task();
+        // The thread has judged the first failure by the time that it takes the second.
+        end_check(killed());
+        end_check(killed());
+        assert_eq!(check.status.get(), EngineStatus::Conforming);
+        end_check(found(OTHER));
+        let differs = next_status(&check, &EngineStatus::Conforming);
+        assert!(matches!(differs, EngineStatus::NotConforming(_)));
+        drop(task);
+        end_check(killed());
+        assert!(matches!(next_status(&check, &differs), EngineStatus::SandboxFailed(_)));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_protocol::engine::{RUN_MS_MIN, RUN_NS_PER_FUEL, loaded_bytes_max};
+use palisade_protocol::engine::{RUN_MS_MIN, RUN_NS_PER_FUEL, load_work, loaded_bytes_max};
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::units::Fuel;
 use palisade_sandbox::{Limits, Profile};
@@ -18,9 +18,6 @@ const GRAPH_COPIES: u64 = 3;
 const FUEL_PER_INPUT_BYTE: u64 = 4;
 /// Processor time of a trial. A small model takes a few milliseconds, most of them to start.
 const TRIAL_MS: u64 = 10;
-/// Processor time for loading any file, and for each of its bytes. Published models take a tenth.
-const LOAD_MS: u64 = 250;
-const LOAD_NS_PER_BYTE: u64 = 100;
 /// An unoptimised build computes this many times as slowly.
 const BUILD_FACTOR: u64 = if cfg!(debug_assertions) { 30 } else { 1 };
 
@@ -51,7 +48,7 @@ pub fn fuel_limit_for(cpu: Duration, input_bytes: u64) -> Fuel {
 /// Limits of the loader of a file of this length, and the most bytes that it may write.
 #[must_use]
 pub fn of_load(file_bytes: u64) -> (Limits, u64) {
-    let cpu_ms = LOAD_MS + file_bytes.saturating_mul(LOAD_NS_PER_BYTE) / 1_000_000;
+    let cpu_ms = load_work(file_bytes).0.saturating_mul(RUN_NS_PER_FUEL) / 1_000_000;
     let loaded = loaded_bytes_max(file_bytes);
     // An image also holds padding and the nodes, which the engine does not count.
     (limits(cpu_ms, file_bytes.saturating_add(loaded * GRAPH_COPIES)), 2 * loaded)
@@ -105,7 +102,7 @@ mod tests {
     fn the_sandbox_allows_the_time_of_the_largest_job() {
         let ceiling_ns = Limits::ceiling(Profile::Runner).cpu_ms * 1_000_000;
         assert!(JOB_FUEL_MAX * RUN_NS_PER_FUEL <= ceiling_ns);
-        assert!(MODEL_BYTES_MAX * LOAD_NS_PER_BYTE + LOAD_MS * 1_000_000 <= ceiling_ns);
+        assert!(load_work(MODEL_BYTES_MAX).0 * RUN_NS_PER_FUEL <= ceiling_ns);
     }
 
     /// Goal: runs that are stopped only by their limit make no later seat miss its deadline.
@@ -116,7 +113,7 @@ mod tests {
                 let hostile = spec(fuel, input_bytes);
                 let work = params.work_of(&hostile);
                 let count = params.capacity(Lane::Short).0 / work.0;
-                let blocks = |open| params.deadline_blocks(work, Fuel(open));
+                let blocks = |open| params.deadline_blocks(Fuel(work.0 + open), 0);
                 // One block is lost to rounding.
                 let extension = blocks(count * work.0) - blocks(0) + 1;
                 assert!(extension * params.block_interval_ms.0 >= count * run_ms(&hostile));

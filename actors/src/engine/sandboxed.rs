@@ -19,6 +19,7 @@ use palisade_sandbox::{
 };
 
 use crate::byzantine::ByzantineProfile;
+use crate::engine::blame::{EXIT_HOST_FAILED, decline_reason};
 use crate::engine::conformance::{ConformanceCheck, SharedStatus};
 use crate::engine::run_limits;
 use crate::engine::{
@@ -33,11 +34,6 @@ pub const SLOTS_MIN: u16 = 2;
 pub const THREADS_MAX: u16 = 8;
 /// Wall-clock limit of the conformance vectors, which take a fraction of a second.
 const VECTORS_WALL_MS: u64 = 60_000;
-
-/// Signals of a runner that aborts, for example after a stack overflow. As process 1 of its namespace it survives
-/// SIGABRT, and `abort()` then ends it with SIGSEGV.
-const SIGABRT: i32 = 6;
-const SIGSEGV: i32 = 11;
 
 /// Encodes and decodes the messages of the runner.
 pub trait RunnerCodec: Send + Sync + fmt::Debug + 'static {
@@ -104,11 +100,12 @@ impl Runner {
         let mut spec =
             self.spec(self.runner_mode, ENGINE_ONNX, &request).map_err(|error| failed(&error))?;
         spec.limits.wall_ms = VECTORS_WALL_MS;
+        let cpu_ms = spec.limits.cpu_ms;
         let run = slot.run(spec, cancel).map_err(|error| failed(&error))?;
         let ended = || format!("the run of the conformance vectors ended as {:?}", run.outcome);
-        match decline_reason(&run.outcome) {
+        match decline_reason(&run, cpu_ms) {
             None => self.codec.vectors_report(&run.stdout),
-            Some(DeclineReason::EnginePanic) => Err(VectorsFailed::Engine(ended())),
+            Some(DeclineReason::Crashed) => Err(VectorsFailed::Engine(ended())),
             Some(_) => Err(VectorsFailed::Sandbox(ended())),
         }
     }
@@ -121,8 +118,6 @@ pub struct Resources {
     pub slots: u16,
     /// Threads of a long job, 1 to [`THREADS_MAX`].
     pub threads: u16,
-    /// Bytes for models that stay loaded.
-    pub model_memory: u64,
 }
 
 /// The number of sandboxes of a host with this many slots. Each has a user id of its own, and the last
@@ -165,10 +160,6 @@ impl SandboxEngine {
 impl Engine for SandboxEngine {
     fn slots(&self) -> usize {
         if self.runner.sandbox.allows(Profile::Runner) { self.resources.slots.into() } else { 0 }
-    }
-
-    fn model_memory(&self) -> u64 {
-        self.resources.model_memory
     }
 
     fn slot(&self, index: u32) -> Result<Box<dyn RunSlot>, String> {
@@ -242,26 +233,33 @@ impl RunSlot for SandboxSlot {
         if let Some(reason) = self.status.checked().decline_reason() {
             return Err(reason);
         }
+        let _task = self.status.begin_task();
         let refused = |error: &dyn fmt::Display| {
             tracing::warn!(%error, "load_refused");
             DeclineReason::Unavailable
         };
         let (runner, (limits, bytes_max)) = (&self.runner, run_limits::of_load(model.file.size));
         let spec = runner.spec(runner.loader_mode, engine, &runner.codec.load_request(model));
+        let cpu_ms = limits.cpu_ms;
         let spec = RunSpec { limits, ..spec.map_err(|error| refused(&error))? };
         let (load, loaded) =
             self.slot.convert(spec, file, bytes_max, cancel).map_err(|error| refused(&error))?;
         self.renew_after_crash(&load.outcome);
-        loaded.ok_or_else(|| decline_reason(&load.outcome).unwrap_or(DeclineReason::Unavailable))
+        if load.outcome == RunOutcome::Exited(EXIT_HOST_FAILED.into()) {
+            return Err(DeclineReason::ModelMissing);
+        }
+        loaded.ok_or_else(|| decline_reason(&load, cpu_ms).unwrap_or(DeclineReason::Unavailable))
     }
 
     fn run(&mut self, work: &SeatWork, cancel: &CancelToken) -> RunEnd {
         if let Some(reason) = self.status.checked().decline_reason() {
             return RunEnd::declined(reason, "setup_failed");
         }
-        let run = match self.spec(work).map(|spec| self.slot.run(spec, cancel)) {
-            Ok(Ok(run)) => run,
-            Ok(Err(error)) => {
+        let _task = self.status.begin_task();
+        let ended = self.spec(work).map(|spec| (spec.limits.cpu_ms, self.slot.run(spec, cancel)));
+        let (cpu_ms, run) = match ended {
+            Ok((cpu_ms, Ok(run))) => (cpu_ms, run),
+            Ok((_, Err(error))) => {
                 tracing::warn!(%error, "run_refused");
                 return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
             }
@@ -271,7 +269,7 @@ impl RunSlot for SandboxSlot {
             }
         };
         self.renew_after_crash(&run.outcome);
-        let result = match decline_reason(&run.outcome) {
+        let result = match decline_reason(&run, cpu_ms) {
             None => self.runner.codec.report(work.order.spec.engine, &run.stdout),
             Some(reason) => Err(reason),
         };
@@ -287,67 +285,6 @@ impl RunSlot for SandboxSlot {
             wall_seconds: run.usage.wall.as_secs_f64(),
             setup_seconds: run.setup.as_secs_f64(),
             peak_memory_bytes: run.usage.peak_memory_bytes,
-        }
-    }
-}
-
-/// Returns the reason to decline the seat; `None` if the runner's report decides.
-const fn decline_reason(outcome: &RunOutcome) -> Option<DeclineReason> {
-    match outcome {
-        RunOutcome::Exited(0) => None,
-        // This reason blames the job. Only processor time shows that the run was too long, and not
-        // the host too busy.
-        RunOutcome::CpuTimeout => Some(DeclineReason::HostTimeout),
-        RunOutcome::MemoryLimit => Some(DeclineReason::OutOfMemory),
-        // There is no report: after writing one, the runner exits with 0, even if it declines.
-        RunOutcome::Exited(_) | RunOutcome::Signaled(SIGABRT | SIGSEGV) => {
-            Some(DeclineReason::EnginePanic)
-        }
-        RunOutcome::SetupFailed { .. }
-        | RunOutcome::LauncherLost
-        | RunOutcome::WallTimeout
-        | RunOutcome::Cancelled => Some(DeclineReason::Unavailable),
-        RunOutcome::Signaled(_)
-        | RunOutcome::OutputLimit { .. }
-        | RunOutcome::PidsLimit
-        | RunOutcome::FileSizeLimit
-        | RunOutcome::SeccompViolation => Some(DeclineReason::SandboxKilled),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use palisade_sandbox::{SetupStage, Stream};
-
-    use super::*;
-
-    #[test]
-    fn every_outcome_has_its_reason() {
-        let rows = [
-            (RunOutcome::Exited(0), None),
-            (RunOutcome::Exited(1), Some(DeclineReason::EnginePanic)),
-            (RunOutcome::Signaled(SIGSEGV), Some(DeclineReason::EnginePanic)),
-            (RunOutcome::Signaled(SIGABRT), Some(DeclineReason::EnginePanic)),
-            (RunOutcome::Signaled(9), Some(DeclineReason::SandboxKilled)),
-            (RunOutcome::WallTimeout, Some(DeclineReason::Unavailable)),
-            (RunOutcome::CpuTimeout, Some(DeclineReason::HostTimeout)),
-            (RunOutcome::Cancelled, Some(DeclineReason::Unavailable)),
-            (RunOutcome::MemoryLimit, Some(DeclineReason::OutOfMemory)),
-            (
-                RunOutcome::OutputLimit { stream: Stream::Stdout },
-                Some(DeclineReason::SandboxKilled),
-            ),
-            (RunOutcome::PidsLimit, Some(DeclineReason::SandboxKilled)),
-            (RunOutcome::FileSizeLimit, Some(DeclineReason::SandboxKilled)),
-            (RunOutcome::SeccompViolation, Some(DeclineReason::SandboxKilled)),
-            (
-                RunOutcome::SetupFailed { stage: SetupStage::Exec, errno: 8 },
-                Some(DeclineReason::Unavailable),
-            ),
-            (RunOutcome::LauncherLost, Some(DeclineReason::Unavailable)),
-        ];
-        for (outcome, reason) in rows {
-            assert_eq!(decline_reason(&outcome), reason, "{outcome:?}");
         }
     }
 }

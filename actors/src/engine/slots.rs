@@ -209,16 +209,14 @@ impl SlotThread {
         let file = blobs.open_file(BlobClass::Model, root).ok();
         let Some((model, mut file)) = self.manifest(root).zip(file) else {
             tracing::warn!(target: LOG_TARGET, %root, "model_file_missing");
-            return Err(DeclineReason::Unavailable);
+            return Err(DeclineReason::ModelMissing);
         };
-        slot.load(engine, &model, &mut file, cancel).map_err(|reason| {
-            // A loader that fails looks the same whether the engine or the disk is at fault. Storage
-            // deletes a damaged file, so that the next job fetches it again.
-            let is_damaged = reason == DeclineReason::EnginePanic
+        slot.load(engine, &model, &mut file, cancel).inspect_err(|reason| {
+            // Storage deletes a damaged file, which the node then reports as lost and fetches again.
+            let is_damaged = *reason == DeclineReason::ModelMissing
                 && blobs.verify_file(BlobClass::Model, root).is_err();
             let cause = if is_damaged { "file_damaged" } else { reason.name() };
             tracing::warn!(target: LOG_TARGET, %root, reason = cause, "load_failed");
-            if is_damaged { DeclineReason::Unavailable } else { reason }
         })
     }
 

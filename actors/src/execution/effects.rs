@@ -206,13 +206,13 @@ mod tests {
         let declined = |reason, outcome| abnormal_end(&RunEnd::declined(reason, outcome));
         assert_eq!(declined(DeclineReason::Unavailable, "cancelled"), None);
         assert_eq!(declined(DeclineReason::Unavailable, "setup_failed"), None);
-        let killed = declined(DeclineReason::SandboxKilled, "seccomp_violation");
-        assert_eq!(killed.as_deref(), Some("seccomp_violation sandbox_killed"));
+        let killed = declined(DeclineReason::SandboxViolation, "seccomp_violation");
+        assert_eq!(killed.as_deref(), Some("seccomp_violation sandbox_violation"));
 
-        let mut run = RunEnd::declined(DeclineReason::EnginePanic, "exited");
-        assert_eq!(abnormal_end(&run).as_deref(), Some("exited engine_panic"));
+        let mut run = RunEnd::declined(DeclineReason::Crashed, "exited");
+        assert_eq!(abnormal_end(&run).as_deref(), Some("exited crashed"));
         let digest = sha256(b"any");
-        let trace = TraceHasher::new(&JobId(digest), &JobSecret([0; JobSecret::LEN])).finish();
+        let trace = TraceHasher::new(&JobId(digest), &JobSecret([0; JobSecret::LEN])).finish(&[]);
         let answer = Answer {
             outcome: Outcome::InputNotShown,
             result_root: digest,

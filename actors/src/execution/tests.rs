@@ -1,7 +1,7 @@
 //! Tests of the execution workflow. Jobs, models and clients are named by numbers.
 
 use palisade_protocol::digest::{Address, sha256};
-use palisade_protocol::job::DeclineReason::{self, HostTimeout};
+use palisade_protocol::job::DeclineReason::{self, CpuLimit};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Lane::{self, Long, Short};
 
@@ -9,11 +9,10 @@ use super::workflow::Attempt::{self, Full, Trial};
 use super::workflow::{Execution, Input, Intent, ModelKey, RunOrder};
 use crate::jobs::tests::{job, order};
 
-const FAILURE: DeclineReason = DeclineReason::OutOfMemory;
+const FAILURE: DeclineReason = DeclineReason::MemoryLimit;
 const MIB: u64 = 1 << 20;
-/// Models below this number have 1 MiB, and the others 100 MiB.
+/// Models below this number have 1 MiB, and the others 100 MiB. Each lane has 256 MiB.
 const LARGE: u8 = 100;
-const MEMORY: u64 = 256 * MIB;
 
 fn with_model(mut order: RunOrder, model: u8) -> Box<RunOrder> {
     let bytes = if model < LARGE { MIB } else { 100 * MIB };
@@ -44,7 +43,7 @@ fn ended(number: u16) -> Input {
 }
 
 fn timed_out(number: u16) -> Input {
-    Input::RunEnded { job: job(number), end: Err(HostTimeout) }
+    Input::RunEnded { job: job(number), end: Err(CpuLimit) }
 }
 
 fn start(number: u16, model: u8, attempt: Attempt) -> Intent {
@@ -57,10 +56,21 @@ fn report(number: u16, reason: DeclineReason) -> Intent {
 
 /// An idle host that has loaded the models 1 and [`LARGE`].
 fn warm(slots: usize) -> Execution {
-    let mut execution = Execution::new(slots, MEMORY);
-    execution.step(loaded(1, 1));
-    execution.step(loaded(LARGE, 100));
+    let mut execution = Execution::new(slots);
+    serve(&mut execution, Long, 1, 1);
+    serve(&mut execution, Long, LARGE, 100);
     execution
+}
+
+/// Runs a job on an idle host, and returns whether its model had to be loaded.
+fn serve(execution: &mut Execution, lane: Lane, model: u8, loaded_mib: u64) -> bool {
+    let intents = execution.step(Input::Run(with_model(order(0, lane, 0), model)));
+    let is_cold = intents.contains(&Intent::Load(key(model)));
+    if is_cold {
+        execution.step(loaded(model, loaded_mib));
+    }
+    execution.step(ended(0));
+    is_cold
 }
 
 /// Asserts that each input starts exactly the given job.
@@ -141,7 +151,7 @@ fn a_small_job_is_tried_once_while_the_slots_are_busy() {
         (timed_out(2), vec![start(3, 1, Trial)]),
         (ended(3), vec![report(3, FAILURE)]),
         (ended(1), vec![report(1, FAILURE), start(2, 1, Full)]),
-        (timed_out(2), vec![report(2, HostTimeout)]),
+        (timed_out(2), vec![report(2, CpuLimit)]),
     ];
     assert_steps(warm(1), steps);
 }
@@ -162,13 +172,14 @@ fn a_client_whose_trial_has_failed_is_tried_after_the_others() {
 }
 
 #[test]
-fn a_model_is_loaded_once_and_holds_up_neither_loaded_nor_small_models() {
+fn a_model_is_loaded_once_and_holds_up_neither_loaded_models_nor_the_other_lane() {
+    let short = with_model(order(4, Short, 4), 102);
     let steps = [
         (run_model(1, 101), vec![Intent::Load(key(101))]),
         (run_model(2, 101), vec![]),
         (run_model(3, LARGE), vec![start(3, LARGE, Full)]),
-        (run_model(4, 2), vec![Intent::Load(key(2))]),
-        (loaded(2, 1), vec![start(4, 2, Full)]),
+        (Input::Run(short.clone()), vec![Intent::Load(key(102))]),
+        (loaded(102, 100), vec![Intent::Start(short, Full)]),
         (loaded(101, 100), vec![start(1, 101, Full), start(2, 101, Full)]),
     ];
     assert_steps(warm(9), steps);
@@ -176,25 +187,26 @@ fn a_model_is_loaded_once_and_holds_up_neither_loaded_nor_small_models() {
 
 #[test]
 fn a_failed_load_ends_the_jobs_that_wait_for_it() {
-    let failed = Input::LoadEnded { model: key(2), end: Err(HostTimeout) };
+    let failed = Input::LoadEnded { model: key(2), end: Err(CpuLimit) };
     let steps = [
         (run_model(1, 2), vec![Intent::Load(key(2))]),
         (run_model(2, 3), vec![]),
         (run_model(3, 2), vec![]),
-        (failed, vec![report(1, HostTimeout), report(3, HostTimeout), Intent::Load(key(3))]),
+        (failed, vec![report(1, CpuLimit), report(3, CpuLimit), Intent::Load(key(3))]),
     ];
     assert_steps(warm(2), steps);
 }
 
 #[test]
 fn the_model_that_was_used_least_recently_makes_room() {
+    let mut execution = warm(2);
+    serve(&mut execution, Long, 101, 100);
     let steps = [
-        (loaded(101, 100), vec![]),
         (run_model(1, LARGE), vec![start(1, LARGE, Full)]),
         (ended(1), vec![report(1, FAILURE)]),
         (run_model(2, 102), vec![Intent::Unload(key(101)), Intent::Load(key(102))]),
     ];
-    assert_steps(warm(2), steps);
+    assert_steps(execution, steps);
 }
 
 /// The second model turns out larger than its file, and must not be loaded again and again.
@@ -205,18 +217,60 @@ fn a_model_without_room_waits_for_its_turn() {
         (run_model(2, LARGE), vec![]),
         (run_model(3, 101), vec![Intent::Load(key(101))]),
         (loaded(101, 300), vec![Intent::Unload(key(101))]),
-        (
-            ended(1),
-            vec![
-                report(1, FAILURE),
-                start(2, LARGE, Full),
-                Intent::Unload(key(1)),
-                Intent::Load(key(101)),
-            ],
-        ),
+        (ended(1), vec![report(1, FAILURE), start(2, LARGE, Full), Intent::Load(key(101))]),
         (loaded(101, 300), vec![]),
-        (ended(2), vec![report(2, FAILURE), start(3, 101, Full), Intent::Unload(key(LARGE))]),
-        (ended(3), vec![report(3, FAILURE), Intent::Unload(key(101))]),
+        (ended(2), vec![report(2, FAILURE), start(3, 101, Full)]),
+        (ended(3), vec![report(3, FAILURE)]),
     ];
     assert_steps(warm(1), steps);
+}
+
+#[test]
+fn cycling_through_large_models_leaves_those_of_the_other_lane_loaded() {
+    let mut execution = Execution::new(2);
+    assert!(serve(&mut execution, Short, LARGE, 100));
+    for model in [101, 102, 103, 101] {
+        assert!(serve(&mut execution, Long, model, 100), "{model}");
+    }
+    assert!(!serve(&mut execution, Short, LARGE, 100));
+}
+
+#[test]
+fn models_that_expand_push_out_only_each_other() {
+    let mut execution = warm(2);
+    for model in [2, 3, 4, 2] {
+        assert!(serve(&mut execution, Long, model, 80), "{model}");
+    }
+    assert!(!serve(&mut execution, Long, LARGE, 100) && !serve(&mut execution, Long, 1, 1));
+}
+
+#[test]
+fn a_flood_of_short_jobs_leaves_a_slot_to_a_long_one() {
+    let steps = [
+        (run(1, Short, 10), Some(1)),
+        (run(2, Short, 10), Some(2)),
+        (run(3, Short, 10), None),
+        (run(4, Long, 90), None),
+        (ended(1), Some(4)),
+        (ended(2), Some(3)),
+    ];
+    assert_starts(2, steps);
+}
+
+/// All jobs have the same work, so job 5 can wait for one other, and job 10 for two.
+#[test]
+fn a_priority_fee_passes_waiting_jobs_as_far_as_their_deadlines_allow() {
+    let mut execution = warm(1);
+    for number in 0..=101 {
+        let order =
+            RunOrder { priority: (number / 100).into(), ..order(number, Short, number.into()) };
+        execution.step(Input::Run(with_model(order, LARGE)));
+    }
+    for pair in [0, 1, 2, 3, 4, 100, 5, 6, 7, 8, 9, 101, 10].windows(2) {
+        let intents = execution.step(ended(pair[0]));
+        assert!(
+            matches!(&intents[1], Intent::Start(next, _) if next.job == job(pair[1])),
+            "{pair:?}"
+        );
+    }
 }

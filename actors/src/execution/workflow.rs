@@ -5,14 +5,17 @@
 //!                             ▲        │                    ▲
 //!                 out of time └─ trial ┴────────────────────┘
 //! ```
-//! **Slots.** Short jobs go first, and within a lane the earliest deadline. Long jobs leave one slot to
-//! short ones, unless there is only one. A killed run keeps its slot until it has ended.
+//! **Slots.** Short jobs go first, but a lane with waiting jobs gets at least one slot, and long jobs
+//! always leave one to short ones, unless there is only one. A killed run keeps its slot until it has ended.
+//!
+//! **Order.** Within a lane the earliest deadline goes first. A job with a higher priority fee passes
+//! waiting ones, but only as far as their deadlines have time to spare.
 //!
 //! **Trials.** A job with small files that finds no slot is tried for a few milliseconds in an extra
 //! one. Most such jobs end in that time, whatever their fuel limit, and so never wait for a long run.
 //!
-//! **Loading** takes no slot. There is one loader for small files and one for large ones, so a job
-//! whose model is loaded never waits for another model, nor a small model for a large one.
+//! **Loading** takes no slot. Each lane has its own loader and its own memory for models, so a job
+//! whose model is loaded never waits for another model, nor a short job for the model of a long one.
 //!
 //! The jobs actor orders at most one run for each job.
 #![cfg_attr(
@@ -33,18 +36,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use palisade_protocol::digest::{Address, Digest, JobId};
+use palisade_protocol::engine::{DEADLINE_FACTOR, RUN_NS_PER_FUEL};
 use palisade_protocol::job::{DeclineReason, JobSpec};
 use palisade_protocol::params::Lane;
-use palisade_protocol::units::Height;
+use palisade_protocol::units::{Fuel, Height};
 
+use super::model_memory::{ModelMemory, ModelSize};
 use crate::seat::SeatResult;
 
 /// Sandboxes that can be busy besides the slots: a trial and two loaders.
 pub const EXTRA_SANDBOXES: u16 = 3;
 /// The most bytes that count as small files.
 const SMALL_BYTES_MAX: u64 = 4 << 20;
-/// Each loaded model holds a descriptor, so it counts as at least this part of the memory for models.
-const MODELS_MAX: u64 = 256;
+/// A job lets others pass with this part of the work that was ahead of it. Its deadline allows 6 ns for
+/// each unit of that work, and a run takes at most 5 ns.
+const SPARE_WORK_DIVISOR: u64 = 5;
+const _: () = assert!(
+    2 * RUN_NS_PER_FUEL * (SPARE_WORK_DIVISOR + 1) <= 3 * DEADLINE_FACTOR * SPARE_WORK_DIVISOR
+);
 
 /// An order to run the model of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +63,11 @@ pub struct RunOrder {
     pub client: Address,
     pub spec: JobSpec,
     pub lane: Lane,
+    pub work: Fuel,
+    /// The priority fee for each unit of work, as the ledger ranks it.
+    pub priority: u64,
+    /// The bytes of model files that the chain's rules expect the lane to keep loaded.
+    pub model_memory: u64,
     /// The last height at which a block can include the seat's entry.
     pub deadline: Height,
 }
@@ -119,32 +133,19 @@ pub enum Intent {
 /// The position of a job in the queue.
 type Turn = (Lane, Height, JobId);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Loader {
-    Small,
-    Large,
-}
-
 #[derive(Clone, Debug)]
 struct Job {
     order: Box<RunOrder>,
     model: ModelKey,
-    /// The memory of its model; the length of the file until it has been loaded once.
-    model_bytes: u64,
+    size: ModelSize,
+    /// The work of other jobs that may still pass this one.
+    spare_work: u64,
     has_failed_trial: bool,
 }
 
 impl Job {
     fn turn(&self) -> Turn {
         (self.order.lane, self.order.deadline, self.order.job)
-    }
-
-    fn loader(&self) -> Loader {
-        if self.order.spec.model.file_bytes <= SMALL_BYTES_MAX {
-            Loader::Small
-        } else {
-            Loader::Large
-        }
     }
 }
 
@@ -155,32 +156,42 @@ struct Run {
     is_killed: bool,
 }
 
+/// The loader and the memory of one lane. A model that both lanes use is loaded once.
+#[derive(Clone, Debug, Default)]
+struct LaneModels {
+    /// [`RunOrder::model_memory`] of the newest order.
+    memory: u64,
+    loading: Option<ModelKey>,
+    /// The models in this lane's memory.
+    used: BTreeMap<ModelKey, LastUse>,
+}
+
 #[derive(Clone, Copy, Debug)]
-struct LoadedModel {
-    bytes: u64,
-    /// The value of [`Execution::steps`] when it was loaded or a run last started.
-    used: u64,
+struct LastUse {
+    /// The value of [`Execution::steps`] when a load or a run last started.
+    step: u64,
+    file_bytes: u64,
 }
 
 /// The runs and models of this host. After a restart, the jobs actor orders the runs again.
 #[derive(Clone, Debug, Default)]
 pub struct Execution {
     slots: usize,
-    model_memory: u64,
     queued: BTreeMap<Turn, Job>,
     running: BTreeMap<JobId, Run>,
-    loading: BTreeMap<Loader, ModelKey>,
-    loaded: BTreeMap<ModelKey, LoadedModel>,
+    lanes: BTreeMap<Lane, LaneModels>,
+    /// The bytes of each loaded model.
+    loaded: BTreeMap<ModelKey, u64>,
     steps: u64,
     /// The intents of the current step.
     intents: Vec<Intent>,
 }
 
 impl Execution {
-    /// `slots` is the number of full attempts at once, and `model_memory` the bytes for loaded models.
+    /// `slots` is the number of full attempts at once.
     #[must_use]
-    pub fn new(slots: usize, model_memory: u64) -> Self {
-        Self { slots, model_memory, ..Self::default() }
+    pub fn new(slots: usize) -> Self {
+        Self { slots, ..Self::default() }
     }
 
     /// Processes an input and returns the intents to perform, in order.
@@ -193,6 +204,7 @@ impl Execution {
             Input::RunEnded { job, end } => self.run_ended(job, end),
         }
         while let Some(turn) = self.next_full_attempt() {
+            self.pass_waiting_jobs(turn);
             self.start(turn, Attempt::Full);
         }
         if let Some(turn) = self.next_trial() {
@@ -208,10 +220,19 @@ impl Execution {
             return self.intents.push(Intent::Report { job: order.job, end });
         }
         let model = ModelKey::of(&order.spec);
-        let model_bytes =
-            self.loaded.get(&model).map_or(order.spec.model.file_bytes, |it| it.bytes);
-        let job = Job { order, model, model_bytes, has_failed_trial: false };
+        self.lanes.entry(order.lane).or_default().memory = order.model_memory;
+        let size = self.size(&model, order.spec.model.file_bytes);
+        let all = self.queued.values().chain(self.running.values().map(|run| &run.job));
+        let ahead =
+            all.filter(|job| job.order.lane == order.lane && job.order.deadline <= order.deadline);
+        let ahead = ahead.map(|job| job.order.work.0).fold(0, u64::saturating_add);
+        let spare_work = ahead.div_ceil(SPARE_WORK_DIVISOR);
+        let job = Job { order, model, size, spare_work, has_failed_trial: false };
         self.queued.insert(job.turn(), job);
+    }
+
+    fn size(&self, model: &ModelKey, file_bytes: u64) -> ModelSize {
+        ModelSize { file_bytes, loaded_bytes: self.loaded.get(model).copied().unwrap_or(0) }
     }
 
     fn stop(&mut self, job: JobId) {
@@ -223,12 +244,14 @@ impl Execution {
     }
 
     fn load_ended(&mut self, model: ModelKey, end: Result<u64, DeclineReason>) {
-        self.loading.retain(|_, loading| *loading != model);
+        for lane in self.lanes.values_mut() {
+            lane.loading.take_if(|loading| *loading == model);
+        }
         match end {
             Ok(bytes) => {
-                self.loaded.insert(model, LoadedModel { bytes, used: self.steps });
+                self.loaded.insert(model, bytes);
                 let waiting = self.queued.values_mut().filter(|job| job.model == model);
-                waiting.for_each(|job| job.model_bytes = bytes);
+                waiting.for_each(|job| job.size.loaded_bytes = bytes);
             }
             Err(reason) => {
                 let waiting = self.queued.extract_if(.., |_, job| job.model == model);
@@ -241,7 +264,7 @@ impl Execution {
 
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
         let Some(run) = self.running.remove(&job).filter(|run| !run.is_killed) else { return };
-        if run.attempt == Attempt::Trial && end == Err(DeclineReason::HostTimeout) {
+        if run.attempt == Attempt::Trial && end == Err(DeclineReason::CpuLimit) {
             self.queued.insert(run.job.turn(), Job { has_failed_trial: true, ..run.job });
         } else {
             self.intents.push(Intent::Report { job, end });
@@ -261,10 +284,34 @@ impl Execution {
         if self.runs(Attempt::Full).count() >= self.slots {
             return None;
         }
-        let job = self.ready().next()?;
-        let long = self.runs(Attempt::Full).filter(|job| job.order.lane == Lane::Long).count();
-        let is_kept = job.order.lane == Lane::Long && long >= self.slots.saturating_sub(1).max(1);
-        (!is_kept).then(|| job.turn())
+        let running = |lane| self.runs(Attempt::Full).filter(|job| job.order.lane == lane).count();
+        let (short, long) = (running(Lane::Short), running(Lane::Long));
+        let may_start_long = long < self.slots.saturating_sub(1).max(1);
+        let next_long = self.next_of(Lane::Long).filter(|_| may_start_long);
+        let next_short = self.next_of(Lane::Short);
+        if long == 0 && short > 0 { next_long.or(next_short) } else { next_short.or(next_long) }
+    }
+
+    /// The job of the highest priority among those that all jobs before it can wait for.
+    fn next_of(&self, lane: Lane) -> Option<Turn> {
+        let mut spare_work = u64::MAX;
+        let may_pass = |job: &&Job| {
+            let fits = job.order.work.0 <= spare_work;
+            spare_work = spare_work.min(job.spare_work);
+            fits
+        };
+        let candidates = self.ready().filter(|job| job.order.lane == lane).filter(may_pass);
+        candidates.min_by_key(|job| Reverse(job.order.priority)).map(Job::turn)
+    }
+
+    /// Charges the work of a job to those that could have run in its place.
+    fn pass_waiting_jobs(&mut self, turn @ (lane, ..): Turn) {
+        let work = self.queued.get(&turn).map_or(0, |job| job.order.work.0);
+        for (_, job) in self.queued.range_mut(..turn) {
+            if job.order.lane == lane && self.loaded.contains_key(&job.model) {
+                job.spare_work = job.spare_work.saturating_sub(work);
+            }
+        }
     }
 
     /// Clients whose trials have failed come last, so that a batch of long jobs delays others by one trial.
@@ -276,50 +323,67 @@ impl Execution {
         let failed: BTreeSet<Address> = failed.map(|job| job.order.client).collect();
         self.ready()
             .filter(|job| !job.has_failed_trial && job.order.spec.file_bytes() <= SMALL_BYTES_MAX)
-            .min_by_key(|job| failed.contains(&job.order.client))
+            .min_by_key(|job| (failed.contains(&job.order.client), Reverse(job.order.priority)))
             .map(Job::turn)
     }
 
     fn start(&mut self, turn: Turn, attempt: Attempt) {
         let Some(job) = self.queued.remove(&turn) else { return };
-        self.loaded.entry(job.model).and_modify(|model| model.used = self.steps);
+        let used = LastUse { step: self.steps, file_bytes: job.size.file_bytes };
+        self.lanes.entry(job.order.lane).or_default().used.insert(job.model, used);
         self.intents.push(Intent::Start(job.order.clone(), attempt));
         self.running.insert(job.order.job, Run { job, attempt, is_killed: false });
     }
 
-    /// Gives the memory for models to running jobs, then to queued jobs in their order, and then to the
-    /// models that were used last. The first job of each loader gets its model even without room.
     fn load_and_unload(&mut self) {
-        let least = self.model_memory.div_ceil(MODELS_MAX);
-        let mut room = self.model_memory;
-        let mut kept = BTreeSet::new();
-        let mut keep = |model: ModelKey, bytes: u64, is_due: bool| {
-            let bytes = bytes.max(least);
-            if (is_due || bytes <= room) && kept.insert(model) {
-                room = room.saturating_sub(bytes);
+        let (mut needed, mut loads) = (BTreeSet::new(), Vec::new());
+        for lane in [Lane::Short, Lane::Long] {
+            let kept = self.models_to_keep(lane);
+            let is_missing = |job: &&Job| kept.contains(&job.model) && !self.has(&job.model);
+            let missing = self.queued_in(lane).find(is_missing).map(|job| (job.model, job.size));
+            let models = self.lanes.entry(lane).or_default();
+            models.used.retain(|model, _| kept.contains(model));
+            if let Some((model, ModelSize { file_bytes, .. })) = missing
+                && models.loading.is_none()
+            {
+                models.loading = Some(model);
+                models.used.insert(model, LastUse { step: self.steps, file_bytes });
+                loads.push(Intent::Load(model));
             }
-            kept.contains(&model)
-        };
-        for Run { job, .. } in self.running.values() {
-            keep(job.model, job.model_bytes, true);
+            needed.extend(kept);
         }
-        let (mut served, mut loads) = (BTreeSet::new(), Vec::new());
-        for job in self.queued.values() {
-            let is_kept = keep(job.model, job.model_bytes, served.insert(job.loader()));
-            let is_missing = is_kept && !self.loaded.contains_key(&job.model);
-            if is_missing && !self.loading.contains_key(&job.loader()) {
-                self.loading.insert(job.loader(), job.model);
-                loads.push(Intent::Load(job.model));
-            }
+        let unused = self.loaded.extract_if(.., |model, _| !needed.contains(model));
+        self.intents.extend(unused.map(|(model, _)| Intent::Unload(model)).chain(loads));
+    }
+
+    /// Whether a model is loaded, or is being loaded.
+    fn has(&self, model: &ModelKey) -> bool {
+        self.loaded.contains_key(model)
+            || self.lanes.values().any(|lane| lane.loading == Some(*model))
+    }
+
+    fn queued_in(&self, lane: Lane) -> impl Iterator<Item = &Job> {
+        self.queued.values().filter(move |job| job.order.lane == lane)
+    }
+
+    /// Gives the memory of a lane to running jobs, then to queued jobs in their order, and then to the
+    /// models that were used last. The first queued job gets its model even if it does not fit.
+    fn models_to_keep(&self, lane: Lane) -> BTreeSet<ModelKey> {
+        let Some(models) = self.lanes.get(&lane) else { return BTreeSet::new() };
+        let mut memory = ModelMemory::new(models.memory);
+        let running =
+            self.running.values().map(|run| &run.job).filter(|job| job.order.lane == lane);
+        for job in running.chain(self.queued_in(lane).take(1)) {
+            memory.keep(job.model, job.size);
         }
-        let mut by_use = Vec::from_iter(self.loaded.clone());
-        by_use.sort_by_key(|(_, loaded)| Reverse(loaded.used));
-        for (model, loaded) in by_use {
-            if !keep(model, loaded.bytes, false) {
-                self.loaded.remove(&model);
-                self.intents.push(Intent::Unload(model));
-            }
+        for job in self.queued_in(lane) {
+            memory.try_keep(job.model, job.size);
         }
-        self.intents.append(&mut loads);
+        let mut idle = Vec::from_iter(models.used.iter().filter(|(model, _)| self.has(model)));
+        idle.sort_by_key(|(_, used)| Reverse(used.step));
+        for (model, used) in idle {
+            memory.try_keep(*model, self.size(model, used.file_bytes));
+        }
+        memory.kept
     }
 }

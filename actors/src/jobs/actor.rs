@@ -7,6 +7,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use palisade_protocol::digest::Digest;
+
+use crate::blob_fetch::Artifact;
 use crate::catalogue::{DomainEvents, JobsMessage};
 use crate::jobs::effects::JobsEffects;
 use crate::jobs::host::Host;
@@ -40,7 +43,10 @@ impl JobsActor {
     fn follow(&mut self, snapshot: Arc<ChainSnapshot>) {
         self.host.engine.require(snapshot.state.governance().conformance);
         let own = self.effects.submitter.keys.serving_validator(&snapshot.state);
-        let view = own.map(|own| ChainView::of(&snapshot.state, own));
+        let view = own.map(|own| {
+            let held = self.effects.submitter.storage.blobs().held_models();
+            ChainView::of(&snapshot.state, own, |root| held.contains(root))
+        });
         let starts = view.iter().flat_map(|view| &view.seats).map(|seat| seat.started);
         let oldest_open = starts.min().unwrap_or(snapshot.height.next());
         self.effects.submitter.storage.keep_attestations_from(oldest_open);
@@ -50,6 +56,17 @@ impl JobsActor {
             self.step(Input::Committed(Box::new(view)));
         }
         self.effects.metrics.set_waiting(self.workflow.waiting());
+    }
+
+    /// Reports a new model without waiting for the next block, which takes long on an idle chain.
+    fn model_stored(&mut self, root: Digest) {
+        self.step(Input::Fetched { artifact: Artifact::Model(root), held: true });
+        let snapshot = self.effects.snapshot.clone();
+        let own = self.effects.submitter.keys.serving_validator(&snapshot.state);
+        let lease = snapshot.state.leases.get(&root);
+        if own.zip(lease).is_some_and(|(own, lease)| !lease.is_held_by(&own)) {
+            self.follow(snapshot);
+        }
     }
 
     fn committed(&mut self, committed: DomainEvents) {
@@ -75,6 +92,9 @@ impl Receive for JobsActor {
         let input = match message {
             JobsMessage::Committed(committed) => return self.committed(committed),
             JobsMessage::HostChanged => return self.read_host(),
+            JobsMessage::Fetched { artifact: Artifact::Model(root), held: true } => {
+                return self.model_stored(root);
+            }
             JobsMessage::Fetched { artifact, held } => Input::Fetched { artifact, held },
             JobsMessage::RunStarted(job) => Input::RunStarted(job),
             JobsMessage::RunEnded { job, end } => Input::RunEnded { job, end },

@@ -32,14 +32,10 @@ const GIVE_UP_BLOCKS: u64 = SLACK_BLOCKS_MIN;
 pub(super) enum Stage {
     /// Nothing is in progress, and nothing is known.
     Idle,
-    Fetching {
-        since: Height,
-    },
+    Fetching,
     /// The run waits for a sandbox slot.
     Queued,
-    Running {
-        since: Height,
-    },
+    Running,
     /// Storage is writing the attestation, or reading it.
     Storing,
     /// The attestation is durable.
@@ -69,7 +65,7 @@ impl Assignment {
 
     /// Whether the seat has no result yet, and still tries to get one.
     pub(super) const fn is_working(&self) -> bool {
-        matches!(self.stage, Stage::Fetching { .. } | Stage::Queued | Stage::Running { .. })
+        matches!(self.stage, Stage::Fetching | Stage::Queued | Stage::Running)
     }
 
     /// Whether a report should wait a moment for this seat.
@@ -86,25 +82,9 @@ impl Assignment {
         }
     }
 
-    /// Returns the reason to decline if the seat is still working and its deadline is near. The job is
-    /// blamed only if this host has given its files or its run the time that they are due.
-    pub(super) fn reason_to_give_up(
-        &self,
-        height: Height,
-        file_wait_blocks: u64,
-    ) -> Option<DeclineReason> {
-        if !self.is_working() || height.plus(GIVE_UP_BLOCKS) < self.seat.order.deadline {
-            return None;
-        }
-        Some(match self.stage {
-            Stage::Fetching { since } if height >= since.plus(file_wait_blocks) => {
-                DeclineReason::FileMissing
-            }
-            Stage::Running { since } if height >= since.plus(self.seat.run_blocks) => {
-                DeclineReason::HostTimeout
-            }
-            _ => DeclineReason::Unavailable,
-        })
+    /// Whether the seat is still working although its deadline is near.
+    pub(super) fn must_give_up(&self, height: Height) -> bool {
+        self.is_working() && height.plus(GIVE_UP_BLOCKS) >= self.seat.order.deadline
     }
 
     /// What this node has to say about the seat that the chain does not show yet.

@@ -14,7 +14,8 @@ use crate::seat::SeatResult;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The state at start or after a block. Heights may be skipped.
+    /// The state at start or after a block. Heights may be skipped, and one is repeated if this host
+    /// has got another model.
     Committed(Box<ChainView>),
     /// Whether this host wants seats. Until the first such input it serves them, and leaves the
     /// validator's availability as it is.
@@ -22,7 +23,8 @@ pub enum Input {
     /// The answer to [`Intent::Fetch`].
     Fetched {
         artifact: Artifact,
-        /// False if no peer has served it in time, or it is invalid.
+        /// False if it is invalid, if a model does not fit the disk, or if an input has not come
+        /// although this node had the time and bandwidth to take it.
         held: bool,
     },
     /// The run of an [`Intent::Run`] has got a sandbox slot.

@@ -26,7 +26,10 @@ impl JobsMetrics {
             ended: registry.counters(
                 "palisade_jobs_settled_total",
                 "Jobs that ended",
-                &[("outcome", &["settled", "failed", "ambiguous", "cancelled", "expired"])],
+                &[(
+                    "outcome",
+                    &["settled", "failed", "ambiguous", "cancelled", "expired", "displaced"],
+                )],
             )?,
             seats: registry.counters(
                 "palisade_seats_total",
@@ -63,6 +66,7 @@ impl JobsMetrics {
                 Event::Ambiguous { .. } => (&self.ended, "ambiguous"),
                 Event::Cancelled { .. } => (&self.ended, "cancelled"),
                 Event::Expired { .. } => (&self.ended, "expired"),
+                Event::Displaced { .. } => (&self.ended, "displaced"),
                 Event::Attested { validator, .. } if is_own(validator) => (&self.seats, "attested"),
                 Event::Declined { validator, .. } if is_own(validator) => (&self.seats, "declined"),
                 Event::Missed { validator, .. } if is_own(validator) => (&self.seats, "missed"),

@@ -15,7 +15,7 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::tx::{Report, Statement};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
-use super::view::{ChainView, SeatTask, SeatView};
+use super::view::{ChainView, ModelChanges, SeatTask, SeatView};
 use super::workflow::{Input, Intent, Jobs};
 use crate::blob_fetch::Artifact;
 use crate::execution::workflow::RunOrder;
@@ -25,8 +25,6 @@ const VALIDATOR: ValidatorId = ValidatorId(Digest([1; 32]));
 /// The height at which all jobs start.
 const START: u64 = 10;
 const DEADLINE: u64 = 40;
-const FILE_WAIT_BLOCKS: u64 = 10;
-const RUN_BLOCKS: u64 = 8;
 
 /// Ids ascend with their numbers.
 pub(crate) fn job(number: u16) -> JobId {
@@ -44,14 +42,24 @@ pub(crate) fn order(number: u16, lane: Lane, deadline: u64) -> RunOrder {
         params: JobParams::default(),
         fuel_limit: Fuel(1),
         max_price: Amount(1),
+        priority_fee: Amount::ZERO,
         expiry: Height(99),
     };
-    RunOrder { job: job(number), client: Address([1; 20]), spec, lane, deadline: Height(deadline) }
+    RunOrder {
+        job: job(number),
+        client: Address([1; 20]),
+        spec,
+        lane,
+        work: Fuel(100),
+        priority: 0,
+        model_memory: 256 << 20,
+        deadline: Height(deadline),
+    }
 }
 
 fn seat(number: u16, task: SeatTask) -> SeatView {
     let order = order(number, Lane::Short, DEADLINE);
-    SeatView { task, order, started: Height(START), run_blocks: RUN_BLOCKS }
+    SeatView { task, order, started: Height(START), input_due: Height::MAX }
 }
 
 fn open(numbers: impl IntoIterator<Item = u16>) -> Vec<SeatView> {
@@ -95,7 +103,7 @@ fn view(height: u64, availability: Availability, seats: Vec<SeatView>) -> Input 
         availability: Some(availability),
         seats,
         block_interval: TimeMs(300),
-        file_wait_blocks: FILE_WAIT_BLOCKS,
+        models: ModelChanges::default(),
     }))
 }
 

@@ -12,19 +12,23 @@
     )
 )]
 
+use std::collections::BTreeSet;
+
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
-use palisade_protocol::digest::{JobId, ValidatorId};
+use palisade_protocol::digest::{Digest, JobId, ValidatorId};
+use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::events::Availability;
-use palisade_protocol::limits::SLACK_BLOCKS_MIN;
+use palisade_protocol::limits::{REPORT_MODELS_MAX, SLACK_BLOCKS_MIN};
 use palisade_protocol::units::{Height, TimeMs};
 
+use crate::blob_fetch::SLOW_DIVISOR;
 use crate::execution::workflow::RunOrder;
 
 /// Blocks that each attester has to reveal the trace before the next one sends it too.
 const REVEAL_TURN_BLOCKS: u64 = 3;
 
-/// One validator's seats and availability after a block.
+/// One validator's seats, availability and models after a block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChainView {
     pub height: Height,
@@ -33,7 +37,16 @@ pub struct ChainView {
     pub availability: Option<Availability>,
     pub seats: Vec<SeatView>,
     pub block_interval: TimeMs,
-    pub file_wait_blocks: u64,
+    pub models: ModelChanges,
+}
+
+/// Where the registry is wrong about the models of this host, as far as one report can say it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ModelChanges {
+    /// Roots of stored models that do not list the validator as a holder.
+    pub held: Vec<Digest>,
+    /// The root of a model that lists it, but is not stored.
+    pub lost: Option<Digest>,
 }
 
 /// A seat about which its validator may still have something to report.
@@ -44,8 +57,9 @@ pub struct SeatView {
     pub order: RunOrder,
     /// The height at which the job started.
     pub started: Height,
-    /// Blocks that the job's fuel limit allows a run.
-    pub run_blocks: u64,
+    /// The height at which the seat stops waiting for an input that it cannot blame. The deadline also
+    /// covers load and run, so an input that trickles in would occupy the seat for much longer, for free.
+    pub input_due: Height,
 }
 
 /// What the chain expects of a seat.
@@ -62,9 +76,9 @@ pub enum SeatTask {
 }
 
 impl ChainView {
-    /// Reads the view of a validator. The cost depends only on the number of its pending seats.
+    /// Reads the view of a validator. `holds` tells whether its host stores the model with a root.
     #[must_use]
-    pub fn of(state: &State, validator: ValidatorId) -> Self {
+    pub fn of(state: &State, validator: ValidatorId, holds: impl Fn(&Digest) -> bool) -> Self {
         let params = state.params();
         let row = state.validators.get(&validator);
         let seats = state.pending_seats(&validator);
@@ -78,7 +92,32 @@ impl ChainView {
                 .filter_map(|(job, head, seat)| SeatView::of(state, job, head, seat))
                 .collect(),
             block_interval: params.block_interval_ms,
-            file_wait_blocks: params.file_wait_blocks,
+            models: ModelChanges::of(state, &validator, holds),
+        }
+    }
+}
+
+impl ModelChanges {
+    fn of(state: &State, validator: &ValidatorId, holds: impl Fn(&Digest) -> bool) -> Self {
+        // The ledger ignores what other validators say about models.
+        if !state.is_member(validator) {
+            return Self::default();
+        }
+        let (mut held, mut lost) = (Vec::new(), BTreeSet::new());
+        for (&root, lease) in state.leases.iter() {
+            match (holds(&root), lease.is_held_by(validator)) {
+                (true, false) => held.push((state.is_ready(&root), root)),
+                (false, true) => lost.extend([root]),
+                _ => {}
+            }
+        }
+        // Clients wait for the models that are not ready.
+        held.sort_unstable();
+        // A lost model that has seats keeps attracting first calls, which this host cannot serve.
+        let mut in_use = state.pending_seats(validator).map(|(_, head, _)| head.model_root);
+        Self {
+            held: held.into_iter().take(REPORT_MODELS_MAX).map(|(_, root)| root).collect(),
+            lost: in_use.find(|root| lost.contains(root)).or(lost.first().copied()),
         }
     }
 }
@@ -90,16 +129,37 @@ impl SeatView {
             (SeatState::Open, _) => SeatTask::Attest,
             (SeatState::Overdue, _) => SeatTask::SignOff,
             (_, Some(decided)) if seat.answer() == head.answer => {
-                let last_turn = params.reveal_blocks.saturating_sub(SLACK_BLOCKS_MIN);
+                // Hostile attesters can take the first turns. If their builders could then omit the trace for the
+                // rest of the time, their own jobs would be free.
+                let last_turn = params.reveal_blocks / 3;
                 let turn = rank(head, seat).saturating_mul(REVEAL_TURN_BLOCKS);
                 SeatTask::Reveal { from: decided.plus(turn.min(last_turn)) }
             }
             _ => SeatTask::Wait,
         };
         let deadline = head.decided.map_or(seat.deadline, |at| at.plus(params.reveal_blocks));
-        let (lane, run_blocks) = (params.lane(head.work), params.work_blocks(spec.fuel_limit));
-        let order = RunOrder { job, client: head.client, spec, lane, deadline };
-        Some(Self { task, order, started: head.started()?, run_blocks })
+        let transfer = spec
+            .input
+            .file_bytes
+            .saturating_mul(SLOW_DIVISOR.into())
+            .div_ceil(params.fetched_per_block);
+        let input_due = seat.called.plus(params.file_wait_blocks.saturating_mul(2)).plus(transfer);
+        // A run that started later could end at the deadline instead of its CPU limit, and be refunded.
+        let at_limit = spec.fuel_limit.0.saturating_mul(RUN_NS_PER_FUEL);
+        let run_blocks =
+            at_limit.div_ceil(params.fuel_per_block.0).saturating_add(SLACK_BLOCKS_MIN);
+        let input_due = input_due.min(Height(seat.deadline.0.saturating_sub(run_blocks)));
+        let order = RunOrder {
+            job,
+            client: head.client,
+            work: head.work,
+            spec,
+            lane: head.lane,
+            priority: head.place.priority,
+            model_memory: params.model_memory(head.lane),
+            deadline,
+        };
+        Some(Self { task, order, started: head.started()?, input_due })
     }
 }
 

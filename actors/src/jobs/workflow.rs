@@ -1,4 +1,4 @@
-//! Serves the seats of this validator, and keeps its availability equal to that of its host. The
+//! Serves the seats of this validator, and tells the chain its availability and its models. The
 //! jobs actor passes each [`Input`] to [`Jobs::step`] and performs the returned [`Intent`]s. Pure.
 //!
 //! The chain's state says which seats there are and what each has to do ([`super::view`]). An open
@@ -9,6 +9,9 @@
 //!     `------------------+------------------+------------------+--> Declined
 //!       a file is missing, the host has failed, or the deadline is near
 //! ```
+//! A seat blames its job only for what the fetch of the input or the sandbox has measured. Time that
+//! has passed blames nobody, because this host may have been busy or stopped.
+//!
 //! After a restart an open seat runs again, and storage answers with its first attestation.
 //!
 //! A report carries all that the chain does not show yet, so it replaces the earlier ones. It is
@@ -40,7 +43,7 @@ use palisade_protocol::units::Height;
 
 use super::assignment::{Assignment, Stage};
 pub use super::interface::{Input, Intent};
-use super::view::{ChainView, SeatTask, SeatView};
+use super::view::{ChainView, ModelChanges, SeatTask, SeatView};
 use crate::blob_fetch::Artifact;
 use crate::seat::SeatResult;
 
@@ -59,8 +62,6 @@ pub struct Jobs {
     assignments: BTreeMap<JobId, Assignment>,
     /// The seats that wait for each artifact.
     waiting: BTreeMap<Artifact, BTreeSet<JobId>>,
-    /// Artifacts to ask for again after the next block.
-    refetch: BTreeSet<Artifact>,
     reports: Reports,
     /// The intents of the current step.
     intents: Vec<Intent>,
@@ -73,9 +74,18 @@ struct Reports {
     is_timer_set: bool,
     /// Number of reports at the current height.
     count: u8,
-    /// The height and the availability of the newest report.
+    /// The height of the newest report, and what it says about the host.
     seen: Height,
+    host: HostNews,
+}
+
+/// What the chain does not show about this host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct HostNews {
     availability: Option<HostStatus>,
+    /// The height of a state that shows the validator as silent. Any report ends that.
+    silent_at: Option<Height>,
+    models: ModelChanges,
 }
 
 impl Jobs {
@@ -88,7 +98,7 @@ impl Jobs {
     /// Number of seats that wait for files or for a slot.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        let waits = |it: &&Assignment| matches!(it.stage, Stage::Fetching { .. } | Stage::Queued);
+        let waits = |it: &&Assignment| matches!(it.stage, Stage::Fetching | Stage::Queued);
         self.assignments.values().filter(waits).count()
     }
 
@@ -128,8 +138,6 @@ impl Jobs {
         for ended in previous.values_mut() {
             self.stop_work(ended, Stage::Idle);
         }
-        let refetch = mem::take(&mut self.refetch).into_iter();
-        self.intents.extend(refetch.filter(|it| self.waiting.contains_key(it)).map(Intent::Fetch));
         self.reports.has_news |= self.chain.height >= self.reports.seen.plus(REPEAT_BLOCKS);
     }
 
@@ -142,7 +150,7 @@ impl Jobs {
                     _ => DeclineReason::Unavailable,
                 })
             }
-            (SeatTask::Attest, _) => Stage::Fetching { since: self.chain.height },
+            (SeatTask::Attest, _) => Stage::Fetching,
             _ => Stage::Idle,
         };
         let assignment = Assignment { seat, stage, reported: None };
@@ -160,8 +168,17 @@ impl Jobs {
     fn advance(&mut self, assignment: &mut Assignment) {
         let height = self.chain.height;
         if assignment.seat.task == SeatTask::Attest {
-            if let Some(reason) = assignment.reason_to_give_up(height, self.chain.file_wait_blocks)
-            {
+            let SeatView { order, input_due, .. } = &assignment.seat;
+            let is_input_overdue = assignment.stage == Stage::Fetching
+                && height >= *input_due
+                && self.awaits(&order.job, &assignment.files()[1]);
+            if is_input_overdue || assignment.must_give_up(height) {
+                let [model, _] = assignment.files();
+                let reason = if self.awaits(&assignment.seat.order.job, &model) {
+                    DeclineReason::ModelMissing
+                } else {
+                    DeclineReason::OutOfTime
+                };
                 self.stop_work(assignment, Stage::Declined(reason));
             }
         } else if !matches!(assignment.stage, Stage::Storing | Stage::Attested { .. }) {
@@ -180,8 +197,8 @@ impl Jobs {
     fn stop_work(&mut self, assignment: &mut Assignment, next: Stage) {
         let job = assignment.seat.order.job;
         match mem::replace(&mut assignment.stage, next) {
-            Stage::Queued | Stage::Running { .. } => self.intents.push(Intent::Stop(job)),
-            Stage::Fetching { .. } => {
+            Stage::Queued | Stage::Running => self.intents.push(Intent::Stop(job)),
+            Stage::Fetching => {
                 for artifact in assignment.files() {
                     let seats = self.waiting.get_mut(&artifact);
                     if seats.is_some_and(|seats| seats.remove(&job) && seats.is_empty()) {
@@ -194,12 +211,15 @@ impl Jobs {
         }
     }
 
+    fn awaits(&self, job: &JobId, artifact: &Artifact) -> bool {
+        self.waiting.get(artifact).is_some_and(|seats| seats.contains(job))
+    }
+
     fn fetched(&mut self, artifact: &Artifact) {
         for job in self.waiting.remove(artifact).unwrap_or_default() {
-            let is_awaited =
-                |file| self.waiting.get(file).is_some_and(|seats| seats.contains(&job));
-            if let Some(assignment) = self.assignments.get_mut(&job)
-                && !assignment.files().iter().any(is_awaited)
+            let mut files = self.assignments.get(&job).into_iter().flat_map(Assignment::files);
+            if !files.any(|file| self.awaits(&job, &file))
+                && let Some(assignment) = self.assignments.get_mut(&job)
             {
                 assignment.stage = Stage::Queued;
                 self.intents.push(Intent::Run(Box::new(assignment.seat.order.clone())));
@@ -207,21 +227,16 @@ impl Jobs {
         }
     }
 
-    /// Declines the seats that have waited for the artifact. The fetch may have begun for an earlier
-    /// job, so a seat that joined it in its second half asks again.
+    /// Declines the seats that wait for the artifact.
     fn fetch_failed(&mut self, artifact: Artifact) {
-        let (height, patience) = (self.chain.height, self.chain.file_wait_blocks.div_ceil(2));
+        let reason = match artifact {
+            Artifact::Model(_) => DeclineReason::ModelMissing,
+            Artifact::Input { .. } => DeclineReason::InputMissing,
+        };
         for job in self.waiting.get(&artifact).cloned().unwrap_or_default() {
             let Some(mut assignment) = self.assignments.remove(&job) else { continue };
-            match assignment.stage {
-                Stage::Fetching { since } if height < since.plus(patience) => {
-                    self.refetch.insert(artifact);
-                }
-                _ => {
-                    self.stop_work(&mut assignment, Stage::Declined(DeclineReason::FileMissing));
-                    self.reports.has_news = true;
-                }
-            }
+            self.stop_work(&mut assignment, Stage::Declined(reason));
+            self.reports.has_news = true;
             self.assignments.insert(job, assignment);
         }
     }
@@ -230,13 +245,13 @@ impl Jobs {
         if let Some(assignment) =
             self.assignments.get_mut(job).filter(|it| it.stage == Stage::Queued)
         {
-            assignment.stage = Stage::Running { since: self.chain.height };
+            assignment.stage = Stage::Running;
         }
     }
 
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
         let Some(assignment) = self.assignments.get_mut(&job) else { return };
-        if !matches!(assignment.stage, Stage::Queued | Stage::Running { .. }) {
+        if !matches!(assignment.stage, Stage::Queued | Stage::Running) {
             return;
         }
         match end {
@@ -273,26 +288,33 @@ impl Jobs {
         let differs = match self.chain.availability? {
             Availability::Available => host != HostStatus::Available,
             Availability::Unavailable(reason) => host != HostStatus::Unavailable(reason),
-            Availability::Suspended { until } => self.chain.height >= until,
+            Availability::Silent => true,
         };
         differs.then_some(host)
     }
 
     fn report_if_due(&mut self, has_waited: bool) {
-        let availability = self.availability_change();
-        // Forgotten once the chain shows it, so that the same change is news the next time.
-        self.reports.availability = self.reports.availability.filter(|_| availability.is_some());
-        self.reports.has_news |= availability != self.reports.availability;
+        let height = self.chain.height;
+        let is_silent = self.chain.availability == Some(Availability::Silent);
+        let host = HostNews {
+            availability: self.availability_change(),
+            silent_at: is_silent.then_some(height),
+            models: self.chain.models.clone(),
+        };
+        let is_shown = host == HostNews::default();
+        if is_shown {
+            // Forgotten once the chain shows it, so that the same change is news the next time.
+            self.reports.host = HostNews::default();
+        }
+        self.reports.has_news |= host != self.reports.host;
         if !self.reports.has_news || self.reports.count >= REPORTS_PER_HEIGHT {
             return;
         }
-        let height = self.chain.height;
-        if availability.is_none()
-            && self.assignments.values().all(|it| it.statement(height).is_none())
-        {
+        let is_urgent = has_waited || is_silent;
+        if is_shown && self.assignments.values().all(|it| it.statement(height).is_none()) {
             self.reports.has_news = false;
-        } else if has_waited || !self.assignments.values().any(Assignment::is_about_to_finish) {
-            self.report(availability);
+        } else if is_urgent || !self.assignments.values().any(Assignment::is_about_to_finish) {
+            self.report(host);
         } else if !mem::replace(&mut self.reports.is_timer_set, true) {
             let after_ms = self.chain.block_interval.0.div_ceil(REPORTS_PER_HEIGHT.into());
             self.intents.push(Intent::SetReportTimer { after_ms });
@@ -301,7 +323,7 @@ impl Jobs {
 
     /// Reports as many statements as fit, those with the earliest deadlines first. The next block
     /// makes news of the others.
-    fn report(&mut self, availability: Option<HostStatus>) {
+    fn report(&mut self, host: HostNews) {
         let seen = self.chain.height;
         let mut speaking: Vec<&mut Assignment> = Vec::new();
         for assignment in self.assignments.values_mut() {
@@ -315,8 +337,15 @@ impl Jobs {
         };
         let entries = self.assignments.iter().filter_map(entry).collect();
         let number = self.reports.count;
-        self.intents.push(Intent::Report(Report { seen, number, availability, entries }));
+        self.intents.push(Intent::Report(Report {
+            seen,
+            number,
+            availability: host.availability,
+            models_held: host.models.held.clone(),
+            model_lost: host.models.lost,
+            entries,
+        }));
         let count = number.saturating_add(1);
-        self.reports = Reports { has_news: false, count, seen, availability, ..self.reports };
+        self.reports = Reports { has_news: false, count, seen, host, ..self.reports };
     }
 }

@@ -19,12 +19,15 @@ use std::sync::Arc;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::{Address, ChainId, TxId};
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{KeyKind, Tx};
+use palisade_protocol::tx::{KeyKind, Tx, TxBody};
 
 use crate::mempool::deferred::{Deferred, DeferredTx};
 use crate::mempool::pool::{AccountView, Pool, PoolError};
 use crate::mempool::strikes::Strikes;
 use crate::mempool::{AdmissionResult, MutedAccounts};
+
+/// Maximum number of waiting jobs that are executed again after a block.
+const RECHECKED_JOBS_MAX: usize = 1_024;
 
 /// Where a transaction comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +111,8 @@ impl TxAdmission {
     }
 
     /// Updates the pool after a commit and offers the deferred transactions again; returns their
-    /// results. Paid transactions in the pool are not executed again.
+    /// results. Paid transactions in the pool are not executed again, except for jobs that the block may
+    /// have shut out.
     pub fn included(&mut self, ids: &[TxId], state: &State) -> Vec<Offered> {
         self.strikes.next_block();
         // Advance the nonces first. Otherwise, removing an included transaction would leave a nonce
@@ -118,7 +122,27 @@ impl TxAdmission {
         self.forget(ids);
         // Validator transactions pay no fee and have no nonce, so the ledger checks them again.
         self.pool.retain_free(|tx| state.admit(tx).is_ok());
+        self.drop_refused_jobs(state);
         self.deferred.take().map(|deferred| self.offer_since(state, deferred)).collect()
+    }
+
+    /// Removes jobs whose queue has filled or whose model is no longer ready. Only builders would notice
+    /// that otherwise, and this node would tell the sender that the job is pending until it expires.
+    fn drop_refused_jobs(&mut self, state: &State) {
+        let params = state.params();
+        let is_in_doubt = |tx: &Verified<Tx>| match &tx.message().body {
+            TxBody::SubmitJob(job) => {
+                state.queue_len(params.lane_of(&job.spec)) >= params.queue_jobs_max
+                    || !state.is_ready(&job.spec.model_root())
+            }
+            _ => false,
+        };
+        let oldest_first = self.pool.candidates().into_iter();
+        for tx in oldest_first.filter(|tx| is_in_doubt(tx)).take(RECHECKED_JOBS_MAX) {
+            if state.admit(&tx).is_err() {
+                self.pool.remove(&tx.tx_id(&self.chain));
+            }
+        }
     }
 
     /// Removes transactions that a block has included, or could not include.
@@ -156,7 +180,12 @@ impl TxAdmission {
             && !is_replay
             && state.accounts.contains(&account)
         {
-            self.strikes.add(account);
+            match &error {
+                AdmissionError::Ledger(error) if is_caused_by_others(error) => {
+                    self.strikes.excuse(account)
+                }
+                _ => self.strikes.add(account),
+            }
         }
         Offered { admission: AdmissionResult::Refused { code, detail }, is_deferred, ..unchanged }
     }
@@ -175,6 +204,19 @@ impl TxAdmission {
         evicted.into_iter().for_each(|account| self.strikes.add(account));
         Ok(())
     }
+}
+
+/// Whether a transaction that one node has admitted can get this error from another, without any fault of
+/// its sender.
+const fn is_caused_by_others(error: &TxError) -> bool {
+    matches!(
+        error,
+        TxError::QueueFull { .. }
+            | TxError::ModelNotRegistered { .. }
+            | TxError::ModelNotReady { .. }
+            | TxError::RegistryFull { .. }
+            | TxError::RentTooHigh { .. }
+    )
 }
 
 /// Returns the nonce and balance of an account.

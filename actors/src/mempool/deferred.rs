@@ -59,9 +59,12 @@ impl Deferred {
                 self.activations.insert(message.signer, new);
             }
             // A client of the API gets the error instead, and sends the transaction again.
-            (_, TxError::NonceGap { .. })
-                if message.key_kind == KeyKind::Wallet && new.source == TxSource::Peer =>
-            {
+            (
+                _,
+                TxError::NonceGap { .. }
+                | TxError::ModelNotRegistered { .. }
+                | TxError::ModelNotReady { .. },
+            ) if message.key_kind == KeyKind::Wallet && new.source == TxSource::Peer => {
                 let bytes = self.paid_bytes.saturating_add(new.tx.byte_len());
                 if bytes > PAID_BYTES_MAX {
                     return false;

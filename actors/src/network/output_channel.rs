@@ -51,6 +51,8 @@ pub enum Reply {
     NotHeld,
     Holders(Holders),
     Chunk(Vec<u8>),
+    /// The job is still running at the height of this validator.
+    NotFinal,
 }
 
 impl Canonical for Reply {

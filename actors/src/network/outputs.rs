@@ -5,6 +5,9 @@
 //!
 //! Any peer may relay a request, so requests and replies are encrypted ([`super::output_channel`]).
 //! A grant is encrypted only for attesters, whom the job's record names.
+//!
+//! An attester serves nothing while the job is running, not even to its client: with the output, a seat
+//! could compute the trace from a few rows of a batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,6 +48,8 @@ const CHUNKS_MAX: usize = 128;
 /// How long a request waits for the block that makes its job final. The client may have learned of
 /// that block from another node.
 const FINAL_WAIT: Duration = Duration::from_secs(2);
+/// Time until an attester that lacks that block is asked again.
+const FINAL_POLL: Duration = Duration::from_millis(100);
 /// How long all validators are waited for, if they must be asked who has an output.
 const SURVEY_WAIT: Duration = Duration::from_secs(2);
 const SURVEYS_MAX: usize = 8;
@@ -200,12 +205,17 @@ impl Outputs {
             Question::Holders => {
                 self.record(job).and_then(|head| holders_of(&head).ok()).map(Reply::Holders)
             }
+            Question::Chunk { grant, .. } if self.is_undecided(&grant.job) => Some(Reply::NotFinal),
             Question::Chunk { grant, index } => (self.read(grant, *index))
                 .inspect_err(|error| tracing::warn!(%job, %error, "output_not_read"))
                 .ok()?
                 .map(Reply::Chunk),
         };
         Some(reply.unwrap_or(Reply::NotHeld))
+    }
+
+    fn is_undecided(&self, job: &JobId) -> bool {
+        self.snapshot().state.jobs.get(job).is_some_and(|head| !head.phase.is_decided())
     }
 
     /// Reads a chunk of this node's copy, if that is for the signer of the grant. Blocks.
@@ -297,7 +307,7 @@ impl Outputs {
                         }
                     }
                     Some(Reply::NotHeld) => unknown += power,
-                    Some(Reply::Chunk(_)) | None => {}
+                    Some(Reply::Chunk(_) | Reply::NotFinal) | None => {}
                 }
             }
             None
@@ -332,6 +342,23 @@ impl Outputs {
         }
     }
 
+    /// Gives an attester that is behind this node [`FINAL_WAIT`] to learn that the job is final.
+    async fn ask_for_chunk(
+        &self,
+        grant: OutputGrant,
+        attester: ValidatorId,
+        index: u16,
+    ) -> Option<Reply> {
+        let mut patience = std::pin::pin!(tokio::time::sleep(FINAL_WAIT));
+        loop {
+            match self.ask(grant.job, attester, Question::Chunk { grant, index }).await? {
+                Reply::NotFinal if timeout(FINAL_POLL, &mut patience).await.is_ok() => return None,
+                Reply::NotFinal => {}
+                reply => return Some(reply),
+            }
+        }
+    }
+
     async fn download(
         &self,
         grant: OutputGrant,
@@ -345,7 +372,7 @@ impl Outputs {
             0 | 1 => None,
             _ => self.chunks.acquire_many(count.into()).await.ok(),
         };
-        let ask = |index| self.ask(grant.job, attester, Question::Chunk { grant, index });
+        let ask = |index| self.ask_for_chunk(grant, attester, index);
         let mut replies = stream::iter(0..count).map(ask).buffered(WINDOW);
         let mut blob = Vec::new();
         while let Some(reply) = replies.next().await {

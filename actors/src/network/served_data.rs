@@ -143,6 +143,11 @@ impl palisade_net::Blobs for ServedData {
         validators.iter().any(|validator| has_open_seat(state, job, validator))
     }
 
+    fn has_input_of_waiting_job(&self, job: &JobId) -> bool {
+        let snapshot = self.views.snapshots.borrow().clone();
+        self.inputs.awaits_start(&snapshot.state, job)
+    }
+
     fn has_hash(&self, bytes: &[u8], hash: &Digest) -> bool {
         palisade_storage::blobs::is_blob_with_key(hash, bytes)
     }

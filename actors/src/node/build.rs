@@ -136,6 +136,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let served = ServedData::new(&views, &storage, &inputs);
     let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
     let interface = served.node_interface(parts.peer_store);
+    let uplink_bytes_per_second = parts.net.uplink_bytes_per_second;
     let topology = Topology::of(&parts.net);
     let (net, queues) = palisade_net::start(parts.net, interface, metrics.net.clone())?;
     let routes = Routes::new(net.clone(), topology);
@@ -149,6 +150,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         timers: threads::start_clock(&actors, &supervisor)?,
         snapshot: snapshot.clone(),
         recovered: parts.recovered,
+        uplink_bytes_per_second,
         metrics,
         verified: VerifiedTxs::default(),
         muted: views.muted,

@@ -103,6 +103,8 @@ pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
         own: node.actors.blob_fetch.clone(),
         jobs: node.actors.jobs.clone(),
         timers: startup.timers.clone(),
+        metrics: startup.metrics.registry.clone(),
+        uplink_bytes_per_second: startup.uplink_bytes_per_second,
         deferred: Vec::new(),
         ticking: false,
         peer_order: RandomState::new(),

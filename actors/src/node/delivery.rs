@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use palisade_ledger::jobs::Phase;
-use palisade_protocol::digest::{ChainId, JobId};
+use palisade_protocol::digest::{ChainId, Digest, JobId};
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
@@ -13,9 +13,9 @@ use thiserror::Error;
 use super::handle::{NodeHandle, SubmitError};
 use crate::blob_fetch::InputError;
 use crate::blob_fetch::exchange::Outgoing;
-use crate::blob_fetch::held_inputs::{InputSource, NoRoom};
+use crate::blob_fetch::held_inputs::InputSource;
 use crate::blob_fetch::inputs::SmallInput;
-use crate::blob_fetch::job_files::JobRoots;
+use crate::blob_fetch::job_files::NamedInput;
 use crate::catalogue::BlobFetchMessage;
 use crate::mempool::AdmissionResult;
 use crate::network::outputs::{FoundOutput, OutputError};
@@ -38,7 +38,7 @@ pub(super) fn job_submitted(chain: &ChainId, tx: &Tx) -> Option<BlobFetchMessage
     let TxBody::SubmitJob(submit) = &tx.body else { return None };
     Some(BlobFetchMessage::JobSubmitted {
         job: submit.spec.job_id(chain, &tx.signer.address(), tx.nonce),
-        roots: JobRoots::of(&submit.spec, tx.signer.address()),
+        named: NamedInput::of(&submit.spec, tx.signer.address()),
         valid_until: tx.valid_until,
     })
 }
@@ -78,26 +78,23 @@ impl NodeHandle {
         if matches!(result, AdmissionResult::Refused { .. }) {
             return Ok(result);
         }
-        // Other requests may have taken the room meanwhile. The job is pending all the same, so its
-        // seats get the input, and the error makes the client send it again.
-        let inserted = node.inputs.held().insert(job, input.clone(), source, valid_until);
-        if inserted.is_ok() {
-            node.inputs.note_accepted(job, submission);
+        let is_new = node.inputs.held().insert_promised(job, input.clone(), source, valid_until);
+        let model = submission.spec.model_root();
+        node.inputs.note_accepted(job, submission);
+        if is_new {
+            self.push(job, &model, &bytes, &input);
         }
-        if inserted != Ok(false) {
-            self.push(job, &bytes, &input);
-        }
-        inserted.map(|_| result).map_err(|NoRoom| SubmitJobError::NoRoom)
+        Ok(result)
     }
 
-    fn push(&self, job: JobId, tx: &[u8], input: &SmallInput) {
+    fn push(&self, job: JobId, model: &Digest, tx: &[u8], input: &SmallInput) {
         let (node, snapshot) = (&self.node, self.snapshot());
         let state = &snapshot.state;
         let seats = match state.jobs.get(&job).filter(|head| head.phase != Phase::Queued) {
             Some(head) => {
                 head.seats.iter().filter(|seat| seat.is_open()).map(|seat| seat.validator).collect()
             }
-            None => state.likely_seats(&job),
+            None => state.likely_seats(&job, model),
         };
         let (own, mut outgoing) = (node.keys.serving_validator(state), Outgoing::default());
         for validator in seats.into_iter().filter(|validator| Some(*validator) != own) {

@@ -100,7 +100,7 @@ pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionA
     metrics.set_host(engine.slots(), &engine.tier());
     let outbox = node.actors.execution.clone();
     Ok(ExecutionActor {
-        workflow: Execution::new(engine.slots(), engine.model_memory()),
+        workflow: Execution::new(engine.slots()),
         effects: ExecutionEffects {
             slots: Slots::start(engine, &node.storage, &node.inputs, outbox)?,
             models: BTreeMap::new(),

@@ -262,7 +262,7 @@ impl NodeHandle {
     pub fn is_drained(&self) -> bool {
         let state = &self.snapshot().state;
         self.node.keys.serving_validator(state).is_none_or(|own| {
-            let view = ChainView::of(state, own);
+            let view = ChainView::of(state, own, |_| false);
             view.seats.is_empty() && view.availability != Some(Availability::Available)
         })
     }

@@ -5,6 +5,7 @@ use palisade_metrics::{Error, IntGauge, Registry};
 use crate::agreement::metrics::ConsensusMetrics;
 use crate::anchors::Anchoring;
 use crate::audit::AuditTrail;
+use crate::blob_fetch::registry::RegistryMetrics;
 use crate::escrow::EscrowMetrics;
 use crate::evidence::effects::EvidenceMetrics;
 use crate::execution::effects::ExecutionMetrics;
@@ -24,6 +25,7 @@ pub(super) struct Metrics {
     pub(super) jobs: JobsMetrics,
     pub(super) execution: ExecutionMetrics,
     pub(super) evidence: EvidenceMetrics,
+    pub(super) registry: RegistryMetrics,
     pub(super) audit_gaps: IntGauge,
     pub(super) missing_tiles: IntGauge,
     pub(super) net: palisade_net::Metrics,
@@ -39,6 +41,7 @@ impl Metrics {
             jobs: JobsMetrics::new(registry)?,
             execution: ExecutionMetrics::new(registry)?,
             evidence: EvidenceMetrics::new(registry)?,
+            registry: RegistryMetrics::new(registry)?,
             audit_gaps: Anchoring::register_gauge(registry)?,
             missing_tiles: TileFetch::register_gauge(registry)?,
             net: palisade_net::Metrics::new(registry)?,

@@ -77,6 +77,7 @@ pub(super) struct Startup {
     pub(super) recovered: Recovered,
     pub(super) metrics: Metrics,
     pub(super) timers: Timers<TimerKey>,
+    pub(super) uplink_bytes_per_second: u32,
     pub(super) verified: VerifiedTxs,
     pub(super) muted: watch::Sender<MutedAccounts>,
 }

@@ -34,11 +34,13 @@ pub enum ValidatorState {
     /// No validator is registered with the keys of this node.
     Unregistered,
     /// Registered, but not active yet.
-    Waiting {
+    Activating {
         /// First height at which the node can activate the stake.
         active_from: Height,
     },
-    /// Can be a member of the validator set, if its stake is high enough.
+    /// The validator set is full of validators with more stake.
+    Waiting,
+    /// A member of the validator set.
     Active,
     BelowMinBond {
         /// The minimum bond of the chain.
@@ -48,8 +50,7 @@ pub enum ValidatorState {
         /// First height at which the validator can be unjailed.
         until: Height,
     },
-    /// The validator has unbonded all its stake, or was removed after three wrong results within
-    /// `jail_doubling_blocks`.
+    /// The validator has unbonded all its stake.
     Gone,
     /// The validator was removed permanently for equivocation.
     Tombstoned { evidence: EvidenceId },
@@ -61,7 +62,8 @@ impl ValidatorState {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Unregistered => "unregistered",
-            Self::Waiting { .. } => "waiting",
+            Self::Activating { .. } => "activating",
+            Self::Waiting => "waiting",
             Self::Active => "active",
             Self::BelowMinBond { .. } => "below_min_bond",
             Self::Jailed { .. } => "jailed",
@@ -84,7 +86,7 @@ impl ValidatorStatus {
     /// Reads the status of validator `own` from the ledger's state.
     #[must_use]
     pub fn of(state: &State, own: Option<ValidatorId>) -> Self {
-        let Some(row) = own.and_then(|own| state.validators.get(&own)) else {
+        let Some((own, row)) = own.and_then(|own| Some((own, state.validators.get(&own)?))) else {
             return Self {
                 state: ValidatorState::Unregistered,
                 bonded: Amount::ZERO,
@@ -98,8 +100,9 @@ impl ValidatorStatus {
             (None, Some(jail)) => ValidatorState::Jailed { until: jail.until },
             (None, None) if row.self_bond() < needed => ValidatorState::BelowMinBond { needed },
             (None, None) if !row.is_active(needed) => {
-                ValidatorState::Waiting { active_from: row.active_from }
+                ValidatorState::Activating { active_from: row.active_from }
             }
+            (None, None) if state.scheduled_power(&own) == Amount::ZERO => ValidatorState::Waiting,
             (None, None) => ValidatorState::Active,
         };
         Self {
@@ -218,6 +221,7 @@ impl Staking {
             | Event::SlashHeld { validator, .. }
             | Event::SlashCancelled { validator, .. }
             | Event::CommissionChanged { validator, .. }
+            | Event::DelegationLimited { validator, .. }
             | Event::Proposed { validator, .. }
             | Event::Voted { validator, .. }
             | Event::Slashed { validator, .. }
@@ -249,6 +253,7 @@ impl Staking {
             Event::PayoutChanged { .. } => "validator_payout_changed",
             Event::SlashCancelled { .. } => "validator_slash_cancelled",
             Event::CommissionChanged { .. } => "validator_commission_changed",
+            Event::DelegationLimited { .. } => "validator_delegation_limited",
             Event::Proposed { .. } => "validator_proposed",
             Event::Voted { .. } => "validator_voted",
             _ => return intents,

@@ -62,6 +62,7 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         vrf_pk: vrf_key(seed).public(),
         peer_id: node_key(seed).peer_id().to_string(),
         self_bond: Amount::pal(1_000),
+        pool: None,
     };
     let params = Params {
         block_interval_ms: TimeMs(200),
@@ -82,6 +83,7 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         time_ms: TimeMs(1_790_000_000_000),
         conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
         history: Frontier::new(),
+        leases: Vec::new(),
         protocol: 1,
         reward_pool: Amount::ZERO,
         guardian: None,

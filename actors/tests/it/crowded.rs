@@ -22,6 +22,7 @@ use palisade_protocol::tx::{ACCOUNT_FEE, SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Height, Round};
 
 use crate::cluster::{WALLETS, genesis, transfer, wallet};
+use crate::mempool::Chain;
 use crate::node::{key, vrf_key};
 
 /// Pending transactions of one client.
@@ -56,7 +57,8 @@ fn job(genesis: &Genesis, client: &SecretKey, nonce: u64, sponsor: Option<&Secre
             outputs: (0..8).map(|output| name(output).repeat(OUTPUT_NAME_BYTES_MAX)).collect(),
             ..JobParams::default()
         },
-        fuel_limit: Fuel(1),
+        fuel_limit: Fuel(1).rounded_up(),
+        priority_fee: Amount::ZERO,
         max_price: PRICE,
         expiry: Height(40),
     };
@@ -71,7 +73,9 @@ fn job(genesis: &Genesis, client: &SecretKey, nonce: u64, sponsor: Option<&Secre
 #[test]
 fn conflicting_transactions_do_not_fill_a_block() {
     let (genesis, sponsor) = sponsored_genesis();
-    let state = State::genesis(&genesis).unwrap();
+    let mut chain = Chain::of(genesis.clone());
+    chain.make_ready(ManifestRef::new(1, sha256(b"model")));
+    let state = chain.state();
     let mut pool = Pool::default();
     let mut offered_bytes = 0;
     let mut insert = |tx: Verified<Tx>| {

@@ -34,7 +34,7 @@ use palisade_storage::blobs::BlobClass;
 use crate::cluster::{Cluster, TIMEOUT, wallet};
 use crate::fake::LONG_OUTPUT_BYTE;
 use crate::node::{JOINER, OBSERVER, key, node_key};
-use crate::paid_job::{input, model, model_file, upload};
+use crate::paid_job::{input, model, model_file, push_model, upload};
 
 /// A signed job with its input.
 #[derive(Clone)]
@@ -72,6 +72,7 @@ impl Job {
             params: JobParams::default(),
             fuel_limit: Fuel(2_000_000),
             max_price: Amount::pal(2),
+            priority_fee: Amount::ZERO,
             expiry,
         };
         let id = spec.job_id(&chain, &key.public().address(), nonce);
@@ -142,6 +143,16 @@ fn output(cluster: &Cluster, index: usize, grant: OutputGrant) -> Result<Digest,
     Ok(root_of_blob(&blob).unwrap())
 }
 
+/// Asks a validator for the first chunk of an output, without the checks of an honest node.
+fn ask_directly(cluster: &Cluster, index: usize, job: JobId, grant: OutputGrant) -> Reply {
+    let (session, question) = (session_key(index).public(), Question::Chunk { grant, index: 0 });
+    let (channel, question) = OutputChannel::ask(&job, &session, &question).unwrap();
+    let request = OutputRequest { job, validator: cluster.validator(index), hops: 0, question };
+    let attester = cluster.node(index).net().peer_id();
+    let response = cluster.node(OBSERVER).net().fetch_output(attester, request);
+    channel.read_reply(cluster.runtime.block_on(response).unwrap()).unwrap()
+}
+
 fn session_key(index: usize) -> SecretKey {
     key(u8::try_from(index + 1).unwrap(), "session")
 }
@@ -160,10 +171,6 @@ fn wait_for_validators(cluster: &Cluster, index: usize, count: usize) {
     });
 }
 
-fn upload_model(cluster: &Cluster, index: usize) {
-    upload(cluster, index, &model_file(), encode(&model(&model_file())));
-}
-
 /// Four validators, and a full node that has the model.
 fn with_full_node() -> Cluster {
     add_full_node(Cluster::start(4))
@@ -175,7 +182,7 @@ fn add_full_node(mut cluster: Cluster) -> Cluster {
     cluster.start_node(OBSERVER);
     cluster.wait_height(2);
     wait_for_validators(&cluster, OBSERVER, 4);
-    upload_model(&cluster, OBSERVER);
+    push_model(&cluster, OBSERVER);
     cluster
 }
 
@@ -237,14 +244,14 @@ fn the_input_of_a_queued_job_survives_a_restart_of_its_node() {
     // Each validator has room for one seat, so two jobs fill the network.
     let mut cluster = Cluster::new(4);
     let params = &mut cluster.genesis.params;
-    let work = params.work(Fuel(2_000_000), model_file().len() as u64);
+    let work = params.work(Fuel(2_000_000), 0);
     params.short_work_max = Fuel(work.0 * 3 / 2);
     params.short_capacity = params.short_work_max;
     cluster.genesis = Genesis::parse(cluster.genesis.to_toml().as_bytes()).unwrap();
     (0..4).for_each(|index| cluster.start_node(index));
     let mut cluster = add_full_node(cluster);
     cluster.gates.iter().for_each(|gate| gate.close());
-    upload_model(&cluster, 0);
+    push_model(&cluster, 0);
     for client in [1, 2] {
         let job = Job::new(&cluster, client, &[1; 4]);
         job.post(&cluster, 0).unwrap();
@@ -308,16 +315,7 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
     let expired = OutputGrant::sign(&cluster.genesis.chain_id, job.id, TimeMs(1), &wallet(1));
     let forged = OutputGrant { key: valid.key, ..job.grant(&cluster, 2) };
     let of_other_job = OutputGrant { job: job.id, ..unproven.grant(&cluster, 1) };
-    let ask_attester = |grant: &OutputGrant| {
-        let validator = cluster.validator(seats[0]);
-        let session = session_key(seats[0]).public();
-        let question = Question::Chunk { grant: *grant, index: 0 };
-        let (channel, question) = OutputChannel::ask(&job.id, &session, &question).unwrap();
-        let request = OutputRequest { job: job.id, validator, hops: 0, question };
-        let attester = cluster.node(seats[0]).net().peer_id();
-        let response = cluster.node(OBSERVER).net().fetch_output(attester, request);
-        channel.read_reply(cluster.runtime.block_on(response).unwrap()).unwrap()
-    };
+    let ask_attester = |grant: &OutputGrant| ask_directly(&cluster, seats[0], job.id, *grant);
     assert!(matches!(ask_attester(&valid), Reply::Chunk(_)));
     for (grant, error) in [
         (job.grant(&cluster, 2), OutputError::NotClient),
@@ -328,6 +326,24 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
         assert_eq!(output(&cluster, OBSERVER, grant), Err(error));
         assert!(matches!(ask_attester(&grant), Reply::NotHeld), "{error}");
     }
+}
+
+/// Goal: a seat that has the client's grant cannot complete its trace with the output of another seat.
+#[test]
+fn an_attester_serves_no_output_before_the_job_is_final() {
+    let cluster = with_full_node();
+    let job = Job::new(&cluster, 1, &[1; 4]);
+    cluster.gates.iter().for_each(|gate| gate.close());
+    job.post(&cluster, OBSERVER).unwrap();
+    let first = seats(&cluster, &job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running))[0];
+    cluster.gates[first].open();
+    cluster.wait_event(first, "the attestation", |event| matches!(event, Event::Attested { .. }));
+    let ask = |named| ask_directly(&cluster, first, named, job.grant(&cluster, 1));
+    let early = [job.id, JobId::ZERO].map(ask);
+    cluster.gates.iter().for_each(|gate| gate.open());
+    assert!(matches!(early, [Reply::NotFinal, Reply::NotFinal]));
+    job.wait(&cluster, first, Phase::is_decided);
+    assert!(matches!(ask(job.id), Reply::Chunk(_)));
 }
 
 /// Method: the only peer of a full node is a stranger, who relays its requests and records them. The
@@ -349,7 +365,7 @@ fn a_hostile_relay_delays_no_job() {
 fn fetch_through_a_hostile_relay() -> u64 {
     let mut cluster = Cluster::start(4);
     cluster.wait_height(2);
-    upload_model(&cluster, 0);
+    push_model(&cluster, 0);
     let job = Job::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
     job.post(&cluster, 0).unwrap();
     let [head, ..] = [0, 1, 2, 3].map(|index| job.wait_final(&cluster, index));
@@ -428,8 +444,8 @@ fn fetch_through_a_hostile_relay() -> u64 {
 fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
     let mut cluster = with_full_node();
     let job = Job::new(&cluster, 1, &[1; 4]);
-    let model = model(&model_file()).root();
-    let likely = cluster.node(0).snapshot().state.likely_seats(&job.id);
+    let likely =
+        cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
     let seats: Vec<usize> =
         (0..4).filter(|index| likely.contains(&cluster.validator(*index))).collect();
     seats.iter().for_each(|seat| cluster.stop_node(*seat));
@@ -438,10 +454,7 @@ fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
     seats.iter().for_each(|seat| cluster.start_node(*seat));
     job.wait_final(&cluster, OBSERVER);
     for seat in seats {
-        assert!(
-            !is_on_disk(&cluster, seat, &job)
-                && cluster.node(seat).storage().blobs().contains(BlobClass::Model, model)
-        );
+        assert!(!is_on_disk(&cluster, seat, &job));
     }
 }
 
@@ -451,7 +464,8 @@ fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
 fn a_request_for_a_small_input_is_answered_only_to_a_seat() {
     let mut cluster = with_full_node();
     let job = Job::new(&cluster, 1, &[1; 4]);
-    let likely = cluster.node(0).snapshot().state.likely_seats(&job.id);
+    let likely =
+        cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
     let [seat, other] = [true, false].map(|has_seat| {
         (0..4).find(|index| likely.contains(&cluster.validator(*index)) == has_seat).unwrap()
     });
@@ -495,6 +509,7 @@ fn wait_for_peers(cluster: &Cluster, index: usize, count: usize) {
 fn a_push_without_proof_is_not_held() {
     let cluster = Cluster::start(4);
     cluster.wait_height(2);
+    push_model(&cluster, 0);
     let job = |client| Job::new(&cluster, client, &[1; 4]);
     let with_proof = |key: &SecretKey, nonce| {
         let proof = input_proof(&key.public().address(), &[7; 36]);
@@ -553,7 +568,7 @@ fn a_large_input_goes_only_to_the_seats_of_its_job_and_is_deleted() {
     let thief = Job::signed(&cluster, &wallet(2), 0, job.bundle.clone(), Digest::ZERO);
     let state = cluster.node(0).snapshot().state.clone();
     let holder = |job: &Job, has_seat: bool| {
-        let likely = state.likely_seats(&job.id);
+        let likely = state.likely_seats(&job.id, &model(&model_file()).root());
         (0..4).find(|index| likely.contains(&cluster.validator(*index)) == has_seat)
     };
     cluster.gates.iter().for_each(|gate| gate.close());
@@ -610,15 +625,18 @@ fn inputs_and_outputs_pass_a_shared_sentry() {
     for index in [2, 3] {
         wait_for_validators(&cluster, index, 3);
     }
-    upload_model(&cluster, 0);
+    push_model(&cluster, 0);
     let state = cluster.node(0).snapshot().state.clone();
     for (seat, accepting, bytes) in
         [(1, 0, 4), (2, 0, 4), (1, 2, 4), (3, 0, 70_000), (1, 3, 70_000)]
     {
         let client = u8::try_from(seat + 4 * accepting + bytes / 4_000).unwrap();
         let jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, client, &vec![byte / 2; bytes]));
-        let mut jobs =
-            jobs.filter(|job| state.likely_seats(&job.id).contains(&cluster.validator(seat)));
+        let mut jobs = jobs.filter(|job| {
+            state
+                .likely_seats(&job.id, &model(&model_file()).root())
+                .contains(&cluster.validator(seat))
+        });
         let job = jobs.next().unwrap();
         if job.post(&cluster, accepting).is_err() {
             upload(&cluster, accepting, &job.bundle, encode(&job.manifest));
@@ -644,11 +662,13 @@ fn a_large_input_comes_from_a_full_node_through_a_sentry() {
     }
     cluster.wait_height(2);
     wait_for_validators(&cluster, JOINER, 4);
-    upload_model(&cluster, JOINER);
+    push_model(&cluster, JOINER);
     let state = cluster.node(0).snapshot().state.clone();
     let is_hidden = |seat: &_| [cluster.validator(0), cluster.validator(1)].contains(seat);
     let mut jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, 1, &vec![byte; 4 << 20]));
-    let job = jobs.find(|job| state.likely_seats(&job.id).iter().all(is_hidden)).unwrap();
+    let job = jobs
+        .find(|job| state.likely_seats(&job.id, &model(&model_file()).root()).iter().all(is_hidden))
+        .unwrap();
     upload(&cluster, JOINER, &job.bundle, encode(&job.manifest));
     job.submit(&cluster, JOINER);
     assert_eq!(job.wait_final(&cluster, JOINER).answer.unwrap().failure_code(), None);
@@ -676,13 +696,17 @@ impl ByzantineProfile for BadOutputs {
 fn an_output_arrives_despite_a_lying_or_silent_attester() {
     for is_silent in [false, true] {
         let cluster = Cluster::start_byzantine(1, BadOutputs { is_silent });
-        upload_model(&cluster, 0);
+        push_model(&cluster, 0);
         let state = cluster.node(0).snapshot().state.clone();
         for (client, first_byte) in [(1, 0), (2, LONG_OUTPUT_BYTE)] {
             let mut jobs =
                 (0..=u8::MAX).map(|byte| Job::new(&cluster, client, &[first_byte, byte, 0, 0]));
-            let job =
-                jobs.find(|job| state.likely_seats(&job.id)[0] == cluster.validator(3)).unwrap();
+            let job = jobs
+                .find(|job| {
+                    state.likely_seats(&job.id, &model(&model_file()).root())[0]
+                        == cluster.validator(3)
+                })
+                .unwrap();
             job.post(&cluster, 0).unwrap();
             let head = job.wait_final(&cluster, 0);
             let asked = (0..4).find(|index| !seats(&cluster, &head).contains(index)).unwrap();
@@ -703,7 +727,7 @@ fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() 
         palisade_protocol::genesis::Genesis::parse(cluster.genesis.to_toml().as_bytes()).unwrap();
     (0..4).for_each(|index| cluster.start_node(index));
     cluster.wait_height(2);
-    upload_model(&cluster, 0);
+    push_model(&cluster, 0);
     let (job, withheld) = (Job::new(&cluster, 1, &[1; 4]), Job::new(&cluster, 2, &[1; 4]));
     withheld.submit(&cluster, 0);
     job.post(&cluster, 0).unwrap();
@@ -713,7 +737,7 @@ fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() 
     };
     for index in 0..4 {
         let is_failed =
-            |event: &Event| matches!(event, Event::Failed { code: FailCode::FileMissing, .. });
+            |event: &Event| matches!(event, Event::Failed { code: FailCode::InputMissing, .. });
         cluster.wait_event(index, "the failure", is_failed);
         cluster.wait(index, "the end of the record", |snapshot| {
             !snapshot.state.jobs.contains(&job.id)

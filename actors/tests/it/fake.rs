@@ -49,10 +49,6 @@ impl Engine for FakeEngine {
         1
     }
 
-    fn model_memory(&self) -> u64 {
-        1 << 30
-    }
-
     fn slot(&self, _: u32) -> Result<Box<dyn RunSlot>, String> {
         Ok(Box::new(FakeSlot(self.0.clone())))
     }
@@ -73,7 +69,7 @@ impl RunSlot for FakeSlot {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).unwrap();
         let loaded = model.file.matches(&bytes).then(|| SharedFile::new(&bytes).unwrap());
-        loaded.ok_or(DeclineReason::EnginePanic)
+        loaded.ok_or(DeclineReason::ModelMissing)
     }
 
     fn run(&mut self, work: &SeatWork, _: &CancelToken) -> RunEnd {
@@ -90,7 +86,7 @@ impl RunSlot for FakeSlot {
             elements: (0..count).map(|_| sum).collect(),
         }];
         let output = encode_blob(&secret.output_salt(&job), &outputs).unwrap();
-        let trace = TraceHasher::new(&job, &secret).finish();
+        let trace = TraceHasher::new(&job, &secret).finish(&output);
         let answer = Answer {
             outcome: Outcome::Ok,
             result_root: root_of_blob(&output).unwrap(),

@@ -4,24 +4,30 @@
 use std::sync::Arc;
 
 use palisade_actors::agreement::block_executor::BlockExecutor;
+use palisade_actors::jobs::view::ChainView;
 use palisade_actors::mempool::AdmissionResult;
 use palisade_actors::mempool::admission::{Offered, TxAdmission, TxSource};
 use palisade_actors::seat::sign_validator_tx;
 use palisade_actors::verified_txs::VerifiedTxs;
 use palisade_ledger::{BuilderKeys, State};
+use palisade_protocol::digest::{Digest, sha256};
+use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::genesis::Genesis;
-use palisade_protocol::limits::NONCE_AHEAD_MAX;
+use palisade_protocol::job::{JobParams, JobSpec};
+use palisade_protocol::limits::{NONCE_AHEAD_MAX, REPORT_MODELS_MAX};
+use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::signed::{Signed, Verified};
-use palisade_protocol::tx::{HostStatus, Report, Tx, TxBody, UnavailableReason};
+use palisade_protocol::tx::{HostStatus, Report, SubmitJob, Tx, TxBody, UnavailableReason};
 use palisade_protocol::units::{Amount, Height, Round};
 
-use crate::cluster::{genesis, transfer, wallet};
+use crate::cluster::{genesis, operator, transfer, wallet};
 use crate::node::{key, vrf_key};
+use crate::paid_job::registration;
 
 const DRAINED: HostStatus = HostStatus::Unavailable(UnavailableReason::Drained);
 
 /// A chain of one validator, with its mempool.
-struct Chain {
+pub(crate) struct Chain {
     genesis: Genesis,
     executor: BlockExecutor,
     mempool: TxAdmission,
@@ -29,7 +35,10 @@ struct Chain {
 
 impl Chain {
     fn new() -> Self {
-        let genesis = genesis(1);
+        Self::of(genesis(1))
+    }
+
+    pub(crate) fn of(genesis: Genesis) -> Self {
         let executor =
             BlockExecutor::new(State::genesis(&genesis).unwrap(), VerifiedTxs::default());
         Self { mempool: TxAdmission::new(genesis.chain_id), executor, genesis }
@@ -73,15 +82,66 @@ impl Chain {
 
     fn report(&self, seen: u64, number: u8, status: HostStatus) -> Signed<Tx> {
         let (seen, availability) = (Height(seen), Some(status));
-        let body = TxBody::Report(Report { seen, number, availability, entries: Vec::new() });
+        let body = TxBody::Report(Report { seen, number, availability, ..Report::default() });
         sign_validator_tx(&key(1, "session"), &self.genesis.chain_id, body, Height(50), None)
     }
 
-    fn transfer(&self, nonce: u64, amount: Amount) -> Signed<Tx> {
-        let body = transfer(wallet(2).public().address(), amount);
+    pub(crate) fn state(&self) -> &State {
+        self.executor.state()
+    }
+
+    fn signed(&self, nonce: u64, body: TxBody) -> Signed<Tx> {
         let tx = Tx::of_account(wallet(1).public(), nonce, Height(50), body);
         Signed::sign(Tx { fee: Amount(2_000), ..tx }, &wallet(1), &self.genesis.chain_id)
     }
+
+    /// Commits a block in which the validator's operator registers a model.
+    fn register(&mut self, model: ManifestRef) {
+        let (key, body) = (operator(1), registration(model));
+        let nonce = self.state().account(&key.public().address()).nonce;
+        let tx = Tx::of_account(key.public(), nonce, Height(50), body);
+        assert_eq!(self.outcome(&Signed::sign(tx, &key, &self.genesis.chain_id)), "admitted");
+        self.commit();
+    }
+
+    /// Commits a registration, and then the validator's report that it holds the model.
+    pub(crate) fn make_ready(&mut self, model: ManifestRef) {
+        self.register(model);
+        let (seen, models_held) = (self.state().height(), vec![model.model_root()]);
+        let body = TxBody::Report(Report { seen, models_held, ..Report::default() });
+        self.offer(&sign_validator_tx(
+            &key(1, "session"),
+            &self.genesis.chain_id,
+            body,
+            Height(50),
+            None,
+        ));
+        self.commit();
+    }
+
+    /// The largest short job.
+    fn job(&self, nonce: u64, model: ManifestRef) -> Signed<Tx> {
+        let spec = JobSpec {
+            model,
+            engine: ENGINE_ONNX,
+            input: ManifestRef::new(1, sha256(b"input")),
+            input_proof: Digest::ZERO,
+            params: JobParams::default(),
+            fuel_limit: self.genesis.params.short_fuel_max(1).unwrap(),
+            max_price: Amount::pal(1),
+            priority_fee: Amount::ZERO,
+            expiry: Height(40),
+        };
+        self.signed(nonce, TxBody::SubmitJob(SubmitJob { spec, sponsor: None }))
+    }
+
+    fn transfer(&self, nonce: u64, amount: Amount) -> Signed<Tx> {
+        self.signed(nonce, transfer(wallet(2).public().address(), amount))
+    }
+}
+
+fn model(number: u8) -> ManifestRef {
+    ManifestRef::new(1, sha256(&[number]))
 }
 
 #[test]
@@ -138,4 +198,58 @@ fn refused_transactions_mute_their_account_but_replays_do_not() {
     assert_eq!(chain.outcome(&chain.transfer(1, Amount(1))), "admitted");
     chain.commit();
     assert_eq!(chain.outcome(&chain.transfer(6, Amount(1))), "admitted");
+}
+
+#[test]
+fn a_gossiped_job_waits_for_the_blocks_that_make_its_model_ready() {
+    let mut chain = Chain::new();
+    assert_eq!(chain.outcome(&chain.job(0, model(1))), "deferred");
+    chain.make_ready(model(1));
+    assert_eq!(chain.commit(), 1);
+}
+
+#[test]
+fn jobs_that_meet_a_full_queue_leave_the_pool_and_mute_nobody() {
+    let mut genesis = genesis(1);
+    (genesis.params.queue_jobs_max, genesis.params.short_capacity) =
+        (2, genesis.params.short_work_max);
+    let mut chain = Chain::of(genesis);
+    chain.make_ready(model(1));
+    let jobs: Vec<_> = (0..50).map(|nonce| chain.job(nonce, model(1))).collect();
+    jobs.iter().for_each(|job| assert_eq!(chain.outcome(job), "admitted"));
+    // One job runs, and two wait.
+    assert_eq!([(); 2].map(|()| chain.commit()), [2, 1]);
+    assert!(chain.mempool.pool().is_empty());
+    jobs[3..].iter().for_each(|job| assert_eq!(chain.outcome(job), "job.queue_full"));
+    assert_eq!(chain.outcome(&chain.transfer(9, Amount(1))), "admitted");
+}
+
+#[test]
+fn a_report_takes_as_many_new_models_as_fit_and_first_the_lost_one_with_seats() {
+    let mut chain = Chain::new();
+    let mut lost = [model(0), model(1)];
+    lost.sort_by_key(ManifestRef::model_root);
+    lost.into_iter().for_each(|model| chain.make_ready(model));
+    (2..).take(REPORT_MODELS_MAX + 1).for_each(|number| chain.register(model(number)));
+    chain.offer(&chain.job(0, lost[1]));
+    chain.commit();
+    let (own, lost) =
+        (chain.genesis.validators[0].id(&chain.genesis.chain_id), lost.map(|it| it.model_root()));
+    let models = ChainView::of(chain.state(), own, |root| !lost.contains(root)).models;
+    assert_eq!((models.held.len(), models.lost), (REPORT_MODELS_MAX, Some(lost[1])));
+}
+
+#[test]
+fn an_input_is_awaited_only_while_the_run_could_still_reach_its_cpu_limit() {
+    let mut genesis = genesis(1);
+    genesis.params.seat_slack_blocks = 6;
+    let mut chain = Chain::of(genesis);
+    chain.make_ready(model(1));
+    chain.offer(&chain.job(0, model(1)));
+    chain.commit();
+    let own = chain.genesis.validators[0].id(&chain.genesis.chain_id);
+    let seat = ChainView::of(chain.state(), own, |_| true).seats.remove(0);
+    // The CPU limit is 12.5 blocks, and a seat gives up 3 blocks before its deadline.
+    assert_eq!(seat.input_due.plus(16), seat.order.deadline);
+    assert!(seat.input_due > seat.started.plus(chain.genesis.params.file_wait_blocks));
 }

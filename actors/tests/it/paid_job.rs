@@ -8,15 +8,15 @@ use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
 use palisade_protocol::job::{JobParams, JobSpec, Outcome, input_proof};
 use palisade_protocol::manifest::{
-    DimSpec, FileDigest, InputManifest, InputSpec, InputTensor, MANIFEST_VERSION, ModelKind,
-    ModelManifest, OutputSpec,
+    DimSpec, FileDigest, InputManifest, InputSpec, InputTensor, MANIFEST_VERSION, ManifestRef,
+    ModelKind, ModelManifest, OutputSpec,
 };
 use palisade_protocol::result::{Dtype, root_of_blob};
-use palisade_protocol::tx::{SubmitJob, TxBody};
-use palisade_protocol::units::{Amount, Fuel};
+use palisade_protocol::tx::{RegisterModel, SubmitJob, TxBody};
+use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_storage::blobs::Sender;
 
-use crate::cluster::{Cluster, wallet};
+use crate::cluster::{Cluster, WALLETS, wallet};
 
 /// A dummy model file. It is larger than one chunk, so that it has to be assembled.
 pub(crate) fn model_file() -> Vec<u8> {
@@ -60,6 +60,29 @@ pub(crate) fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec
     assert_eq!(blobs.put_manifest(sender, &manifest).unwrap().1, []);
 }
 
+/// Registers a model for the shortest lease.
+pub(crate) const fn registration(model: ManifestRef) -> TxBody {
+    TxBody::RegisterModel(RegisterModel { model, until: TimeMs(0), max_rent: Amount::pal(1) })
+}
+
+/// Uploads the dummy model to a node and registers it, unless it has a lease. Waits until all running
+/// nodes see all running founders as its holders.
+pub(crate) fn push_model(cluster: &Cluster, index: usize) {
+    let (file, model) = (model_file(), model(&model_file()));
+    if cluster.node(index).snapshot().state.leases.contains(&model.root()) {
+        return;
+    }
+    upload(cluster, index, &file, encode(&model));
+    cluster.submit(index, &wallet(WALLETS), registration(model.reference()));
+    let running = |count| (0..count).filter(|index: &usize| cluster.nodes[*index].is_some());
+    let founders = running(cluster.genesis.validators.len()).count();
+    for index in running(cluster.nodes.len()) {
+        cluster.wait(index, "the holders of the model", |snapshot| {
+            snapshot.state.leases.get(&model.root()).is_some_and(|it| it.holders.len() >= founders)
+        });
+    }
+}
+
 /// Submits a job to the first node. Returns the amount that it locks in escrow.
 pub(crate) fn submit(cluster: &Cluster) -> Amount {
     submit_with(cluster, 1, [1, 2, 3, 4])
@@ -69,9 +92,8 @@ pub(crate) fn submit(cluster: &Cluster) -> Amount {
 pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amount {
     // The job secret.
     let bundle = [&[client; 32][..], &tensor].concat();
-    let file = model_file();
-    let (model, input) = (model(&file), input(&bundle));
-    upload(cluster, 0, &file, encode(&model));
+    let (model, input) = (model(&model_file()), input(&bundle));
+    push_model(cluster, 0);
     upload(cluster, 0, &bundle, encode(&input));
     let max_price = Amount::pal(2);
     let spec = JobSpec {
@@ -82,6 +104,7 @@ pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amo
         params: JobParams::default(),
         fuel_limit: Fuel(2_000_000_000),
         max_price,
+        priority_fee: Amount::ZERO,
         expiry: cluster.node(0).snapshot().height.plus(100),
     };
     let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });

@@ -20,7 +20,7 @@ impl ByzantineProfile for FaultySeat {
     }
 
     fn result(&self, _: &JobId, mut result: SeatResult) -> SeatResult {
-        *result.output.last_mut().unwrap() ^= 1;
+        result.output[0] ^= 1;
         result.answer.result_root = root_of_blob(&result.output).unwrap();
         result
     }

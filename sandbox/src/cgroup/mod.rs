@@ -96,7 +96,8 @@ pub(crate) enum SlotCgroup {
 pub(crate) struct CgroupUsage {
     pub(crate) cpu_us: u64,
     pub(crate) peak_bytes: u64,
-    /// Number of processes killed because of the memory limit.
+    /// Number of processes killed because of the job's own memory limit. The kernel's counter also
+    /// includes those that it kills because the host or a parent group is out of memory.
     pub(crate) oom_kills: u64,
     /// Number of forks that failed because of the task limit.
     pub(crate) pids_refused: u64,

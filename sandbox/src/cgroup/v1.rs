@@ -17,6 +17,9 @@ use crate::job::spec::Profile;
 /// Part of each group's name, because a slot can be created again before its old group is removed.
 static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
 const PREFIX: &str = "palisade-";
+/// The kernel charges memory in batches, so the peak of a group can stay this far below a limit that
+/// it has reached.
+const CHARGE_BYTES_MAX: u64 = 1 << 20;
 
 /// The directory of this process in each controller. Groups of slots are created there.
 #[derive(Debug, Clone)]
@@ -199,10 +202,13 @@ impl V1SlotCgroup {
 
     pub(crate) fn finish_job(&mut self) -> CgroupUsage {
         let now = self.read_counters();
+        let oom_kills = now.oom_kills.saturating_sub(self.counters_at_start.oom_kills);
+        let peak = now.peak_bytes.saturating_add(CHARGE_BYTES_MAX);
+        let was_at_limit = self.current_limits.is_some_and(|(memory, _)| peak >= memory);
         CgroupUsage {
             cpu_us: now.cpu_us.saturating_sub(self.counters_at_start.cpu_us),
             peak_bytes: now.peak_bytes.saturating_sub(self.counters_at_start.peak_bytes),
-            oom_kills: now.oom_kills.saturating_sub(self.counters_at_start.oom_kills),
+            oom_kills: if was_at_limit { oom_kills } else { 0 },
             pids_refused: now.pids_refused.saturating_sub(self.counters_at_start.pids_refused),
         }
     }
@@ -236,6 +242,29 @@ mod tests {
             Some(PathBuf::from("/nowhere/memory"))
         );
         assert_eq!(own_directory(MOUNTS, own_paths, "pids"), None);
+    }
+
+    #[test]
+    fn a_kill_below_the_memory_limit_is_not_counted() {
+        for (peak_bytes, counted) in [(64 << 20, 1), (50 << 20, 0)] {
+            let tree = tempfile::tempdir().unwrap();
+            let path = tree.path().to_owned();
+            let write = |name, text: &str| fs::write(path.join(name), text).unwrap();
+            write("memory.max_usage_in_bytes", &format!("{peak_bytes}\n"));
+            write("memory.oom_control", "oom_kill 1\n");
+            write("cpuacct.usage", "0\n");
+            write("pids.events", "max 0\n");
+            let mut slot = V1SlotCgroup {
+                memory: path.clone(),
+                pids: path.clone(),
+                cpuacct: path,
+                current_limits: Some((64 << 20, 8)),
+                counters_at_start: CgroupUsage::default(),
+                counters: None,
+            };
+            slot.counters = Some(Counters::open(&slot).unwrap());
+            assert_eq!(slot.finish_job().oom_kills, counted);
+        }
     }
 
     #[test]

@@ -128,6 +128,12 @@ fn read_cpu_us(job_cgroup: &Path) -> u64 {
     read_field(&job_cgroup.join("cpu.stat"), "usage_usec")
 }
 
+/// The event `oom` counts only if the group has reached its own limit, and `oom_kill` for any cause.
+fn read_oom_kills(job_cgroup: &Path) -> u64 {
+    let count = |event| read_field(&job_cgroup.join("memory.events"), event);
+    if count("oom") > 0 { count("oom_kill") } else { 0 }
+}
+
 impl V2SlotCgroup {
     pub(crate) fn add_process(&self, pid: u32) -> io::Result<()> {
         fs::write(self.path.join("launcher/cgroup.procs"), pid.to_string())
@@ -189,7 +195,7 @@ impl V2SlotCgroup {
         let usage = CgroupUsage {
             cpu_us: read_cpu_us(&job_cgroup).saturating_sub(self.cpu_us_at_start),
             peak_bytes: read_number(&job_cgroup.join("memory.peak")),
-            oom_kills: read_field(&job_cgroup.join("memory.events"), "oom_kill"),
+            oom_kills: read_oom_kills(&job_cgroup),
             pids_refused: read_field(&job_cgroup.join("pids.events"), "max"),
         };
         // `remove` retries for a while. If it fails, the group stays until a later node removes the orphans.
@@ -236,6 +242,15 @@ mod tests {
         assert!(!tree.path().join("slot-4194999-0").exists());
         assert!(tree.path().join(own).join("launcher").exists());
         assert!(tree.path().join("node/launcher").exists());
+    }
+
+    #[test]
+    fn a_kill_below_the_memory_limit_is_not_counted() {
+        let group = tempfile::tempdir().unwrap();
+        for (events, counted) in [("oom 1\noom_kill 2\n", 2), ("oom 0\noom_kill 2\n", 0)] {
+            fs::write(group.path().join("memory.events"), events).unwrap();
+            assert_eq!(read_oom_kills(group.path()), counted);
+        }
     }
 
     #[test]

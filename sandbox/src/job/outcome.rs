@@ -24,6 +24,8 @@ pub enum RunOutcome {
     Signaled(i32),
     WallTimeout,
     CpuTimeout,
+    /// The job has reached its own limit. If the host is out of memory, the outcome is `Signaled`.
+    ///
     /// Reported only with a control group. Without one, an allocation beyond the limit fails, and
     /// the outcome is the program's own exit code or signal.
     MemoryLimit,
@@ -144,7 +146,12 @@ impl RunFacts {
             return RunOutcome::SetupFailed { stage, errno };
         }
         let Some(exit) = self.exit else {
-            return RunOutcome::LauncherLost;
+            // With version 1, the job's memory limit can also kill the launcher, which shares its group.
+            return if self.oom_kills > 0 {
+                RunOutcome::MemoryLimit
+            } else {
+                RunOutcome::LauncherLost
+            };
         };
         let cpu_limit_reached = self.cpu_us >= self.cpu_limit_ms.saturating_mul(1_000);
         match exit {
@@ -156,6 +163,8 @@ impl RunFacts {
             // Exit code 0 counts as success even if a child process hit a limit.
             ProcessExit::Exited(0) => RunOutcome::Exited(0),
             _ if self.oom_kills > 0 => RunOutcome::MemoryLimit,
+            // The task limit kills nothing, so this signal has another cause.
+            ProcessExit::Signaled(libc::SIGKILL) => RunOutcome::Signaled(libc::SIGKILL),
             _ if self.pids_refused > 0 => RunOutcome::PidsLimit,
             ProcessExit::Exited(code) => RunOutcome::Exited(code),
             ProcessExit::Signaled(signal) => RunOutcome::Signaled(signal),
@@ -206,8 +215,6 @@ mod tests {
         let facts = RunFacts { cpu_us: 0, ..facts };
         assert_eq!(facts.outcome(), RunOutcome::MemoryLimit);
         let facts = RunFacts { oom_kills: 0, ..facts };
-        assert_eq!(facts.outcome(), RunOutcome::PidsLimit);
-        let facts = RunFacts { pids_refused: 0, ..facts };
         assert_eq!(facts.outcome(), RunOutcome::Signaled(libc::SIGKILL));
     }
 
@@ -224,6 +231,12 @@ mod tests {
         assert_eq!(facts.outcome(), RunOutcome::WallTimeout);
         let cancelled = RunFacts { stop_cause: Some(RunOutcome::Cancelled), ..facts };
         assert_eq!(cancelled.outcome(), RunOutcome::Cancelled, "it came first");
+    }
+
+    #[test]
+    fn a_job_cannot_hide_its_memory_limit_by_taking_the_launcher_with_it() {
+        let facts = RunFacts { oom_kills: 2, ..RunFacts::default() };
+        assert_eq!(facts.outcome(), RunOutcome::MemoryLimit);
     }
 
     /// A job may lose a child to a limit and still finish its work.

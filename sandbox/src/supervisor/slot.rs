@@ -25,7 +25,7 @@ use crate::error::{RunSpecError, SpawnError};
 use crate::host::tier::{Degradation, Tier};
 use crate::jail::stage::SetupStage;
 use crate::job::layers::Layers;
-use crate::job::outcome::RunOutcome;
+use crate::job::outcome::{RunOutcome, Stream};
 use crate::job::report::{RunReport, Usage};
 use crate::job::shared::SharedFile;
 use crate::job::spec::{Profile, Program, RunSpec};
@@ -183,6 +183,11 @@ impl Slot {
         };
         let streams = Streams { source: Box::new(source), sink, sink_bytes_max: bytes_max };
         let mut report = self.run_with(spec, streams, cancel)?;
+        let is_cut_off = report.outcome == RunOutcome::OutputLimit { stream: Stream::Stdout };
+        if is_cut_off && file.metadata().is_ok_and(|file| file.len() < bytes_max) {
+            // The job has kept to its limit, and this host could not store the output.
+            report.outcome = setup_failed(&io::Error::from_raw_os_error(libc::ENOMEM));
+        }
         let sealed = (report.outcome == RunOutcome::Exited(0)).then(|| SharedFile::seal(file));
         if let Some(Err(error)) = &sealed {
             report.outcome = setup_failed(error);

@@ -34,12 +34,18 @@ fn a_restarted_node_becomes_available_once_it_knows_its_host() {
 }
 
 #[test]
-fn a_suspension_is_ended_when_its_term_is_over() {
-    for status in [HostStatus::Available, DRAINED] {
-        let (mut jobs, suspended) = (Jobs::new(), Availability::Suspended { until: Height(20) });
-        jobs.step(Input::Host(status));
-        assert_eq!(jobs.step(view(19, suspended, vec![])), []);
-        assert_eq!(announced(&mut jobs, view(20, suspended, vec![])), Some(status));
+fn a_silent_validator_reports_at_once_and_after_each_block() {
+    for status in [None, Some(HostStatus::Available), Some(DRAINED)] {
+        // Other reports would wait a moment for this seat.
+        let mut jobs = queued(open([1]));
+        if let Some(status) = status {
+            jobs.step(Input::Host(status));
+        }
+        for height in [11, 12] {
+            let intents = jobs.step(view(height, Availability::Silent, open([1])));
+            assert_eq!(report_in(&intents).unwrap().availability, status);
+            assert_eq!(jobs.step(Input::ReportDue), []);
+        }
     }
 }
 

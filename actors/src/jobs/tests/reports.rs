@@ -56,3 +56,18 @@ fn the_earliest_deadlines_go_first_and_the_rest_follows_after_the_block() {
     assert_eq!(jobs.step(Input::ReportDue), []);
     assert_eq!(numbers(&jobs.step(block(11, (0..2).map(overdue).collect()))), [0, 1]);
 }
+
+#[test]
+fn models_are_reported_at_once_and_until_the_chain_shows_them() {
+    let mut jobs = queued(vec![]);
+    let mut reported = |height, models: &ModelChanges| {
+        let view =
+            ChainView { height: Height(height), models: models.clone(), ..ChainView::default() };
+        let report = report_in(&jobs.step(Input::Committed(Box::new(view)))).cloned()?;
+        Some(ModelChanges { held: report.models_held, lost: report.model_lost })
+    };
+    let changes = ModelChanges { held: vec![sha256(b"new")], lost: Some(sha256(b"lost")) };
+    let reports = [START, 11, 12].map(|height| reported(height, &changes));
+    assert_eq!(reports, [Some(changes.clone()), None, Some(changes)]);
+    assert_eq!(reported(14, &ModelChanges::default()), None);
+}

@@ -1,7 +1,7 @@
 //! The life of a seat, from its call to the trace.
 
 use palisade_protocol::job::DeclineReason::{
-    self, FileMissing, HostTimeout, Superseded, Unavailable,
+    self, InputMissing, ModelMissing, OutOfTime, Superseded, Unavailable,
 };
 use palisade_protocol::tx::Statement::{Decline, RevealTrace};
 
@@ -72,53 +72,52 @@ fn a_shared_model_is_fetched_once_and_until_no_seat_needs_it() {
     assert_eq!(jobs.step(block(12, vec![])), [model(), input(2)].map(Intent::CancelFetch));
 }
 
-/// Goal: a job is not blamed because the fetch of its model began too early, for another job.
 #[test]
-fn a_missing_file_is_declined_by_the_seats_that_have_waited_for_it() {
+fn a_missing_input_blames_its_job_and_a_missing_model_does_not() {
     let mut jobs = Jobs::new();
-    jobs.step(block(START, open([1])));
-    jobs.step(block(START + FILE_WAIT_BLOCKS, open([1, 2])));
-    assert!(jobs.step(fetched(model(), false)).contains(&Intent::CancelFetch(input(1))));
-    assert_eq!(said(&jobs.step(Input::ReportDue)), [(1, Decline(FileMissing))]);
-    assert_eq!(jobs.step(block(21, open([2]))), [Intent::Fetch(model())]);
-    jobs.step(block(30, open([2])));
-    assert_eq!(said(&jobs.step(fetched(model(), false))), [(2, Decline(FileMissing))]);
+    jobs.step(block(START, open([1, 2])));
+    jobs.step(fetched(input(1), false));
+    let intents = jobs.step(fetched(model(), false));
+    assert_eq!(said(&intents), [(1, Decline(InputMissing)), (2, Decline(ModelMissing))]);
+    assert!(intents.contains(&Intent::CancelFetch(input(2))));
 }
 
-/// Method: the node first sees the seat at `seen`, and its run starts at once if it has its files.
+/// Method: the seat is stuck after each of its steps in turn.
 #[test]
-fn a_seat_declines_before_its_deadline_and_blames_the_job_only_if_it_had_its_time() {
-    let cases: [(u64, bool, bool, DeclineReason); 5] = [
-        (START, false, false, FileMissing),
-        (DEADLINE - 5, false, false, Unavailable),
-        (START, true, false, Unavailable),
-        (START, true, true, HostTimeout),
-        (DEADLINE - 5, true, true, Unavailable),
-    ];
-    for (seen, has_files, starts, reason) in cases {
+fn a_seat_declines_before_its_deadline_and_never_blames_the_job_for_that() {
+    let steps = [fetched(model(), true), fetched(input(1), true), Input::RunStarted(job(1))];
+    for (done, reason) in [ModelMissing, OutOfTime, OutOfTime, OutOfTime].into_iter().enumerate() {
         let mut jobs = Jobs::new();
-        jobs.step(block(seen, open([1])));
-        if has_files {
-            jobs.step(fetched(model(), true));
-            jobs.step(fetched(input(1), true));
-        }
-        if starts {
-            jobs.step(Input::RunStarted(job(1)));
+        jobs.step(block(START, open([1])));
+        for step in &steps[..done] {
+            jobs.step(step.clone());
         }
         assert_eq!(jobs.step(block(DEADLINE - 4, open([1]))), []);
         let intents = jobs.step(block(DEADLINE - 3, open([1])));
-        assert_eq!(said(&intents), [(1, Decline(reason))], "{seen} {has_files} {starts}");
-        assert_eq!(intents.contains(&Intent::Stop(job(1))), has_files);
+        assert_eq!(said(&intents), [(1, Decline(reason))], "{done}");
+        assert_eq!(intents.contains(&Intent::Stop(job(1))), done >= 2);
     }
 }
 
 #[test]
 fn failures_of_the_host_are_declined() {
-    let (mut jobs, reason) = (queued(open([1])), DeclineReason::OutOfMemory);
+    let (mut jobs, reason) = (queued(open([1])), DeclineReason::MemoryLimit);
     let intents = jobs.step(Input::RunEnded { job: job(1), end: Err(reason) });
     assert_eq!(said(&intents), [(1, Decline(reason))]);
     let mut jobs = queued(open([1]));
     jobs.step(Input::RunEnded { job: job(1), end: Ok(Box::new(result(b"a"))) });
     let intents = jobs.step(Input::Stored { job: job(1), attested: None });
     assert_eq!(said(&intents), [(1, Decline(Unavailable))]);
+}
+
+#[test]
+fn an_input_that_trickles_frees_its_seat_before_the_deadline_without_blame() {
+    let seats = || vec![SeatView { input_due: Height(20), ..seat(1, SeatTask::Attest) }];
+    for (arrived, statements) in [(model(), vec![(1, Decline(OutOfTime))]), (input(1), vec![])] {
+        let mut jobs = Jobs::new();
+        jobs.step(block(START, seats()));
+        jobs.step(fetched(arrived, true));
+        assert_eq!(jobs.step(block(19, seats())), []);
+        assert_eq!(said(&jobs.step(block(20, seats()))), statements);
+    }
 }

@@ -70,7 +70,7 @@ fn validator_tx(seed: u8, body: TxBody) -> Arc<Verified<Tx>> {
 
 fn report(seed: u8, seen: u64, number: u8) -> Arc<Verified<Tx>> {
     let availability = Some(HostStatus::Available);
-    let report = Report { seen: Height(seen), number, availability, entries: Vec::new() };
+    let report = Report { seen: Height(seen), number, availability, ..Report::default() };
     validator_tx(seed, TxBody::Report(report))
 }
 

@@ -39,5 +39,5 @@ pub(crate) use matrix_element::{MatrixElement, multiply};
 pub(crate) use packed::{Panels, Strips, padded_multiplications};
 pub(crate) use product::{convolve, multiply_packed};
 pub(crate) use sum::{fold, fold_lines, sum, sum_of};
-pub(crate) use threads::share_pieces;
+pub(crate) use threads::{share_pieces, threads_for};
 pub(crate) use windows::{SLACK, Windows, slide};

@@ -2,11 +2,20 @@
 //! number of threads does not change a result. Outputs are split between strips (groups of rows) or
 //! panels (groups of columns), see `packed`.
 
+use std::sync::{Mutex, PoisonError};
+use std::thread::Builder;
+
 use super::packed::{PANEL_WIDTH, STRIP_HEIGHT};
 
 /// Minimum multiplications per thread; for less work, starting a thread costs more than it saves.
 /// Tests use 1, so that small products are split too.
 pub(super) const MULTIPLICATIONS_PER_THREAD: usize = if cfg!(test) { 1 } else { 1 << 20 };
+
+/// How many of `threads` are worth starting for this work. Fuel does not count the start of a thread,
+/// but the sandbox's CPU limit does.
+pub(crate) fn threads_for(multiplications: usize, threads: usize) -> usize {
+    threads.min(multiplications / MULTIPLICATIONS_PER_THREAD).max(1)
+}
 
 /// A range of an output's rows, or a range of columns in all rows.
 pub(super) struct Part<'o> {
@@ -63,19 +72,11 @@ pub(super) fn fill_in_parallel(
         first_panel: 0,
         rows: out.chunks_exact_mut(columns.max(1)).collect(),
     };
-    let threads = threads.min(multiplications / MULTIPLICATIONS_PER_THREAD);
+    let threads = threads_for(multiplications, threads);
     if threads < 2 {
         return fill(whole);
     }
-    std::thread::scope(|scope| {
-        let mut parts = whole.split(threads).into_iter();
-        let first_part = parts.next();
-        for part in parts {
-            let fill = &fill;
-            scope.spawn(move || fill(part));
-        }
-        first_part.into_iter().for_each(&fill);
-    });
+    in_parallel(whole.split(threads), Builder::new, fill);
 }
 
 /// Divides `pieces` among up to `threads` threads, including the current one, and calls `work` on
@@ -89,12 +90,42 @@ pub(crate) fn share_pieces<P: Send>(
         return work(pieces);
     }
     let per_part = pieces.len().div_ceil(threads).max(1);
+    let mut parts = Vec::new();
+    while pieces.len() > per_part {
+        parts.push(pieces.split_off(pieces.len() - per_part));
+    }
+    parts.push(pieces);
+    in_parallel(parts, Builder::new, work);
+}
+
+/// Calls `work` for each part, on up to as many threads as there are parts.
+///
+/// A busy host can refuse a thread, because those of earlier operators count against the sandbox's
+/// limit until they have exited. The other threads then do its part: a panic would be blamed on the job.
+fn in_parallel<P: Send>(parts: Vec<P>, new_thread: fn() -> Builder, work: impl Fn(P) + Sync) {
+    let threads = parts.len();
+    let parts = Mutex::new(parts);
+    let next = || parts.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    let take_parts = || std::iter::from_fn(next).for_each(&work);
     std::thread::scope(|scope| {
-        while pieces.len() > per_part {
-            let part = pieces.split_off(pieces.len() - per_part);
-            let work = &work;
-            scope.spawn(move || work(part));
+        for _ in 1..threads {
+            if new_thread().spawn_scoped(scope, take_parts).is_err() {
+                break;
+            }
         }
-        work(pieces);
+        take_parts();
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_parts_are_computed_if_the_host_refuses_threads() {
+        let mut parts = [0; 4];
+        let too_large = || Builder::new().stack_size(1 << 60);
+        in_parallel(parts.iter_mut().collect(), too_large, |part: &mut i32| *part += 1);
+        assert_eq!(parts, [1; 4]);
+    }
 }

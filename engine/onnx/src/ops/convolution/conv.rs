@@ -13,7 +13,7 @@ use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
 use crate::graph::Node;
 use crate::image::stored;
-use crate::kernels::{Matrix, MatrixElement, Strips, convolve, share_pieces, slide};
+use crate::kernels::{Matrix, MatrixElement, Strips, convolve, share_pieces, slide, threads_for};
 use crate::operator::{Claim, Kind, Operator, Prepared, attribute, operator};
 use crate::shape::volume;
 use crate::tensor::by_type;
@@ -252,7 +252,8 @@ impl Convolution<'_> {
         self.call.reserve_list::<(GroupInput<'_, T>, &[T])>(outs.len())?;
         let groups: Vec<_> = self.inputs(input)?.zip(outs).collect();
         let (layout, filters, steps) = (&self.layout, self.group.filters, self.steps);
-        share_pieces(groups, self.call.budget().threads(), |groups| {
+        let threads = threads_for(elements.saturating_mul(steps), self.call.budget().threads());
+        share_pieces(groups, threads, |groups| {
             let mut copy = vec![T::default(); layout.copy_elements()];
             for ((group, input, bias), out) in groups {
                 let input_windows = layout.windows(input, &mut copy);

@@ -104,6 +104,7 @@ fn genesis() -> Genesis {
         reward_pool: Amount::ZERO,
         guardian: None,
         history: leaves(0).collect(),
+        leases: Vec::new(),
         params: Params::local(),
         accounts: Vec::new(),
         validators: Vec::new(),

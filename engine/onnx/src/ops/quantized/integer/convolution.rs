@@ -21,7 +21,7 @@ use crate::graph::Node;
 use crate::image::stored;
 use crate::kernels::{
     Byte, ByteProduct, ByteRow, ByteStrips, ConvertSums, scratch_rows, share_pieces, slide,
-    subtract_zero_point, vectorised,
+    subtract_zero_point, threads_for, vectorised,
 };
 use crate::operator::{Claim, Prepared};
 use crate::ops::convolution::conv::{GROUP_OVERHEAD, Group, Sizes};
@@ -259,7 +259,7 @@ where
     call.charge(total_groups, GROUP_MILLIFUEL)?;
     let (windows, group_filters) = (layout.count(), sizes.group.filters);
     let plane = sizes.window.input_elements();
-    let threads = call.budget().threads();
+    let threads = threads_for(out.len().saturating_mul(sizes.steps), call.budget().threads());
     let scratch = (layout.copy_elements() + plane).saturating_add(windows);
     call.reserve_scratch(scratch, Dtype::I32)?;
     call.reserve_list::<(usize, &[T])>(total_groups)?;
