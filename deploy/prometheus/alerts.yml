@@ -53,7 +53,7 @@ groups:
         labels: { incident_level: INC-2, severity: page }
         annotations:
           summary: "A node does not answer its scrape"
-          impact: "It may be missing votes; at three misses in twenty seats it is suspended."
+          impact: "It may be missing votes and seats."
           runbook_url: docs/operations/runbooks.md#node-down
       - alert: PalisadeOwnValidatorSlashed
         expr: 'increase(palisade_slashing_slashes_total{self="true"}[10m]) > 0'
@@ -98,7 +98,7 @@ groups:
         labels: { incident_level: INC-2, severity: page }
         annotations:
           summary: "Our validator has a held slash"
-          impact: "Operator and delegators lose stake when the hold ends."
+          impact: "It gets no seats. The operator loses stake when the hold ends, and for double signing the delegators do too."
           runbook_url: docs/operations/runbooks.md#slash-held
       - alert: PalisadeUpgradeUnprepared
         expr: palisade_upgrade_unprepared == 1
@@ -167,6 +167,14 @@ groups:
           summary: "An open proposal lacks our vote"
           impact: "It may be decided without us."
           runbook_url: docs/operations/runbooks.md#proposal-awaits-vote
+      - alert: PalisadeVotingPowerHigh
+        expr: palisade_validator_power_ratio >= 1 / 3
+        for: 5m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "Our validator has a third of the voting power or more"
+          impact: "The chain stops whenever it is offline, and double signing costs all its stake."
+          runbook_url: docs/operations/runbooks.md#voting-power-high
       - alert: PalisadePeerSlashHeld
         expr: palisade_slashing_held > 0 unless palisade_validator_held_slash_upal > 0
         labels: { incident_level: INC-3, severity: ticket }
@@ -194,15 +202,39 @@ groups:
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
           summary: "More than one job in twenty ends without a result"
-          impact: "Files are missing, or too few validators are available."
+          impact: "Inputs are missing, runs are aborted, or too few validators are available."
           runbook_url: docs/operations/runbooks.md#jobs-failing
-      - alert: PalisadeValidatorSuspended
-        expr: 'max_over_time(palisade_validator_availability{state="suspended"}[10m]) == 1'
+      - alert: PalisadeValidatorSilent
+        expr: 'increase(palisade_seats_total{outcome="missed"}[1h]) > 2.5'
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
-          summary: "Our validator was suspended for missed seats"
-          impact: "It keeps its vote, and gets few seats for a term that doubles with each repetition."
-          runbook_url: docs/operations/runbooks.md#validator-suspended
+          summary: "Our validator keeps missing seats"
+          impact: "Each miss delays a job, and keeps the validator out of first calls until its next report."
+          runbook_url: docs/operations/runbooks.md#validator-silent
+      - alert: PalisadeQueueFull
+        expr: 'avg_over_time(palisade_jobs_queued[10m]) / ignoring(lane) group_left palisade_jobs_queued_max > 0.9'
+        for: 5m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "The queue of the {{ $labels.lane }} lane is nearly full"
+          impact: "Jobs without a priority fee wait long, or are refused or displaced."
+          runbook_url: docs/operations/runbooks.md#queue-full
+      - alert: PalisadePriorityFeeHigh
+        expr: 'palisade_jobs_suggested_priority_fee_upal > 1000000'
+        for: 30m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "Going first in the {{ $labels.lane }} lane costs more than 1 PAL per billion fuel"
+          impact: "Clients must outbid others at many times the usual price of a job."
+          runbook_url: docs/operations/runbooks.md#priority-fee-high
+      - alert: PalisadeRegistryFilling
+        expr: 'palisade_registry_leased_bytes / palisade_registry_capacity_bytes > 0.75'
+        for: 30m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "The model registry is more than three quarters full"
+          impact: "Rent is over 16 times its base price, which clients refuse by default."
+          runbook_url: docs/operations/runbooks.md#registry-filling
       - alert: PalisadeValidatorUnavailable
         expr: 'palisade_validator_availability{state!="available"} == 1'
         for: 30m
@@ -259,6 +291,14 @@ groups:
           summary: "Less than 15 % of the disk is free"
           impact: "StorageFull comes next."
           runbook_url: docs/operations/runbooks.md#disk-filling
+      - alert: PalisadeModelsMissing
+        expr: palisade_leased_models{state="missing"} > 0
+        for: 1h
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "This validator lacks models that are ready"
+          impact: "It is left out of the first calls of their jobs."
+          runbook_url: docs/operations/runbooks.md#models-missing
       - alert: PalisadeThrottled
         expr: sum without(route) (rate(palisade_http_throttled_total[5m])) > 5
         for: 10m

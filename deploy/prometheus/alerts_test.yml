@@ -92,7 +92,7 @@ tests:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "A node does not answer its scrape"
-              impact: "It may be missing votes; at three misses in twenty seats it is suspended."
+              impact: "It may be missing votes and seats."
               runbook_url: "docs/operations/runbooks.md#node-down"
   - name: OwnValidatorSlashed
     interval: 1m
@@ -171,7 +171,7 @@ tests:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "Our validator has a held slash"
-              impact: "Operator and delegators lose stake when the hold ends."
+              impact: "It gets no seats. The operator loses stake when the hold ends, and for double signing the delegators do too."
               runbook_url: "docs/operations/runbooks.md#slash-held"
   - name: UpgradeUnprepared
     interval: 1m
@@ -296,6 +296,20 @@ tests:
               summary: "An open proposal lacks our vote"
               impact: "It may be decided without us."
               runbook_url: "docs/operations/runbooks.md#proposal-awaits-vote"
+  - name: VotingPowerHigh
+    interval: 1m
+    input_series:
+      - { series: 'palisade_validator_power_ratio{job="palisade",instance="alice"}', values: '0.34x10' }
+      - { series: 'palisade_validator_power_ratio{job="palisade",instance="bob"}', values: '0.33x10' }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: PalisadeVotingPowerHigh
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "Our validator has a third of the voting power or more"
+              impact: "The chain stops whenever it is offline, and double signing costs all its stake."
+              runbook_url: "docs/operations/runbooks.md#voting-power-high"
   - name: PeerSlashHeld
     interval: 1m
     input_series:
@@ -349,21 +363,62 @@ tests:
           - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "More than one job in twenty ends without a result"
-              impact: "Files are missing, or too few validators are available."
+              impact: "Inputs are missing, runs are aborted, or too few validators are available."
               runbook_url: "docs/operations/runbooks.md#jobs-failing"
-  - name: ValidatorSuspended
+  - name: ValidatorSilent
     interval: 1m
     input_series:
-      - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="suspended"}', values: '0 1 0 0' }
+      - { series: 'palisade_seats_total{job="palisade",instance="alice",outcome="missed"}', values: '0x20 1x10 2x10 3x20' }
     alert_rule_test:
-      - eval_time: 3m
-        alertname: PalisadeValidatorSuspended
+      - eval_time: 60m
+        alertname: PalisadeValidatorSilent
         exp_alerts:
-          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "state": "suspended"}
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "outcome": "missed"}
             exp_annotations:
-              summary: "Our validator was suspended for missed seats"
-              impact: "It keeps its vote, and gets few seats for a term that doubles with each repetition."
-              runbook_url: "docs/operations/runbooks.md#validator-suspended"
+              summary: "Our validator keeps missing seats"
+              impact: "Each miss delays a job, and keeps the validator out of first calls until its next report."
+              runbook_url: "docs/operations/runbooks.md#validator-silent"
+  - name: QueueFull
+    interval: 1m
+    input_series:
+      - { series: 'palisade_jobs_queued{job="palisade",instance="alice",lane="short"}', values: '2000x60' }
+      - { series: 'palisade_jobs_queued_max{job="palisade",instance="alice"}', values: '2048x60' }
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: PalisadeQueueFull
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "lane": "short"}
+            exp_annotations:
+              summary: "The queue of the short lane is nearly full"
+              impact: "Jobs without a priority fee wait long, or are refused or displaced."
+              runbook_url: "docs/operations/runbooks.md#queue-full"
+  - name: PriorityFeeHigh
+    interval: 1m
+    input_series:
+      - { series: 'palisade_jobs_suggested_priority_fee_upal{job="palisade",instance="alice",lane="short"}', values: '2000000x60' }
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: PalisadePriorityFeeHigh
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "lane": "short"}
+            exp_annotations:
+              summary: "Going first in the short lane costs more than 1 PAL per billion fuel"
+              impact: "Clients must outbid others at many times the usual price of a job."
+              runbook_url: "docs/operations/runbooks.md#priority-fee-high"
+  - name: RegistryFilling
+    interval: 1m
+    input_series:
+      - { series: 'palisade_registry_leased_bytes{job="palisade",instance="alice"}', values: '80x60' }
+      - { series: 'palisade_registry_capacity_bytes{job="palisade",instance="alice"}', values: '100x60' }
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: PalisadeRegistryFilling
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "The model registry is more than three quarters full"
+              impact: "Rent is over 16 times its base price, which clients refuse by default."
+              runbook_url: "docs/operations/runbooks.md#registry-filling"
   - name: ValidatorUnavailable
     interval: 1m
     input_series:
@@ -459,6 +514,20 @@ tests:
               summary: "Less than 15 % of the disk is free"
               impact: "StorageFull comes next."
               runbook_url: "docs/operations/runbooks.md#disk-filling"
+  - name: ModelsMissing
+    interval: 1m
+    input_series:
+      - { series: 'palisade_leased_models{job="palisade",instance="alice",state="missing"}', values: '1x70' }
+      - { series: 'palisade_leased_models{job="palisade",instance="bob",state="pending"}', values: '9x70' }
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: PalisadeModelsMissing
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "state": "missing"}
+            exp_annotations:
+              summary: "This validator lacks models that are ready"
+              impact: "It is left out of the first calls of their jobs."
+              runbook_url: "docs/operations/runbooks.md#models-missing"
   - name: Throttled
     interval: 1m
     input_series:
@@ -551,7 +620,13 @@ tests:
       - { series: 'palisade_validator_held_slash_upal{job="palisade",instance="alice"}', values: '0x60' }
       - { series: 'palisade_seats_contradicted_total{job="palisade",instance="alice"}', values: '1x60' }
       - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="available"}', values: '1x60' }
-      - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="suspended"}', values: '0x60' }
+      - { series: 'palisade_validator_availability{job="palisade",instance="alice",state="silent"}', values: '0x60' }
+      - { series: 'palisade_seats_total{job="palisade",instance="alice",outcome="missed"}', values: '0x30 1x30' }
+      - { series: 'palisade_jobs_queued{job="palisade",instance="alice",lane="short"}', values: '0x56 2048x3' }
+      - { series: 'palisade_jobs_queued_max{job="palisade",instance="alice"}', values: '2048x60' }
+      - { series: 'palisade_jobs_suggested_priority_fee_upal{job="palisade",instance="alice",lane="short"}', values: '1000x60' }
+      - { series: 'palisade_registry_leased_bytes{job="palisade",instance="alice"}', values: '50x60' }
+      - { series: 'palisade_registry_capacity_bytes{job="palisade",instance="alice"}', values: '100x60' }
       - { series: 'palisade_jobs_settled_total{job="palisade",instance="alice",outcome="failed"}', values: '0+1x60' }
       - { series: 'palisade_jobs_settled_total{job="palisade",instance="alice",outcome="settled"}', values: '0+99x60' }
       - { series: 'palisade_jobs_total{job="palisade",instance="alice",stage="contested"}', values: '2x60' }
@@ -598,7 +673,10 @@ tests:
       - { eval_time: 60m, alertname: PalisadePeerSlashed, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeJobsContested, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeJobsFailing, exp_alerts: [] }
-      - { eval_time: 60m, alertname: PalisadeValidatorSuspended, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeValidatorSilent, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeQueueFull, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadePriorityFeeHigh, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeRegistryFilling, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeValidatorUnavailable, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeRateLimitSurge, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeInvalidMessageSurge, exp_alerts: [] }
@@ -606,6 +684,7 @@ tests:
       - { eval_time: 60m, alertname: PalisadeMailboxBacklog, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeFewPeers, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeDiskFilling, exp_alerts: [] }
+      - { eval_time: 60m, alertname: PalisadeModelsMissing, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeThrottled, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeVersionSkew, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeClockSkew, exp_alerts: [] }

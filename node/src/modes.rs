@@ -1,6 +1,6 @@
 //! First arguments with which the binary starts itself as a helper process.
 
-pub use palisade_actors::engine::{fuel_limit_for, load_limits};
+pub use palisade_actors::engine::{EXIT_HOST_FAILED, fuel_limit_for, load_limits};
 
 /// Mode `__loader ENGINE`: loads one model inside the sandbox.
 pub const LOADER_MODE: &str = "__loader";

@@ -22,8 +22,10 @@ use crate::models::{ManifestResult, ModelDetails, ModelList};
 use crate::network::{Network, PeerList};
 use crate::openapi::operation::{Operation, Tag};
 use crate::openapi::parameters::*;
+use crate::registry::{Lease, LeaseList};
 use crate::sandbox::Sandbox;
 use crate::search::SearchResults;
+use crate::stake_preview::{StakePreview, StakePreviewRequest};
 use crate::status::{Liveness, Readiness, Status};
 use crate::txs::{Simulation, Transaction, TransactionId};
 use crate::validators::{Duties, ValidatorDetails, ValidatorList};
@@ -264,6 +266,15 @@ endpoints! {
         .parameter(in_path::<wire::Address>("address"))
         .errors(&[AccountMalformed]);
 
+    /// The effect that a staking transaction would have on voting power and on the quorum.
+    ///
+    /// The transaction is not signed, so the node cannot submit it. It is refused with the errors that the
+    /// ledger would give.
+    PreviewStake = POST "/v1/stake/preview" -> StakePreview in Validators
+        .json_body::<StakePreviewRequest>()
+        .errors(&[ApiBadRequest, TxInsufficientBalance, TxZeroAmount, StakingUnknownValidator])
+        .errors(&[StakingNotBonded, StakingChangeTooSmall, StakingDelegationLimit, StakingGone]);
+
     /// Protocol version, coming upgrade, pause and guardian.
     GetGovernance = GET "/v1/governance" -> Governance in Governance;
 
@@ -442,6 +453,19 @@ endpoints! {
         .parameter(in_path::<wire::Hash>("root"))
         .link("file", "getChunk", "sha256")
         .errors(&[ModelUnknown]);
+
+    /// The lease and the holders of a model.
+    ///
+    /// Every root has this document. The node does not have to store the model.
+    GetLease = GET "/v1/models/{root}/lease" -> Lease in Files
+        .parameter(in_path::<wire::Hash>("root"))
+        .errors(&[ModelUnknown]);
+
+    /// The registry: all models that have a lease.
+    ListLeases = GET "/v1/leases" -> LeaseList in Files
+        .parameter(limit())
+        .parameter(after("Only models after this root"))
+        .errors(&[ApiBadRequest]);
 
     /// All accepted evidence of double signing.
     ListEvidence = GET "/v1/evidence" -> EvidenceList in Validators

@@ -10,7 +10,7 @@ use palisade_protocol::digest::{Address, BlockId, Digest, EvidenceId, JobId, TxI
 use palisade_protocol::events::{self as ledger, Domain, JailReason};
 use palisade_protocol::governance::ProposalState;
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AnyOf, ArrayBuilder, ObjectBuilder, Type};
 use utoipa::openapi::{Ref, RefOr, Schema};
@@ -56,10 +56,10 @@ pub struct Behind {
 }
 
 names! {
-    /// Why a job failed. The client pays for its work unless the code is `not_attested` or `upgrade`.
+    /// Why a job failed. The client is charged for `input_missing` and `run_aborted`, and refunded otherwise.
     pub enum FailCode {
-        FileMissing = "file_missing",
-        TimeExceeded = "time_exceeded",
+        InputMissing = "input_missing",
+        RunAborted = "run_aborted",
         NotAttested = "not_attested",
         Upgrade = "upgrade",
     }
@@ -68,8 +68,8 @@ names! {
 impl From<ledger::FailCode> for FailCode {
     fn from(code: ledger::FailCode) -> Self {
         match code {
-            ledger::FailCode::FileMissing => Self::FileMissing,
-            ledger::FailCode::TimeExceeded => Self::TimeExceeded,
+            ledger::FailCode::InputMissing => Self::InputMissing,
+            ledger::FailCode::RunAborted => Self::RunAborted,
             ledger::FailCode::NotAttested => Self::NotAttested,
             ledger::FailCode::Upgrade => Self::Upgrade,
         }
@@ -170,6 +170,8 @@ events! {
         KeysRotated { validator: ValidatorId, serial: u32 } = KeysRotated { validator, serial };
         PeerChanged { validator: ValidatorId, peer_id: String } = PeerChanged { validator, peer_id };
         AuditGap { validator: ValidatorId, records: u64 } = AuditGap { validator, records };
+        DelegationLimited { validator: ValidatorId, limit: Option<Amount> }
+            = DelegationLimited { validator, limit };
         PayoutChanged { validator: ValidatorId, to: Address } = PayoutChanged { validator, to };
     }
     Escrow(EscrowEvent) {
@@ -189,6 +191,12 @@ events! {
         Ambiguous { job: JobId, client: Address } = Ambiguous { job, client };
         Cancelled { job: JobId, client: Address } = Cancelled { job, client };
         Expired { job: JobId, client: Address } = Expired { job, client };
+        Displaced { job: JobId, client: Address } = Displaced { job, client };
+        ModelRegistered { model: Digest, payer: Address, until_ms: TimeMs, rent: Amount }
+            = ModelRegistered { model, payer, until: until_ms, rent };
+        ModelHeld { model: Digest, validator: ValidatorId } = ModelHeld { model, validator };
+        ModelLost { model: Digest, validator: ValidatorId } = ModelLost { model, validator };
+        LeaseEnded { model: Digest } = LeaseEnded { model };
     }
     Execution(ExecutionEvent) {
         Attested { job: JobId, validator: ValidatorId, answer: Answer, tx: TxId }
@@ -276,7 +284,7 @@ members! {
     inline {
         bool: bool;
         u32: u16, u32;
-        u64: Height, u64;
+        u64: Height, TimeMs, u64;
         String: String;
     }
     named {
@@ -378,7 +386,7 @@ mod tests {
             ledger::Event::Called { job, validators: vec![validator] },
             ledger::Event::AvailabilityChanged {
                 validator,
-                availability: ledger::Availability::Suspended { until: Height(9) },
+                availability: ledger::Availability::Silent,
             },
             ledger::Event::Block {
                 height: Height(7),

@@ -3,6 +3,7 @@
 use palisade_protocol::attestation;
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::job::{DeclineReason, Outcome};
+use palisade_protocol::params::Lane;
 use palisade_protocol::units::{Amount, Fuel, Height};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -27,6 +28,7 @@ names! {
         Ambiguous = "ambiguous",
         Cancelled = "cancelled",
         Expired = "expired",
+        Displaced = "displaced",
     }
 }
 
@@ -67,9 +69,9 @@ pub struct Answer {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub result_root: Digest,
-    /// Length of the output; 0 unless the outcome is `ok`.
+    /// Length of the output, padded to a multiple of 256; 0 unless the outcome is `ok`.
     pub output_bytes: u32,
-    /// Fuel that the run used.
+    /// Fuel that the run used, rounded up to a multiple of 100000.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub fuel: Fuel,
@@ -106,7 +108,7 @@ pub struct Job {
     pub payer: Address,
     pub state: JobState,
     /// What the job waits for, or why it ended without a result. For `failed` jobs a code:
-    /// `file_missing`, `time_exceeded`, `not_attested` or `upgrade`.
+    /// `input_missing`, `run_aborted`, `not_attested` or `upgrade`.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub reason: Option<String>,
@@ -114,8 +116,8 @@ pub struct Job {
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub answer: Option<Answer>,
-    /// Whether attestations have differed. An answer then needs more than half of `total_stake`,
-    /// otherwise more than a third.
+    /// Whether attestations have differed. An answer then needs more than half of `total_stake`
+    /// instead of a third, for as long as further validators can be called.
     pub contested: bool,
     /// Stake that has attested the final answer or, until there is one, the leading answer.
     #[serde(with = "wire")]
@@ -137,6 +139,17 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub fuel_limit: Fuel,
+    #[serde(with = "wire")]
+    #[schema(value_type = named::Lane)]
+    pub lane: Lane,
+    /// The fuel that each seat is paid for loading the model; 0 if another job has paid for that recently.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub load_fuel: Fuel,
+    /// The part of `locked` that buys its place in the queue. It is refunded only if the job is displaced.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub priority_fee: Amount,
     /// What the job costs its payer, without the fee of the transaction: `locked` minus `refunded`.
     /// Null while it is queued or running.
     #[serde(with = "wire")]
@@ -153,7 +166,7 @@ pub struct Job {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub refunded: Amount,
-    /// Paid to the fee pool.
+    /// Paid to the reward pool: the protocol fee, the priority fee, and a tenth of the price of unused fuel.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub fee: Amount,
@@ -243,7 +256,7 @@ pub struct JobEvents {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PriceRequest {
-    /// At most the parameter `job_fuel_max`.
+    /// At most the parameter `job_fuel_max`. It is rounded up to a multiple of 100000.
     #[serde(with = "wire")]
     #[schema(value_type = u64, minimum = 1)]
     pub fuel_limit: Fuel,
@@ -251,6 +264,10 @@ pub struct PriceRequest {
     #[serde(default)]
     #[schema(default = 0)]
     pub model_bytes: u64,
+    /// Root of the model. Without it, `priority_fee` assumes that the model has to be loaded.
+    #[serde(default, with = "wire")]
+    #[schema(value_type = Option<wire::Hash>)]
+    pub model_root: Option<Digest>,
     /// Length of the input bundle, at most the parameter `input_bytes_max`.
     #[serde(default)]
     #[schema(default = 0)]
@@ -272,8 +289,8 @@ pub struct JobPrice {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub seat_price: Amount,
-    /// The least `max price` that such a job needs with the current validators. What the job does not
-    /// use is refunded.
+    /// The least `max price` that such a job needs with the current validators, without a priority fee. What
+    /// the job does not use is refunded.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub max_price: Amount,
@@ -281,4 +298,13 @@ pub struct JobPrice {
     pub deadline_blocks: u64,
     /// About how many blocks such a job may have to wait behind others. Add it to the expiry.
     pub queue_blocks: u64,
+    #[serde(with = "wire")]
+    #[schema(value_type = named::Lane)]
+    pub lane: Lane,
+    /// Number of jobs that wait in that lane, at most the parameter `queue_jobs_max`.
+    pub queued_jobs: u64,
+    /// The priority fee with which such a job would start next; 0 if no job waits.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub priority_fee: Amount,
 }

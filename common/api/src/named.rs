@@ -41,12 +41,16 @@ by_name! {
     Outcome = palisade_protocol::job::Outcome;
     /// Why a host declined its seat.
     DeclineReason = palisade_protocol::job::DeclineReason;
+    /// Short and long jobs each have their own queue, capacity and memory for models.
+    Lane = palisade_protocol::params::Lane;
     /// Type of the elements of a tensor.
     ElementType = palisade_protocol::result::Dtype;
     /// The part of the system that an event belongs to.
     Domain = palisade_protocol::events::Domain;
     /// A proposal accepts votes while it is `voting` or `scheduled`.
     ProposalState = palisade_protocol::governance::ProposalState;
+    /// Why the action of a proposal was no longer valid when it was due.
+    ActionFailure = palisade_protocol::governance::ActionFailure;
     /// After `downtime` the node releases its validator; after `wrong_result` the operator does.
     JailReason = palisade_protocol::events::JailReason;
 }

@@ -36,7 +36,7 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub stake: Amount,
-    /// The part of it that counts for votes and attestations.
+    /// The part of it that its node has activated.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub active_stake: Amount,
@@ -48,6 +48,15 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub self_bond: Amount,
+    /// Its voting power in the newest validator set, which is in force within two blocks: `active_stake`
+    /// for a member, and zero for all others.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub power: Amount,
+    /// The most that delegators can together bond to it, if its operator has set a limit.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::Amount>)]
+    pub delegation_limit: Option<Amount>,
     /// Number of accounts with stake in it, the operator included.
     pub delegations: u64,
     /// The operator's part of the rewards of blocks, in basis points.
@@ -66,11 +75,8 @@ pub struct Validator {
     #[schema(required, value_type = Option<u64>)]
     pub jailed_until: Option<Height>,
     pub availability: Availability,
-    /// The slashes that are not executed yet. Meanwhile it is called to a job only
-    /// if the other validators do not suffice.
+    /// The slashes that are not executed yet. Meanwhile it gets no seat in a job.
     pub held_slashes: Vec<HeldSlash>,
-    /// Seats missed among its last 20.
-    pub misses: u32,
     /// Height from which its stake can be activated.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
@@ -130,9 +136,11 @@ pub struct Earnings {
 
 names! {
     /// `candidate`: too little active stake to vote. `unbonding`: the validator has left.
-    /// `tombstoned`: excluded for ever.
+    /// `tombstoned`: excluded for ever. `waiting`: the validator set is full of validators with more
+    /// stake, so it has no voting power and earns nothing.
     pub enum ValidatorState {
         Candidate = "candidate",
+        Waiting = "waiting",
         Active = "active",
         Jailed = "jailed",
         Tombstoned = "tombstoned",
@@ -145,6 +153,7 @@ names! {
     pub enum ValidatorStateDetail {
         Activating = "activating",
         BelowMinBond = "below_min_bond",
+        Waiting = "waiting",
         Active = "active",
         Jailed = "jailed",
         Tombstoned = "tombstoned",
@@ -158,6 +167,7 @@ impl From<ValidatorStateDetail> for ValidatorState {
         use ValidatorStateDetail as Detail;
         match detail {
             Detail::Activating | Detail::BelowMinBond => Self::Candidate,
+            Detail::Waiting => Self::Waiting,
             Detail::Active => Self::Active,
             Detail::Jailed => Self::Jailed,
             Detail::Tombstoned => Self::Tombstoned,
@@ -170,42 +180,39 @@ impl From<ValidatorStateDetail> for ValidatorState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Availability {
     pub state: AvailabilityState,
-    /// The height after which the node of a suspended validator ends the suspension.
-    #[serde(with = "wire")]
-    #[schema(required, value_type = Option<u64>)]
-    pub until: Option<Height>,
 }
 
 names! {
-    /// `available`, or the reason why not. The ledger sets `suspended` after missed seats; the validator's node sets the others.
+    /// `available`, or the reason why not. The ledger sets `silent` from a missed seat until the validator's next report; the validator's node sets the others.
     pub enum AvailabilityState {
         Available = "available",
         Drained = "drained",
         SandboxFailed = "sandbox_failed",
         NotConforming = "not_conforming",
         DiskShort = "disk_short",
-        Suspended = "suspended",
+        Silent = "silent",
     }
 }
 
 impl From<events::Availability> for Availability {
     fn from(availability: events::Availability) -> Self {
         use AvailabilityState as State;
-        let (state, until) = match availability {
-            events::Availability::Available => (State::Available, None),
-            events::Availability::Suspended { until } => (State::Suspended, Some(until)),
+        let state = match availability {
+            events::Availability::Available => State::Available,
+            events::Availability::Silent => State::Silent,
             events::Availability::Unavailable(reason) => match reason {
-                UnavailableReason::Drained => (State::Drained, None),
-                UnavailableReason::SandboxFailed => (State::SandboxFailed, None),
-                UnavailableReason::NotConforming => (State::NotConforming, None),
-                UnavailableReason::DiskShort => (State::DiskShort, None),
+                UnavailableReason::Drained => State::Drained,
+                UnavailableReason::SandboxFailed => State::SandboxFailed,
+                UnavailableReason::NotConforming => State::NotConforming,
+                UnavailableReason::DiskShort => State::DiskShort,
             },
         };
-        Self { state, until }
+        Self { state }
     }
 }
 
-/// A slash, which is executed when its hold ends.
+/// A slash, which is executed when its hold ends. For a wrong result it is taken from the operator's own stake,
+/// and for double signing from the whole pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldSlash {
     pub offence: Offence,

@@ -10,7 +10,7 @@
 //! | `PublicKey`, `Signature` | hexadecimal | [`PublicKey`], [`Signature`] |
 //! | `Amount` | decimal string, because JavaScript loses digits above 2^53 | [`Amount`] |
 //! | `Vec<u8>` | hexadecimal | [`Hex`] |
-//! | `Statement`, `StatementPath`, `LightBlock`, `CheckpointBlock` | canonical encoding in hexadecimal | [`Hex`] |
+//! | `TxBody`, `Statement`, `StatementPath`, `LightBlock`, `CheckpointBlock` | canonical encoding in hexadecimal | [`Hex`] |
 //! | `Checkpoint` | `SIZE:ROOT` | [`Checkpoint`] |
 //! | `Height`, `Round`, `Fuel`, `TimeMs`, `ByteLen` | number | `u64`, `u32` |
 //! | `TxKind` | its name | `String` |
@@ -27,7 +27,7 @@ use palisade_protocol::digest::{self, BlockId, ChainId, Digest, EvidenceId, JobI
 use palisade_protocol::history::{self, StatementPath};
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
 use palisade_protocol::statement::Statement;
-use palisade_protocol::tx::TxKind;
+use palisade_protocol::tx::{TxBody, TxKind};
 use palisade_protocol::units::{self, ByteLen, Fuel, Height, Round, TimeMs};
 use palisade_protocol::{keys, vrf};
 use serde::de::{DeserializeOwned, Error as _};
@@ -85,7 +85,7 @@ macro_rules! as_encoding {
         }
     )*};
 }
-as_encoding!(Statement, StatementPath, LightBlock, CheckpointBlock);
+as_encoding!(TxBody, Statement, StatementPath, LightBlock, CheckpointBlock);
 
 macro_rules! as_number {
     ($($type:ident($number:ty)),*) => {$(

@@ -176,9 +176,6 @@ pub struct SandboxSection {
     pub slots: u16,
     /// Threads of a long job, 1 to 8. With 0, the slots share all cores but two.
     pub threads: u16,
-    /// Memory for models that stay loaded. The least recently used one makes room. Jobs that run or are
-    /// next get their models even beyond this.
-    pub model_memory: Size,
     /// Sandbox layers that may be missing: `cgroup`, `landlock-abi`, `namespaces`.
     pub allow_degraded: Vec<String>,
     /// First user id for jobs, used if the node runs as root.
@@ -188,12 +185,14 @@ pub struct SandboxSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageSection {
-    /// Maximum size of all models and uploaded inputs together.
+    /// Maximum size of all models and uploaded inputs together. A validator needs a sixth more than the
+    /// chain's `registry_bytes_max`; `palisade doctor` shows the exact size.
     pub blobs: Size,
     /// Disk space to keep free, because a failed write stops the node. With less, the node sets its
     /// validator unavailable for jobs and writes no snapshots.
     pub reserve: Size,
-    /// How long a validator serves the output of a job that it has attested. It deletes it then.
+    /// How long a validator serves the output of a job that it has attested. It deletes it then, or
+    /// after ten minutes at the earliest if the disk is short.
     pub output_retention: Period,
     /// How long blocks are kept, if they come at the chain's shortest interval. The node keeps at least
     /// those of the maximum age of evidence and the unbonding period.
@@ -345,8 +344,7 @@ impl Default for LimitsSection {
 
 impl Default for SandboxSection {
     fn default() -> Self {
-        let (model_memory, allow_degraded) = (Size(2 * GIB), Vec::new());
-        Self { slots: 2, threads: 0, model_memory, allow_degraded, uid_base: 700_000 }
+        Self { slots: 2, threads: 0, allow_degraded: Vec::new(), uid_base: 700_000 }
     }
 }
 
@@ -356,14 +354,14 @@ impl SandboxSection {
         let spare = cores.saturating_sub(2) / usize::from(self.slots.max(1));
         let shared = u16::try_from(spare).unwrap_or(THREADS_MAX).clamp(1, THREADS_MAX);
         let threads = if self.threads == 0 { shared } else { self.threads };
-        Resources { slots: self.slots, threads, model_memory: self.model_memory.0 }
+        Resources { slots: self.slots, threads }
     }
 }
 
 impl Default for StorageSection {
     fn default() -> Self {
         Self {
-            blobs: Size(20 * GIB),
+            blobs: Size(80 * GIB),
             reserve: Size(2 * GIB),
             output_retention: Period(std::time::Duration::from_secs(24 * 3_600)),
             // The default evidence age (14 days) and unbonding period (21 days) fit into it.

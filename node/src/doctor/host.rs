@@ -10,12 +10,14 @@ use palisade_actors::engine::EngineStatus;
 use palisade_api::status::Status;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
+use palisade_protocol::params::Params;
 use palisade_sandbox::{CancelToken, Degradation, Sandbox, SandboxConfig};
+use palisade_storage::blobs::{capacity_for_models, store_capacity};
 use palisade_storage::disk;
 
 use super::{CheckRow, Verdict};
-use crate::config::Config;
 use crate::config::values::{Size, parse_multiaddr};
+use crate::config::{Config, NodeRole, StorageSection};
 use crate::home::Home;
 use crate::port_holder::Transport;
 use crate::run::codec::own_runner;
@@ -38,6 +40,9 @@ pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
     let mut rows = vec![processor()];
     rows.extend(ports(home, config));
     rows.extend([descriptors(), clock(), disk(&home.data_dir(), config.storage.reserve)]);
+    if let Some(chain) = home.chain().ok().filter(|_| config.node.role == NodeRole::Validator) {
+        rows.push(registry(&home.data_dir(), &config.storage, &chain.genesis.params));
+    }
     rows
 }
 
@@ -196,6 +201,23 @@ fn disk(data: &Path, reserve: Size) -> CheckRow {
     CheckRow::new("disk", Verdict::of(free >= reserve.0), found, (&needed, remedy))
 }
 
+/// Whether a validator could store a full registry. The models that it has already count as free space.
+fn registry(data: &Path, storage: &StorageSection, params: &Params) -> CheckRow {
+    let free = disk::space(&nearest_existing(data)).map_or(0, |space| space.free.0);
+    let models = std::fs::read_dir(data.join("blobs/models")).into_iter().flatten().flatten();
+    let stored: u64 = models.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+    let capacity =
+        store_capacity(storage.blobs.0, (free + stored).saturating_sub(storage.reserve.0));
+    let full = capacity_for_models(params.registry_bytes_max, params.model_bytes_max);
+    let verdict = if capacity >= full { Verdict::Pass } else { Verdict::Degraded };
+    let found =
+        format!("{} GiB for models and inputs, storage.blobs is {}", capacity >> 30, storage.blobs);
+    let needed =
+        format!("{} GiB, to store every model when the registry is full", full.div_ceil(1 << 30));
+    let remedy = "raise storage.blobs in node.toml, or grow the volume of the home";
+    CheckRow::new("registry", verdict, found, (&needed, remedy))
+}
+
 /// Row D8 of the deployment checklist (`docs/security/checklists.md`): the data directory is not on
 /// a tmpfs, and enough of its volume is free.
 pub(super) fn storage(data: &Path) -> CheckRow {
@@ -230,6 +252,21 @@ mod tests {
         assert_eq!(port("port api", "x", error(), false).verdict, Verdict::Fail);
         assert_eq!(port("port api", "x", error(), true).verdict, Verdict::Pass);
         assert_eq!(port("port api", "x", None, false).verdict, Verdict::Pass);
+    }
+
+    #[test]
+    fn the_default_quota_holds_a_full_registry_and_a_smaller_one_is_reported() {
+        let (params, storage) = (Params::network(), StorageSection::default());
+        assert!(
+            storage.blobs.0
+                >= capacity_for_models(params.registry_bytes_max, params.model_bytes_max)
+        );
+        let small = Params { registry_bytes_max: 6 << 20, model_bytes_max: 1 << 20, ..params };
+        for (mib, verdict) in [(8, Verdict::Pass), (7, Verdict::Degraded)] {
+            let storage =
+                StorageSection { blobs: Size(mib << 20), reserve: Size(0), ..storage.clone() };
+            assert_eq!(registry(&std::env::temp_dir(), &storage, &small).verdict, verdict);
+        }
     }
 
     #[test]

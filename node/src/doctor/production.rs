@@ -13,7 +13,7 @@ pub fn rows(
     validators: Result<ValidatorList, String>,
 ) -> Vec<CheckRow> {
     let stakes =
-        validators.map(|list| list.validators.iter().map(|row| (row.state, row.stake.0)).collect());
+        validators.map(|list| list.validators.iter().map(|row| (row.state, row.power.0)).collect());
     vec![
         can_earn(status),
         stake_spread(stakes),
@@ -77,14 +77,14 @@ fn can_earn(status: Result<Status, String>) -> CheckRow {
 }
 
 /// Checks that at least four validators are active and that each has less than a third of the
-/// stake. A validator with a third could halt the chain alone.
+/// voting power. A validator with a third could halt the chain alone.
 ///
 /// Row P1 limits the stake of an operator, and an operator account has at most one active
 /// validator. The chain does not show who owns the accounts, so this check still passes if one
 /// party holds a third through several of them.
 fn stake_spread(stakes: Result<Vec<(ValidatorState, u64)>, String>) -> CheckRow {
     let (needed, remedy) = (
-        "four active validators or more, none with a third of the stake",
+        "four active validators or more, none with a third of the power",
         "palisade chain validators; more operators must join",
     );
     let row =

@@ -72,6 +72,7 @@ pub(crate) fn show(
     html! {
         p #state {
             (State(proposal.state.name()).format()) " " (proposal.outlook()) " " (proposal.due.format())
+            @if let Some(reason) = proposal.failure_text() { ": " (reason) }
         }
         section #proposal {
             (fields(&[

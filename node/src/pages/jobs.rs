@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use palisade_api::events::{
     EscrowEvent, Event, EventFields, ExecutionEvent, JobEvent, StakingEvent,
 };
-use palisade_api::jobs::{Job, JobList};
+use palisade_api::jobs::{Job, JobList, JobState};
 use palisade_protocol::units::ByteLen;
 
 use super::chart::Meter;
@@ -13,7 +13,7 @@ use super::format::{Format as _, FullId, Id, State};
 use super::names::{Names, validator_link};
 use super::scale::Fraction;
 use super::table::{Cell, cell, fields, next_page_link, table, tile, tiles};
-use super::timeline::{self, seat_state, tally, threshold};
+use super::timeline::{self, is_final_without_half, seat_state, tally, threshold};
 
 /// Renders one page of the job list.
 pub(crate) fn list(list: &JobList, names: &Names) -> Markup {
@@ -59,7 +59,9 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
             h2 { "Timeline" }
             p #support { (support(job)) }
             div #timeline {
-                @if job.seats.is_empty() {
+                @if job.state == JobState::Displaced {
+                    p { "A job that ranked higher took its place in the full queue. Its escrow was refunded." }
+                } @else if job.seats.is_empty() {
                     p { "No validator was called." }
                 } @else {
                     (timeline::show(job, events))
@@ -77,8 +79,9 @@ pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
                 (fields(&[
                     cell("payer", job.payer),
                     cell("locked", job.locked),
+                    cell("of it, priority fee", job.priority_fee),
                     cell("paid", job.paid),
-                    cell("fee", job.fee),
+                    cell("fees", job.fee),
                     cell("burned", job.burned),
                     cell("refunded", job.refunded),
                     cell("cost", job.cost),
@@ -138,13 +141,21 @@ fn request_and_result(job: &Job) -> Markup {
         cell("output", job.answer.map(|answer| ByteLen(answer.output_bytes.into()))),
         cell("fuel", job.answer.map(|answer| answer.fuel)),
         cell("fuel limit", job.fuel_limit),
+        cell("fuel to load the model", job.load_fuel),
+        cell("lane", job.lane.name()),
     ])
 }
 
 /// How much stake has attested, and how much is needed.
 fn support(job: &Job) -> Markup {
     let answer = if job.answer.is_some() { "final" } else { "leading" };
-    let needed = if job.contested { "half, because attestations differ" } else { "a third" };
+    let needed = if is_final_without_half(job) {
+        "a third, because no validator was left to call"
+    } else if job.contested {
+        "half, because attestations differ"
+    } else {
+        "a third"
+    };
     let leading = tally(job).into_iter().map(|(_, support)| support).max();
     html! {
         @if !job.seats.is_empty() {
@@ -261,7 +272,7 @@ mod tests {
             first_call: false,
             called_height: Height(13),
             state: SeatState::Declined,
-            declined: Some(DeclineReason::FileMissing),
+            declined: Some(DeclineReason::InputMissing),
             ..samples::seat(2)
         };
         let job = Job {
@@ -282,7 +293,7 @@ mod tests {
             "class=\"runs\" x=\"0%\" width=\"40%\"",
             "class=\"waits\" x=\"30%\" width=\"60%\"",
             ">later<",
-            "file_missing",
+            "input_missing",
             "0.01 PAL",
             "&lt;b&gt;",
             "<div id=\"dispute\"></div>",
@@ -291,9 +302,18 @@ mod tests {
     }
 
     #[test]
+    fn a_displaced_job_shows_its_priority_fee_and_refund() {
+        let job =
+            Job { state: JobState::Displaced, priority_fee: Amount::pal(7), ..samples::job() };
+        assert_shows(&job, &[">displaced<", "priority fee</dt><dd>7 PAL<", "was refunded"]);
+    }
+
+    #[test]
     fn a_dispute_lists_each_answer_with_its_stake() {
         let job = Job {
             contested: true,
+            attested_stake: Amount::pal(2),
+            total_stake: Amount::pal(3),
             answer: Some(samples::answer(1)),
             seats: vec![attested(1, 1), Seat { wrong: true, ..attested(2, 9) }, attested(3, 1)],
             ..samples::job()
@@ -305,5 +325,7 @@ mod tests {
             ">wrong</b></td><td><code class=\"id\" title=\"0909",
         ];
         assert_shows(&job, &parts);
+        let job = Job { total_stake: Amount::pal(4), ..job };
+        assert_shows(&job, &["more than a third, because no validator was left", "threshold 33"]);
     }
 }

@@ -91,7 +91,7 @@ impl Overview<'_> {
             tile("finality", "Finality", finality, "median time between blocks"),
             tile("jobs", "Jobs", job_states, job_note),
             tile("validators", "Validators", states, format!("of {} registered", validators.len())),
-            tile("stake", "Active stake", sum(|row| row.active_stake), bonded),
+            tile("stake", "Voting power", sum(|row| row.power), bonded),
         ])
     }
 

@@ -26,9 +26,14 @@ use super::scale::{Fraction, Scale};
 /// Maximum number of seats that get a lane, which bounds the size of the page.
 const LANES_MAX: usize = 16;
 
+/// Whether the job was contested, and became final without half of the stake because no validator was left.
+pub(super) fn is_final_without_half(job: &Job) -> bool {
+    job.contested && job.answer.is_some() && job.attested_stake <= job.total_stake.share(1, 2)
+}
+
 /// The share of the stake that an answer must exceed.
 pub(super) fn threshold(job: &Job) -> Fraction {
-    Fraction::of(1, if job.contested { 2 } else { 3 })
+    Fraction::of(1, if job.contested && !is_final_without_half(job) { 2 } else { 3 })
 }
 
 /// Each attested answer with the validators behind it, in the order of their seats.

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use palisade_api::amount::format_rate;
 use palisade_api::delegations::DelegationList;
 use palisade_api::evidence::{Evidence, Slash};
-use palisade_api::validators::{Validator, ValidatorDetails};
+use palisade_api::validators::{Validator, ValidatorDetails, ValidatorState};
 use palisade_protocol::units::Amount;
 
 use super::chart::{Meter, legend, signatures};
@@ -21,25 +21,22 @@ use super::table::{cell, fields, next_page_link, table, tile, tiles};
 /// Number of validators in the chart of earnings.
 const EARNERS_MAX: usize = 20;
 
-/// Renders all validators, largest stake first. `misses` counts missed deadlines in recent jobs,
-/// not missed blocks.
+/// Renders all validators, largest stake first.
 pub(crate) fn list(validators: &[Validator]) -> Markup {
     let mut sorted: Vec<&Validator> = validators.iter().collect();
     sorted.sort_by_key(|validator| Reverse(validator.stake));
-    let active = validators.iter().map(|validator| validator.active_stake);
-    let active = active.fold(Amount::ZERO, Amount::saturating_add);
+    let total = validators.iter().map(|row| row.power).fold(Amount::ZERO, Amount::saturating_add);
     let rows = sorted.into_iter().map(|validator| {
         let held = validator.held_slashes.iter().map(|slash| slash.amount);
-        let share = Fraction::of(validator.active_stake.0, active.0);
+        let share = Fraction::of(validator.power.0, total.0);
         [
             cell("validator", validator_link(validator.id, Some(&validator.moniker))),
             cell("state", state(validator)),
             cell("stake", validator.stake),
-            cell("share of active stake", Meter { value: share, threshold: None }),
+            cell("share of voting power", Meter { value: share, threshold: None }),
             cell("commission", format_rate(validator.commission_bps)),
             cell("availability", State(validator.availability.state.name())),
             cell("open seats", validator.open_seats),
-            cell("misses", validator.misses),
             cell("held slash", held.reduce(Amount::saturating_add)),
         ]
     });
@@ -96,6 +93,7 @@ pub(crate) fn show(
             cell("offence", Text(slash.offence)),
             cell("job", slash.job),
             cell("amount", slash.amount),
+            cell("taken from", if slash.job.is_some() { "the operator" } else { "all stake" }),
             cell("held until", slash.until.0),
         ]
     });
@@ -117,7 +115,7 @@ pub(crate) fn show(
 }
 
 fn summary(validator: &Validator) -> Markup {
-    let active = html! { (validator.active_stake.format()) " of it is active" };
+    let active = html! { (validator.power.format()) " of it is voting power" };
     let next_commission = html! {
         @if let Some(next) = &validator.commission_increase {
             (format_rate(next.rate_bps)) " from " (next.from.format())
@@ -125,9 +123,13 @@ fn summary(validator: &Validator) -> Markup {
             "of the rewards of blocks"
         }
     };
+    let note = match validator.state {
+        ValidatorState::Waiting => "the set is full, so its stake earns nothing",
+        _ => "",
+    };
     let earned = earnings::total(&validator.earnings);
     tiles(&[
-        tile("state", "State", state(validator), ""),
+        tile("state", "State", state(validator), note),
         tile("stake", "Stake", validator.stake, active),
         tile("earned", "Earned", earned, "for its operator and its delegators"),
         tile("commission", "Commission", format_rate(validator.commission_bps), next_commission),
@@ -158,16 +160,15 @@ fn properties(validator: &Validator) -> Markup {
                     cell("earned for all stake", validator.earnings.shared),
                     cell("operator's stake", validator.self_bond),
                     cell("delegations", validator.delegations),
+                    cell("delegation limit", validator.delegation_limit),
                 ]))
             }
             section {
                 h2 { "Work" }
                 (fields(&[
                     cell("availability", State(validator.availability.state.name())),
-                    cell("suspended until", validator.availability.until.map(|height| height.0)),
                     cell("open seats", validator.open_seats),
                     cell("open work in fuel", validator.open_work),
-                    cell("missed seats", validator.misses),
                     cell("missed turns", validator.missed_turns),
                 ]))
             }
@@ -210,16 +211,16 @@ mod tests {
             until: Height(700),
         };
         let validator = Validator {
-            availability: Availability::Suspended { until: Height(90) }.into(),
+            availability: Availability::Silent.into(),
             held_slashes: vec![slash],
             ..samples::validator(1)
         };
         let page = list(std::slice::from_ref(&validator)).into_string();
-        assert!(page.contains(">suspended<") && page.contains(">5 PAL<"), "{page}");
+        assert!(page.contains(">silent<") && page.contains(">5 PAL<"), "{page}");
         let details =
             ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding: Vec::new() };
         let page = show(&details, &NO_DELEGATIONS, &[], &[], &[]).into_string();
-        for part in [">suspended<", ">90<", "/jobs/0000", ">5 PAL<", ">700<"] {
+        for part in [">silent<", ">the operator<", "/jobs/0000", ">5 PAL<", ">700<"] {
             assert!(page.contains(part), "{part}: {page}");
         }
     }

@@ -20,7 +20,7 @@ pub(crate) fn own_runner(sandbox: Sandbox) -> std::io::Result<Runner> {
 
 /// The remark of a declined run, unless it is the text of a panic, which can quote the input.
 fn loggable(reason: DeclineReason, remark: &str) -> Option<&str> {
-    (reason != DeclineReason::EnginePanic).then_some(remark)
+    (reason != DeclineReason::Crashed).then_some(remark)
 }
 
 /// The [`RunnerCodec`] of a real node, which uses the canonical encoding of `protocol`.
@@ -57,11 +57,11 @@ impl RunnerCodec for CanonicalCodec {
         // The runner exited with 0, so it should have written a valid report for this task, with
         // the engine number that it was started with. Anything else suggests that the model has
         // compromised it. `DeclineReason` has no variant for that, so all such cases get
-        // `SandboxKilled`, like a run that the sandbox ends for a forbidden system call.
+        // `SandboxViolation`, like a run that the sandbox ends for a forbidden system call.
         let report: RunnerReport =
-            decode_canonical(stdout).map_err(|_| DeclineReason::SandboxKilled)?;
+            decode_canonical(stdout).map_err(|_| DeclineReason::SandboxViolation)?;
         if report.engine != engine {
-            return Err(DeclineReason::SandboxKilled);
+            return Err(DeclineReason::SandboxViolation);
         }
         if let RunnerResult::Declined { reason } = report.result {
             let remark = loggable(reason, &report.remark);
@@ -69,7 +69,7 @@ impl RunnerCodec for CanonicalCodec {
             return Err(reason);
         }
         let (answer, trace) =
-            report.answer().zip(report.trace).ok_or(DeclineReason::SandboxKilled)?;
+            report.answer().zip(report.trace).ok_or(DeclineReason::SandboxViolation)?;
         let output = match report.result {
             RunnerResult::Completed { blob, .. } => blob,
             _ => Vec::new(),
@@ -106,11 +106,11 @@ mod tests {
     #[test]
     fn invalid_reports_are_declined() {
         let codec = CanonicalCodec;
-        assert_eq!(codec.report(1, b"").unwrap_err(), DeclineReason::SandboxKilled);
-        assert_eq!(codec.report(1, &[7; 300]).unwrap_err(), DeclineReason::SandboxKilled);
-        let declined = RunnerResult::Declined { reason: DeclineReason::OutOfMemory };
+        assert_eq!(codec.report(1, b"").unwrap_err(), DeclineReason::SandboxViolation);
+        assert_eq!(codec.report(1, &[7; 300]).unwrap_err(), DeclineReason::SandboxViolation);
+        let declined = RunnerResult::Declined { reason: DeclineReason::MemoryLimit };
         let bytes = encode(&RunnerReport::new(1, declined, ""));
-        assert_eq!(codec.report(2, &bytes).unwrap_err(), DeclineReason::SandboxKilled);
+        assert_eq!(codec.report(2, &bytes).unwrap_err(), DeclineReason::SandboxViolation);
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
             std::fs::read_to_string(log.path()).unwrap()
         };
         assert!(logged(DeclineReason::Unavailable).contains("index is 4711"));
-        assert!(!logged(DeclineReason::EnginePanic).contains("index is"));
+        assert!(!logged(DeclineReason::Crashed).contains("index is"));
     }
 
     #[test]
@@ -132,10 +132,13 @@ mod tests {
         let failed =
             RunnerResult::Failed { outcome: Outcome::EngineRefused, code: 2, fuel: Fuel(9) };
         let (report, trace) = (RunnerReport::new(1, failed, ""), Trace(Digest([4; 32])));
-        assert_eq!(CanonicalCodec.report(1, &encode(&report)), Err(DeclineReason::SandboxKilled));
+        assert_eq!(
+            CanonicalCodec.report(1, &encode(&report)),
+            Err(DeclineReason::SandboxViolation)
+        );
         let report = RunnerReport { trace: Some(trace), ..report };
         let result = CanonicalCodec.report(1, &encode(&report)).unwrap();
-        assert_eq!((result.answer.failure_code(), result.answer.fuel), (Some(2), Fuel(9)));
+        assert_eq!((result.answer.failure_code(), result.answer.fuel), (Some(2), Fuel(100_000)));
         assert_eq!((result.trace, result.answer.trace_hash), (trace, trace.hash()));
     }
 

@@ -16,7 +16,10 @@ use palisade_metrics::{
     IntGaugeVec, Registry,
 };
 use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::events;
 use palisade_protocol::keys::PublicKey;
+use palisade_protocol::params::Lane;
+use palisade_protocol::units::Fuel;
 use palisade_storage::disk;
 
 use super::access::roles::Role;
@@ -52,6 +55,13 @@ pub(crate) struct ApiMetrics {
     held_slash: Gauge,
     available_stake: Gauge,
     job_records: IntGauge,
+    silent_validators: IntGauge,
+    queued: IntGaugeVec,
+    queued_max: Gauge,
+    suggested_fee: GaugeVec,
+    leased_bytes: Gauge,
+    registry_capacity: Gauge,
+    models: IntGaugeVec,
     protocol: IntGauge,
     paused: IntGauge,
     proposals_open: IntGauge,
@@ -61,14 +71,15 @@ pub(crate) struct ApiMetrics {
     held_slashes: IntGauge,
     reward_pool: Gauge,
     missed_turns: IntGauge,
+    own_power: Gauge,
 }
 
 /// Reasons for rejecting a signature: error codes without `auth.`.
 const SIGNATURE_FAILURES: [&str; 5] = ["bad_signature", "expired", "form", "node", "replay"];
 const SYNC_STATES: [&str; 3] = ["synced", "syncing", "stalled"];
-/// The values of `Validator::state_name`.
-const VALIDATOR_STATES: [&str; 6] =
-    ["active", "jailed", "tombstoned", "gone", "activating", "below_min_bond"];
+/// The values of `State::state_name`.
+const VALIDATOR_STATES: [&str; 7] =
+    ["active", "waiting", "jailed", "tombstoned", "gone", "activating", "below_min_bond"];
 
 /// Describes every metric of a node, in the order of their names.
 ///
@@ -188,6 +199,35 @@ impl ApiMetrics {
                 "palisade_jobs_records",
                 "Jobs in the state: those that are open, and those that have ended recently",
             )?,
+            silent_validators: registry.gauge(
+                "palisade_jobs_silent_validators",
+                "Validators of the set that have missed a seat and have not reported since",
+            )?,
+            queued: registry.gauges(
+                "palisade_jobs_queued",
+                "Jobs in the chain's queue of a lane",
+                &[("lane", &[])],
+            )?,
+            queued_max: registry.float_gauge(
+                "palisade_jobs_queued_max",
+                "Jobs that the queue of a lane can hold",
+            )?,
+            suggested_fee: registry.float_gauges(
+                "palisade_jobs_suggested_priority_fee_upal",
+                "Priority fee that puts a job first in its lane, per billion fuel of work",
+                &[("lane", &[])],
+            )?,
+            leased_bytes: registry
+                .float_gauge("palisade_registry_leased_bytes", "Size of all leases of models")?,
+            registry_capacity: registry.float_gauge(
+                "palisade_registry_capacity_bytes",
+                "Limit for the size of all leases",
+            )?,
+            models: registry.gauges(
+                "palisade_registry_models",
+                "Registered models, ready or pending",
+                &[("state", &[])],
+            )?,
             protocol: registry
                 .gauge("palisade_chain_protocol", "The chain's version of the protocol")?,
             paused: registry.gauge("palisade_governance_paused", "1 while new jobs are paused")?,
@@ -210,6 +250,10 @@ impl ApiMetrics {
             reward_pool: registry.float_gauge(
                 "palisade_economy_reward_pool_upal",
                 "The money from which blocks are paid",
+            )?,
+            own_power: registry.float_gauge(
+                "palisade_validator_power_ratio",
+                "Share of the voting power that this node's validator has",
             )?,
             missed_turns: registry.gauge(
                 "palisade_validator_missed_turns",
@@ -285,6 +329,7 @@ impl ApiMetrics {
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
         self.streams.set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
         self.update_ledger_gauges(snapshot);
+        self.update_scheduling_gauges(snapshot);
         self.update_governance_gauges(&snapshot.state, &shared.governance_status(snapshot));
         if let Some(own) = shared.validator(snapshot) {
             self.update_own_gauges(&snapshot.state, &own);
@@ -302,7 +347,6 @@ impl ApiMetrics {
     }
 
     fn update_governance_gauges(&self, state: &State, status: &GovernanceStatus) {
-        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         self.protocol.set(status.protocol.into());
         self.paused.set(status.paused_until.is_some().into());
         self.proposals_open.set(count(state.open_proposals().count()));
@@ -312,6 +356,24 @@ impl ApiMetrics {
         self.held_slashes.set(count(state.held_slashes.len()));
     }
 
+    fn update_scheduling_gauges(&self, snapshot: &ChainSnapshot) {
+        let (state, set) = (&snapshot.state, snapshot.next_validator_set());
+        let rows = set.members().iter().filter_map(|member| state.validators.get(&member.id));
+        let silent = rows.filter(|row| row.availability == events::Availability::Silent);
+        self.silent_validators.set(count(silent.count()));
+        for lane in [Lane::Short, Lane::Long] {
+            self.queued.with_label_values(&[lane.name()]).set(count(state.queue_len(lane)));
+            let fee = state.suggested_priority_fee(lane, Fuel(1_000_000_000));
+            self.suggested_fee.with_label_values(&[lane.name()]).set(to_float(fee.0));
+        }
+        self.queued_max.set(to_float(state.params().queue_jobs_max));
+        self.leased_bytes.set(to_float(state.registry_bytes()));
+        self.registry_capacity.set(to_float(state.params().registry_bytes_max));
+        let ready = state.leases.iter().filter(|(root, _)| state.is_ready(root)).count();
+        self.models.with_label_values(&["ready"]).set(count(ready));
+        self.models.with_label_values(&["pending"]).set(count(state.leases.len() - ready));
+    }
+
     fn update_own_gauges(&self, state: &State, own: &ValidatorId) {
         let row = state.validators.get(own);
         let current = row.map(|row| Availability::from(row.availability).state);
@@ -319,6 +381,10 @@ impl ApiMetrics {
             let gauge = self.availability.with_label_values(&[value.name()]);
             gauge.set(i64::from(current == Some(*value)));
         }
+        let set = state.validator_set(state.height().next());
+        let share =
+            set.and_then(|set| Some(to_float(set.get(own)?.power) / to_float(set.total_power())));
+        self.own_power.set(share.unwrap_or(0.0));
         self.missed_turns.set(row.map_or(0, |row| row.turns.missed.count_ones()).into());
         let held = state.held_slashes_of(own).map(|(_, slash)| slash.amount.0);
         self.held_slash.set(to_float(held.fold(0, u64::saturating_add)));
@@ -326,10 +392,9 @@ impl ApiMetrics {
 
     fn update_ledger_gauges(&self, snapshot: &ChainSnapshot) {
         let state = &snapshot.state;
-        let min = state.params().self_bond_min;
         for name in VALIDATOR_STATES {
             let rows = state.validators.iter();
-            let rows = rows.filter(|(_, row)| row.state_name(min) == name);
+            let rows = rows.filter(|(id, row)| state.state_name(id, row) == name);
             let (count, stake) = rows.fold((0, 0_u64), |(count, stake), (_, row)| {
                 (count + 1, stake.saturating_add(row.bonded().0))
             });
@@ -347,6 +412,10 @@ impl ApiMetrics {
         let is_conserved = state.total_money().is_ok_and(|total| total == state.pools().supply);
         self.supply_ok.set(i64::from(is_conserved));
     }
+}
+
+fn count(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
 }
 
 /// Converts a number to the float that a gauge needs. Numbers from 2^53 on are rounded.

@@ -13,8 +13,8 @@ use super::access::roles::{Role, Scope};
 use super::api_state::ApiState;
 use super::handlers::{
     accounts, admin, audit, blobs, blocks, chain, delegations, events, evidence, faucet,
-    governance, health, history, job_output, job_price, jobs, models, network, pages, sandbox,
-    search, txs, validators,
+    governance, health, history, job_output, job_price, jobs, models, network, pages, registry,
+    sandbox, search, stake_preview, txs, validators,
 };
 use super::limits::rate_limits::CostClass;
 use super::request::ApiRequest;
@@ -141,6 +141,7 @@ routes! {
     GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync validators::duties as GetDuties;
     GET "/v1/validators/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::to_validator as ListDelegators;
     GET "/v1/accounts/{}/delegations" Public [Anyone] All Heavy 0 => sync delegations::of_account as ListDelegations;
+    POST "/v1/stake/preview" Public [Anyone] All Heavy 4 * KIB => async stake_preview::preview as PreviewStake;
     GET "/v1/governance" Public [Anyone] All Read 0 => sync governance::show as GetGovernance;
     GET "/v1/proposals" Public [Anyone] All Heavy 0 => sync governance::proposals as ListProposals;
     GET "/v1/proposals/{}" Public [Anyone] All Read 0 => sync governance::proposal as GetProposal;
@@ -162,6 +163,8 @@ routes! {
     POST "/v1/blobs/manifests" Public [Client Validator] All Blob MANIFEST_BYTES_MAX => async blobs::manifest as PutManifest;
     GET "/v1/models" Public [Anyone] All Heavy 0 => async models::list as ListModels;
     GET "/v1/models/{}" Public [Anyone] All Read 0 => async models::show as GetModel;
+    GET "/v1/models/{}/lease" Public [Anyone] All Read 0 => sync registry::show as GetLease;
+    GET "/v1/leases" Public [Anyone] All Heavy 0 => sync registry::list as ListLeases;
     GET "/v1/evidence" Public [Anyone] All Heavy 0 => sync evidence::list as ListEvidence;
     GET "/v1/evidence/{}" Public [Anyone] All Read 0 => sync evidence::show as GetEvidence;
     GET "/v1/evidence/{}/raw" Public [Anyone] All Read 0 => async evidence::raw as GetEvidenceMessages;
@@ -278,9 +281,9 @@ mod tests {
     use super::*;
 
     /// `POST` routes that need no request signature: a transaction has its own signature, and the
-    /// other two routes change nothing.
-    const UNSIGNED_POSTS: [&str; 4] =
-        ["/v1/tx", "/v1/jobs", "/v1/tx/simulate", "/v1/jobs/estimate"];
+    /// other routes change nothing.
+    const UNSIGNED_POSTS: [&str; 5] =
+        ["/v1/tx", "/v1/jobs", "/v1/tx/simulate", "/v1/jobs/estimate", "/v1/stake/preview"];
 
     /// Goal: each row follows the access rules of its listener, so a row with wrong roles fails.
     #[test]

@@ -66,6 +66,7 @@ const TYPES: &[(&str, Rewrite)] = &[
     ("palisade.sandbox/1", rewrite::<palisade_api::sandbox::Sandbox>),
     ("palisade.search/1", rewrite::<palisade_api::search::SearchResults>),
     ("palisade.slashes/1", rewrite::<palisade_api::evidence::SlashList>),
+    ("palisade.stake-preview/1", rewrite::<palisade_api::stake_preview::StakePreview>),
     ("palisade.state-proof/1", rewrite::<palisade_api::history::StateProof>),
     ("palisade.statement/1", rewrite::<palisade_api::history::CertifiedStatement>),
     ("palisade.status/1", rewrite::<palisade_api::status::Status>),

@@ -26,7 +26,6 @@ fn upload_problem(error: BlobError) -> Problem {
         BlobError::InvalidManifest(_) | BlobError::ManifestMismatch { .. } => {
             ErrorCode::ModelRefused
         }
-        BlobError::Assembling { .. } => ErrorCode::ApiOverloaded,
         BlobError::UploadQuota { .. } => ErrorCode::BlobQuota,
         BlobError::NoRoom { .. } => ErrorCode::BlobNoRoom,
         BlobError::Io { .. } => ErrorCode::StorageFailed,

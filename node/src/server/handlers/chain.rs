@@ -26,7 +26,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
     let validator = shared.registered_validator(&snapshot);
     let standing = validator.and_then(|id| {
         let row = snapshot.state.validators.get(&id)?;
-        let state = state_detail(row, &snapshot.state).into();
+        let state = state_detail(&id, row, &snapshot.state).into();
         Some(Standing { id, state, stake: row.bonded(), availability: row.availability.into() })
     });
     Ok(Status {

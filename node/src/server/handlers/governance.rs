@@ -107,6 +107,7 @@ fn describe(id: u64, row: &palisade_ledger::governance::Proposal) -> Proposal {
         text_hash: row.text_hash,
         submitted: row.submitted,
         state: row.state,
+        failure: row.failure,
         due: deadline(row.due),
         yes,
         no,

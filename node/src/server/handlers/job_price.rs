@@ -6,7 +6,7 @@ use palisade_api::jobs::{JobPrice, JobPriceSchema, PriceRequest};
 use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::State;
 use palisade_protocol::digest::Digest;
-use palisade_protocol::engine::ENGINE_ONNX;
+use palisade_protocol::engine::{ENGINE_ONNX, load_work};
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::{Lane, Params};
@@ -19,15 +19,22 @@ use crate::server::request::ApiRequest;
 pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<JobPrice, Problem> {
     let state = &shared.snapshot().state;
     let params = state.params();
-    let spec = spec_of(&request.json()?, params)?;
-    let work = params.work_of(&spec);
+    let body = request.json()?;
+    let spec = spec_of(&body, params)?;
+    let (work, lane) = (params.work_of(&spec), params.lane_of(&spec));
+    let full_load = load_work(body.model_bytes);
+    let load =
+        body.model_root.map_or(full_load, |root| state.load_of(lane, &root, body.model_bytes));
     Ok(JobPrice {
         schema: JobPriceSchema,
         fuel_limit: spec.fuel_limit,
         seat_price: params.seat_price_max(&spec),
         max_price: state.price_min(&spec),
-        deadline_blocks: params.deadline_blocks(work, Fuel::ZERO),
-        queue_blocks: queue_blocks(state, params.lane(work)),
+        deadline_blocks: params.deadline_blocks(work.saturating_add(full_load), 0),
+        queue_blocks: queue_blocks(state, lane),
+        lane,
+        queued_jobs: state.queue_len(lane),
+        priority_fee: state.suggested_priority_fee(lane, work.saturating_add(load)),
     })
 }
 
@@ -51,8 +58,9 @@ fn spec_of(body: &PriceRequest, params: &Params) -> Result<JobSpec, Problem> {
         input: ManifestRef::new(body.input_bytes, Digest::ZERO),
         input_proof: Digest::ZERO,
         params: JobParams { out_bytes, ..JobParams::of(params) },
-        fuel_limit: body.fuel_limit,
+        fuel_limit: body.fuel_limit.rounded_up(),
         max_price: Amount::ZERO,
+        priority_fee: Amount::ZERO,
         expiry: Height::ZERO,
     })
 }
@@ -78,6 +86,7 @@ mod tests {
             model_bytes: params.model_bytes_max,
             input_bytes: params.input_bytes_max,
             output_bytes: None,
+            model_root: None,
         };
         let spec = spec_of(&largest, &params).unwrap();
         assert_eq!(params.price_min(&spec, 2), params.largest_price(2));

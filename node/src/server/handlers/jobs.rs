@@ -107,6 +107,9 @@ fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
         model_root: spec.model_root(),
         input: spec.input_root(),
         fuel_limit: spec.fuel_limit,
+        lane: head.lane,
+        load_fuel: head.load,
+        priority_fee: head.priority_fee,
         cost: head.phase.is_decided().then(|| head.cost()),
         locked: amounts.locked,
         paid: amounts.paid,
@@ -130,45 +133,55 @@ const fn job_state(phase: Phase) -> JobState {
         Phase::Ambiguous => JobState::Ambiguous,
         Phase::Cancelled => JobState::Cancelled,
         Phase::Expired => JobState::Expired,
+        Phase::Displaced => JobState::Displaced,
     }
 }
 
 /// Explains what a job is waiting for, or why it ended without a result.
 fn reason(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
     let text = match head.phase {
-        Phase::Queued if !state.can_start_jobs() => {
+        Phase::Queued if head.place.lacks_holders => {
             let set = state.validator_set(state.height().next());
             let members = set.iter().flat_map(|set| set.members());
-            return Some(too_few_available(members.map(|member| obstacle(state, &member.id))));
+            return Some(too_few_available(
+                members.map(|member| obstacle(state, &member.id, head)),
+            ));
         }
         Phase::Queued if spec.max_price < state.price_min(spec) => {
             "the validator set has changed, and the max price may no longer cover the first call"
         }
-        Phase::Queued => "the available validators are busy with other jobs",
+        Phase::Queued => {
+            "the available validators are busy with other jobs; a priority fee would start it sooner"
+        }
         Phase::Running if head.is_contested() => {
-            "attestations differ, so an answer needs more than half of the stake"
+            "attestations differ, so further validators are called"
         }
         Phase::Running => "the seats run the model",
         Phase::Failed(code) => code.name(),
-        Phase::Ambiguous => "attestations differ, and no answer got more than half of the stake",
+        Phase::Ambiguous => "attestations differ, and no single answer got enough voting power",
         Phase::Expired => {
             "the job could not start before its expiry, or the validator set changed so that its \
              price no longer covers a first call"
         }
+        Phase::Displaced => "the queue was full, and a job that ranks higher took its place",
         Phase::Final | Phase::Settled | Phase::Cancelled => return None,
     };
     Some(text.to_owned())
 }
 
-/// Why a member of the validator set is in no first call; `None` if it can be.
-fn obstacle(state: &State, id: &ValidatorId) -> Option<&'static str> {
-    let row = state.validators.get(id).filter(|_| !state.is_callable(id))?;
+/// Why a member of the validator set is not in the first call of a job; `None` if it can be.
+fn obstacle(state: &State, id: &ValidatorId, head: &JobHead) -> Option<&'static str> {
+    if state.is_callable(id) {
+        let lease = state.leases.get(&head.model_root)?;
+        return (!lease.is_held_by(id)).then_some("without the model");
+    }
+    let row = state.validators.get(id)?;
     Some(match Availability::from(row.availability).state {
         AvailabilityState::Drained => "drained",
         AvailabilityState::SandboxFailed => "without a working sandbox",
         AvailabilityState::NotConforming => "with an engine that does not conform",
         AvailabilityState::DiskShort => "short of disk space",
-        AvailabilityState::Suspended => "suspended for missed seats",
+        AvailabilityState::Silent => "silent since a missed seat",
         AvailabilityState::Available if state.held_slashes_of(id).next().is_some() => {
             "with a held slash"
         }

@@ -13,7 +13,7 @@ use palisade_protocol::keys::PublicKey;
 
 use super::{
     accounts, audit, blocks, chain, delegations, evidence, governance, jobs, models, network,
-    sandbox, search, txs, validators,
+    registry, sandbox, search, txs, validators,
 };
 use crate::history::index_problem;
 use crate::pages::{self, Asset, Names, Overview, shortened};
@@ -201,12 +201,26 @@ pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) ->
 
 pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = models::list(shared.clone(), request.clone()).await?;
-    page(&shared, &request, "Models", &pages::models::list(&list))
+    let registry = registry::list(&shared, &request)?;
+    let roots = registry.leases.iter().map(|lease| lease.root).collect();
+    let names = Names::new(&[], &models::summaries(shared.clone(), roots).await);
+    page(&shared, &request, "Models", &pages::models::list(&registry, &list, &names))
 }
 
 pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let model = models::show(shared.clone(), request.clone()).await?;
-    page(&shared, &request, &format!("Model {}", model.model.name), &pages::models::show(&model))
+    let lease = registry::show(&shared, &request)?;
+    match models::show(shared.clone(), request.clone()).await {
+        Ok(details) => {
+            let title = format!("Model {}", details.model.name);
+            page(&shared, &request, &title, &pages::models::show(&lease, Some(&details)))
+        }
+        Err(_) if lease.until_ms.is_some() => {
+            let title = format!("Model {}", shortened(&lease.root.to_string()));
+            let source = format!("/v1/models/{}/lease", lease.root);
+            page_with_source(&shared, &request, &title, &source, &pages::models::show(&lease, None))
+        }
+        Err(problem) => Err(problem),
+    }
 }
 
 pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {

@@ -1,6 +1,7 @@
 //! The route `/v1/search`, which finds blocks, transactions, jobs, accounts, validators, evidence
 //! and models. The search box of the explorer uses it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use palisade_api::id_prefix::{IdRange, LISTED_MAX};
@@ -75,7 +76,11 @@ fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<SearchResult>, P
     let evidence = evidence.iter().filter(|row| range.contains(&row.id.0));
     let evidence = evidence.map(|row| SearchResult::new(SearchKind::Evidence, row.id));
     found.extend(evidence.take(LISTED_MAX));
-    let models = shared.models.stored_in(range, shared.node.storage().blobs());
-    found.extend(models.iter().map(|root| SearchResult::new(SearchKind::Model, root)));
+    let snapshot = shared.snapshot();
+    let leased = snapshot.state.leases.iter().map(|(root, _)| *root);
+    let mut models: BTreeSet<_> = leased.filter(|root| range.contains(root)).collect();
+    models.extend(shared.models.stored_in(range, shared.node.storage().blobs()));
+    let models = models.iter().map(|root| SearchResult::new(SearchKind::Model, root));
+    found.extend(models.take(LISTED_MAX));
     Ok(found)
 }

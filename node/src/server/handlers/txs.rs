@@ -16,7 +16,6 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId};
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{Tx, TxBody};
-use palisade_storage::blobs::BlobClass;
 use palisade_storage::chain_index::IndexedTx;
 
 use crate::history::index_problem;
@@ -37,8 +36,8 @@ async fn verify_tx(shared: &Arc<ApiState>, signed: Signed<Tx>) -> Result<Verifie
         .map_err(|_| Problem::new(ErrorCode::TxBadSignature, "wrong signing key or wrong chain"))
 }
 
-/// `POST /v1/tx`: hands a signed transaction to the mempool. If it submits a job, the model and the
-/// input must be stored on this node already.
+/// `POST /v1/tx`: hands a signed transaction to the mempool. If it submits a job, the input must be
+/// stored on this node already. The model need not be, because validators hold it.
 pub(crate) async fn submit(
     shared: Arc<ApiState>,
     request: ApiRequest,
@@ -47,8 +46,7 @@ pub(crate) async fn submit(
     if let TxBody::SubmitJob(submit) = &signed.message.body
         && is_new_and_valid(&shared, &signed).await?
     {
-        check_stored(&shared, BlobClass::Model, submit.spec.model_root())?;
-        check_stored(&shared, BlobClass::Input, submit.spec.input_root())?;
+        check_input_stored(&shared, submit.spec.input_root())?;
     }
     submit_to_mempool(&shared, signed).await
 }
@@ -60,14 +58,6 @@ pub(crate) async fn submit_job(
 ) -> Result<Reply<TransactionId>, Problem> {
     let JobSubmission { tx, manifest, input } = request.json()?;
     let signed = decode_tx(&tx)?;
-    if let TxBody::SubmitJob(submit) = &signed.message.body {
-        let model = submit.spec.model_root();
-        if let Err(missing) = check_stored(&shared, BlobClass::Model, model)
-            && is_new_and_valid(&shared, &signed).await?
-        {
-            return Err(missing);
-        }
-    }
     let (id, account) = (signed.tx_id(&shared.chain.id), signed.message.signer.address());
     let result = shared.node.submit_job(signed, manifest, input).await.map_err(job_problem)?;
     admission_reply(&shared, id, account, result).await
@@ -97,7 +87,7 @@ fn submit_problem(error: &SubmitError) -> Problem {
     Problem::new(ErrorCode::parse(error.code()), error)
 }
 
-/// Whether the files of a job must be on this node. They need not if the ledger refuses it, for
+/// Whether the input of a job must be on this node. It need not if the ledger refuses it, for
 /// which the mempool reports the reason, or if it is pending: a client that got no response may
 /// resend it to a node that has it only from gossip.
 async fn is_new_and_valid(shared: &Arc<ApiState>, signed: &Signed<Tx>) -> Result<bool, Problem> {
@@ -114,8 +104,8 @@ async fn is_pending(shared: &ApiState, signed: &Signed<Tx>) -> bool {
     pending.await.is_ok_and(|tx| tx.is_some())
 }
 
-fn check_stored(shared: &ApiState, class: BlobClass, root: Digest) -> Result<(), Problem> {
-    if shared.node.storage().blobs().contains(class, root) {
+fn check_input_stored(shared: &ApiState, root: Digest) -> Result<(), Problem> {
+    if shared.node.storage().blobs().renew_input(root) {
         return Ok(());
     }
     Err(Problem::new(ErrorCode::JobBlobMissing, format!("{root} is missing or incomplete")))

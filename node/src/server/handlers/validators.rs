@@ -23,8 +23,12 @@ use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 
 /// The state of a validator in the ledger.
-pub(crate) fn state_detail(validator: &staking::Validator, state: &State) -> ValidatorStateDetail {
-    let name = validator.state_name(state.params().self_bond_min);
+pub(crate) fn state_detail(
+    id: &ValidatorId,
+    validator: &staking::Validator,
+    state: &State,
+) -> ValidatorStateDetail {
+    let name = state.state_name(id, validator);
     ValidatorStateDetail::from_name(name)
         .expect("the API has a variant for each state of the ledger")
 }
@@ -70,7 +74,7 @@ fn describe(
     // `validator` already holds the keys of the next height, so only rotations that take effect at
     // least two heights from now are pending.
     let mut rotations = state.keys_since(*id, state.height().plus(2));
-    let detail = state_detail(validator, state);
+    let detail = state_detail(id, validator, state);
     let held = state.held_slashes_of(id).map(|(_, row)| row);
     let [(short_seats, short_work), (long_seats, long_work)] =
         [Lane::Short, Lane::Long].map(|lane| state.open_seats(id, lane));
@@ -87,6 +91,8 @@ fn describe(
         active_stake: validator.active_stake,
         eligible_stake: validator.eligible_stake(state.params()),
         self_bond: validator.self_bond(),
+        power: state.scheduled_power(id),
+        delegation_limit: validator.delegation_limit,
         delegations: validator.pool.delegations,
         commission_bps: commission.rate_bps,
         commission_increase: commission
@@ -109,8 +115,6 @@ fn describe(
                 until: row.until.height,
             })
             .collect(),
-        // `misses` has one bit for each recent seat in a job, set if the seat missed its deadline.
-        misses: validator.misses.count_ones(),
         active_from: validator.active_from,
         open_seats: short_seats.saturating_add(long_seats),
         open_work: short_work.saturating_add(long_work),
@@ -138,7 +142,7 @@ pub(crate) fn duties(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Dut
         schema: DutiesSchema,
         validator: id,
         height: state.height(),
-        state: state_detail(row, state).into(),
+        state: state_detail(&id, row, state).into(),
         votes: power.is_some(),
         power: Amount(power.unwrap_or(0)),
         total_power: Amount(set.map_or(0, |set| set.total_power())),

@@ -7,7 +7,7 @@
 //! - voting: `keys`, `sync`, `peers`, `chain_time`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
 //!   `doppelganger`, `signing`;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
-//!   node is not draining), `held_slash`, `available`.
+//!   node is not draining), `held_slash`, `available`, `registry` (the leased models fit).
 //!
 //! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
@@ -19,9 +19,11 @@ use palisade_api::amount::format_pal;
 use palisade_api::status::{self, CheckScope};
 use palisade_ledger::staking::Validator;
 use palisade_net::PeerInfo;
+use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::{Availability, JailReason};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
+use palisade_storage::blobs::capacity_for_models;
 
 use super::sync_state::SyncReport;
 use crate::server::api_state::ApiState;
@@ -93,6 +95,7 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     };
     report.add_voting_checks(shared, snapshot);
     report.add_seat_checks(shared, snapshot);
+    report.add_registry_check(shared, snapshot);
     report
 }
 
@@ -144,7 +147,9 @@ impl HealthReport {
         let (ok, detail) =
             check_version(&shared.node.network().peers, shared.reachable_protocol(state));
         self.add(Votes, "version", ErrorCode::CheckVersion, ok, detail);
-        let own = shared.registered_validator(snapshot).and_then(|id| state.validators.get(&id));
+        let own = shared
+            .registered_validator(snapshot)
+            .and_then(|id| Some((id, state.validators.get(&id)?)));
         self.add(
             Votes,
             "registered",
@@ -152,8 +157,8 @@ impl HealthReport {
             own.is_some(),
             "session key on the chain",
         );
-        if let Some(validator) = own {
-            self.add_validator_checks(shared, snapshot, validator);
+        if let Some((id, validator)) = own {
+            self.add_validator_checks(shared, snapshot, &id, validator);
         }
         let (code, detail) = match shared.node.silent_through() {
             Some(height) => {
@@ -169,18 +174,25 @@ impl HealthReport {
         &mut self,
         shared: &ApiState,
         snapshot: &ChainSnapshot,
+        id: &ValidatorId,
         validator: &Validator,
     ) {
         use CheckScope::Votes;
         let min_bond = snapshot.state.params().self_bond_min;
-        let state_name = validator.state_name(min_bond);
+        let state_name = snapshot.state.state_name(id, validator);
         let code = stake_error_code(state_name, ErrorCode::CheckStake);
-        let detail = format!(
-            "{} bonded by the operator, {} needed",
-            format_pal(validator.self_bond().0),
-            format_pal(min_bond.0)
-        );
-        self.add(Votes, "stake", code, validator.self_bond() >= min_bond, detail);
+        let (is_enough, detail) = if state_name == "waiting" {
+            let least = snapshot.next_validator_set().members().iter().map(|it| it.power).min();
+            let least = format_pal(least.unwrap_or(0));
+            (false, format!("waiting: the set is full, and its smallest member has {least}"))
+        } else {
+            let (own, needed) = (format_pal(validator.self_bond().0), format_pal(min_bond.0));
+            (
+                validator.self_bond() >= min_bond,
+                format!("{own} bonded by the operator, {needed} needed"),
+            )
+        };
+        self.add(Votes, "stake", code, is_enough, detail);
         let is_excluded = matches!(state_name, "jailed" | "tombstoned" | "gone");
         self.add(
             Votes,
@@ -252,12 +264,21 @@ impl HealthReport {
             None => "not registered".to_owned(),
             Some(Availability::Available) => "available on the chain".to_owned(),
             Some(Availability::Unavailable(reason)) => format!("{} on the chain", reason.name()),
-            Some(Availability::Suspended { until }) => {
-                format!("suspended for missed seats until height {until}")
-            }
+            Some(Availability::Silent) => "silent about a seat, until its next report".to_owned(),
         };
         let is_available = availability == Some(Availability::Available);
         self.add(Seats, "available", ErrorCode::CheckAvailable, is_available, detail);
+    }
+
+    /// Clients decide the size of the registry, so this check never makes the validator unavailable.
+    fn add_registry_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        let sizes = || snapshot.state.leases.iter().map(|(_, lease)| lease.model.file_bytes);
+        let needed = capacity_for_models(sizes().sum(), sizes().max().unwrap_or(0));
+        let capacity = shared.node.storage().blobs().capacity();
+        let detail =
+            format!("leased models need {} of {} MiB", needed.div_ceil(1 << 20), capacity >> 20);
+        let ok = needed <= capacity || shared.registered_validator(snapshot).is_none();
+        self.add(CheckScope::Seats, "registry", ErrorCode::CheckRegistry, ok, detail);
     }
 
     /// Whether all checks for voting pass.
