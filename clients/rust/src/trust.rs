@@ -65,8 +65,7 @@ impl Client {
         let ask_all = || {
             let (known, mut old) = (self.trusted()?.height(), Vec::new());
             let recent = self.transport.on_any_node(|node| {
-                let (block, value) = ask(node)?;
-                self.follow_through(node, &block)?;
+                let (block, value) = self.followed(node, &ask)?;
                 if block.header.height >= known && age(block.header.time_ms) <= age_max {
                     return Ok((block.header, value));
                 }
@@ -86,6 +85,36 @@ impl Client {
             ErrorCode::ProofFalse => old.ok_or_else(|| checkpoint_needed(problem.detail)),
             _ => old.ok_or(problem),
         })
+    }
+
+    /// Asks one node, and verifies the block of its answer. A client that has followed the last block of a
+    /// validator set no longer trusts its signers, so it then waits for the first block of the next set.
+    fn followed<T>(
+        &self,
+        node: &Transport,
+        ask: impl Fn(&Transport) -> Result<(LightBlock, T)>,
+    ) -> Result<(LightBlock, T)> {
+        let deadline = self.next_header_deadline();
+        loop {
+            let (block, value) = ask(node)?;
+            let Err(problem) = self.follow_through(node, &block) else {
+                return Ok((block, value));
+            };
+            let trusted = self.trusted()?;
+            let is_known = (block.header.height, block.header.time_ms, &block.next_set)
+                == (trusted.height(), trusted.time_ms(), trusted.set());
+            if problem.code != ErrorCode::ProofFalse || !is_known {
+                return Err(problem);
+            }
+            if deadline.passed() {
+                refuse!(
+                    ErrorCode::ApiNotReady,
+                    "{} has no block of the current validators yet",
+                    node.url()
+                );
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// The trusted header, which has not expired.

@@ -57,6 +57,20 @@ fn a_rotation_during_the_wait_does_not_cost_the_result() {
 }
 
 #[test]
+fn the_last_block_of_a_validator_set_does_not_make_a_client_ask_for_a_checkpoint() {
+    let net = Net::start();
+    let client = net.impatient_client(&[&net.nodes[0]]);
+    let old = client.catch_up().unwrap();
+    net.chain.lock().begin_rotation();
+    while client.catch_up().unwrap().set() == old.set() {
+        net.chain.lock().idle(1);
+    }
+    assert_eq!(client.catch_up().unwrap_err().code, ErrorCode::ApiNotReady);
+    net.chain.lock().idle(1);
+    client.catch_up().unwrap();
+}
+
+#[test]
 fn retired_keys_prove_nothing_to_a_client_that_has_caught_up() {
     let net = rotated(1);
     let honest = &net.nodes[0];
@@ -126,6 +140,7 @@ fn a_header_older_than_the_unbonding_period_proves_nothing() {
     let old = chain.checkpoint();
     chain.clock = now;
     (0..120).for_each(|_| chain.append(Vec::new()));
+    example::register_models(&mut chain, &genesis);
     let job = example::submit(&mut chain);
     chain.run_jobs(false);
     *net.chain.lock() = chain;
