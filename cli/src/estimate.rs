@@ -106,7 +106,7 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
     match reason {
         DeclineReason::UnsupportedCpu => Problem::new(ErrorCode::CheckModels, text).hint(
             "Use a processor with AVX2 and FMA (palisade doctor). To submit a job without a run on this \
-             machine: palisade job submit --no-estimate --fuel-limit N.",
+             machine: palisade job submit --no-estimate.",
         ),
         _ => Problem::new(ErrorCode::ModelRefused, text),
     }
@@ -184,7 +184,7 @@ mod tests {
     fn an_unsupported_processor_is_not_blamed_on_the_model() {
         let code = |reason| declined(reason, "the processor lacks avx2").code;
         assert_eq!(code(DeclineReason::UnsupportedCpu), ErrorCode::CheckModels);
-        assert_eq!(code(DeclineReason::EnginePanic), ErrorCode::ModelRefused);
+        assert_eq!(code(DeclineReason::Crashed), ErrorCode::ModelRefused);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use palisade_api::Exit;
-use palisade_node::modes::{LOADER_MODE, RUNNER_MODE, SUPERVISOR_MODE};
+use palisade_node::modes::{EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, SUPERVISOR_MODE};
 use palisade_runner::entry::{AttackResult, RunnerFiles};
 use palisade_sandbox::attacks::Attempt;
 
@@ -110,7 +110,7 @@ fn seal() -> io::Result<()> {
 }
 
 fn exit_code(result: io::Result<()>) -> u8 {
-    result.map_or(1, |()| 0)
+    result.map_or(EXIT_HOST_FAILED, |()| 0)
 }
 
 /// Attempts an attack from inside the sandbox, to test its isolation, and describes the result.

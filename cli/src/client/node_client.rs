@@ -86,19 +86,6 @@ impl NodeClient {
         local_chain(&self.global, &self.home)
     }
 
-    /// A transport for uploads, signed by [`Self::wallet`]. If there is no usable wallet, the session
-    /// key of the home's validator signs, which the upload routes accept too. Without either it is
-    /// unsigned; the node's error then says what is missing.
-    pub(crate) fn uploader(&self, chain: &Chain) -> Result<Transport> {
-        let wallet = self.wallet(chain);
-        let wallet =
-            wallet.or_else(|error| self.signer(chain, KeyRole::Session).map_err(|_| error));
-        Ok(match if_present(wallet)? {
-            Some(wallet) => self.transport.signed_by(&wallet, chain.id),
-            None => self.transport.clone(),
-        })
-    }
-
     /// The key with which to ask for the outputs of a job: that of its client, if it is the one that
     /// `--key` names, or without that option any local key.
     pub(crate) fn client_key(&self, chain: &Chain, job: &ProvenJob) -> Result<Option<Wallet>> {

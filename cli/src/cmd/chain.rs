@@ -215,9 +215,5 @@ fn validator_line(row: &Validator) -> String {
     let vote =
         row.last_vote.map_or_else(|| "no recent vote".to_owned(), |at| format!("voted at {at}"));
     let line = format!("{moniker:<12} {state:<11} {calls:<14} {stake:>14} {id} {vote}");
-    if row.active_stake < row.stake {
-        format!("{line}; {} active", format_pal(row.active_stake.0))
-    } else {
-        line
-    }
+    if row.power < row.stake { format!("{line}; {} voting", format_pal(row.power.0)) } else { line }
 }

@@ -10,7 +10,7 @@ use super::Context;
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExplainArgs {
     /// Error code such as `tx.stale_nonce`, exit code such as 75, outcome of a job or seat
-    /// such as `host_timeout`, or `all`.
+    /// such as `cpu_limit`, or `all`.
     code: String,
 }
 
@@ -48,24 +48,34 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "Submit the job with palisade job submit, which adds the proof.",
     ),
     (
-        "host_timeout",
-        "A seat declined: its host did not finish the run in time",
+        "cpu_limit",
+        "A seat blamed the job: its load or run used up the processor time that it had paid for",
+        "palisade model run FILE shows how long the model takes; submit it with a higher --fuel-limit.",
+    ),
+    (
+        "memory_limit",
+        "A seat blamed the job: its load or run reached the job's memory limit",
+        "Use a smaller batch; palisade model run FILE shows the memory that a run needs.",
+    ),
+    (
+        "sandbox_violation",
+        "A seat blamed the job: its load or run did something that the sandbox forbids",
+        "If palisade model run FILE fails too, report it with the model.",
+    ),
+    (
+        "crashed",
+        "A seat blamed the job: the engine crashed on its model or input",
+        "This is a bug: report it with the model.",
+    ),
+    (
+        "out_of_time",
+        "A seat declined: its deadline came first. The client does not pay for that",
         "For its operator: use a faster host, or lower `sandbox.slots` in node.toml.",
     ),
     (
-        "out_of_memory",
-        "A seat declined: its host has too little memory for the run",
-        "For its operator: add memory, or lower `sandbox.slots` in node.toml.",
-    ),
-    (
-        "sandbox_killed",
-        "A seat declined: its sandbox ended the run",
-        "For its operator: see the node's log, then palisade doctor --sandbox.",
-    ),
-    (
-        "engine_panic",
-        "A seat declined: the engine itself failed",
-        "This is a bug: report it with the model.",
+        "model_missing",
+        "A seat declined: its node could not get the model. The client does not pay for that",
+        "palisade model show ROOT lists the holders.",
     ),
     (
         "not_conforming",
@@ -83,12 +93,11 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "For its operator: palisade status --why.",
     ),
     (
-        "file_missing",
-        "A seat could not fetch the model or the input: it was never uploaded, or the node that had it \
-         went down or has no peers. If that holds for more than a third of the stake, \
-         the job fails and its client pays for the work",
-        "Submit the job again through a node that has peers and stays up until the job is final; \
-         palisade job submit sends both files.",
+        "input_missing",
+        "A seat had the time and bandwidth for the input, but did not get it. If more than a third of \
+         the voting power says so and there is no result, the client pays the base price, the bytes and \
+         a tenth of the fuel limit for each seat of the first call",
+        "Run palisade job submit again, through a node that has peers and stays up until the job is final.",
     ),
     (
         "superseded",
@@ -106,10 +115,16 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "palisade validator status ID shows the held slash.",
     ),
     (
-        "time_exceeded",
-        "The job failed: more than a third of the stake could not finish the run in the time that \
-         its fuel limit allows. Its client pays for the work",
-        "palisade model run FILE shows how long the model takes; submit it with a higher --fuel-limit.",
+        "run_aborted",
+        "The job failed: the sandboxes of more than a third of the voting power stopped its load or \
+         run. Its client pays for the whole work and the load, for each seat of the first call",
+        "palisade job explain JOB names the limit, and palisade model run FILE tries the model for free.",
+    ),
+    (
+        "displaced",
+        "The queue was full, and a job that ranks higher took the place of this one. Its price and its \
+         priority fee are refunded",
+        "Submit it again later, or with palisade job submit --priority-fee auto.",
     ),
     (
         "not_attested",
@@ -123,32 +138,33 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "contested",
-        "Two attestations of a job differ, so an answer needs more than half of the stake",
+        "Two attestations of a job differ, so an answer needs more than half of the voting power for as \
+         long as further validators can be called",
         "palisade job explain JOB shows who attested what.",
     ),
     (
         "ambiguous",
-        "The job has no result: every validator was called, and none of several answers has more \
-         than half of the stake",
+        "The job has no result: every validator was called, and no single answer has enough \
+         voting power",
         "The engine may differ between hosts: report it with the model. palisade job explain JOB.",
     ),
     (
         "expired",
         "The job could not start in time, or the validator set changed so that its price no longer \
          covers a first call. Its price is refunded",
-        "Submit it again, with a longer --expiry or a higher --max-price; palisade chain validators \
+        "Submit it again, with a longer --expiry or a --priority-fee; palisade chain validators \
          shows who is available.",
     ),
     (
-        "suspended",
-        "A validator missed 3 of its last 20 seats, so for a while it is in no first call, and is \
-         called later only if the others do not suffice. It keeps its vote",
+        "silent",
+        "A validator missed a seat. Until its next report is included, it is called only if the \
+         others do not suffice. It keeps its vote",
         "Its running node ends this by itself; palisade status --why shows the cause.",
     ),
     (
         "held_slash",
-        "A validator attested a wrong result. Until the hold ends, it keeps its vote, is in no first \
-         call, and is called later only if the others do not suffice; then it is slashed and jailed",
+        "A validator attested a wrong result. Until the hold ends, it keeps its vote and gets no \
+         seat; then its operator's stake is slashed, and it is jailed",
         "For its operator: palisade job explain JOB, and palisade doctor to test the engine.",
     ),
 ];

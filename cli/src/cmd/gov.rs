@@ -136,6 +136,7 @@ fn proposal_lines(
         ("proposer", format!("{}, at height {}", proposal.proposer.to_text(), proposal.submitted)),
         ("text hash", proposal.text_hash.to_string()),
     ]);
+    lines.extend(proposal.failure_text().map(|reason| ("failure", reason.to_owned())));
     lines.extend(voters.iter().map(|voter| {
         let (moniker, power) = (printable(&voter.moniker), format_pal(voter.power.0));
         (voter.vote(), format!("{moniker:<12} {power:>14} {}", voter.validator.to_text()))

@@ -1,7 +1,6 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
 
 pub(super) mod inputs;
-mod limits;
 pub(super) mod outputs;
 mod probe;
 mod story;
@@ -31,7 +30,7 @@ use crate::client::node_client::NodeClient;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
-    /// Run the job once on this machine and print its price.
+    /// Print the fuel limit and the price of a job, and the rent that its model needs.
     Estimate(SubmitArgs),
     /// Submit a job. The model becomes public; only nodes that handle the job see input and outputs.
     Submit {
@@ -111,26 +110,12 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
     match command {
         JobCommand::Estimate(args) => submit::estimate(context, &node, args),
         JobCommand::Submit { args, watch, save_input, save } => {
-            let (job, document) = submit::submit(context, &node, args)?;
-            let id = job.id;
-            // The job is paid for, so the command must not fail here.
-            if let Some(Err(error)) =
-                save_input.as_ref().map(|to| files::save_input(to, &job.input))
-            {
-                context.output.progress(&format!("warning: input not saved: {error:#}"));
-            }
-            if !watch && save.output_dir.is_none() && save.proof.is_none() {
-                context
-                    .output
-                    .document(&document, || format!("{id}\nnext: palisade job watch {id}"));
-                return Ok(Exit::Ok);
-            }
-            context.output.event(&document, &format!("submitted {id}"));
-            watch::run(context, &node, id, Some(&job.input), save)
-                .map_err(|error| job.in_doubt(palisade_node::problem::from_error(&error)).into())
+            let is_watched = *watch || save.output_dir.is_some() || save.proof.is_some();
+            submit(context, &node, args, save_input.as_deref(), is_watched.then_some(save))
         }
         JobCommand::Watch { job, save } => {
-            watch::run(context, &node, job.full_id(&node.transport)?, None, save)
+            let (id, client) = (job.full_id(&node.transport)?, node.client(&node.chain()?));
+            watch::report(context, &node, &watch::wait(context, &client, id)?, None, save)
         }
         JobCommand::Show(job) => {
             let job = ShownJob::fetch(&node, job)?;
@@ -140,6 +125,43 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
         JobCommand::List { limit } => list(context, &node, *limit),
         JobCommand::Explain(job) => explain(context, &node, job),
         JobCommand::Cancel(job) => cancel(context, &node, job),
+    }
+}
+
+/// Submits a job. With `watch`, waits for it, and for further ones if its fuel limit was too low.
+fn submit(
+    context: &Context,
+    node: &NodeClient,
+    args: &SubmitArgs,
+    save_input: Option<&Path>,
+    watch: Option<&SaveArgs>,
+) -> Result<Exit> {
+    let chain = node.chain()?;
+    let request = submit::Request::read(context, node, &chain, args)?;
+    let (client, wallet, order) = (node.client(&chain), node.wallet(&chain)?, request.order());
+    request.quote(&client)?;
+    let mut job = client.submit(&wallet, &order)?;
+    loop {
+        let (id, document) = (job.id, request.document(&job));
+        // The job is paid for, so the command must not fail here.
+        if let Some(Err(error)) = save_input.map(|to| files::save_input(to, &job.input)) {
+            context.output.progress(&format!("warning: input not saved: {error:#}"));
+        }
+        let Some(save) = watch else {
+            context.output.document(&document, || format!("{id}\nnext: palisade job watch {id}"));
+            return Ok(Exit::Ok);
+        };
+        context.output.event(&document, &format!("submitted {id}"));
+        let in_doubt = |error| job.in_doubt(palisade_node::problem::from_error(&error));
+        let ended = watch::wait(context, &client, id).map_err(in_doubt)?;
+        match client.resubmit(&wallet, &order, &job, ended.proven())? {
+            Some(next) => job = next,
+            None => {
+                return Ok(
+                    watch::report(context, node, &ended, Some(&job), save).map_err(in_doubt)?
+                );
+            }
+        }
     }
 }
 

@@ -26,6 +26,7 @@ pub(crate) mod sandbox;
 mod sender;
 pub(crate) mod sign_state;
 pub(crate) mod stake;
+mod stake_preview;
 pub(crate) mod status;
 pub(crate) mod testnet;
 pub(crate) mod tx;

@@ -1,16 +1,16 @@
-//! `palisade model …`: imports ONNX models, runs them locally, uploads them to a node and lists stored models.
+//! `palisade model …`: imports ONNX models, runs them locally, registers them and shows their leases.
 
 mod import;
+mod registry;
 mod run;
-
-use std::path::Path;
 
 use anyhow::Result;
 use clap::Subcommand;
-use palisade_api::models::{ModelDetails, ModelListSchema};
+use palisade_api::models::ModelDetails;
+use palisade_api::registry::Lease;
 use palisade_api::{Exit, printable};
-use palisade_models::{Store, read_runnable};
-use palisade_sdk::{LICENCE_UNKNOWN, Model};
+use palisade_models::Store;
+use palisade_sdk::Model;
 use serde::Serialize;
 
 use super::Context;
@@ -28,40 +28,27 @@ pub(crate) enum ModelCommand {
     },
     /// Run a model on this machine as a validator would, without a node or a chain.
     Run(run::RunArgs),
-    /// Upload an ONNX file with its external data to a node. Anybody can then download it.
-    Put {
-        /// ONNX file to upload, or the name of an imported model.
-        file: String,
-        /// Label of an ONNX file, which is part of its root; the file name by default.
-        #[arg(long)]
-        name: Option<String>,
-        /// Licence of an ONNX file as an SPDX expression.
-        #[arg(long, default_value = LICENCE_UNKNOWN)]
-        licence: String,
-    },
-    /// List the models that the node stores.
+    /// Publish a model, pay for its lease, and wait until validators hold it. A job does this by itself
+    /// if its model is not registered.
+    Push(registry::PushArgs),
+    /// List the models that are registered or that the node stores, with their leases.
     List,
-    /// Show inputs, outputs and licence of a model.
+    /// Show inputs, outputs, licence, lease and holders of a model.
     Show {
         /// Name of an imported model, or the root of one that the node stores.
         model: String,
     },
 }
 
-/// The output of `model put`.
+/// The output of `model show`.
 #[derive(Serialize)]
-struct PutDocument<'a> {
+struct ShowDocument {
+    /// From the manifest, which the root authenticates. Absent if only the lease is known.
+    #[serde(flatten)]
+    details: Option<ModelDetails>,
     schema: &'static str,
-    root: String,
-    name: &'a str,
-    size: u64,
-}
-
-/// The output of `model list`: all pages of the node's list.
-#[derive(Serialize)]
-struct ListDocument<'a> {
-    schema: ModelListSchema,
-    models: &'a [palisade_api::models::Model],
+    /// As the node reports it; null if no node answers.
+    lease: Option<Lease>,
 }
 
 pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
@@ -70,28 +57,9 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
         ModelCommand::Import(args) => return import::import(context, args),
         ModelCommand::Names => return Ok(import::names(context)),
         ModelCommand::Remove { name } => return import::remove(context, name),
-        ModelCommand::Put { file, name, licence } => {
-            let read = || read_runnable(Path::new(file), name.as_deref(), licence);
-            put(context, &imported(file).unwrap_or_else(read)?)?;
-        }
-        ModelCommand::List => {
-            let models = context.node_client()?.transport.models()?;
-            let document = ListDocument { schema: ModelListSchema, models: &models };
-            context.output.document(&document, || format_models(&models));
-        }
-        ModelCommand::Show { model } => {
-            // Everything that is shown comes from the manifest, which the root authenticates.
-            let store = Store::of_user();
-            let root = store.root_of(model)?;
-            let manifest = if store.contains(&root) {
-                store.manifest(&root)?
-            } else {
-                Model::find(&context.node_client()?.transport, &root)?
-            };
-            let details = ModelDetails::from(&manifest);
-            let text = format_model(&details)?;
-            context.output.document(&details, || text);
-        }
+        ModelCommand::Push(args) => registry::push(context, args)?,
+        ModelCommand::List => registry::list(context)?,
+        ModelCommand::Show { model } => show(context, model)?,
     }
     Ok(Exit::Ok)
 }
@@ -103,28 +71,29 @@ pub(super) fn imported(name: &str) -> Option<palisade_sdk::Result<Model>> {
     Some(store.load(&root).map(|stored| stored.model))
 }
 
-fn put(context: &Context, model: &Model) -> Result<()> {
-    let node = context.node_client()?;
-    let chain = node.chain()?;
-    model.check_size(&node.client(&chain).params()?)?;
-    model.upload(&node.uploader(&chain)?)?;
-    let (root, name, size) = (model.root(), &model.manifest.name, model.manifest.file.size);
-    let document =
-        PutDocument { schema: "palisade.model-put/1", root: root.to_string(), name, size };
-    context.output.document(&document, || {
-        let name = printable(name);
-        format!("{root}  {name}\nnext: palisade job submit --model {root} --input FILE.npy")
-    });
-    Ok(())
-}
-
-/// Formats models as lines of text. Names come from the uploader and are escaped.
-fn format_models(models: &[palisade_api::models::Model]) -> String {
-    let line = |model: &palisade_api::models::Model| {
-        format!("{}  {:>10} B  {}", model.root, model.size, printable(&model.name))
+fn show(context: &Context, name: &str) -> Result<()> {
+    let (store, node) = (Store::of_user(), context.node_client());
+    let root = store.root_of(name)?;
+    // An imported model is shown without a node too.
+    let lease = node.as_ref().ok().and_then(|node| node.transport.lease(&root).ok());
+    let manifest = if store.contains(&root) {
+        Some(store.manifest(&root)?)
+    } else if lease.as_ref().is_some_and(|lease| lease.size.is_some()) {
+        palisade_sdk::optional(Model::find(&node?.transport, &root))?
+    } else {
+        Some(Model::find(&node?.transport, &root)?)
     };
-    let lines: Vec<String> = models.iter().map(line).collect();
-    if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
+    let details = manifest.as_ref().map(ModelDetails::from);
+    let described = details.as_ref().map(format_model).transpose()?;
+    let mut text = described.unwrap_or_else(|| format!("this node does not store {root}"));
+    if let Some(lease) = &lease {
+        text += &format!("\n{:<16} {}", "lease", registry::describe(lease));
+        for holder in &lease.holders {
+            text += &format!("\n{:<16} {}", "holder", printable(&holder.moniker));
+        }
+    }
+    context.output.document(&ShowDocument { details, schema: "palisade.model/1", lease }, || text);
+    Ok(())
 }
 
 /// Formats a model as lines of `key value`, with its inputs and outputs as JSON.
@@ -153,7 +122,7 @@ mod tests {
         manifest.name = "\x1b[2J\nx".to_owned();
         manifest.licence = "\u{202e}TIM".to_owned();
         manifest.inputs[0].name = "\u{9b}2J".to_owned();
-        let shown = format_models(&[(&manifest).into()]);
+        let shown = registry::format_models(&[(&manifest).into()], &[]);
         assert!(shown.ends_with(" B  \\u{1b}[2J\\nx"), "{shown}");
         let shown = format_model(&(&manifest).into()).unwrap();
         assert_eq!(shown.lines().count(), 8, "{shown}");

@@ -1,5 +1,5 @@
-//! Keeps a command from stopping the chain. Blocks need the votes of more than two thirds of the
-//! power, so one operator's step can stop the chain while another's validator is off.
+//! Keeps a command that takes a validator offline from stopping the chain. Blocks need the votes of more
+//! than two thirds of the power, so one operator's step can stop the chain while another's validator is off.
 //!
 //! A validator counts as online if the node sees a vote of it at a height that begins after the command.
 
@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::status::{Status, SyncStatus};
-use palisade_api::validators::{AvailabilityState, Validator, ValidatorList, ValidatorState};
+use palisade_api::validators::{AvailabilityState, Validator, ValidatorList};
 use palisade_api::{ErrorCode, printable, refuse};
-use palisade_protocol::digest::{Address, ValidatorId};
-use palisade_protocol::tx::Unbond;
+use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::{Amount, Height};
 
 use super::Context;
@@ -31,51 +30,23 @@ struct Share {
 }
 
 impl Share {
-    /// `change` returns the power of a validator afterwards, and whether it still runs.
-    fn after(
-        rows: &[Validator],
-        since: Height,
-        change: impl Fn(&Validator) -> (Amount, bool),
-    ) -> Self {
+    /// `runs` says whether a validator still runs afterwards.
+    fn after(rows: &[Validator], since: Height, runs: impl Fn(&Validator) -> bool) -> Self {
         let mut share = Self { online: 0, total: 0, missing: Vec::new() };
-        for row in rows.iter().filter(|row| row.state == ValidatorState::Active) {
-            let ((power, runs), votes) = (change(row), row.last_vote >= Some(since));
-            share.total += u128::from(power.0);
-            share.online += if runs && votes { u128::from(power.0) } else { 0 };
-            if !votes && power > Amount::ZERO {
+        for row in rows.iter().filter(|row| row.power > Amount::ZERO) {
+            let votes = row.last_vote >= Some(since);
+            share.total += u128::from(row.power.0);
+            share.online += if runs(row) && votes { u128::from(row.power.0) } else { 0 };
+            if !votes {
                 share.missing.push(printable(&row.moniker));
             }
         }
         share
     }
 
-    /// The last validator stays in the set, so it may withdraw all its stake.
     const fn is_quorum(&self) -> bool {
-        self.online * 3 > self.total * 2 || self.total == 0
+        self.online * 3 > self.total * 2
     }
-}
-
-/// Fails if the chain would stop once this account has unbonded these shares.
-pub(super) fn check_unbond(
-    context: &Context,
-    node: &NodeClient,
-    delegator: Address,
-    unbond: &Unbond,
-) -> Result<()> {
-    let params = node.chain()?.genesis.params;
-    node.transport.wait_until_ready()?;
-    let Some(delegation) = node.transport.delegation(&delegator, unbond.validator)? else {
-        return Ok(());
-    };
-    let amount = delegation.stake.share(unbond.shares.0, delegation.shares.0);
-    let change = |row: &Validator| {
-        let amount = if row.id == unbond.validator { amount } else { Amount::ZERO };
-        let own = if row.operator == delegator { amount } else { Amount::ZERO };
-        let eligible = params
-            .eligible_stake(row.stake.saturating_sub(amount), row.self_bond.saturating_sub(own));
-        (eligible.min(row.active_stake), true)
-    };
-    observe(context, || Ok((node.status()?, node.transport.validators()?)), change)
 }
 
 /// Fails if the chain would stop without the node that is administered, because others are off. If it
@@ -101,31 +72,31 @@ pub(super) fn check_stop(context: &Context) -> Result<()> {
             "warning: other validators are drained too, and the chain stops if all of them are off",
         );
     }
-    observe(context, fetch, |row| (row.active_stake, row.id != own))
+    observe(context, fetch, |row| row.id != own)
 }
 
 /// Fails if the chain would stop without the votes of this validator.
 pub(super) fn check_without(context: &Context, node: &NodeClient, id: ValidatorId) -> Result<()> {
     let fetch = || Ok((node.status()?, node.transport.validators()?));
-    observe(context, fetch, |row| (row.active_stake, row.id != id))
+    observe(context, fetch, |row| row.id != id)
 }
 
 fn has_quorum_with(rows: &[Validator], runs: impl Fn(&Validator) -> bool) -> bool {
     let all_online: Vec<Validator> =
         rows.iter().map(|row| Validator { last_vote: Some(Height::ZERO), ..row.clone() }).collect();
-    Share::after(&all_online, Height::ZERO, |row| (row.active_stake, runs(row))).is_quorum()
+    Share::after(&all_online, Height::ZERO, runs).is_quorum()
 }
 
 fn observe(
     context: &Context,
     fetch: impl Fn() -> Result<(Status, ValidatorList)>,
-    change: impl Fn(&Validator) -> (Amount, bool),
+    runs: impl Fn(&Validator) -> bool,
 ) -> Result<()> {
     context.output.progress("checking that enough other validators vote");
     let since = fetch()?.0.height.next();
     loop {
         let (status, list) = fetch()?;
-        let share = Share::after(&list.validators, since, &change);
+        let share = Share::after(&list.validators, since, &runs);
         if status.height >= since && share.is_quorum() {
             return Ok(());
         }
@@ -136,7 +107,7 @@ fn observe(
             refuse!(
                 ErrorCode::QuorumAtRisk,
                 "{} % of the power would be online, and blocks need more than two thirds; not voting: {}",
-                share.online * 100 / share.total,
+                share.online * 100 / share.total.max(1),
                 share.missing.join(", ")
             );
         }

@@ -10,10 +10,11 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::file::read_user_file;
 use palisade_protocol::limits::SIGNED_TX_BYTES_MAX;
 use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{Tx, TxBody};
+use palisade_protocol::tx::Tx;
 use palisade_sdk::Client;
 
-use super::{Context, quorum, unsigned};
+use super::stake_preview::ForceArgs;
+use super::{Context, unsigned};
 use crate::client::node_client::NodeClient;
 
 #[derive(Subcommand, Debug)]
@@ -42,9 +43,8 @@ pub(crate) enum TxCommand {
         /// Wait until it is included; the exit code tells whether it took effect.
         #[arg(long)]
         wait: bool,
-        /// Send an unbonding even if the validators that are online would then lack a quorum.
-        #[arg(long)]
-        force: bool,
+        #[command(flatten)]
+        force: ForceArgs,
     },
 }
 
@@ -69,8 +69,9 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
         TxCommand::Send { file, wait, force } => {
             let node = context.node_client()?;
             let txs = split_lines(file).map_or_else(|| read_tx(file).map(|tx| vec![tx]), Ok)?;
-            if !force {
-                txs.iter().try_for_each(|bytes| check_quorum(context, &node, bytes))?;
+            for signed in txs.iter().filter_map(|bytes| Signed::<Tx>::from_bytes(bytes).ok()) {
+                let Tx { signer, body, .. } = signed.message;
+                force.check_signed(context, &node, signer.address(), &body)?;
             }
             send(context, &node.client(&node.chain()?), &txs, *wait)?;
         }
@@ -84,15 +85,6 @@ fn split_lines(path: &Path) -> Option<Vec<Vec<u8>>> {
     let lines = std::str::from_utf8(&bytes).ok()?.split_whitespace();
     let txs: Vec<Vec<u8>> = lines.map(|line| hex::decode(line).ok()).collect::<Option<_>>()?;
     (txs.len() > 1).then_some(txs)
-}
-
-fn check_quorum(context: &Context, node: &NodeClient, bytes: &[u8]) -> Result<()> {
-    match Signed::<Tx>::from_bytes(bytes).map(|signed| signed.message) {
-        Ok(Tx { signer, body: TxBody::Unbond(body), .. }) => {
-            quorum::check_unbond(context, node, signer.address(), &body)
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Sends transactions in order, and prints the last one.

@@ -201,6 +201,10 @@ fn in_words(body: &TxBody, signer: &Registrant) -> Option<String> {
         TxBody::SetCommission(body) => {
             format!("set the validator's commission to {}", format_rate(body.rate_bps))
         }
+        TxBody::LimitDelegation(body) => match body.limit {
+            Some(limit) => format!("limit the validator's delegation to {}", format_pal(limit.0)),
+            None => "remove the validator's delegation limit".to_owned(),
+        },
         TxBody::Propose(body) => format!(
             "propose to {}; text hash {}",
             Action::from(body.action.clone()),

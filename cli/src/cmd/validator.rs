@@ -13,10 +13,12 @@ use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::{KeyRole, file};
 use palisade_node::home::Chain;
 use palisade_node::keys::rotation;
-use palisade_protocol::digest::{Address, ValidatorId};
+use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::JailReason;
 use palisade_protocol::limits::COMMISSION_BPS_MAX;
-use palisade_protocol::tx::{Bond, ChangePeer, Registrant, SetCommission, SetPayout, TxBody};
+use palisade_protocol::tx::{
+    Bond, ChangePeer, LimitDelegation, Registrant, SetCommission, SetPayout, TxBody,
+};
 use palisade_protocol::units::{Amount, Height};
 use palisade_sdk::faulty_node;
 use serde::Serialize;
@@ -27,6 +29,7 @@ use super::chain::labelled_lines;
 use super::registration::{self, Host, check_self_bond};
 use super::sender::{Sender, SenderArgs};
 use super::stake::{self, UnbondArgs};
+use super::stake_preview::{self, ForceArgs};
 use crate::admin;
 use crate::client::node_client::NodeClient;
 
@@ -52,6 +55,8 @@ pub(crate) enum ValidatorCommand {
         #[arg(value_parser = parse_amount)]
         amount: u64,
         #[command(flatten)]
+        force: ForceArgs,
+        #[command(flatten)]
         sender: SenderArgs,
     },
     /// Withdraw stake. It remains slashable until the unbonding period ends.
@@ -65,6 +70,19 @@ pub(crate) enum ValidatorCommand {
         /// From 0 to 100, such as 7.5.
         #[arg(value_name = "PERCENT", value_parser = parse_percent)]
         rate_bps: u16,
+        #[command(flatten)]
+        sender: SenderArgs,
+    },
+    /// Limit the stake that delegators can together bond to this home's validator.
+    ///
+    /// The operator's own stake does not count, and stake that is already delegated stays.
+    LimitDelegation {
+        /// The limit, such as 50000PAL. With 0PAL, the validator accepts no further delegation.
+        #[arg(value_parser = parse_amount, required_unless_present = "off")]
+        amount: Option<u64>,
+        /// Remove the limit.
+        #[arg(long, conflicts_with = "amount")]
+        off: bool,
         #[command(flatten)]
         sender: SenderArgs,
     },
@@ -130,12 +148,16 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
             check_synced(node)?;
             rotate::take_over(context, node, &operator(sender)?, *force)
         }
-        ValidatorCommand::Bond { amount, sender } => {
-            let (operator, validators) =
-                (operator(sender)?, node.transport.validators()?.validators);
-            context.output.progress(&describe_share(&validators, operator.address(), *amount));
+        ValidatorCommand::Bond { amount, force, sender } => {
+            let operator = operator(sender)?;
             let validator = operated_id(node, &operator)?;
-            operator.send_one(SCHEMA, &TxBody::Bond(Bond { validator, amount: Amount(*amount) }))
+            let body = TxBody::Bond(Bond { validator, amount: Amount(*amount) });
+            force.check(context, node, &operator, &body)?;
+            operator.send_one(SCHEMA, &body)
+        }
+        ValidatorCommand::LimitDelegation { amount, sender, .. } => {
+            let body = LimitDelegation { limit: amount.map(Amount) };
+            operator(sender)?.send_one(SCHEMA, &TxBody::LimitDelegation(body))
         }
         ValidatorCommand::Unbond(args) => {
             let operator = operator(&args.sender)?;
@@ -162,7 +184,9 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
             // The node's signatures of a recent block prove to the ledger that it is running.
             let heartbeat: palisade_api::admin::Heartbeat =
                 admin::post(context, operator.wallet(), path, &serde_json::Map::new())?;
-            operator.send_one(SCHEMA, &TxBody::Unjail(heartbeat.into()))
+            let body = TxBody::Unjail(heartbeat.into());
+            stake_preview::show(context, node, operator.address(), &body);
+            operator.send_one(SCHEMA, &body)
         }
         ValidatorCommand::Payout { to, sender } => {
             let to = address_of(node, Some(to))?;
@@ -248,19 +272,20 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     check_synced(node)?;
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
     let operator = Sender::with_role(context, node, sender, KeyRole::Operator)?;
-    let validators = node.transport.validators()?.validators;
-    context.output.progress(&describe_share(&validators, operator.address(), self_bond));
-    context.output.progress(&describe_risks(&chain, self_bond));
-    // `tx sign` asks for the confirmation of an unsigned transaction.
-    context.confirm(yes || operator.wallet().is_none())?;
     let host = Host::find(context, operator.wallet())?;
     // The validator's id and the proofs of possession depend on the nonce.
-    let body = |registrant: &Registrant| {
+    let body = |registrant: &Registrant| -> Result<TxBody> {
         let mut body = host.registration(registrant)?;
         body.moniker = moniker.clone().unwrap_or(body.moniker);
         body.self_bond = Amount(self_bond);
         Ok(TxBody::RegisterValidator(body))
     };
+    let (address, nonce) = (operator.address(), node.transport.account(&operator.address())?.nonce);
+    let draft = body(&Registrant { chain: chain.id, operator: address, nonce })?;
+    stake_preview::show(context, node, address, &draft);
+    context.output.progress(&describe_risks(&chain, self_bond));
+    // `tx sign` asks for the confirmation of an unsigned transaction.
+    context.confirm(yes || operator.wallet().is_none())?;
     operator.send(&[&body], |tx, included| {
         let id = ValidatorId::derive(&chain.id, &operator.address(), tx.nonce).to_text();
         let tx = IncludedTx::new("palisade.validator-join/1", tx, included);
@@ -273,34 +298,11 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     })
 }
 
-/// Describes the share of the voting power that an operator's validator would have after adding
-/// `bond`. Adds a warning at 25 % or more: blocks need more than two thirds of the power, so an
-/// outage of such a validator leaves little margin.
-pub(super) fn describe_share(validators: &[Validator], operator: Address, bond: u64) -> String {
-    let (mut own, mut others) = (u128::from(bond), 0_u128);
-    for row in validators {
-        if row.operator == operator {
-            own += u128::from(row.stake.0);
-        } else if row.state == ValidatorState::Active {
-            others += u128::from(row.active_stake.0);
-        }
-    }
-    let percent = own * 100 / (own + others).max(1);
-    let line = format!("this validator would hold {percent} % of the power");
-    if own * 4 < own + others {
-        return line;
-    }
-    format!(
-        "{line}\nwarning: that is a quarter or more; the chain halts whenever validators with \
-         a third of the power are offline"
-    )
-}
-
 fn describe_risks(chain: &Chain, self_bond: u64) -> String {
     let params = &chain.genesis.params;
     format!(
         "bond {}; double signing costs at least 5 % of the stake and bans the validator for good; a wrong \
-         result costs 5 % of the stake, at least {}, and jails the validator after a hold of {} \
+         result costs 5 % of your own stake, at least {}, and jails the validator after a hold of {} \
          blocks; unbonding takes {} blocks",
         format_pal(self_bond),
         format_pal(params.wrong_slash_min.0),
@@ -348,7 +350,7 @@ fn status_lines(
         ("id", row.id.to_text()),
         ("moniker", row.moniker.clone()),
         ("state", row.state.to_string()),
-        ("stake", format!("{}, of which {} is active", pal(row.stake), pal(row.active_stake))),
+        ("stake", format!("{}, of which {} votes", pal(row.stake), pal(row.power))),
         ("own stake", format!("{}, one of {} delegations", pal(row.self_bond), row.delegations)),
         ("commission", stake::describe_commission(row)),
         (
@@ -361,6 +363,7 @@ fn status_lines(
             ),
         ),
     ];
+    lines.extend(row.delegation_limit.map(|limit| ("delegation limit", pal(limit))));
     lines.extend(unbonding.iter().map(|entry| ("unbonding", stake::describe_unbonding(entry))));
     lines.extend(row.held_slashes.iter().map(|slash| {
         let cause = slash.job.map_or_else(|| slash.offence.to_string(), |job| format!("job {job}"));
@@ -371,7 +374,7 @@ fn status_lines(
         ("last vote", row.last_vote.map_or_else(|| "none recently".to_owned(), height)),
         ("turns", format!("{} of the last 20 missed", row.missed_turns)),
         ("availability", row.availability.state.to_string()),
-        ("seats", format!("{} open, {} of the last 20 missed", row.open_seats, row.misses)),
+        ("seats", format!("{} open", row.open_seats)),
         ("operator", row.operator.to_string()),
         ("payout", row.payout.to_string()),
         ("peer id", row.peer_id.clone()),
@@ -413,7 +416,7 @@ pub(super) fn own_id(
 /// Bonded stake gets voting power only after the node has sent a heartbeat for a block of
 /// height `active_from` or later, which it does automatically.
 fn next_step(validator: &Validator, height: Height) -> String {
-    use ValidatorState::{Active, Candidate, Jailed, Tombstoned};
+    use ValidatorState::{Active, Candidate, Jailed, Tombstoned, Waiting};
     let Validator { eligible_stake: stake, active_stake, active_from, .. } = *validator;
     let new_stake = format_pal(stake.0.saturating_sub(active_stake.0));
     let ahead = |at: Option<Height>| at.filter(|at| *at > height);
@@ -432,12 +435,13 @@ fn next_step(validator: &Validator, height: Height) -> String {
         (.., Some(from)) => {
             format!("keep the node with the new keys running: they sign from height {from} on")
         }
-        (Candidate | Active, ..) if stake > active_stake && active_from > height => {
+        (Candidate | Waiting | Active, ..) if stake > active_stake && active_from > height => {
             format!("keep the node running: it activates {new_stake} at height {active_from}")
         }
-        (Candidate | Active, ..) if stake > active_stake => {
+        (Candidate | Waiting | Active, ..) if stake > active_stake => {
             format!("keep the node running and synced: its heartbeat activates {new_stake}")
         }
+(Waiting, ..) => "the set is full, so its stake earns nothing: palisade validator bond AMOUNT".to_owned(),
         (ValidatorState::Unbonding, ..) => {
             "none: the validator has exited, and its stake is paid out after the unbonding period; to \
              return, join from a home with new keys"
@@ -449,20 +453,19 @@ fn next_step(validator: &Validator, height: Height) -> String {
 
 /// The next step of a validator that votes.
 fn step_to_get_seats(validator: &Validator) -> String {
-    let availability = validator.availability;
     let held = validator.held_slashes.iter().find_map(|held| Some((held, held.job?)));
-    match (held, availability.state, availability.until) {
+    match (held, validator.availability.state) {
         (Some((held, job)), ..) => format!(
             "a slash of {} is held until height {}: palisade job explain {job}",
             format_pal(held.amount.0),
             held.until
         ),
-        (None, AvailabilityState::Available, _) => "palisade status --check".to_owned(),
-        (None, AvailabilityState::Drained, _) => "palisade drain --off".to_owned(),
-        (None, _, Some(until)) => {
-            format!("keep the node running: it ends the suspension after height {until}")
+        (None, AvailabilityState::Available) => "palisade status --check".to_owned(),
+        (None, AvailabilityState::Drained) => "palisade drain --off".to_owned(),
+        (None, AvailabilityState::Silent) => {
+            "keep the node running and synced: its next report makes it available".to_owned()
         }
-        (None, _, None) => "palisade status --why".to_owned(),
+        (None, _) => "palisade status --why".to_owned(),
     }
 }
 
@@ -470,7 +473,7 @@ fn step_to_get_seats(validator: &Validator) -> String {
 mod tests {
     use ValidatorStateDetail::{Activating, Active, BelowMinBond, Gone, Jailed};
     use palisade_api::validators::{Availability, HeldSlash};
-    use palisade_protocol::digest::{Digest, JobId};
+    use palisade_protocol::digest::{Address, Digest, JobId};
     use palisade_protocol::keys::SecretKey;
     use palisade_protocol::units::Fuel;
     use palisade_protocol::vrf::VrfSecretKey;
@@ -490,15 +493,16 @@ mod tests {
             eligible_stake: Amount(stake),
             self_bond: Amount(stake),
             delegations: 1,
+            power: Amount(active),
+            delegation_limit: None,
             commission_bps: 0,
             commission_increase: None,
             earnings: palisade_api::validators::Earnings::default(),
             missed_turns: 0,
             jailed_for: None,
             jailed_until: None,
-            availability: Availability { state: AvailabilityState::Available, until: None },
+            availability: Availability { state: AvailabilityState::Available },
             held_slashes: Vec::new(),
-            misses: 0,
             active_from: Height(9),
             open_seats: 0,
             open_work: Fuel::ZERO,
@@ -511,16 +515,6 @@ mod tests {
             rotations: 0,
             last_vote: None,
         }
-    }
-
-    #[test]
-    fn a_share_of_a_quarter_or_more_gets_a_warning() {
-        let others = [row(1, Active, 900, 600), row(2, Jailed, 500, 500)];
-        let share = |operator: u8, bond| describe_share(&others, Address([operator; 20]), bond);
-        assert_eq!(share(3, 199), "this validator would hold 24 % of the power");
-        assert!(share(3, 200).contains("25 % of the power\nwarning"));
-        // The existing stake counts as well, even if it is not active.
-        assert!(share(2, 100).contains("50 % of the power\nwarning"));
     }
 
     #[test]
@@ -545,9 +539,8 @@ mod tests {
     #[test]
     fn a_validator_that_is_not_called_is_told_why() {
         let mut validator = row(1, Active, 5, 5);
-        validator.availability =
-            Availability { state: AvailabilityState::Suspended, until: Some(Height(30)) };
-        assert!(next_step(&validator, Height(20)).ends_with("suspension after height 30"));
+        validator.availability = Availability { state: AvailabilityState::Silent };
+        assert!(next_step(&validator, Height(20)).contains("its next report"));
         let held = HeldSlash {
             offence: palisade_api::evidence::Offence::WrongResult,
             job: Some(JobId::ZERO),

@@ -2,7 +2,6 @@
 //! repository, after `palisade testnet up --detach`.
 
 use palisade_sdk::api::amount::format_pal;
-use palisade_sdk::protocol::units::Fuel;
 use palisade_sdk::{Client, Input, JobOrder, Model, Wallet};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -12,13 +11,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let input = Input::read(&model, "examples/digits/samples/digit-07.npy")?;
 
     // This returns only if the chain has recorded the outputs for this model and this input.
-    let result = client.run(&wallet, &JobOrder::new(&model, &input, Fuel(100_000_000)))?;
+    let result = client.run(&wallet, &JobOrder::new(&model, &input))?;
 
     let label = result.outputs().iter().find(|output| output.name == "label").ok_or("no label")?;
     let digit = i64::from_le_bytes(label.elements[..].try_into()?);
     println!(
         "verified: digit {digit}, for {}, job {}",
-        format_pal(result.statement().cost_max.0),
+        format_pal(result.total_cost().0),
         result.job()
     );
     Ok(())

@@ -14,6 +14,7 @@ use palisade_protocol::units::Height;
 use crate::jobs::{Certified, Notices, Preparations};
 use crate::params::KnownParams;
 use crate::payments::{SentDir, file_suffix};
+use crate::registry::ReadyModels;
 use crate::trust::{TRUSTED_DIR, Trust};
 use crate::{CheckpointSource, Result, Transport};
 
@@ -28,7 +29,7 @@ const NEXT_HEADER_INTERVALS: u32 = 4;
 /// time: they share a record of sent transactions on disk.
 ///
 /// Keep one client for many jobs. It and its clones share open connections, an event stream, the
-/// count of nonces, and what they know about prices, uploaded models and verified headers.
+/// count of nonces, and what they know about prices, leases, fuel and verified headers.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) transport: Transport,
@@ -38,6 +39,7 @@ pub struct Client {
     pub(crate) sent: SentDir,
     pub(crate) notices: Arc<Notices>,
     pub(crate) preparations: Arc<Preparations>,
+    pub(crate) ready_models: Arc<ReadyModels>,
     pub(crate) certified: Arc<Certified>,
     pub(crate) params: Arc<KnownParams>,
 }
@@ -54,6 +56,7 @@ impl Client {
             sent: SentDir::at(&user_state_dir().join(SENT_DIR)),
             notices: Arc::default(),
             preparations: Arc::default(),
+            ready_models: Arc::default(),
             certified: Arc::default(),
             params: Arc::default(),
         }

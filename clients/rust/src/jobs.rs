@@ -3,11 +3,14 @@
 //! The id of a job is computed here, from the chain, the client, its nonce and the specification.
 //! A statement with that id therefore proves a result for exactly the submitted model and input.
 
+mod attempts;
+mod fuel;
 mod many;
 mod notices;
 mod pending;
 mod prepare;
 mod proven;
+mod quote;
 mod recorded;
 
 use std::sync::mpsc::channel;
@@ -20,13 +23,17 @@ use palisade_protocol::job::Outcome;
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 
+use self::attempts::{Attempts, OpenOrder};
+pub use self::fuel::TrialRun;
 pub use self::many::IN_FLIGHT_MAX;
 pub(crate) use self::notices::Notices;
 use self::pending::{JobEnd, PendingJob};
 pub(crate) use self::prepare::{JobFiles, Preparations};
 pub(crate) use self::proven::Certified;
 pub use self::proven::{JobResult, ProvenJob};
-pub use self::recorded::SignedJob;
+pub use self::quote::{PriorityFee, Quote};
+pub(crate) use self::recorded::Record;
+pub use self::recorded::{Charge, SignedJob};
 use crate::payments::is_retryable;
 use crate::transport::{POLL_INTERVAL, most_telling};
 use crate::{Client, Inclusion, Input, Model, Result, SignedTx, Transport, Wallet, optional};
@@ -43,20 +50,40 @@ pub struct JobOrder<'a> {
     pub input: &'a Input,
     /// Names of the outputs to return, in this order; all by default.
     pub outputs: &'a [String],
-    /// Maximum computation of the run. `palisade model run` shows how much a model needs.
-    pub fuel_limit: Fuel,
-    /// The amount to lock, of which the unspent part is refunded; [`Client::price`] by default.
+    /// Maximum computation of the run, which is rounded up to 100,000 and never raised. By default the
+    /// client chooses it, and tries again with more if it was too low.
+    pub fuel_limit: Option<Fuel>,
+    /// Measures the fuel if neither the model's card nor an earlier job tells it.
+    pub trial: Option<&'a dyn TrialRun>,
+    /// The most that the order may cost, apart from the fees of its transactions: the model's rent,
+    /// the priority fee and all attempts together. A job locks only its [`Quote::price`].
     pub max_price: Option<Amount>,
+    pub priority_fee: PriorityFee,
     /// Number of blocks that the job may wait for its start; by default [`EXPIRY_BLOCKS`] plus the
     /// wait that the node estimates for queued jobs.
     pub expiry_blocks: Option<u64>,
 }
 
 impl<'a> JobOrder<'a> {
-    /// An order for all outputs, with default price and expiry.
+    /// An order for all outputs, with defaults for everything else.
     #[must_use]
-    pub const fn new(model: &'a Model, input: &'a Input, fuel_limit: Fuel) -> Self {
-        Self { model, input, outputs: &[], fuel_limit, max_price: None, expiry_blocks: None }
+    pub const fn new(model: &'a Model, input: &'a Input) -> Self {
+        Self {
+            model,
+            input,
+            outputs: &[],
+            fuel_limit: None,
+            trial: None,
+            max_price: None,
+            priority_fee: PriorityFee::Fixed(Amount::ZERO),
+            expiry_blocks: None,
+        }
+    }
+
+    /// The same order with a fixed fuel limit.
+    #[must_use]
+    pub const fn with_fuel_limit(self, fuel_limit: Fuel) -> Self {
+        Self { fuel_limit: Some(fuel_limit), ..self }
     }
 
     /// Adds the lengths of the model's outputs to the error of a job that they were too large for.
@@ -80,9 +107,24 @@ pub struct SubmittedJob {
     pub inclusion: Inclusion,
     /// The input with this job's secret. With it and the model, anybody can run the job again.
     pub input: Input,
+    /// The terms that the client has chosen.
+    pub quote: Quote,
+    attempts: Attempts,
 }
 
 impl SubmittedJob {
+    /// The rent that was paid for the order, computed from a node's figures.
+    #[must_use]
+    pub const fn rent(&self) -> Amount {
+        self.attempts.rent.expected
+    }
+
+    /// The cost of the order's earlier jobs, which ran out of fuel.
+    #[must_use]
+    pub const fn earlier_cost(&self) -> Amount {
+        self.attempts.cost
+    }
+
     /// Converts an error that occurred while waiting for this job. If its exit code suggests that
     /// nothing has happened, it becomes `job.in_doubt`: a caller that tried again would pay for a
     /// second job.
@@ -120,13 +162,15 @@ impl EndedJob {
 }
 
 impl Client {
-    /// Submits a job, waits until it is final, and returns its verified outputs.
+    /// Submits a job, waits until it is final, and returns its verified outputs. If a fuel limit that
+    /// the client has chosen is too low, further jobs follow within the order's `max_price`.
     ///
     /// # Errors
     /// Those of [`Self::submit`], [`Self::wait`] and [`Self::result`]. After `tx.in_doubt`,
     /// `job.in_doubt` or `proof.false`, the job may be paid for: do not submit it again.
     pub fn run(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<JobResult> {
-        let (job, input) = self.run_prepared(&self.prepare(wallet, order)?, |_| Ok(()))?;
+        let (job, input) =
+            OpenOrder::new(self, wallet, *order).run(OpenOrder::fresh_files, &mut |_| Ok(()))?;
         let explain =
             |problem| order.explain(&job.statement().outcome, in_doubt(&job.job(), problem));
         let mut result = self.result(&job, wallet).map_err(explain)?;
@@ -134,22 +178,27 @@ impl Client {
         Ok(result)
     }
 
-    /// Pays for a job, and waits until a block includes it. This publishes the model. The nodes that
-    /// are asked and the validators that are called can read the input.
+    /// Pays for a job, and waits until a block includes it. A model that is not registered is first
+    /// published as by [`Self::push_model`]. The nodes that are asked and the validators that are
+    /// called can read the input.
     ///
     /// # Errors
-    /// If an upload fails, or as [`Self::transact`].
+    /// `job.queue_full`, or as [`Self::quote`], [`Self::push_model`] and [`Self::wait_until_ready`].
     pub fn submit(&self, wallet: &Wallet, order: &JobOrder<'_>) -> Result<SubmittedJob> {
-        let prepared = self.prepare(wallet, order)?;
-        let mut id = JobId::ZERO;
-        let paid = self.pay(wallet, |slot| {
-            let payment;
-            (id, payment) = prepared.sign(self, slot);
-            Ok(payment)
-        });
-        let (payment, inclusion) = paid.inspect_err(|_| self.forget_prices())?;
-        let input = Input::clone(&prepared.input_of(&payment));
-        Ok(SubmittedJob { id, tx: payment.tx, inclusion, input })
+        OpenOrder::new(self, wallet, *order).submit()
+    }
+
+    /// Continues as [`Self::run`] would after the `end` of a submitted job: learns its fuel, and
+    /// submits another job if it ran out. Returns `None` if the order has ended.
+    pub fn resubmit(
+        &self,
+        wallet: &Wallet,
+        order: &JobOrder<'_>,
+        job: &SubmittedJob,
+        end: &ProvenJob,
+    ) -> Result<Option<SubmittedJob>> {
+        let mut open = OpenOrder { client: self, wallet, order: *order, attempts: job.attempts };
+        open.conclude(end).is_none().then(|| open.submit()).transpose()
     }
 
     /// Waits, without a time limit, until a job is final or has ended without a result, and verifies
@@ -297,7 +346,7 @@ mod tests {
     fn outputs_that_were_too_large_are_listed() {
         let model = Model::read("../../examples/demo/echo.onnx").unwrap();
         let input = Input::read(&model, "../../examples/demo/echo-x.npy").unwrap();
-        let order = JobOrder::new(&model, &input, Fuel(1));
+        let order = JobOrder::new(&model, &input);
         let explain = |outcome: Outcome| {
             order.explain(outcome.name(), Problem::new(ErrorCode::JobNotPaid, "no"))
         };

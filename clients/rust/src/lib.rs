@@ -9,6 +9,7 @@ mod jobs;
 mod models;
 mod params;
 mod payments;
+mod registry;
 mod sources;
 mod staking;
 #[cfg(feature = "test-utils")]
@@ -29,11 +30,14 @@ pub use palisade_protocol as protocol;
 pub use self::client::{Client, forget_chain, user_state_dir};
 pub use self::history::Mirrored;
 pub use self::jobs::{
-    EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult, ProvenJob, SignedJob, SubmittedJob,
+    Charge, EXPIRY_BLOCKS, EndedJob, IN_FLIGHT_MAX, JobOrder, JobResult, PriorityFee, ProvenJob,
+    Quote, SignedJob, SubmittedJob, TrialRun,
 };
 pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};
+pub use self::registry::{LeaseOrder, Registration};
 pub use self::sources::{CheckpointSource, HistorySource};
+pub use self::staking::StakeCheck;
 pub use self::transport::{
     Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,
     parse_response,

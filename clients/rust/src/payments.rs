@@ -25,9 +25,9 @@ use palisade_protocol::tx::{Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
 use self::decisions::is_refusal;
-pub(crate) use self::decisions::is_retryable;
+pub(crate) use self::decisions::{is_not_admitted, is_retryable};
 pub(crate) use self::follower::{Follower, TxOutcome};
-pub(crate) use self::sending::{Payment, Slot};
+pub(crate) use self::sending::{Payment, Sent, Slot};
 pub(crate) use self::sent_txs::{SentDir, file_suffix};
 pub use self::signed_tx::SignedTx;
 pub use self::tx_errors::unknown_tx;

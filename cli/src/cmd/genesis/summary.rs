@@ -66,7 +66,7 @@ pub(super) fn print_summary(
     next: &str,
 ) -> Result<Exit> {
     let supply = genesis.supply()?;
-    let total_stake: u64 = genesis.validators.iter().map(|founder| founder.self_bond.0).sum();
+    let total_power: u64 = genesis.validators.iter().map(|founder| founder.power().0).sum();
     let own_keys: Vec<String> = file::list(&context.home.keys_dir())?
         .into_iter()
         .filter(|key| key.label.role == KeyRole::Consensus)
@@ -78,11 +78,11 @@ pub(super) fn print_summary(
         .map(|founder| FounderRow {
             moniker: &founder.moniker,
             operator: founder.operator,
-            stake: founder.self_bond,
+            stake: founder.bonded(),
             peer_id: &founder.peer_id,
-            percent: u128::from(founder.self_bond.0) * 100 / u128::from(total_stake.max(1)),
-            // Blocks need votes with more than two thirds of the stake.
-            can_stop_blocks: u128::from(founder.self_bond.0) * 3 >= u128::from(total_stake),
+            percent: u128::from(founder.power().0) * 100 / u128::from(total_power.max(1)),
+            // Blocks need votes with more than two thirds of the power.
+            can_stop_blocks: u128::from(founder.power().0) * 3 >= u128::from(total_power),
             here: own_keys.contains(&founder.consensus_pk.to_string()),
         })
         .collect();

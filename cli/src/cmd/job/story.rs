@@ -78,6 +78,8 @@ impl Story<'_> {
             JobEvent::Ambiguous { .. } => {
                 "no result: everybody was called, and no answer has enough stake".to_owned()
             }
+            JobEvent::Displaced { .. } => "displaced from a full queue by a job that ranks higher".to_owned(),
+            JobEvent::ModelRegistered { .. } | JobEvent::ModelHeld { .. } | JobEvent::ModelLost { .. } | JobEvent::LeaseEnded { .. } => "the registry of models changed".to_owned(),
             JobEvent::Cancelled { .. } => "cancelled by its client".to_owned(),
             JobEvent::Expired { .. } => {
                 "expired: it could not start in time, or the validator set changed so that its price \
@@ -170,7 +172,7 @@ mod tests {
         let (job, tx) = (JobId::ZERO, TxId::ZERO);
         let [alice, bob, carol] = [0, 1, 2].map(|seat| described.seats[seat].validator);
         let call = |id| EventFields::Jobs(JobEvent::Called { job, validators: vec![id] });
-        let reason = DeclineReason::OutOfMemory;
+        let reason = DeclineReason::MemoryLimit;
         let seat = EventFields::Execution;
         let events = [
             call(alice),
@@ -188,7 +190,7 @@ mod tests {
             [
                 "started: called alice",
                 "called bob as well, as there is no answer from alice yet",
-                "bob declined: out_of_memory",
+                "bob declined: memory_limit",
                 "called carol as well",
                 "carol attested result 000000000000…, 7 fuel",
                 "carol missed its seat: its seal does not show a run of its own",

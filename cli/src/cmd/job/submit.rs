@@ -1,34 +1,38 @@
 //! `palisade job estimate` and `palisade job submit`.
 //!
-//! Both read the model and its input, and run the job once on this machine to measure its fuel
-//! (metered computation). A node names the price for that fuel, and `submit` then pays for the job.
+//! Both read the model and its input, and let the SDK choose fuel limit and price. This program
+//! contains the engine, so it offers the SDK a trial run.
+
+use std::sync::OnceLock;
 
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_models::{Store, read_runnable};
 use palisade_node::home::Chain;
+use palisade_node::problem::from_error;
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Client, Input, JobOrder, LICENCE_UNKNOWN, Model, SubmittedJob};
+use palisade_sdk::{
+    Client, Input, JobOrder, LICENCE_UNKNOWN, Model, PriorityFee, Quote, SubmittedJob, TrialRun,
+};
 use serde::Serialize;
 
-use super::limits::{HELP, check_limits, check_max_price};
 use super::{inputs, probe};
 use crate::client::node_client::NodeClient;
 use crate::cmd::account::IncludedTx;
 use crate::cmd::{Context, model};
 use crate::estimate::{self, Estimate};
 
-/// Default fuel limit of a job for the probe engine, which gives its attack time to start.
-const PROBE_FUEL: Fuel = Fuel(500_000_000);
+/// The command that explains the arguments, used as a hint in errors.
+const HELP: &str = "palisade job submit --help";
 
 /// Arguments of `job estimate` and `job submit`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SubmitArgs {
-    /// An .onnx file or the name of an imported model, which `submit` publishes; or the root of an
-    /// uploaded model.
+    /// An .onnx file or the name of an imported model, which `submit` publishes; or the root of a
+    /// registered model.
     #[arg(long, required_unless_present = "probe_attack")]
     model: Option<String>,
     /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
@@ -37,19 +41,24 @@ pub(crate) struct SubmitArgs {
     /// Name of an output to return; repeat for each. By default all outputs of the model.
     #[arg(long, value_name = "NAME")]
     output_name: Vec<String>,
-    /// Maximum fuel that the job may use; by default the fuel of a trial run on this machine.
+    /// Maximum fuel that the job may use, rounded up to 100000; by default from the model's card, or
+    /// from a trial run on this machine.
     #[arg(long)]
     fuel_limit: Option<u64>,
-    /// Amount to lock for the job, such as 1.5PAL or 300000upal; the minimum by default. What the
-    /// job does not use is refunded.
+    /// The most to spend on the job, its priority fee, retries and the model's rent, such as 1.5PAL or
+    /// 300000upal.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     max_price: Option<u64>,
+    /// Fee for starting before other queued jobs; none by default. `auto` takes the node's suggestion,
+    /// within --max-price or else up to the job's own price.
+    #[arg(long, value_name = "AMOUNT|auto")]
+    priority_fee: Option<PriorityFee>,
     /// Number of blocks after which a job that has not started expires; by default 500 plus the
     /// estimated wait for queued jobs.
     #[arg(long)]
     expiry: Option<u64>,
-    /// Do not run the job on this machine first; needs --fuel-limit.
-    #[arg(long, requires = "fuel_limit")]
+    /// Do not run the job on this machine first.
+    #[arg(long)]
     no_estimate: bool,
     /// Engine to use; `probe` simulates a compromised runner, on local chains only.
     #[arg(long, hide = true, default_value = "onnx")]
@@ -59,38 +68,15 @@ pub(crate) struct SubmitArgs {
     probe_attack: Option<String>,
 }
 
-/// A job whose model and input are known, but not its price.
-struct PreparedJob {
+/// The job that the arguments describe.
+pub(super) struct Request<'a> {
+    context: &'a Context,
+    args: &'a SubmitArgs,
     engine: u16,
     model: Model,
     input: Input,
-}
-
-/// The price of a job, with the limits that determine it.
-struct JobPrice {
-    fuel_limit: Fuel,
-    max_price: Amount,
-    /// Result of the run on this machine; `None` with `--no-estimate` and for the probe engine.
-    estimate: Option<Estimate>,
-}
-
-impl JobPrice {
-    /// Formats the price as text, with the reason if the job would fail.
-    fn to_text(&self) -> String {
-        let estimate = self.estimate.as_ref();
-        let line = format!(
-            "outcome {}, fuel {}, locks {}",
-            estimate.map_or("not run", |estimate| estimate.outcome),
-            self.fuel_limit,
-            format_pal(self.max_price.0)
-        );
-        match estimate {
-            Some(estimate) if estimate.outcome != "ok" => {
-                format!("{line}\nwhy: {}", estimate.remark)
-            }
-            _ => line,
-        }
-    }
+    /// The run on this machine, if there was one.
+    estimate: OnceLock<Estimate>,
 }
 
 /// The output of `job estimate`.
@@ -100,7 +86,12 @@ struct EstimateDocument {
     model: String,
     engine: u16,
     fuel_limit: u64,
+    lane: &'static str,
     max_price: String,
+    priority_fee: String,
+    suggested_priority_fee: String,
+    queued_jobs: u64,
+    rent: String,
     outcome: Option<&'static str>,
     remark: Option<String>,
 }
@@ -112,6 +103,7 @@ pub(super) struct SubmitDocument {
     tx: IncludedTx,
     job: String,
     job_id: String,
+    rent: String,
     plan: EstimateDocument,
 }
 
@@ -119,164 +111,146 @@ pub(super) struct SubmitDocument {
 pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Exit> {
     let chain = node.chain()?;
     let client = node.client(&chain);
-    let job = prepare(context, node, &chain, &client.params()?, args)?;
-    let price = compute_price(context, &client, &job, args)?;
-    context.output.document(&estimate_document(&job, &price), || price.to_text());
+    let request = Request::read(context, node, &chain, args)?;
+    let quote = match (request.quote(&client), request.estimate.get()) {
+        // A run that fails has a price too.
+        (Err(problem), Some(run)) if problem.code == ErrorCode::JobHopeless => {
+            let limit = args.fuel_limit.map_or(run.fuel.max(Fuel(1)), Fuel);
+            client.quote(&request.order().with_fuel_limit(limit))?
+        }
+        (quote, _) => quote?,
+    };
+    context.output.document(&request.plan(&quote), || format_quote(&quote, request.estimate.get()));
     Ok(Exit::Ok)
 }
 
-/// Runs `job submit`; returns the job and the document to print.
-pub(super) fn submit(
-    context: &Context,
-    node: &NodeClient,
-    args: &SubmitArgs,
-) -> Result<(SubmittedJob, SubmitDocument)> {
-    let chain = node.chain()?;
-    let client = node.client(&chain);
-    let job = prepare(context, node, &chain, &client.params()?, args)?;
-    let wallet = node.wallet(&chain)?;
-    let price = compute_price(context, &client, &job, args)?;
-    check_estimate(&price)?;
-    let order = JobOrder {
-        model: &job.model,
-        input: &job.input,
-        outputs: &args.output_name,
-        fuel_limit: price.fuel_limit,
-        max_price: Some(price.max_price),
-        expiry_blocks: args.expiry,
-    };
-    let submitted = client.submit(&wallet, &order)?;
-    let document = SubmitDocument {
-        tx: IncludedTx::new("palisade.job-submit/1", &submitted.tx, &submitted.inclusion),
-        job: submitted.id.to_string(),
-        job_id: submitted.id.to_string(),
-        plan: estimate_document(&job, &price),
-    };
-    Ok((submitted, document))
-}
+impl<'a> Request<'a> {
+    /// Reads the input, and reads or downloads the model.
+    pub(super) fn read(
+        context: &'a Context,
+        node: &NodeClient,
+        chain: &Chain,
+        args: &'a SubmitArgs,
+    ) -> Result<Self> {
+        let (engine, model, input) = if args.engine == "probe" || args.probe_attack.is_some() {
+            (ENGINE_PROBE, read_probe(chain, args)?, probe::input())
+        } else {
+            let model = read_model(node, args)?;
+            let input = inputs::read(&model.manifest, &args.input)?;
+            let name = printable(&model.manifest.name);
+            context.output.progress(&format!("model {name} ({} bytes)", model.file.len()));
+            (ENGINE_ONNX, model, input)
+        };
+        Ok(Self { context, args, engine, model, input, estimate: OnceLock::new() })
+    }
 
-/// Rejects a job whose local run failed. Runs are deterministic, so the client would pay the
-/// validators for the same failure.
-fn check_estimate(price: &JobPrice) -> Result<()> {
-    match &price.estimate {
-        Some(estimate) if estimate.outcome != "ok" => {
-            refuse!(ErrorCode::JobHopeless, "{}: {}", estimate.outcome, estimate.remark)
+    pub(super) fn order(&self) -> JobOrder<'_> {
+        let args = self.args;
+        JobOrder {
+            model: &self.model,
+            input: &self.input,
+            outputs: &args.output_name,
+            fuel_limit: args.fuel_limit.map(Fuel),
+            trial: (self.engine == ENGINE_ONNX && !args.no_estimate).then_some(self),
+            max_price: args.max_price.map(Amount),
+            priority_fee: args.priority_fee.unwrap_or_default(),
+            expiry_blocks: args.expiry,
         }
-        _ => Ok(()),
+    }
+
+    /// Prices the job. A limit that the user has given is tested by a run too.
+    pub(super) fn quote(&self, client: &Client) -> Result<Quote, Problem> {
+        let order = self.order();
+        let quote = client.quote(&order)?;
+        if let (Some(trial), Some(_)) = (order.trial, order.fuel_limit) {
+            trial.fuel(&order, &client.params()?)?;
+        }
+        Ok(quote)
+    }
+
+    pub(super) fn document(&self, job: &SubmittedJob) -> SubmitDocument {
+        SubmitDocument {
+            tx: IncludedTx::new("palisade.job-submit/1", &job.tx, &job.inclusion),
+            job: job.id.to_string(),
+            job_id: job.id.to_string(),
+            rent: job.rent().to_string(),
+            plan: self.plan(&job.quote),
+        }
+    }
+
+    fn plan(&self, quote: &Quote) -> EstimateDocument {
+        EstimateDocument {
+            schema: "palisade.job-estimate/1",
+            model: self.model.root().to_string(),
+            engine: self.engine,
+            fuel_limit: quote.fuel_limit.0,
+            lane: quote.lane.name(),
+            max_price: quote.price.to_string(),
+            priority_fee: quote.priority_fee.to_string(),
+            suggested_priority_fee: quote.suggested_priority_fee.to_string(),
+            queued_jobs: quote.queued_jobs,
+            rent: quote.rent.to_string(),
+            outcome: self.estimate.get().map(|estimate| estimate.outcome),
+            remark: self.estimate.get().map(|estimate| estimate.remark.clone()),
+        }
     }
 }
 
-fn estimate_document(job: &PreparedJob, price: &JobPrice) -> EstimateDocument {
-    EstimateDocument {
-        schema: "palisade.job-estimate/1",
-        model: job.model.root().to_string(),
-        engine: job.engine,
-        fuel_limit: price.fuel_limit.0,
-        max_price: price.max_price.to_string(),
-        outcome: price.estimate.as_ref().map(|estimate| estimate.outcome),
-        remark: price.estimate.as_ref().map(|estimate| estimate.remark.clone()),
+impl TrialRun for Request<'_> {
+    /// Runs are deterministic, so after a failed one the client would pay validators for the same failure.
+    fn fuel(&self, order: &JobOrder<'_>, params: &Params) -> Result<Fuel, Problem> {
+        let mut run = estimate::run(self.context, order.model, order.input, order.outputs, params)
+            .map_err(|error| from_error(&error))?;
+        if let Some(limit) = order.fuel_limit {
+            run.apply_fuel_limit(limit.rounded_up());
+        }
+        let run = self.estimate.get_or_init(|| run);
+        if run.outcome != "ok" {
+            refuse!(ErrorCode::JobHopeless, "{}: {}", run.outcome, run.remark);
+        }
+        Ok(run.fuel_limit)
     }
 }
 
-/// Reads the input and reads or downloads the model that the arguments name. Checks the limits that
-/// the ledger would enforce, before anything is run or sent.
-fn prepare(
-    context: &Context,
-    node: &NodeClient,
-    chain: &Chain,
-    params: &Params,
-    args: &SubmitArgs,
-) -> Result<PreparedJob> {
-    check_limits(params, args.fuel_limit, args.expiry)?;
-    if args.engine == "probe" || args.probe_attack.is_some() {
-        return prepare_probe(chain, args);
-    }
+fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
+    let outcome = run.map_or("not run", |run| run.outcome);
+    let [price, fee, suggested, rent] =
+        [quote.price, quote.priority_fee, quote.suggested_priority_fee, quote.rent]
+            .map(|it| format_pal(it.0));
+    let (fuel, lane, queued) = (quote.fuel_limit, quote.lane.name(), quote.queued_jobs);
+    let lines = [
+        Some(format!("outcome {outcome}, fuel {fuel} in the {lane} lane, locks {price}")),
+        run.filter(|run| run.outcome != "ok").map(|run| format!("why: {}", run.remark)),
+        Some("it pays for its run, for a tenth of its unused fuel, and for a load if the model was idle; \
+              the rest is refunded".to_owned()),
+        (quote.priority_fee.0 > 0).then(|| format!("that includes a priority fee of {fee}")),
+        (quote.rent.0 > 0).then(|| format!("the model's lease costs {rent} of rent in addition")),
+        (queued > 0).then(|| match quote.suggested_priority_fee.0 {
+            0 => format!("jobs in the queue: {queued}; they wait for validators to become available"),
+            _ => format!("jobs in the queue: {queued}; a priority fee of {suggested} passes them"),
+        }),
+    ];
+    lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn read_model(node: &NodeClient, args: &SubmitArgs) -> Result<Model, Problem> {
     if args.engine != "onnx" {
         let text = format!("--engine {}: this release has only onnx", args.engine);
-        return Err(Problem::new(ErrorCode::Usage, text).hint(HELP).into());
+        return Err(Problem::new(ErrorCode::Usage, text).hint(HELP));
     }
     let name_or_file = args.model.as_deref().unwrap_or_default();
-    let model = if name_or_file.ends_with(".onnx") {
-        read_runnable(name_or_file.as_ref(), None, LICENCE_UNKNOWN)?
-    } else {
-        let download =
-            || Model::download(&node.transport, &Store::of_user().root_of(name_or_file)?);
-        model::imported(name_or_file).unwrap_or_else(download)?
-    };
-    let input = inputs::read(&model.manifest, &args.input)?;
-    let name = printable(&model.manifest.name);
-    context.output.progress(&format!("model {name} ({} bytes)", model.file.len()));
-    model.check_size(params)?;
-    model.check_outputs(&args.output_name)?;
-    input.check_size(params)?;
-    Ok(PreparedJob { engine: ENGINE_ONNX, model, input })
+    if name_or_file.ends_with(".onnx") {
+        return read_runnable(name_or_file.as_ref(), None, LICENCE_UNKNOWN);
+    }
+    let download = || Model::download(&node.transport, &Store::of_user().root_of(name_or_file)?);
+    model::imported(name_or_file).unwrap_or_else(download)
 }
 
-fn prepare_probe(chain: &Chain, args: &SubmitArgs) -> Result<PreparedJob> {
+fn read_probe(chain: &Chain, args: &SubmitArgs) -> Result<Model, Problem> {
     if !chain.genesis.is_local() {
         refuse!(ErrorCode::ConfigChain, "the probe engine is for local chains");
     }
-    let Some(attack) = &args.probe_attack else {
-        let text = "the probe engine needs --probe-attack";
-        return Err(Problem::new(ErrorCode::Usage, text).hint(HELP).into());
-    };
-    Ok(PreparedJob { engine: ENGINE_PROBE, model: probe::model(attack), input: probe::input() })
-}
-
-/// Determines fuel limit and price, from a run on this machine unless `--no-estimate` is given.
-fn compute_price(
-    context: &Context,
-    client: &Client,
-    job: &PreparedJob,
-    args: &SubmitArgs,
-) -> Result<JobPrice> {
-    let params = &client.params()?;
-    let price_min = |fuel_limit| client.price(&JobOrder::new(&job.model, &job.input, fuel_limit));
-    // If both are given, a price that is too low can be rejected without waiting for the run.
-    if let (Some(fuel_limit), Some(max_price)) = (args.fuel_limit, args.max_price) {
-        check_max_price(Amount(max_price), price_min(Fuel(fuel_limit))?)?;
-    }
-    let mut estimate = match job.engine {
-        ENGINE_ONNX if !args.no_estimate => {
-            Some(estimate::run(context, &job.model, &job.input, &args.output_name, params)?)
-        }
-        _ => None,
-    };
-    if let (Some(estimate), Some(limit)) = (&mut estimate, args.fuel_limit) {
-        estimate.apply_fuel_limit(Fuel(limit));
-    }
-    let needed = estimate.as_ref().map(|estimate| estimate.fuel_limit);
-    // Only jobs for the probe engine have neither a limit nor an estimate.
-    let fuel_limit = args.fuel_limit.map(Fuel).or(needed).unwrap_or(PROBE_FUEL).max(Fuel(1));
-    let min = price_min(fuel_limit)?;
-    let max_price = args.max_price.map_or(min, Amount);
-    // Skip the price check after a failed run, so that the caller reports that failure instead.
-    if estimate.as_ref().is_none_or(|estimate| estimate.outcome == "ok") {
-        check_max_price(max_price, min)?;
-    }
-    Ok(JobPrice { fuel_limit, max_price, estimate })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_job_whose_estimate_failed_is_not_submitted() {
-        let mut price = JobPrice { fuel_limit: Fuel(9), max_price: Amount(1), estimate: None };
-        assert!(check_estimate(&price).is_ok(), "--no-estimate");
-        assert_eq!(price.to_text().lines().count(), 1);
-        let mut estimate = Estimate { fuel: Fuel(10), outcome: "ok", ..Estimate::default() };
-        estimate.apply_fuel_limit(price.fuel_limit);
-        price.estimate = Some(estimate);
-        let refused = check_estimate(&price).unwrap_err();
-        let refused = refused.downcast::<Problem>().unwrap();
-        assert_eq!(refused.code, ErrorCode::JobHopeless);
-        let why = "it takes 10 fuel, its limit is 9";
-        assert!(refused.detail.contains(why), "{}", refused.detail);
-        assert_eq!(
-            price.to_text(),
-            format!("outcome fuel_exhausted, fuel 9, locks 0.000001 PAL\nwhy: {why}")
-        );
-    }
+    let missing =
+        || Problem::new(ErrorCode::Usage, "the probe engine needs --probe-attack").hint(HELP);
+    args.probe_attack.as_deref().map(probe::model).ok_or_else(missing)
 }

@@ -53,7 +53,7 @@ pub(super) fn state_line(job: &Job) -> String {
             match job.attested_stake.0 {
                 0 => format!("running on {open}"),
                 _ => format!(
-                    "running on {open}; {} has attested, and it takes more than {needed}",
+                    "running on {open}; {} has attested, and it takes at least two validators with more than {needed}",
                     attested_share(job)
                 ),
             }
@@ -63,6 +63,9 @@ pub(super) fn state_line(job: &Job) -> String {
             format!("{state}, but the run ended as {}", answer.outcome.name())
         }
         (JobState::Failed, _, Some(code)) => format!("failed: {}", explain_failure(&code)),
+        (JobState::Displaced, ..) => {
+            "displaced from a full queue by a job that ranks higher".to_owned()
+        }
         (state, _, Some(reason)) => format!("{state}: {reason}"),
         (state, _, None) => state.to_string(),
     }
@@ -71,8 +74,8 @@ pub(super) fn state_line(job: &Job) -> String {
 /// Says in words what the code of a failed job means.
 pub(super) fn explain_failure(code: &str) -> String {
     let words = match code {
-        "file_missing" => "more than a third of the stake could not fetch the model or the input",
-        "time_exceeded" => "more than a third of the stake could not finish the run in time",
+        "input_missing" => "more than a third of the voting power did not get the input",
+        "run_aborted" => "the sandboxes of more than a third of the voting power stopped the model",
         "not_attested" => "too few validators attested a result",
         "upgrade" => "it still ran when the chain was upgraded; submit it again",
         _ => return code.to_owned(),
@@ -98,7 +101,15 @@ pub(super) fn cost_line(job: &Job) -> String {
         (None, _) => format!("at most {locked}, which is locked"),
         (Some(0), _) => format!("nothing but the transaction's fee; {locked} was refunded"),
         (Some(cost), Some(_)) => format_pal(cost),
-        (Some(cost), None) => format!("{}, burned because the job is to blame", format_pal(cost)),
+        (Some(cost), None) => match (cost.saturating_sub(job.priority_fee.0), job.priority_fee.0) {
+            (0, _) => format!("{}, the priority fee; the rest was refunded", format_pal(cost)),
+            (_, 0) => format!("{}, burned because the job is to blame", format_pal(cost)),
+            (burned, fee) => format!(
+                "{}, burned because the job is to blame, and the priority fee of {}",
+                format_pal(burned),
+                format_pal(fee)
+            ),
+        },
     }
 }
 
@@ -117,7 +128,10 @@ pub(super) fn false_seals(job: &Job, events: &[Event]) -> Vec<ValidatorId> {
 /// Formats a job as lines of `key value`, followed by a line for each seat.
 pub(super) fn format_job(job: &Job, false_seals: &[ValidatorId]) -> String {
     let fuel = match job.answer {
-        Some(answer) => format!("{} of at most {}", answer.fuel, job.fuel_limit),
+        Some(answer) => format!(
+            "{} of at most {}; a tenth of the unused fuel is charged",
+            answer.fuel, job.fuel_limit
+        ),
         None => format!("at most {}", job.fuel_limit),
     };
     let heights = match (job.end_height, job.state) {
@@ -127,6 +141,7 @@ pub(super) fn format_job(job: &Job, false_seals: &[ValidatorId]) -> String {
         }
         (None, _) => format!("submitted at {}, now {}", job.inclusion_height, job.height),
     };
+    let (load, fee) = (job.load_fuel, job.priority_fee.0);
     let members = [
         ("job", Some(job.id.to_string())),
         ("state", Some(state_line(job))),
@@ -137,6 +152,9 @@ pub(super) fn format_job(job: &Job, false_seals: &[ValidatorId]) -> String {
         ("result", job.answer.map(|answer| answer.result_root.to_string())),
         ("", attesters_line(job)),
         ("fuel", Some(fuel)),
+        ("load", (load.0 > 0).then(|| format!("{load} fuel, as the model had no recent job"))),
+        ("lane", Some(job.lane.name().to_owned())),
+        ("priority", (fee > 0).then(|| format!("{}, refunded only if displaced", format_pal(fee)))),
         ("cost", Some(cost_line(job))),
         ("heights", Some(heights)),
     ];
@@ -222,6 +240,9 @@ pub(super) mod tests {
             model_root: Digest::ZERO,
             input: Digest::ZERO,
             fuel_limit: Fuel(9),
+            lane: palisade_protocol::params::Lane::Short,
+            load_fuel: Fuel(0),
+            priority_fee: Amount::ZERO,
             cost: None,
             locked: Amount(30_000),
             paid: Amount::ZERO,
@@ -242,7 +263,7 @@ pub(super) mod tests {
         (job.seats[2].state, job.attested_stake) = (SeatState::Attested, Amount(1));
         assert_eq!(
             state_line(&job),
-            "running on alice and bob; 16.6 % of the stake has attested, and it takes more than a third"
+            "running on alice and bob; 16.6 % of the stake has attested, and it takes at least two validators with more than a third"
         );
         assert_eq!(cost_line(&job), "at most 0.03 PAL, which is locked");
         assert!(!format_job(&job, &[]).contains("null"));
@@ -287,10 +308,13 @@ pub(super) mod tests {
             cost: Some(Amount(cost)),
             ..running_job()
         };
-        let (blamed, blameless) = (failed("file_missing", 20_000), failed("not_attested", 0));
-        assert!(state_line(&blamed).ends_with("the model or the input (file_missing)"));
+        let (blamed, blameless) = (failed("input_missing", 20_000), failed("not_attested", 0));
+        assert!(state_line(&blamed).ends_with("the input (input_missing)"));
         assert_eq!(cost_line(&blamed), "0.02 PAL, burned because the job is to blame");
         assert!(cost_line(&blameless).starts_with("nothing but"));
         assert_eq!(attesters_line(&blamed), None);
+        let with_fee = |cost| cost_line(&Job { priority_fee: Amount(700), ..failed("", cost) });
+        assert_eq!(with_fee(700), "0.0007 PAL, the priority fee; the rest was refunded");
+        assert!(with_fee(20_700).starts_with("0.02 PAL, burned"));
     }
 }

@@ -3,13 +3,15 @@
 //! a summary printed or a file written.
 
 use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
+use palisade_api::amount::format_pal;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{EndedJob, Input, JobResult, ProvenJob, not_proven};
+use palisade_sdk::{Client, EndedJob, Input, JobResult, ProvenJob, SubmittedJob, not_proven};
 use serde::Serialize;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
@@ -32,24 +34,19 @@ struct WatchDocument<'a> {
     job: String,
     job_id: String,
     attesters: Vec<String>,
+    /// What this command has paid for the model's lease.
+    rent: String,
+    /// `cost`, `rent`, and the cost of this command's earlier jobs, which ran out of fuel.
+    total_cost: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     outputs: Option<Vec<OutputDocument>>,
     /// The path of the saved proof.
     proof: Option<String>,
 }
 
-/// Prints a job's progress, then its verified result. The exit code is `JobFailed` if the statement
-/// proves that there are no outputs. `input` is known only to the command that submitted the job.
-pub(super) fn run(
-    context: &Context,
-    node: &NodeClient,
-    id: JobId,
-    input: Option<&Input>,
-    save: &SaveArgs,
-) -> Result<Exit> {
+/// Prints a job's progress until its end is proven.
+pub(super) fn wait(context: &Context, client: &Client, id: JobId) -> Result<EndedJob> {
     print_command_on_interrupt(context, id);
-    let chain = node.chain()?;
-    let client = node.client(&chain);
     let mut last_line = String::new();
     let job = client.wait(&id, |report| {
         let line = state_line(report);
@@ -58,7 +55,21 @@ pub(super) fn run(
             last_line = line;
         }
     })?;
-    let proven = job.proven();
+    Ok(job)
+}
+
+/// Prints a job's verified result. The exit code is `JobFailed` if the statement proves that there are
+/// no outputs. `submitted` is known only to the command that submitted the job.
+pub(super) fn report(
+    context: &Context,
+    node: &NodeClient,
+    job: &EndedJob,
+    submitted: Option<&SubmittedJob>,
+    save: &SaveArgs,
+) -> Result<Exit> {
+    let chain = node.chain()?;
+    let (client, proven) = (node.client(&chain), job.proven());
+    let input = submitted.map(|job| &job.input);
     // Anybody may watch a job, but only its client gets the outputs.
     let result = match proven.has_outputs().then(|| node.client_key(&chain, proven)).transpose()? {
         Some(Some(wallet)) => Some(client.result(proven, &wallet)?),
@@ -67,7 +78,7 @@ pub(super) fn run(
     };
     // The proof is written first, because only this process may have the job's secret.
     let saved = (!save.no_proof).then(|| save_proof(node, proven, result.as_ref(), input, save));
-    finish(context, &job, result.as_ref(), saved, save)?;
+    finish(context, job, submitted, result.as_ref(), saved, save)?;
     Ok(if proven.has_outputs() { Exit::Ok } else { Exit::JobFailed })
 }
 
@@ -80,14 +91,18 @@ fn not_the_client(proven: &ProvenJob) -> Problem {
 
 /// Makes Ctrl-C print the command that resumes watching the job, before it ends this process.
 fn print_command_on_interrupt(context: &Context, id: JobId) {
+    static WATCHED: Mutex<Option<JobId>> = Mutex::new(None);
+    let watched = || WATCHED.lock().unwrap_or_else(PoisonError::into_inner);
+    if watched().replace(id).is_some() {
+        return;
+    }
     let output = context.output;
-    let text = format!("\nnext: palisade job watch {id}");
     let Ok(mut signals) = Signals::new([SIGINT]) else {
         return;
     };
     std::thread::spawn(move || {
         if let Some(signal) = signals.forever().next() {
-            output.progress(&text);
+            output.progress(&format!("\nnext: palisade job watch {}", watched().unwrap_or(id)));
             drop(emulate_default_handler(signal));
         }
     });
@@ -98,6 +113,7 @@ fn print_command_on_interrupt(context: &Context, id: JobId) {
 fn finish(
     context: &Context,
     job: &EndedJob,
+    submitted: Option<&SubmittedJob>,
     result: Option<&JobResult>,
     saved: Option<Result<(Proof, PathBuf)>>,
     save: &SaveArgs,
@@ -113,17 +129,22 @@ fn finish(
         None => vec![state_line(report)],
     };
     lines.extend(attesters_line(report));
-    lines.push(format!("cost {}", cost_line(report)));
+    let (rent, earlier) = submitted.map(|job| (job.rent(), job.earlier_cost())).unwrap_or_default();
+    let extras = [(earlier, "for attempts that ran out of fuel"), (rent, "of rent for the model")];
+    let extras = extras.iter().filter(|(amount, _)| amount.0 > 0);
+    let extras: Vec<_> =
+        extras.map(|(amount, why)| format!(", and {} {why}", format_pal(amount.0))).collect();
+    lines.push(format!("cost {}{}", cost_line(report), extras.concat()));
     let warn = |error| context.output.notice(&format!("warning: proof not saved: {error:#}"));
     let saved = saved.and_then(|saved| saved.map_err(warn).ok());
     lines.push(match &saved {
         Some((proof, path)) => files::describe(proof, path),
         None => "proof verified, and not saved".to_owned(),
     });
-    lines.push(match &saved {
-        _ if !proven.has_outputs() => format!("next: palisade job explain {id}"),
-        Some((proof, path)) => format!("next: {}", files::verify_command(proof, path)),
-        None => format!("next: palisade proof fetch {id}"),
+    lines.push(match (proven.require_outputs(), &saved) {
+        (Err(problem), _) => format!("next: {}", problem.hint),
+        (_, Some((proof, path))) => format!("next: {}", files::verify_command(proof, path)),
+        (_, None) => format!("next: palisade proof fetch {id}"),
     });
     let attesters = proven.statement().attesters.iter();
     let document = WatchDocument {
@@ -131,6 +152,8 @@ fn finish(
         schema: "palisade.job-watch/1",
         job: id.clone(),
         job_id: id,
+        rent: rent.to_string(),
+        total_cost: proven.cost().saturating_add(rent).saturating_add(earlier).to_string(),
         attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
         outputs: result.map(|result| result.outputs().iter().map(OutputDocument::from).collect()),
         proof: saved.map(|(_, path)| path.display().to_string()),

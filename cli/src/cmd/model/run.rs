@@ -72,7 +72,7 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         }
     }
     let bytes = (input.bundle.len() + blob.len()) as u64;
-    let price = params.seat_price(estimate.fuel, bytes);
+    let price = params.seat_price(estimate.fuel.rounded_up(), bytes);
     let document = RunDocument {
         schema: "palisade.model-run/1",
         model: model.root().to_string(),

@@ -2,21 +2,25 @@
 //!
 //! The calling thread sends the orders in batches, as places become free. A few workers fetch and
 //! verify the statements of the jobs that the event stream announces, and check the others in turn.
+//! No further order is taken while the queue is full, or while a job with a guessed fuel limit runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
+use palisade_api::ErrorCode;
 use palisade_clock::Deadline;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::limits::NONCE_AHEAD_MAX;
 
 use super::JobOrder;
+use super::attempts::OpenOrder;
 use super::pending::{JobEnd, PendingJob};
-use crate::payments::is_retryable;
-use crate::{Client, ProvenJob, Result, Wallet, lock};
+use super::prepare::PreparedJob;
+use crate::payments::{is_not_admitted, is_retryable};
+use crate::{Client, Problem, ProvenJob, Result, Wallet, lock};
 
 /// The most jobs that [`Client::run_many`] keeps in flight. Nodes accept only so many transactions of
 /// one account ahead of the chain.
@@ -29,16 +33,44 @@ const WORKERS: usize = 4;
 /// Least time between two checks that find nothing, so that their number does not grow with the
 /// number of jobs in flight.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
+/// The most jobs with a guessed fuel limit that a call waits for. Jobs that fail teach nothing, and
+/// would otherwise all run one at a time.
+pub(super) const GUESSES_AWAITED_MAX: usize = 32;
+/// Time between two offers of a job to a full queue.
+const QUEUE_PAUSE: Duration = Duration::from_millis(500);
 
 /// An order with its position among all orders.
-type Numbered<'a> = (usize, JobOrder<'a>);
+type Numbered<'a> = (usize, OpenOrder<'a>);
 
 /// What a worker tells the sending thread.
 enum Freed<'a> {
-    Ended,
-    /// The order is to be signed again.
-    Replaced(Numbered<'a>),
+    /// The order at this position has ended.
+    Ended(usize),
+    /// The order needs another job.
+    Again(Box<Numbered<'a>>),
+    /// Nodes have dropped the job, which is to be sent again.
+    Refused(Box<(Numbered<'a>, PendingJob<'a>)>),
     Stopped,
+}
+
+/// The state of the sending thread.
+#[derive(Default)]
+struct Flight<'a> {
+    /// Number of orders that were taken and have not ended.
+    open: usize,
+    again: VecDeque<Numbered<'a>>,
+    /// The position of the order from which the next ones will learn their fuel.
+    awaited_guess: Option<usize>,
+    guesses: usize,
+    /// Why no more jobs can be sent.
+    failure: Option<Problem>,
+}
+
+impl Flight<'_> {
+    fn close(&mut self, index: usize) {
+        self.open -= 1;
+        self.awaited_guess.take_if(|awaited| *awaited == index);
+    }
 }
 
 /// What the sending thread and the workers share.
@@ -53,6 +85,8 @@ struct Run<'a, F> {
     woken: Mutex<Receiver<Option<JobId>>>,
     next_check: Mutex<Deadline>,
     is_over: AtomicBool,
+    /// Whether a job had to wait for its admission, during which transactions can expire.
+    was_held_back: AtomicBool,
 }
 
 /// Calls a function when it is dropped, even by a panic.
@@ -70,6 +104,9 @@ impl Client {
     /// An order is taken from `orders` just before it is sent. `on_end` gets its position there and
     /// its proven end, or an error as from [`Self::run`]. It is called on several threads, in
     /// the order in which jobs end, and may fetch the outputs with [`Self::result`].
+    ///
+    /// While the queue is full, the call waits, without a time limit. If nothing is known about the
+    /// fuel of an order, its job runs before the next order is taken.
     ///
     /// A rejected job leaves its nonce to the next order. If none follows, the jobs that were sent
     /// together with it may expire, at no cost.
@@ -94,6 +131,7 @@ impl Client {
             woken: Mutex::new(woken),
             next_check: Mutex::new(Deadline::after(Duration::ZERO)),
             is_over: AtomicBool::new(false),
+            was_held_back: AtomicBool::new(false),
         };
         std::thread::scope(|scope| {
             let _stop_workers = OnDrop(|| {
@@ -119,77 +157,117 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
         limit: usize,
         freed: &Receiver<Freed<'a>>,
     ) -> Result<()> {
-        let mut orders = orders.enumerate().fuse();
-        let (mut in_flight, mut batch, mut result) = (0, Vec::new(), Ok(()));
+        let open = |order| OpenOrder::new(self.client, self.wallet, order);
+        let (mut orders, mut flight) = (orders.map(open).enumerate().fuse(), Flight::default());
         loop {
-            if result.is_ok() {
-                let room = (limit - in_flight).min(BATCH_MAX).saturating_sub(batch.len());
-                batch.extend(orders.by_ref().take(room));
-            }
+            let batch = self.next_batch(&mut orders, limit, &mut flight);
             let is_idle = batch.is_empty();
-            if is_idle && in_flight == 0 {
-                return result;
+            if is_idle && flight.open == 0 {
+                return flight.failure.map_or(Ok(()), Err);
             }
             if !is_idle {
-                let orders = batch.drain(..batch.len().min(BATCH_MAX)).collect();
-                result = result.and(self.send(orders, &mut in_flight));
+                self.send(batch, &mut flight);
             }
             let first = is_idle.then(|| freed.recv().unwrap_or(Freed::Stopped));
             for message in first.into_iter().chain(freed.try_iter()) {
                 match message {
-                    Freed::Ended => {}
-                    Freed::Replaced(order) => batch.push(order),
+                    Freed::Ended(index) => flight.close(index),
+                    Freed::Again(order) => flight.again.push_back(*order),
+                    Freed::Refused(job) => self.readmit(job.0, job.1, &mut flight),
                     // The scope passes the worker's panic on.
-                    Freed::Stopped => return result,
+                    Freed::Stopped => return Ok(()),
                 }
-                in_flight -= 1;
             }
         }
     }
 
-    /// Sends one batch. An error means that later ones would fail too.
-    fn send(&self, orders: Vec<Numbered<'a>>, in_flight: &mut usize) -> Result<()> {
-        let Self { client, wallet, on_end, .. } = self;
-        let (mut prepared, mut result) = (Vec::new(), Ok(()));
-        for (index, order) in orders {
-            match result.clone().and_then(|()| client.prepare(wallet, &order)) {
-                Ok(job) => prepared.push(((index, order), job)),
-                Err(problem) => {
-                    if is_retryable(&problem, true) {
-                        result = Err(problem.clone());
+    fn next_batch(
+        &self,
+        orders: &mut impl Iterator<Item = Numbered<'a>>,
+        limit: usize,
+        flight: &mut Flight<'a>,
+    ) -> Vec<(Numbered<'a>, PreparedJob<'a>)> {
+        let mut batch = Vec::new();
+        while batch.len() < BATCH_MAX {
+            let may_take =
+                flight.open < limit && flight.awaited_guess.is_none() && flight.failure.is_none();
+            let take = || may_take.then(|| orders.next()).flatten().inspect(|_| flight.open += 1);
+            let Some((index, mut order)) = flight.again.pop_front().or_else(take) else {
+                break;
+            };
+            let files = flight.failure.clone().map_or_else(|| order.fresh_files(), Err);
+            match files.and_then(|files| order.prepare(files, &mut |_| Ok(()))) {
+                Ok(job) => {
+                    if job.quote.is_fuel_guessed && flight.guesses < GUESSES_AWAITED_MAX {
+                        (flight.awaited_guess, flight.guesses) = (Some(index), flight.guesses + 1);
                     }
-                    on_end(index, Err(problem));
+                    batch.push(((index, order), job));
+                }
+                Err(problem) => {
+                    let is_stuck =
+                        [ErrorCode::ModelNotReady, ErrorCode::TxInDoubt].contains(&problem.code);
+                    if is_stuck || is_retryable(&problem, true) {
+                        flight.failure = Some(problem.clone());
+                    }
+                    self.fail(index, problem, flight);
                 }
             }
         }
-        if prepared.is_empty() {
-            return result;
-        }
-        let mut pending = Vec::new();
-        let sent = client.send_batch(wallet, prepared.len(), |position, slot| {
-            let (id, payment) = prepared[position].1.sign(client, slot);
+        batch
+    }
+
+    fn send(&self, batch: Vec<(Numbered<'a>, PreparedJob<'a>)>, flight: &mut Flight<'a>) {
+        let Self { client, wallet, .. } = self;
+        let (mut pending, mut refused) = (Vec::new(), Vec::new());
+        let sent = client.send_batch(wallet, batch.len(), |position, slot| {
+            let (id, payment) = batch[position].1.sign(client, slot);
             pending.push(PendingJob::new(client, id, Some(payment.clone()), &self.wake));
             Ok(payment)
         });
-        let sent = sent.inspect_err(|problem| {
-            prepared.iter().for_each(|((index, _), _)| on_end(*index, Err(problem.clone())));
-        })?;
-        for (((order, _), mut job), sent) in prepared.into_iter().zip(pending).zip(sent) {
+        let sent = sent.unwrap_or_else(|problem| {
+            batch.iter().for_each(|((index, _), _)| self.fail(*index, problem.clone(), flight));
+            flight.failure = Some(problem);
+            Vec::new()
+        });
+        for (((order, _), mut job), sent) in batch.into_iter().zip(pending).zip(sent) {
             match sent {
                 Ok(sent) => {
                     if !sent.is_accepted {
                         job.check_at_once();
                     }
-                    *in_flight += 1;
                     self.put_back(order, job);
                 }
-                Err(problem) => {
-                    client.forget_prices();
-                    on_end(order.0, Err(problem));
-                }
+                Err(problem) if is_not_admitted(&problem) => refused.push((order, job)),
+                Err(problem) => self.fail(order.0, order.1.explain_refusal(problem), flight),
             }
         }
-        result
+        refused.into_iter().for_each(|(order, job)| self.readmit(order, job, flight));
+    }
+
+    /// Offers a job until a node takes it, or says that its transaction is outdated.
+    fn readmit(
+        &self,
+        (index, mut order): Numbered<'a>,
+        job: PendingJob<'a>,
+        flight: &mut Flight<'a>,
+    ) {
+        if !self.was_held_back.swap(true, Ordering::AcqRel) {
+            self.client.transport.progress("waiting until the network admits more jobs");
+        }
+        while let Some(Err(problem)) =
+            job.payment.as_ref().map(|it| order.readmit(it, &mut |_| Ok(())))
+        {
+            if problem.code != ErrorCode::JobQueueFull {
+                return self.fail(index, order.explain_refusal(problem), flight);
+            }
+            std::thread::sleep(QUEUE_PAUSE);
+        }
+        self.put_back((index, order), job);
+    }
+
+    fn fail(&self, index: usize, problem: Problem, flight: &mut Flight<'a>) {
+        flight.close(index);
+        (self.on_end)(index, Err(problem));
     }
 
     fn put_back(&self, order: Numbered<'a>, job: PendingJob<'a>) {
@@ -234,21 +312,31 @@ impl<'a, F: Fn(usize, Result<ProvenJob>) + Sync> Run<'a, F> {
     /// Returns whether the job has left the flight.
     fn advance(
         &self,
-        order: Numbered<'a>,
+        mut order: Numbered<'a>,
         mut job: PendingJob<'a>,
         free: &Sender<Freed<'a>>,
     ) -> bool {
+        let again = |order| free.send(Freed::Again(Box::new(order))).is_ok();
         let end = match job.advance(self.client, |_| {}) {
             Ok(None) => {
                 self.put_back(order, job);
                 return false;
             }
-            Ok(Some(JobEnd::Replaced)) => return free.send(Freed::Replaced(order)).is_ok(),
-            Ok(Some(JobEnd::Proven(proven))) => Ok(*proven),
+            Ok(Some(JobEnd::Replaced)) => return again(order),
+            Ok(Some(JobEnd::Proven(proven))) => match order.1.conclude(&proven) {
+                Some(last) => Ok(last),
+                None => return again(order),
+            },
+            Ok(Some(JobEnd::Expired(_))) if self.was_held_back.load(Ordering::Acquire) => {
+                return again(order);
+            }
             Ok(Some(JobEnd::Expired(problem))) => Err(problem),
+            Err(_) if job.take_refusal() => {
+                return free.send(Freed::Refused(Box::new((order, job)))).is_ok();
+            }
             Err(problem) => Err(job.explain(problem)),
         };
         (self.on_end)(order.0, end);
-        free.send(Freed::Ended).is_ok()
+        free.send(Freed::Ended(order.0)).is_ok()
     }
 }

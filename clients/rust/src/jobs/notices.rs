@@ -207,6 +207,7 @@ fn decided_job(event: &Event) -> Option<JobId> {
             | JobEvent::Settled { job, .. }
             | JobEvent::Failed { job, .. }
             | JobEvent::Ambiguous { job, .. }
+            | JobEvent::Displaced { job, .. }
             | JobEvent::Cancelled { job, .. }
             | JobEvent::Expired { job, .. },
         ) => Some(job),

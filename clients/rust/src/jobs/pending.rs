@@ -14,7 +14,9 @@ use palisade_protocol::digest::{Address, JobId};
 
 use super::in_doubt;
 use super::notices::Subscription;
-use crate::payments::{Follower, Payment, TxOutcome, expired, is_retryable, require_applied};
+use crate::payments::{
+    Follower, Payment, TxOutcome, expired, is_not_admitted, is_retryable, require_applied,
+};
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, ProvenJob, Result, Transport};
 
@@ -44,10 +46,11 @@ pub(super) struct PendingJob<'a> {
     /// The job's client, once it is known.
     account: Option<Address>,
     /// `None` for a job that was submitted earlier.
-    payment: Option<Payment<'a>>,
+    pub(super) payment: Option<Payment<'a>>,
     /// Created by the first check that finds no job, so that its time counts from there.
     follower: Option<Follower>,
     is_included: bool,
+    is_refused: bool,
     /// Whether a node has failed since the input was sent. It had a small input only in memory.
     input_may_be_lost: bool,
     /// When the wait ends if no node describes the job any more.
@@ -73,6 +76,7 @@ impl<'a> PendingJob<'a> {
             payment,
             follower: None,
             is_included: false,
+            is_refused: false,
             input_may_be_lost: false,
             give_up_at: None,
             second_opinion_at: Self::next_opinion(client),
@@ -97,6 +101,13 @@ impl<'a> PendingJob<'a> {
 
     pub(super) fn check_at_once(&mut self) {
         self.check_at = Deadline::after(Duration::ZERO);
+    }
+
+    /// Whether the last error means that nodes have dropped the job and do not admit it for now. The
+    /// wait then begins anew, once the caller has sent it again.
+    pub(super) fn take_refusal(&mut self) -> bool {
+        self.follower = None;
+        std::mem::take(&mut self.is_refused)
     }
 
     /// Converts an error of the wait. Those of the transaction already say whether it was paid.
@@ -243,7 +254,9 @@ impl<'a> PendingJob<'a> {
         self.input_may_be_lost |= !is_unknown;
         if let Some(payment) = self.payment.as_ref().filter(|_| !self.is_included) {
             let follower = self.follower.get_or_insert_with(|| Follower::new(client));
-            match follower.step(client, payment)? {
+            let outcome = follower.step(client, payment);
+            self.is_refused = outcome.as_ref().is_err_and(is_not_admitted);
+            match outcome? {
                 Some(TxOutcome::Included(found)) => drop(require_applied(&found)?),
                 Some(TxOutcome::Replaced(_)) => return Ok(Some(JobEnd::Replaced)),
                 Some(TxOutcome::Expired) => return Ok(Some(JobEnd::Expired(expired(&payment.tx)))),

@@ -3,15 +3,18 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
+use palisade_api::amount::format_pal;
 use palisade_api::jobs::{Job, JobState};
-use palisade_api::{ErrorCode, printable, refuse};
+use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_proof::{Proof, Tensor};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::history::Checkpoint;
+use palisade_protocol::job::Outcome;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::{Run, Statement};
-use palisade_protocol::units::Amount;
+use palisade_protocol::units::{Amount, Fuel};
 
+use super::attempts::Attempts;
 use crate::transport::{EncodedStatement, decode_hex};
 use crate::trust::false_proof;
 use crate::{Client, Input, Result, Transport, lock, not_proven};
@@ -38,7 +41,7 @@ impl Client {
         // The lock is held, so that threads with the same new header wait for the first.
         let mut certified = lock(&self.certified);
         if certified.contains(&proof.checkpoint()) {
-            return Ok(ProvenJob(proof));
+            return Ok(ProvenJob::new(proof));
         }
         let block = decode_hex(&light_block)?;
         if self.step(|trusted| trusted.follow(&block)).is_ok() {
@@ -50,7 +53,7 @@ impl Client {
             }
             certified.truncate(CERTIFIED_KEPT - 1);
             certified.push_front(block.header.history);
-            return Ok(ProvenJob(proof));
+            return Ok(ProvenJob::new(proof));
         }
         drop(certified);
         // Other validators have signed it: later or earlier ones, or a forger with retired keys.
@@ -59,32 +62,43 @@ impl Client {
             Err(problem) if problem.code == ErrorCode::HistoryUnknown => None,
             found => Some(found?.0),
         };
-        let proven = path.and_then(|path| proof.updated(path)).map(ProvenJob);
+        let proven = path.and_then(|path| proof.updated(path)).map(ProvenJob::new);
         proven.ok_or_else(|| false_proof("the node's statement is not in the chain's history"))
     }
 }
 
 /// A job whose statement is in the history of the client's chain. It has a result, or never will.
 ///
-/// ```compile_fail,E0423
+/// ```compile_fail,E0624
 /// fn forge(proof: palisade_sdk::proof::Proof) -> palisade_sdk::ProvenJob {
-///     palisade_sdk::ProvenJob(proof)
+///     palisade_sdk::ProvenJob::new(proof)
 /// }
 /// ```
 #[derive(Clone, Debug)]
-pub struct ProvenJob(pub(crate) Proof);
+pub struct ProvenJob {
+    proof: Proof,
+    attempts: Attempts,
+}
 
 impl ProvenJob {
+    pub(crate) fn new(proof: Proof) -> Self {
+        Self { proof, attempts: Attempts::default() }
+    }
+
+    pub(super) fn after(self, attempts: Attempts) -> Self {
+        Self { attempts, ..self }
+    }
+
     /// What the chain has recorded: client, model, input, outcome and attesters.
     #[must_use]
     pub const fn statement(&self) -> &Statement {
-        self.0.statement()
+        self.proof.statement()
     }
 
     /// The proof of the statement. It discloses neither input nor output.
     #[must_use]
     pub const fn proof(&self) -> &Proof {
-        &self.0
+        &self.proof
     }
 
     /// The id of the job.
@@ -99,18 +113,40 @@ impl ProvenJob {
         self.statement().cost_max
     }
 
+    /// The rent that the call which ran this job has paid, computed from a node's figures.
+    #[must_use]
+    pub const fn rent(&self) -> Amount {
+        self.attempts.rent.expected
+    }
+
+    /// [`Self::cost`], [`Self::rent`], and the cost of earlier attempts that ran out of fuel.
+    #[must_use]
+    pub fn total_cost(&self) -> Amount {
+        self.cost().saturating_add(self.attempts.spent())
+    }
+
+    /// The fuel limit, if it was too low.
+    pub(super) fn exhausted_limit(&self) -> Option<Fuel> {
+        let Statement { outcome, limits, .. } = self.statement();
+        (outcome == Outcome::FuelExhausted.name()).then_some(limits.fuel)
+    }
+
     /// Whether the model ran to its end, so that there are outputs.
     #[must_use]
     pub fn has_outputs(&self) -> bool {
         self.statement().output_root().is_some()
     }
 
-    pub(super) fn require_outputs(&self) -> Result<()> {
+    /// Fails with `job.not_paid`, which says what was charged and what to do, unless there are outputs.
+    pub fn require_outputs(&self) -> Result<()> {
         if self.has_outputs() {
             return Ok(());
         }
         let (job, outcome) = (self.job(), printable(&self.statement().outcome));
-        refuse!(ErrorCode::JobNotPaid, "job {job} has no outputs: outcome {outcome}")
+        let cost = format_pal(self.total_cost().0);
+        let text = format!("job {job} has no outputs: outcome {outcome}; {cost} was charged");
+        let hint = format!("{}palisade job explain {job}", advice(&outcome));
+        Err(Problem::new(ErrorCode::JobNotPaid, text).hint(hint))
     }
 
     /// Adds the name and the card of the job's model to the proof.
@@ -118,7 +154,8 @@ impl ProvenJob {
     /// # Errors
     /// `proof.false` if the job ran another model.
     pub fn with_model(&self, model: &ModelManifest) -> Result<Self> {
-        self.0.clone().with_model(model.summary()).map(Self).map_err(not_proven)
+        let proof = self.proof.clone().with_model(model.summary()).map_err(not_proven)?;
+        Ok(Self { proof, attempts: self.attempts })
     }
 
     /// Verifies that `blob` is the output of this job, and decodes it.
@@ -127,10 +164,10 @@ impl ProvenJob {
     /// `job.not_paid` if the job has no outputs, and `proof.false` if `blob` is not its output.
     pub fn with_output(&self, blob: Vec<u8>) -> Result<JobResult> {
         self.require_outputs()?;
-        let Ok(proof) = self.0.clone().with_output(blob) else {
+        let Ok(proof) = self.proof.clone().with_output(blob) else {
             refuse!(ErrorCode::ProofFalse, "the output is not that of job {}", self.job());
         };
-        Ok(JobResult { proof, input: None })
+        Ok(JobResult { proof, input: None, total_cost: self.total_cost() })
     }
 
     /// Compares a node's description of the job with the statement. The description may be newer, and
@@ -181,11 +218,24 @@ impl ProvenJob {
     }
 }
 
+/// What to do about a job without outputs, as the beginning of a hint.
+fn advice(outcome: &str) -> &'static str {
+    match outcome {
+        "fuel_exhausted" => "Raise the fuel limit or the price limit; see ",
+        "displaced" => "The queue was full. Submit it again later, or with a priority fee; see ",
+        "input_missing" => "Submit it again through a node that has peers and stays up; see ",
+        "run_aborted" => "The sandbox stopped the model. Try it with palisade model run; see ",
+        "not_attested" | "upgrade" | "expired" => "Submit it again; see ",
+        _ => "",
+    }
+}
+
 /// The outputs of a [`ProvenJob`].
 #[derive(Clone, Debug)]
 pub struct JobResult {
     proof: Proof,
     pub(super) input: Option<Arc<Input>>,
+    total_cost: Amount,
 }
 
 impl JobResult {
@@ -212,6 +262,12 @@ impl JobResult {
     #[must_use]
     pub const fn statement(&self) -> &Statement {
         self.proof.statement()
+    }
+
+    /// As [`ProvenJob::total_cost`].
+    #[must_use]
+    pub const fn total_cost(&self) -> Amount {
+        self.total_cost
     }
 
     /// The input with the job's secret, if this result comes from [`Client::run`].

@@ -1,7 +1,7 @@
-//! Jobs that are paid once, even if the program is killed and repeats its order.
+//! Carries out one order. It is paid once, even if the program is killed and repeats it.
 
 use std::sync::Arc;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 
 use palisade_api::txs::TransactionStatus;
 use palisade_api::{ErrorCode, refuse};
@@ -10,10 +10,11 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::Amount;
 
+use super::attempts::OpenOrder;
 use super::pending::{JobEnd, PendingJob};
 use super::prepare::PreparedJob;
-use super::{JobFiles, JobOrder};
-use crate::payments::Payment;
+use super::{JobFiles, JobOrder, SubmittedJob};
+use crate::payments::{Payment, Sent, TxOutcome, expired, is_not_admitted, require_applied};
 use crate::{Client, Input, ProvenJob, Result, SignedTx, Wallet};
 
 /// A job that is about to be sent.
@@ -25,14 +26,27 @@ pub struct SignedJob<'a> {
     pub cost_max: Amount,
 }
 
+/// What [`Client::run_recorded`] tells its caller about money.
+#[derive(Clone, Copy, Debug)]
+pub enum Charge<'a> {
+    /// A registration of the model is about to be sent. `cost_max` includes the transaction's fee.
+    Rent { tx: &'a SignedTx, cost_max: Amount },
+    /// A job is about to be sent.
+    Job(SignedJob<'a>),
+    /// The last recorded job has run out of fuel, and another is to follow.
+    Exhausted(&'a ProvenJob),
+}
+
+pub(crate) type Record<'a> = &'a mut dyn FnMut(Charge<'_>) -> Result<()>;
+
 impl Client {
     /// Runs a job to its end, and verifies that. Unlike [`Self::run`], this uses the secret of
     /// the order's input, which must be unpredictable and belong to this order alone.
     ///
-    /// `record` is called before each transaction is sent, and must store its bytes durably. If it
-    /// fails, nothing is sent. A call that repeats the order passes the last recorded bytes as
+    /// `record` is called before each transaction is sent, and must store those of jobs durably.
+    /// If it fails, nothing is sent. A call that repeats the order passes the last recorded bytes as
     /// `earlier`. That job is then awaited, and another is signed only with proof that the chain
-    /// can never include it.
+    /// can never include it, or that it has run out of fuel.
     ///
     /// # Errors
     /// As [`Self::run`], and `usage` if `earlier` is not a job of this wallet for this order.
@@ -41,65 +55,20 @@ impl Client {
         wallet: &Wallet,
         order: &JobOrder<'_>,
         earlier: Option<&[u8]>,
-        record: impl FnMut(SignedJob<'_>) -> Result<()>,
+        mut record: impl FnMut(Charge<'_>) -> Result<()>,
     ) -> Result<ProvenJob> {
         let input = Arc::new(order.input.clone());
         let files = JobFiles { wallet, model: order.model, input, is_secret_drawn: false };
+        let mut open = OpenOrder::new(self, wallet, *order);
         if let Some(bytes) = earlier
-            && let JobEnd::Proven(proven) = self.await_earlier(bytes, &files)?
+            && let JobEnd::Proven(proven) = open.await_earlier(bytes, &files, &mut record)?
         {
-            return Ok(*proven);
-        }
-        self.run_prepared(&self.prepare_files(files, order)?, record).map(|(job, _)| job)
-    }
-
-    /// Pays for a job and waits for its end. Returns the input with the job's secret too.
-    pub(super) fn run_prepared(
-        &self,
-        prepared: &PreparedJob<'_>,
-        mut record: impl FnMut(SignedJob<'_>) -> Result<()>,
-    ) -> Result<(ProvenJob, Arc<Input>)> {
-        let (wake, woken) = channel();
-        loop {
-            let mut pending = None;
-            let sent = self.send_one(prepared.files.wallet, |slot| {
-                let (id, payment) = prepared.sign(self, slot);
-                let cost_max = prepared.max_price().saturating_add(payment.tx.fee);
-                record(SignedJob { id, tx: &payment.tx, cost_max })?;
-                pending = Some(PendingJob::new(self, id, Some(payment.clone()), &wake));
-                Ok(payment)
-            });
-            let sent = sent.inspect_err(|_| self.forget_prices())?;
-            let Some(mut job) = pending else {
-                refuse!(ErrorCode::Internal, "a job was sent without being signed");
-            };
-            if !sent.is_accepted {
-                job.check_at_once();
-            }
-            let end = job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))?;
-            match end {
-                JobEnd::Proven(proven) => return Ok((*proven, prepared.input_of(&sent.payment))),
-                JobEnd::Expired(problem) => return Err(problem),
-                JobEnd::Replaced => {}
+            match open.conclude(&proven) {
+                Some(last) => return Ok(last),
+                None => record(Charge::Exhausted(&proven))?,
             }
         }
-    }
-
-    /// Waits for a job that may or may not have been sent.
-    fn await_earlier(&self, bytes: &[u8], files: &JobFiles<'_>) -> Result<JobEnd> {
-        let Some((id, tx)) = self.decode_job(bytes, files) else {
-            refuse!(ErrorCode::Usage, "the recorded transaction is not a job for this order");
-        };
-        let payment = Payment::of_job(tx, files.clone());
-        // The wait would repeat a rejected transaction until its timeout.
-        let found = self.transport.tx(&payment.tx.id.to_string());
-        if found.is_ok_and(|found| found.status == TransactionStatus::Unknown) {
-            self.send_again(&payment)?;
-        }
-        let (wake, woken) = channel();
-        let mut job = PendingJob::new(self, id, Some(payment), &wake);
-        job.check_at_once();
-        job.wait(self, &woken, |_| {}).map_err(|problem| job.explain(problem))
+        open.run(|_| Ok(files.clone()), &mut record).map(|(job, _)| job)
     }
 
     fn decode_job(&self, bytes: &[u8], files: &JobFiles<'_>) -> Option<(JobId, SignedTx)> {
@@ -112,5 +81,133 @@ impl Client {
             && job.spec.model_root() == files.model.root()
             && job.spec.input_root() == files.input.root();
         is_of_order.then(|| (job.spec.job_id(chain, &client, tx.nonce), tx))
+    }
+}
+
+impl<'a> OpenOrder<'a> {
+    /// Pays for jobs until one ends the order. Returns the input with that job's secret too.
+    pub(super) fn run(
+        &mut self,
+        files: impl Fn(&Self) -> Result<JobFiles<'a>>,
+        record: Record<'_>,
+    ) -> Result<(ProvenJob, Arc<Input>)> {
+        let (client, (wake, woken)) = (self.client, channel());
+        loop {
+            let prepared = self.prepare(files(self)?, record)?;
+            let subscribe = |id, payment: &Payment<'a>| {
+                PendingJob::new(client, id, Some(payment.clone()), &wake)
+            };
+            let (mut job, sent) = self.send(&prepared, record, subscribe)?;
+            if !sent.is_accepted {
+                job.check_at_once();
+            }
+            match self.wait(job, &sent.payment, &woken, record)? {
+                JobEnd::Proven(proven) => match self.conclude(&proven) {
+                    Some(last) => return Ok((last, prepared.input_of(&sent.payment))),
+                    None => record(Charge::Exhausted(&proven))?,
+                },
+                JobEnd::Expired(problem) => return Err(problem),
+                JobEnd::Replaced => {}
+            }
+        }
+    }
+
+    /// Pays for one job, and waits until a block includes it.
+    pub(super) fn submit(&mut self) -> Result<SubmittedJob> {
+        let record: Record<'_> = &mut |_| Ok(());
+        let prepared = self.prepare(self.fresh_files()?, record)?;
+        loop {
+            let (id, Sent { payment, .. }) = self.send(&prepared, record, |id, _| id)?;
+            let outcome = loop {
+                match self.client.follow(&payment) {
+                    Err(problem) if is_not_admitted(&problem) => {
+                        self.send_again(&payment, record)?
+                    }
+                    outcome => break outcome?,
+                }
+            };
+            match outcome {
+                TxOutcome::Included(found) => {
+                    return Ok(SubmittedJob {
+                        id,
+                        inclusion: require_applied(&found)
+                            .map_err(|it| self.explain_refusal(it))?,
+                        input: Input::clone(&prepared.input_of(&payment)),
+                        tx: payment.tx,
+                        quote: prepared.quote,
+                        attempts: self.attempts,
+                    });
+                }
+                TxOutcome::Expired => return Err(expired(&payment.tx)),
+                TxOutcome::Replaced(_) => {}
+            }
+        }
+    }
+
+    /// Signs and sends a job. `before` runs between the two.
+    fn send<T>(
+        &mut self,
+        prepared: &PreparedJob<'a>,
+        record: Record<'_>,
+        before: impl Fn(JobId, &Payment<'a>) -> T,
+    ) -> Result<(T, Sent<'a>)> {
+        let mut signed = None;
+        let sent = self.client.send_one(self.wallet, |slot| {
+            let (id, payment) = prepared.sign(self.client, slot);
+            let cost_max = prepared.quote.price.saturating_add(payment.tx.fee);
+            record(Charge::Job(SignedJob { id, tx: &payment.tx, cost_max }))?;
+            signed = Some((before(id, &payment), payment.clone()));
+            Ok(payment)
+        });
+        match (sent, signed) {
+            (Ok(sent), Some((value, _))) => Ok((value, sent)),
+            (Err(problem), Some((value, payment))) if is_not_admitted(&problem) => {
+                self.send_again(&payment, record)?;
+                Ok((value, Sent { payment, is_accepted: false }))
+            }
+            (Err(problem), _) => Err(self.explain_refusal(problem)),
+            (Ok(_), None) => refuse!(ErrorCode::Internal, "a job was sent without being signed"),
+        }
+    }
+
+    fn send_again(&mut self, payment: &Payment<'_>, record: Record<'_>) -> Result<()> {
+        self.readmit(payment, record).map_err(|problem| self.explain_refusal(problem))
+    }
+
+    fn wait(
+        &mut self,
+        mut job: PendingJob<'_>,
+        payment: &Payment<'_>,
+        woken: &Receiver<Option<JobId>>,
+        record: Record<'_>,
+    ) -> Result<JobEnd> {
+        loop {
+            match job.wait(self.client, woken, |_| {}) {
+                Err(_) if job.take_refusal() => self.send_again(payment, record)?,
+                end => return end.map_err(|problem| job.explain(problem)),
+            }
+        }
+    }
+
+    /// Waits for a job that may or may not have been sent.
+    fn await_earlier(
+        &mut self,
+        bytes: &[u8],
+        files: &JobFiles<'_>,
+        record: Record<'_>,
+    ) -> Result<JobEnd> {
+        let Some((id, tx)) = self.client.decode_job(bytes, files) else {
+            refuse!(ErrorCode::Usage, "the recorded transaction is not a job for this order");
+        };
+        let payment = Payment::of_job(tx, files.clone());
+        // The wait would repeat a rejected transaction until its timeout.
+        let found = self.client.transport.tx(&payment.tx.id.to_string());
+        if found.is_ok_and(|found| found.status == TransactionStatus::Unknown) {
+            self.send_again(&payment, record)?;
+        }
+        let (wake, woken) = channel();
+        let mut job = PendingJob::new(self.client, id, Some(payment.clone()), &wake);
+        job.check_at_once();
+        self.wait(job, &payment, &woken, record)
     }
 }

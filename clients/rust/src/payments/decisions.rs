@@ -78,7 +78,13 @@ pub(super) enum SendError {
 /// Whether a node has rejected the request: any 4xx status except 429 (rate limit). After any other
 /// error, the node may have accepted the request, or may accept it later.
 pub(super) fn is_refusal(problem: &Problem) -> bool {
-    (400..500).contains(&problem.status) && problem.status != 429
+    ((400..500).contains(&problem.status) && problem.status != 429) || is_not_admitted(problem)
+}
+
+/// Whether a job was rejected only for the present state of its model or of the queue.
+pub(crate) fn is_not_admitted(problem: &Problem) -> bool {
+    [ErrorCode::ModelNotRegistered, ErrorCode::ModelNotReady, ErrorCode::JobQueueFull]
+        .contains(&problem.code)
 }
 
 /// Classifies an error from sending a transaction. A used nonce and an expiry are not rejections,

@@ -6,7 +6,7 @@ use palisade_clock::Deadline;
 use palisade_protocol::digest::TxId;
 
 use super::tx_errors::{in_doubt, require_applied};
-use super::{Payment, found_in_block};
+use super::{Payment, found_in_block, is_not_admitted};
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, Result, Transport};
 
@@ -56,7 +56,8 @@ impl Follower {
         Self { deadline, turn: None, first_claimant: None }
     }
 
-    /// Asks the current node once; `None` if there is no final state yet.
+    /// Asks the current node once; `None` if there is no final state yet. After an error for which
+    /// [`is_not_admitted`] holds, the job is still on record as sent.
     pub(crate) fn step(
         &mut self,
         client: &Client,
@@ -99,6 +100,13 @@ impl Follower {
                 }
                 node.timeout_error()
             }
+            Err(error)
+                if is_not_admitted(&error)
+                    && payment.files.is_some()
+                    && client.offer(payment).is_err() =>
+            {
+                return Err(error);
+            }
             Err(error) => {
                 node.leave();
                 error
@@ -114,7 +122,7 @@ impl Follower {
 
 impl Client {
     /// Waits for the final state of a transaction.
-    pub(super) fn follow(&self, payment: &Payment<'_>) -> Result<TxOutcome> {
+    pub(crate) fn follow(&self, payment: &Payment<'_>) -> Result<TxOutcome> {
         let mut follower = Follower::new(self);
         loop {
             if let Some(outcome) = follower.step(self, payment)? {

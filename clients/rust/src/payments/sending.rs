@@ -123,16 +123,25 @@ impl Client {
         Ok(payments.into_iter().zip(answers).map(outcome).collect())
     }
 
-    /// Sends a payment that its caller has recorded, and that may have been rejected before.
+    /// Sends a signed payment that may have been rejected before. A rejection frees its nonce.
     pub(crate) fn send_again(&self, payment: &Payment<'_>) -> Result<()> {
         let tx = &payment.tx;
         let mut sent = self.sent.lock(&self.genesis.chain_id, &tx.signer.address())?;
-        self.offer(payment).map_err(|error| refused(tx, error))?;
-        let is_recorded = sent.txs().iter().any(|other| other.id == tx.id);
-        if is_recorded { Ok(()) } else { sent.add(std::slice::from_ref(tx)) }
+        // Recording comes first, so that a failed write cannot hide a payment that a node has taken.
+        if sent.txs().iter().all(|other| other.id != tx.id) {
+            sent.add(std::slice::from_ref(tx))?;
+        }
+        let Err(error) = self.offer(payment) else {
+            return Ok(());
+        };
+        sent.forget_view();
+        Err(match sent.reject(vec![payment.to_rejected()]) {
+            Ok(()) => refused(tx, error),
+            Err(_) => in_doubt(&tx.id, Some(tx.valid_until), &error),
+        })
     }
 
-    /// Sends a payment to one node, with the files that the node lacks.
+    /// Sends a payment to one node, with its input if the node lacks that.
     pub(crate) fn send_to(&self, node: &Transport, payment: &Payment<'_>) -> Result<()> {
         let SignedTx { id, bytes, input, .. } = &payment.tx;
         let send = || match input {
@@ -141,7 +150,7 @@ impl Client {
         };
         match (send(), &payment.files) {
             (Err(error), Some(files)) if error.code == ErrorCode::JobBlobMissing => {
-                self.upload_again(node, files)?;
+                self.upload_large_input(node, files)?;
                 send().map(drop)
             }
             (answer, _) => answer.map(drop),
@@ -155,7 +164,7 @@ impl Client {
     /// asked as well. If that node does not answer, it may have
     /// accepted the transaction. Nodes that are not ready are skipped, so that a node that is merely
     /// down does not turn a rejection into doubt.
-    fn offer(&self, payment: &Payment<'_>) -> Result<bool> {
+    pub(super) fn offer(&self, payment: &Payment<'_>) -> Result<bool> {
         let send = |node: &Transport| match self.send_to(node, payment) {
             Ok(()) => Ok(true),
             Err(error) if after_send_error(&error) == SendError::Refused => Err(error),

@@ -46,6 +46,8 @@ pub struct Chain {
     /// For each block: its place in the history, and its signers.
     commits: Vec<(CheckpointBlock, ValidatorSet)>,
     rotations: u32,
+    /// The fuel that every job needs.
+    pub fuel: Fuel,
     /// The events that clients wait for.
     pub events: Vec<Event>,
     pub jobs: BTreeMap<JobId, DecidedJob>,
@@ -86,6 +88,7 @@ impl Chain {
             events: Vec::new(),
             commits: Vec::new(),
             rotations: 0,
+            fuel: Fuel(100_000),
             jobs: BTreeMap::new(),
         };
         chain.append(Vec::new());
@@ -149,6 +152,12 @@ impl Chain {
 
     /// Replaces the consensus keys of all validators, and waits until they may do so again.
     pub fn rotate_keys(&mut self) {
+        self.begin_rotation();
+        self.idle(self.genesis.params.unbonding_blocks / 3);
+    }
+
+    /// Commits the block in which all validators announce new consensus keys.
+    pub fn begin_rotation(&mut self) {
         self.rotations += 1;
         let (chain, serial) = (self.genesis.chain_id, self.rotations);
         let txs = self.genesis.validators.iter().map(|row| {
@@ -160,30 +169,39 @@ impl Chain {
             SignedTx::sign(&chain, &key, nonce, height, TxBody::RotateKey(body)).bytes
         });
         self.append(txs.collect());
-        self.idle(self.genesis.params.unbonding_blocks / 3);
     }
 
-    /// Commits blocks until every job is settled. With `has_liar`, the first seat of each job attests
-    /// another answer.
+    /// Commits blocks until every model is held and every job is settled. With `has_liar`, the first
+    /// seat of each job attests another answer.
     pub fn run_jobs(&mut self, has_liar: bool) {
-        while self.state.live_jobs().next().is_some() {
+        while self.state.live_jobs().next().is_some() || !self.new_models().is_empty() {
             let reports =
                 self.validators().filter_map(|(id, name)| self.report(id, name, has_liar));
             self.append(reports.collect());
         }
     }
 
+    fn new_models(&self) -> Vec<Digest> {
+        let leases = self.state.leases.iter().filter(|(_, lease)| lease.holders.is_empty());
+        leases.map(|(_, lease)| lease.model.model_root()).collect()
+    }
+
     fn report(&self, validator: ValidatorId, name: &str, has_liar: bool) -> Option<Vec<u8>> {
         let entries = self.state.pending_seats(&validator).filter_map(|(job, head, seat)| {
             let (trace, blob) = (Trace(job.0), output(&job));
             let lies = has_liar && head.seats[0].validator == validator;
-            let answer = Answer {
+            let mut answer = Answer {
                 outcome: Outcome::Ok,
                 result_root: if lies { Digest::ZERO } else { root_of_blob(&blob).unwrap() },
                 output_bytes: blob.len().try_into().unwrap(),
-                fuel: Fuel(900),
+                fuel: self.fuel,
                 trace_hash: trace.hash(),
             };
+            let limit = self.state.requests.get(&job).map(|request| request.spec.fuel_limit);
+            if let Some(fuel) = limit.filter(|limit| *limit < self.fuel) {
+                let (outcome, result_root) = (Outcome::FuelExhausted, Digest::ZERO);
+                answer = Answer { outcome, result_root, output_bytes: 0, fuel, ..answer };
+            }
             let statement = if seat.is_open() {
                 Statement::Attest { answer, seal: trace.seal(&validator) }
             } else if head.attesters().next()?.validator == validator {
@@ -193,7 +211,10 @@ impl Chain {
             };
             Some(ReportEntry { job, statement })
         });
-        let entries = Some(entries.collect::<Vec<_>>()).filter(|entries| !entries.is_empty())?;
+        let (entries, models_held) = (entries.collect::<Vec<_>>(), self.new_models());
+        if entries.is_empty() && models_held.is_empty() {
+            return None;
+        }
         let (seen, key) = (self.state.height(), validator_key(name, "session"));
         let tx = Tx {
             version: TX_VERSION,
@@ -203,7 +224,14 @@ impl Chain {
             fee: Amount::ZERO,
             valid_until: seen.next(),
             anchor: None,
-            body: TxBody::Report(Report { seen, number: 0, availability: None, entries }),
+            body: TxBody::Report(Report {
+                seen,
+                number: 0,
+                availability: None,
+                entries,
+                models_held,
+                model_lost: None,
+            }),
         };
         Some(Signed::sign(tx, &key, &self.genesis.chain_id).to_bytes())
     }

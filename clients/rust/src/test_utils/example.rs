@@ -1,4 +1,5 @@
-//! The chain with which every fake node begins: four validators, and two settled jobs of `client-0`.
+//! The chain with which every fake node begins: four validators, two ready models, and two settled
+//! jobs of `client-0`.
 
 use std::sync::LazyLock;
 
@@ -7,7 +8,7 @@ use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::{JobParams, JobSecret, JobSpec, input_proof};
 use palisade_protocol::keys::SecretKey;
-use palisade_protocol::tx::{SubmitJob, TxBody};
+use palisade_protocol::tx::{RegisterModel, SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::chain::Chain;
@@ -22,6 +23,7 @@ const SEED: u64 = 42;
 
 static EXAMPLE: LazyLock<(Chain, [JobId; 2])> = LazyLock::new(|| {
     let mut chain = Chain::new(genesis());
+    register_models(&mut chain, &genesis());
     let jobs = [false, true].map(|has_liar| {
         let job = submit(&mut chain);
         chain.run_jobs(has_liar);
@@ -46,12 +48,12 @@ pub fn chain() -> Chain {
 
 /// The job whose two seats agreed.
 pub fn agreed() -> ProvenJob {
-    ProvenJob(EXAMPLE.0.proof(&EXAMPLE.1[0]))
+    ProvenJob::new(EXAMPLE.0.proof(&EXAMPLE.1[0]))
 }
 
 /// The job whose first seat attested a wrong result, and the three others the right one.
 pub fn contested() -> ProvenJob {
-    ProvenJob(EXAMPLE.0.proof(&EXAMPLE.1[1]))
+    ProvenJob::new(EXAMPLE.0.proof(&EXAMPLE.1[1]))
 }
 
 /// The input of both jobs.
@@ -59,6 +61,19 @@ pub fn input() -> Input {
     let file = example_file("digits/samples/digit-07.npy");
     let input = Input::read(&example_model("digits/digits"), file).unwrap();
     input.with_secret(&JobSecret([7; JobSecret::LEN]))
+}
+
+/// Makes the models `digits` and `echo` ready, with the longest lease.
+pub fn register_models(chain: &mut Chain, genesis: &Genesis) {
+    let wallet = Wallet::dev("client-0").unwrap();
+    let until = chain.clock.saturating_add(genesis.params.lease_ms_max);
+    let txs = (0..).zip(["digits/digits", "demo/echo"]).map(|(nonce, name)| {
+        let model = example_model(name).manifest.reference();
+        let body = TxBody::RegisterModel(RegisterModel { model, until, max_rent: Amount::pal(1) });
+        SignedTx::sign(&genesis.chain_id, &wallet.key, nonce, chain.state.height(), body).bytes
+    });
+    chain.append(txs.collect());
+    chain.run_jobs(false);
 }
 
 /// Commits a block with one more such job. Its id depends only on its nonce.
@@ -72,6 +87,7 @@ pub fn submit(chain: &mut Chain) -> JobId {
         params: JobParams::of(&genesis.params),
         fuel_limit: Fuel(1_000_000),
         max_price: Amount::pal(1),
+        priority_fee: Amount::ZERO,
         expiry: Height(500),
     };
     let (nonce, height) = (chain.state.account(&wallet.address()).nonce, chain.state.height());

@@ -27,6 +27,7 @@ use palisade_api::jobs::{
 use palisade_api::models::{
     ManifestResult, ManifestResultSchema, ModelDetails, ModelList, ModelListSchema,
 };
+use palisade_api::registry::{Lease, LeaseSchema, LeaseState};
 use palisade_api::status::{
     Readiness, ReadinessSchema, SandboxStatus, Status, StatusSchema, SyncStatus,
 };
@@ -38,11 +39,12 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::block::{Block, Body, Header};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, Digest, JobId};
+use palisade_protocol::engine::load_work;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::HistoryPath;
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_protocol::merkle::Subtree;
-use palisade_protocol::params::price_with_fee;
+use palisade_protocol::params::{Lane, price_with_fee};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tiles::{TILE_HEIGHT, Tile};
 use palisade_protocol::tx::{Tx, TxBody};
@@ -130,8 +132,10 @@ pub struct FakeState {
     /// The node reports at least this value as its height and as the account's nonce, and serves
     /// empty blocks above its real height.
     pub claimed_height: u64,
-    /// The node rejects jobs until a manifest is uploaded.
-    pub lacks_model: bool,
+    /// Number of jobs that the node will still accept and then drop.
+    pub jobs_to_drop: usize,
+    /// Error code with which the node rejects all jobs after those.
+    pub refusal_of_jobs: Option<ErrorCode>,
     pub stream_fault: Option<StreamFault>,
     /// Method and path of all requests so far, in lower case.
     pub requests: Vec<String>,
@@ -167,7 +171,8 @@ impl FakeNode {
             forges_proofs: false,
             proxy_status: None,
             claimed_height: 0,
-            lacks_model: false,
+            jobs_to_drop: 0,
+            refusal_of_jobs: None,
             stream_fault: None,
             requests: Vec::new(),
             connections: 0,
@@ -360,7 +365,13 @@ impl FakeState {
                 let (schema, address) = (AccountSchema, address.parse().unwrap());
                 json_response(
                     200,
-                    &Account { schema, address, balance: Amount(7), nonce, next_nonce },
+                    &Account {
+                        schema,
+                        address,
+                        balance: self.chain.lock().state.balance(&address),
+                        nonce,
+                        next_nonce,
+                    },
                 )
             }
             ("post", ["v1", "tx"]) => {
@@ -368,7 +379,6 @@ impl FakeState {
                 let status = self.proxy_status.take();
                 status.map_or(response, |status| (status, b"<html>".to_vec()))
             }
-            ("post", ["v1", "jobs"]) if self.lacks_model => problem(ErrorCode::JobBlobMissing),
             ("post", ["v1", "jobs"]) => {
                 let job: JobSubmission = serde_json::from_slice(&body).unwrap();
                 let response = self.submit_tx(job.tx);
@@ -384,11 +394,13 @@ impl FakeState {
                 (200, block.to_bytes())
             }
             ("post", ["v1", "blobs", "manifests"]) => {
-                self.lacks_model = false;
                 let model = decode_canonical::<ModelManifest>(&body).map(|model| model.root());
                 let input = |_| decode_canonical::<InputManifest>(&body).unwrap().root();
                 let (schema, root) = (ManifestResultSchema, model.unwrap_or_else(input));
                 json_response(200, &ManifestResult { schema, root, missing: Vec::new() })
+            }
+            ("get", ["v1", "models", root, "lease"]) => {
+                json_response(200, &self.lease(root.parse().unwrap()))
             }
             ("get", ["v1", "models", rest] | ["v1", "blobs", rest, _]) => serve_model(rest),
             ("get", ["v1", "jobs", _, "events"]) => {
@@ -410,12 +422,54 @@ impl FakeState {
 
     fn price(&self, request: &PriceRequest) -> JobPrice {
         let (params, fuel_limit) = (&self.genesis.params, request.fuel_limit);
-        let work = params.work(fuel_limit, request.model_bytes + request.input_bytes);
+        let work = params
+            .work(fuel_limit, request.input_bytes)
+            .saturating_add(load_work(request.model_bytes));
         let seat_price =
             params.seat_price(work, request.input_bytes + request.output_bytes.unwrap());
         let max_price = price_with_fee(seat_price, self.chain.lock().state.first_call_max());
         let schema = JobPriceSchema;
-        JobPrice { schema, fuel_limit, seat_price, max_price, deadline_blocks: 0, queue_blocks: 0 }
+        JobPrice {
+            schema,
+            fuel_limit,
+            seat_price,
+            max_price,
+            deadline_blocks: 0,
+            queue_blocks: 0,
+            lane: Lane::Short,
+            queued_jobs: 0,
+            priority_fee: Amount::ZERO,
+        }
+    }
+
+    fn lease(&self, root: Digest) -> Lease {
+        let state = &self.chain.lock().state;
+        let lease = state.leases.get(&root);
+        Lease {
+            schema: LeaseSchema,
+            root,
+            height: state.height(),
+            time_ms: state.head().time_ms,
+            state: if state.is_ready(&root) { LeaseState::Ready } else { LeaseState::Unregistered },
+            size: lease.map(|lease| lease.model.file_bytes),
+            until_ms: lease.map(|lease| lease.until),
+            holders: Vec::new(),
+            held_power: Amount(lease.is_some().into()),
+            total_power: Amount(1),
+            registry_bytes: state.registry_bytes(),
+        }
+    }
+
+    /// Why the node does not admit a job.
+    fn refusal_of(&self, tx: &Tx) -> Option<ErrorCode> {
+        let (TxBody::SubmitJob(job), state) = (&tx.body, &self.chain.lock().state) else {
+            return None;
+        };
+        if tx.valid_until <= state.height() {
+            return Some(ErrorCode::TxExpired);
+        }
+        let is_ready = state.is_ready(&job.spec.model_root());
+        if is_ready { self.refusal_of_jobs } else { Some(ErrorCode::ModelNotRegistered) }
     }
 
     fn status(&self, height: Height) -> Status {
@@ -465,7 +519,12 @@ impl FakeState {
             return problem(ErrorCode::TxStaleNonce);
         }
         let signed = Signed::<Tx>::from_bytes(&tx).unwrap();
-        if signed.message.nonce >= self.chain.lock().state.account(&signer(&tx)).nonce {
+        if self.jobs_to_drop > 0 {
+            self.jobs_to_drop -= 1;
+        } else if let Some(code) = self.refusal_of(&signed.message) {
+            self.rejected.push(tx);
+            return problem(code);
+        } else if signed.message.nonce >= self.chain.lock().state.account(&signer(&tx)).nonce {
             self.pending.insert(signed.message.nonce, tx);
         }
         self.is_down = std::mem::take(&mut self.stops_after_send);
@@ -640,6 +699,9 @@ fn describe(DecidedJob { proof, record, spec }: &DecidedJob) -> Job {
         model_root: spec.model_root(),
         input: spec.input_root(),
         fuel_limit: spec.fuel_limit,
+        lane: record.lane,
+        load_fuel: record.load,
+        priority_fee: spec.priority_fee,
         cost: Some(record.cost()),
         locked: record.amounts.locked,
         paid: record.amounts.paid,

@@ -14,11 +14,12 @@ use palisade_api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER};
 use palisade_api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAccountProof, GetAuditCheckpoint, GetBlock,
     GetChain, GetChainParams, GetCheckpointBlock, GetChunk, GetDuties, GetEvidence, GetGovernance,
-    GetHistoryPath, GetJob, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
+    GetHistoryPath, GetJob, GetLease, GetLightBlock, GetModel, GetNetwork, GetOutput, GetProposal,
     GetSandbox, GetStatement, GetStatus, GetTransaction, GetValidator, ListAccountTransactions,
     ListAuditAnchors, ListBlocks, ListDelegations, ListDelegators, ListEvidence, ListJobEvents,
-    ListJobs, ListModels, ListPeers, ListProposals, ListSlashes, ListValidators, PutChunk,
-    PutManifest, RequestFaucet, Search, SimulateTransaction, SubmitJob, SubmitTransaction,
+    ListJobs, ListLeases, ListModels, ListPeers, ListProposals, ListSlashes, ListValidators,
+    PreviewStake, PutChunk, PutManifest, RequestFaucet, Search, SimulateTransaction, SubmitJob,
+    SubmitTransaction,
 };
 use palisade_api::evidence::{Evidence, EvidenceItem, EvidenceList, SlashList};
 use palisade_api::governance::{Governance, ProposalDetails, ProposalList};
@@ -27,8 +28,10 @@ use palisade_api::id_prefix::IdRange;
 use palisade_api::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
 use palisade_api::models::{ManifestResult, Model, ModelDetails};
 use palisade_api::network::{Network, PeerList};
+use palisade_api::registry::{Lease, LeaseList};
 use palisade_api::sandbox::Sandbox;
 use palisade_api::search::SearchResults;
+use palisade_api::stake_preview::{StakePreview, StakePreviewRequest};
 use palisade_api::status::Status;
 use palisade_api::txs::{Simulation, Transaction, TransactionId};
 use palisade_api::validators::{Duties, ValidatorDetails, ValidatorList};
@@ -334,6 +337,11 @@ impl Transport {
         self.post(&path::<EstimateJobPrice>("", ""), request)
     }
 
+    /// The effect that a staking transaction would have. [`Self::check_stake`] also waits for the quorum's verdict.
+    pub fn stake_preview(&self, request: &StakePreviewRequest) -> Result<StakePreview> {
+        self.post(&path::<PreviewStake>("", ""), request)
+    }
+
     // Statements and outputs are not public here, so that callers get them only after verification.
     pub(crate) fn job_statement(&self, id: &JobId) -> Result<EncodedStatement> {
         self.get(&path::<GetStatement>(id, ""))
@@ -358,6 +366,27 @@ impl Transport {
             query = format!("?limit=100&after={after}");
         }
         refuse!(ErrorCode::ApiBadRequest, "the list of models has more than {PAGES_MAX} pages")
+    }
+
+    /// `GET /v1/models/{root}/lease`.
+    pub fn lease(&self, root: &Digest) -> Result<Lease> {
+        let lease = self.read::<GetLease>(root, "")?;
+        require_same("lease", root, &lease.root)?;
+        Ok(lease)
+    }
+
+    /// `GET /v1/leases`: all pages.
+    pub fn leases(&self) -> Result<LeaseList> {
+        let mut list = self.read::<ListLeases>("", "?limit=100")?;
+        for _ in 0..PAGES_MAX {
+            let Some(after) = list.after else {
+                return Ok(list);
+            };
+            let page = self.read::<ListLeases>("", &format!("?limit=100&after={after}"))?;
+            list.leases.extend(page.leases);
+            list.after = page.after;
+        }
+        refuse!(ErrorCode::ApiBadRequest, "the list of leases has more than {PAGES_MAX} pages")
     }
 
     pub(crate) fn model(&self, root: &Digest) -> Result<ModelDetails> {

@@ -20,7 +20,7 @@ use crate::payments::{Net, wallet};
 pub(crate) fn with_order<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     let model = example_model("demo/echo");
     let input = Input::read(&model, example_file("demo/echo-x.npy")).unwrap();
-    action(JobOrder::new(&model, &input, Fuel(1_000)))
+    action(JobOrder::new(&model, &input).with_fuel_limit(Fuel(1_000)))
 }
 
 pub(crate) fn run(client: &Client) -> JobResult {
@@ -31,7 +31,11 @@ pub(crate) fn run(client: &Client) -> JobResult {
 }
 
 /// Runs `count` jobs, and returns their ends by position.
-fn run_many(client: &Client, count: usize, in_flight: usize) -> Vec<Result<ProvenJob, ErrorCode>> {
+pub(crate) fn run_many(
+    client: &Client,
+    count: usize,
+    in_flight: usize,
+) -> Vec<Result<ProvenJob, ErrorCode>> {
     let ends = Mutex::new(Vec::new());
     let on_end = |index, end: palisade_sdk::Result<_>| {
         ends.lock().unwrap().push((index, end.map_err(|problem| problem.code)));
@@ -88,7 +92,7 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
 }
 
 #[test]
-fn many_jobs_share_the_nonce_the_upload_and_the_stream() {
+fn many_jobs_share_the_nonce_the_lease_and_the_stream() {
     const JOBS: usize = 40;
     let net = Net::start();
     let ends = run_many(&patient_client(&net), JOBS, 25);
@@ -96,7 +100,7 @@ fn many_jobs_share_the_nonce_the_upload_and_the_stream() {
     assert_eq!((jobs.len(), net.included().len()), (JOBS, JOBS));
     let state = net.nodes[0].state();
     let count = |part| state.requests.iter().filter(|line| line.contains(part)).count();
-    assert_eq!(["/proof", "/manifests", "/v1/events", "/statement"].map(count), [1, 1, 1, JOBS]);
+    assert_eq!(["/proof", "/lease", "/v1/events", "/statement"].map(count), [1, 1, 1, JOBS]);
 }
 
 #[test]
@@ -104,7 +108,6 @@ fn many_jobs_are_paid_once_each_although_their_node_stops() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    second.state().lacks_model = true;
     assert!(run_many(&net.client(&[first, second]), 8, 8).iter().all(Result::is_ok));
     assert_eq!(net.included().len(), 8);
 }
@@ -207,7 +210,7 @@ fn the_price_of_a_node_is_kept_within_what_the_genesis_allows() {
     for (claimed, seats) in [("1", 2), ("999000000", params.validators_max)] {
         let net = Net::start();
         net.nodes[0].edit("palisade.job-price/1", move |price| price["max_price"] = json!(claimed));
-        let price = with_order(|order| net.client(&[&net.nodes[0]]).price(&order)).unwrap();
+        let price = with_order(|order| net.client(&[&net.nodes[0]]).quote(&order)).unwrap().price;
         let honest = run(&net.client(&[&net.nodes[1]]));
         assert_eq!(
             price,

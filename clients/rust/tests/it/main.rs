@@ -1,8 +1,11 @@
 //! Tests of the SDK's public interface, against fake nodes on loopback that run the real ledger.
 
+mod fuel;
 mod jobs;
 mod lying_node;
 mod paying_once;
 mod payments;
+mod queue;
+mod registry;
 mod trusted_header;
 mod verifier;

@@ -3,19 +3,19 @@
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::Amount;
-use palisade_sdk::Client;
 use palisade_sdk::test_utils::example;
 use palisade_sdk::test_utils::fake_node::{FakeNode, json_response, problem};
+use palisade_sdk::{Charge, Client};
 use serde_json::json;
 
 use crate::jobs::{run, with_order};
 use crate::payments::{Net, PAYEE, wallet};
 
-fn reject_next(node: &FakeNode) {
+pub(crate) fn reject_next(node: &FakeNode) {
     node.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
 }
 
-fn commit_rejected(net: &Net) {
+pub(crate) fn commit_rejected(net: &Net) {
     let kept = net.nodes[0].state().rejected.clone();
     let mut chain = net.chain.lock();
     chain.append(kept);
@@ -102,8 +102,10 @@ fn a_claim_of_expiry_does_not_renew_a_recorded_job() {
     with_order(|order| {
         for _ in 0..2 {
             let earlier = signed.last().cloned();
-            let ran = client.run_recorded(&wallet(), &order, earlier.as_deref(), |job| {
-                signed.push(job.tx.bytes.clone());
+            let ran = client.run_recorded(&wallet(), &order, earlier.as_deref(), |charge| {
+                if let Charge::Job(job) = charge {
+                    signed.push(job.tx.bytes.clone());
+                }
                 Ok(())
             });
             assert_eq!(ran.unwrap_err().code, ErrorCode::JobInDoubt);
@@ -146,7 +148,7 @@ fn one_node_of_three_that_lies_about_the_nonce_does_not_stop_a_client() {
 
 #[test]
 fn one_node_of_three_that_refuses_or_misquotes_does_not_stop_a_client() {
-    for part in ["/params", "/estimate", "/manifests", "/accounts/", "/v1/tx", "/statement"] {
+    for part in ["/params", "/estimate", "/lease", "/accounts/", "/v1/tx", "/statement"] {
         assert_is_passed_over(|_, liar| liar.lie(part, |_, _| problem(ErrorCode::AuthRole)));
     }
     assert_is_passed_over(|_, liar| liar.state().rejection_code = Some(ErrorCode::TxExpired));

@@ -1,0 +1,223 @@
+//! Finds what a job would cost, and keeps that within the order's limit. Nothing is paid here.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use palisade_api::amount::{format_pal, parse_amount};
+use palisade_api::jobs::{JobPrice, PriceRequest};
+use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_clock::Deadline;
+use palisade_protocol::call_order::first_call_max;
+use palisade_protocol::digest::Digest;
+use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
+use palisade_protocol::job::{JobParams, JobSpec};
+use palisade_protocol::light_client::TrustedHeader;
+use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
+use palisade_protocol::manifest::ModelKind;
+use palisade_protocol::params::{Lane, Params};
+use palisade_protocol::units::{Amount, Fuel, Height};
+
+use super::attempts::Attempts;
+use super::fuel::limit_max;
+use super::{EXPIRY_BLOCKS, JobOrder};
+use crate::{Client, Result, lock};
+
+/// Time for which a node's price is used for further jobs of the same size.
+const PRICE_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// Prices by fuel limit, root of the model and length of the input.
+pub(super) type Prices = Mutex<BTreeMap<(Fuel, Digest, u64), (JobPrice, Deadline)>>;
+
+/// What a job pays to start before others. It is refunded only if the job is displaced from the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PriorityFee {
+    Fixed(Amount),
+    /// What a node suggests to start next. A node can lie, so this is at most what the order's
+    /// `max_price` leaves, or without that limit at most the price of the job.
+    Auto,
+}
+
+impl Default for PriorityFee {
+    fn default() -> Self {
+        Self::Fixed(Amount::ZERO)
+    }
+}
+
+impl FromStr for PriorityFee {
+    type Err = Problem;
+
+    /// Parses `auto`, or an amount such as `0.01PAL`.
+    fn from_str(text: &str) -> Result<Self> {
+        match text {
+            "auto" => Ok(Self::Auto),
+            _ => parse_amount(text)
+                .map(|upal| Self::Fixed(Amount(upal)))
+                .map_err(|error| Problem::new(ErrorCode::Usage, error)),
+        }
+    }
+}
+
+/// The terms on which an order would be submitted now.
+#[derive(Clone, Copy, Debug)]
+pub struct Quote {
+    pub fuel_limit: Fuel,
+    pub lane: Lane,
+    /// What the job locks, including a load of its model and its priority fee. The unspent part is
+    /// refunded.
+    pub price: Amount,
+    pub priority_fee: Amount,
+    /// The fee with which the job would start next, as a node says.
+    pub suggested_priority_fee: Amount,
+    /// The jobs that wait in its lane, as a node says.
+    pub queued_jobs: u64,
+    /// What registering the model, or renewing its lease, would cost in addition.
+    pub rent: Amount,
+    pub(super) is_fuel_guessed: bool,
+    pub(super) expiry_blocks: u64,
+}
+
+impl Client {
+    /// Checks an order, and finds its fuel limit and its cost.
+    ///
+    /// # Errors
+    /// `job.price_limit` or `model.rent_too_high` if it exceeds the order's `max_price`, and the
+    /// error of its trial run.
+    pub fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
+        self.quote_next(order, &Attempts::default())
+    }
+
+    pub(super) fn quote_next(&self, order: &JobOrder<'_>, attempts: &Attempts) -> Result<Quote> {
+        let params = self.params()?;
+        check(order, &params)?;
+        let limit = self.preparations.fuel.limit(order, attempts.exhausted, &params)?;
+        let spec = spec_of(order, limit.fuel, &params);
+        let offer = self.node_price(&spec, &params)?;
+        let mut priority_fee = match order.priority_fee {
+            PriorityFee::Fixed(fee) => fee,
+            PriorityFee::Auto => Amount::ZERO,
+        };
+        let mut base = offer.max_price;
+        if let Some(budget) = attempts.budget(order)
+            && base.saturating_add(priority_fee) > budget
+        {
+            // With too high a price, one node could stop a job that the others would accept.
+            base = base.min(params.price_min(&spec, first_call_max(self.catch_up()?.set())));
+            let price = base.saturating_add(priority_fee);
+            if price > budget {
+                let (price, budget) = (format_pal(price.0), format_pal(budget.0));
+                refuse!(
+                    ErrorCode::JobPriceLimit,
+                    "this job locks {price}, but the limit leaves {budget}"
+                );
+            }
+        }
+        let lease = attempts.lease_order(order, base.saturating_add(priority_fee));
+        let rent = self.rent_due(order.model, lease)?;
+        if order.priority_fee == PriorityFee::Auto {
+            let most = lease.max_rent.map_or(base, |left| left.saturating_sub(rent.max));
+            priority_fee = offer.priority_fee.min(most);
+        }
+        Ok(Quote {
+            fuel_limit: limit.fuel,
+            lane: params.lane_of(&spec),
+            price: base.saturating_add(priority_fee),
+            priority_fee,
+            suggested_priority_fee: offer.priority_fee,
+            queued_jobs: offer.queued_jobs,
+            rent: rent.expected,
+            is_fuel_guessed: limit.is_guess,
+            expiry_blocks: order.expiry_blocks.unwrap_or(expiry_with_queue(offer.queue_blocks)),
+        })
+    }
+
+    /// The price depends on the number of validators that a first call needs, so a node is asked. Its
+    /// answer is kept within what the parameters allow for the trusted and for the largest set.
+    fn node_price(&self, spec: &JobSpec, params: &Params) -> Result<JobPrice> {
+        let prices = &self.preparations.prices;
+        let (model_bytes, input_bytes) = (spec.model.file_bytes, spec.input.file_bytes);
+        let key = (spec.fuel_limit, spec.model_root(), input_bytes);
+        if let Some((price, _)) = lock(prices).get(&key).filter(|(_, until)| !until.passed()) {
+            return Ok(price.clone());
+        }
+        let output_bytes = Some(spec.params.out_bytes);
+        let request = PriceRequest {
+            fuel_limit: spec.fuel_limit,
+            model_bytes,
+            input_bytes,
+            output_bytes,
+            model_root: Some(spec.model_root()),
+        };
+        let mut price = self.transport.on_any_ready_node(|node| node.job_price(&request))?;
+        let seats_max = u16::try_from(params.validators_max).unwrap_or(u16::MAX);
+        // With too low a price, one node could make all the others reject the job.
+        let least = |header: TrustedHeader| params.price_min(spec, first_call_max(header.set()));
+        if price.max_price < least(self.trusted()?) {
+            price.max_price = price.max_price.max(least(self.catch_up()?));
+        }
+        price.max_price = price.max_price.min(params.price_min(spec, seats_max));
+        let mut prices = lock(prices);
+        prices.retain(|_, (_, until)| !until.passed());
+        prices.insert(key, (price.clone(), Deadline::after(PRICE_AGE_MAX)));
+        Ok(price)
+    }
+
+    /// Makes the next job ask for its price again. A rejected job may have had an outdated one.
+    pub(super) fn forget_prices(&self) {
+        lock(&self.preparations.prices).clear();
+        *lock(&self.params) = None;
+    }
+}
+
+/// Rejects what the ledger would reject only after the rent is paid.
+fn check(order: &JobOrder<'_>, params: &Params) -> Result<()> {
+    order.model.check_size(params)?;
+    order.model.check_outputs(order.outputs)?;
+    order.input.check_size(params)?;
+    for (name, value, min, max) in [
+        ("fuel limit", order.fuel_limit.map(|fuel| fuel.0), 1, limit_max(params).0),
+        // The expiry counts from the current height, and a job starts in a later block.
+        ("expiry", order.expiry_blocks, 2, JOB_EXPIRY_BLOCKS_MAX),
+    ] {
+        if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
+            let text = format!("{name} {value}: {min} to {max} allowed");
+            return Err(Problem::new(ErrorCode::Usage, text).hint("palisade job submit --help"));
+        }
+    }
+    Ok(())
+}
+
+/// The specification of a job, without what depends on its client, its price or the height.
+pub(super) fn spec_of(order: &JobOrder<'_>, fuel_limit: Fuel, params: &Params) -> JobSpec {
+    JobSpec {
+        model: order.model.manifest.reference(),
+        engine: match order.model.manifest.kind {
+            ModelKind::Onnx => ENGINE_ONNX,
+            ModelKind::Probe => ENGINE_PROBE,
+        },
+        input: order.input.manifest.reference(),
+        input_proof: Digest::ZERO,
+        params: JobParams { outputs: order.outputs.to_vec(), ..JobParams::of(params) },
+        fuel_limit,
+        max_price: Amount::ZERO,
+        priority_fee: Amount::ZERO,
+        expiry: Height::ZERO,
+    }
+}
+
+fn expiry_with_queue(queue_blocks: u64) -> u64 {
+    EXPIRY_BLOCKS.saturating_add(queue_blocks).min(JOB_EXPIRY_BLOCKS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_extends_the_expiry_up_to_the_ledgers_limit() {
+        for (queue, expiry) in [(0, 500), (60, 560), (u64::MAX, JOB_EXPIRY_BLOCKS_MAX)] {
+            assert_eq!(expiry_with_queue(queue), expiry, "{queue}");
+        }
+    }
+}

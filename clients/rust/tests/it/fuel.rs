@@ -1,0 +1,143 @@
+//! Goal: default fuel limits are tight, and one that is too low is corrected within the price limit.
+//! Method: fake nodes whose validators report the fuel that the test chooses.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use palisade_api::{ErrorCode, Problem};
+use palisade_proof::{Card, FuelFormula, FuelTerm, Task, Vocabulary};
+use palisade_protocol::params::Params;
+use palisade_protocol::signed::Signed;
+use palisade_protocol::tx::{Tx, TxBody};
+use palisade_protocol::units::{Amount, Fuel};
+use palisade_sdk::test_utils::example::genesis;
+use palisade_sdk::{Charge, Client, JobOrder, Result, TrialRun};
+
+use crate::jobs::with_order;
+use crate::paying_once::{commit_rejected, reject_next};
+use crate::payments::{Net, wallet};
+
+/// Runs a test with a default order, on a chain where every job needs this fuel.
+fn needing(fuel: u64, test: impl FnOnce(&Net, &Client, JobOrder<'_>)) {
+    let net = Net::start();
+    net.chain.lock().fuel = Fuel(fuel);
+    let client = net.client(&[&net.nodes[0]]);
+    with_order(|order| test(&net, &client, JobOrder::new(order.model, order.input)));
+}
+
+fn short() -> u64 {
+    with_order(|order| genesis().params.short_fuel_max(order.input.manifest.bundle.size)).unwrap().0
+}
+
+/// The fuel limits of the jobs that were paid for.
+fn limits(net: &Net) -> Vec<u64> {
+    let limit = |tx: &Vec<u8>| match Signed::<Tx>::from_bytes(tx).unwrap().message.body {
+        TxBody::SubmitJob(job) => Some(job.spec.fuel_limit.0),
+        _ => None,
+    };
+    net.included().iter().filter_map(limit).collect()
+}
+
+#[test]
+fn a_bulk_call_learns_from_its_first_job_before_it_sends_the_rest() {
+    for (fuel, first, rest) in [
+        (20_000_000, vec![short()], 25_000_000),
+        (400_000_000, vec![short(), 4 * short()], 500_000_000),
+    ] {
+        needing(fuel, |net, client, order| {
+            let on_end =
+                |_, job: Result<palisade_sdk::ProvenJob>| assert!(job.unwrap().has_outputs());
+            client.run_many(&wallet(), [order; 6], 6, on_end).unwrap();
+            assert_eq!(limits(net), [first, vec![rest; 5]].concat());
+        });
+    }
+}
+
+#[test]
+fn all_attempts_count_against_the_price_limit_and_in_the_cost() {
+    needing(400_000_000, |net, client, order| {
+        let result = client.run(&wallet(), &order).unwrap();
+        let first = result.total_cost().0 - result.statement().cost_max.0;
+        assert!(first > 0 && limits(net) == [short(), 4 * short()]);
+        let both = first + net.chain.lock().jobs[&result.job()].spec.max_price.0;
+        for (limit, jobs, error) in [(both, 2, None), (both - 1, 1, Some(ErrorCode::JobNotPaid))] {
+            needing(400_000_000, |net, client, order| {
+                let ran =
+                    client.run(&wallet(), &JobOrder { max_price: Some(Amount(limit)), ..order });
+                assert_eq!((limits(net).len(), ran.err().map(|it| it.code)), (jobs, error));
+            });
+        }
+    });
+}
+
+#[test]
+fn a_given_limit_is_never_raised_and_a_chosen_one_stops_at_the_maximum() {
+    needing(u64::MAX, |net, client, order| {
+        for order in [order.with_fuel_limit(Fuel(1)), order] {
+            let problem = client.run(&wallet(), &order).unwrap_err();
+            assert!(problem.detail.contains("fuel_exhausted; 0."), "{problem}");
+        }
+        let max = genesis().params.job_fuel_max.0;
+        assert_eq!(limits(net), [100_000, short(), 4 * short(), 16 * short(), max]);
+    });
+}
+
+#[test]
+fn a_program_that_is_killed_between_attempts_continues_with_the_next() {
+    needing(400_000_000, |net, client, order| {
+        let mut journal = Vec::new();
+        let killed = client.run_recorded(&wallet(), &order, None, |charge| {
+            let Charge::Job(job) = charge else {
+                return Err(Problem::new(ErrorCode::Internal, "killed"));
+            };
+            journal.clone_from(&job.tx.bytes);
+            Ok(())
+        });
+        assert_eq!(killed.unwrap_err().detail, "killed");
+        let restarted = net.client(&[&net.nodes[0]]);
+        restarted.run_recorded(&wallet(), &order, Some(&journal), |_| Ok(())).unwrap();
+        assert_eq!(limits(net), [short(), 4 * short()]);
+    });
+}
+
+#[test]
+fn a_retry_is_recognised_although_its_client_would_choose_another_limit() {
+    needing(20_000_000, |net, client, order| {
+        client.run(&wallet(), &order).unwrap();
+        reject_next(&net.nodes[0]);
+        client.run(&wallet(), &order).unwrap_err();
+        commit_rejected(net);
+        net.client(&[&net.nodes[0]]).run(&wallet(), &order).unwrap();
+        assert_eq!(limits(net), [short(), 25_000_000]);
+    });
+}
+
+struct CountedTrial(AtomicU64);
+
+impl TrialRun for CountedTrial {
+    fn fuel(&self, _: &JobOrder<'_>, _: &Params) -> Result<Fuel> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Ok(Fuel(19_999_999))
+    }
+}
+
+#[test]
+fn a_card_comes_before_a_trial_until_it_is_too_low() {
+    for (coefficient, expected, trials) in [
+        (21_000_000, &[21_000_000, 21_000_000][..], 0),
+        (1_000_000, &[1_000_000, 25_000_000, 25_000_000], 1),
+    ] {
+        needing(20_000_000, |net, client, order| {
+            let formula = FuelFormula { terms: vec![FuelTerm { coefficient, axes: Vec::new() }] };
+            let card = Card::new(Task::Embedding, &Vocabulary::new(Vec::new()), Vec::new())
+                .with_fuel(formula);
+            let model = order.model.clone().with_card(card.to_bytes()).unwrap();
+            let trial = CountedTrial(AtomicU64::new(0));
+            for _ in 0..2 {
+                client
+                    .run(&wallet(), &JobOrder { model: &model, trial: Some(&trial), ..order })
+                    .unwrap();
+            }
+            assert_eq!((&limits(net)[..], trial.0.into_inner()), (expected, trials));
+        });
+    }
+}
