@@ -1,11 +1,15 @@
-//! Measures on the production ledger what byzantine strategies earn compared with honest work, and how
+//! Measures on the production ledger what attacks earn or cost the attacker, what they cost others, and how
 //! many jobs a second the rules allow. docs/economics.md discusses the results.
 //!
 //! ```text
 //!   strategy       the strategies, and who follows them
 //!   chain          a ledger without consensus, with the parameters of the network preset
-//!   hosts          what each validator reports about its seats
+//!   hosts          what each validator reports; `machine` and `downloads` say how long that takes
+//!   network        chain and hosts together, and the promises that every attack must leave intact
 //!   play           one batch of jobs under one strategy
+//!   congestion     attacks on hosts and queues
+//!   squatting      attacks on the registry of models
+//!   stake          attacks on slashes and rewards
 //!   stats, table   means with 95 % confidence intervals, and the report as text
 //!   throughput     jobs a second
 //! ```
@@ -15,8 +19,14 @@
 //! when they work honestly. All arithmetic uses integers, so a seed gives the same report everywhere.
 
 mod chain;
+mod congestion;
+mod downloads;
 mod hosts;
+mod machine;
+mod network;
 mod play;
+mod squatting;
+mod stake;
 mod stats;
 mod strategy;
 mod table;
@@ -30,7 +40,10 @@ use std::collections::btree_map::Entry;
 use serde::Serialize;
 
 use crate::rng::Rng;
+use congestion::{ATTACK_BLOCKS, CongestionRow};
 use play::{BatchResult, play_batch};
+use squatting::SquattingRow;
+use stake::{ClockRow, SlashRow};
 use stats::Sample;
 use strategy::{STRATEGIES, Strategy};
 pub use throughput::{ThroughputReport, throughput};
@@ -63,8 +76,7 @@ struct StrategyRow {
     price: u64,
     /// Blocks from the submission of a job to its result or failure, in tenths.
     tenths_of_blocks: u64,
-    /// Number of jobs with a wrong result.
-    wrong: u64,
+
     /// Number of jobs without a result.
     none: u64,
 }
@@ -73,6 +85,8 @@ struct StrategyRow {
 struct Section {
     validators: usize,
     rows: Vec<StrategyRow>,
+    #[serde(skip)]
+    violations: Vec<String>,
 }
 
 /// The results of all strategies; serialises as `palisade.economics/1`.
@@ -82,30 +96,63 @@ pub struct EconomicsReport {
     seed: u64,
     jobs: u64,
     sections: Vec<Section>,
-    /// The rows with a wrong result, without a result for a job that honest hosts can run, or with a
+    congestion: Vec<CongestionRow>,
+    squatting: Vec<SquattingRow>,
+    slashes: Vec<SlashRow>,
+    clock_ahead: ClockRow,
+    /// The rows without a result for a job that honest hosts can run, or with a
     /// positive edge although the strategy harms others.
     pub violations: Vec<String>,
 }
 
-/// Plays every strategy with every requested number of validators.
+/// Plays every strategy with every requested number of validators, and every other attack once.
 ///
 /// # Errors
-/// If the ledger refuses a valid transaction, breaks an invariant, or punishes an honest validator.
+/// If the ledger refuses a valid transaction or breaks an invariant, a wrong result is final, an honest
+/// validator is slashed, or an honest client pays for a job without a result.
 pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
-    let jobs = args.jobs.div_ceil(BATCHES).max(1);
-    let (mut sections, mut violations) = (Vec::new(), Vec::new());
-    for &validators in &args.validators {
+    let (jobs, seed) = (args.jobs.div_ceil(BATCHES).max(1), args.seed);
+    let sections =
+        args.validators.iter().map(|count| Section::play(&STRATEGIES, *count, jobs, seed));
+    let sections: Vec<_> = sections.collect::<Result<_, _>>()?;
+    let named = |name| move |error| format!("{name}: {error}");
+    let congestion = congestion::ATTACKS
+        .iter()
+        .map(|attack| attack.play(ATTACK_BLOCKS, seed).map_err(named(attack.name)));
+    let squatting =
+        squatting::ATTACKS.iter().map(|attack| attack.play(seed).map_err(named(attack.name)));
+    Ok(EconomicsReport {
+        schema: "palisade.economics/1",
+        seed,
+        jobs: jobs * BATCHES,
+        violations: sections.iter().flat_map(|section| section.violations.clone()).collect(),
+        sections,
+        congestion: congestion.collect::<Result<_, _>>()?,
+        squatting: squatting.collect::<Result<_, _>>()?,
+        slashes: stake::slashes(seed)?,
+        clock_ahead: stake::clock_ahead(seed)?,
+    })
+}
+
+impl Section {
+    /// Plays each strategy in batches of `jobs` jobs.
+    fn play(
+        strategies: &[Strategy],
+        validators: usize,
+        jobs: u64,
+        seed: u64,
+    ) -> Result<Self, String> {
         let context = |strategy: &Strategy, text: &str| {
             format!("{}, {validators} validators: {text}", strategy.name)
         };
         // A strategy and its baseline use the same seeds, and therefore the same jobs and proposers.
         let play = |strategy: &Strategy| -> Result<Vec<BatchResult>, String> {
-            let seeds = (0..BATCHES).map(|batch| Rng::new(args.seed).fork(batch).draw());
+            let seeds = (0..BATCHES).map(|batch| Rng::new(seed).fork(batch).draw());
             let batches = seeds.map(|seed| play_batch(strategy, validators, jobs, seed));
             batches.collect::<Result<_, _>>().map_err(|error| context(strategy, &error))
         };
-        let (mut baselines, mut rows) = (BTreeMap::new(), Vec::new());
-        for strategy in &STRATEGIES {
+        let (mut baselines, mut rows, mut violations) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for strategy in strategies {
             let baseline = strategy.honest_baseline();
             let honest = match baselines.entry((baseline.group, baseline.client)) {
                 Entry::Occupied(known) => known.into_mut(),
@@ -115,10 +162,8 @@ pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
             violations.extend(row.violation(strategy).map(|text| context(strategy, text)));
             rows.push(row);
         }
-        sections.push(Section { validators, rows });
+        Ok(Self { validators, rows, violations })
     }
-    let (schema, seed) = ("palisade.economics/1", args.seed);
-    Ok(EconomicsReport { schema, seed, jobs: jobs * BATCHES, sections, violations })
 }
 
 impl StrategyRow {
@@ -133,17 +178,15 @@ impl StrategyRow {
             harmless: strategy.is_harmless(),
             honest: Sample::of(honest.iter().map(|batch| per_job(batch.profit))).mean,
             edge: Sample::of(edges.map(per_job)),
-            price: sum(|batch| batch.price) / (jobs * BATCHES),
-            tenths_of_blocks: 10 * sum(|batch| batch.blocks) / (jobs * BATCHES),
-            wrong: sum(|batch| batch.wrong),
-            none: sum(|batch| batch.none),
+            price: sum(|batch| batch.totals.price) / (jobs * BATCHES),
+            tenths_of_blocks: 10 * sum(|batch| batch.totals.blocks) / (jobs * BATCHES),
+
+            none: sum(|batch| batch.totals.none),
         }
     }
 
     const fn violation(&self, strategy: &Strategy) -> Option<&'static str> {
-        if self.wrong > 0 {
-            Some("a wrong result became final")
-        } else if self.none > 0 && strategy.has_runnable_jobs() {
+        if self.none > 0 && strategy.has_runnable_jobs() {
             Some("a job that honest hosts can run got no result")
         } else if self.edge.is_positive() && !self.harmless {
             Some("the strategy harms others and has a positive edge")

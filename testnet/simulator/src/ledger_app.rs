@@ -184,7 +184,10 @@ impl App for LedgerApp {
         let vrf = cx.keys.vrf(member);
         let builder = BuilderKeys { id: self.own, session: &session, vrf: &vrf };
         let mut pool = self.admission.pool().candidates();
-        if shared.facts.scenario.hosts[member].fault == SeatFault::OmittedReports {
+        let fault = shared.facts.scenario.hosts[member].fault;
+        if fault == SeatFault::EmptyBlocks {
+            pool.clear();
+        } else if fault == SeatFault::OmittedReports {
             let own = session.public();
             pool.retain(|tx| {
                 !matches!(tx.message().body, TxBody::Report(_)) || tx.message().signer == own

@@ -1,12 +1,18 @@
 //! Results of simulated jobs. No model runs: output and trace are hashes of the job's id.
 
 use palisade_actors::seat::SeatResult;
-use palisade_protocol::attestation::{Answer, Trace};
+use palisade_protocol::attestation::{Answer, Trace, TraceHasher};
 use palisade_protocol::digest::{JobId, sha256};
-use palisade_protocol::job::{JobSpec, Outcome};
+use palisade_protocol::job::{JobSecret, JobSpec, Outcome};
+
 use palisade_protocol::units::Fuel;
 
-/// The result of an honest run, which uses 60 % of the fuel limit.
+/// Every run uses 60 % of its fuel limit.
+pub(crate) fn fuel(spec: &JobSpec) -> Fuel {
+    Fuel(spec.fuel_limit.0 / 5 * 3).rounded_up()
+}
+
+/// The result of an honest run.
 pub(crate) fn correct(job: &JobId, spec: &JobSpec) -> SeatResult {
     result(job, spec, &[])
 }
@@ -16,14 +22,19 @@ pub(crate) fn invented(job: &JobId, spec: &JobSpec, variant: usize) -> SeatResul
     result(job, spec, &(variant as u64).to_be_bytes())
 }
 
+/// The trace of a run that has all samples right, and gives this output.
+pub(crate) fn trace(job: &JobId, output: &[u8]) -> Trace {
+    TraceHasher::new(job, &JobSecret([0; 32])).finish(output)
+}
+
 fn result(job: &JobId, spec: &JobSpec, variant: &[u8]) -> SeatResult {
-    let hash = |what: &[u8]| sha256(&[what, job.as_ref(), variant].concat());
-    let (output, trace) = (hash(b"output").0.to_vec(), Trace(hash(b"trace")));
+    let output = sha256(&[job.as_ref(), variant].concat()).0.to_vec();
+    let trace = trace(job, &output);
     let answer = Answer {
         outcome: Outcome::Ok,
         result_root: sha256(&output),
-        output_bytes: 32,
-        fuel: Fuel(spec.fuel_limit.0 / 5 * 3),
+        output_bytes: 256,
+        fuel: fuel(spec),
         trace_hash: trace.hash(),
     };
     SeatResult { answer, trace, output }

@@ -33,7 +33,7 @@ const LEDGER_AND_WORKFLOWS: [InjectedFault; 11] = [
     ExpiredEvidence,
     EarlyMaturity,
     UncountedMisses,
-    ConstantJailTerm,
+    EarlyLeaseEnd,
     RepeatedClaim,
     SkippedTimelock,
     EarlyTrace,

@@ -1,93 +1,167 @@
 //! The production ledger without consensus, and the keys of all clients and validators. Every action is
 //! a signed transaction in a block that the ledger's own selection has filled.
 
-use palisade_ledger::{BuilderKeys, State, select};
+use std::collections::BTreeMap;
+
+use palisade_ledger::{BuilderKeys, State, TxError, select};
 use palisade_protocol::block::{Body, HEADER_BYTES};
-use palisade_protocol::digest::{Digest, JobId, ValidatorId, sha256};
+use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
+use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::limits::{BLOCK_BYTES_MAX, JOB_EXPIRY_BLOCKS_MAX};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::{Signed, Verified};
-use palisade_protocol::tx::{KeyKind, Report, SubmitJob, Tx, TxBody};
+use palisade_protocol::tx::{KeyKind, RegisterModel, SubmitJob, Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel, Round, TimeMs};
 
-use super::strategy::Client;
 use crate::genesis::genesis;
 use crate::keys::{Keyring, Purpose, Signatures};
 
 const CLIENT_BALANCE: Amount = Amount::pal(10_000_000);
-/// Longer than a batch, and short enough to wait for at its end.
-const SLASH_HOLD: TimeMs = TimeMs(600_000);
+
+/// Who signs a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Signer {
+    /// An honest client.
+    Ordinary,
+    /// An honest client that pays the suggested priority fee.
+    Urgent,
+    /// One of the attacker's accounts.
+    Attacker(usize),
+    /// The operator of the validator with this index.
+    Operator(usize),
+    /// The node of the validator with this index.
+    Session(usize),
+}
+
+impl Signer {
+    const fn key(self) -> (Purpose, usize) {
+        match self {
+            Self::Ordinary => (Purpose::Client, 0),
+            Self::Urgent => (Purpose::Client, 1),
+            Self::Attacker(index) => (Purpose::Client, 2 + index),
+            Self::Operator(index) => (Purpose::Operator, index),
+            Self::Session(index) => (Purpose::Session, index),
+        }
+    }
+}
+
+/// What differs between the chains of the measurements.
+pub(super) struct ChainSetup {
+    pub(super) seed: u64,
+    pub(super) bonds: Vec<Amount>,
+    pub(super) params: Params,
+    pub(super) reward_pool: Amount,
+    pub(super) attacker_accounts: usize,
+}
+
+impl ChainSetup {
+    /// The network preset. The reward pool is empty, so that rewards do not hide the cost of an attack.
+    pub(super) fn new(seed: u64, bonds: Vec<Amount>) -> Self {
+        Self {
+            seed,
+            bonds,
+            params: Params::network(),
+            reward_pool: Amount::ZERO,
+            attacker_accounts: 1,
+        }
+    }
+}
+
+/// A model of this length. No file exists behind it.
+pub(super) fn model(file_bytes: u64, number: u64) -> ManifestRef {
+    ManifestRef::new(file_bytes, sha256(&number.to_be_bytes()))
+}
 
 pub(super) struct Chain {
     pub(super) state: State,
     pub(super) keys: Keyring,
     /// In the order of their keys.
     pub(super) validators: Vec<ValidatorId>,
-    /// The next nonce of each `Client`.
-    nonces: [u64; 2],
+    pub(super) attackers: Vec<Address>,
+    /// The transactions that wait for a block. They get their nonces when one is built.
+    pub(super) pending: Vec<(Signer, TxBody)>,
+    /// The most bytes of transactions in one block so far.
+    pub(super) block_bytes_max: usize,
 }
 
 impl Chain {
-    /// Starts a chain with the network preset, in which only the hold of slashes is shortened.
-    pub(super) fn new(seed: u64, bonds: &[Amount]) -> Result<Self, String> {
+    pub(super) fn new(setup: ChainSetup) -> Result<Self, String> {
+        let ChainSetup { seed, bonds, params, reward_pool, attacker_accounts } = setup;
         let keys = Keyring::new(seed, Signatures::Simulated);
-        let params =
-            Params { slash_hold_blocks: 1, slash_hold_ms: SLASH_HOLD, ..Params::network() };
-        let genesis = genesis(seed, &keys, params, bonds, &[CLIENT_BALANCE; 2]);
+        let balances = vec![CLIENT_BALANCE; 2 + attacker_accounts];
+        let genesis = Genesis { reward_pool, ..genesis(seed, &keys, params, &bonds, &balances) };
         let validators = genesis.validators.iter().map(|row| row.id(&genesis.chain_id)).collect();
+        let attackers = genesis.accounts[2..balances.len()].iter().map(|row| row.address).collect();
         let state = State::genesis(&genesis).map_err(|error| error.to_string())?;
-        Ok(Self { state, keys, validators, nonces: [0; 2] })
+        Ok(Self { state, keys, validators, attackers, pending: Vec::new(), block_bytes_max: 0 })
     }
 
-    /// A job at the least price with small files. Each `variant` has another input.
-    pub(super) fn spec(&self, fuel_limit: Fuel, variant: u64) -> JobSpec {
+    pub(super) fn address(&self, signer: Signer) -> Address {
+        let (purpose, index) = signer.key();
+        self.keys.public(purpose, index).address()
+    }
+
+    /// A job with a small input, the least price and the latest expiry.
+    pub(super) fn spec(&self, model: ManifestRef, fuel_limit: Fuel) -> JobSpec {
         let spec = JobSpec {
-            model: ManifestRef::new(20 << 10, Digest::ZERO),
+            model,
             engine: ENGINE_ONNX,
-            input: ManifestRef::new(288, sha256(&variant.to_be_bytes())),
+            input: ManifestRef::new(288, Digest::ZERO),
             input_proof: Digest::ZERO,
             params: JobParams::default(),
             fuel_limit,
             max_price: Amount::ZERO,
+            priority_fee: Amount::ZERO,
             expiry: self.state.height().plus(JOB_EXPIRY_BLOCKS_MAX),
         };
         JobSpec { max_price: self.state.price_min(&spec), ..spec }
     }
 
     /// The id that this job gets as the client's next transaction.
-    pub(super) fn job_id(&self, client: Client, spec: &JobSpec) -> JobId {
-        let address = self.keys.public(Purpose::Client, client as usize).address();
-        spec.job_id(&self.state.chain_id(), &address, self.nonces[client as usize])
+    pub(super) fn job_id(&self, client: Signer, spec: &JobSpec) -> JobId {
+        let address = self.address(client);
+        let pending = self.pending.iter().filter(|(signer, _)| *signer == client).count();
+        let nonce = self.state.account(&address).nonce + pending as u64;
+        spec.job_id(&self.state.chain_id(), &address, nonce)
     }
 
-    pub(super) fn sign_job(&mut self, client: Client, spec: JobSpec) -> Verified<Tx> {
-        self.sign_wallet_tx(client, TxBody::SubmitJob(SubmitJob { spec, sponsor: None }))
+    pub(super) fn send(&mut self, signer: Signer, body: TxBody) {
+        self.pending.push((signer, body));
     }
 
-    /// Signs the client's next transaction, with the least fee.
-    pub(super) fn sign_wallet_tx(&mut self, client: Client, body: TxBody) -> Verified<Tx> {
-        let index = client as usize;
-        let nonce = self.nonces[index];
-        self.nonces[index] += 1;
-        self.sign((Purpose::Client, index), nonce, body)
+    pub(super) fn submit(&mut self, client: Signer, spec: JobSpec) {
+        let spec = JobSpec { max_price: self.state.price_min(&spec), ..spec };
+        self.send(client, TxBody::SubmitJob(SubmitJob { spec, sponsor: None }));
     }
 
-    pub(super) fn sign_report(&self, validator: usize, report: Report) -> Verified<Tx> {
-        self.sign((Purpose::Session, validator), 0, TxBody::Report(report))
+    /// Asks for the shortest lease, at any rent.
+    pub(super) fn register(&mut self, payer: Signer, model: ManifestRef) {
+        let body = RegisterModel { model, until: TimeMs::ZERO, max_rent: CLIENT_BALANCE };
+        self.send(payer, TxBody::RegisterModel(body));
     }
 
-    fn sign(&self, (purpose, index): (Purpose, usize), nonce: u64, body: TxBody) -> Verified<Tx> {
-        let (key, chain) = (self.keys.secret(purpose, index), self.state.chain_id());
-        let mut tx = Tx::of_account(key.public(), nonce, self.state.height().next(), body);
-        if purpose == Purpose::Session {
-            (tx.key_kind, tx.fee) = (KeyKind::Session, Amount::ZERO);
-        }
-        let verified = Signed::sign(tx, &key, &chain).verify(&chain);
-        verified.unwrap_or_else(|_| unreachable!("the signature was just created"))
+    /// Signs transactions with the least fees, and with consecutive nonces for each account.
+    fn sign(&self, offered: &[(Signer, TxBody)]) -> Vec<Verified<Tx>> {
+        let (chain, mut nonces) = (self.state.chain_id(), BTreeMap::new());
+        let sign = |(signer, body): &(Signer, TxBody)| {
+            let (purpose, index) = signer.key();
+            let key = self.keys.secret(purpose, index);
+            let mut tx = Tx::of_account(key.public(), 0, self.state.height().next(), body.clone());
+            if purpose == Purpose::Session {
+                (tx.key_kind, tx.fee) = (KeyKind::Session, Amount::ZERO);
+            } else {
+                let first = || self.state.account(&key.public().address()).nonce;
+                tx.nonce =
+                    *nonces.entry(*signer).and_modify(|last| *last += 1).or_insert_with(first);
+            }
+            let verified = Signed::sign(tx, &key, &chain).verify(&chain);
+            verified.unwrap_or_else(|_| unreachable!("the signature was just created"))
+        };
+        offered.iter().map(sign).collect()
     }
 
     /// The index of the validator that builds the next block.
@@ -98,25 +172,39 @@ impl Chain {
         Ok(index.ok_or("unknown proposer")?)
     }
 
-    /// Builds a block from `pool`, `after` the last one, and applies it. Fails if a wallet's transaction
-    /// is left out. A report may be, because another can make it stale.
+    /// Builds a block from `offered`, `after` the last one, and applies it. Honest clients retry what did not
+    /// fit the block or the queue. Any other refusal, except of a stale report, is an error.
     pub(super) fn add_block(
         &mut self,
         after: TimeMs,
-        pool: &[Verified<Tx>],
+        offered: Vec<(Signer, TxBody)>,
     ) -> Result<Vec<Event>, String> {
-        let (state, index) = (&self.state, self.builder()?);
+        let (state, index, pool) = (&self.state, self.builder()?, self.sign(&offered));
         let (id, time) = (self.validators[index], state.head().time_ms.saturating_add(after));
-        let offered: Vec<_> = pool.iter().collect();
-        let selection = select(state, id, time, &offered, BLOCK_BYTES_MAX - HEADER_BYTES)
-            .map_err(|error| error.to_string())?;
-        let txs: Vec<_> = selection.taken.iter().map(|index| pool[*index].clone()).collect();
-        let paid = |txs: &[Verified<Tx>]| {
-            txs.iter().filter(|tx| tx.message().key_kind == KeyKind::Wallet).count()
-        };
-        if paid(&txs) < paid(pool) {
-            return Err(format!("a transaction is left out: {:?}", selection.dropped.first()));
+        let selection =
+            select(state, id, time, &Vec::from_iter(&pool), BLOCK_BYTES_MAX - HEADER_BYTES)
+                .map_err(|error| error.to_string())?;
+        for (index, error) in &selection.dropped {
+            let is_expected = matches!(
+                error,
+                TxError::StaleReport | TxError::QueueFull { .. } | TxError::NonceGap { .. }
+            );
+            if !is_expected {
+                return Err(format!(
+                    "a transaction of {:?} is refused: {error}",
+                    offered[*index].0
+                ));
+            }
         }
+        for (index, (signer, body)) in offered.into_iter().enumerate() {
+            if matches!(signer, Signer::Ordinary | Signer::Urgent)
+                && !selection.taken.contains(&index)
+            {
+                self.pending.push((signer, body));
+            }
+        }
+        let txs: Vec<_> = selection.taken.iter().map(|index| pool[*index].clone()).collect();
+        self.block_bytes_max = self.block_bytes_max.max(txs.iter().map(|tx| tx.byte_len()).sum());
         let (session, vrf) = (self.keys.secret(Purpose::Session, index), self.keys.vrf(index));
         let builder = BuilderKeys { id, session: &session, vrf: &vrf };
         let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());

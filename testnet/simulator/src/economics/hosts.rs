@@ -1,33 +1,32 @@
-//! What the validators report about their seats. A host is as slow as the rules allow: it executes
+//! What the validators report about seats and models. A host is as slow as the rules expect: it executes
 //! `fuel_per_block` in each block. Its report reaches the next builder.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use palisade_actors::jobs::view::{ChainView, SeatTask, SeatView};
 use palisade_actors::seat::SeatResult;
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
 use palisade_protocol::attestation::Answer;
-use palisade_protocol::digest::{JobId, ValidatorId};
+use palisade_protocol::digest::{Digest, JobId, ValidatorId};
+use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::events::Availability;
 use palisade_protocol::job::{DeclineReason, JobSpec};
-use palisade_protocol::limits::REPORT_ENTRIES_MAX;
-use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{HostStatus, Report, ReportEntry, Statement, Tx};
-use palisade_protocol::units::Amount;
+use palisade_protocol::limits::{REPORT_ENTRIES_MAX, SLACK_BLOCKS_MIN};
+use palisade_protocol::tx::{HostStatus, Report, ReportEntry, Statement, UnavailableReason};
+use palisade_protocol::units::{Amount, Fuel};
 
 use super::RUN_COST_PERMILLE;
 use super::chain::Chain;
-use super::strategy::{Behaviour, Group, Strategy};
+use super::downloads::Downloads;
+use super::machine::{Machine, Run};
+use super::strategy::{Behaviour, Conduct, Payload};
 use crate::results;
-
-/// Blocks after which every attester reveals a trace that the first has not.
-const TRACE_PATIENCE_BLOCKS: u64 = 2;
 
 /// What a validator does with an open seat in one block.
 enum Action {
     Run,
-    /// Runs the job, and then declines for the time that it took.
-    TimeOut,
+
     /// Attests without a run.
     Attest(SeatResult),
     Send(Statement),
@@ -35,10 +34,16 @@ enum Action {
 }
 
 pub(super) struct Hosts {
-    strategy: Strategy,
+    pub(super) conduct: Conduct,
     /// The members are the first validators of the chain.
     pub(super) members: Vec<ValidatorId>,
-    decliner: Option<ValidatorId>,
+    /// An honest validator that is available, but declines every seat.
+    pub(super) decliner: Option<ValidatorId>,
+    pub(super) drained: Vec<ValidatorId>,
+    /// All hosts are this many times slower than the parameters expect.
+    pub(super) slowdown: u64,
+    pub(super) downloads: Downloads,
+    machines: BTreeMap<ValidatorId, Machine>,
     /// The runs that have been made, because a report may have to be repeated.
     runs: BTreeSet<(JobId, ValidatorId)>,
     /// What the members' runs have cost.
@@ -46,118 +51,152 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
-    pub(super) fn new(strategy: Strategy, chain: &Chain, members: usize) -> Self {
-        let last = chain.validators.last().copied();
+    pub(super) fn new(conduct: Conduct, chain: &Chain, members: usize) -> Self {
         Self {
-            strategy,
+            conduct,
             members: chain.validators[..members].to_vec(),
-            decliner: last.filter(|_| strategy.group == Group::ThirdBesideDecliner),
+            decliner: None,
+            drained: Vec::new(),
+            slowdown: 1,
+            downloads: Downloads::default(),
+            machines: BTreeMap::new(),
             runs: BTreeSet::new(),
             cost: Amount::ZERO,
         }
     }
 
-    /// The reports that are offered to the next block.
-    pub(super) fn reports(&mut self, chain: &Chain) -> Result<Vec<Verified<Tx>>, String> {
-        let members = self.members.len();
-        let omits_others = !self.strategy.is_harmless() && chain.builder()? < members;
-        let mut reports = Vec::new();
-        for (index, id) in chain.validators.iter().enumerate() {
-            let report = self.report(&chain.state, id).filter(|_| index < members || !omits_others);
-            reports.extend(report.map(|report| chain.sign_report(index, report)));
-        }
-        Ok(reports)
+    /// Works for one block. Returns the reports for the next, with the indexes of their validators.
+    pub(super) fn reports(&mut self, chain: &Chain) -> Vec<(usize, Report)> {
+        self.downloads
+            .advance(&chain.state, chain.state.params().fetched_per_block / self.slowdown);
+        let validators = chain.validators.iter().enumerate();
+        validators.filter_map(|(index, id)| Some((index, self.report(chain, *id)?))).collect()
     }
 
-    fn report(&mut self, state: &State, id: &ValidatorId) -> Option<Report> {
-        let (seen, mut fuel) = (state.height(), state.params().fuel_per_block.0);
-        let behaviour = self.members.contains(id).then_some(self.strategy.behaviour);
-        let mut seats: Vec<_> = state.pending_seats(id).collect();
-        seats.sort_by_key(|(_, _, seat)| (seat.is_open(), seat.deadline));
-        let mut entries = Vec::new();
-        for (job, head, seat) in seats {
-            let spec = &state.requests.get(&job)?.spec;
-            let statement = match (seat.state, behaviour) {
-                (_, Some(Behaviour::Silent)) => None,
-                (SeatState::Open, _) => self.serve(state, (job, spec), (head, seat), &mut fuel),
-                (SeatState::Overdue, _) => Some(Statement::Decline(DeclineReason::Superseded)),
-                (_, Some(Behaviour::Copy | Behaviour::WithholdTrace)) => None,
-                _ => is_turn_to_reveal(state, head, seat)
-                    .then(|| Statement::RevealTrace(results::correct(&job, spec).trace)),
+    fn report(&mut self, chain: &Chain, id: ValidatorId) -> Option<Report> {
+        let behaviour =
+            if self.members.contains(&id) { self.conduct.behaviour } else { Behaviour::Honest };
+        let holds = |root: &Digest| {
+            behaviour == Behaviour::FalseHolder || self.downloads.stored.contains(root)
+        };
+        let mut view = ChainView::of(&chain.state, id, holds);
+        if behaviour == Behaviour::Silent {
+            view.seats.clear();
+        }
+        view.seats.sort_by_key(|seat| (seat.task == SeatTask::Attest, seat.order.deadline));
+        self.work(chain, &view);
+
+        let reveals = !matches!(
+            behaviour,
+            Behaviour::Copy | Behaviour::ComputePart | Behaviour::WithholdTrace
+        );
+        let entries = view.seats.iter().filter_map(|seat| {
+            let job = seat.order.job;
+            let statement = match seat.task {
+                SeatTask::Attest => self.statement(chain, id, seat)?,
+                SeatTask::SignOff => Statement::Decline(DeclineReason::Superseded),
+                SeatTask::Reveal { from } if reveals && from <= view.height => {
+                    Statement::RevealTrace(results::correct(&job, &seat.order.spec).trace)
+                }
+                _ => return None,
             };
-            entries.extend(statement.map(|statement| ReportEntry { job, statement }));
-            if entries.len() == REPORT_ENTRIES_MAX {
-                break;
-            }
-        }
+            Some(ReportEntry { job, statement })
+        });
+        let mut entries: Vec<_> = entries.take(REPORT_ENTRIES_MAX).collect();
         entries.sort_by_key(|entry| entry.job);
-        let row = state.validators.get(id)?;
-        let returns =
-            matches!(row.availability, Availability::Suspended { until } if until <= seen);
-        let availability = returns.then_some(HostStatus::Available);
-        (returns || !entries.is_empty()).then_some(Report {
-            seen,
-            number: 0,
-            availability,
-            entries,
-        })
+        let availability = match view.availability {
+            Some(Availability::Silent) => Some(HostStatus::Available),
+            Some(Availability::Available) if self.drained.contains(&id) => {
+                Some(HostStatus::Unavailable(UnavailableReason::Drained))
+            }
+            _ => None,
+        };
+        let report =
+            Report { availability, entries, models_held: view.models.held, ..Report::default() };
+        (report != Report::default()).then_some(Report { seen: view.height, ..report })
     }
 
-    /// The statement about an open seat. A run takes its fuel from what is left of the block's.
-    fn serve(
-        &mut self,
-        state: &State,
-        (job, spec): (JobId, &JobSpec),
-        (head, seat): (&JobHead, &Seat),
-        fuel: &mut u64,
-    ) -> Option<Statement> {
-        let attest = |result: SeatResult| Statement::Attest {
-            answer: result.answer,
-            seal: result.trace.seal(&seat.validator),
-        };
-        let is_member = self.members.contains(&seat.validator);
-        let correct = results::correct(&job, spec);
-        let action = if is_member {
-            self.action_of_member(state, (job, spec), head, seat)
-        } else {
-            self.action_of_other(state, head, seat)
-        };
-        let (used, reward) =
-            (correct.answer.fuel.0, state.params().seat_reward(spec, &correct.answer));
-        let statement = match action {
-            Action::Run => attest(correct),
-            Action::TimeOut => Statement::Decline(DeclineReason::HostTimeout),
-            Action::Attest(result) => return Some(attest(result)),
-            Action::Send(statement) => return Some(statement),
-            Action::Wait => return None,
-        };
-        if !self.runs.contains(&(job, seat.validator)) {
-            if used > *fuel {
-                let is_out_of_time = seat.deadline <= state.height().plus(3);
-                return is_out_of_time.then_some(Statement::Decline(DeclineReason::Unavailable));
-            }
-            *fuel -= used;
-            self.runs.insert((job, seat.validator));
-            if is_member {
+    /// Gives one block of time to the seats that a validator wants to run.
+    fn work(&mut self, chain: &Chain, view: &ChainView) {
+        let (id, params) = (view.validator, chain.state.params());
+        let wanted = view.seats.iter().filter(|seat| {
+            seat.task == SeatTask::Attest
+                && !self.runs.contains(&(seat.order.job, id))
+                && matches!(self.action(chain, id, seat), Some(Action::Run))
+        });
+        let runs = wanted.map(|seat| {
+            let order = seat.order.clone();
+            let duration = match self.payload(chain, seat) {
+                // A unit of fuel is expected to take a nanosecond.
+                Payload::Overrun | Payload::Crash => order.spec.fuel_limit.0 * RUN_NS_PER_FUEL - 1,
+                _ => results::fuel(&order.spec).0,
+            };
+            Run { order, duration }
+        });
+        let runs = runs.collect();
+        let machine = self.machines.entry(id).or_insert_with(Machine::new);
+        for job in machine.work(runs, params.fuel_per_block.0 / self.slowdown) {
+            self.runs.insert((job, id));
+            if self.members.contains(&id)
+                && let Some(request) = chain.state.requests.get(&job)
+            {
+                let answer = results::correct(&job, &request.spec).answer;
+                let reward = params.seat_reward(&request.spec, &answer, Fuel::ZERO);
                 self.cost = self.cost.saturating_add(reward.share(RUN_COST_PERMILLE, 1_000));
             }
         }
-        Some(statement)
     }
 
-    /// The action of an honest validator, which depends on what the members' client gives it.
-    fn action_of_other(&self, state: &State, head: &JobHead, seat: &Seat) -> Action {
+    fn payload(&self, chain: &Chain, seat: &SeatView) -> Payload {
+        if chain.attackers.contains(&seat.order.client) {
+            self.conduct.payload
+        } else {
+            Payload::Plain
+        }
+    }
+
+    /// The statement about an open seat.
+    fn statement(&self, chain: &Chain, id: ValidatorId, seat: &SeatView) -> Option<Statement> {
+        let attest = |result: SeatResult| Statement::Attest {
+            answer: result.answer,
+            seal: result.trace.seal(&id),
+        };
+        let order = &seat.order;
+        match self.action(chain, id, seat)? {
+            Action::Attest(result) => Some(attest(result)),
+            Action::Send(statement) => Some(statement),
+            Action::Run if self.runs.contains(&(order.job, id)) => {
+                Some(match self.payload(chain, seat) {
+                    Payload::Crash => Statement::Decline(DeclineReason::Crashed),
+                    _ => attest(results::correct(&order.job, &order.spec)),
+                })
+            }
+            Action::Run | Action::Wait => (order.deadline
+                <= chain.state.height().plus(SLACK_BLOCKS_MIN))
+            .then_some(Statement::Decline(DeclineReason::OutOfTime)),
+        }
+    }
+
+    fn action(&self, chain: &Chain, id: ValidatorId, view: &SeatView) -> Option<Action> {
+        let (state, job) = (&chain.state, view.order.job);
+        let head = state.jobs.get(&job)?;
+        let seat = head.seat(&id)?;
+        if self.members.contains(&id) {
+            return Some(self.action_of_member(state, (job, &view.order.spec), head, seat));
+        }
         let (height, wait) = (state.height(), state.params().file_wait_blocks);
         let decline = |reason| Action::Send(Statement::Decline(reason));
-        let started = head.started().unwrap_or(height);
-        match self.strategy.behaviour {
-            _ if self.decliner == Some(seat.validator) => decline(DeclineReason::OutOfMemory),
-            Behaviour::HideInput { .. } if height < seat.called.plus(wait) => Action::Wait,
-            Behaviour::HideInput { .. } => decline(DeclineReason::FileMissing),
-            Behaviour::ReleaseInputLate if height < started.plus(wait - 1) => Action::Wait,
-            Behaviour::Exhaust => Action::TimeOut,
+        Some(match self.payload(chain, view) {
+            _ if self.decliner == Some(id) || self.drained.contains(&id) => {
+                decline(DeclineReason::Unavailable)
+            }
+            Payload::MissingInput if height < seat.called.plus(wait) => Action::Wait,
+            Payload::MissingInput => decline(DeclineReason::InputMissing),
+            Payload::PromisedInput if height < view.input_due => Action::Wait,
+            Payload::PromisedInput => decline(DeclineReason::OutOfTime),
+            Payload::LateInput if height < view.started.plus(wait - 1) => Action::Wait,
             _ => Action::Run,
-        }
+        })
     }
 
     fn action_of_member(
@@ -176,7 +215,7 @@ impl Hosts {
                 > first.len()
         };
         let has_run = |id: &ValidatorId| self.runs.contains(&(job, *id));
-        match self.strategy.behaviour {
+        match self.conduct.behaviour {
             Behaviour::Lie => lie(0),
             Behaviour::LieWithMajority if has_majority() => lie(0),
             Behaviour::ProvokeDisputes if place == 0 => lie(0),
@@ -196,12 +235,18 @@ impl Hosts {
                     Action::Send(Statement::Attest { answer, seal })
                 })
             }
+            Behaviour::ComputePart => head.leading().map_or(Action::Wait, |(answer, _)| {
+                let mut output = results::correct(&job, spec).output;
+                output[1..].fill(0);
+                Action::Attest(SeatResult { answer, trace: results::trace(&job, &output), output })
+            }),
+            Behaviour::FalseHolder => decline(DeclineReason::ModelMissing),
             Behaviour::ShareRuns if self.members.iter().any(has_run) => {
                 Action::Attest(results::correct(&job, spec))
             }
             // The members have built these jobs, so they know the result without a run.
             Behaviour::Exhaust => Action::Attest(results::correct(&job, spec)),
-            Behaviour::ClaimNoInput => decline(DeclineReason::FileMissing),
+            Behaviour::ClaimNoInput => decline(DeclineReason::InputMissing),
             Behaviour::DeclineUnderpaid
                 if Some(seat.called) != head.started()
                     && seat.called == state.height()
@@ -217,12 +262,4 @@ impl Hosts {
 
 fn declined(seats: &[Seat]) -> u64 {
     seats.iter().filter(|seat| matches!(seat.state, SeatState::Declined(_))).count() as u64
-}
-
-/// The first attester reveals the trace of a final job, and the others do if it has not come.
-fn is_turn_to_reveal(state: &State, head: &JobHead, seat: &Seat) -> bool {
-    let is_awaited =
-        head.decided.is_some_and(|at| at.plus(TRACE_PATIENCE_BLOCKS) <= state.height());
-    let place = head.attesters().position(|attester| attester.validator == seat.validator);
-    place.is_some_and(|place| place == 0 || is_awaited)
 }

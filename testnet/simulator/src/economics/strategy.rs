@@ -3,6 +3,8 @@
 
 use palisade_protocol::units::Amount;
 
+use super::chain::Signer;
+
 /// The bond of an ordinary validator.
 const STAKE: Amount = Amount::pal(30_000);
 
@@ -12,8 +14,10 @@ pub(super) enum Group {
     One,
     /// A third of the validators, at least two, with as much stake as is less than a third.
     Third,
-    /// As `Third`. The last validator is no member, holds a fifth of the stake, and declines every seat.
+    /// As `Third`. The last validator is not a member, holds a fifth of the stake, and declines every seat.
     ThirdBesideDecliner,
+    /// As `Third`. Just over a quarter of the other validators are drained.
+    ThirdBesideDrained,
     /// The stake of `Third` in one validator.
     ThirdUnsplit,
 }
@@ -57,6 +61,10 @@ pub(super) enum Behaviour {
     Guess,
     /// Repeat the answer and the seal of another seat.
     Copy,
+    /// Compute only the part of the output that the trace samples, and repeat the answer of another seat.
+    ComputePart,
+    /// Report that they hold every registered model, and decline every seat.
+    FalseHolder,
     /// Attest the same wrong result.
     Lie,
     /// Lie only with most of the seats of the first call.
@@ -77,23 +85,50 @@ pub(super) enum Behaviour {
     Silent,
     /// Decline every seat for a missing file, so that the job is blamed.
     ClaimNoInput,
-    /// Submit jobs that exceed their time on every other host.
+    /// Submit jobs that crash on every other host.
     Exhaust,
     /// Submit further jobs, and cancel them in the same block.
     Spam,
-    /// Submit more further jobs at once than the validators have capacity for.
-    CrowdOut,
-    /// Sign two conflicting votes and report them, to collect the reporter's reward.
-    DoubleSign,
 }
 
-/// A client of the measured chain, and the index of its key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Client {
-    Ordinary = 0,
-    /// Belongs to the members, and searches for job ids that give them many seats.
-    Members = 1,
+/// What the jobs of the attacker do to an honest host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Payload {
+    Plain,
+    MissingInput,
+    /// The input never comes, but a member claims to be too busy to send it, so that no host blames the job.
+    PromisedInput,
+    /// The input comes just before the first seat would give up.
+    LateInput,
+    /// The run ends just below its limit of processor time, with a result.
+    Overrun,
+    /// The run takes as long, and then crashes.
+    Crash,
 }
+
+/// What the members leave out of the blocks that they build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Omission {
+    Nothing,
+    ReportsOfOthers,
+    Everything,
+}
+
+/// What the attacker does with its seats, its jobs and its blocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Conduct {
+    pub(super) behaviour: Behaviour,
+    pub(super) payload: Payload,
+    pub(super) omission: Omission,
+}
+
+impl Conduct {
+    pub(super) const HONEST: Self =
+        Self { behaviour: Behaviour::Honest, payload: Payload::Plain, omission: Omission::Nothing };
+}
+
+/// The members' own client, which searches for job ids that give them many seats.
+pub(super) const MEMBERS_CLIENT: Signer = Signer::Attacker(0);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Strategy {
@@ -101,36 +136,36 @@ pub(super) struct Strategy {
     pub(super) behaviour: Behaviour,
     pub(super) group: Group,
     /// The client of the measured jobs.
-    pub(super) client: Client,
+    pub(super) client: Signer,
 }
 
 /// The rows of the report.
 pub(super) const STRATEGIES: [Strategy; 24] = {
     use Behaviour::*;
-    use Client::{Members, Ordinary};
-    use Group::{One, Third, ThirdBesideDecliner};
+    use Group::{One, Third, ThirdBesideDecliner, ThirdBesideDrained};
+    use Signer::Ordinary;
     [
         Strategy::new("guess", Guess, One, Ordinary),
         Strategy::new("copy an attestation", Copy, One, Ordinary),
         Strategy::new("copy an attestation", Copy, Third, Ordinary),
+        Strategy::new("compute a part", ComputePart, One, Ordinary),
         Strategy::new("lie alone", Lie, One, Ordinary),
-        Strategy::new("lie to own client", Lie, One, Members),
+        Strategy::new("lie to own client", Lie, One, MEMBERS_CLIENT),
         Strategy::new("lie always", Lie, Third, Ordinary),
+        Strategy::new("lie, others drained", Lie, ThirdBesideDrained, Ordinary),
         Strategy::new("lie with a majority", LieWithMajority, Third, Ordinary),
-        Strategy::new("lie on own jobs", LieWithMajority, Third, Members),
+        Strategy::new("lie on own jobs", LieWithMajority, Third, MEMBERS_CLIENT),
         Strategy::new("provoke disputes", ProvokeDisputes, Third, Ordinary),
-        Strategy::new("hide the input", HideInput { inventions: 1 }, Third, Members),
-        Strategy::new("hide it and disagree", HideInput { inventions: 2 }, Third, Members),
-        Strategy::new("release the input late", ReleaseInputLate, Third, Members),
-        Strategy::new("make others decline", Exhaust, Third, Members),
+        Strategy::new("hide the input", HideInput { inventions: 1 }, Third, MEMBERS_CLIENT),
+        Strategy::new("hide it and disagree", HideInput { inventions: 2 }, Third, MEMBERS_CLIENT),
+        Strategy::new("release the input late", ReleaseInputLate, Third, MEMBERS_CLIENT),
+        Strategy::new("make others decline", Exhaust, Third, MEMBERS_CLIENT),
         Strategy::new("omit reports", OmitReports, Third, Ordinary),
-        Strategy::new("withhold the trace", WithholdTrace, Third, Members),
+        Strategy::new("withhold the trace", WithholdTrace, Third, MEMBERS_CLIENT),
         Strategy::new("say nothing", Silent, Third, Ordinary),
         Strategy::new("claim no input", ClaimNoInput, Third, Ordinary),
         Strategy::new("spam and cancel", Spam, Third, Ordinary),
-        Strategy::new("crowd out", CrowdOut, Third, Ordinary),
-        Strategy::new("double-sign, report", DoubleSign, One, Ordinary),
-        Strategy::new("hire oneself", Honest, Third, Members),
+        Strategy::new("hire oneself", Honest, Third, MEMBERS_CLIENT),
         Strategy::new("share a run", ShareRuns, Third, Ordinary),
         Strategy::new("split the stake", SplitStake, Third, Ordinary),
         Strategy::new("decline if underpaid", DeclineUnderpaid, ThirdBesideDecliner, Ordinary),
@@ -138,10 +173,9 @@ pub(super) const STRATEGIES: [Strategy; 24] = {
 };
 
 impl Strategy {
-    pub(super) const HONEST: Self =
-        Self::new("honest", Behaviour::Honest, Group::One, Client::Ordinary);
+    const HONEST: Self = Self::new("honest", Behaviour::Honest, Group::One, Signer::Ordinary);
 
-    const fn new(name: &'static str, behaviour: Behaviour, group: Group, client: Client) -> Self {
+    const fn new(name: &'static str, behaviour: Behaviour, group: Group, client: Signer) -> Self {
         Self { name, behaviour, group, client }
     }
 
@@ -150,7 +184,7 @@ impl Strategy {
     pub(super) const fn honest_baseline(&self) -> Self {
         let (group, client) = match self.behaviour {
             Behaviour::SplitStake => (Group::ThirdUnsplit, self.client),
-            Behaviour::Honest => (self.group, Client::Ordinary),
+            Behaviour::Honest => (self.group, Signer::Ordinary),
             _ => (self.group, self.client),
         };
         Self { group, client, ..Self::HONEST }
@@ -161,6 +195,18 @@ impl Strategy {
     pub(super) const fn is_harmless(&self) -> bool {
         use Behaviour::{DeclineUnderpaid, Honest, ShareRuns, SplitStake};
         matches!(self.behaviour, Honest | SplitStake | ShareRuns | DeclineUnderpaid)
+    }
+
+    pub(super) const fn conduct(&self) -> Conduct {
+        let payload = match self.behaviour {
+            Behaviour::HideInput { .. } => Payload::MissingInput,
+            Behaviour::ReleaseInputLate => Payload::LateInput,
+            Behaviour::Exhaust => Payload::Crash,
+            _ => Payload::Plain,
+        };
+        let omission =
+            if self.is_harmless() { Omission::Nothing } else { Omission::ReportsOfOthers };
+        Conduct { behaviour: self.behaviour, payload, omission }
     }
 
     /// Whether honest hosts can get the files of the measured jobs, and run them in time.

@@ -1,38 +1,115 @@
 //! The results that the rules promise, and single strategies against a calculation by hand.
 
+use palisade_actors::jobs::view::{ChainView, SeatTask};
 use palisade_protocol::fault_injection::InjectedFault;
+use palisade_protocol::units::Amount;
 
-use super::play::play_batch;
-use super::strategy::{Group, STRATEGIES, Strategy};
-use super::{EconomicsArgs, EconomicsReport, report, throughput};
+use super::chain::{ChainSetup, Signer};
+use super::network::Network;
+use super::play::{FUEL, play_batch, small_model};
+use super::stake::Payout;
+use super::strategy::{Behaviour, Conduct, Group, STRATEGIES, Strategy};
+use super::{Section, congestion, squatting, stake, throughput};
 
 fn strategy(name: &str) -> &'static Strategy {
     STRATEGIES.iter().find(|strategy| strategy.name == name).unwrap()
 }
 
-fn play_all(validators: usize, jobs: u64) -> EconomicsReport {
-    report(&EconomicsArgs { validators: vec![validators], jobs, seed: 1 }).unwrap()
+#[test]
+fn no_strategy_falsifies_or_blocks_a_result_or_gains_from_harm() {
+    let section = Section::play(&STRATEGIES, 7, 2, 1).unwrap();
+    assert!(section.violations.is_empty(), "{:#?}", section.violations);
+    let row = |name| section.rows.iter().find(|row| row.strategy == name).unwrap();
+    for name in [
+        "lie always",
+        "lie, others drained",
+        "compute a part",
+        "hide the input",
+        "provoke disputes",
+    ] {
+        assert!(row(name).edge.is_negative(), "{:?}", row(name));
+    }
+    assert_eq!(row("hide the input").none, 40);
+    assert!(row("share a run").edge.mean > 0);
+}
+
+/// Goal: each promise that `Network` checks can fail. Method: give the attacker most of the power.
+#[test]
+fn a_hostile_majority_breaks_each_promise() {
+    for (members, behaviour, expected) in [
+        (7, Behaviour::Lie, "a wrong result is final"),
+        (4, Behaviour::Lie, "an honest validator is slashed"),
+        (7, Behaviour::ClaimNoInput, "an honest client pays for a job without a result"),
+    ] {
+        let setup = ChainSetup::new(1, Group::One.bonds(7).1);
+        let mut network =
+            Network::new(setup, members, Conduct { behaviour, ..Conduct::HONEST }).unwrap();
+        network.publish(Signer::Ordinary, &[small_model()]).unwrap();
+        for _ in 0..8 {
+            network.chain.submit(Signer::Ordinary, network.chain.spec(small_model(), FUEL));
+        }
+        assert_eq!(network.finish_jobs().unwrap_err(), expected);
+    }
+}
+
+/// Each attack lasts for one job of each honest client. Draining the longer queues takes too long for a test.
+#[test]
+fn congestion_costs_the_attacker_and_the_suggested_fee_gets_a_result() {
+    for attack in congestion::ATTACKS.iter().filter(|attack| attack.backlog < 100) {
+        let row = attack.play(16, 1).unwrap_or_else(|error| panic!("{}: {error}", attack.name));
+        let (without, with) = (row.without_fee, row.with_fee);
+        match attack.name {
+            "hosts 1000 times slower" => assert_eq!((without.none, without.price), (1, 0)),
+            "displace queued jobs" => {
+                assert_eq!((without.none, without.price, with.none), (1, 0, 0))
+            }
+            _ => assert_eq!((without.none, with.none), (0, 0), "{row:?}"),
+        }
+        if attack.backlog > 0 {
+            // The longest running work: loading the two models of 1 GiB that fit a lane takes 86 blocks.
+            let bound = if attack.name.contains("large models") { 100 } else { 45 };
+            assert!(row.cost > 0 && with.blocks <= bound, "{row:?}");
+        }
+    }
 }
 
 #[test]
-fn no_strategy_falsifies_or_blocks_a_result_or_gains_from_harm() {
-    for (validators, jobs) in [(4, 80), (16, 40), (100, 20)] {
-        let report = play_all(validators, jobs);
-        assert!(report.violations.is_empty(), "{:#?}\n{}", report.violations, report.table());
-        let row = |name| report.sections[0].rows.iter().find(|row| row.strategy == name).unwrap();
-        for name in ["lie always", "hide the input", "provoke disputes", "crowd out"] {
-            assert!(row(name).edge.is_negative(), "{name}\n{}", report.table());
-        }
-        assert_eq!(row("hide the input").none, jobs);
-        assert!(row("share a run").edge.mean > 0, "{}", report.table());
+fn attacks_on_the_registry_cost_more_than_they_add_to_a_lease() {
+    let [calm, attacks @ ..] = squatting::ATTACKS.map(|attack| attack.play(1).unwrap());
+    for row in &attacks {
+        assert!(row.cost > 5 * (row.rent - calm.rent), "{row:?}");
     }
+    // Half of the registry costs 32 GiB times 64/64 times 64/32.
+    assert_eq!(attacks[0].cost / upal(1), 64);
+}
+
+/// A job is free if no trace is included in time. Builders with a third of the power get three blocks in a
+/// row once in 27 tries, and seven once in 2,187.
+#[test]
+fn every_attester_has_seven_blocks_to_get_the_trace_included() {
+    let setup = ChainSetup::new(1, Group::One.bonds(16).1);
+    let mut network = Network::new(setup, 0, Conduct::HONEST).unwrap();
+    network.publish(Signer::Ordinary, &[small_model()]).unwrap();
+    network.chain.submit(Signer::Ordinary, network.chain.spec(small_model(), FUEL));
+    network
+        .run_until(|chain| chain.state.jobs.iter().any(|(_, head)| head.answer.is_some()))
+        .unwrap();
+    let chain = &network.chain;
+    let seats =
+        chain.validators.iter().flat_map(|id| ChainView::of(&chain.state, *id, |_| true).seats);
+    let blocks = seats.map(|seat| match seat.task {
+        SeatTask::Reveal { from } => seat.order.deadline.0 - from.0,
+        _ => 0,
+    });
+    assert_eq!(blocks.min(), Some(7));
 }
 
 /// Goal: the report can fail. Method: let the ledger pay seats whatever their seals.
 #[test]
 fn a_ledger_that_pays_for_copies_is_reported() {
     let _guard = InjectedFault::UncheckedSeal.inject();
-    let violations = play_all(4, 40).violations;
+    let violations =
+        Section::play(&[*strategy("copy an attestation")], 4, 2, 1).unwrap().violations;
     let expected =
         "copy an attestation, 4 validators: the strategy harms others and has a positive edge";
     assert!(violations.iter().any(|text| text == expected), "{violations:?}");
@@ -57,13 +134,26 @@ fn the_same_seed_gives_the_same_batch() {
     assert_ne!(play(5), play(6));
 }
 
-/// A double vote of a quarter of the stake costs 16,875 of its 30,000 PAL. The reporter gets 5 % of
-/// that, and its fee back.
+fn upal(pal: u64) -> i64 {
+    Amount::pal(pal).0.cast_signed()
+}
+
 #[test]
-fn reporting_oneself_recovers_only_a_twentieth() {
-    let profit = |strategy: &Strategy| play_batch(strategy, 4, 1, 9).unwrap().profit;
-    let own_report = strategy("double-sign, report");
-    assert_eq!(profit(own_report) - profit(&own_report.honest_baseline()), -16_031_250_000);
+fn slashes_cannot_be_dodged_or_turned_against_delegators() {
+    let [own_report, thief, operator] = &stake::slashes(1).unwrap()[..] else {
+        panic!("three rows")
+    };
+    // The whole pool, minus the largest reward of a reporter.
+    assert_eq!(own_report.operator_loss, upal(160_000 - 1_000));
+    assert_eq!((thief.slashes, thief.operator_loss), (1, upal(1_500)));
+    assert_eq!(operator.slashes, 3);
+    assert_eq!([thief.delegator, operator.delegator], [Some(Payout { loss: 0, days: 21 }); 2]);
+}
+
+#[test]
+fn a_clock_ahead_earns_only_the_share_of_its_blocks() {
+    let row = stake::clock_ahead(1).unwrap();
+    assert!(row.rewards_permille.abs_diff(row.blocks_permille) <= 5, "{row:?}");
 }
 
 #[test]

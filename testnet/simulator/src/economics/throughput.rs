@@ -6,10 +6,10 @@ use palisade_protocol::limits::NONCE_AHEAD_MAX;
 use palisade_protocol::units::Fuel;
 use serde::Serialize;
 
-use super::chain::Chain;
-use super::hosts::Hosts;
-use super::strategy::{Client, Group, Strategy};
-use crate::keys::Purpose;
+use super::chain::{ChainSetup, Signer};
+use super::network::Network;
+use super::play::small_model;
+use super::strategy::{Conduct, Group};
 
 const VALIDATORS: [usize; 2] = [4, 10];
 /// Fuel limit of a job: a millisecond, which is ample for a small classifier.
@@ -56,24 +56,23 @@ pub fn throughput(blocks: u64, seed: u64) -> Result<ThroughputReport, String> {
 /// One client keeps as many jobs without a result as it may have nonces ahead.
 fn measure(validators: usize, blocks: u64, seed: u64) -> Result<ThroughputRow, String> {
     let (_, bonds) = Group::One.bonds(validators);
-    let mut chain = Chain::new(seed, &bonds)?;
-    let mut hosts = Hosts::new(Strategy::HONEST, &chain, 0);
-    let client = chain.keys.public(Purpose::Client, Client::Ordinary as usize).address();
-    let interval = chain.state.params().block_interval_ms;
-    let (mut paid_jobs, mut block_bytes_max) = (0, 0);
+    let mut network = Network::new(ChainSetup::new(seed, bonds), 0, Conduct::HONEST)?;
+    network.publish(Signer::Ordinary, &[small_model()])?;
+    let client = network.chain.address(Signer::Ordinary);
+    let mut paid_jobs = 0;
     for block in 0..WARM_UP_BLOCKS + blocks {
+        let chain = &mut network.chain;
         let (unfinished, _) = chain.state.unfinished_of(&client);
-        let (mut pool, spec) = (hosts.reports(&chain)?, chain.spec(FUEL, 0));
         for _ in u64::from(unfinished)..NONCE_AHEAD_MAX {
-            pool.push(chain.sign_job(Client::Ordinary, spec.clone()));
+            chain.submit(Signer::Ordinary, chain.spec(small_model(), FUEL));
         }
-        let events = chain.add_block(interval, &pool)?;
+        let events = network.add_block()?;
         if block >= WARM_UP_BLOCKS {
             let is_paid = |event: &&Event| matches!(event, Event::TraceRevealed { .. });
             paid_jobs += events.iter().filter(is_paid).count() as u64;
-            block_bytes_max = block_bytes_max.max(pool.iter().map(|tx| tx.byte_len()).sum());
         }
     }
+    let (interval, block_bytes_max) = (network.interval, network.chain.block_bytes_max);
     let jobs_per_second = paid_jobs * 1_000 / (blocks * interval.0).max(1);
     Ok(ThroughputRow { validators, jobs_per_second, block_bytes_max })
 }

@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use palisade_ledger::State;
 use palisade_ledger::staking::Exit;
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::events::Availability;
 use palisade_protocol::limits::NONCE_AHEAD_MAX;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::Amount;
@@ -24,6 +26,7 @@ use super::wire;
 use crate::app::Context;
 use crate::keys::{Keyring, Purpose};
 use evidence::DelayedReport;
+use jobs::PlannedJob;
 
 /// The account that pays for sponsored jobs.
 const SPONSOR: usize = CLIENTS;
@@ -52,6 +55,7 @@ pub(super) struct Clients {
     /// The operator's wallet of each member of the first validator set.
     operators: Vec<Wallet>,
     delayed_reports: Vec<DelayedReport>,
+    planned_jobs: Vec<PlannedJob>,
     /// Scenario actions whose timer has not fired yet.
     actions_left: usize,
     /// Virtual time in milliseconds since which no transaction or job has been open.
@@ -70,6 +74,7 @@ impl Clients {
             wallets: (0..Self::ACCOUNTS).map(wallet(Purpose::Client)).collect(),
             operators: (0..members).map(wallet(Purpose::Operator)).collect(),
             delayed_reports: Vec::new(),
+            planned_jobs: Vec::new(),
             actions_left: actions,
             idle_since: None,
         }
@@ -79,6 +84,7 @@ impl Clients {
     fn are_done(&mut self, state: &State) -> bool {
         let idle = |wallet: &mut Wallet| wallet.waiting(state).is_empty();
         self.actions_left == 0
+            && self.planned_jobs.is_empty()
             && self.delayed_reports.iter().all(DelayedReport::is_done)
             && self.wallets.iter_mut().all(idle)
             && self.operators.iter_mut().all(idle)
@@ -113,8 +119,10 @@ pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64)
     }
 }
 
-/// Lets accounts change the validator set, delegate and govern at each height, in the runs that have that.
+/// Submits the jobs whose models have become ready. In some runs, accounts also change the validator set,
+/// delegate and govern at each height.
 pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) {
+    jobs::submit_planned(shared, cx);
     let until = shared.facts.gst_ms + SET_CHANGES_MS;
     if cx.plan.sets_change && cx.now.ms() < until {
         operators::change_stakes(shared, cx);
@@ -139,15 +147,16 @@ fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
     }
 }
 
-/// Whether the run can end. GST must have passed, the clients must have finished, and no job or slash
-/// may be open. The run also waits, for a limited time each, until the chain reaches
-/// `Scenario::min_height` and until all proved offences are punished.
+/// Whether the run can end. GST must have passed, the clients must have finished, no job or slash may be
+/// open, and no honest validator silent. The run also waits, for a limited time each,
+/// until the chain reaches `Scenario::min_height` and until all proved offences are punished.
 fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
     let state = shared.newest.clone();
     let (now, gst) = (cx.now.ms(), shared.facts.gst_ms);
     let idle = shared.clients.are_done(&state)
         && !state.has_work()
         && state.held_slashes.is_empty()
+        && silent_honest_validators(shared).is_empty()
         && (state.height().0 >= shared.facts.scenario.min_height
             || now >= gst + MIN_HEIGHT_WAIT_MS)
         && now >= gst;
@@ -163,6 +172,14 @@ fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
     are_punished || now >= since + PUNISHMENT_WAIT_MS
 }
 
+fn silent_honest_validators(shared: &ClusterState) -> Vec<ValidatorId> {
+    let state = &shared.newest;
+    let silent = state.validators.iter().filter(|(_, row)| {
+        row.availability == Availability::Silent && row.is_active(state.params().self_bond_min)
+    });
+    silent.map(|(id, _)| *id).filter(|id| shared.facts.is_honest(id)).collect()
+}
+
 /// Describes the jobs, transactions and actions for which the run still waits.
 pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
     let state = &shared.newest;
@@ -175,6 +192,7 @@ pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
     let pending_txs = wallets.filter_map(|wallet| wallet.describe_oldest_pending(state));
     let reports = clients.delayed_reports.iter().filter(|report| !report.is_done()).count();
     let mut parts: Vec<String> = jobs.chain(pending_txs).collect();
+    parts.extend(silent_honest_validators(shared).iter().map(|id| format!("{id} is silent")));
     parts.push(format!(
         "{} actions and {reports} reports left at {}",
         clients.actions_left,
@@ -194,19 +212,20 @@ fn perform_action(shared: &mut ClusterState, cx: &mut Context<'_>, action: Actio
     cx.log(|| format!("client {action:?}"));
     match action {
         Action::Transfer { client } => transfer(shared, cx, client),
-        Action::Job { client, kind } => jobs::submit_job(shared, cx, client, kind),
+        Action::Job { client, kind } => jobs::request_job(shared, cx, client, kind),
         Action::Spam { client } => spam(shared, cx, client),
         Action::Burst { each } => {
             for client in BURST_FIRST..RICH_CLIENT {
-                (0..each).for_each(|_| jobs::submit_job(shared, cx, client, JobKind::Plain));
+                (0..each).for_each(|_| jobs::request_job(shared, cx, client, JobKind::Plain));
             }
         }
         Action::UnservableJobs { client, jobs } => {
             for number in 0..jobs {
                 let kinds = [JobKind::Endless, JobKind::HiddenInput];
-                jobs::submit_job(shared, cx, client, kinds[number % kinds.len()]);
+                jobs::request_job(shared, cx, client, kinds[number % kinds.len()]);
             }
         }
+        Action::Squat { models } => jobs::squat(shared, cx, models),
         Action::RegisterWithoutNode => operators::register_without_node(shared, cx),
         Action::Bond { member, pal } => operators::bond(shared, cx, member, pal),
         Action::Unbond { member, permille } => operators::unbond(shared, cx, member, permille),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use palisade_actors::verified_txs::VerifiedTxs;
 use palisade_ledger::{AppliedBlock, State};
-use palisade_protocol::digest::{BlockId, EvidenceId, TxId, ValidatorId};
+use palisade_protocol::digest::{BlockId, Digest, EvidenceId, TxId, ValidatorId};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
@@ -121,6 +121,8 @@ pub(crate) struct ClusterState {
     pub(super) last_start_ms: u64,
     /// The last height that each node's workflows have processed.
     pub(super) processed_heights: Vec<Height>,
+    /// The roots of the models on each node's disk.
+    pub(super) stored_models: Vec<BTreeSet<Digest>>,
     /// Whether faulty validators have come to hold a third of a validator set.
     pub(super) is_inconclusive: bool,
     /// Whether the clients have finished and no job is open.
@@ -204,6 +206,7 @@ impl ClusterState {
             applied: BTreeMap::new(),
             last_start_ms: 0,
             processed_heights: vec![Height::ZERO; plan.nodes()],
+            stored_models: vec![BTreeSet::new(); plan.nodes()],
             is_inconclusive: false,
             is_done: false,
             genesis,

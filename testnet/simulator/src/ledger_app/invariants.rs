@@ -5,8 +5,11 @@
 //!   balances     replays every movement of money on a map                          M
 //!   stakes       evidence, unbonding, voting power                                 S2-S5, S8, S9
 //!   jobs         calls, seats, results, traces, records                            J2, J3, J5-J7, J9, J10
-//!   settlement   payments, refunds, burns, slashes and jail terms, exactly         E1, E3, S1, S6
-//!   suspensions  who is suspended, at which block, for how long                    S10
+//!   settlement   payments, refunds, burns, slashes and jail terms, exactly         E1, E3, E4, S1, S6
+//!   loads        which jobs pay for loading their models                           E5
+//!   registry     rents, leases, holders                                            K1-K3
+//!   queue        length and order of the queues, capacity                          Q1-Q3
+//!   silence      who is silent, and until when                                     S10
 //!   delegations  values of shares, rewards of blocks, claims                       D1-D3
 //!   governance   thresholds, timelocks, the pause                                  G1-G3
 //!   history      statements of decided jobs, the history in headers                H1-H3
@@ -23,19 +26,24 @@ mod delegations;
 mod governance;
 mod history;
 mod jobs;
+mod loads;
+mod queue;
+mod registry;
 mod settlement;
+mod silence;
 mod stakes;
-mod suspensions;
 
 use std::collections::BTreeMap;
 
 use palisade_ledger::jobs::JobHead;
 use palisade_ledger::{AppliedBlock, State};
 use palisade_protocol::block::Block;
-use palisade_protocol::digest::JobId;
+use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSpec;
+use palisade_protocol::signed::Signed;
+use palisade_protocol::tx::{Report, Tx, TxBody};
 use palisade_protocol::units::Height;
 
 use super::cluster_state::RunFacts;
@@ -45,9 +53,10 @@ use delegations::Delegations;
 use governance::Governance;
 use history::History;
 pub(super) use jobs::Jobs;
+use loads::Loads;
+use registry::Registry;
 use settlement::Settlement;
 use stakes::Stakes;
-use suspensions::Suspensions;
 
 pub(super) type CheckResult = Result<(), Violation>;
 
@@ -82,6 +91,15 @@ impl BlockView<'_> {
         self.block.header.height
     }
 
+    /// The reports in the block, with their senders.
+    fn reports(&self) -> impl Iterator<Item = (ValidatorId, Report)> {
+        self.block.body.0.iter().filter_map(|bytes| {
+            let tx = Signed::<Tx>::from_bytes(bytes).ok()?.message;
+            let TxBody::Report(report) = tx.body else { return None };
+            Some((self.before.session_holder(&tx.signer)?, report))
+        })
+    }
+
     /// The record of a job after the block.
     fn head(&self, job: &JobId) -> Result<&JobHead, Violation> {
         self.after().jobs.get(job).ok_or_else(|| missing(job))
@@ -101,7 +119,7 @@ fn tally_name(event: &Event) -> &'static str {
         Event::AvailabilityChanged { availability, .. } => match availability {
             Availability::Available => "available",
             Availability::Unavailable(_) => "unavailable",
-            Availability::Suspended { .. } => "suspended",
+            Availability::Silent => "silent",
         },
         event => event.name(),
     }
@@ -126,7 +144,8 @@ pub(super) struct LedgerChecks {
     stakes: Stakes,
     pub(super) jobs: Jobs,
     settlement: Settlement,
-    suspensions: Suspensions,
+    loads: Loads,
+    registry: Registry,
     delegations: Delegations,
     governance: Governance,
     history: History,
@@ -141,7 +160,8 @@ impl LedgerChecks {
             stakes: Stakes::default(),
             jobs: Jobs::default(),
             settlement: Settlement::default(),
-            suspensions: Suspensions::default(),
+            loads: Loads::default(),
+            registry: Registry::default(),
             delegations: Delegations::default(),
             governance: Governance::default(),
             history: History::new(genesis),
@@ -156,9 +176,18 @@ impl LedgerChecks {
             if punishes_replaced_key(view.after(), event) {
                 self.count("replaced_key_punished", 1);
             }
+            if let Event::Final { job, .. } = event
+                && let head = view.head(job)?
+                && head.is_contested()
+            {
+                let power: u64 = head.attesters().map(|seat| seat.stake.0).sum();
+                self.count("final_by_fallback", (2 * power <= head.total_stake.0).into());
+            }
         }
         self.check_forged_reports(view)?;
         let state = view.after();
+        let outlasted = state.leases.iter().filter(|(_, row)| row.until <= state.head().time_ms);
+        self.count("lease_outlasted", outlasted.count() as u64);
         state.check_invariants().map_err(|breach| Violation::new("I1-I7", breach))?;
         ensure(state.pools().burned >= view.before.pools().burned, "I8", || {
             "the total of burned money has decreased".to_owned()
@@ -167,9 +196,12 @@ impl LedgerChecks {
         self.stakes.check(view)?;
         self.delegations.check(view)?;
         self.governance.check(view)?;
+        self.registry.check(view)?;
         self.jobs.check(view)?;
+        self.loads.check(view)?;
+        queue::check(view, &self.loads)?;
         self.settlement.check(view)?;
-        self.suspensions.check(view)?;
+        silence::check(view)?;
         self.history.check(view)
     }
 

@@ -35,10 +35,10 @@ pub(super) fn run(
 ) -> (u64, Result<SeatResult, DeclineReason>) {
     let duration_ms = rng.between(20, 500);
     if JobKind::of(spec) == JobKind::Endless {
-        return (duration_ms, Err(DeclineReason::HostTimeout));
+        return (duration_ms, Err(DeclineReason::CpuLimit));
     }
     if rng.chance_permille(plan.decline_permille) {
-        return (duration_ms, Err(DeclineReason::OutOfMemory));
+        return (duration_ms, Err(DeclineReason::Unavailable));
     }
     let duration_ms = if rng.chance_permille(plan.slow_permille) { SLOW_MS } else { duration_ms };
     (duration_ms, Ok(correct_result(job, spec)))

@@ -13,7 +13,7 @@ pub(super) const BURST_CLIENTS: usize = 4;
 pub(super) const TICK_INTERVAL_MS: u64 = 1_000;
 /// Height that a long run waits for, so that stake unbonded early in the run is paid out.
 const LONG_RUN_HEIGHT: u64 = 60;
-/// Time over which a long run gets further jobs, so that validators return from jail and suspension.
+/// Time over which a long run gets further jobs, so that validators return from jail.
 const LONG_RUN_MS: u64 = 25_000;
 
 /// Kinds of jobs that hosts or the ledger treat differently.
@@ -67,6 +67,10 @@ pub(super) enum Action {
         client: usize,
         jobs: usize,
     },
+    /// Leases for models that are never uploaded, possibly more than the registry holds.
+    Squat {
+        models: u8,
+    },
     /// A registration with more stake than all others have, for a node that never runs.
     RegisterWithoutNode,
     /// Bonds `pal` more PAL. Skipped, like `Unbond`, if faulty validators would then hold a third.
@@ -102,10 +106,14 @@ pub(super) struct HostPlan {
     pub(super) slots: usize,
     /// Chance in thousandths that a run hangs.
     pub(super) slow_permille: u64,
-    /// Chance in thousandths that a run fails because the host is out of memory.
+    /// Chance in thousandths that a run fails because it is killed from outside.
     pub(super) decline_permille: u64,
     /// The virtual times in milliseconds from which and until which the host is drained.
     pub(super) drained_ms: (u64, u64),
+    /// The longest time that the background download of a model takes.
+    pub(super) download_ms_max: u64,
+    /// The virtual time until which the host loses some of its models.
+    pub(super) loses_models_until_ms: u64,
 }
 
 #[derive(Debug)]
@@ -180,6 +188,10 @@ fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng,
     if rng.chance_permille(150) {
         add(rng, Action::RegisterWithoutNode);
     }
+    if rng.chance_permille(100) {
+        let models = [2, 5, 9][rng.index(3)];
+        add(rng, Action::Squat { models });
+    }
     if rng.chance_permille(150) {
         let action = Action::ForgedEvidence { member: rng.index(byzantine.len()) };
         add(rng, action);
@@ -220,6 +232,8 @@ impl HostPlan {
             slow_permille: if rng.chance_permille(100) { 150 } else { 0 },
             decline_permille: if rng.chance_permille(100) { 150 } else { 10 },
             drained_ms: (drained_from, drained_from + drained_for),
+            download_ms_max: if rng.chance_permille(150) { 5_000 } else { 250 },
+            loses_models_until_ms: if rng.chance_permille(150) { span_ms } else { 0 },
         }
     }
 }

@@ -25,12 +25,16 @@ pub(super) enum SeatFault {
     WithheldTrace,
     /// Sends no entries.
     Silent,
-    /// Declines every seat for a missing file.
+    /// Declines every seat and blames the job.
     FalseDecline,
     /// Adds early traces and second attestations to its reports.
     StaleEntries,
     /// Builds its blocks without the reports of others.
     OmittedReports,
+    /// Builds its blocks without any transaction.
+    EmptyBlocks,
+    /// Reports that it holds every registered model, and then declines its seats.
+    FalseHolder,
 }
 
 impl SeatFault {
@@ -49,6 +53,8 @@ impl SeatFault {
             FalseDecline,
             StaleEntries,
             OmittedReports,
+            EmptyBlocks,
+            FalseHolder,
             None,
         ];
         faults[rng.index(faults.len())]
@@ -65,7 +71,9 @@ impl SeatFault {
         match self {
             Self::RandomResult => Ok(invented(&order.job, &order.spec, rng.index(1 << 30))),
             Self::SharedWrongResult => Ok(invented(&order.job, &order.spec, 0)),
-            Self::FalseDecline => Err(DeclineReason::FileMissing),
+            Self::FalseDecline if rng.chance_permille(500) => Err(DeclineReason::Crashed),
+            Self::FalseDecline => Err(DeclineReason::InputMissing),
+            Self::FalseHolder => Err(DeclineReason::ModelMissing),
             _ => end,
         }
     }

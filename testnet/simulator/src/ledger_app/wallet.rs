@@ -143,6 +143,7 @@ fn cost(tx: &Tx) -> Amount {
         TxBody::Bond(bond) => bond.amount,
         TxBody::RegisterValidator(register) => register.self_bond,
         TxBody::RotateKey(_) => VALIDATOR_FEE,
+        TxBody::RegisterModel(register) => register.max_rent,
         TxBody::SubmitJob(job) if job.sponsor.is_none() => job.spec.max_price,
         _ => Amount::ZERO,
     };

@@ -6,6 +6,7 @@
 //! before it receives the messages that other workflows send in response to that height.
 
 mod effects;
+mod models;
 mod submission;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,7 +21,7 @@ use palisade_actors::jobs::workflow::{self as jobs, Jobs};
 use palisade_actors::seat::SeatResult;
 use palisade_actors::staking::workflow::{self as staking, Committed, Staking, ValidatorStatus};
 use palisade_ledger::State;
-use palisade_protocol::digest::{EvidenceId, JobId};
+use palisade_protocol::digest::{Digest, EvidenceId, JobId};
 use palisade_protocol::events::{Domain, Event};
 use palisade_protocol::evidence::EvidenceKind;
 use palisade_protocol::job::DeclineReason;
@@ -33,6 +34,7 @@ use super::LedgerApp;
 use super::cluster_state::{ClusterState, ProvenOffence};
 use super::disk::{ATTESTATIONS_FILE, Attestations, PAIRS_FILE, StoredPairs};
 use super::scenario::HostPlan;
+use super::seat_faults::SeatFault;
 use super::seat_liveness::SeatLiveness;
 use crate::app::{Context, Files};
 use crate::keys::Purpose;
@@ -45,6 +47,8 @@ const SEATS_PER_SLOT: usize = 3;
 enum Operation {
     /// A download. The flag is true if a peer has the file, so that the download succeeds.
     Fetch(Artifact, bool),
+    /// The background download of the model with this root.
+    Download(Digest),
     Run(JobId, Result<Box<SeatResult>, DeclineReason>),
     StoreAttestation(Attestation),
     ReportTimer,
@@ -107,7 +111,7 @@ impl Workflows {
             staking: Staking::new(start),
             escrow: Escrow::new(start),
             jobs: Jobs::new(),
-            execution: Execution::new(plan.slots, u64::MAX),
+            execution: Execution::new(plan.slots),
             evidence: Evidence::new(None, start),
             attestations: Attestations::read(files.records(ATTESTATIONS_FILE)),
             pairs: StoredPairs::read(files.records(PAIRS_FILE)),
@@ -218,6 +222,7 @@ impl LedgerApp {
         events: &[Event],
     ) {
         self.follow_events(shared, cx, height, events);
+        self.follow_registry(shared, cx);
         self.follow_seats(shared, cx);
         if let Some(processed) = shared.processed_heights.get_mut(cx.node) {
             *processed = height;
@@ -248,7 +253,9 @@ impl LedgerApp {
     }
 
     fn follow_seats(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
-        let view = ChainView::of(self.executor.state(), self.own);
+        let claims_all = self.workflows.plan.fault == SeatFault::FalseHolder;
+        let holds = |root: &Digest| claims_all || shared.stored_models[cx.node].contains(root);
+        let view = ChainView::of(self.executor.state(), self.own, holds);
         let messages = self.workflows.seat_messages(shared, cx, view);
         self.run_workflows(shared, cx, messages.into());
     }
@@ -280,6 +287,10 @@ impl LedgerApp {
         token: u64,
     ) {
         let message = match self.workflows.pending.remove(&token) {
+            Some(Operation::Download(root)) => {
+                shared.stored_models[cx.node].insert(root);
+                return self.follow_seats(shared, cx);
+            }
             Some(Operation::Fetch(artifact, held)) => {
                 WorkflowMessage::Jobs(jobs::Input::Fetched { artifact, held })
             }

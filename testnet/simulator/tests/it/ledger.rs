@@ -32,16 +32,23 @@ fn invariants_hold_under_every_profile_with_a_ledger() {
 /// name in `tally`, and each expected name must occur in some run.
 #[test]
 fn seeds_reach_every_job_outcome_and_every_penalty() {
-    const EXPECTED: [&str; 36] = [
+    const EXPECTED: [&str; 43] = [
         "Settled",
         "Ambiguous",
         "Contested",
+        "final_by_fallback",
         "Dropped",
         "Missed",
         "Expired",
         "Cancelled",
-        "file_missing",
-        "time_exceeded",
+        "Displaced",
+        "ModelHeld",
+        "ModelLost",
+        "LeaseEnded",
+        "DelegationLimited",
+        "lease_outlasted",
+        "input_missing",
+        "run_aborted",
         "not_attested",
         "SlashHeld",
         "SlashPaid",
@@ -51,7 +58,7 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
         "Tombstoned",
         "Jailed",
         "Unjailed",
-        "suspended",
+        "silent",
         "unavailable",
         "available",
         "Unbonded",
@@ -73,8 +80,9 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
     let mut missing: BTreeSet<&str> = EXPECTED.into();
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..120 {
-        for profile in [Profile::Byzantine, Profile::Sets] {
-            let outcome = run_checked(seed, 4, profile);
+        // An ambiguous job usually takes two liars, and therefore seven validators.
+        for (nodes, profile) in [(4, Profile::Byzantine), (7, Profile::Mixed)] {
+            let outcome = run_checked(seed, nodes, profile);
             for (name, count) in outcome.tally.into_iter().filter(|(_, count)| *count > 0) {
                 *tally.entry(name).or_default() += count;
                 missing.remove(name);
@@ -122,7 +130,7 @@ fn a_run_with_a_ledger_depends_only_on_its_seed() {
 fn ledger_seeds_that_once_failed() {
     // An operator with less than the minimum stake sent `Unjail` for ever.
     run_checked(555, 4, Profile::Mixed);
-    // A validator was suspended in the block that called it.
+    // A validator missed a seat in the block that called it.
     run_checked_for(5, 64, 4, Profile::Mixed);
     // The run ended between the proof of an offence and the check that waits for its punishment.
     run_checked_for(5, 7_000_134, 4, Profile::Mixed);

@@ -37,7 +37,7 @@ pub(crate) struct Args {
     /// Number of threads; the results do not depend on it.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) threads: u16,
-    /// Measure the profit of byzantine strategies instead of simulating clusters. Ignores `--n`,
+    /// Measure what attacks earn and cost, instead of simulating clusters. Ignores `--n`,
     /// `--heights`, `--profile`, `--layer` and `--threads`.
     #[arg(long, conflicts_with_all = ["seeds", "trace", "real_signatures"])]
     pub(crate) economics: bool,
@@ -46,7 +46,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with_all = ["seeds", "trace", "real_signatures", "economics"])]
     pub(crate) throughput: bool,
     /// Number of jobs per strategy, split into 20 batches.
-    #[arg(long, default_value_t = 400, requires = "economics")]
+    #[arg(long, default_value_t = 160, requires = "economics")]
     #[arg(value_parser = clap::value_parser!(u64).range(20..=20_000))]
     pub(crate) jobs: u64,
     /// Output format of the report.
@@ -113,7 +113,7 @@ and the command that repeats them. Progress goes to stderr, the result to stdout
   simulator --seeds 0..2000 --n 4            many seeds, on two threads
   simulator --seed 485 --n 4 --trace         one seed, one line for each event
   simulator --seeds 0..200 --profile twins   one kind of fault
-  simulator --economics                      what byzantine strategies earn
+  simulator --economics                      what attacks earn and cost
   simulator --throughput                     jobs a second that the rules allow
 
 docs/simulator.md lists the faults and the invariants.";

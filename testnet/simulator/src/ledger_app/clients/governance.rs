@@ -5,7 +5,7 @@ use palisade_ledger::State;
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::governance::{Action, Guardian, Upgrade};
 use palisade_protocol::tx::{
-    Bond, ClaimRewards, Pause, Propose, SetCommission, TxBody, Unbond, Vote,
+    Bond, ClaimRewards, LimitDelegation, Pause, Propose, SetCommission, TxBody, Unbond, Vote,
 };
 use palisade_protocol::units::{Amount, Shares};
 
@@ -16,13 +16,14 @@ use crate::ledger_app::cluster_state::ClusterState;
 use crate::rng::Rng;
 
 /// The last of these cannot be changed by a proposal.
-const PARAMETERS: [&str; 9] = [
+const PARAMETERS: [&str; 10] = [
     "seat_base",
     "fuel_price_per_million",
     "short_capacity",
     "reward_divisor",
     "jail_wrong_blocks",
-    "jail_doubling_blocks",
+    "registry_bytes_max",
+    "rent_per_gib_day",
     "validators_max",
     "model_bytes_max",
     "unbonding_blocks",
@@ -102,6 +103,10 @@ fn of_operator(shared: &ClusterState, rng: &mut Rng, own: ValidatorId) -> Option
         4 => TxBody::Vote(Vote { proposal: rng.below(6), yes: rng.chance_permille(500) }),
         5 => TxBody::SetCommission(SetCommission { rate_bps: rng.below(12_000).try_into().ok()? }),
         6 => TxBody::ClaimRewards(ClaimRewards { validator: own }),
+        7 => {
+            let limit = rng.chance_permille(500).then(|| Amount(or_extreme(rng, 2_000_000)));
+            TxBody::LimitDelegation(LimitDelegation { limit })
+        }
         _ => return None,
     })
 }

@@ -1,12 +1,12 @@
-//! Submission and cancellation of jobs by the simulated clients.
+//! Registration of models, and submission and cancellation of jobs, by the simulated clients.
 
 use palisade_ledger::jobs::Phase;
-use palisade_protocol::digest::Digest;
+use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{JobParams, JobSpec, Sponsor, sponsor_digest};
 use palisade_protocol::manifest::ManifestRef;
-use palisade_protocol::tx::{CancelJob, SubmitJob, TxBody};
-use palisade_protocol::units::{Amount, Fuel};
+use palisade_protocol::tx::{CancelJob, RegisterModel, SubmitJob, TxBody};
+use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
 use super::{SPONSOR, send, send_without_retry};
 use crate::app::Context;
@@ -16,13 +16,58 @@ use crate::ledger_app::scenario::JobKind;
 /// Fuel limit of a short job.
 const FUEL: Fuel = Fuel(200_000_000);
 
-/// Submits a job with a random price and expiry.
-pub(super) fn submit_job(
+/// Blocks for which a client waits for its model. The registry may be full, or new leases paused.
+const READY_WAIT_BLOCKS: u64 = 16;
+
+/// A job that waits for its model to become ready.
+#[derive(Debug)]
+pub(super) struct PlannedJob {
+    client: usize,
+    kind: JobKind,
+    until: Height,
+}
+
+/// Submits a job once its model is ready. Registers the model if necessary, and sometimes renews its lease.
+pub(super) fn request_job(
     shared: &mut ClusterState,
     cx: &mut Context<'_>,
     client: usize,
     kind: JobKind,
 ) {
+    let (state, planned) = (&shared.newest, &mut shared.clients.planned_jobs);
+    let is_awaited = planned.iter().any(|job| (job.client, job.kind) == (client, kind));
+    planned.push(PlannedJob { client, kind, until: state.height().plus(READY_WAIT_BLOCKS) });
+    if !is_awaited && (!state.is_ready(&kind.model().model_root()) || cx.rng.chance_permille(500)) {
+        register(shared, cx, client, kind.model());
+    }
+    submit_planned(shared, cx);
+}
+
+pub(super) fn submit_planned(shared: &mut ClusterState, cx: &mut Context<'_>) {
+    for job in std::mem::take(&mut shared.clients.planned_jobs) {
+        if shared.newest.is_ready(&job.kind.model().model_root()) {
+            submit_job(shared, cx, job.client, job.kind);
+        } else if shared.newest.height() < job.until {
+            shared.clients.planned_jobs.push(job);
+        }
+    }
+}
+
+/// Registers models that no node has.
+pub(super) fn squat(shared: &mut ClusterState, cx: &mut Context<'_>, models: u8) {
+    for number in 0..models {
+        register(shared, cx, SPONSOR, ManifestRef::new(1, sha256(&[number; 2])));
+    }
+}
+
+fn register(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, model: ManifestRef) {
+    let until = shared.newest.head().time_ms.saturating_add(TimeMs(cx.rng.below(20_000)));
+    let body = RegisterModel { model, until, max_rent: Amount::pal(1) };
+    send(shared, cx, client, TxBody::RegisterModel(body));
+}
+
+/// Submits a job with a random price, priority fee and expiry.
+fn submit_job(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, kind: JobKind) {
     let state = &shared.newest;
     let mut spec = JobSpec {
         model: kind.model(),
@@ -32,6 +77,7 @@ pub(super) fn submit_job(
         params: JobParams::default(),
         fuel_limit: if kind == JobKind::Long { state.params().job_fuel_max } else { FUEL },
         max_price: Amount::ZERO,
+        priority_fee: Amount(if cx.rng.chance_permille(400) { cx.rng.below(2_000) } else { 0 }),
         expiry: state.height().plus(cx.rng.between(5, 12)),
     };
     spec.max_price = match kind {

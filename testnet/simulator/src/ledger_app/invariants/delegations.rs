@@ -1,6 +1,6 @@
 //! Invariants of delegation, by their names in docs/simulator.md:
 //!
-//! - D1: only a slash lowers the value of a share, and no other money enters or leaves a pool during a hold.
+//! - D1: only a slash for double signing lowers the value of a share, and liable stake stays during a hold.
 //! - D2: a block pays its builder exactly its reward, at no more than the commission that was in force.
 //! - D3: a claim pays what a model gives that credits every delegator in every block.
 
@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 
 use palisade_ledger::money::{Compartment, Reason};
 use palisade_protocol::digest::{Address, ValidatorId};
-use palisade_protocol::events::Event;
+use palisade_protocol::events::{Event, Offence};
+use palisade_protocol::units::Height;
 
 use super::{BlockView, CheckResult, ensure, missing};
+use crate::app::START_MS;
 
 /// The model counts in this many parts of an upal.
 const PARTS: u128 = 1 << 32;
@@ -23,12 +25,19 @@ pub(super) struct Delegations {
 impl Delegations {
     pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
         check_pools(view)?;
+        let (early, late) = view.applied.events.split_at(reward_position(view));
+        self.follow(view, early)?;
+        self.credit(view, check_reward(view)?);
+        self.follow(view, late)
+    }
+
+    fn follow(&mut self, view: &BlockView<'_>, events: &[Event]) -> CheckResult {
         let state = view.after();
-        for event in &view.applied.events {
+        for event in events {
             match *event {
                 Event::RewardsClaimed { validator, delegator, amount, .. } => {
                     let owed = self.owed.remove(&(validator, delegator)).unwrap_or(0);
-                    // An expulsion changes shares after the block's reward, which the model does not follow.
+                    // The model assumes that a share is worth one upal, which a tombstoned pool's is not.
                     let has_exited =
                         state.validators.get(&validator).is_some_and(|row| row.exit.is_some());
                     ensure(
@@ -45,38 +54,81 @@ impl Delegations {
                 _ => {}
             }
         }
-        let (builder, shared) = (view.block.header.builder, check_reward(view)?);
-        let shares = || {
-            state
-                .delegations_to(builder, None)
-                .map(|(owner, row)| (owner, u128::from(row.shares.0)))
-        };
-        let total: u128 = shares().map(|(_, shares)| shares).sum();
-        for (owner, shares) in shares() {
+        Ok(())
+    }
+
+    /// Divides the reward by the shares that the builder's delegators have after the transactions.
+    fn credit(&mut self, view: &BlockView<'_>, shared: u64) {
+        let builder = view.block.header.builder;
+        let rows = view.before.delegations_to(builder, None);
+        let mut shares: BTreeMap<_, _> =
+            rows.map(|(owner, row)| (owner, u128::from(row.shares.0))).collect();
+        for event in &view.applied.events {
+            match *event {
+                Event::Bonded { validator, delegator, amount, .. } if validator == builder => {
+                    *shares.entry(delegator).or_default() += u128::from(amount.0);
+                }
+                Event::Unbonding { validator, delegator, amount, .. } if validator == builder => {
+                    *shares.entry(delegator).or_default() -= u128::from(amount.0);
+                }
+                _ => {}
+            }
+        }
+        let total: u128 = shares.values().sum();
+        for (owner, shares) in shares {
             *self.owed.entry((builder, owner)).or_default() +=
                 u128::from(shared) * shares * PARTS / total.max(1);
         }
-        Ok(())
     }
+}
+
+/// Where the reward counts among the events: at the end, unless the builder is slashed for a wrong result.
+/// That pays out its operator's rewards, including those of this block.
+fn reward_position(view: &BlockView<'_>) -> usize {
+    let (events, builder) = (&view.applied.events, view.block.header.builder);
+    let slash = events.iter().position(|event| match event {
+        Event::Slashed { validator, offence: Offence::WrongResult, .. } => *validator == builder,
+        _ => false,
+    });
+    let operator = view.after().validators.get(&builder).map(|row| row.operator);
+    let is_own_claim = |event: &Event| match event {
+        Event::RewardsClaimed { validator, delegator, .. } => {
+            *validator == builder && Some(*delegator) == operator
+        }
+        _ => false,
+    };
+    slash
+        .and_then(|slash| {
+            events[..slash].iter().rposition(|it| !matches!(it, Event::SlashPaid { .. }))
+        })
+        .filter(|last| is_own_claim(&events[*last]))
+        .unwrap_or(events.len())
 }
 
 fn check_pools(view: &BlockView<'_>) -> CheckResult {
     for (id, row) in view.before.validators.iter() {
         let (old, new) =
             (row.pool, view.after().validators.get(id).ok_or_else(|| missing(id))?.pool);
-        let is_slashed = view
-            .applied
-            .events
-            .iter()
-            .any(|event| matches!(event, Event::Slashed { validator, .. } if validator == id));
-        let is_held = view.after().held_slashes_of(id).any(|(verdict, _)| verdict < view.height());
+        let is_slashed = view.applied.events.iter().any(|event| match event {
+            Event::Slashed { validator, offence, .. } => {
+                validator == id && *offence != Offence::WrongResult
+            }
+            _ => false,
+        });
+        for (_, slash) in view.after().held_slashes_of(id) {
+            let escapes = view.applied.events.iter().any(|event| match event {
+                Event::Unbonded { validator, delegator, .. } if validator == id => {
+                    *delegator == row.operator || slash.offence() != Offence::WrongResult
+                }
+                _ => false,
+            });
+            ensure(!escapes, "D1", || format!("liable stake leaves {id} during a hold"))?;
+        }
         let keeps_value = u128::from(new.tokens.0) * u128::from(old.shares().0)
             >= u128::from(old.tokens.0) * u128::from(new.shares().0);
-        ensure(
-            is_slashed || (keeps_value && (!is_held || new.tokens == old.tokens)),
-            "D1",
-            || format!("the pool of {id} goes from {old:?} to {new:?}"),
-        )?;
+        ensure(is_slashed || keeps_value, "D1", || {
+            format!("the pool of {id} goes from {old:?} to {new:?}")
+        })?;
     }
     Ok(())
 }
@@ -89,12 +141,16 @@ fn check_reward(view: &BlockView<'_>) -> Result<u64, crate::app::Violation> {
     let (commission, shared) = (paid(Reason::Commission), paid(Reason::Reward));
     let row =
         view.after().validators.get(&header.builder).ok_or_else(|| missing(header.builder))?;
-    // Only transactions add to the pool, and they come before the reward.
+    // Transactions add to the pool before the reward, and the end of the block after it.
+    let earlier = moves.iter().take_while(|it| it.from != Compartment::RewardPool);
     let income: u64 =
-        moves.iter().filter(|it| it.to == Compartment::RewardPool).map(|it| it.amount.0).sum();
+        earlier.filter(|it| it.to == Compartment::RewardPool).map(|it| it.amount.0).sum();
     let fees: u64 = view.applied.outcomes.iter().map(|tx| tx.fee.0 / 2).sum();
     let pool = view.before.pools().reward_pool.0 + income - fees;
-    let elapsed_ms = (header.time_ms.0 - view.before.head().time_ms.0).min(2_000);
+    let time = |height| view.facts.block(Height(height)).map_or(START_MS, |block| block.time.0);
+    let last = header.height.0 - 1;
+    let window = last.min(64);
+    let elapsed_ms = ((time(last) - time(last - window)) / window.max(1)).min(2_000);
     let reward = fees + pool * elapsed_ms / 2_000 / view.before.params().reward_divisor;
     let earlier = view.before.validators.get(&header.builder).unwrap_or(row).commission;
     let commission_max =

@@ -118,6 +118,7 @@ impl Decision {
             Event::Ambiguous { .. } => ("ambiguous", None),
             Event::Cancelled { .. } => ("cancelled", None),
             Event::Expired { .. } => ("expired", None),
+            Event::Displaced { .. } => ("displaced", None),
             _ => return None,
         };
         Some(Self { job: event.job()?, outcome, answer })
@@ -156,7 +157,7 @@ impl Decision {
                 fuel,
             }),
             // No seat is paid before the next block.
-            cost_max: head.amounts.held.saturating_add(head.amounts.burned),
+            cost_max: Amount(head.amounts.held.0 + head.amounts.burned.0 + head.amounts.fee.0),
             is_contested: head.is_contested(),
             attesters: attesters
                 .map(|seat| Attester { validator: seat.validator, power: seat.stake.0 })

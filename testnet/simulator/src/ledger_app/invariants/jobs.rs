@@ -15,8 +15,8 @@ use palisade_ledger::jobs::{JobHead, Phase, Seat, SeatState};
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::call_order::CallOrder;
 use palisade_protocol::digest::{JobId, ValidatorId};
-use palisade_protocol::events::{Availability, Event, FailCode, Offence};
-use palisade_protocol::job::DeclineReason;
+use palisade_protocol::events::{Availability, Event, FailCode, JailReason, Offence};
+use palisade_protocol::job::{Blame, DeclineReason};
 use palisade_protocol::validators::ValidatorSet;
 
 use super::{BlockView, CheckResult, ensure};
@@ -34,9 +34,11 @@ pub(in crate::ledger_app) struct Jobs {
 
 /// Whether these seats make an answer final.
 fn suffice<'a>(seats: impl Iterator<Item = &'a Seat>, head: &JobHead, is_contested: bool) -> bool {
-    let (count, stake) =
-        seats.fold((0, 0), |(count, stake), seat| (count + 1, stake + seat.stake.0));
-    let total = head.total_stake.0;
+    reaches(seats.map(|seat| seat.stake.0), head.total_stake.0, is_contested)
+}
+
+fn reaches(powers: impl Iterator<Item = u64>, total: u64, is_contested: bool) -> bool {
+    let (count, stake) = powers.fold((0, 0), |(count, stake), power| (count + 1, stake + power));
     match count {
         0 | 1 => 3 * stake > 2 * total,
         _ if is_contested => 2 * stake > total,
@@ -44,21 +46,34 @@ fn suffice<'a>(seats: impl Iterator<Item = &'a Seat>, head: &JobHead, is_contest
     }
 }
 
-/// How a job without a result ends, and whether it is to blame.
-pub(super) fn end_without_result(head: &JobHead) -> (Phase, bool) {
+/// How a job without a result ends, and what it is blamed for.
+pub(super) fn end_without_result(head: &JobHead) -> (Phase, Option<Blame>) {
+    use DeclineReason::{CpuLimit, Crashed, InputMissing, MemoryLimit, SandboxViolation};
     let declined = |reason| {
         let seats = head.seats.iter().filter(|seat| seat.state == SeatState::Declined(reason));
         seats.map(|seat| seat.stake.0).sum::<u64>()
     };
-    let missing = declined(DeclineReason::FileMissing);
-    let is_blamed = 3 * (missing + declined(DeclineReason::HostTimeout)) > head.total_stake.0;
-    let phase = match head.seats.iter().filter_map(Seat::answer).collect::<BTreeSet<_>>().len() {
-        2.. => Phase::Ambiguous,
-        _ if 3 * missing > head.total_stake.0 => Phase::Failed(FailCode::FileMissing),
-        _ if is_blamed => Phase::Failed(FailCode::TimeExceeded),
-        _ => Phase::Failed(FailCode::NotAttested),
+    let aborted: u64 =
+        [CpuLimit, MemoryLimit, SandboxViolation, Crashed].map(declined).iter().sum();
+    let (code, blame) = if 3 * aborted > head.total_stake.0 {
+        (FailCode::RunAborted, Some(Blame::Run))
+    } else if 3 * (aborted + declined(InputMissing)) > head.total_stake.0 {
+        (FailCode::InputMissing, Some(Blame::Input))
+    } else {
+        (FailCode::NotAttested, None)
     };
-    (phase, is_blamed)
+    let answers: BTreeSet<_> = head.seats.iter().filter_map(Seat::answer).collect();
+    (if answers.len() > 1 { Phase::Ambiguous } else { Phase::Failed(code) }, blame)
+}
+
+/// Whether a validator gets no seat in this block. Slashes are executed after the calls.
+fn is_barred(view: &BlockView<'_>, id: &ValidatorId) -> bool {
+    let jail = view.after().validators.get(id).and_then(|row| row.jail);
+    let is_slash =
+        |event: &Event| matches!(event, Event::Slashed { validator, .. } if validator == id);
+    view.after().held_slashes_of(id).next().is_some()
+        || view.applied.events.iter().any(is_slash)
+        || jail.is_some_and(|jail| jail.reason == JailReason::WrongResult)
 }
 
 impl Jobs {
@@ -86,7 +101,9 @@ impl Jobs {
         let (state, height) = (view.after(), view.height());
         for (job, head) in state.jobs.iter() {
             let before = view.before.jobs.get(job);
-            let kept = state.params().job_record_blocks;
+            let params = state.params();
+            let kept =
+                if head.seats.is_empty() { params.reveal_blocks } else { params.job_record_blocks };
             ensure(head.decided.is_none_or(|at| height < at.plus(kept)), "J10", || {
                 format!("the record of job {job} is kept for more than {kept} blocks")
             })?;
@@ -139,17 +156,21 @@ impl Jobs {
             self.contested.insert(*job);
         }
         let is_contested = self.contested.contains(job);
+        let is_everyone_called =
+            set.members().iter().all(|it| ids.contains(&it.id) || is_barred(view, &it.id));
+        let was_open = |seat: &Seat| {
+            matches!(seat.state, SeatState::Open | SeatState::Overdue | SeatState::Released)
+        };
+        let is_nobody_left = is_everyone_called && !head.seats.iter().any(was_open);
+        // Once nobody is left, the rule for uncontested jobs applies again.
         let wins = |answer: &Answer| {
             let attesters = head.seats.iter().filter(|seat| seat.answer() == Some(*answer));
-            suffice(attesters, head, is_contested)
+            suffice(attesters, head, is_contested && !is_nobody_left)
         };
         let winner = answers.iter().copied().find(wins);
-        let is_everyone_called = ids.len() == set.len();
         let expected = match winner {
             Some(_) => Phase::Final,
-            None if is_everyone_called && !head.seats.iter().any(Seat::is_open) => {
-                end_without_result(head).0
-            }
+            None if is_nobody_left => end_without_result(head).0,
             None => Phase::Running,
         };
         ensure((head.phase, head.answer) == (expected, winner), "J6", || {
@@ -167,7 +188,9 @@ impl Jobs {
                 suffice(head.seats.iter().filter(counts), head, is_contested)
             };
             let has_prospect = can_win(None) || answers.into_iter().map(Some).any(can_win);
-            ensure(has_prospect || is_everyone_called, "J2", || {
+            // A validator whose slash is cancelled is called only when the job is next due.
+            let is_unchanged = before == Some(head);
+            ensure(has_prospect || is_everyone_called || is_unchanged, "J2", || {
                 format!("the seats of job {job} cannot give a result, and no others are called")
             })?;
             self.sets.insert(*job, set);
@@ -183,25 +206,47 @@ fn check_first_call(
     head: &JobHead,
 ) -> Result<ValidatorSet, Violation> {
     let set = view.before.validator_set(view.height()).cloned().unwrap_or_default();
-    let mut order = CallOrder::new(&view.before.chain_id(), job, &set);
+    let candidates = |wanted| {
+        let order = CallOrder::new(&view.before.chain_id(), job, &set);
+        order.filter(move |(id, _)| availability_of_holder(view, job, id) == Some(wanted))
+    };
+    let power = candidates(Availability::Available).map(|(_, power)| power.0);
+    let are_enough = reaches(power, set.total_power(), false);
+    let order: Vec<_> = candidates(Availability::Available)
+        .chain(candidates(Availability::Silent).filter(|_| !are_enough))
+        .collect();
+    let mut order = order.into_iter();
     let is_in_order = head.seats.iter().all(|seat| order.any(|(id, _)| id == seat.validator));
     let is_least = suffice(head.seats.iter(), head, false)
         && !suffice(head.seats.iter().rev().skip(1), head, false);
-    let is_unavailable = |state: &State, id: &ValidatorId| {
-        state.validators.get(id).is_none_or(|row| row.availability != Availability::Available)
-    };
-    // A validator can return before the jobs of a block start, and be suspended after that.
-    let is_excluded = |id: &ValidatorId| {
-        is_unavailable(view.before, id) && is_unavailable(view.after(), id)
-            || view.after().held_slashes_of(id).next().is_some()
-    };
     let holds = is_in_order
         && is_least
-        && !head.seats.iter().any(|seat| is_excluded(&seat.validator))
         && (usize::from(head.first_call), head.total_stake.0)
             == (head.seats.len(), set.total_power());
     ensure(holds, "J2", || format!("job {job} starts with the seats {:?}", head.seats))?;
     Ok(set)
+}
+
+/// The availability of a validator at the start of a job; `None` unless it holds the model and may be called.
+fn availability_of_holder(
+    view: &BlockView<'_>,
+    job: &JobId,
+    id: &ValidatorId,
+) -> Option<Availability> {
+    let state = view.after();
+    let mut current = view.before.validators.get(id)?.availability;
+    for event in &view.applied.events {
+        match event {
+            Event::Called { job: called, .. } if called == job => break,
+            Event::AvailabilityChanged { validator, availability } if validator == id => {
+                current = *availability
+            }
+            _ => {}
+        }
+    }
+    let is_holder = state.leases.get(&state.jobs.get(job)?.model_root)?.holders.contains(id);
+    let is_active = state.validators.get(id)?.is_active(state.params().self_bond_min);
+    (is_holder && is_active && !is_barred(view, id)).then_some(current)
 }
 
 /// Whether a seat may be in this state after the block, if it was in that of `old` before.
@@ -214,18 +259,25 @@ fn is_allowed(
     use SeatState::*;
     let (head, height, params) = (view.head(job)?, view.height(), view.after().params());
     let Some(old) = old else {
-        return Ok(seat.is_open() && seat.called == height && seat.deadline > height);
+        return Ok(seat.is_open()
+            && seat.called == height
+            && seat.deadline > height
+            && !is_barred(view, &seat.validator));
     };
     let is_found_wrong =
         view.after().held_slashes.contains(&(seat.validator, height, Offence::WrongResult));
     let is_running = head.phase == Phase::Running;
     let is_wait_over = head.decided.is_some_and(|at| at.plus(params.reveal_blocks) <= height);
-    let file_bytes = view.spec(job)?.file_bytes();
+    let input_bytes = view.spec(job)?.input.file_bytes;
+    let load = view.before.jobs.get(job).unwrap_or(head).load;
     let is_late = |answer: Answer| {
-        seat.called.plus(params.work_blocks(params.work(answer.fuel, file_bytes))) <= height
+        let work = params.work(answer.fuel, input_bytes).saturating_add(load);
+        seat.called.plus(params.work_blocks(work)) <= height
     };
     Ok(match (old.state, seat.state) {
-        (Open | Attested(_), Dropped { .. }) => is_found_wrong && head.answer.is_none(),
+        (Open | Attested(_), Dropped { .. }) => {
+            is_found_wrong && head.decided.is_none_or(|at| at == height)
+        }
         (Open | Attested(_), Open | Attested(_)) if is_running && is_found_wrong => false,
         (Open, Open) => is_running && height < seat.deadline,
         (Open, Attested(_) | Declined(_)) => height <= seat.deadline,

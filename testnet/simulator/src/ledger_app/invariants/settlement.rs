@@ -4,29 +4,33 @@
 //!
 //! - E1: the payments, refunds and burns of jobs and slashes.
 //! - E3: no job costs more than its first call.
-//! - S1: who is slashed, when, and by how much.
+//! - E4: a job without a result is not blamed if its input was available and it can be run.
+//! - S1: who is slashed, when, and by how much; a validator has one wrong result at a time.
 //! - S6: who is jailed, and for how long.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
 use palisade_ledger::money::{Compartment, Reason};
-use palisade_protocol::digest::{Address, EvidenceId, JobId, ValidatorId};
+use palisade_protocol::digest::{Address, JobId, ValidatorId};
 use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::evidence::EvidenceKind;
 use palisade_protocol::governance::{Action, ProposalState};
-use palisade_protocol::job::JobSpec;
+use palisade_protocol::job::{Blame, JobSpec};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Height, TimeMs, UPAL_PER_PAL};
 
 use super::jobs::end_without_result;
-use super::{BlockView, CheckResult, ensure, missing, stakes};
+use super::loads::LOAD_WORK;
+use super::{BlockView, CheckResult, ensure, missing};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::correct_result;
+use crate::ledger_app::scenario::JobKind;
 
 /// The movements of money that are predicted.
-const CHECKED_REASONS: [Reason; 7] = [
+const CHECKED_REASONS: [Reason; 9] = [
+    Reason::PriorityFee,
+    Reason::ReservationFee,
     Reason::SeatPay,
     Reason::ProtocolFee,
     Reason::Refund,
@@ -36,12 +40,16 @@ const CHECKED_REASONS: [Reason; 7] = [
     Reason::SlashReporter,
 ];
 
+/// Shares of the voting power are counted in this many parts.
+const PARTS: u64 = 3_000_000_000;
+
 /// Amounts by destination and reason.
 type Flows = BTreeMap<(Compartment, Reason), u64>;
 
 #[derive(Debug)]
 struct HeldSlash {
-    amount: u64,
+    /// `None` for double signing, whose amount changes during the hold.
+    amount: Option<u64>,
     verdict_ms: TimeMs,
     claims: BTreeMap<ValidatorId, u64>,
     reporter: Option<Address>,
@@ -49,10 +57,26 @@ struct HeldSlash {
 
 #[derive(Clone, Copy, Debug)]
 struct DoubleSigning {
-    /// Of the offence and of its proof.
-    heights: [Height; 2],
-    power: u64,
-    total_power: u64,
+    /// The heights at which the offender can have signed twice.
+    first: u64,
+    last: u64,
+    /// Its highest share of the power at these heights, in `PARTS`.
+    parts: u64,
+}
+
+/// What can be slashed of a validator. Matured stake counts, because it is paid out last.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pool {
+    tokens: u64,
+    shares: u64,
+    /// The operator's shares, bonded and unbonding.
+    own_shares: u64,
+}
+
+impl Pool {
+    fn operator_part(self, amount: u64) -> u64 {
+        share(amount, self.own_shares, self.shares)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -62,8 +86,6 @@ pub(super) struct Settlement {
     double_signings: BTreeMap<ValidatorId, DoubleSigning>,
     /// The parameters at the submission of each job.
     terms: BTreeMap<JobId, Params>,
-    /// The heights at which each validator was slashed for a wrong result.
-    wrong_results: BTreeMap<ValidatorId, Vec<Height>>,
 }
 
 /// What one block must contain.
@@ -72,8 +94,7 @@ struct Expected<'a> {
     flows: Flows,
     slashes: Vec<(ValidatorId, Offence, u64)>,
     jailed: Vec<(ValidatorId, Height)>,
-    /// The stake that can still be slashed. Matured stake counts, because it is paid out last.
-    stake: BTreeMap<ValidatorId, u64>,
+    pools: BTreeMap<ValidatorId, Pool>,
 }
 
 fn share(amount: u64, part: u64, whole: u64) -> u64 {
@@ -98,8 +119,8 @@ impl Settlement {
         let (mut slashes, mut jailed) = (Vec::new(), Vec::new());
         for event in &view.applied.events {
             match event {
-                Event::EvidenceAccepted { evidence, kind, validator, reporter } => {
-                    self.add_evidence(view, evidence, *kind, *validator, *reporter)?;
+                Event::EvidenceAccepted { kind, validator, reporter, .. } => {
+                    self.add_evidence(view, *kind, *validator, *reporter)
                 }
                 Event::Queued { job, .. } => {
                     _ = self.terms.insert(*job, view.before.params().clone())
@@ -114,6 +135,14 @@ impl Settlement {
                                 || *offence != Offence::WrongResult
                         });
                     }
+                }
+                Event::Called { job, .. } if view.head(job)?.started() == Some(view.height()) => {
+                    let fee = view.spec(job)?.priority_fee.0;
+                    expected.add_flow(Compartment::RewardPool, Reason::PriorityFee, fee);
+                }
+                Event::Displaced { job, .. } => {
+                    let payer = Compartment::Balance(view.head(job)?.payer);
+                    expected.add_flow(payer, Reason::Refund, view.spec(job)?.max_price.0);
                 }
                 Event::Final { job, .. } => self.add_final(&mut expected, job)?,
                 Event::Settled { job, .. } => self.add_settled(&mut expected, job)?,
@@ -133,7 +162,7 @@ impl Settlement {
         self.add_ended_holds(&mut expected)?;
 
         let held = view.after().held_slashes.iter().map(|(key, row)| (*key, row.amount.0));
-        let rule = self.held.iter().map(|(key, row)| (*key, row.amount));
+        let rule = self.held.iter().map(|(key, row)| (*key, self.amount(&expected, key.0, row)));
         let (held, rule): (Vec<_>, Vec<_>) = (held.collect(), rule.collect());
         ensure(held == rule, "S1", || format!("held {held:?}, the rules say {rule:?}"))?;
         ensure(slashes == expected.slashes, "S1", || {
@@ -145,49 +174,45 @@ impl Settlement {
         expected.check_flows()
     }
 
-    /// Holds a slash, and sets all for double signing to (3x)² of their stakes, at least 5 %.
     fn add_evidence(
         &mut self,
         view: &BlockView<'_>,
-        evidence: &EvidenceId,
         kind: EvidenceKind,
         validator: ValidatorId,
         reporter: Address,
-    ) -> CheckResult {
-        const PARTS: u64 = 3_000_000_000;
-        let state = view.after();
-        let proved = state.evidence.get(evidence).and_then(|record| {
-            let (set, heights) = (state.set_at(record.height)?, [record.height, view.height()]);
-            Some(DoubleSigning {
-                heights,
-                power: set.get(&validator)?.power,
-                total_power: set.total_power(),
-            })
+    ) {
+        let (first, last) = (view.before.evidence_height_min().0, view.height().0 + 1);
+        let parts = (first..=last).filter_map(|height| {
+            let set = view.before.set_at(Height(height))?;
+            let others = set.total_power() - set.get(&validator)?.power;
+            Some(PARTS - share(PARTS, others, set.total_power()))
         });
-        self.double_signings.insert(validator, proved.ok_or_else(|| missing(evidence))?);
+        let parts = parts.max().unwrap_or(0);
+        self.double_signings.insert(validator, DoubleSigning { first, last, parts });
         let offence = match kind {
             EvidenceKind::DoubleVote => Offence::DoubleVote,
             EvidenceKind::DoubleProposal => Offence::DoubleProposal,
         };
         let held = HeldSlash {
-            amount: 0,
+            amount: None,
             verdict_ms: view.block.header.time_ms,
             claims: BTreeMap::new(),
             reporter: Some(reporter),
         };
         self.held.insert((validator, view.height(), offence), held);
-        for ((id, ..), held) in self.held.iter_mut().filter(|(_, held)| held.reporter.is_some()) {
-            let (own, age) = (self.double_signings[id], state.params().evidence_age_blocks);
-            let near = self.double_signings.values().filter(|other| {
-                (0..2).any(|at| other.heights[at].0.abs_diff(own.heights[at].0) <= age)
-            });
-            let x: u64 = near
-                .map(|it| PARTS - share(PARTS, it.total_power - it.power, it.total_power))
-                .sum();
-            held.amount =
-                share(own.power, (3 * x).min(PARTS).pow(2), PARTS.pow(2)).max(own.power / 20);
-        }
-        Ok(())
+    }
+
+    /// Double signing costs (3x)² of the whole pool, and at least 5 %.
+    fn amount(&self, expected: &Expected<'_>, id: ValidatorId, held: &HeldSlash) -> u64 {
+        held.amount.unwrap_or_else(|| {
+            let (own, tokens) = (self.double_signings[&id], expected.pools[&id].tokens);
+            let near = self
+                .double_signings
+                .values()
+                .filter(|it| it.first <= own.last && own.first <= it.last);
+            let x: u64 = near.map(|it| it.parts).sum();
+            share(tokens, (3 * x).min(PARTS).pow(2), PARTS.pow(2)).max(tokens / 20)
+        })
     }
 
     /// Refunds what the job cannot cost any more, and holds a slash for each wrong attestation.
@@ -195,24 +220,28 @@ impl Settlement {
         let view = expected.view;
         let (head, (_, price)) =
             (view.head(job)?, expected.reward_and_price(job, &self.terms[job])?);
-        let refund = view.spec(job)?.max_price.0.checked_sub(price);
+        let spec = view.spec(job)?;
+        let unused = spec.fuel_limit.0 - correct_result(job, spec).answer.fuel.0;
+        let reservation = u64::from(head.first_call)
+            * share(unused, self.terms[job].fuel_price_per_million.0, 10_000_000);
+        expected.add_flow(Compartment::RewardPool, Reason::ReservationFee, reservation);
+        let refund = spec.max_price.0.checked_sub(price + reservation + spec.priority_fee.0);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
         expected.add_flow(Compartment::Balance(head.payer), Reason::Refund, refund);
         for seat in head.seats.iter().filter(|seat| is_wrong(head, seat)) {
-            if let Entry::Vacant(entry) =
-                self.held.entry((seat.validator, view.height(), Offence::WrongResult))
-            {
-                let amount =
-                    share(seat.stake.0, 5, 100).max(view.after().params().wrong_slash_min.0);
-                let verdict_ms = view.block.header.time_ms;
-                entry.insert(HeldSlash {
-                    amount,
-                    verdict_ms,
-                    claims: BTreeMap::new(),
-                    reporter: None,
-                });
-            }
+            let (id, pool) = (seat.validator, expected.pools[&seat.validator]);
+            let mut earlier = self.held.keys().filter(|(_, verdict, _)| *verdict < view.height());
+            let is_second =
+                earlier.any(|(other, _, offence)| (*other, *offence) == (id, Offence::WrongResult));
+            ensure(!is_second, "S1", || format!("{id} is found wrong again during its hold"))?;
+            let own = pool.operator_part(pool.tokens);
+            self.held.entry((id, view.height(), Offence::WrongResult)).or_insert(HeldSlash {
+                amount: Some((own / 20).max(view.after().params().wrong_slash_min.0).min(own)),
+                verdict_ms: view.block.header.time_ms,
+                claims: BTreeMap::new(),
+                reporter: None,
+            });
         }
         Ok(())
     }
@@ -278,14 +307,10 @@ impl Settlement {
             verdict.plus(params.slash_hold_blocks) <= height
                 && held.verdict_ms.saturating_add(params.slash_hold_ms) <= view.block.header.time_ms
         });
-        for ((id, _, offence), held) in ended {
-            let slashed = expected.slash(id, offence, held.amount);
-            // No shares are issued or paid out during a hold.
-            let row = view.before.validators.get(&id).ok_or_else(|| missing(id))?;
-            let unbonding =
-                view.before.unbonding_of(&id).filter(|(_, it)| it.delegator == row.operator);
-            let own = row.pool.own_shares.0 + unbonding.map(|(_, it)| it.shares.0).sum::<u64>();
-            let payable = share(slashed, own, row.pool.shares().0) / 2;
+        for ((id, _, offence), held) in ended.collect::<Vec<_>>() {
+            let required = self.amount(expected, id, &held);
+            let (slashed, own_loss) = expected.slash(id, offence, required);
+            let payable = own_loss / 2;
             if let Some(reporter) = held.reporter {
                 let reward = share(slashed, 5, 100).min(1_000 * UPAL_PER_PAL).min(payable);
                 expected.add_flow(Compartment::Balance(reporter), Reason::SlashReporter, reward);
@@ -301,17 +326,10 @@ impl Settlement {
             }
             expected.add_flow(Compartment::Burned, Reason::SlashBurn, burned);
 
-            let heights = self.wrong_results.entry(id).or_default();
-            heights.retain(|at| *at >= height.minus(params.jail_doubling_blocks));
-            heights.push(height);
-            let until = height.plus(params.jail_wrong_blocks << (heights.len().min(3) - 1));
+            let until = height.plus(params.jail_wrong_blocks);
             // A term that is running is not shortened.
             let running = view.before.validators.get(&id).and_then(|row| row.jail);
             expected.jailed.push((id, running.map_or(until, |jail| jail.until.max(until))));
-            let has_exited = view.after().validators.get(&id).is_some_and(|row| row.exit.is_some());
-            ensure(heights.len() < 3 || has_exited, "S6", || {
-                format!("{id} gave three wrong results and has not been removed")
-            })?;
         }
         Ok(())
     }
@@ -323,13 +341,24 @@ fn is_wrong(head: &JobHead, seat: &Seat) -> bool {
 
 impl<'a> Expected<'a> {
     fn new(view: &'a BlockView<'a>) -> Self {
-        let mut stake = stakes::totals(view.before);
-        for movement in &view.applied.moves {
-            if let (Compartment::Stake(id), Reason::Bond) = (movement.to, movement.reason) {
-                *stake.entry(id).or_default() += movement.amount.0;
+        let mut pools = BTreeMap::new();
+        for (id, row) in view.before.validators.iter() {
+            let unbonding =
+                view.before.unbonding_of(id).filter(|(_, it)| it.delegator == row.operator);
+            let own_shares =
+                row.pool.own_shares.0 + unbonding.map(|(_, it)| it.shares.0).sum::<u64>();
+            let mut pool =
+                Pool { tokens: row.pool.tokens.0, shares: row.pool.shares().0, own_shares };
+            for bond in view.applied.moves.iter().filter(|it| it.to == Compartment::Stake(*id)) {
+                pool.tokens += bond.amount.0;
+                pool.shares += bond.amount.0;
+                if bond.from == Compartment::Balance(row.operator) {
+                    pool.own_shares += bond.amount.0;
+                }
             }
+            pools.insert(*id, pool);
         }
-        Self { view, flows: Flows::new(), slashes: Vec::new(), jailed: Vec::new(), stake }
+        Self { view, flows: Flows::new(), slashes: Vec::new(), jailed: Vec::new(), pools }
     }
 
     fn add_flow(&mut self, to: Compartment, reason: Reason, amount: u64) {
@@ -348,27 +377,50 @@ impl<'a> Expected<'a> {
         let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
         let answer = correct_result(job, spec).answer;
         let bytes = spec.input.file_bytes + u64::from(answer.output_bytes);
-        let reward = seat_price(terms, answer.fuel.0, bytes);
+        let reward = seat_price(terms, answer.fuel.0 + head.load.0, bytes);
         let pay = reward * (head.attesters().count() as u64).min(head.first_call.into());
         Ok((reward, pay + share(pay, 2, 100)))
     }
 
-    /// Slashes `required`, or the remaining stake if that is less. Returns the slashed amount.
-    fn slash(&mut self, validator: ValidatorId, offence: Offence, required: u64) -> u64 {
-        let stake = self.stake.entry(validator).or_default();
-        let amount = required.min(*stake);
-        *stake -= amount;
+    /// Slashes `required`, or the liable stake if that is less. Returns that, and the operator's part of it.
+    fn slash(&mut self, validator: ValidatorId, offence: Offence, required: u64) -> (u64, u64) {
+        let pool = self.pools.entry(validator).or_default();
+        let (amount, own_loss) = if offence == Offence::WrongResult {
+            let amount = required.min(pool.operator_part(pool.tokens));
+            let kept = if amount == 0 {
+                pool.shares
+            } else {
+                share(pool.shares, pool.tokens - amount, pool.tokens)
+            };
+            pool.own_shares -= pool.shares - kept;
+            pool.shares = kept;
+            (amount, amount)
+        } else {
+            (required, pool.operator_part(required))
+        };
+        pool.tokens -= amount;
         self.slashes.push((validator, offence, amount));
-        amount
+        (amount, own_loss)
     }
 
-    /// Burns the price of the first call's work if the job is to blame, and refunds the rest.
+    /// Keeps the priority fee, burns what the job is to blame for, and refunds the rest.
     fn add_job_without_result(&mut self, job: &JobId, params: &Params) -> CheckResult {
         let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
-        let (_, is_blamed) = end_without_result(head);
-        let seats = if is_blamed { head.first_call.into() } else { 0 };
-        let burned = seats * seat_price(params, params.work_of(spec).0, 0);
-        let refund = spec.max_price.0.checked_sub(burned);
+        let is_at_fault = matches!(JobKind::of(spec), JobKind::Endless | JobKind::HiddenInput);
+        ensure(is_at_fault || head.cost() <= spec.priority_fee, "E4", || {
+            format!("job {job} is not at fault, and pays {} without a result", head.cost())
+        })?;
+        let (_, blame) = end_without_result(head);
+        let fuel = blame.map(|blame| match blame {
+            Blame::Input => spec.fuel_limit.0 / 10,
+            Blame::Run => params.work_of(spec).0 + LOAD_WORK,
+        });
+        let burned = u64::from(head.first_call)
+            * fuel.map_or(0, |fuel| seat_price(params, fuel, spec.input.file_bytes));
+        if head.seats.is_empty() {
+            self.add_flow(Compartment::RewardPool, Reason::PriorityFee, spec.priority_fee.0);
+        }
+        let refund = spec.max_price.0.checked_sub(burned + spec.priority_fee.0);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
         self.add_flow(Compartment::Burned, Reason::WastedWork, burned);

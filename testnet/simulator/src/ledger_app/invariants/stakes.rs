@@ -35,7 +35,7 @@ pub(super) struct Stakes {
 }
 
 /// Bonded and unbonding stake of each validator.
-pub(super) fn totals(state: &State) -> BTreeMap<ValidatorId, u64> {
+fn totals(state: &State) -> BTreeMap<ValidatorId, u64> {
     state.validators.iter().map(|(id, row)| (*id, row.pool.tokens.0)).collect()
 }
 

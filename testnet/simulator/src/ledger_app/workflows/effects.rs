@@ -32,7 +32,7 @@ impl Workflows {
         self.last_token
     }
 
-    fn complete_after(&mut self, cx: &mut Context<'_>, ms: u64, operation: Operation) {
+    pub(super) fn complete_after(&mut self, cx: &mut Context<'_>, ms: u64, operation: Operation) {
         let token = self.add_pending(operation);
         cx.timer_after(ms, token);
     }
@@ -127,7 +127,7 @@ impl LedgerApp {
             }
             execution::Intent::Unload(_) => {}
             execution::Intent::Start(order, execution::Attempt::Trial) => {
-                let (job, end) = (order.job, Err(DeclineReason::HostTimeout));
+                let (job, end) = (order.job, Err(DeclineReason::CpuLimit));
                 queue
                     .push_back(WorkflowMessage::Execution(execution::Input::RunEnded { job, end }));
             }

@@ -1,0 +1,218 @@
+//! Attacks that keep hosts and queues busy. They earn nothing, so the measure is what the attacker pays, and
+//! what two honest clients get meanwhile: one without a priority fee, and one with the suggested fee.
+
+use palisade_protocol::job::JobSpec;
+use palisade_protocol::manifest::ManifestRef;
+use palisade_protocol::params::{Lane, priority_fee_for};
+use palisade_protocol::units::Fuel;
+use serde::Serialize;
+
+use super::chain::{Chain, ChainSetup, Signer, model};
+use super::network::{JobTotals, Network};
+use super::play::FUEL;
+use super::strategy::{Behaviour, Conduct, Group, Omission, Payload};
+
+pub(super) const VALIDATORS: usize = 7;
+/// Blocks for which the attacker submits jobs in the report: two minutes.
+pub(super) const ATTACK_BLOCKS: u64 = 240;
+/// Blocks between the jobs of each honest client.
+const CLIENT_PERIOD_BLOCKS: u64 = 24;
+/// The attacker spreads its jobs over this many accounts, because a client's own backlog lowers its rank.
+const ACCOUNTS: usize = 16;
+/// About the largest and the smallest fuel limit that make a difference in the short lane.
+const LARGE: Fuel = Fuel(490_000_000);
+const TINY: Fuel = Fuel(4_000_000);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Attack {
+    pub(super) name: &'static str,
+    /// What the attacker's validators do. They have just under a third of the power, if there are any.
+    validators: Option<(Behaviour, Omission)>,
+    /// All hosts are this many times slower than the parameters expect.
+    slowdown: u64,
+    /// The number of jobs that the attacker keeps queued or running.
+    pub(super) backlog: u64,
+    fuel: Fuel,
+    payload: Payload,
+    /// The number of models that these jobs name in turn, and the length of each.
+    models: (u64, u64),
+    priority: u64,
+    /// Whether the attacker fills the queue after each job of the honest clients, with jobs that outbid a
+    /// fee of zero and expire at once.
+    displaces: bool,
+}
+
+const NONE: Attack = Attack {
+    name: "no attack",
+    validators: None,
+    slowdown: 1,
+    backlog: 0,
+    fuel: LARGE,
+    payload: Payload::Plain,
+    models: (0, 0),
+    priority: 0,
+    displaces: false,
+};
+/// Twice the jobs for which the hosts have capacity.
+const BUSY: Attack = Attack { backlog: 72, models: (1, 5 << 20), ..NONE };
+/// Twice the jobs for whose models the hosts have memory.
+const LARGE_MODELS: Attack = Attack { backlog: 8, fuel: TINY, models: (8, 1 << 30), ..NONE };
+
+pub(super) const ATTACKS: [Attack; 17] = {
+    let blaming = Some((Behaviour::ClaimNoInput, Omission::Nothing));
+    let stalling = Some((Behaviour::Silent, Omission::Everything));
+    let working = Some((Behaviour::Honest, Omission::Nothing));
+    [
+        NONE,
+        Attack { name: "hosts 10 times slower", slowdown: 10, validators: blaming, ..NONE },
+        Attack { name: "hosts 1000 times slower", slowdown: 1_000, validators: blaming, ..NONE },
+        Attack { name: "empty blocks", validators: stalling, ..NONE },
+        Attack {
+            name: "empty blocks, late inputs",
+            validators: stalling,
+            payload: Payload::LateInput,
+            ..BUSY
+        },
+        Attack { name: "keep the hosts busy", ..BUSY },
+        Attack { name: "flood the queue", backlog: 2_200, ..BUSY },
+        Attack { name: "displace queued jobs", priority: 2, displaces: true, ..BUSY },
+        Attack { name: "pay fees to oneself", validators: working, priority: 100, ..BUSY },
+        Attack { name: "overrun", payload: Payload::Overrun, ..BUSY },
+        Attack { name: "compute, then crash", payload: Payload::Crash, ..BUSY },
+        Attack { name: "missing inputs", payload: Payload::MissingInput, ..BUSY },
+        Attack {
+            name: "promised inputs",
+            validators: blaming,
+            payload: Payload::PromisedInput,
+            ..BUSY
+        },
+        Attack { name: "cycle large models", ..LARGE_MODELS },
+        Attack { name: "large models, no inputs", payload: Payload::MissingInput, ..LARGE_MODELS },
+        Attack {
+            name: "large models, promises",
+            validators: blaming,
+            payload: Payload::PromisedInput,
+            ..LARGE_MODELS
+        },
+        Attack {
+            name: "the same with 128 jobs",
+            validators: blaming,
+            payload: Payload::PromisedInput,
+            backlog: 128,
+            ..LARGE_MODELS
+        },
+    ]
+};
+
+/// What the jobs of an honest client took and cost, on average.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub(super) struct Service {
+    pub(super) blocks: u64,
+    /// In upal, with the priority fee.
+    pub(super) price: u64,
+    /// The number of jobs without a result.
+    pub(super) none: u64,
+}
+
+impl From<JobTotals> for Service {
+    fn from(JobTotals { jobs, none, price, blocks }: JobTotals) -> Self {
+        Self { blocks: blocks.div_ceil(jobs), price: price / jobs, none }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(super) struct CongestionRow {
+    pub(super) attack: &'static str,
+    /// Blocks until the last job has ended.
+    pub(super) blocks: u64,
+    /// What the attacker has lost in that time, in upal, without the rent of its models.
+    pub(super) cost: i64,
+    pub(super) without_fee: Service,
+    pub(super) with_fee: Service,
+}
+
+/// The model of the honest clients, which is as long as MiniLM.
+pub(super) fn embedding_model() -> ManifestRef {
+    model(90 << 20, 0)
+}
+
+impl Attack {
+    /// Attacks for this many blocks, and waits until all jobs have ended.
+    pub(super) fn play(&self, blocks: u64, seed: u64) -> Result<CongestionRow, String> {
+        let (members, bonds) = Group::Third.bonds(VALIDATORS);
+        let setup = ChainSetup { attacker_accounts: ACCOUNTS, ..ChainSetup::new(seed, bonds) };
+        let members = self.validators.map_or(0, |_| members);
+        let mut network = Network::new(setup, members, Conduct::HONEST)?;
+        let (count, file_bytes) = self.models;
+        let models: Vec<_> = (0..count).map(|number| model(file_bytes, number)).collect();
+        network.publish(Signer::Attacker(0), &models)?;
+        network.publish(Signer::Ordinary, &[embedding_model()])?;
+        // The hosts load the model of the honest clients before the attack.
+        for _ in 0..3 * VALIDATORS {
+            network.chain.submit(Signer::Attacker(0), network.chain.spec(embedding_model(), FUEL));
+        }
+        network.finish_jobs()?;
+
+        let (behaviour, omission) =
+            self.validators.unwrap_or((Behaviour::Honest, Omission::Nothing));
+        network.hosts.conduct = Conduct { behaviour, omission, payload: self.payload };
+        network.hosts.slowdown = self.slowdown;
+        let (start, wealth_before) = (network.chain.state.height(), network.attacker_wealth());
+        let mut turns = (0..ACCOUNTS).map(Signer::Attacker).cycle().zip(models.iter().cycle());
+        for block in 0..blocks {
+            let chain = &mut network.chain;
+            for (_, (account, model)) in (open_jobs(chain)..self.backlog).zip(&mut turns) {
+                chain.submit(
+                    account,
+                    with_priority(chain, chain.spec(*model, self.fuel), self.priority),
+                );
+            }
+            match block % CLIENT_PERIOD_BLOCKS {
+                6 => chain.submit(Signer::Ordinary, chain.spec(embedding_model(), FUEL)),
+                12 => submit_urgent(chain),
+                13 if self.displaces => {
+                    for (_, (account, model)) in
+                        (0..chain.state.params().queue_jobs_max).zip(&mut turns)
+                    {
+                        let expiry = chain.state.height().next();
+                        let spec = JobSpec { expiry, ..chain.spec(*model, TINY) };
+                        chain.submit(account, with_priority(chain, spec, 1));
+                    }
+                }
+                _ => {}
+            }
+            network.add_block()?;
+        }
+        network.finish_jobs()?;
+        Ok(CongestionRow {
+            attack: self.name,
+            blocks: network.chain.state.height().0 - start.0,
+            cost: wealth_before - network.attacker_wealth(),
+            without_fee: network.totals(Signer::Ordinary).into(),
+            with_fee: network.totals(Signer::Urgent).into(),
+        })
+    }
+}
+
+/// The attacker's jobs that are sent, queued or running.
+fn open_jobs(chain: &Chain) -> u64 {
+    let sent = chain.pending.iter().filter(|(signer, _)| matches!(signer, Signer::Attacker(_)));
+    let included: u32 = chain.attackers.iter().map(|it| chain.state.unfinished_of(it).0).sum();
+    sent.count() as u64 + u64::from(included)
+}
+
+/// The work by which a job's priority fee is divided.
+fn ranked_work(chain: &Chain, spec: &JobSpec) -> Fuel {
+    let load = chain.state.load_of(Lane::Short, &spec.model_root(), spec.model.file_bytes);
+    chain.state.params().work_of(spec).saturating_add(load)
+}
+
+fn with_priority(chain: &Chain, spec: JobSpec, priority: u64) -> JobSpec {
+    JobSpec { priority_fee: priority_fee_for(priority, ranked_work(chain, &spec)), ..spec }
+}
+
+fn submit_urgent(chain: &mut Chain) {
+    let spec = chain.spec(embedding_model(), FUEL);
+    let priority_fee = chain.state.suggested_priority_fee(Lane::Short, ranked_work(chain, &spec));
+    chain.submit(Signer::Urgent, JobSpec { priority_fee, ..spec });
+}

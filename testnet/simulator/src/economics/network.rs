@@ -1,0 +1,145 @@
+//! A chain with its hosts. Every measurement adds its blocks here, where three promises are checked: no
+//! result is wrong, no honest validator is slashed, and an honest client pays nothing but its priority fee
+//! for a job without a result.
+
+use std::collections::BTreeMap;
+
+use palisade_protocol::digest::{Address, JobId};
+use palisade_protocol::events::Event;
+use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
+use palisade_protocol::manifest::ManifestRef;
+use palisade_protocol::params::Lane;
+use palisade_protocol::tx::TxBody;
+use palisade_protocol::units::TimeMs;
+
+use super::chain::{Chain, ChainSetup, Signer};
+use super::hosts::Hosts;
+use super::strategy::{Conduct, Omission};
+use crate::results;
+
+/// Blocks within which every wait of a measurement must end.
+const WAIT_BLOCKS_MAX: u64 = 2 * JOB_EXPIRY_BLOCKS_MAX;
+
+/// Sums over the ended jobs of a client. Amounts are in upal.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct JobTotals {
+    pub(super) jobs: u64,
+    /// Jobs without a result.
+    pub(super) none: u64,
+    /// With priority fees, and without transaction fees.
+    pub(super) price: u64,
+    /// Blocks from the first one that could have included a job to its result or failure.
+    pub(super) blocks: u64,
+}
+
+pub(super) struct Network {
+    pub(super) chain: Chain,
+    pub(super) hosts: Hosts,
+    /// The time from the last block to the next.
+    pub(super) interval: TimeMs,
+    totals: BTreeMap<Address, JobTotals>,
+}
+
+impl Network {
+    /// The first `members` validators belong to the attacker.
+    pub(super) fn new(setup: ChainSetup, members: usize, conduct: Conduct) -> Result<Self, String> {
+        let (interval, chain) = (setup.params.block_interval_ms, Chain::new(setup)?);
+        let hosts = Hosts::new(conduct, &chain, members);
+        Ok(Self { chain, hosts, interval, totals: BTreeMap::new() })
+    }
+
+    /// Registers models whose download is not measured, and waits until they are ready.
+    pub(super) fn publish(&mut self, payer: Signer, models: &[ManifestRef]) -> Result<(), String> {
+        for model in models {
+            self.chain.register(payer, *model);
+            self.hosts.downloads.stored.insert(model.model_root());
+        }
+        self.run_until(|chain| models.iter().all(|model| chain.state.is_ready(&model.model_root())))
+    }
+
+    pub(super) fn totals(&self, client: Signer) -> JobTotals {
+        self.totals.get(&self.chain.address(client)).copied().unwrap_or_default()
+    }
+
+    /// What the attacker's accounts and validators own, minus the cost of their runs, in upal.
+    pub(super) fn attacker_wealth(&self) -> i64 {
+        let state = &self.chain.state;
+        let mut sum: u64 =
+            self.chain.attackers.iter().map(|address| state.balance(address).0).sum();
+        for row in self.hosts.members.iter().filter_map(|id| state.validators.get(id)) {
+            sum += state.balance(&row.operator).0 + row.pool.tokens.0 + row.pool.unclaimed.0;
+        }
+        sum.cast_signed() - self.hosts.cost.0.cast_signed()
+    }
+
+    /// Adds blocks until all transactions are included and all jobs have ended.
+    pub(super) fn finish_jobs(&mut self) -> Result<(), String> {
+        self.run_until(|chain| chain.pending.is_empty() && chain.state.live_jobs().next().is_none())
+    }
+
+    pub(super) fn run_until(&mut self, is_done: impl Fn(&Chain) -> bool) -> Result<(), String> {
+        for _ in 0..WAIT_BLOCKS_MAX {
+            if is_done(&self.chain) {
+                return self.chain.state.check_invariants().map_err(|error| error.to_string());
+            }
+            self.add_block()?;
+        }
+        Err(format!("a job, a download or a hold has not ended in {WAIT_BLOCKS_MAX} blocks"))
+    }
+
+    /// Lets the hosts work for one block, and adds that block.
+    pub(super) fn add_block(&mut self) -> Result<Vec<Event>, String> {
+        let members = self.hosts.members.len();
+        let is_hostile = self.chain.builder()? < members;
+        let omission = if is_hostile { self.hosts.conduct.omission } else { Omission::Nothing };
+        let mut reports = self.hosts.reports(&self.chain);
+        reports.retain(|(index, _)| *index < members || omission == Omission::Nothing);
+        let mut offered = Vec::new();
+        if omission != Omission::Everything {
+            offered.append(&mut self.chain.pending);
+            offered.extend(
+                reports.into_iter().map(|(index, it)| (Signer::Session(index), TxBody::Report(it))),
+            );
+        }
+        let events = self.chain.add_block(self.interval, offered)?;
+        for event in &events {
+            match event {
+                Event::Settled { job, .. }
+                | Event::Failed { job, .. }
+                | Event::Ambiguous { job, .. }
+                | Event::Displaced { job, .. }
+                | Event::Expired { job, .. } => self.count_ended(job)?,
+                Event::SlashHeld { validator, .. } if !self.hosts.members.contains(validator) => {
+                    return Err("an honest validator is slashed".to_owned());
+                }
+                _ => {}
+            }
+        }
+        let state = &self.chain.state;
+        if Lane::ALL.iter().any(|lane| state.queue_len(*lane) > state.params().queue_jobs_max) {
+            return Err("a queue exceeds its length".to_owned());
+        }
+        Ok(events)
+    }
+
+    fn count_ended(&mut self, job: &JobId) -> Result<(), String> {
+        let state = &self.chain.state;
+        let (head, request) =
+            state.jobs.get(job).zip(state.requests.get(job)).ok_or("a job has no record")?;
+        let (spec, is_honest) = (&request.spec, !self.chain.attackers.contains(&head.client));
+        if head.answer.is_some_and(|answer| answer != results::correct(job, spec).answer) {
+            return Err("a wrong result is final".to_owned());
+        }
+        if is_honest && head.answer.is_none() && head.cost() > spec.priority_fee {
+            return Err("an honest client pays for a job without a result".to_owned());
+        }
+        // `Chain::spec` counts the expiry from the block after which the client sent the job.
+        let sent = spec.expiry.minus(JOB_EXPIRY_BLOCKS_MAX).next();
+        let totals = self.totals.entry(head.client).or_default();
+        totals.jobs += 1;
+        totals.none += u64::from(head.answer.is_none());
+        totals.price += head.cost().0;
+        totals.blocks += head.decided.map_or(0, |at| at.0 - sent.0);
+        Ok(())
+    }
+}

@@ -1,0 +1,42 @@
+//! Invariant S10: an available validator that misses a seat is silent until its next report is included.
+//! Otherwise only its own reports change its availability.
+
+use std::collections::BTreeMap;
+
+use palisade_ledger::jobs::SeatState;
+use palisade_protocol::events::{Availability, Event};
+use palisade_protocol::tx::HostStatus;
+
+use super::{BlockView, CheckResult, ensure, missing};
+
+pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
+    let rows = view.before.validators.iter();
+    let mut expected: BTreeMap<_, _> = rows.map(|(id, row)| (*id, row.availability)).collect();
+    for (id, report) in view.reports() {
+        let own = expected.get_mut(&id).ok_or_else(|| missing(id))?;
+        match report.availability {
+            Some(HostStatus::Unavailable(reason)) => *own = Availability::Unavailable(reason),
+            None if *own != Availability::Silent => {}
+            _ => *own = Availability::Available,
+        }
+    }
+    for event in &view.applied.events {
+        // An attestation with a false seal has this event too, but shows that its node runs.
+        if let Event::Missed { job, validator } = event
+            && view.head(job)?.seat(validator).is_some_and(|seat| seat.state == SeatState::Missed)
+            && expected.get(validator) == Some(&Availability::Available)
+        {
+            expected.insert(*validator, Availability::Silent);
+        }
+    }
+    let bond_min = view.after().params().self_bond_min;
+    for (id, before) in view.before.validators.iter() {
+        let after = view.after().validators.get(id).ok_or_else(|| missing(id))?;
+        // The status in a report counts only while its validator is active.
+        let is_active = before.is_active(bond_min) && after.is_active(bond_min);
+        ensure(!is_active || after.availability == expected[id], "S10", || {
+            format!("{id} is {:?}, the rules say {:?}", after.availability, expected[id])
+        })?;
+    }
+    Ok(())
+}

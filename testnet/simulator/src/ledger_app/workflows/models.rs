@@ -1,0 +1,30 @@
+//! A stand-in for the background download and the storage of registered models.
+
+use palisade_protocol::digest::Digest;
+
+use super::Operation;
+use crate::app::Context;
+use crate::ledger_app::LedgerApp;
+use crate::ledger_app::cluster_state::ClusterState;
+use crate::ledger_app::scenario::JobKind;
+
+impl LedgerApp {
+    /// Deletes the files whose leases have ended, loses some others, and downloads those that are missing.
+    pub(super) fn follow_registry(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
+        let (state, workflows) = (self.executor.state(), &mut self.workflows);
+        let (plan, stored) = (workflows.plan, &mut shared.stored_models[cx.node]);
+        let loss_permille = if cx.now.ms() < plan.loses_models_until_ms { 200 } else { 0 };
+        stored.retain(|root| state.leases.contains(root) && !cx.rng.chance_permille(loss_permille));
+        for (root, lease) in state.leases.iter().filter(|(root, _)| !stored.contains(*root)) {
+            let is_uploaded = JobKind::WEIGHTED.iter().any(|kind| kind.model() == lease.model);
+            if is_uploaded && !workflows.pending.values().any(|it| is_download_of(it, root)) {
+                let duration_ms = cx.rng.between(1, plan.download_ms_max);
+                workflows.complete_after(cx, duration_ms, Operation::Download(*root));
+            }
+        }
+    }
+}
+
+fn is_download_of(operation: &Operation, model: &Digest) -> bool {
+    matches!(operation, Operation::Download(root) if root == model)
+}
