@@ -16,7 +16,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let model = Model::read(model)?;
     let input = Input::read(&model, input)?;
     for _ in std::io::stdin().lines() {
-        let result = client.run(&wallet, &JobOrder::new(&model, &input, Fuel(fuel.parse()?)))?;
+        let result = client
+            .run(&wallet, &JobOrder::new(&model, &input).with_fuel_limit(Fuel(fuel.parse()?)))?;
         println!("{}", result.job());
     }
     Ok(())

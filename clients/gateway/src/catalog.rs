@@ -5,23 +5,25 @@ use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_models::{Entry, Store};
-use palisade_proof::{Proof, Vocabulary};
+use palisade_proof::{Proof, Task, Vocabulary};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::params::Params;
 use palisade_sdk::Model;
 
 use crate::error::{Refusal, Result};
-use crate::fuel::{Meter, TextFuel};
 use crate::lock;
 use crate::text::TextCodec;
+use crate::trial::LocalModel;
 
-/// A model that is ready for jobs.
+/// A loaded model.
 pub(crate) struct Served {
     pub(crate) model: Model,
-    pub(crate) meter: Meter,
+    pub(crate) local: LocalModel,
     /// For a model that was imported with a tokenizer.
-    pub(crate) text: Option<(TextCodec, TextFuel)>,
+    pub(crate) text: Option<TextCodec>,
+    /// The length of its vectors, if it is an embedding model.
+    pub(crate) dimensions: Option<u64>,
 }
 
 /// Locked while the model is loaded, so that this happens once.
@@ -34,7 +36,7 @@ pub(crate) struct Catalog {
     loaded: Mutex<BTreeMap<Digest, Place>>,
     /// Of the models whose proofs were requested. Answers never wait for this lock.
     vocabularies: Mutex<BTreeMap<Digest, Arc<Vocabulary>>>,
-    /// The limits of the runs that measure a model of text.
+    /// The limits of the run that finds the dimensions of an embedding.
     params: Params,
 }
 
@@ -124,12 +126,12 @@ impl Catalog {
         }
         tracing::info!(model = entry.name, root = %entry.root, "loading");
         let imported = self.store.load(&entry.root)?;
-        let meter = Meter::new(&imported.model)?;
-        let text = TextCodec::of(&imported)?.map(|codec| {
-            let fuel = TextFuel::measure(&meter, &codec, &self.params)?;
-            Ok::<_, Problem>((codec, fuel))
-        });
-        let served = Served { text: text.transpose()?, model: imported.model, meter };
+        let (local, text) = (LocalModel::load(&imported.model)?, TextCodec::of(&imported)?);
+        let embedder = text.as_ref().filter(|codec| codec.card.task == Task::Embedding);
+        let dimensions = embedder
+            .map(|codec| local.output_width(&codec.embedding_input(&[vec![0]])?, &self.params))
+            .transpose()?;
+        let served = Served { model: imported.model, local, text, dimensions };
         Ok(place.insert(Arc::new(served)).clone())
     }
 }

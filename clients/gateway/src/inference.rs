@@ -84,14 +84,11 @@ pub(crate) fn infer(gateway: &Gateway, name: &str, request: &Request) -> Result<
     let (input, params) = (Input::new(&served.model.manifest, inputs)?, gateway.payer.params()?);
     input.check_size(&params)?;
     served.model.check_outputs(&outputs)?;
-    let fuel_limit = match fuel_limit.map(Fuel) {
-        None => served.meter.limit(&input, &outputs, &params)?,
-        Some(fuel) if fuel > Fuel::ZERO && fuel <= params.job_fuel_max => fuel,
-        Some(_) => {
-            let why = format!("is between 1 and {}", params.job_fuel_max);
-            return Err(Refusal::invalid("parameters.fuel_limit", why));
-        }
-    };
+    let fuel_limit = fuel_limit.map(|fuel| Fuel(fuel).rounded_up());
+    if fuel_limit.is_some_and(|fuel| fuel == Fuel::ZERO || fuel > params.job_fuel_max) {
+        let why = format!("must be between 1 and {}", params.job_fuel_max);
+        return Err(Refusal::invalid("parameters.fuel_limit", why));
+    }
     let proven = gateway.payer.run(&request.key, &served, |salt| {
         let input = input.with_secret(&JobSecret(salt.derive("job 0")));
         Ok(vec![Job { input, outputs, fuel_limit, note: None }])

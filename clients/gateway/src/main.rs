@@ -2,9 +2,9 @@
 //! request, and answers only with what is proven.
 //!
 //! ```text
-//! server -> openai | inference -> catalog: the model, its text and its fuel
+//! server -> openai | inference -> catalog: the model, its text and its trial runs
 //!                              -> payer:   limits, one payment for a repeated request, stored proofs
-//!                                          -> SDK -> nodes
+//!                                          -> SDK (fuel limits, leases) -> nodes
 //! ```
 //! Reading order: `server`, `openai`, `text`, `payer`, `inference`.
 //!
@@ -18,7 +18,6 @@ mod catalog;
 mod connections;
 mod error;
 mod fields;
-mod fuel;
 mod inference;
 mod metrics;
 mod openai;
@@ -27,6 +26,7 @@ mod payer;
 mod routes;
 mod server;
 mod text;
+mod trial;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;

@@ -10,6 +10,7 @@ pub(crate) struct Metrics {
     pub(crate) request_seconds: HistogramVec,
     pub(crate) signed: IntCounter,
     pub(crate) joined: IntCounter,
+    pub(crate) rent: IntCounter,
     pub(crate) spent: IntGauge,
     pub(crate) daily_limit: IntGauge,
 }
@@ -36,6 +37,10 @@ impl Metrics {
             joined: registry.counter(
                 "palisade_gateway_jobs_joined_total",
                 "Jobs that a repeated request did not pay again.",
+            )?,
+            rent: registry.counter(
+                "palisade_gateway_rent_upal_total",
+                "The most that the signed registrations and renewals of models can cost.",
             )?,
             spent: registry.gauge(
                 "palisade_gateway_spent_today_upal",

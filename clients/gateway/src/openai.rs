@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use palisade_models::Entry;
 use palisade_proof::Note;
-use palisade_protocol::units::Fuel;
 use palisade_sdk::Input;
 use serde_json::{Value, json};
 
@@ -42,10 +41,10 @@ fn describe(model: &Entry) -> Value {
 }
 
 /// The job with number `part` of a request. Its secret commits to the note.
-fn job_of(input: &Input, entries: NoteEntries, fuel_limit: Fuel, salt: &Salt, part: usize) -> Job {
+fn job_of(input: &Input, entries: NoteEntries, salt: &Salt, part: usize) -> Job {
     let note = Note { salt: salt.derive(&format!("job {part}")), entries };
     let input = input.with_secret(&note.job_secret());
-    Job { input, outputs: Vec::new(), fuel_limit, note: Some(note) }
+    Job { input, outputs: Vec::new(), fuel_limit: None, note: Some(note) }
 }
 
 fn read_metadata(fields: &mut Fields) -> Result<NoteEntries> {

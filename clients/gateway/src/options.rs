@@ -14,7 +14,8 @@ use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use palisade_protocol::units::Amount;
 use palisade_sdk::testnet::{NETS, node_urls};
 use palisade_sdk::{
-    CheckpointSource, Client, Result, Timeouts, Tls, Transport, Wallet, user_state_dir,
+    CheckpointSource, Client, PriorityFee, Progress, Result, Timeouts, Tls, Transport, Wallet,
+    user_state_dir,
 };
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
@@ -63,12 +64,15 @@ pub(crate) struct Options {
     /// Serve every model that is imported, now or later.
     #[arg(long, conflicts_with = "model")]
     all_models: bool,
-    /// The most that one request may lock, such as 0.5PAL.
+    /// The most that one request may lock, including rent, such as 0.5PAL.
     #[arg(long, default_value = "10PAL", value_name = "AMOUNT", value_parser = parse_amount)]
     request_limit: u64,
     /// The most to spend from midnight to midnight, UTC. On a local chain, 100PAL by default.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     daily_limit: Option<u64>,
+    /// What each job pays to start before others. `auto` takes a node's suggestion, up to the job's price.
+    #[arg(long, default_value = "0PAL", value_name = "AMOUNT|auto")]
+    priority_fee: PriorityFee,
     /// A request that is repeated within this time after its last answer gets that answer, for free.
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     repeat_seconds: u32,
@@ -170,7 +174,13 @@ impl Options {
         };
         let timeouts =
             Timeouts { retry: Duration::from_secs(self.node_timeout), ..Timeouts::default() };
-        let options = palisade_sdk::Options { timeouts, tls, ..palisade_sdk::Options::default() };
+        let log: Progress = Arc::new(|text: &str| tracing::info!("{text}"));
+        let options = palisade_sdk::Options {
+            timeouts,
+            tls,
+            progress: Some(log),
+            ..palisade_sdk::Options::default()
+        };
         let client = Client::new(Transport::new(&urls, options)?, genesis);
         Ok(match source {
             Some(source) => client.with_checkpoint(source),
@@ -207,6 +217,7 @@ impl Options {
         Ok(Limits {
             request: Amount(self.request_limit),
             daily: Amount(daily.ok_or_else(|| needed("--daily-limit"))?),
+            priority_fee: self.priority_fee,
             repeat: Duration::from_secs(self.repeat_seconds.into()),
             keep: Duration::from_secs(u64::from(self.keep_days) * DAY_SECONDS),
         })

@@ -26,13 +26,15 @@ use palisade_protocol::params::Params;
 use palisade_protocol::result::OutputTensor;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Client, Input, JobOrder, ProvenJob, SignedJob, Wallet, not_proven, read_proof};
+use palisade_sdk::{
+    Charge, Client, Input, JobOrder, PriorityFee, ProvenJob, Wallet, not_proven, read_proof,
+};
 use tokio::sync::Semaphore;
 
 use self::requests::{Record, Requests};
 use self::spending::{Reservation, Spending};
 use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::error::{OUTBID, Refusal, Result};
 use crate::lock;
 use crate::metrics::Metrics;
 
@@ -56,6 +58,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_secs(20);
 pub(crate) struct Limits {
     pub(crate) request: Amount,
     pub(crate) daily: Amount,
+    pub(crate) priority_fee: PriorityFee,
     /// How long after its last answer a request is still taken for a repetition.
     pub(crate) repeat: Duration,
     /// How long proofs are stored.
@@ -77,7 +80,8 @@ impl Salt {
 pub(crate) struct Job {
     pub(crate) input: Input,
     pub(crate) outputs: Vec<String>,
-    pub(crate) fuel_limit: Fuel,
+    /// `None` leaves it to the SDK.
+    pub(crate) fuel_limit: Option<Fuel>,
     pub(crate) note: Option<Note>,
 }
 
@@ -102,7 +106,6 @@ pub(crate) struct Payer {
 /// A request whose jobs are running.
 struct Run<'a> {
     payer: &'a Payer,
-    served: &'a Served,
     record: &'a Record<'a>,
     reservation: Reservation<'a>,
 }
@@ -181,6 +184,10 @@ impl Payer {
             ErrorCode::AuthRole | ErrorCode::TxInsufficientBalance => {
                 format!("; the gateway's account {} needs more PAL", self.account())
             }
+            ErrorCode::JobQueueFull => OUTBID.to_owned(),
+            ErrorCode::ModelRentTooHigh => {
+                "; palisade model push NAME --max-rent AMOUNT pays it".to_owned()
+            }
             ErrorCode::ChainOther => "; after a new testnet, start the gateway again".to_owned(),
             _ => String::new(),
         };
@@ -242,27 +249,23 @@ impl Payer {
         let jobs = plan(record.salt())?;
         let (mut orders, mut total) = (Vec::new(), Amount::ZERO);
         for (part, job) in jobs.iter().enumerate() {
-            let mut order = JobOrder::new(&served.model, &job.input, job.fuel_limit);
+            // The reservation enforces the limits. With `max_price`, a lying node could claim all of it
+            // as the priority fee.
+            let mut order = JobOrder::new(&served.model, &job.input);
+            order.fuel_limit = job.fuel_limit;
+            order.trial = Some(&served.local);
+            order.priority_fee = self.limits.priority_fee;
             order.outputs = &job.outputs;
             if record.earlier(part).is_none() {
-                let price = self.client.price(&order).map_err(|problem| self.explain(problem))?;
+                let price =
+                    self.client.quote(&order).map_err(|problem| self.explain(problem))?.price;
                 let names: usize = job.outputs.iter().map(|name| name.len() + 8).sum();
                 total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
-                order.max_price = Some(price);
             }
             orders.push((order, job.note.as_ref()));
         }
-        if total > self.limits.request {
-            let (total, limit) = (format_pal(total.0), format_pal(self.limits.request.0));
-            let text = format!("this request would lock {total}, and --request-limit is {limit}");
-            return Err(Refusal::new(402, "request_limit", text));
-        }
-        let run = Run {
-            payer: self,
-            served,
-            record: &record,
-            reservation: self.spending.reserve(total)?,
-        };
+        let reservation = self.spending.reserve(total, self.limits.request)?;
+        let run = Run { payer: self, record: &record, reservation };
         let result = run.all(&orders);
         if result.as_ref().err().is_none_or(|refusal| refusal.status == 422) {
             record.end();
@@ -308,7 +311,7 @@ impl Run<'_> {
         }
         let _place = futures::executor::block_on(payer.places.acquire());
         let paid = payer.on_any_node(|| self.pay(part, order));
-        let proven = paid.and_then(|(proven, cost)| self.keep(&proven, cost, order, note));
+        let proven = paid.and_then(|(proven, cost)| self.keep(part, &proven, cost, order, note));
         proven.map_err(|refusal| Refusal {
             job: record.earlier(part).map(|last| last.job),
             ..refusal
@@ -317,46 +320,70 @@ impl Run<'_> {
 
     /// The proven job, and its cost with the fee of its transaction.
     fn pay(&self, part: usize, order: &JobOrder<'_>) -> Result<(ProvenJob, Amount)> {
-        let Self { payer, record, reservation, .. } = self;
-        let (earlier, mut over_limit) = (record.earlier(part), None);
-        let on_signed = |job: SignedJob<'_>| {
-            if let Err(refusal) = reservation.hold(job.tx.nonce, job.cost_max) {
-                let problem = Problem::new(ErrorCode::Internal, &refusal.message);
-                over_limit = Some(refusal);
-                return Err(problem);
-            }
-            payer.metrics.signed.inc();
-            record.add(part, &job)
+        let Self { payer, record, .. } = self;
+        let (earlier, mut refused) = (record.earlier(part), None);
+        // The SDK continues after a refused renewal, so only the last refusal can be its error.
+        let on_charge = |charge: Charge<'_>| {
+            refused = self.count(part, &charge).err();
+            refused
+                .as_ref()
+                .map_or(Ok(()), |it| Err(Problem::new(ErrorCode::Internal, &it.message)))
         };
         let earlier = earlier.as_ref().map(|earlier| &earlier.tx[..]);
-        let proven = payer.client.run_recorded(&payer.wallet, order, earlier, on_signed);
-        let proven =
-            proven.map_err(|problem| over_limit.unwrap_or_else(|| payer.explain(problem)))?;
+        let proven = payer.client.run_recorded(&payer.wallet, order, earlier, on_charge);
+        let proven = proven.map_err(|problem| refused.unwrap_or_else(|| payer.explain(problem)))?;
+        let cost = self.settle(part, &proven);
+        Ok((proven, cost))
+    }
+
+    /// Counts a transaction against the limits before it is sent.
+    fn count(&self, part: usize, charge: &Charge<'_>) -> Result<()> {
+        let Self { payer, record, reservation } = self;
+        match charge {
+            Charge::Rent { tx, cost_max } => {
+                reservation.hold_rent(tx.nonce, *cost_max)?;
+                payer.metrics.rent.inc_by(cost_max.0);
+            }
+            Charge::Job(job) => {
+                reservation.hold(job.tx.nonce, job.cost_max)?;
+                payer.metrics.signed.inc();
+                record.add(part, job)?;
+            }
+            Charge::Exhausted(proven) => {
+                self.settle(part, proven);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the last job of a part count with its proven cost and its transaction's fee, and returns that.
+    fn settle(&self, part: usize, proven: &ProvenJob) -> Amount {
+        let Self { payer, record, .. } = self;
         let mut cost = proven.cost();
         if let Some(signed) = record.earlier(part) {
             cost = cost.saturating_add(Amount(signed.fee));
             payer.spending.settle(signed.nonce, cost);
         }
         tracing::info!(job = %proven.job(), cost_with_fee = format_pal(cost.0), "verified");
-        Ok((proven, cost))
+        cost
     }
 
     /// Fetches the outputs of a proven job, and stores the proof.
     fn keep(
         &self,
+        part: usize,
         proven: &ProvenJob,
         cost: Amount,
         order: &JobOrder<'_>,
         note: Option<&Note>,
     ) -> Result<Proven> {
-        let (Self { payer, served, .. }, id) = (self, proven.job());
+        let (Self { payer, record, .. }, id) = (self, proven.job());
         if !proven.has_outputs() {
-            served.meter.distrust_shapes();
-            let outcome = &proven.statement().outcome;
-            let cost = format_pal(cost.0);
-            let text =
-                format!("the job has ended as {outcome}, for {cost}: palisade job explain {id}");
-            return Err(Refusal::new(422, "job_failed", text));
+            let refusal = Refusal::of_outcome(id, &proven.statement().outcome, cost);
+            if refusal.is_temporary() {
+                record.note_refund(part);
+            }
+            return Err(refusal);
         }
         let result = payer.client.result(proven, &payer.wallet)?;
         let mut proof = result.proof_with_input(order.input)?;

@@ -248,6 +248,7 @@ fn failure(path: &str, refusal: &Refusal) -> HttpResponse {
     } else {
         let kind = match status {
             402 => "insufficient_quota",
+            429 => "rate_limit_error",
             500.. => "server_error",
             _ => "invalid_request_error",
         };

@@ -11,10 +11,11 @@ use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind};
 use palisade_api::{ErrorCode, Problem};
 use palisade_models::{ChatTemplate, ImportedModel, TextConfig};
-use palisade_proof::{Card, ports};
+use palisade_proof::{Card, InputAxis, ports};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::result::{Dtype, OutputTensor};
+use palisade_protocol::units::Fuel;
 use palisade_sdk::npy::Array;
 use palisade_sdk::{Input, Result};
 use serde::Serialize;
@@ -117,6 +118,19 @@ impl TextCodec {
     fn tokenize(&self, text: &str, add_special_tokens: bool) -> Result<Vec<u32>> {
         let encoding = self.tokenizer.encode_fast(text, add_special_tokens).map_err(refused)?;
         Ok(encoding.get_ids().to_vec())
+    }
+
+    /// Whether the card's formula, if it has one, allows `count` texts of `length` tokens, or `count` new
+    /// tokens after a prompt of that length.
+    pub(crate) fn fits(&self, count: usize, length: usize, fuel_max: Fuel) -> bool {
+        let limit = self.card.fuel.limit_with(|InputAxis { input, axis }| {
+            match (self.manifest.inputs.get(usize::from(input))?.name.as_str(), axis) {
+                (ports::ATTENTION_MASK | ports::RANDOM, 0) => Some(count as u64),
+                (ports::ATTENTION_MASK | ports::PROMPT, 1) => Some(length as u64),
+                _ => None,
+            }
+        });
+        limit.is_none_or(|fuel| fuel <= fuel_max)
     }
 
     /// Pads the rows on the right with token 0, which the mask hides.

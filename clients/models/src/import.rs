@@ -1,6 +1,7 @@
 //! Turns the files of a repository or folder into a model that runs as a job.
 
 mod embedding;
+mod fuel;
 mod generation;
 mod graph;
 mod hub;
@@ -142,9 +143,10 @@ pub fn import(
     progress(&format!("checking the {} model", kind.name()));
     let wrapped = proto.encode_after(head);
     check_runnable(&wrapped)?;
-    let card = Card::new(task, &vocabulary, end_tokens).to_bytes();
-    let model = Model::from_bytes(wrapped, label(&name), LICENCE_UNKNOWN)?.with_card(card)?;
-    Ok(ImportedModel { model, tokenizer: Some(tokenizer) })
+    let model = Model::from_bytes(wrapped, label(&name), LICENCE_UNKNOWN)?;
+    let fuel = fuel::measure(&model, task, tokens_max, progress)?;
+    let card = Card::new(task, &vocabulary, end_tokens).with_fuel(fuel);
+    Ok(ImportedModel { model: model.with_card(card.to_bytes())?, tokenizer: Some(tokenizer) })
 }
 
 /// The repository that a model was exported from, if its `config.json` says so.

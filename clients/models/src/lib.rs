@@ -4,9 +4,11 @@
 //! Source -> import -> ImportedModel -> Store
 //!              |- embedding:  pooling is appended to the graph
 //!              |- generation: the decoder is wrapped in a Loop that samples
+//!              |- fuel:       trial runs give the formula in the card
 //! ```
-//! Invariants: the root of a model depends only on the contents of its source. A name is an alias for
-//! a root on this machine, and never comes from a node.
+//! Invariants: the root of a model depends only on the contents of its source and, for a text model, on
+//! the fuel that the engine charges. A name is an alias for a root on this machine, and never comes
+//! from a node.
 //!
 //! It is not a tokenizer. A model's [`TextConfig`] fixes which one belongs to it, and the
 //! [`Card`](palisade_proof::Card) in its manifest fixes what its tokens mean.

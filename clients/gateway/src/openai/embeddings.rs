@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use palisade_proof::{Task, ports};
+use palisade_proof::ports;
 use palisade_protocol::result::blob_len;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -41,29 +41,24 @@ pub(crate) fn embeddings(gateway: &Gateway, request: &Request) -> Result<Respons
     fields.finish()?;
 
     let served = gateway.catalog.get(&name)?;
-    let text = served.text.as_ref().filter(|(codec, _)| codec.card.task == Task::Embedding);
-    let (codec, fuel) = text.ok_or_else(|| Refusal::invalid("model", "is no embedding model"))?;
-    if dimensions.is_some_and(|wanted| wanted != fuel.dimensions) {
-        return Err(Refusal::unsupported(
-            "dimensions",
-            format!("the model has {}", fuel.dimensions),
-        ));
+    let text = served.text.as_ref().zip(served.dimensions);
+    let (codec, width) = text.ok_or_else(|| Refusal::invalid("model", "is no embedding model"))?;
+    if dimensions.is_some_and(|wanted| wanted != width) {
+        return Err(Refusal::unsupported("dimensions", format!("the model has {width}")));
     }
     let (ids, params) = (encode_texts(codec, &texts)?, gateway.payer.params()?);
     let lengths: Vec<usize> = ids.iter().map(Vec::len).collect();
     let batches = split(&lengths, |rows, length| {
-        fuel.of_embedding(rows, length) <= params.job_fuel_max
-            && blob_len([(ports::EMBEDDING, 2, 4 * fuel.dimensions * rows as u64)])
-                <= params.output_bytes_max
+        codec.fits(rows, length, params.job_fuel_max)
+            && blob_len([(ports::EMBEDDING, 2, 4 * width * rows as u64)]) <= params.output_bytes_max
     })?;
     let proven = gateway.payer.run(&request.key, &served, |salt| {
         let job = |(part, rows): (usize, &Vec<usize>)| {
-            let length = rows.iter().map(|row| lengths[*row]).max().unwrap_or(0);
             let input = codec
                 .embedding_input(&rows.iter().map(|row| ids[*row].clone()).collect::<Vec<_>>())?;
             let originals = rows.iter().map(|row| (format!("input[{row}]"), texts[*row].clone()));
             let note = metadata.iter().cloned().chain(originals).collect();
-            Ok(job_of(&input, note, fuel.of_embedding(rows.len(), length), salt, part))
+            Ok(job_of(&input, note, salt, part))
         };
         batches.iter().enumerate().map(job).collect()
     })?;

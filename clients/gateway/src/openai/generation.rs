@@ -132,13 +132,13 @@ fn generate(
     settings: &Settings,
 ) -> Result<Response> {
     let served = gateway.catalog.get(&settings.model)?;
-    let text = served.text.as_ref().filter(|(codec, _)| codec.card.task == Task::Generation);
-    let (codec, fuel) = text.ok_or_else(|| Refusal::invalid("model", "does not generate text"))?;
+    let text = served.text.as_ref().filter(|codec| codec.card.task == Task::Generation);
+    let codec = text.ok_or_else(|| Refusal::invalid("model", "does not generate text"))?;
     let prompt = question.encode(codec)?;
     let (prompt_tokens, fuel_max) = (prompt.len(), gateway.payer.params()?.job_fuel_max);
     let room = (codec.config.tokens_max as usize).saturating_sub(prompt_tokens);
     let affordable =
-        (1..).take(room).take_while(|new| fuel.of_generation(prompt_tokens, *new) <= fuel_max);
+        (1_u32..).take(room).take_while(|new| codec.fits(*new as usize, prompt_tokens, fuel_max));
     let most = affordable.last().unwrap_or(0);
     let max_tokens = settings.max_tokens.unwrap_or(question.default_tokens().min(most).max(1));
     if max_tokens > most {
@@ -160,7 +160,7 @@ fn generate(
         let sampling = Sampling { max_tokens, temperature, top_p, seed };
         let input = codec.generation_input(&prompt, &sampling, &codec.card.end_tokens)?;
         let note = note_entries(question, settings, seed);
-        Ok(vec![job_of(&input, note, fuel.of_generation(prompt_tokens, max_tokens), salt, 0)])
+        Ok(vec![job_of(&input, note, salt, 0)])
     })?;
     let (id, answer) = (proven[0].id, codec.answer(&settings.stop, &proven[0].outputs)?);
     let head = json!({

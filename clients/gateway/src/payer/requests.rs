@@ -22,6 +22,8 @@ const OPEN_AGE_MAX: Duration = Duration::from_secs(super::DAY_SECONDS);
 enum Line {
     /// The last one for a part holds.
     Signed { salt: [u8; 32], part: usize, job: [u8; 32], nonce: u64, fee: u64, tx: Vec<u8> },
+    /// The last job of a part is proven to be refunded, so a retry needs a new one.
+    Refunded { part: usize },
     /// The request has had a final answer.
     Ended,
 }
@@ -100,6 +102,7 @@ impl Requests {
                     lock(&record.signed)
                         .insert(part, Earlier { job: JobId(Digest(job)), nonce, fee, tx });
                 }
+                Line::Refunded { part } => drop(lock(&record.signed).remove(&part)),
                 Line::Ended => record.has_ended = true,
             }
         }
@@ -135,6 +138,11 @@ impl Record<'_> {
         journal::commit(&self.path(), &line)?;
         known.insert(part, Earlier { job, nonce, fee, tx });
         Ok(())
+    }
+
+    /// Makes the next retry sign a new job for this part. If this is lost, that takes one more retry.
+    pub(super) fn note_refund(&self, part: usize) {
+        drop(journal::note(&self.path(), &Line::Refunded { part }));
     }
 
     /// Lets the time for repetitions count from now. If this is lost, that time is only longer.

@@ -1,9 +1,9 @@
-//! [`Spending`]: keeps what is signed on one day within the daily limit.
+//! [`Spending`]: keeps what is signed within the limits of a day and of a request.
 //!
 //! A job counts with the most that it can cost from the moment it is signed, and with its real cost only
 //! once its statement is proven. A node's word that it has rejected a job changes nothing. Amounts are kept
 //! by nonce, because the chain includes one transaction for each: a job that was truly rejected stops
-//! counting when the next one takes its nonce.
+//! counting when the next one takes its nonce. Rent is never proven, so it always counts with its maximum.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -45,6 +45,9 @@ struct State {
 pub(super) struct Reservation<'a> {
     spending: &'a Spending,
     left: Mutex<Amount>,
+    /// All that the request has reserved or signed, and the limit of that.
+    total: Mutex<Amount>,
+    limit: Amount,
 }
 
 impl State {
@@ -81,11 +84,18 @@ impl Spending {
         self.state().spent
     }
 
-    pub(super) fn reserve(&self, amount: Amount) -> Result<Reservation<'_>> {
+    /// `limit` is the most that the request may lock, with its rent and further attempts.
+    pub(super) fn reserve(&self, amount: Amount, limit: Amount) -> Result<Reservation<'_>> {
+        check_request(amount, limit)?;
         let mut state = self.state();
         self.check_room(&state, amount)?;
         state.reserved = state.reserved.saturating_add(amount);
-        Ok(Reservation { spending: self, left: Mutex::new(amount) })
+        Ok(Reservation {
+            spending: self,
+            left: Mutex::new(amount),
+            total: Mutex::new(amount),
+            limit,
+        })
     }
 
     fn check_room(&self, state: &State, amount: Amount) -> Result<()> {
@@ -113,16 +123,43 @@ impl Spending {
     }
 }
 
+fn check_request(total: Amount, limit: Amount) -> Result<()> {
+    if total <= limit {
+        return Ok(());
+    }
+    let (total, limit) = (format_pal(total.0), format_pal(limit.0));
+    let text = format!("this request would lock {total}, and --request-limit is {limit}");
+    Err(Refusal::new(402, "request_limit", text))
+}
+
 impl Reservation<'_> {
     /// Counts a signed job, durably.
     pub(super) fn hold(&self, nonce: u64, cost_max: Amount) -> Result<()> {
-        let (mut state, mut left) = (self.spending.state(), lock(&self.left));
+        self.count(nonce, cost_max, &self.left)
+    }
+
+    /// Counts a signed registration on top of the reservation. So rent is paid only if the limits also
+    /// cover the jobs, and parallel requests do not all reserve the rent that one of them pays.
+    pub(super) fn hold_rent(&self, nonce: u64, cost_max: Amount) -> Result<()> {
+        self.count(nonce, cost_max, &Mutex::default()).map_err(|mut refusal| {
+            refusal.message +=
+                "; the model's rent counts too, unless palisade model push has paid it";
+            refusal
+        })
+    }
+
+    fn count(&self, nonce: u64, cost_max: Amount, reserved: &Mutex<Amount>) -> Result<()> {
+        let (mut state, mut left, mut total) =
+            (self.spending.state(), lock(reserved), lock(&self.total));
         let before = state.charges.get(&nonce).copied().unwrap_or_default();
         let (amount, added) = (before.max(cost_max), cost_max.saturating_sub(before));
         let covered = added.min(*left);
-        self.spending.check_room(&state, added.saturating_sub(covered))?;
+        let beyond = added.saturating_sub(covered);
+        check_request(total.saturating_add(beyond), self.limit)?;
+        self.spending.check_room(&state, beyond)?;
         let file = self.spending.dir.join(state.day.to_string());
         journal::commit(&file, &Charge { nonce, upal: amount.0 })?;
+        *total = total.saturating_add(beyond);
         *left = left.saturating_sub(covered);
         state.reserved = state.reserved.saturating_sub(covered);
         state.set(nonce, amount);
@@ -146,7 +183,9 @@ mod tests {
     }
 
     fn sign(spending: &Spending, nonce: u64, upal: u64) -> Result<(), u16> {
-        let held = spending.reserve(Amount(upal)).and_then(|room| room.hold(nonce, Amount(upal)));
+        let held = spending
+            .reserve(Amount(upal), Amount(1_000))
+            .and_then(|room| room.hold(nonce, Amount(upal)));
         held.map_err(|refusal| refusal.status)
     }
 
@@ -176,12 +215,26 @@ mod tests {
     fn a_reservation_keeps_others_out_and_is_no_licence_to_exceed_the_limit() {
         let dir = tempfile::tempdir().unwrap();
         let spending = open(&dir, || 7);
-        let reservation = spending.reserve(Amount(80)).unwrap();
+        let reservation = spending.reserve(Amount(80), Amount(1_000)).unwrap();
         assert_eq!(sign(&spending, 0, 21), Err(402));
         assert!(reservation.hold(0, Amount(101)).is_err());
         reservation.hold(0, Amount(30)).unwrap();
         drop(reservation);
         assert_eq!((sign(&spending, 1, 71), sign(&spending, 1, 70)), (Err(402), Ok(())));
+    }
+
+    #[test]
+    fn rent_and_further_attempts_stay_within_both_limits() {
+        for (limit, rent, code) in [(70, 20, "request_limit"), (1_000, 50, "daily_limit")] {
+            let dir = tempfile::tempdir().unwrap();
+            let spending = open(&dir, || 7);
+            let reservation = spending.reserve(Amount(50), Amount(limit)).unwrap();
+            assert_eq!(reservation.hold_rent(0, Amount(rent + 1)).unwrap_err().code, code);
+            reservation.hold_rent(0, Amount(rent)).unwrap();
+            reservation.hold(1, Amount(50)).unwrap();
+            assert_eq!(reservation.hold(2, Amount(1)).unwrap_err().code, code);
+            assert_eq!(open(&dir, || 7).today(), Amount(50 + rent));
+        }
     }
 
     #[test]

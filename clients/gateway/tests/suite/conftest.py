@@ -42,6 +42,8 @@ def palisade(tmp_path_factory, listener):
         palisade = Palisade(program, net.folder)
         palisade.net = net
         palisade.json("model", "import", DIGITS)
+        # Tests count the transactions of digits jobs, so none of them should be the one that pays the rent.
+        palisade.json("model", "push", "digits", "--key", "client-1")
         yield palisade
 
 

@@ -77,6 +77,15 @@ def test_a_thousand_texts_are_split_into_jobs(gateway):
     np.testing.assert_allclose(found, reference(texts[::97]), rtol=0, atol=1e-5)
 
 
+@pytest.mark.parametrize(("rows", "tokens"), [(1, 2), (1, 5), (1, 17), (1, 256), (7, 33), (4, 255), (60, 17), (512, 2)])
+def test_the_default_fuel_limit_is_close_to_the_fuel_used(gateway, rows, tokens):
+    signed = gateway.metric("jobs_signed_total")
+    answer = gateway.openai.embeddings.create(model=MINILM, input=["fuel " * (tokens - 2)] * rows)
+    assert (answer.usage.total_tokens, gateway.metric("jobs_signed_total")) == (rows * tokens, signed + 1)
+    statement = Proof.parse(gateway.proof(answer.id)).statement
+    assert statement.limits.fuel <= 1.5 * statement.run.fuel
+
+
 def test_job_and_model_are_named(gateway, minilm):
     answer = gateway.openai.embeddings.create(model=MINILM, input="who")
     assert answer._request_id == answer.id and answer.system_fingerprint == minilm["root"]
@@ -90,8 +99,8 @@ def test_a_copy_of_the_source_has_the_same_root(palisade, minilm, tmp_path):
     elsewhere = Palisade(palisade.program, tmp_path, XDG_DATA_HOME=tmp_path / "data")
     imported = elsewhere.json("model", "import", "copy", "--name", "mine")
     assert (imported["root"], imported["task"], imported["tokens_max"]) == (minilm["root"], "embedding", 256)
-    # The root must not change with the machine or the release.
-    assert minilm["root"] == "4c1afaef90d77409dd44fbd8c9ab913794c985588314313f0123cf48ea2fd121"
+    # The root must not change with the machine, or with a release that has the same engine.
+    assert minilm["root"] == "3be507f6d0ec36f6f0ba423731be5e9bd0a62fda7384d5cd2929ca248c490bd8"
 
 
 def test_llama_index(gateway):

@@ -94,8 +94,10 @@ def test_a_completion_ends_before_a_stop_text(gateway):
 def test_langchain_keeps_the_job_of_a_long_prompt(gateway):
     """The fuel limit is extrapolated from prompts of up to 128 tokens."""
     model = ChatOpenAI(model=CHAT, base_url=f"{gateway.url}/v1", api_key=gateway.token, max_tokens=2)
+    signed = gateway.metric("jobs_signed_total")
     answer = model.invoke("word " * 400)
-    assert gateway.http.get(f"/v1/proofs/{answer.response_metadata['id']}").status_code == 200
+    statement = Proof.parse(gateway.proof(answer.response_metadata["id"])).statement
+    assert gateway.metric("jobs_signed_total") == signed + 1 and statement.limits.fuel <= 1.5 * statement.run.fuel
 
 
 def test_an_answer_that_no_job_could_hold_is_refused(gateway):

@@ -85,21 +85,23 @@ def test_kserve(gateway, binary):
     assert asyncio.run(infer()).get_output_by_name("label").as_numpy().tolist() == [LABEL]
 
 
-def test_a_paid_failure_is_final_and_happens_once(palisade, gateway):
+def test_only_a_fuel_limit_that_the_gateway_chose_is_raised(palisade, gateway):
     """The fuel of this model depends on the value of its input."""
     nodes = [helper.make_node("ConstantOfShape", ["length"], ["zeros"]), helper.make_node("ReduceSum", ["zeros"], ["sum"])]
     length, total = helper.make_tensor_value_info("length", TensorProto.INT64, [1]), helper.make_tensor_value_info("sum", TensorProto.FLOAT, [1])
     import_graph(palisade, "fill", nodes, [length], [total])
 
-    def fill(count):
-        body = {"inputs": [{"name": "length", "datatype": "INT64", "shape": [1], "data": [count]}]}
+    def fill(count, **parameters):
+        body = {"inputs": [{"name": "length", "datatype": "INT64", "shape": [1], "data": [count]}], "parameters": parameters}
         return gateway.http.post("/v2/models/tests/fill/infer", json=body)
 
+    assert fill(-1).status_code == 400
     assert fill(1).status_code == 200
     signed = gateway.metric("jobs_signed_total")
-    for failed in fill(10**7), fill(10**7):
+    for failed in fill(10**7, fuel_limit=1), fill(10**7, fuel_limit=1):
         assert (failed.status_code, failed.headers["x-should-retry"]) == (422, "false")
         assert "fuel_exhausted" in failed.json()["error"] and failed.headers["x-request-id"] in failed.json()["error"]
-    assert fill(-1).status_code == 400
     assert gateway.metric("jobs_signed_total") == signed + 1
-    assert fill(2 * 10**7).status_code == 200
+    # The first job gets the fuel of the earlier one with this shape, and the second that of a trial run.
+    assert [fill(10**7).status_code for _ in range(2)] == [200, 200]
+    assert gateway.metric("jobs_signed_total") == signed + 3

@@ -267,12 +267,12 @@ def test_a_description_that_is_not_of_the_job_is_refused(start, node, change):
     assert node.lie.was_told and refused.status_code in (502, 503), refused.text
 
 
-@pytest.mark.parametrize("path", ["/v1/chain/params", "/v1/jobs/estimate", "/v1/blobs/manifests"])
+@pytest.mark.parametrize("path", ["/v1/chain/params", "/v1/jobs/estimate", "/lease"])
 def test_a_node_that_refuses_is_passed_over(start, node, node_url, path):
     refused = []
 
     def refuse(request, honest):
-        if request.path.split("?")[0] != path:
+        if not request.path.split("?")[0].endswith(path):
             return honest()
         refused.append(request)
         return problem(403, "auth.role")
@@ -302,7 +302,7 @@ def test_a_node_of_another_chain_does_not_make_the_gateway_ready(start, node):
 
 
 def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, smollm):
-    node.lie = edit("/output", lambda body: (200, body[:-8] + bytes(8)))
+    node.lie = edit("/output", lambda body: (200, body[:-8] + b"\1" * 8))
     gateway = start("--api", node.url)
     body = {"model": CHAT, "prompt": "one, two,", "max_tokens": 1, "temperature": 0, "stream": True}
     refused = gateway.http.post("/v1/completions", json=body)
