@@ -34,8 +34,8 @@ PAGES = {
     "/history?size=2": "checkpoint by-size requested missing-tiles",
     "/jobs": "job-rows",
     "/jobs/": "support timeline seat-rows dispute escrow proof",
-    "/models": "model-rows",
-    "/models/": "inputs outputs",
+    "/models": "registry lease-rows model-rows",
+    "/models/": "state held lease holder-rows inputs outputs",
     "/evidence": "evidence-rows",
     "/evidence/": "message-a message-b",
     "/accounts/": "transactions",
@@ -255,6 +255,13 @@ def test_a_models_name_is_text_beside_its_root(browser, api, links, path):
     root = links["/models/"].removeprefix("/models/")
     assert " ".join(link.text.split()) == f"{HOSTILE} {root[:8]}…"
     assert not browser.find_elements(By.TAG_NAME, "img")
+
+
+def test_a_models_page_shows_its_lease_and_holders(browser, api, links):
+    browser.get(api + links["/models/"])
+    assert browser.find_element(By.ID, "state").text == "ready"
+    assert browser.find_element(By.ID, "lease").text.startswith("in ")
+    assert "alice" in browser.find_element(By.ID, "holder-rows").text
 
 
 def test_a_click_on_a_shortened_id_selects_all_of_it(browser, api):

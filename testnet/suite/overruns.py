@@ -18,8 +18,8 @@ from palisade import Client, Model
 
 DIGITS = local_net.ROOT / "examples/digits"
 SHORT_FUEL = [100_000_000, 1_000_000]
-# The fuel limits of honest jobs: one near what they use, and the client's default, which makes them long jobs.
-HONEST_FUEL = [1_000_000, None]
+# The fuel limits of honest jobs: the client's default, and one that makes them long jobs.
+HONEST_FUEL = [None, 10_000_000_000]
 ROUNDS = 5
 MORE_BLOCKS_MAX = 10
 TIMEOUT_SECONDS = 300
@@ -74,7 +74,7 @@ def main():
         describe("attacked", *attacked)
         records = [ended(net, job) for job in hostile]
     for record in records:
-        assert (record["state"], record["reason"]) == ("failed", "time_exceeded"), record
+        assert (record["state"], record["reason"]) == ("failed", "run_aborted"), record
         assert len(record["seats"]) == 4 and int(record["burned"]) > 0, record
     print(f"{len(records)} hostile jobs ran on all validators, and burned {sum(int(r['burned']) for r in records)} upal")
     assert max(attacked[0]) <= statistics.median(usual[0]) + MORE_BLOCKS_MAX, attacked

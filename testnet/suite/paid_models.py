@@ -35,16 +35,6 @@ from xgboost import XGBClassifier
 TOLERANCE = 1e-4
 # Whisper's outputs reach 20, and its attention sums over 1,500 positions.
 SPEECH_TOLERANCE = 2e-3
-# By default, nodes have 10 seconds to fetch a model of 86 MiB. Four validators on two cores need more.
-NET = """chain_name = "palisade-local-1"
-[genesis]
-model_bytes_max = 134_217_728
-fetched_per_block = 30_000
-[node.alice]
-[node.bob]
-[node.carol]
-[node.mallory]
-"""
 
 
 def member_of(folder, package, name):
@@ -265,12 +255,10 @@ def main():
     parser.add_argument("--only", default="")
     given = parser.parse_args()
     wrong = 0
-    with tempfile.NamedTemporaryFile("w") as manifest:
-        print(NET, file=manifest, flush=True)
-        with local_net.running(given.palisade, "-f", manifest.name) as net:
-            for make in MODELS:
-                if given.only in make.__name__:
-                    wrong += not agrees(net, make, given.folder.resolve())
+    with local_net.running(given.palisade) as net:
+        for make in MODELS:
+            if given.only in make.__name__:
+                wrong += not agrees(net, make, given.folder.resolve())
     sys.exit(wrong > 0)
 
 

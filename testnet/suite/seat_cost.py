@@ -52,7 +52,7 @@ def measure(program, path):
     with local_net.running(program) as net:
         client = Client.testnet(directory=net.folder)
         fuel = client.run(model, inputs).proof.fuel
-        # Every validator gets a seat, and so fetches and loads the model.
+        # Every validator gets a seat, and so loads the model.
         seen = set()
         while len(seen) < len(net.nodes()):
             seen.update(map(str, client.run(model, inputs).proof.validators))

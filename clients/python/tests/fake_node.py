@@ -105,6 +105,8 @@ class FakeNode:
         self.events: list[tuple[int, int, str]] = []
         """Height, index and domain of each event."""
         self.balance = 1_000_000_000
+        self.priority_fee = 700
+        """The fee that it suggests."""
         self.blobs: set[str] = set()
         self.inputs: list[bytes] = []
         """The inputs that came along with their jobs."""
@@ -124,6 +126,18 @@ class FakeNode:
     @property
     def jobs(self) -> dict[str, tuple[int, bytes]]:
         return self.chain.jobs
+
+    def lease(self) -> dict[str, object]:
+        chain = self.chain
+        own = 0 if chain.lease_until_ms is None else 16 << 20
+        return {
+            "state": chain.lease_state,
+            "until_ms": chain.lease_until_ms,
+            "holders": [],
+            "held_power": "3" if chain.is_held else "1",
+            "total_power": "4",
+            "registry_bytes": chain.other_leases_bytes + own,
+        }
 
     def resume(self) -> None:
         """Lets a halted chain include what waits."""
@@ -207,7 +221,9 @@ class FakeNode:
             case ["GET", "chain", "params"]:
                 request.document(params=chain.params, proof=chain.state_proof(PARAMS_KEY))
             case ["POST", "jobs", "estimate"]:
-                request.document(max_price="200000")
+                request.document(max_price="50000", priority_fee=str(self.priority_fee))
+            case ["GET", "models", _, "lease"]:
+                request.document(**self.lease())
             case ["GET", "jobs", job] if job in self.jobs:
                 request.document(state="settled")
             case ["GET", "jobs", job, "statement"] if job in self.jobs:
@@ -216,7 +232,7 @@ class FakeNode:
                 grant = bytes.fromhex(request.headers["Palisade-Output-Grant"])
                 digest = tagged("output-grant", chain.genesis.id, bytes.fromhex(job), grant[32:40])
                 assert verify(KEY.public, digest, grant[-64:])
-                request.send(chain.result)
+                request.send(forge.padded(chain.result))
             case ["GET", events] if events.startswith("events?client=") and self.stream:
                 stream = self.stream
                 request.send_response(200)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -30,7 +30,10 @@ from palisade.protocol.digests import sha256, tagged
 from palisade.protocol.encoding import Reader, items, octets, optional, text, u8, u16, u32, u64
 from palisade.protocol.genesis import Genesis
 from palisade.protocol.keys import SecretKey, address_of
+from palisade.protocol.manifests import Reference
+from palisade.protocol.prices import FUEL_STEP, rent, round_up
 from palisade.protocol.state import PARAMS_KEY, StatePath, account_key, account_nonce
+from palisade.protocol.tensors import OUTPUT_STEP_BYTES
 from palisade.protocol.transactions import JobSpec, SignedTransaction, job_id, read_signed
 
 REPOSITORY = Path(__file__).parents[3]
@@ -39,8 +42,13 @@ GENESIS = GENESIS_FILE.read_bytes()
 CHAIN = Genesis.parse(GENESIS)
 # An output blob with `label` = i64[1] 1.
 RESULT = bytes(32) + u16(1) + b"\5label\7\1" + u64(1) + (1).to_bytes(8, "little")
+_SUBMIT_JOB, _REGISTER_MODEL = u32(5), u32(18)
 _SEED = 42
 _SECRETS: dict[bytes, SecretKey] = {}
+
+
+def padded(blob: bytes) -> bytes:
+    return blob + bytes(-len(blob) % OUTPUT_STEP_BYTES)
 
 
 @cache
@@ -96,6 +104,16 @@ class Chain:
         self.result = RESULT
         self.changes: dict[str, Any] = {}
         """Fields that new statements have in place of the usual ones."""
+        self.fuel: Callable[[JobSpec], int] = lambda _: 125_605
+        """What a job needs. With a lower limit, it runs out of fuel."""
+        self.lease_until_ms: int | None = 1 << 60
+        """The end of the one lease that stands for those of all models."""
+        self.is_held = True
+        self.other_leases_bytes = 0
+        self.rents: list[int] = []
+        """What each registration has paid."""
+        self.is_queue_full = False
+        """Whether only jobs with a priority fee are taken."""
         self.is_halted = False
         self.waiting: dict[int, SignedTransaction] = {}
         self.heights: dict[str, int] = {}
@@ -111,6 +129,18 @@ class Chain:
     @property
     def checkpoint(self) -> str:
         return str(Checkpoint.of(self.history))
+
+    @property
+    def specs(self) -> list[JobSpec]:
+        """Those of the included jobs, in their order."""
+        bodies = (body for _, body in self.jobs.values() if body.startswith(_SUBMIT_JOB))
+        return [JobSpec.read(Reader(body)) for body in bodies]
+
+    @property
+    def lease_state(self) -> str:
+        if (self.lease_until_ms or 0) <= self.time_ms:
+            return "unregistered"
+        return "ready" if self.is_held else "pending"
 
     def nonce(self, address: bytes) -> int:
         return account_nonce(self.state.get(account_key(address)))
@@ -137,6 +167,8 @@ class Chain:
                 return None if sent.id.hex() in self.heights else "tx.stale_nonce"
             if sent.valid_until <= self.height:
                 return "tx.expired"
+            if refusal := self._refusal(sent.body):
+                return refusal
             if self.waiting.setdefault(sent.nonce, sent) != sent:
                 return "mempool.replace_fee"
             self.include_waiting(client)
@@ -145,7 +177,10 @@ class Chain:
     def include_waiting(self, client: bytes) -> None:
         while not self.is_halted and (sent := self.waiting.pop(self.nonce(client), None)):
             job = job_id(self.genesis.id, client, sent.nonce, sent.body[:-1])
-            statement = self._statement(job, sent) if sent.body.startswith(u32(5)) else None
+            statement = self._statement(job, sent) if sent.body.startswith(_SUBMIT_JOB) else None
+            if sent.body.startswith(_REGISTER_MODEL):
+                self.lease_until_ms, due, _ = self._lease(sent.body)
+                self.rents.append(due)
             self._commit(self.voters, [sent.data], statement)
             self.state[account_key(client)] = u8(1) + u64(0) + u64(sent.nonce + 1)
             self.heights[sent.id.hex()] = self.heights[job.hex()] = self.height
@@ -188,6 +223,25 @@ class Chain:
 
         return HistoryPath.read(index, size, read)
 
+    def _refusal(self, body: bytes) -> str | None:
+        if body.startswith(_REGISTER_MODEL):
+            _, due, max_rent = self._lease(body)
+            return "model.rent_too_high" if due > max_rent else None
+        if not body.startswith(_SUBMIT_JOB):
+            return None
+        if self.is_queue_full and not JobSpec.read(Reader(body)).priority_fee:
+            return "job.queue_full"
+        codes = {"unregistered": "model.not_registered", "pending": "model.not_ready"}
+        return codes.get(self.lease_state)
+
+    def _lease(self, body: bytes) -> tuple[int, int, int]:
+        """The end of the lease after a registration, its rent, and the most that it allows."""
+        reader, start = Reader(body[4:]), max(self.time_ms, self.lease_until_ms or 0)
+        model, until = Reference(reader.u64(), reader.take(32)), max(start, reader.u64())
+        due = rent(self.params, self.other_leases_bytes, model.file_bytes, until - start)
+        assert due is not None
+        return until, due, reader.u64()
+
     def _voters(self, rotation: int) -> ValidatorSet:
         names, members = self.genesis.names, self.genesis.voters.members
         return ValidatorSet(
@@ -209,6 +263,7 @@ class Chain:
 
     def _statement(self, job: bytes, sent: SignedTransaction) -> Statement:
         spec, genesis = JobSpec.read(Reader(sent.body)), self.genesis
+        fuel, result = round_up(self.fuel(spec), FUEL_STEP), padded(self.result)
         statement = Statement(
             version=1,
             chain=genesis.id,
@@ -225,8 +280,8 @@ class Chain:
             limits=JobLimits(spec.fuel_limit, spec.output_bytes, spec.memory_bytes),
             engine=spec.engine,
             conformance=bytes(32),
-            outcome="ok",
-            run=Run(tagged("result", self.result), len(self.result), 125_605),
+            outcome="ok" if fuel <= spec.fuel_limit else "fuel_exhausted",
+            run=Run(tagged("result", result), len(result), min(fuel, spec.fuel_limit)),
             cost_max=20_404,
             is_contested=False,
             attesters=tuple(Attester(each, 1) for each in list(genesis.names)[:2]),

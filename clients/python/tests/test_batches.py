@@ -54,7 +54,7 @@ def test_no_more_transactions_wait_than_a_node_takes(
     monkeypatch.setattr("palisade.payments.OUTAGE_SECONDS", 1)
     node.chain.is_halted = True
     for _ in range(16):
-        client.submit(MODEL, IMAGE)
+        client.submit(MODEL, IMAGE, fuel_limit=200_000)
     assert not clock.pauses
     with pytest.raises(UnavailableError, match="16 transactions of this wallet wait"):
         client.submit(MODEL, IMAGE)
@@ -100,7 +100,7 @@ def test_an_interrupt_names_the_jobs(
     assert type(caught.value) is KeyboardInterrupt, "a shell's loop would go on after a subclass"
     assert f'client.job("{next(iter(node.jobs))}")' in str(caught.value)
     with pytest.raises(KeyboardInterrupt) as caught:
-        client.map(MODEL, [IMAGE] * 2)
+        client.map(MODEL, [IMAGE] * 2, fuel_limit=200_000)
     assert all(job in str(caught.value) for job in list(node.jobs)[1:])
     assert len(vars(caught.value)["results"]) == 2
 
@@ -108,7 +108,7 @@ def test_an_interrupt_names_the_jobs(
 def test_a_further_job_takes_three_requests(
     node: FakeNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("payments._COUNT_SECONDS", "submission._TERMS_SECONDS", "jobs._CHECK_SECONDS"):
+    for name in ("payments._COUNT_SECONDS", "pricing._TERMS_SECONDS", "jobs._CHECK_SECONDS"):
         monkeypatch.setattr(f"palisade.{name}", 600)
     node.stream = queue.SimpleQueue()
     client.run(MODEL, IMAGE)
@@ -165,7 +165,7 @@ def test_a_map_fetches_results_side_by_side(
         node.honest(request)
 
     node.replaced["GET /v1/jobs/"] = meet
-    results = client.map(MODEL, [IMAGE] * 2)
+    results = client.map(MODEL, [IMAGE] * 2, fuel_limit=200_000)
     assert [result.proof.job for result in results] == list(node.jobs)
     assert not meeting.broken
 

@@ -48,26 +48,40 @@ def test_what_a_job_cannot_return_costs_nothing(node: FakeNode, client: Client) 
     assert not node.blobs
 
 
-def test_a_model_is_sent_once(node: FakeNode, client: Client) -> None:
-    for _ in range(2):
-        client.run(MODEL, IMAGE)
-    sent = [asked for asked in node.seen if asked.startswith("PUT")]
-    assert len(sent) == 1, "the model is one chunk, and the input goes with its job"
+def test_a_node_that_has_lost_the_input_gets_it_again(node: FakeNode, client: Client) -> None:
+    def lose(request: Request) -> None:
+        node.blobs.clear()
+        node.replaced = {}
+        request.problem(422, "job.blob_missing")
 
-
-def test_a_node_that_has_lost_the_model_gets_it_again(node: FakeNode, client: Client) -> None:
-    client.run(MODEL, IMAGE)
-    node.blobs.clear()
-    node.replaced["POST /v1/tx"] = lambda request: (
-        node.honest(request) if node.blobs else request.problem(422, "job.blob_missing")
-    )
-    client.run(MODEL, IMAGE)
-    assert len(node.jobs) == 2
+    node.replaced["POST /v1/tx"] = lose
+    client.run(MODEL, np.repeat(IMAGE, 300, axis=0))
+    assert (len(node.blobs), len(node.jobs)) == (1, 1)
 
 
 def test_a_large_input_is_uploaded(node: FakeNode, client: Client) -> None:
     client.run(MODEL, np.repeat(IMAGE, 300, axis=0))
-    assert (len(node.blobs), node.inputs) == (2, [])
+    assert (len(node.blobs), node.inputs) == (1, [])
+
+
+@pytest.mark.parametrize(
+    ("outcome", "charge"),
+    [
+        ("displaced", "its priority fee were refunded"),
+        ("run_aborted", "the whole fuel limit"),
+        ("input_missing", "a tenth of the fuel limit"),
+    ],
+)
+def test_a_failure_says_what_was_charged(
+    node: FakeNode, client: Client, outcome: str, charge: str
+) -> None:
+    node.chain.changes = {"outcome": outcome, "run": None}
+    state = "displaced" if outcome == "displaced" else "failed"
+    node.replaced[r"GET /v1/jobs/\w+$"] = lambda request: request.document(state=state)
+    with pytest.raises(JobError, match=f"{outcome}; .* PAL paid, for .*{charge}") as caught:
+        client.run(MODEL, IMAGE)
+    assert caught.value.cost == caught.value.proof.cost
+    assert len(node.jobs) == 1
 
 
 def test_a_job_without_a_result_says_why_and_what_it_cost(node: FakeNode, client: Client) -> None:
@@ -243,7 +257,7 @@ def test_without_a_wallet_it_says_how_to_make_one(node: FakeNode) -> None:
 def test_a_wrong_option_pays_nothing(node: FakeNode, client: Client, wrong: Any) -> None:
     with pytest.raises(PalisadeError, match="timeout: "):
         client.run(MODEL, IMAGE, timeout=wrong)
-    for name in ("timeout", "parallel", "per_job"):
+    for name in ("timeout", "parallel", "per_job", "priority_fee"):
         with pytest.raises(PalisadeError, match=f"{name}: "):
             client.map(MODEL, [IMAGE], **{name: wrong})
     with pytest.raises(PalisadeError, match="yes: "):

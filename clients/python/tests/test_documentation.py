@@ -18,6 +18,7 @@ from palisade.protocol.transactions import (
     input_proof,
     job_id,
     output_grant,
+    register_model,
     sign,
     submit_job,
     transfer,
@@ -41,11 +42,13 @@ def vectors() -> dict[str, str]:
         output_bytes=16 << 20,
         memory_bytes=2 << 30,
         fuel_limit=1_000_000,
-        max_price=53_144,
+        max_price=60_000,
+        priority_fee=500,
         expiry=600,
     ).encode()
     job = job_id(chain, client, 7, spec)
     submitted = sign(key, chain, 7, 300, submit_job(spec))
+    lease = register_model(model.file.reference, 1_790_086_400_000, 31_250)
     return {
         "chain id": chain.hex(),
         "public key": key.public.hex(),
@@ -62,6 +65,7 @@ def vectors() -> dict[str, str]:
         "output grant": output_grant(key, chain, job, 1_790_000_300_000).hex(),
         "transfer id": sign(key, chain, 7, 11, transfer(b"\5" * 20, 3), fee=9).id.hex(),
         "cancel_job id": sign(key, chain, 8, 300, cancel_job(job)).id.hex(),
+        "register_model id": sign(key, chain, 6, 300, lease).id.hex(),
     }
 
 
@@ -83,6 +87,6 @@ def test_purposes_and_numbers_of_the_reference() -> None:
     assert all(f'"palisade/{purpose}/v1"' in tags for purpose in purposes)
     bodies = (forge.REPOSITORY / "chain" / "protocol" / "src" / "tx" / "body.rs").read_text()
     kinds = re.findall(r"^### (\w+)\nNumber (\d+):", text, re.MULTILINE)
-    assert len(kinds) == 3
+    assert len(kinds) == 4
     for name, number in kinds:
         assert re.search(rf'^ +{number} \w+\(\w+\) = "{name}";$', bodies, re.MULTILINE)

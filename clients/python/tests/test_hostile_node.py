@@ -29,7 +29,7 @@ def test_outputs_other_than_the_agreed_ones_are_refused(node: FakeNode, client: 
     elements = bytes(5_000)
     node.chain.result = bytes(32) + b"\0\1\1y\2\1" + u64(len(elements)) + elements
     assert client.run(MODEL, IMAGE).outputs["y"].shape == (5_000,)
-    forged = node.chain.result[:-1] + b"\1"
+    forged = forge.padded(node.chain.result[:-1] + b"\1")
     node.replaced["GET /v1/jobs/"] = lambda request: (
         request.send(forged) if request.path.endswith("/output") else node.honest(request)
     )

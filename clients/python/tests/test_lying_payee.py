@@ -12,7 +12,7 @@ import forge
 from fake_node import CLIENT, IMAGE, KEY, MODEL, Answer, FakeNode, Request, client_of
 from palisade import Client, PalisadeError, UnprovenError, verify
 from palisade.protocol.encoding import Reader, u8, u64
-from palisade.protocol.genesis import price_min
+from palisade.protocol.prices import price_min
 from palisade.protocol.state import account_key
 from palisade.protocol.transactions import JobSpec, SignedTransaction, sign, transfer
 from palisade.retry import Clock

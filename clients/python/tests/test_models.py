@@ -38,7 +38,7 @@ def model_of(*dims: int, dtype: int = 1, constants: bytes = b"") -> bytes:
 
 
 def blob(dtype: int, dims: tuple[int, ...], elements: bytes) -> bytes:
-    return (
+    return forge.padded(
         bytes(32)
         + u16(1)
         + b"\1y"
@@ -168,8 +168,8 @@ def test_constants_are_no_inputs() -> None:
         u16(0),
         u16(65) + bytes(99),
         blob(1, (1 << 63, 1 << 63), b""),
-        blob(1, (2,), bytes(7)),
-        blob(1, (2,), bytes(9)),
+        blob(1, (200,), bytes(7)),
+        blob(1, (2,), bytes(8) + b"\1"),
         blob(1, (1,), b"\0\0\xc0\xff"),
         blob(1, (1,), b"\1\0\x80\x7f"),
         blob(9, (3,), b"\0\2\1"),

@@ -21,6 +21,9 @@ from onnx import TensorProto, helper
 from PIL import Image
 from sigstore._internal import merkle
 from sigstore.errors import VerificationError
+from skl2onnx import to_onnx
+from sklearn.datasets import load_breast_cancer
+from sklearn.tree import DecisionTreeClassifier
 from test_models import message
 
 import forge
@@ -39,6 +42,7 @@ from palisade.confirmation import wait_until
 from palisade.errors import problem
 from palisade.files import state_folder
 from palisade.payments import send_next
+from palisade.pricing import _estimate
 from palisade.proof import Checkpoint, Proof
 from palisade.protocol.identifiers import address_text
 from palisade.protocol.manifests import CHUNK_BYTES
@@ -50,6 +54,7 @@ pytestmark = pytest.mark.binary
 EXAMPLES = forge.REPOSITORY / "examples"
 DIGITS = EXAMPLES / "digits"
 TRUTH = [int(label) for label in (DIGITS / "samples" / "labels.txt").read_text().split()[1::2]]
+IMAGE = np.load(DIGITS / "samples" / "digit-00.npy")
 HERE = Path(__file__).parents[1]
 
 
@@ -89,6 +94,17 @@ def client(net: Testnet, monkeypatch: pytest.MonkeyPatch) -> Client:
     return Client.testnet()
 
 
+def new_model(name: str) -> Model:
+    """A model that nobody has registered: its name is part of its root."""
+    return Model((DIGITS / "digits.onnx").read_bytes(), name)
+
+
+def settled_balance(client: Client) -> Amount:
+    node = client._node
+    wait_until(node, lambda: node.transport.get("/v1/chain")["compartments"]["escrow"] == "0")
+    return client.balance()
+
+
 def test_the_readme_runs(client: Client) -> None:
     """Every Python example but the one for other networks, and the output that is shown."""
     text = (HERE / "README.md").read_text()
@@ -96,7 +112,7 @@ def test_the_readme_runs(client: Client) -> None:
     assert shown is not None
     code = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
     local = [block for block in code if "node.example" not in block]
-    assert (len(code), len(local)) == (6, 5)
+    assert (len(code), len(local)) == (7, 6)
     printed, names = io.StringIO(), {"client": client}
     with contextlib.redirect_stdout(printed):
         for block in local:
@@ -107,9 +123,49 @@ def test_the_readme_runs(client: Client) -> None:
 
 
 def test_the_cost_is_what_is_gone(client: Client) -> None:
-    before = client.balance()
-    result = client.run(DIGITS / "digits.onnx", np.load(DIGITS / "samples" / "digit-01.npy"))
-    assert before - client.balance() == result.cost
+    """With rent, load, reserved fuel and a priority fee."""
+    before = settled_balance(client)
+    result = client.run(new_model("cost"), IMAGE, priority_fee=5_000)
+    assert result.rent > 15_625
+    assert before - settled_balance(client) == result.cost + result.rent
+
+
+def test_prices_are_those_of_the_node(client: Client) -> None:
+    job = client.submit(DIGITS / "digits.onnx", np.repeat(IMAGE, 500, axis=0))
+    job.result()
+    assert job.sent
+    assert int(_estimate(client._node, job.sent.spec)["max_price"]) == job.sent.spec.max_price
+
+
+def test_parallel_processes_register_a_new_model_once(client: Client) -> None:
+    Path("parallel.onnx").write_bytes((DIGITS / "digits.onnx").read_bytes())
+    script = (
+        "import numpy, palisade; x = numpy.zeros((1, 1, 8, 8), 'f4');"
+        "r = palisade.Client.testnet().run('parallel.onnx', x); print(int(r.cost), int(r.rent))"
+    )
+    before = settled_balance(client)
+    with ThreadPoolExecutor(3) as threads:
+        printed = threads.map(subprocess.check_output, [[sys.executable, "-c", script]] * 3)
+    costs, rents = zip(*(map(int, line.split()) for line in printed), strict=True)
+    assert rents.count(0) == 2
+    assert before - settled_balance(client) == sum(costs) + sum(rents)
+
+
+def test_a_pushed_model_is_ready_for_others(client: Client) -> None:
+    model = new_model("pushed")
+    assert client.lease(model).state == "unregistered"
+    first, longer = client.push(model), client.push(model, days=30)
+    assert len(first.lease.holders) >= 3
+    assert longer.rent > 20 * first.rent
+    assert client.push(model, days=2).rent == 0
+    assert Client.testnet(account="client-1").run(model, IMAGE, priority_fee="auto").rent == 0
+
+
+def test_a_long_job_needs_no_fuel_limit(client: Client) -> None:
+    before = settled_balance(client)
+    result = client.run(DIGITS / "digits.onnx", np.repeat(IMAGE, 12_000, axis=0), outputs=["label"])
+    assert result.cost > result.proof.cost, "the first attempt was a short job"
+    assert before - settled_balance(client) == result.cost + result.rent
 
 
 def test_the_command_line_verifies_a_proof_of_python(net: Testnet, client: Client) -> None:
@@ -254,7 +310,7 @@ def test_many_jobs_at_once(client: Client) -> None:
     labels = [int(result.outputs["label"][0]) for result in results]
     # The model mistakes one of these digits; a wrong order would show in two places at least.
     assert sum(label != truth for label, truth in zip(labels, TRUTH, strict=True)) <= 1
-    assert before - client.balance() == sum(result.cost for result in results)
+    assert before - client.balance() == sum(result.cost + result.rent for result in results)
     joined = client.map(DIGITS / "digits.onnx", images, per_job=8)
     for together, alone in zip(joined, results, strict=True):
         assert np.array_equal(together.outputs["probs"], alone.outputs["probs"])
@@ -329,6 +385,16 @@ def test_events_follow_a_job(client: Client) -> None:
             break
     assert list(dict.fromkeys(names)) == ["Queued", "Called", "Final", "Settled"]
     events.close()  # type: ignore[attr-defined]
+
+
+def test_public_fuel_and_length_do_not_tell_a_diagnosis(client: Client) -> None:
+    data = load_breast_cancer()
+    rows, labels = data.data.astype(np.float32), data.target_names[data.target]
+    model = to_onnx(DecisionTreeClassifier(random_state=0).fit(rows, labels), rows[:1])
+    results = client.map(model, rows[::24, np.newaxis])
+    assert {result.outputs["output_label"][0] for result in results} == {"benign", "malignant"}
+    runs = [result.proof.statement.run for result in results]
+    assert [(run.fuel, run.output_bytes) for run in runs if run] == [(100_000, 256)] * 24
 
 
 def test_outputs_are_chosen(client: Client) -> None:
@@ -426,6 +492,41 @@ def test_a_delegator_bonds_claims_and_unbonds(net: Testnet) -> None:
     client.stake.unbond(validator, Amount.pal(20))
     own = client.stake.delegations()[validator]
     assert (own.stake, own.unbonding) == (Amount.pal(30), Amount.pal(20))
+
+
+def test_a_delegator_cannot_stop_the_chain_unwarned(palisade: Path, tmp_path: Path) -> None:
+    nodes = '[node.alice]\nstake = "300 PAL"\n[node.bob]\nstake = "200 PAL"\n'
+    genesis = 'chain_name = "palisade-local-1"\n[genesis]\nblock_time = "300ms"\n'
+    (tmp_path / "net.toml").write_text(genesis + nodes)
+    net = Testnet(palisade, tmp_path)
+    try:
+        net.run("testnet", "up", "--detach", "-f", "net.toml")
+        client = Client.testnet(directory=tmp_path)
+        alice = honest_validator(client)
+        with pytest.warns(UserWarning, match="alice would hold 80 %"):
+            client.stake.bond(alice, Amount.pal(500))
+        duties = f"/v1/validators/{alice}/duties"
+        powers = (client._node.look_up(duties)["power"] for _ in client.events("chain"))
+        assert "800000000" in powers
+        net.run("testnet", "fault", "kill", "bob")
+        with pytest.raises(PalisadeError, match="not voting: bob") as refused:
+            client.stake.unbond(alice)
+        assert refused.value.code == "quorum.at_risk"
+        assert client.stake.delegations()[alice].stake == Amount.pal(500)
+        client.stake.unbond(alice, force=True)
+    finally:
+        net.run("testnet", "down", "--purge")
+
+
+def test_an_operator_limits_delegation(net: Testnet, client: Client) -> None:
+    files = NetFiles("default", net.directory)
+    (key,) = files.genesis.parent.glob("nodes/alice/keys/operator*.json")
+    operator = Client(files.urls, key, chain=files.genesis, password="")
+    operator.stake.limit_delegation(0)
+    with pytest.raises(PalisadeError, match="accepts 0 upal"):
+        client.stake.bond(honest_validator(client), Amount.pal(1))
+    operator.stake.limit_delegation(None)
+    client.stake.bond(honest_validator(client), Amount.pal(1))
 
 
 def test_the_chain_reads_every_action(net: Testnet) -> None:

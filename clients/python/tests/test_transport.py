@@ -59,6 +59,7 @@ def test_a_request_is_signed_again_for_a_restarted_node(node: FakeNode, client: 
             return node.honest(request)
         return request.problem(401, "auth.node", Palisade_Node="peer.2")
 
+    node.chain.lease_until_ms = None
     node.replaced["POST /v1/blobs/manifests"] = restarted
     client.run(MODEL, IMAGE)
     assert named[:2] == ["unknown", "peer.2"]

@@ -31,6 +31,7 @@ from palisade.protocol.transactions import (
     fee_min,
     job_id,
     output_grant,
+    register_model,
     sign,
     transfer,
 )
@@ -84,6 +85,7 @@ def test_transactions() -> None:
         memory_bytes=2 << 30,
         fuel_limit=1,
         max_price=9,
+        priority_fee=2,
         expiry=50,
         engine=1,
     )
@@ -92,14 +94,16 @@ def test_transactions() -> None:
     statements = u32(0) + answer + sha256(b"seal"), u32(1) + u8(2), u32(2) + sha256(b"trace")
     entries = items(JOB + statement for statement in statements)
     report = u32(7) + u64(4) + u8(1) + optional(u32(1) + u8(3)) + entries
+    report += items([sha256(b"held")]) + optional(sha256(b"lost"))
     found = {
         0: transfer(b"\5" * 20, 3),
         5: spec.encode() + optional(sponsor),
         6: cancel_job(JOB),
         7: report,
+        18: register_model(spec.model, 8, 9),
     }
     bodies = golden(path, "GOLDEN_BODIES")
-    assert len(bodies) == 18
+    assert len(bodies) == 20
     for kind, body in found.items():
         assert sha256(body).hex() == bodies[kind], f"kind {kind}"
 
@@ -147,7 +151,7 @@ def test_results() -> None:
         + label
     )
     expected = golden("chain/primitives/src/result.rs", "result_root_vector")
-    assert [root_of_result(blob).hex()] == expected
+    assert [root_of_result(forge.padded(blob)).hex()] == expected
 
 
 def test_signed_requests() -> None:

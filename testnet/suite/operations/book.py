@@ -23,7 +23,6 @@ TERMS = {
     "evidence_age_ms": 60_000,
     "slash_hold_blocks": 30,
     "slash_hold_ms": 60_000,
-    "suspension_blocks": 10,
     "unbonding_blocks": 34,
     "unbonding_ms": 600_000,
     "voting_blocks": 15,

@@ -6,11 +6,14 @@ import threading
 import book
 from palisade.protocol.blocks import read_block
 from palisade.protocol.encoding import Reader
+from palisade.protocol.genesis import Genesis
 from palisade.protocol.identifiers import address_text, validator_text
 from palisade.protocol.keys import address_of
+from palisade.protocol.manifests import Reference
+from palisade.protocol.prices import leased_bytes, rent
 from palisade.protocol.transactions import read_signed
 
-TRANSFER, BOND, UNBOND, SUBMIT_JOB = 0, 2, 3, 5
+TRANSFER, BOND, UNBOND, SUBMIT_JOB, REGISTER_MODEL = 0, 2, 3, 5, 18
 WALLET_KEY, HEAD_BYTES = 0, 60
 # Blocks that one round reads from one node, within its rate limit.
 BLOCKS_PER_ROUND = 8
@@ -19,13 +22,15 @@ BLOCKS_PER_ROUND = 8
 class Checker:
     """Each payment and change of stake has an amount of its own, which identifies it in the blocks."""
 
-    def __init__(self, chain, balances):
-        self.chain, self.lock = bytes.fromhex(chain), threading.Lock()
+    def __init__(self, genesis_file, balances):
+        genesis = Genesis.parse(genesis_file.read_bytes())
+        self.chain, self.params, self.lock = genesis.id, genesis.params, threading.Lock()
         self.ids = [self.chain]
         self.compared = collections.Counter()
         # What the blocks say.
         self.balances, self.stakes = dict(balances), collections.Counter()
         self.included, self.submitted = collections.Counter(), collections.Counter()
+        self.leases = {}
         # What the clients were told.
         self.acknowledged, self.refused = set(), set()
         self.proven, self.outputs = collections.Counter(), 0
@@ -52,15 +57,19 @@ class Checker:
         self.ids.append(header.id)
         for encoded in transactions:
             if encoded[1] == WALLET_KEY:
-                self.apply(read_signed(self.chain, encoded))
+                self.apply(read_signed(self.chain, encoded), header.time_ms)
 
-    def apply(self, transaction):
+    def apply(self, transaction, time_ms):
         sender = address_text(address_of(transaction.signer))
         body = Reader(transaction.data[HEAD_BYTES:])
         kind = body.u32()
         if kind == SUBMIT_JOB and sender in self.balances:
             self.submitted[sender] += 1
             self.balances[sender] -= transaction.fee
+        if kind == REGISTER_MODEL:
+            due = self.add_lease(Reference(body.u64(), body.take(32)), body.u64(), time_ms)
+            if sender in self.balances:
+                self.balances[sender] -= due + transaction.fee
         if kind not in (TRANSFER, BOND, UNBOND):
             return
         if kind == TRANSFER:
@@ -73,8 +82,16 @@ class Checker:
             self.stakes[validator] += {BOND: amount, UNBOND: -amount}[kind]
         self.included[amount] += 1
 
-    def add_job(self, client, statement, outputs):
-        assert outputs or statement.cost_max == 0, f"paid, and no output: {statement}"
+    def add_lease(self, model, until_ms, now_ms):
+        """Returns the rent of a registration. No run lasts long enough for a lease to expire."""
+        start = self.leases.get(model, now_ms)
+        self.leases[model] = max(until_ms, self.leases.get(model, now_ms + self.params["lease_ms_min"]))
+        others = sum(leased_bytes(other.file_bytes) for other in self.leases if other != model)
+        return rent(self.params, others, model.file_bytes, self.leases[model] - start)
+
+    def add_job(self, client, statement, outputs, priority_fee):
+        """The cost in a statement includes the load, the reserved fuel and the priority fee."""
+        assert outputs or statement.cost_max <= priority_fee, f"paid, and no output: {statement}"
         with self.lock:
             self.balances[client] -= statement.cost_max
             self.proven[client] += 1

@@ -122,9 +122,10 @@ def pay_from_the_shell(checker, machine, palisade, to):
 
 def run_job(checker, client, random):
     sample, label = random.choice(SAMPLES)
+    fee = random.choice([0, 300])
     inputs = {"image": np.load(book.DIGITS / "samples" / sample)}
     try:
-        job = client.submit(book.DIGITS / "digits.onnx", inputs, fuel_limit=50_000_000)
+        job = client.submit(book.DIGITS / "digits.onnx", inputs, fuel_limit=50_000_000, priority_fee=fee)
     except PalisadeError as error:
         note(error.code, error.detail)
         if error.sent is None or error.is_refusal:
@@ -135,10 +136,10 @@ def run_job(checker, client, random):
         result = outlast(job.result)
     except JobError as error:
         note(error.code, error.detail)
-        checker.add_job(client.address, error.proof.statement, None)
+        checker.add_job(client.address, error.proof.statement, None, fee)
     else:
         assert result.outputs["label"][0] == label, sample
-        checker.add_job(client.address, result.proof.statement, result.outputs)
+        checker.add_job(client.address, result.proof.statement, result.outputs, fee)
 
 
 def change_stake(checker, machine, palisade, operator):

@@ -17,6 +17,7 @@ import time
 import book
 from book import PAL, balance, blocks_pass, failing, fetch, get, height, status, validators
 from machines import each, isolated, say, wait
+from palisade.protocol.genesis import Genesis
 
 BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:])
 JOB = "job submit --model digits.onnx --input digit-00.npy"
@@ -29,6 +30,8 @@ def first_job(ada, *_):
     assert "label i64 [1] = 4" in shown, shown
     book.assert_proven(ada.host, "proof.json", ada.host)
     ada.variables["OLD_TX"] = re.search(r"transaction (\w{64})", shown)[1]
+    # The successor chain of the last drill has to keep this delegation.
+    ada.host.type(f"palisade --home wallet stake bond {validators(ada.host)['ada']['id']} 100PAL")
 
 
 def offline_key(ada, bob, *_):
@@ -210,6 +213,9 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     book.assert_nobody_is_punished(ada.host)
     before = {address: balance(ada.host, address) for address in [client, dan.address]}
     (stake,) = get(ada.host, f"/v1/accounts/{dan.address}/delegations")["delegations"]
+    (delegated,) = get(ada.host, f"/v1/accounts/{client}/delegations")["delegations"]
+    leases = lambda: [(it["root"], it["until_ms"]) for it in get(ada.host, "/v1/leases")["leases"]]
+    (lease,) = leases()
 
     # The survivors also upgrade, for which the chain can no longer vote.
     each(survivors, lambda it: it.host.install(NEXT))
@@ -218,7 +224,12 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     chain = book.hash_in(shown[0])
     each(survivors, lambda it: it.follow("chain-stopped", "2. Adopt", HASH=chain))
     ada.follow("chain-stopped", "3. Tell the clients", HASH=chain)
-    assert balance(bob.host, client) == before[client]
+    assert balance(bob.host, client) == before[client] + int(delegated["rewards"])
+    powers = {name: int(row["power"]) for name, row in validators(bob.host).items()}
+    assert powers == {"ada": 10_100 * PAL, "bob": 10_000 * PAL} and leases() == [lease]
+    wait("the holders", lambda: get(bob.host, f"/v1/models/{lease[0]}/lease")["state"] == "ready")
+    voters = Genesis.parse((ada.media / "successor.toml").read_bytes()).voters
+    assert {member.power for member in voters.members} == set(powers.values())
     assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL + int(stake["rewards"])
     assert "signature" in ada.host.type("palisade tx send tx.signed", code=5)
     ada.host.type(f"palisade --home wallet-2 {JOB} --watch --proof successor.json")

@@ -73,6 +73,8 @@ def a_parameter_changes(ada, bob, cyd, _):
         ada.host.must(f"palisade {WALLET} proof fetch {job} --to fetched-{job}.json")
         return int(settled(ada.host, job)["cost"])
 
+    # Only the first job pays for loading the model.
+    ada.host.ask(f"{JOB} --watch")
     before = cost()
     ada.follow("governing", "Write a proposal")
     decide(ada, [ada, bob, cyd])
@@ -108,7 +110,7 @@ def a_faulty_engine_costs_its_delegators_nothing(ada, bob, cyd, dan):
 
     dan.run_release(NEXT)
     (slash,) = wait("the verdict", slashes_after_a_job)
-    assert slash["amount"] == str(530 * PAL)
+    assert slash["amount"] == str(500 * PAL)
     wait("the warning", lambda: "check.held_slash" in book.failing(dan.host))
     metric_becomes(ada.host, "palisade_slashing_held", 1)
     assert "wrong result" in dan.follow("engine-fault", "1. Contain it", JOB=slash["job"])
@@ -207,7 +209,7 @@ def main(site):
     ada.host.must(f"umask 077; echo {PASSWORD} > /root/password; palisade {WALLET} {init}")
     assert burned_in_a_block(ada.host) == 0
 
-    checker, readers = Checker(ada.variables["HASH"], balances), clients.Loops()
+    checker, readers = Checker(ada.media / "genesis.toml", balances), clients.Loops()
     # What the page on delegating bonds and unbonds.
     checker.acknowledged |= {1_000 * PAL, 400 * PAL}
     for host in hosts:

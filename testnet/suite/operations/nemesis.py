@@ -70,7 +70,7 @@ def main(site, options):
     balances = {wallet.address: FUNDS for wallet in wallets}
     founders = book.found(site, options.palisade, RETENTION, accounts=balances)
     ada, hosts = founders[0], [founder.host for founder in founders]
-    checker = Checker(ada.variables["HASH"], balances | {ada.variables["CLIENT"]: FUNDS})
+    checker = Checker(ada.media / "genesis.toml", balances | {ada.variables["CLIENT"]: FUNDS})
     readers = clients.Loops()
     for host in hosts:
         readers.start(1, checker.read, host)

@@ -14,6 +14,7 @@ from palisade.errors import (
     MapError,
     PalisadeError,
     ProofError,
+    QueueFullError,
     UnavailableError,
     UndecidedProofError,
     UnprovenError,
@@ -24,6 +25,7 @@ from palisade.job_proof import JobProof, Validator
 from palisade.jobs import Job, Result
 from palisade.models import Model
 from palisade.recipient import Verified, update_proof, verify
+from palisade.registry import Lease, Registration
 from palisade.staking import Delegation
 from palisade.wallet import Wallet
 
@@ -37,10 +39,13 @@ __all__ = [
     "Job",
     "JobError",
     "JobProof",
+    "Lease",
     "MapError",
     "Model",
     "PalisadeError",
     "ProofError",
+    "QueueFullError",
+    "Registration",
     "Result",
     "UnavailableError",
     "UndecidedProofError",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from palisade.errors import MapError, PalisadeError, resume_hint
+from palisade.errors import MapError, PalisadeError, QueueFullError, resume_hint
 from palisade.jobs import Job, Result, announced, pause
 from palisade.models import InputFile
 from palisade.node import Node
@@ -14,16 +14,26 @@ from palisade.rows import Group
 
 # Threads that fetch results while further jobs are submitted.
 _FETCHERS = 3
+# Between two attempts to get a job into a full queue.
+_QUEUE_SECONDS = 1
 
 
 class Batch:
     """The state of a `map`: for each input nothing yet, its job, its result or its error."""
 
     def __init__(
-        self, node: Node, submit: Callable[[InputFile], Job], groups: Sequence[Group], parallel: int
+        self,
+        node: Node,
+        submit: Callable[[InputFile], Job],
+        groups: Sequence[Group],
+        parallel: int,
+        timeout: float,
     ) -> None:
         self._node, self._submit, self._groups = node, submit, groups
-        self._parallel = parallel
+        self._parallel, self._timeout = parallel, timeout
+        self._full_since: float | None = None
+        """Since when the queue refuses the next job, by the client's clock."""
+        self._next_send = node.clock.now()
         self._waiting = list(range(len(groups)))[::-1]
         self._running: dict[int, Job] = {}
         self._ended: dict[int, Sequence[Result | PalisadeError]] = {}
@@ -34,15 +44,20 @@ class Batch:
         try:
             with Progress() as progress:
                 self._send()
-                while self._running:
-                    done, running = len(self._ended), len(self._running)
-                    progress.show(f"{done} of {len(self._groups)} jobs done, {running} running")
-                    pause(self._node, self._running.values())
+                while self._running or self._waiting:
+                    done = f"{len(self._ended)} of {len(self._groups)} jobs done"
+                    full = "" if self._full_since is None else ", the queue is full"
+                    progress.show(f"{done}, {len(self._running)} running{full}")
+                    if self._running:
+                        pause(self._node, self._running.values())
+                    else:
+                        self._node.clock.pause(_QUEUE_SECONDS)
                     due = [(at, job) for at, job in self._running.items() if job.is_due()]
                     fetches = [fetchers.submit(announced, job) for _, job in due]
                     for (at, job), fetch in zip(due, fetches, strict=True):
                         self._poll(at, job, fetch)
                         self._send()
+                    self._send()
         except KeyboardInterrupt as error:
             self._describe(error)
             raise
@@ -71,11 +86,24 @@ class Batch:
         error.args = ("\n".join(lines),)
         vars(error)["results"] = self._by_input()
 
+    def _has_capacity(self) -> bool:
+        # While a pilot job runs, nothing is sent after it, so it is the last one.
+        last = next(reversed(self._running.values()), None)
+        return len(self._running) < self._parallel and not (last and last.is_pilot)
+
     def _send(self) -> None:
-        while self._waiting and len(self._running) < self._parallel:
+        clock = self._node.clock
+        while self._waiting and self._has_capacity() and clock.now() >= self._next_send:
             at = self._waiting.pop()
             try:
-                self._running[at] = self._submit(self._groups[at].file)
+                self._running[at] = self._submit(self._groups[at].file).within(self._timeout)
+                self._full_since = None
+            except QueueFullError as error:
+                self._full_since = clock.now() if self._full_since is None else self._full_since
+                self._next_send = clock.now() + _QUEUE_SECONDS
+                self._waiting.append(at)
+                if clock.now() >= self._full_since + self._timeout:
+                    self._fail(at, error)
             except PalisadeError as error:
                 self._fail(at, error)
 

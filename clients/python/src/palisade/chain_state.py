@@ -1,4 +1,4 @@
-"""Nonces, parameters and the newest checkpoint, each proven by a recent header."""
+"""Nonces, parameters, the time and the newest checkpoint, each proven by a recent header."""
 
 from __future__ import annotations
 
@@ -65,6 +65,17 @@ def newest_checkpoint(node: Node) -> Checkpoint:
         block = light_block(node.transport, "latest")
         node.trust.catch_up(block, node.transport)
         return block.header, node.trust.header(node.transport).history
+
+    return _recent(node, "the newest block", ask)
+
+
+def block_time_ms(node: Node) -> int:
+    """Returns the Unix time of a recent block."""
+
+    def ask() -> tuple[Header, int]:
+        block = light_block(node.transport, "latest")
+        node.trust.catch_up(block, node.transport)
+        return block.header, block.header.time_ms
 
     return _recent(node, "the newest block", ask)
 

@@ -18,11 +18,14 @@ from palisade.models import InputFile, Inputs, Model, ModelSource
 from palisade.node import U64_MAX, Node, number
 from palisade.payments import pay, send
 from palisade.pinning import pinned_genesis
+from palisade.pricing import PriorityFee
+from palisade.protocol.prices import DAY_MS
 from palisade.protocol.transactions import SignedTransaction, transfer
+from palisade.registry import Lease, Registration, Registry
 from palisade.rows import groups
 from palisade.sources import CheckpointSource
 from palisade.staking import Stake
-from palisade.submission import submit
+from palisade.submission import Options, Submitter
 from palisade.testnet import Testnet
 from palisade.transport import Transport
 from palisade.trust import Trust
@@ -66,6 +69,8 @@ class Client:
         if wallet is not None and not isinstance(wallet, Wallet):
             wallet = Wallet.open(wallet, password)
         self._node = Node(transports, Trust(genesis, source), wallet)
+        self._registry = Registry(self._node)
+        self._submitter = Submitter(self._node, self._registry)
         self._node.reach()
 
     @classmethod
@@ -118,12 +123,15 @@ class Client:
         *,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
+        max_price: int | None = None,
+        priority_fee: PriorityFee = 0,
         note: Mapping[str, str] | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> Result:
         """Submits a job, waits for it and verifies its result. See `submit` and `Job.result`."""
-        timeout = seconds("timeout", timeout)
-        job = self.submit(model, inputs, outputs=outputs, fuel_limit=fuel_limit, note=note)
+        model, timeout = Model.of(model), seconds("timeout", timeout)
+        options = Options(outputs, fuel_limit, max_price, priority_fee, timeout)
+        job = self._submitter.submit(model, model.input(inputs, note=note), options)
         return job.result(timeout)
 
     def submit(
@@ -133,21 +141,32 @@ class Client:
         *,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
+        max_price: int | None = None,
+        priority_fee: PriorityFee = 0,
         note: Mapping[str, str] | None = None,
     ) -> Job:
-        """Submits a job without waiting for it.
+        """Submits a job without waiting for its result.
 
         `model` is the path or bytes of an ONNX file, or an `onnx.ModelProto`; a `Model` is not read
         and hashed again for each job. `inputs` are arrays by name, or the array of a model with one
-        input. `outputs` are the names of those to return, by default all. `fuel_limit` bounds work
-        and price; the default is the chain's largest, which locks more money and costs no more. If
-        an error has no `transaction`, nothing was sent.
+        input. `outputs` are the names of those to return, by default all. If an error has no
+        `transaction`, no job was sent.
+
+        On a model's first use, this pays its rent and waits until the validators have the file.
+
+        `fuel_limit` bounds work and price. By default it follows from the client's earlier jobs.
+        If there is no similar one yet, but one is running, this waits up to a minute for it.
+
+        `max_price` limits, in upal, the rent and all attempts together, without transaction fees.
+        `priority_fee` buys a better place in the queue: upal, or "auto" for what the node suggests,
+        within `max_price`, or else up to the job's own price. A full queue raises `QueueFullError`.
 
         `note` binds your own words to the job, such as `{"case": "17"}`. Neither the model nor any
         node sees them; a proof that is saved with its input shows them.
         """
         model = Model.of(model)
-        return submit(self._node, model, model.input(inputs, note=note), outputs, fuel_limit)
+        options = Options(outputs, fuel_limit, max_price, priority_fee, TIMEOUT_SECONDS)
+        return self._submitter.submit(model, model.input(inputs, note=note), options)
 
     def map(
         self,
@@ -158,6 +177,8 @@ class Client:
         per_job: int = 1,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
+        max_price: int | None = None,
+        priority_fee: PriorityFee = 0,
         note: Mapping[str, str] | None = None,
         timeout: float = TIMEOUT_SECONDS,
     ) -> list[Result]:
@@ -167,6 +188,9 @@ class Client:
         outputs are split along theirs. That is much cheaper, and right for a model that treats rows
         independently.
 
+        `max_price` and `priority_fee` apply to each job. While the queue is full, this waits for up
+        to `timeout` seconds.
+
         Nothing is sent unless all inputs fit the model. After a failure nothing more is sent, what
         was sent is waited for, each job for `timeout` seconds, and `MapError` has all results and
         errors. After Ctrl-C, the `results` of the `KeyboardInterrupt` have what there is.
@@ -175,11 +199,40 @@ class Client:
         timeout = seconds("timeout", timeout)
         parallel = whole("parallel", parallel, 1, U64_MAX)
         jobs = groups(model, inputs, outputs, whole("per_job", per_job, 1, U64_MAX), note)
+        options = Options(
+            outputs, fuel_limit, max_price, priority_fee, timeout, waits_for_queue=True
+        )
 
         def start(file: InputFile) -> Job:
-            return submit(self._node, model, file, outputs, fuel_limit).within(timeout)
+            return self._submitter.submit(model, file, options)
 
-        return Batch(self._node, start, jobs, parallel).run()
+        return Batch(self._node, start, jobs, parallel, timeout).run()
+
+    def push(
+        self,
+        model: ModelSource,
+        *,
+        days: int | None = None,
+        max_rent: int | None = None,
+        timeout: float = TIMEOUT_SECONDS,
+    ) -> Registration:
+        """Registers a model ahead of its jobs, and waits until the validators have it.
+
+        The lease then lasts `days` from now, by default the chain's shortest time. Only time that
+        is added is paid for, so it is safe to repeat this. `max_rent` is in upal; the default is 16
+        times the rent in an empty registry.
+        """
+        model, timeout = Model.of(model), seconds("timeout", timeout)
+        params = refresh_params(self._node)
+        model.check_size(params["model_bytes_max"])
+        days = 0 if days is None else whole("days", days, 1, params["lease_ms_max"] // DAY_MS)
+        max_rent = None if max_rent is None else whole("max_rent", max_rent, 0, U64_MAX)
+        span_ms = max(days * DAY_MS, params["lease_ms_min"])
+        return self._registry.push(model.file, span_ms, max_rent, timeout)
+
+    def lease(self, model: ModelSource) -> Lease:
+        """Returns until when a model is registered, and who holds it. The answer has no proof."""
+        return self._registry.lease(Model.of(model).file)
 
     def job(self, identifier: str) -> Job:
         """Returns a job that was submitted before, by its id of 64 digits."""

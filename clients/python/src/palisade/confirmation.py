@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 
 from palisade.chain_state import proven_nonce
-from palisade.errors import PalisadeError, UnavailableError, printable
+from palisade.errors import PalisadeError, QueueFullError, UnavailableError, printable
 from palisade.node import JobTransaction, Node, number
 from palisade.nonce_spender import check_included, find_spender
 from palisade.protocol.identifiers import address_text
@@ -24,6 +24,10 @@ class ReplacedError(PalisadeError):
     """A committed block has another transaction with the same nonce: this one is never paid."""
 
 
+class ExpiredError(PalisadeError):
+    """A verified header shows that no block has the transaction, and no later one can have it."""
+
+
 class Confirmation:
     """Asks whether a block has a transaction, and sends it again to nodes that lack it."""
 
@@ -31,11 +35,12 @@ class Confirmation:
         self._node, self._sent, self._resends = node, sent, resends
         self._since = node.clock.now()
         self._refusers: set[Transport] = set()
+        self.met_full_queue = False
 
     def is_included(self) -> bool:
         """Returns whether a verified block has it.
 
-        Raises `ReplacedError` or `tx.expired` with proof. That it had no effect, or that it is
+        Raises `ReplacedError` or `ExpiredError` with proof. That it had no effect, or that it is
         refused, is the word of two nodes.
         """
         node, sent = self._node, self._sent
@@ -57,7 +62,7 @@ class Confirmation:
         with suppress(PalisadeError), _file_of(node, sent) as earlier:
             earlier.remove(sent)
         detail = f"no block has the transaction, and its last height {sent.valid_until} is over"
-        raise PalisadeError("tx.expired", detail, "It is never paid, so you can pay again.")
+        raise ExpiredError("tx.expired", detail, "It is never paid, so you can pay again.")
 
     def _resend(self) -> None:
         node, sent = self._node, self._sent
@@ -65,6 +70,10 @@ class Confirmation:
             if self._resends:
                 node.post(sent)
         except PalisadeError as error:
+            # Later nonces wait for this one, and the queue may have a place after the next block.
+            if error.code == QueueFullError.CODE:
+                self.met_full_queue = True
+                return
             # A job that was read from the file is sent without its input.
             if not is_refusal(error) or error.code == "job.blob_missing":
                 return

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from palisade.amount import Amount
     from palisade.job_proof import JobProof
     from palisade.jobs import Result
     from palisade.proof import Failure
@@ -118,12 +119,32 @@ class UndecidedProofError(ProofError):
     """Something is missing, and the message says how to get it. The file may be true or forged."""
 
 
+class QueueFullError(PalisadeError):
+    """The job's queue is full, and the job does not outbid the last one in it."""
+
+    CODE = "job.queue_full"
+
+    def __init__(self, cause: PalisadeError, priority_fee: Amount | None) -> None:
+        detail = "the queue is full, so the job was not included"
+        if priority_fee is not None:
+            detail += f"; a priority fee of {priority_fee} would put it first"
+        super().__init__(self.CODE, detail, 'Try again later, or with priority_fee="auto".')
+        self.priority_fee = priority_fee
+        """The node's suggestion, if it has made one."""
+        self.is_refusal = cause.is_refusal
+        self._attach(cause.sent, cause.job)
+
+
 class JobError(PalisadeError):
     """The job ended without a result, as `proof` shows."""
 
-    def __init__(self, proof: JobProof, detail: str, hint: str) -> None:
+    def __init__(self, proof: JobProof, detail: str, hint: str, cost: Amount, rent: Amount) -> None:
         super().__init__("job.not_paid", detail, hint)
         self.proof = proof
+        self.cost = cost
+        """What was charged for the job, and for earlier attempts that ran out of fuel."""
+        self.rent = rent
+        """What the call has paid to register the model."""
 
     def _resume_hint(self) -> str:
         return f"Job {self.job}, transaction {self.transaction or 'unknown'}."
@@ -177,6 +198,13 @@ def after_sending(sent: SignedTransaction | None, job: str | None) -> Iterator[N
         wrapped = PalisadeError("internal", f"{type(error).__name__}: {error}")
         wrapped._attach(sent, job)
         raise wrapped.with_traceback(error.__traceback__) from None
+
+
+def claim(code: str, detail: str, hint: str) -> PalisadeError:
+    """Returns an error that follows from one node's figures, so that the others are asked too."""
+    error = PalisadeError(code, detail, hint)
+    error.is_claim = True
+    return error
 
 
 def problem(document: Mapping[str, Any], status: int) -> PalisadeError:

@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 import math
+import threading
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from html import escape
+from typing import TYPE_CHECKING
 
 from palisade.amount import Amount
 from palisade.arguments import seconds
-from palisade.confirmation import Confirmation, ReplacedError, forget_rivals, wait_until
+from palisade.confirmation import (
+    Confirmation,
+    ExpiredError,
+    ReplacedError,
+    forget_rivals,
+    wait_until,
+)
 from palisade.errors import (
     JobError,
     PalisadeError,
+    QueueFullError,
     UnavailableError,
     UnprovenError,
     after_sending,
@@ -37,6 +46,9 @@ from palisade.retry import OUTAGE_SECONDS
 from palisade.transport import Transport
 from palisade.trust import proving
 
+if TYPE_CHECKING:
+    from palisade.submission import Submission
+
 TIMEOUT_SECONDS = 600
 # How often a job is asked about while the event stream is silent about it.
 _CHECK_SECONDS = 5
@@ -44,7 +56,7 @@ _CHECK_SECONDS = 5
 _PAUSE_SECONDS = 0.5
 # How often another node is asked about a job that this one says is not decided.
 _DOUBT_SECONDS = 10
-_DECIDED = ("final", "settled", "failed", "ambiguous", "cancelled", "expired")
+_DECIDED = ("final", "settled", "failed", "ambiguous", "cancelled", "expired", "displaced")
 _ENGINE_REFUSED = 4
 _GRANT_MS = 300_000
 _ESTIMATE = "palisade job estimate --model FILE --input FILE.npy says why, for nothing. Of several"
@@ -61,15 +73,22 @@ _NO_OUTPUT = "Validators keep an output for a day by default. The job is paid: k
 _HINTS = {
     "engine_refused": _WHY,
     "model_trap": _WHY,
-    "fuel_exhausted": "Submit it with a larger fuel_limit.",
+    "fuel_exhausted": "Submit it with a larger fuel_limit, or without one.",
     "output_too_large": "Choose some with outputs=[NAME, ...]; palisade model run lists the sizes.",
     "expired": "Too few validators took it: palisade chain validators lists them.",
     "not_attested": "Too few validators ran it; palisade job explain JOB says why.",
     "upgrade": "It still ran when the chain was upgraded. Submit it again.",
-    "time_exceeded": "The run was too slow for its fuel: palisade job explain JOB lists the seats.",
-    "file_missing": "The validators could not fetch model or input in time. Submit it again.",
+    "displaced": 'Other jobs outbid it in a full queue. Submit it with priority_fee="auto".',
+    "run_aborted": "It hit a sandbox limit or crashed: palisade job explain JOB says which.",
+    "input_missing": "The validators could not fetch the input. Submit it through another node.",
     "ambiguous": "The validators disagree: palisade job explain JOB lists their answers.",
 }
+_CHARGES = {
+    "displaced": "the transaction; its price and its priority fee were refunded",
+    "run_aborted": "the whole fuel limit and the loading of the model",
+    "input_missing": "the base price, the input and a tenth of the fuel limit",
+}
+_RESUBMITTED = "A program that waited for it may have sent it again with more: palisade job list."
 
 
 @dataclass(frozen=True)
@@ -80,12 +99,15 @@ class Result:
     """Arrays by the names of the model's outputs."""
     proof: JobProof
     cost: Amount
-    """What the job cost; of a job with several inputs, the share of this one."""
+    """What the job cost, with attempts that ran out of fuel; of several inputs, a share."""
+    rent: Amount
+    """What this call has also paid to register the model, by the node's figures. Usually 0."""
 
     def __repr__(self) -> str:
         shown = ", ".join(f"{name}={_describe(array)}" for name, array in self._rows())
         count = len(self.proof.validators)
-        return f"Result({shown}; {self.cost}, attested by {count} validators)"
+        rent = f" and {self.rent} of rent" if self.rent else ""
+        return f"Result({shown}; {self.cost}{rent}, attested by {count} validators)"
 
     def _rows(self) -> list[tuple[str, Array]]:
         return [(printable(name), array) for name, array in self.outputs.items()]
@@ -113,10 +135,13 @@ class Job:
         node: Node,
         identifier: str,
         sent: JobTransaction | None = None,
-        send: Callable[[], JobTransaction] | None = None,
+        submission: Submission | None = None,
         notices: Notices | None = None,
     ) -> None:
-        self._node, self._send, self._notices = node, send, notices
+        self._node, self._submission, self._notices = node, submission, notices
+        self._may_send = submission is not None
+        self._lock = threading.RLock()
+        """Held while the job is polled, so that two threads cannot both send it again."""
         self._confirmation = None if sent is None else Confirmation(node, sent)
         self._next_doubt, self._doubts = time.monotonic() + _DOUBT_SECONDS, 0
         self._claims: set[Transport] = set()
@@ -127,7 +152,9 @@ class Job:
         self._until = math.inf
         self._sent_after_failures = node.failures
         self.id = identifier
-        """Another one if another host has used the nonce of the wallet meanwhile."""
+        """It changes if the job is sent again: with more fuel, or because its nonce was taken."""
+        self.is_pilot = False
+        """Whether its fuel limit is a guess, so that other jobs wait to learn from it."""
         self.sent = sent
         """The transaction that asked for it, if this process sent it."""
         self.state = "sent"
@@ -141,15 +168,19 @@ class Job:
     def result(self, timeout: float = TIMEOUT_SECONDS) -> Result:
         """Waits until the job is decided, and verifies its result. `timeout` is in seconds.
 
+        A job that exhausts a fuel limit which the client has chosen is sent again with more.
+
         Raises `JobError` if there is no result, `UnprovenError` if the node's answers prove
         nothing, and `UnavailableError` if the time is over, or if for three minutes it is silent
         or the chain makes no block. Then the job goes on, and can be asked for again.
         """
-        with Progress() as progress, after_sending(self.sent, self.id):
+        with after_sending(self.sent, self.id):
             self.within(timeout)
+        with Progress() as progress:
             while (result := self.poll() if self.is_due() else None) is None:
-                progress.show(f"job {self.id[:12]} {self.state}")
-                pause(self._node, [self])
+                with after_sending(self.sent, self.id):
+                    progress.show(f"job {self.id[:12]} {self.state}")
+                    pause(self._node, [self])
             return result
 
     def within(self, timeout: float) -> Job:
@@ -168,6 +199,49 @@ class Job:
 
     def poll(self) -> Result | None:
         """Returns the result, or `None` if the job is not decided. Raises what `result` raises."""
+        with self._lock:
+            try:
+                return self._poll()
+            except (JobError, ReplacedError, ExpiredError) as error:
+                self._send_again(error)
+                return None
+
+    def _send_again(self, cause: PalisadeError) -> None:
+        """Replaces a job that is proven to be over, or never to be paid. Else raises the cause."""
+        submission, sent, confirmation = self._submission, self.sent, self._confirmation
+        if not (self._may_send and submission and sent and confirmation):
+            raise cause
+        limit: int | None = sent.spec.fuel_limit
+        if isinstance(cause, JobError):
+            limit = submission.raised_limit(cause.proof.statement)
+        elif isinstance(cause, ExpiredError) and not submission.options.waits_for_queue:
+            is_full = confirmation.met_full_queue
+            raise submission.queue_full(sent.spec, cause) if is_full else cause from None
+        if limit is None:
+            raise cause
+        # After an interrupt it is unknown whether the job was sent, so then this stays off.
+        self._may_send = False
+        try:
+            sent, self._notices = submission.send(limit)
+        except PalisadeError as error:
+            if isinstance(error.sent, JobTransaction) and not error.is_refusal:
+                self._follow(error.sent)
+                raise error from None
+            self._may_send = True
+            waits = submission.options.waits_for_queue and time.monotonic() < self._until
+            if isinstance(error, QueueFullError) and waits:
+                return
+            if isinstance(cause, JobError):
+                cause.hint = f"It was not sent again with more fuel: {error.detail}."
+                raise cause from None
+            raise error from None
+        self._follow(sent)
+
+    def _follow(self, sent: JobTransaction) -> None:
+        self.sent, self.id, self.state = sent, sent.job, "sent"
+        self._confirmation, self._may_send = Confirmation(self._node, sent), True
+
+    def _poll(self) -> Result | None:
         with after_sending(self.sent, self.id):
             if result := self._announced():
                 return result
@@ -207,7 +281,8 @@ class Job:
 
     def cancel(self) -> None:
         """Cancels the job if it has not started. Its `result` raises `JobError` then."""
-        with after_sending(self.sent, self.id):
+        with self._lock, after_sending(self.sent, self.id):
+            self._may_send = False
             wait_until(self._node, self._is_sent)
         send_next(self._node, cancel_job(bytes.fromhex(self.id)))
 
@@ -270,15 +345,8 @@ class Job:
         return self.state != "sent"
 
     def _is_sent(self) -> bool:
-        """Returns whether a block has the transaction, which may have to be signed anew."""
-        try:
-            return self._confirmation is None or self._confirmation.is_included()
-        except ReplacedError:
-            if self._send is None:
-                raise
-            self.sent = self._send()
-            self.id, self._confirmation = self.sent.job, Confirmation(self._node, self.sent)
-            return False
+        """Returns whether a block has the transaction."""
+        return self._confirmation is None or self._confirmation.is_included()
 
     def _is_known(self) -> bool:
         """Returns whether the node knows the job; raises if it is not among what waits either."""
@@ -319,6 +387,8 @@ class Job:
                 raise MalformedError("its path does not lead to its header")
             if not trust.follow(block, transport):
                 trust.check_prefix(proof.checkpoint, transport)
+        if self._submission is not None:
+            self._submission.record(statement)
         return proof
 
     def _result(self, proof: Proof) -> Result:
@@ -326,12 +396,18 @@ class Job:
         if self.sent and self.sent.has_rivals:
             forget_rivals(self._node, self.sent)
         proof = self._with_model(proof)
+        own, submission = JobProof(proof, genesis, source), self._submission
+        cost = Amount(own.cost + (submission.cost_before(proof.statement.job) if submission else 0))
+        rent = submission.rent if submission else Amount(0)
         if proof.statement.output_root() is None:
-            raise _failure(JobProof(proof, genesis, source))
+            error = _failure(own, cost, rent)
+            if submission is None and own.outcome == "fuel_exhausted":
+                error.hint = _RESUBMITTED
+            raise error
         self.state = "final"
         proof = self._with_output(proof)
         own = JobProof(proof, genesis, source)
-        return Result({each.name: each.array() for each in proof.outputs or ()}, own, own.cost)
+        return Result({each.name: each.array() for each in proof.outputs or ()}, own, cost, rent)
 
     def _with_model(self, proof: Proof) -> Proof:
         """Adds the model's name, if this process or the node has its manifest."""
@@ -365,12 +441,21 @@ class Job:
 
 
 def announced(job: Job) -> Result | None:
-    """Returns the result if the event stream has announced it. Raises what `Job.result` raises.
+    """Returns the result if the event stream has announced it. A failed job is left to `poll`.
 
     Unlike `Job.poll`, this never changes the node that is asked, so it may run beside a payment.
     """
-    with after_sending(job.sent, job.id):
+    with suppress(JobError), after_sending(job.sent, job.id):
         return job._announced()
+    return None
+
+
+def peek(node: Node, identifier: str) -> Statement | None:
+    """Returns the verified statement of a job, if the node has one just now."""
+    with suppress(PalisadeError):
+        if proof := Job(node, identifier)._proof(node.transport):
+            return proof.statement
+    return None
 
 
 def pause(node: Node, jobs: Collection[Job]) -> None:
@@ -383,12 +468,18 @@ def pause(node: Node, jobs: Collection[Job]) -> None:
         time.sleep(node.poll_seconds)
 
 
-def _failure(proof: JobProof) -> JobError:
-    """Explains why a job has no result."""
+def _failure(proof: JobProof, cost: Amount, rent: Amount) -> JobError:
+    """Explains why a job has no result, and what was charged."""
     cause, run = proof.outcome, proof.statement.run
     # The root of a failed run is the hash of its code. There are few codes, so they are tried.
     for code, why in _REFUSALS.items():
         if run and run.result_root == tagged("outcome", u8(_ENGINE_REFUSED), u32(code)):
             cause = f"{cause}, {why}"
     detail = f"the job ended without a result: {cause}; {proof.cost} paid"
-    return JobError(proof, detail, _HINTS.get(proof.outcome, ""))
+    if proof.outcome in _CHARGES:
+        detail += f", for {_CHARGES[proof.outcome]}"
+    if cost > proof.cost:
+        detail += f"; {Amount(cost - proof.cost)} for attempts with less fuel"
+    if rent:
+        detail += f"; {rent} of rent"
+    return JobError(proof, detail, _HINTS.get(proof.outcome, ""), cost, rent)

@@ -62,6 +62,10 @@ class ModelFile(File):
     def reference(self) -> Reference:
         return self.summary.reference()
 
+    @cached_property
+    def root(self) -> str:
+        return self.reference.model_root().hex()
+
 
 def summary_of(manifest: bytes) -> ModelSummary:
     """Returns the part of a model's manifest that a proof shows; raises `MalformedError`."""
@@ -89,6 +93,10 @@ class InputFile(File):
     @cached_property
     def reference(self) -> Reference:
         return input_reference(self.manifest, self.data)
+
+    @property
+    def shapes(self) -> tuple[tuple[int, ...], ...]:
+        return tuple(tensor.dims for tensor in self.tensors)
 
     @property
     def seed(self) -> bytes:

@@ -19,7 +19,7 @@ from palisade.notices import Notices
 from palisade.progress import Progress
 from palisade.protocol.digests import sha256
 from palisade.protocol.manifests import chunks
-from palisade.protocol.transactions import SignedTransaction
+from palisade.protocol.transactions import JobSpec, SignedTransaction
 from palisade.retry import OUTAGE_SECONDS, Backoff, Clock
 from palisade.transport import Signer, Transport
 from palisade.trust import Trust
@@ -30,8 +30,6 @@ U64_MAX = (1 << 64) - 1
 _SKEW_SECONDS = 60
 # A node answers within 5 seconds whether it is ready.
 _READY_SECONDS = 6
-# How long a node is assumed to keep a model that it had.
-_MODEL_SECONDS = 60
 # Between two attempts to open an event stream.
 _STREAM_SECONDS = 2
 # Length of an input with its manifest that is sent along with its job.
@@ -60,7 +58,7 @@ def objects(document: dict[str, Any], name: str) -> list[dict[str, Any]]:
 
 @dataclass(frozen=True)
 class JobTransaction(SignedTransaction):
-    """A transaction that submits a job, with the files that a node needs in order to take it."""
+    """A transaction that submits a job, with its model and its input."""
 
     job: str
     """The id of the job."""
@@ -68,6 +66,7 @@ class JobTransaction(SignedTransaction):
     input: InputFile
     has_rivals: bool
     """Whether a rejected transaction had the same nonce."""
+    spec: JobSpec
 
 
 @dataclass(frozen=True)
@@ -116,8 +115,6 @@ class Node:
         """When the client last moved on to another node, by its clock."""
         self.included: dict[int, set[str]] = {}
         """The ids of the transactions in the block that was verified last, by its height."""
-        self._models: dict[tuple[str, bytes], float] = {}
-        """Until when each node is assumed to have each model, by its manifest."""
         self._notices: Notices | None = None
         self._notices_lock, self._next_stream = threading.Lock(), 0.0
 
@@ -295,7 +292,7 @@ class Node:
             return self._notices
 
     def post(self, sent: SignedTransaction) -> None:
-        """Sends a transaction to the node, with the files of its job."""
+        """Sends a transaction to the node, with the input of its job."""
         if not isinstance(sent, JobTransaction):
             self.transport.post("/v1/tx", sent.data)
             return
@@ -304,8 +301,7 @@ class Node:
         except PalisadeError as error:
             if error.code != "job.blob_missing":
                 raise
-            self._models.clear()
-            self.provide(sent.model, sent.input)
+            self.provide(sent.input)
             self._post_job(sent)
 
     def _post_job(self, sent: JobTransaction) -> None:
@@ -316,16 +312,14 @@ class Node:
         body = json.dumps({name: data.hex() for name, data in parts.items()}).encode()
         self.transport.post("/v1/jobs", body, kind="application/json")
 
-    def provide(self, model: File, source: File) -> None:
-        """Uploads the files of a job that are not sent along with it."""
+    def provide(self, source: InputFile) -> None:
+        """Uploads an input, unless it is sent along with its job."""
+        if not _is_small(source):
+            self.upload(source)
+
+    def upload(self, file: File) -> None:
         with Progress() as progress:
-            if time.monotonic() >= self._models.get((self.transport.url, model.manifest), 0):
-                self._put(model, progress)
-                now = time.monotonic()
-                self._models = {name: at for name, at in self._models.copy().items() if at > now}
-                self._models[self.transport.url, model.manifest] = now + _MODEL_SECONDS
-            if not _is_small(source):
-                self._put(source, progress)
+            self._put(file, progress)
 
     def _put(self, file: File, progress: Progress) -> None:
         """Uploads the chunks of a file that the node lacks.

@@ -25,7 +25,7 @@ _ANSWER_SECONDS = 5
 _UNUSED_SECONDS = 20
 _LINE_BYTES_MAX = 16 << 10
 _NOTICES_MAX = 16_384
-_DECISIONS = ("Final", "Failed", "Ambiguous", "Cancelled", "Expired")
+_DECISIONS = ("Final", "Failed", "Ambiguous", "Cancelled", "Expired", "Displaced")
 
 
 class Notices:

@@ -12,9 +12,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 
+from palisade.amount import Amount
 from palisade.chain_state import proven_nonce
 from palisade.confirmation import PROVABLE, ReplacedError, confirm, is_refusal, rejected
-from palisade.errors import PalisadeError, UnavailableError, after_sending
+from palisade.errors import PalisadeError, UnavailableError, after_sending, claim
 from palisade.models import InputFile, ModelFile
 from palisade.node import JobTransaction, Node, ProvenNonce, number
 from palisade.nonce_spender import VALID_BLOCKS
@@ -39,6 +40,16 @@ class JobOrder:
     expiry_blocks: int
     model: ModelFile
     input: InputFile
+    given_fuel_limit: int | None
+    """The caller's own limit. One that the client has chosen may differ when a call is repeated."""
+
+
+def check_balance(node: Node, balance: int, needed: int, purpose: str) -> None:
+    """Refuses a payment for which the balance that the node names is too low."""
+    if balance < needed:
+        detail = f"{node.wallet.address} has {Amount(balance)}, {purpose} {Amount(needed)}"
+        hint = "Send money to this address. On a local chain, client.faucet() gives 10 PAL."
+        raise claim("tx.insufficient_balance", detail, hint)
 
 
 def pay(node: Node, body: bytes) -> SignedTransaction:
@@ -124,6 +135,7 @@ def _transaction(
         model=order.model,
         input=source,
         has_rivals=earlier.has_rejected(signed.nonce),
+        spec=spec,
     )
 
 
@@ -133,7 +145,8 @@ def _equal_job(order: JobOrder, old: Rejected, nonce: int) -> tuple[JobSpec, Inp
         spec, new = JobSpec.read(Reader(old.sent.body)), order.terms
     except MalformedError:
         return None
-    if (spec.model, spec.outputs, spec.fuel_limit) != (new.model, new.outputs, new.fuel_limit):
+    has_limit = order.given_fuel_limit in (None, spec.fuel_limit)
+    if (spec.model, spec.outputs) != (new.model, new.outputs) or not has_limit:
         return None
     # Other terms may be what it lacked. Of two with the same nonce, only one can be included.
     same_terms = replace(new, input=spec.input, input_proof=spec.input_proof, expiry=spec.expiry)

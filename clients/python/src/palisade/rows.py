@@ -30,7 +30,7 @@ class Group:
         return max(1, len(self.rows))
 
     def split(self, result: Result) -> list[Result]:
-        """Returns a result for each input. They share the proof and its cost."""
+        """Returns a result for each input. They share proof and cost; the first has the rent."""
         if not self.rows:
             return [result]
         total, ends = sum(self.rows), [0, *accumulate(self.rows)]
@@ -41,13 +41,15 @@ class Group:
                 error.job = result.proof.job
                 raise error
         shares = [result.cost * at // len(self.rows) for at in range(len(ends))]
+        parts = zip(pairwise(ends), pairwise(shares), strict=True)
         return [
             Result(
                 {name: array[start:end] for name, array in result.outputs.items()},
                 result.proof,
                 Amount(upper - lower),
+                Amount(0 if at else result.rent),
             )
-            for (start, end), (lower, upper) in zip(pairwise(ends), pairwise(shares), strict=True)
+            for at, ((start, end), (lower, upper)) in enumerate(parts)
         ]
 
 

@@ -176,6 +176,15 @@ def locked(chain: bytes, address: str) -> Iterator[SentTransactions]:
         sent.remember()
 
 
+@contextmanager
+def registering(address: str) -> Iterator[None]:
+    """Lets one process at a time register a model, so that the others see its lease."""
+    with ExitStack() as stack:
+        with _file_errors():
+            stack.enter_context(file_lock(_folder() / f"{address}.lease.lock"))
+        yield
+
+
 def find(chain: bytes, identifier: str) -> SignedTransaction | Rejected | None:
     """Returns the sent transaction of any account with this id, if there is one."""
     found: dict[str, SignedTransaction | Rejected] = {}

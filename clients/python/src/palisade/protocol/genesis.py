@@ -11,13 +11,11 @@ from palisade.protocol.digests import chain_id
 from palisade.protocol.encoding import MalformedError, Reader
 from palisade.protocol.identifiers import parse_address, validator_id
 from palisade.protocol.keys import read_key
-from palisade.protocol.transactions import JobSpec
 
 GENESIS_BYTES_MAX = 64 << 20
-_SEAT_WORK_MIN = 5_000_000
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}
 _PAIR = re.compile(r'(\w+) *= *(?:(\d[\d_]{0,39})|"((?:[^"\\]|\\.)*)"|(\[[\w", ]*\])) *(?:#.*)?')
-_HEADING = re.compile(r"\[\[?(\w+)\]\]? *(?:#.*)?")
+_HEADING = re.compile(r"\[\[?([\w.]+)\]\]? *(?:#.*)?")
 
 Table = dict[str, int | str]
 
@@ -58,7 +56,8 @@ class Genesis:
                 operator = parse_address(str(row["operator"]))
                 identifier = validator_id(chain, operator, 0)
                 key = read_key(Reader(bytes.fromhex(str(row["consensus_pk"]))))
-                members.append(Member(identifier, key, int(row["self_bond"])))
+                power = row.get("pool.power", row["self_bond"])
+                members.append(Member(identifier, key, int(power)))
                 names[identifier] = str(row["moniker"])
             params = {name: int(value) for name, value in tables["params"][0].items()}
             name, time_ms = str(tables[""][0]["chain_name"]), int(tables[""][0]["time_ms"])
@@ -69,44 +68,29 @@ class Genesis:
         return cls(chain, name, time_ms, params, ValidatorSet(tuple(members)), names, history)
 
 
-def price_min(params: dict[str, int], spec: JobSpec, seats: int) -> int:
-    """Returns the least `max_price`, in upal, for a first call of this many seats."""
-    files = spec.model.file_bytes + spec.input.file_bytes
-    fetching = _divide_up(files * params["fuel_per_block"], params["fetched_per_block"])
-    work = max(spec.fuel_limit + fetching, _SEAT_WORK_MIN)
-    moved = spec.input.file_bytes + spec.output_bytes
-    paid = seats * (
-        params["seat_base"]
-        + _divide_up(work * params["fuel_price_per_million"], 1_000_000)
-        + _divide_up(moved * params["byte_price_per_mib"], 1 << 20)
-    )
-    return paid + paid * 2 // 100
-
-
-def _divide_up(number: int, divisor: int) -> int:
-    return -(-number // divisor)
-
-
 def _tables(data: bytes) -> dict[str, list[Table]]:
     """Parses the tables of the file by name. The name of the first one is empty.
 
     A genesis is plain TOML: headings, and keys with a number, a text or a list. Lists are not read.
     """
     tables: dict[str, list[Table]] = {"": [{}]}
-    current = tables[""][0]
+    current, prefix = tables[""][0], ""
     for number, line in enumerate(data.decode(errors="replace").split("\n"), 1):
         line = line.strip()
         if not line or line.startswith("#"):
             continue
         if heading := _HEADING.fullmatch(line):
-            current = {}
-            tables.setdefault(heading[1], []).append(current)
+            if heading[1] == "validator.pool" and "validator" in tables:
+                current, prefix = tables["validator"][-1], "pool."
+            else:
+                current, prefix = {}, ""
+                tables.setdefault(heading[1], []).append(current)
             continue
         pair = _PAIR.fullmatch(line)
-        if pair is None or pair[1] in current:
+        if pair is None or prefix + pair[1] in current:
             raise MalformedError(f"genesis: line {number} is no new key with a number or text")
         digits, quoted = pair[2], pair[3]
-        current[pair[1]] = int(digits) if digits else _unescape(quoted or "")
+        current[prefix + pair[1]] = int(digits) if digits else _unescape(quoted or "")
     return tables
 
 

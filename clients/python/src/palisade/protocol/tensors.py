@@ -13,6 +13,7 @@ from palisade.protocol.encoding import MalformedError, Reader
 Array = np.ndarray[Any, np.dtype[Any]]
 STRING = 8
 RESULT_BYTES_MAX = 16 << 20
+OUTPUT_STEP_BYTES = 256
 OUTPUTS_MAX = 64
 _SALT_BYTES = 32
 RANK_MAX = 8
@@ -116,8 +117,10 @@ def read_result(blob: bytes) -> list[Tensor]:
     if not 0 < count <= OUTPUTS_MAX:
         raise MalformedError(f"{count} outputs, 1 to {OUTPUTS_MAX} allowed")
     outputs = [_read_tensor(reader) for _ in range(count)]
-    if trailing := len(reader.rest()):
-        raise MalformedError(f"{trailing} trailing bytes")
+    padding = reader.rest()
+    expected = (len(padding) - len(blob)) % OUTPUT_STEP_BYTES
+    if padding != bytes(expected):
+        raise MalformedError(f"the records must be followed by exactly {expected} zero bytes")
     return outputs
 
 

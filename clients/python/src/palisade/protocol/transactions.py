@@ -14,7 +14,8 @@ SIGNED_BYTES_MAX = 32 << 10
 _VERSION = 1
 _WALLET = 0
 _HEAD_BYTES = 60
-_TRANSFER, _SUBMIT_JOB, _CANCEL_JOB = 0, 5, 6
+_TRANSFER, _SUBMIT_JOB, _CANCEL_JOB, _REGISTER_MODEL = 0, 5, 6, 18
+_LIMIT_DELEGATION = 19
 _BOND, _UNBOND, _CLAIM_REWARDS, _PROPOSE, _VOTE, _PAUSE = 2, 3, 13, 15, 16, 17
 
 
@@ -33,6 +34,8 @@ class JobSpec:
     fuel_limit: int
     max_price: int
     """What is locked. The rest comes back when the job is decided."""
+    priority_fee: int
+    """The part of `max_price` that buys a better place in the queue."""
     expiry: int
     """The last height at which the job may start."""
     engine: int = ENGINE_ONNX
@@ -53,6 +56,7 @@ class JobSpec:
                 u64(self.memory_bytes),
                 u64(self.fuel_limit),
                 u64(self.max_price),
+                u64(self.priority_fee),
                 u64(self.expiry),
             )
         )
@@ -68,7 +72,7 @@ class JobSpec:
         reader.variant(1)
         outputs = tuple(reader.items(reader.text))
         output_bytes, memory_bytes, fuel_limit = reader.u64(), reader.u64(), reader.u64()
-        max_price, expiry = reader.u64(), reader.u64()
+        max_price, priority_fee, expiry = reader.u64(), reader.u64(), reader.u64()
         return cls(
             model,
             source,
@@ -78,6 +82,7 @@ class JobSpec:
             memory_bytes,
             fuel_limit,
             max_price,
+            priority_fee,
             expiry,
             engine,
         )
@@ -118,6 +123,11 @@ def cancel_job(job: bytes) -> bytes:
     return u32(_CANCEL_JOB) + job
 
 
+def register_model(model: Reference, until_ms: int, max_rent: int) -> bytes:
+    """Encodes a lease up to this block time. Only the time that it adds is paid for."""
+    return u32(_REGISTER_MODEL) + model.encode() + u64(until_ms) + u64(max_rent)
+
+
 def bond(validator: bytes, amount: int) -> bytes:
     """Encodes a delegation of upal. The first one to a validator costs 30,000 upal more."""
     return u32(_BOND) + validator + u64(amount)
@@ -125,6 +135,10 @@ def bond(validator: bytes, amount: int) -> bytes:
 
 def unbond(validator: bytes, shares: int) -> bytes:
     return u32(_UNBOND) + validator + u64(shares)
+
+
+def limit_delegation(limit: int | None) -> bytes:
+    return u32(_LIMIT_DELEGATION) + (b"\0" if limit is None else b"\1" + u64(limit))
 
 
 def claim_rewards(validator: bytes) -> bytes:
@@ -152,7 +166,7 @@ def fee_min(body: bytes) -> int:
 def job_fee(outputs: tuple[str, ...]) -> int:
     """Returns the least fee of a job's transaction, whose length depends only on these names."""
     file = Reference(0, bytes(32))
-    return fee_min(submit_job(JobSpec(file, file, bytes(32), outputs, 0, 0, 0, 0, 0).encode()))
+    return fee_min(submit_job(JobSpec(file, file, bytes(32), outputs, 0, 0, 0, 0, 0, 0).encode()))
 
 
 @dataclass(frozen=True)
