@@ -265,6 +265,7 @@ impl<'a> Setup<'a> {
             vrf_pk: node.keys.vrf().public(),
             peer_id: node.peer_id.clone(),
             self_bond: node.stake,
+            pool: None,
         };
         Ok(Genesis {
             history: Frontier::new(),
@@ -278,6 +279,7 @@ impl<'a> Setup<'a> {
             guardian: None,
             params: self.manifest.params()?,
             accounts: funded,
+            leases: Vec::new(),
             validators: nodes.iter().map(validator).collect(),
         })
     }

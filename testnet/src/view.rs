@@ -198,7 +198,9 @@ impl<'a> LiveView<'a> {
     fn jobs(&self, outcome: &str) -> Option<u64> {
         let states: &[JobState] = match outcome {
             "paid" => &[JobState::Settled],
-            "refunded" => &[JobState::Cancelled, JobState::Expired, JobState::Ambiguous],
+            "refunded" => {
+                &[JobState::Cancelled, JobState::Expired, JobState::Displaced, JobState::Ambiguous]
+            }
             _ => &[JobState::Failed],
         };
         let mut count = 0;
@@ -484,6 +486,9 @@ mod tests {
             model_root: Digest::ZERO,
             input: Digest::ZERO,
             fuel_limit: Fuel(1),
+            lane: palisade_protocol::params::Lane::Short,
+            load_fuel: Fuel(1),
+            priority_fee: Amount::ZERO,
             cost: None,
             locked: Amount(0),
             paid: Amount(0),

@@ -10,13 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use palisade_clock::{Deadline, Stopwatch, poll};
-use palisade_protocol::units::Fuel;
 use palisade_sdk::{Client, Input, JobOrder, Model, Wallet};
 
 use crate::bench_net::{BenchNet, Layout, Scale};
 use crate::unpaced::as_float;
 
-const FUEL_LIMIT: Fuel = Fuel(1_000_000);
 /// Number of jobs that the client keeps going under load.
 pub(crate) const IN_FLIGHT: usize = 512;
 /// Maximum time for the blocks after which the records of jobs leave the state.
@@ -67,7 +65,7 @@ impl Customer {
     }
 
     const fn order(&self) -> JobOrder<'_> {
-        JobOrder::new(&self.model, &self.input, FUEL_LIMIT)
+        JobOrder::new(&self.model, &self.input)
     }
 
     /// Submits jobs while `goes_on` is true for the number of those sent, and waits for all their

@@ -7,13 +7,14 @@ use palisade_api::validators::AvailabilityState;
 use palisade_fixtures::cli::{arg, list, number};
 use palisade_fixtures::client::{Client, JobFiles};
 use palisade_fixtures::cluster::{Cluster, NAMES, first_call, seat_of};
+use palisade_fixtures::metrics::metric;
 use palisade_protocol::units::Fuel;
 
 /// Blocks by which a validator that is down may delay a job.
 const DELAY_BLOCKS_MAX: u64 = 10;
 /// Number of jobs that run side by side.
 const BATCH: usize = 4;
-/// A validator is in half of the first calls, so it has fewer than three seats in this many jobs with a
+/// A validator is in half of the first calls, so it has no seat in this many jobs with a
 /// probability below 10⁻⁹.
 const JOBS_MAX: usize = 40;
 
@@ -30,7 +31,7 @@ impl<'a> Jobs<'a> {
         let (client, digits) = (Client::new(net, "client-0"), JobFiles::digits(net));
         let fuel_limit = client.genesis.params.job_fuel_max;
         let jobs = Self { net, client, digits, fuel_limit };
-        // With the first jobs, the validators fetch the model.
+        // With the first jobs, the validators load the model.
         jobs.run(BATCH);
         jobs
     }
@@ -79,7 +80,7 @@ fn a_dead_validator_delays_no_job() {
 }
 
 fn start_net() -> Cluster {
-    Cluster::with_network_rules("away", "suspension_blocks = 20", &[])
+    Cluster::with_network_rules("away", "", &[])
 }
 
 fn drain(net: &Cluster, node: &str, flags: &[&str]) {
@@ -110,18 +111,18 @@ fn a_drained_validator_reboots(jobs: &Jobs<'_>) {
     net.testnet("fault", &["resume", "carol"]);
     net.wait_for_availability("carol", AvailabilityState::Available);
     jobs.run_until_paid("carol");
-    assert_eq!(net.validators("alice")["carol"].misses, 0);
+    let missed = metric(&net.endpoint("carol").metrics, "seats_total", &[("outcome", "missed")]);
+    assert!(missed < 1.0, "{missed}");
 }
 
-/// Returns the blocks that the slowest job took before the validator was suspended.
+/// Returns the blocks that the slowest job took before the validator was silent.
 fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
     let (net, dead) = (jobs.net, "mallory");
     net.testnet("fault", &["kill", dead]);
     remove_operator_key(net, dead);
 
-    // Three missed seats suspend a validator.
     let (mut ids, mut seats) = (Vec::new(), 0);
-    while seats < 3 {
+    while seats == 0 {
         assert!(ids.len() < JOBS_MAX, "{seats} seats in {JOBS_MAX} jobs");
         let batch = jobs.submit(BATCH);
         let started = batch.iter().map(|id| net.wait_for_start(id));
@@ -129,7 +130,8 @@ fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
         ids.extend(batch);
     }
     let slowest = net.wait_until_settled(&ids).iter().map(|job| jobs.blocks(job)).max().unwrap();
-    net.wait_for_availability(dead, AvailabilityState::Suspended);
+    net.wait_for_availability(dead, AvailabilityState::Silent);
+    assert!(metric(&net.endpoint("alice").metrics, "jobs_silent_validators", &[]) >= 1.0);
     for job in jobs.run(2 * BATCH) {
         assert_eq!(seat_of(&job, dead), None, "{job:?}");
     }

@@ -12,24 +12,22 @@ use palisade_protocol::units::Amount;
 
 const FAULTY: &str = "mallory";
 const HONEST: [&str; 3] = ["alice", "bob", "carol"];
-/// A validator is in half of the first calls, so it has fewer than three seats in this many jobs with a
+/// A validator is in half of the first calls, so it has no seat in this many jobs with a
 /// probability below 10⁻⁹.
 const JOBS_MAX: usize = 40;
 
-/// Submits digits jobs until `node` is in the first call of `seats` of them. Returns those jobs, once
-/// all are settled.
-fn jobs_with_seats(net: &Cluster, digits: &JobFiles, node: &str, seats: usize) -> Vec<Job> {
-    let client = Client::new(net, "client-0");
-    let (mut ids, mut found) = (Vec::new(), 0);
-    while found < seats {
-        assert!(ids.len() < JOBS_MAX, "{node} has {found} seats in {JOBS_MAX} jobs");
+/// Submits digits jobs until `node` is in the first call of one. Returns that job, once all are settled.
+fn job_with_seat(net: &Cluster, digits: &JobFiles, node: &str) -> Job {
+    let (client, mut ids) = (Client::new(net, "client-0"), Vec::new());
+    for _ in 0..JOBS_MAX {
         let id = client.submit_digits(digits);
-        found += usize::from(first_call(&net.wait_for_start(&id)).contains(&node));
+        let has_seat = first_call(&net.wait_for_start(&id)).contains(&node);
         ids.push(id);
+        if has_seat {
+            return net.wait_until_settled(&ids).pop().unwrap();
+        }
     }
-    let mut jobs = net.wait_until_settled(&ids);
-    jobs.retain(|job| first_call(job).contains(&node));
-    jobs
+    panic!("{node} has no seat in {JOBS_MAX} jobs");
 }
 
 /// The job is contested, and the three others make the true answer final. The client pays for two seats
@@ -40,7 +38,7 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
     let digits = JobFiles::digits(&net);
     net.testnet("byzantine", &[FAULTY, "wrong-result"]);
     let balance = net.operator_balance(FAULTY);
-    let job = &jobs_with_seats(&net, &digits, FAULTY, 1)[0];
+    let job = &job_with_seat(&net, &digits, FAULTY);
     assert!(job.contested, "{job:?}");
     let faulty = seat_of(job, FAULTY).unwrap();
     assert_eq!((faulty.wrong, faulty.paid.0), (true, 0), "{job:?}");
@@ -53,7 +51,9 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
         assert_eq!(seat.paid.0, expected, "{job:?}");
     }
     let paid = reward + 2 * (reward / 2);
-    assert_eq!(job.cost.unwrap().0, paid + paid * 2 / 100, "{job:?}");
+    let unused = job.fuel_limit.0 - job.answer.unwrap().fuel.0;
+    let reservation = net.genesis().params.fuel_price_per_million.share(unused / 10, 1_000_000).0;
+    assert_eq!(job.cost.unwrap().0, paid + paid * 2 / 100 + 2 * reservation, "{job:?}");
 
     let (params, amount) = (net.genesis().params, Amount(STAKE).share(5, 100).0);
     let held = net.wait_for_event(job, "SlashHeld");
@@ -93,25 +93,24 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
 #[test]
 fn copied_and_silent_seats_are_unpaid_and_count_as_missed() {
     // With this slack, no honest seat is replaced on a busy machine.
-    let genesis = "suspension_blocks = 10\nseat_slack_blocks = 30";
+    let genesis = "seat_slack_blocks = 30";
     let net = Cluster::with_network_rules("lazy", genesis, &[]);
     let digits = JobFiles::digits(&net);
 
     net.testnet("byzantine", &["carol", "copy-attestation"]);
-    let job = &jobs_with_seats(&net, &digits, "carol", 1)[0];
+    let job = &job_with_seat(&net, &digits, "carol");
     net.testnet("byzantine", &["carol", "off"]);
     let copy = seat_of(job, "carol").unwrap();
     assert_eq!((&copy.answer, copy.paid.0), (&job.answer, 0), "{job:?}");
     assert_eq!(net.wait_for_event(job, "Missed")["validator"], copy.validator.to_text());
 
     net.testnet("byzantine", &[FAULTY, "silent-seat"]);
-    for job in jobs_with_seats(&net, &digits, FAULTY, 3) {
-        // The seat that replaces the silent one earns its reward.
-        let reward = net.seat_reward(&job, digits.bundle.len());
-        assert_eq!(job.paid.0, 2 * reward, "{job:?}");
-        assert_eq!(seat_of(&job, FAULTY).unwrap().paid.0, 0, "{job:?}");
-    }
-    net.wait_for_availability(FAULTY, AvailabilityState::Suspended);
+    let job = job_with_seat(&net, &digits, FAULTY);
+    // The seat that replaces the silent one earns its reward.
+    let reward = net.seat_reward(&job, digits.bundle.len());
+    assert_eq!(job.paid.0, 2 * reward, "{job:?}");
+    assert_eq!(seat_of(&job, FAULTY).unwrap().paid.0, 0, "{job:?}");
+    net.wait_for_availability(FAULTY, AvailabilityState::Silent);
     net.assert_no_penalties(&["alice"]);
     net.testnet("byzantine", &[FAULTY, "off"]);
     net.wait_for_availability(FAULTY, AvailabilityState::Available);
@@ -119,8 +118,8 @@ fn copied_and_silent_seats_are_unpaid_and_count_as_missed() {
 
 #[test]
 fn another_engine_takes_no_seats_or_is_one_offence() {
-    // The hold outlasts the test.
-    let genesis = "slash_hold_ms = \"60m\"\nunbonding_ms = \"90m\"";
+    // The hold outlasts the test, and a faulty seat is not replaced before it answers.
+    let genesis = "slash_hold_ms = \"60m\"\nunbonding_ms = \"90m\"\nseat_slack_blocks = 30";
     let net = Cluster::with_network_rules("engines", genesis, &[]);
     let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
     let twelve_at_once = || {
@@ -149,12 +148,22 @@ fn another_engine_takes_no_seats_or_is_one_offence() {
             assert_eq!(seat.wrong, seat.moniker.as_deref() == Some(FAULTY), "{job:?}");
         }
     }
+    // Further bursts do not reach the faulty engine.
+    for job in std::iter::repeat_with(twelve_at_once).take(2).flatten() {
+        assert_eq!(seat_of(&job, FAULTY), None, "{job:?}");
+    }
     for (name, row) in net.validators("alice") {
         let held = row.held_slashes.iter().map(|slash| slash.amount.0);
         let stake = row.stake.0;
         assert!(held.eq((name == FAULTY).then_some(stake / 20)), "{row:?}");
     }
     net.assert_no_penalties(&["alice"]);
+
+    // It gets no seat even in a dispute in which the honest validators have only half of the power.
+    net.testnet("byzantine", &["carol", "wrong-result"]);
+    let job = job_with_seat(&net, &digits, "carol");
+    assert!(job.contested && seat_of(&job, FAULTY).is_none(), "{job:?}");
+    assert_eq!(net.validators("alice")[FAULTY].held_slashes.len(), 1);
 
     // Without bob, every block needs the vote of the faulty validator.
     net.testnet("fault", &["kill", "bob"]);

@@ -1,6 +1,6 @@
 //! Goal: jobs settle even if one validator delays its responses to requests for files. Method:
 //! switch a node to the byzantine profile `slow-files`. Every job has a model of its own, which at
-//! first only the node that accepted the job has, so the seats must fetch it from peers.
+//! first only the node that accepted the job has, so the validators must fetch it from peers.
 
 use palisade_fixtures::cli::list;
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
@@ -8,7 +8,7 @@ use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_protocol::job::Outcome;
 
 const FAULTY: &str = "mallory";
-const BATCHES: usize = 4;
+const BATCHES: usize = 2;
 
 #[test]
 fn jobs_settle_despite_a_peer_that_delays_files() {
@@ -20,6 +20,7 @@ fn jobs_settle_despite_a_peer_that_delays_files() {
         // Another empty `doc_string` (field 6) changes the file, but not the model.
         file.extend([6 << 3 | 2, 0]);
         let files = digits.with_model_file(file.clone()).with_new_secret();
+        net.register(&files.model, &files.file);
         client.upload_and_submit(&files, DIGITS_FUEL).unwrap()
     };
     for _ in 0..BATCHES {

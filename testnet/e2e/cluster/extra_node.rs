@@ -1,7 +1,7 @@
-//! A node that runs beside a testnet, in the home `host` of the test's directory.
+//! A node that runs beside a testnet.
 
 use std::fs::File;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use palisade_fixtures::cli::CommandOutput;
 use palisade_fixtures::cluster::Cluster;
@@ -25,10 +25,15 @@ impl ExtraNode {
         let made = CommandOutput::from(make_home.output().unwrap());
         assert_eq!(made.code, 0, "{}", made.stderr);
 
-        // No other test listens on an address of this testnet.
-        let listen = format!("{}:8650", peer.split('/').nth(2).unwrap());
         let home_args = ["--home", "host", "--password-file", "password"];
-        let mut command = net.cli.command(&[&home_args[..], &["node", "run"]].concat());
+        Self::run(net, net.cli.command(&home_args))
+    }
+
+    /// Starts the node of a `palisade` command that names a home, and waits until it is in sync.
+    pub(crate) fn run(net: &Cluster, mut command: Command) -> Self {
+        // No other test listens on an address of this testnet.
+        let listen = format!("{}:8650", net.endpoint("alice").p2p.split('/').nth(2).unwrap());
+        command.args(["node", "run"]);
         command.env("PALISADE__API__LISTEN", &listen);
         command.env("PALISADE__METRICS__LISTEN", "127.0.0.1:0");
         command.env("PALISADE__STORAGE__RESERVE", "64MiB");

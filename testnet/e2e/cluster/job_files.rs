@@ -14,12 +14,11 @@ use palisade_net::Topic;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::envelope::{EnvelopeKind, seal_tx};
-use palisade_protocol::job::{DeclineReason, JobSpec};
+use palisade_protocol::job::{Blame, DeclineReason, JobSpec};
 use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::result::Dtype;
 use palisade_protocol::signed::{Message as _, Signed};
-use palisade_protocol::units::Fuel;
 use palisade_sdk::{Input, JobOrder, Model, Wallet, npy};
 use serde_json::Value;
 
@@ -28,6 +27,8 @@ use crate::hostile::connect_stranger;
 
 const STAKES: [&str; 4] = ["35000 PAL", "35000 PAL", "15000 PAL", "15000 PAL"];
 const ACCOMPLICES: [&str; 2] = ["carol", "mallory"];
+/// Number of jobs in a flood with missing files.
+const MISSING: u8 = 48;
 
 const MAKE_FULL_NODE: &str = r#"
 set -eu
@@ -44,43 +45,64 @@ fn outputs_are_delivered_and_withheld_files_do_no_harm() {
     let echo = an_output_comes_through_a_full_node(&net, &own_node);
     a_validator_sends_one_transaction_per_block(&net);
 
-    let client = Client::new(&net, "client-2");
-    let balance = net.balance("alice", "client-2");
-    let missing = submit_jobs_with_missing_files(&net, &client);
-    net.wait("metric(alice, \"jobs_records\") >= 2");
-    run_other_jobs(&net);
-    // The jobs with missing files are never run, so the accomplices do not disturb them.
     accomplices_get_no_result(&net);
-    let mut cost = 0;
-    for (id, spec, fee) in &missing {
-        let job = net.wait_for_job(id);
-        assert_eq!((job.state, job.reason.as_deref()), (JobState::Failed, Some("file_missing")));
-        let params = &client.genesis.params;
-        let price = params.seat_price(params.work_of(spec), 0).0 * first_call(&job).len() as u64;
-        assert_eq!((job.cost.unwrap().0, job.burned.0), (price, price), "{job:?}");
-        cost += price + fee;
-    }
-    assert_eq!(net.balance("alice", "client-2"), balance - cost);
-
     statement_and_output_outlive_the_record(&net, &own_node, &echo);
     net.assert_holds(&["supply_conserved", "none(slash_held, validators)", "slashes == 0"]);
 }
 
 #[test]
-#[ignore = "speed: a call takes at most ten blocks more than the wait for its files"]
-fn jobs_with_missing_files_end_soon_and_delay_no_other() {
-    let net = Cluster::with_network_rules("missing-files", "", &STAKES);
-    let client = Client::new(&net, "client-2");
-    let file_wait = client.genesis.params.file_wait_blocks;
-    let missing = submit_jobs_with_missing_files(&net, &client);
-    let others = run_other_jobs(&net);
-    for (id, ..) in &missing {
-        let job = net.wait_for_job(id);
-        let end = job.end_height.unwrap().0;
-        // At most three calls follow each other, however large the files claim to be.
-        assert!(end - job.inclusion_height.0 <= 3 * (file_wait + 10), "{job:?}");
-        assert!(others.iter().all(|other| other.end_height.unwrap().0 < end), "{job:?}");
+fn jobs_for_models_that_were_never_uploaded_are_refused() {
+    let net = Cluster::with_network_rules("missing-models", "", &[]);
+    let (client, digits) = (Client::new(&net, "client-2"), JobFiles::digits(&net));
+    let absent: Vec<_> =
+        (0..MISSING).map(|number| digits.with_model_file(vec![number; 100])).collect();
+    let refusal = |files: &JobFiles| {
+        let refused = client.post_job(&client.spec_of(files, DIGITS_FUEL), files).unwrap_err();
+        text(&refused.body["code"]).to_owned()
+    };
+    for files in &absent {
+        assert_eq!(refusal(files), "model.not_registered");
+        assert_eq!(client.register(files.model.reference()).status, 202);
     }
+    for files in &absent {
+        net.wait_until("the mempool knows the lease", || refusal(files) == "model.not_ready");
+    }
+    // Their leases hold up neither another model nor its job.
+    let echo = JobFiles::read("demo/echo.onnx", echo_array(16));
+    net.register(&echo.model, &echo.file);
+    net.wait_until_settled(&[Client::new(&net, "client-0").submit_digits(&echo)]);
+}
+
+#[test]
+#[ignore = "long: two calls wait for the inputs"]
+fn jobs_without_inputs_are_charged_and_another_job_passes_them() {
+    let net = Cluster::with_network_rules("missing-inputs", "", &[]);
+    let (client, digits) = (Client::new(&net, "client-2"), JobFiles::digits(&net));
+    let balance = net.balance("alice", "client-2");
+    let missing = submit_jobs_without_inputs(&net, &client, &digits);
+    let other = Client::new(&net, "client-0").submit_digits(&digits);
+    let other = net.wait_until_settled(&[other]).remove(0);
+    assert_eq!(other.seats[0].called_height, other.inclusion_height, "{other:?}");
+    let blocks = |job: &Job| job.end_height.unwrap().0 - job.inclusion_height.0;
+    let (mut cost, mut longest) = (0, 0);
+    for (id, spec, fee) in &missing {
+        let job = net.wait_for_job(id);
+        assert_eq!(
+            (job.state, job.reason.as_deref()),
+            (JobState::Failed, Some("input_missing")),
+            "{job:?}"
+        );
+        let seats = first_call(&job).len().try_into().unwrap();
+        let price = client.genesis.params.blame_price(spec, Blame::Input, seats).0;
+        assert_eq!((job.cost.unwrap().0, job.burned.0), (price, price), "{job:?}");
+        cost += price + fee;
+        longest = blocks(&job).max(longest);
+    }
+    assert_eq!(net.balance("alice", "client-2"), balance - cost);
+    println!(
+        "the other job took {} blocks; those without inputs {longest} and {cost} upal",
+        blocks(&other)
+    );
 }
 
 /// An input of the model `echo` with this many bytes, which is also its output.
@@ -128,7 +150,8 @@ fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
     let model = Model::read(example("digits/digits.onnx")).unwrap();
     let input = Input::read(&model, example("digits/samples/digit-00.npy")).unwrap();
     let ids = Mutex::new(Vec::new());
-    let orders = std::iter::repeat_n(JobOrder::new(&model, &input, DIGITS_FUEL), JOBS);
+    let orders =
+        std::iter::repeat_n(JobOrder::new(&model, &input).with_fuel_limit(DIGITS_FUEL), JOBS);
     let ran = sdk.run_many(&wallet, orders, JOBS, |_, proven| {
         let result = proven.and_then(|proven| sdk.result(&proven, &wallet));
         ids.lock().unwrap().push(result.map(|result| result.job().to_string()));
@@ -152,38 +175,37 @@ fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
     assert!(entries.values().any(|txs| txs.len() > 1), "no report has several entries");
 }
 
-/// Submits two jobs that claim the largest files, and waits until they run. A node would refuse them at
-/// its API, so a peer gossips them. Returns id, spec and transaction fee of each.
-fn submit_jobs_with_missing_files(net: &Cluster, client: &Client) -> [(String, JobSpec, u64); 2] {
+/// Submits jobs whose inputs do not exist, and waits until they run. A node would refuse them at its API,
+/// so a peer gossips them. Returns id, spec and transaction fee of each.
+fn submit_jobs_without_inputs(
+    net: &Cluster,
+    client: &Client,
+    model: &JobFiles,
+) -> Vec<(String, JobSpec, u64)> {
     let peer = connect_stranger(net, 77, "127.184.7.1");
-    let params = &client.genesis.params;
-    [1, 2].map(|number| {
-        let model = ManifestRef::new(params.model_bytes_max, sha256(&[number, 0]));
-        let input = ManifestRef::new(params.input_bytes_max, sha256(&[number, 1]));
-        let spec = client.spec((model, input), Digest::ZERO, Fuel(1));
-        let (id, tx) = client.job_tx(&spec);
-        let (bytes, until, fee) = (encode(&tx), tx.valid_until, tx.fee.0);
+    let (mut jobs, mut envelopes) = (Vec::new(), Vec::new());
+    for number in 0..MISSING {
+        let bytes = if number < 2 { client.genesis.params.input_bytes_max } else { 100 };
+        let input = ManifestRef::new(bytes, sha256(&[number]));
+        let spec = client.spec((model.model.reference(), input), Digest::ZERO, DIGITS_FUEL);
+        let (_, mut tx) = client.job_tx(&spec);
+        tx.nonce += u64::from(number);
+        let id = spec.job_id(&client.chain, &client.key.public().address(), tx.nonce);
+        jobs.push((id.to_string(), spec, tx.fee.0));
+        let (bytes, until) = (encode(&tx), tx.valid_until);
         let signed = Signed::sign(tx, &client.key, &client.chain);
         let signer = signed.message.signer();
-        let envelope = seal_tx(EnvelopeKind::Tx, &bytes, signer, until, &signed.signature);
-        // A message is lost if it is published before the node has announced its topics.
-        net.wait_until("the job is in a block", || {
-            let _is_queued = peer.handle.publish(Topic::Tx, envelope.clone()).is_ok();
-            client.get(&format!("/v1/jobs/{id}")).status == 200
-        });
-        net.wait_for_start(&id);
-        (id, spec, fee)
-    })
-}
-
-/// Runs short jobs, and jobs that use the same capacity as the large ones. All must start at once.
-fn run_other_jobs(net: &Cluster) -> Vec<Job> {
-    let (client, digits) = (Client::new(net, "client-0"), JobFiles::digits(net));
-    let limits = [DIGITS_FUEL, DIGITS_FUEL, client.genesis.params.job_fuel_max];
-    let jobs = net.wait_until_settled(&limits.map(|fuel| client.submit_small(&digits, fuel)));
-    for job in &jobs {
-        assert_eq!(job.seats[0].called_height, job.inclusion_height, "{job:?}");
+        envelopes.push(seal_tx(EnvelopeKind::Tx, &bytes, signer, until, &signed.signature));
     }
+    let last = &jobs.last().unwrap().0;
+    // A message is lost if it is published before the node has announced its topics.
+    net.wait_until("the jobs are in a block", || {
+        for envelope in &envelopes {
+            let _is_queued = peer.handle.publish(Topic::Tx, envelope.clone()).is_ok();
+        }
+        client.get(&format!("/v1/jobs/{last}")).status == 200
+    });
+    net.wait_for_start(last);
     jobs
 }
 
@@ -199,13 +221,13 @@ fn accomplices_get_no_result(net: &Cluster) {
     });
     let id = clients[0].submit_uploaded(&files, DIGITS_FUEL).unwrap();
     let job = net.wait_for_job(&id);
-    assert_eq!((job.state, job.reason.as_deref()), (JobState::Failed, Some("file_missing")));
+    assert_eq!((job.state, job.reason.as_deref()), (JobState::Failed, Some("input_missing")));
     let answers = ACCOMPLICES.map(|node| seat_of(&job, node).unwrap().answer);
     assert!(answers[0].is_some() && answers[0] == answers[1], "{job:?}");
     for honest in ["alice", "bob"] {
         assert_eq!(
             seat_of(&job, honest).unwrap().declined,
-            Some(DeclineReason::FileMissing),
+            Some(DeclineReason::InputMissing),
             "{job:?}"
         );
     }

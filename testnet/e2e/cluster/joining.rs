@@ -9,7 +9,7 @@ use palisade_fixtures::cluster::Cluster;
 use crate::extra_node::ExtraNode;
 
 /// Script that creates two homes: `host` for the node and `desk` for the operator's workstation.
-const MAKE_HOMES: &str = r#"
+pub(crate) const MAKE_HOMES: &str = r#"
 set -eu
 genesis="--chain $1 --genesis-hash $2"
 (umask 077 && echo secret > password)

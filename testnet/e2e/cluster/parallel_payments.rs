@@ -41,7 +41,7 @@ fn parallel_payments_are_made_once_each() {
     });
     net.wait("agree && all(synced, validators)");
     let account = net.ask("bob", &["account", "show", "client-0"]);
-    assert_eq!(number(&account["nonce"]), PAYMENTS as u64, "{account}");
+    assert_eq!(number(&account["nonce"]), PAYMENTS as u64 + 1, "with one registration: {account}");
     let jobs = net.ask("bob", &["job", "list", "--limit", "100"]);
     let jobs = list(&jobs["jobs"]).len();
     assert_eq!(jobs, PAYMENTS / JOB_EVERY);

@@ -2,6 +2,7 @@
 //! for the example model `digits` with one fault each, and compare the account before and after.
 
 use palisade_fixtures::cli::{CommandOutput, arg, list, number};
+use palisade_fixtures::client::digit_batch;
 use palisade_fixtures::cluster::Cluster;
 use palisade_fixtures::paths::example;
 
@@ -27,23 +28,24 @@ fn run_job_command(net: &Cluster, verb: &str, input: &str, flags: &[&str]) -> Co
 }
 
 fn assert_invalid_limits_are_rejected(net: &Cluster) {
-    let image = example("digits/samples/digit-00.npy");
-    for (verb, flags) in [
-        ("submit", ["--expiry", "1"]),
-        ("submit", ["--max-price", "1upal"]),
-        ("estimate", ["--fuel-limit", "4000000001"]),
-    ] {
+    let image = net.cli.path("batch.npy");
+    std::fs::write(&image, palisade_sdk::npy::write(&digit_batch(16)).unwrap()).unwrap();
+    for (verb, flags) in
+        [("submit", ["--expiry", "1"]), ("estimate", ["--fuel-limit", "4000000001"])]
+    {
         let message = run_job_command(net, verb, arg(&image), &flags).assert_error(2, "usage");
-        assert!(message.contains(flags[0]), "{message}");
+        assert!(message.contains(&format!(" {}: ", flags[1])), "{message}");
     }
     let estimate = run_job_command(net, "estimate", arg(&image), &[]).document;
-    let fuel = number(&estimate["fuel_limit"]);
-    let too_little_fuel = (fuel - 1).to_string();
+    let price = number(&estimate["max_price"]);
+    for (limit, code) in [(price - 1, "job.price_limit"), (price, "model.rent_too_high")] {
+        let flags = ["--max-price", &format!("{limit}upal")];
+        run_job_command(net, "submit", arg(&image), &flags).assert_error(5, code);
+    }
+    let too_little_fuel = palisade_protocol::limits::FUEL_STEP.to_string();
     let ran = run_job_command(net, "submit", arg(&image), &["--fuel-limit", &too_little_fuel]);
     let message = ran.assert_error(7, "job.hopeless");
-    for word in [&too_little_fuel, &fuel.to_string()] {
-        assert!(message.contains(word.as_str()), "{word} is not in {message:?}");
-    }
+    assert!(message.contains(&format!("its limit is {too_little_fuel}")), "{message}");
     let estimate =
         run_job_command(net, "estimate", arg(&image), &["--fuel-limit", &too_little_fuel]);
     assert_eq!(estimate.code, 0, "{}", estimate.stderr);

@@ -13,7 +13,7 @@ use palisade_fixtures::command::{
 use palisade_fixtures::node::Node;
 use palisade_fixtures::paths::example;
 use palisade_protocol::digest::Digest;
-use palisade_protocol::result::root_of_blob;
+use palisade_protocol::result::{encode_blob, root_of_blob};
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{read_array, read_proof};
 use serde_json::Value;
@@ -126,9 +126,10 @@ fn assert_no_file_poses_as_the_expected_model(dir: &Path, own: &str) {
 
 /// The proof of a chain whose validators attested another label, with an engine of this digest.
 fn with_wrong_answer(proof: &Proof, conformance: Digest) -> Proof {
-    let (mut statement, mut blob) =
-        (proof.statement().clone(), proof.output_blob().unwrap().to_vec());
-    *blob.last_mut().unwrap() ^= 1;
+    let (mut statement, mut outputs) =
+        (proof.statement().clone(), proof.outputs().unwrap().to_vec());
+    *outputs.last_mut().unwrap().elements.last_mut().unwrap() ^= 1;
+    let blob = encode_blob(&Digest::ZERO, &outputs).unwrap();
     statement.run.as_mut().unwrap().result_root = root_of_blob(&blob).unwrap();
     statement.conformance = conformance;
     let (manifest, bundle) = proof.input_file().unwrap();

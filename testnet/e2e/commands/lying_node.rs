@@ -126,6 +126,19 @@ fn a_submitted_job_can_be_shown_with_the_saved_proof() {
 }
 
 #[test]
+fn a_watched_job_that_runs_out_of_fuel_is_followed_by_another() {
+    let setup = Setup::new();
+    setup.node.state().chain.lock().fuel.0 = 400_000_000;
+    let [model, input] =
+        ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
+    let submit =
+        ["job", "submit", "--watch", "--no-estimate", "--model", &model, "--input", &input];
+    let printed = stdout(&setup.run(&submit));
+    assert_eq!(printed.matches("submitted ").count(), 2, "{printed}");
+    assert_contains(&printed, "PAL for attempts that ran out of fuel\nproof saved");
+}
+
+#[test]
 fn a_true_proof_of_another_job_fails_the_command() {
     let setup = Setup::new();
     setup.node.pass_off_another_job();
@@ -212,7 +225,8 @@ fn an_end_without_a_proof_is_not_a_result() {
 fn a_response_that_lacks_a_field_fails_the_command() {
     let setup = Setup::new();
     let show = ["account", "show", "client-0"];
-    assert_eq!(setup.json(&show)["balance"], "7");
+    let balance = setup.node.state().chain.lock().state.balance(&agreed().statement().client);
+    assert_eq!(setup.json(&show)["balance"], balance.0.to_string());
     for (schema, member) in [("palisade.account/1", "balance"), ("palisade.job/1", "cost")] {
         setup.node.edit(schema, move |all| drop(all.as_object_mut().unwrap().remove(member)));
     }
@@ -250,7 +264,7 @@ fn a_node_cannot_say_what_a_name_stands_for() {
 #[test]
 fn the_nonce_of_an_unsigned_transaction_is_proven() {
     let setup = Setup::new();
-    setup.node.edit("palisade.account/1", |account| account["next_nonce"] = json!(3));
+    setup.node.edit("palisade.account/1", |account| account["next_nonce"] = json!(5));
     let own = Wallet::dev("client-0").unwrap().address().to_string();
     setup.json(&[
         "account",
@@ -263,5 +277,5 @@ fn the_nonce_of_an_unsigned_transaction_is_proven() {
         &own,
     ]);
     let file: Value = serde_json::from_slice(&std::fs::read(setup.path("tx")).unwrap()).unwrap();
-    assert_eq!(file["nonce"], 2);
+    assert_eq!(file["nonce"], 4, "after two registrations and two jobs");
 }

@@ -12,8 +12,8 @@ use palisade_protocol::codec::encode;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::{FileDigest, ModelKind, ModelManifest};
 use palisade_protocol::signed::Signed;
-use palisade_protocol::tx::{HostKeys, Registrant, Tx, TxBody};
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::tx::{HostKeys, RegisterModel, Registrant, Tx, TxBody};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 use palisade_testnet::home::{KeySource, NodeKeys};
 
 use crate::authorization::OCTET_STREAM_HEADER;
@@ -41,7 +41,7 @@ const ELEMENT_IDS: [(&str, &str); 16] = [
     ("/peers", "graph peer-rows"),
     ("/sandbox", "kill-rows"),
     ("/audit", "audit-rows verify verdict"),
-    ("/models", "model-rows"),
+    ("/models", "registry lease-rows model-rows"),
     ("/docs", "search routes"),
     ("/search", "search"),
     ("/search?q=%3Cb%3Enothing", "search results"),
@@ -134,10 +134,15 @@ fn register_validator(node: &Node) {
     let registrant = Registrant { chain, operator: signer.address(), nonce: 0 };
     let peer_id = PEER_ID.to_owned();
     let body = registrant.register(HOSTILE.to_owned(), peer_id, Amount::pal(200), host);
+    send(node, "client-1", TxBody::RegisterValidator(body));
+}
+
+/// Sends the first transaction of an account, and waits until the chain has applied it.
+fn send(node: &Node, account: &str, body: TxBody) {
+    let (key, chain) = node.account(account);
     let height = node.json("/v1/status")["height"].as_u64().unwrap();
-    let (valid_until, body) = (Height(height + 500), TxBody::RegisterValidator(body));
-    let tx = Tx::of_account(signer, 0, valid_until, body);
-    let signed = Signed::sign(tx, &keys.operator, &chain);
+    let tx = Tx::of_account(key.public(), 0, Height(height + 500), body);
+    let signed = Signed::sign(tx, &key, &chain);
     let (id, body) = (signed.tx_id(&chain), signed.to_bytes());
     let headers = format!("{OCTET_STREAM_HEADER}Content-Length: {}\r\n", body.len());
     let (status, text) = node.request_from(BROWSER, "POST", "/v1/tx", &headers, &body);
@@ -146,7 +151,7 @@ fn register_validator(node: &Node) {
         let tx = node.json(&format!("/v1/tx/{id}"));
         (tx["status"] == "included").then_some(tx)
     };
-    let tx = poll(TIMEOUT, included).expect("the registration is included");
+    let tx = poll(TIMEOUT, included).expect("the transaction is included");
     assert_eq!(tx["result"]["applied"], true, "{tx}");
 }
 
@@ -173,6 +178,27 @@ fn untrusted_names_are_escaped() {
         assert_eq!(status, 303, "{text}");
         let target = text.lines().find_map(|line| line.strip_prefix("location: "));
         assert!(checked_page(node, target.unwrap(), 200, "uptime").contains(ESCAPED));
+    }
+}
+
+#[test]
+fn a_registered_model_has_a_page_and_metrics_without_its_file() {
+    let node = Node::start();
+    let model = manifests::model("absent", ModelKind::Onnx, FileDigest::of(b"never uploaded"));
+    let until = TimeMs(palisade_clock::wall().0 + 3_600_000);
+    let body = RegisterModel { model: model.reference(), until, max_rent: Amount::pal(1) };
+    send(&node, "client-0", TxBody::RegisterModel(body));
+    let path = format!("/models/{}", model.root());
+    poll(TIMEOUT, || (browser_get(&node, &path).0 == 200).then_some(())).expect("the lease");
+    let page = checked_page(&node, &path, 200, "state held lease holder-rows");
+    assert!(page.contains(">pending<") && page.contains("does not store the file"), "{page}");
+    let list = checked_page(&node, "/models", 200, "registry lease-rows");
+    assert!(list.contains(&path) && list.contains("16.7 MB"), "{list}");
+    let (status, text) = browser_get(&node, &format!("/search?q={}", model.root()));
+    assert!(status == 303 && text.contains(&path), "{text}");
+    let metrics = node.scrape();
+    for line in ["registry_leased_bytes 16777216\n", "registry_models{state=\"pending\"} 1\n"] {
+        assert!(metrics.contains(line), "{line}");
     }
 }
 

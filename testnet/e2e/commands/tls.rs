@@ -118,7 +118,7 @@ fn api_accepts_only_tls_1_3() {
     let ca_args = ["--ca", "net/nodes/alice/tls/ca.pem"];
     let model = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/digits/digits.onnx");
     // An upload also tests request signatures over TLS, which cover the host name.
-    let put = client(&node, &[&ca_args[..], &["model", "put", model]].concat());
+    let put = client(&node, &[&ca_args[..], &["model", "push", "--no-wait", model]].concat());
     assert_eq!(put.status.code(), Some(0), "{put:?}");
     let problem = assert_fails(&client(&node, &["chain", "show"]), "api.untrusted", 4);
     assert_contains(&problem.hint, "--ca");

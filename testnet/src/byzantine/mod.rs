@@ -9,6 +9,8 @@ mod double_proposal;
 #[cfg(feature = "byzantine")]
 mod double_vote;
 #[cfg(feature = "byzantine")]
+mod empty_blocks;
+#[cfg(feature = "byzantine")]
 mod flood;
 #[cfg(feature = "byzantine")]
 mod forged_evidence;
@@ -52,6 +54,7 @@ pub const PROFILE_NAMES: &[&str] = &[
     "hurried-pace",
     "flood",
     "slow-files",
+    "empty-blocks",
 ];
 
 /// Without the feature `byzantine` there are no profiles.

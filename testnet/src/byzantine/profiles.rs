@@ -7,8 +7,8 @@ use palisade_actors::byzantine::{ByzantineProfile, Profiles};
 use palisade_protocol::keys::SecretKey;
 
 use super::{
-    PROFILE_NAMES, double_proposal, double_vote, flood, forged_evidence, heavy_proposals,
-    hurried_pace, invalid_proposal, seats, slow_files, slow_sync, wrong_result,
+    PROFILE_NAMES, double_proposal, double_vote, empty_blocks, flood, forged_evidence,
+    heavy_proposals, hurried_pace, invalid_proposal, seats, slow_files, slow_sync, wrong_result,
 };
 
 /// Factory for the profiles of one node.
@@ -49,6 +49,7 @@ impl Profiles for ByzantineProfiles {
             "hurried-pace" => Arc::new(hurried_pace::HurriedPace::default()),
             "flood" => Arc::new(flood::Flood::default()),
             "slow-files" => Arc::new(slow_files::SlowFiles::default()),
+            "empty-blocks" => Arc::new(empty_blocks::EmptyBlocks::default()),
             _ => return None,
         })
     }

@@ -6,7 +6,7 @@ use palisade_ledger::jobs::SeatState;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::tx::{Report, ReportEntry, Statement};
 
-/// Votes, but sends no report at all.
+/// Votes and reports its models, so that it is called, but says nothing else.
 #[derive(Debug)]
 pub(super) struct SilentSeat;
 
@@ -15,8 +15,9 @@ impl ByzantineProfile for SilentSeat {
         "silent-seat"
     }
 
-    fn report(&self, _: Report, _: &State, _: &ByzantineContext) -> Option<Report> {
-        None
+    fn report(&self, report: Report, _: &State, _: &ByzantineContext) -> Option<Report> {
+        let has_models = !report.models_held.is_empty();
+        has_models.then_some(Report { entries: Vec::new(), ..report })
     }
 }
 
@@ -40,8 +41,8 @@ impl ByzantineProfile for CopyAttestation {
             Some(ReportEntry { job, statement })
         };
         let entries: Vec<_> = report.entries.iter().filter_map(replace).collect();
-        let has_content = !entries.is_empty() || report.availability.is_some();
-        has_content.then_some(Report { entries, ..report })
+        // The mempool drops a report that is left without an effect.
+        Some(Report { entries, ..report })
     }
 }
 

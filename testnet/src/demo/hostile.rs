@@ -3,7 +3,8 @@
 //!
 //! Three jobs use the test engine `probe`, which attacks the sandbox instead of running a model.
 //! They try to open a socket, to read secret files of the host, and to start processes. The sandbox
-//! must stop each attack, no process may be left, and no validator may be slashed or jailed.
+//! must stop each attack, its client must pay for it, no process may be left, and no validator may be
+//! slashed or jailed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use super::{CheckResult, VALIDATORS, holds};
 const ATTACKS: [&str; 3] = ["open_socket", "read_secret", "fork_bomb"];
 /// A probe has no result, so validators always decline its job, and the reason carries the verdict:
 /// this one if the attack was stopped, `unavailable` if it succeeded.
-const CONTAINED: DeclineReason = DeclineReason::SandboxKilled;
+const CONTAINED: DeclineReason = DeclineReason::SandboxViolation;
 
 #[derive(Serialize)]
 struct Data {
@@ -47,6 +48,11 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         ensure!(job.state == JobState::Failed, "{attack}: job ended {}", job.state);
         let outcome = decline_reasons(&job)?;
         ensure!(outcome == CONTAINED.name(), "{attack}: declined as {outcome}");
+        let (locked, burned, refunded) = (job.locked.0, job.burned.0, job.refunded.0);
+        ensure!(
+            burned > 0 && locked == burned + refunded,
+            "{attack}: {locked} locked, but {burned} burned and {refunded} refunded"
+        );
         attacks.push(Attack { attack, outcome });
     }
     demo.wait("all runners to exit", Duration::from_secs(5), || {

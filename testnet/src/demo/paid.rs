@@ -14,9 +14,6 @@ use serde::{Deserialize, Serialize};
 use super::demo_net::{DemoNet, unexpected_end};
 use super::{CheckResult, VALIDATORS, holds};
 
-/// Amount that the client locks in escrow. It is far above the price, so a part is refunded.
-const PRICE_MAX: &str = "5PAL";
-
 #[derive(Serialize)]
 struct Data<'a> {
     job: String,
@@ -30,7 +27,7 @@ struct Data<'a> {
 }
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
-    let id = demo.submit("demo/digits", &["--max-price", PRICE_MAX])?;
+    let id = demo.submit("demo/digits", &[])?;
     let job = demo.job_end(&id, Duration::from_secs(30))?;
     ensure!(job.state == JobState::Settled, unexpected_end(&job));
     let root = job.answer.as_ref().context("the job has no result")?.result_root;

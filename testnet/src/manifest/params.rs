@@ -34,7 +34,6 @@ impl Preset {
                 slash_hold_blocks: local.slash_hold_blocks,
                 slash_hold_ms: local.slash_hold_ms,
                 jail_wrong_blocks: local.jail_wrong_blocks,
-                jail_doubling_blocks: local.jail_doubling_blocks,
                 jail_absence_blocks: local.jail_absence_blocks,
                 voting_blocks: local.voting_blocks,
                 voting_ms: local.voting_ms,

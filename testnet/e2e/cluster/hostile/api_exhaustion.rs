@@ -60,6 +60,7 @@ fn signed(client: &Client, key: &SecretKey, signing: &Signing, body: &[u8]) -> S
 fn request_for_long_output(net: &HonestNet, client: &Client) -> String {
     let zeros = npy::Array { dtype: Dtype::F32, dims: vec![3 << 18], elements: vec![0; 3 << 20] };
     let files = JobFiles::read("demo/echo.onnx", zeros);
+    net.cluster.register(&files.model, &files.file);
     let id = client.upload_and_submit(&files, Fuel(100_000_000)).unwrap();
     net.cluster.wait_until_settled(std::slice::from_ref(&id));
     let grant =

@@ -7,13 +7,10 @@ use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles};
 use palisade_fixtures::cluster::{NAMES, WAIT_TIMEOUT};
 use palisade_fixtures::http::{connect_from, http_exchange};
 use palisade_fixtures::manifests;
-use palisade_net::Topic;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, sha256};
-use palisade_protocol::envelope::{EnvelopeKind, seal_tx};
 use palisade_protocol::job::{Outcome, input_proof};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest, ManifestRef, ModelKind};
-use palisade_protocol::signed::{Message as _, Signed};
 use palisade_protocol::units::Fuel;
 
 use super::clients::upload_public_file;
@@ -108,7 +105,7 @@ fn a_client_cannot_use_the_input_of_another_client() {
     let owners_proof = input_proof(&owner.key.public().address(), &digits.bundle);
     let job = thief.submit_job(&thief.spec(digits.references(), owners_proof, DIGITS_FUEL));
     let ended = net.cluster.wait_for_job(&job.unwrap());
-    assert_eq!(ended.reason.as_deref(), Some("file_missing"), "{ended:?}");
+    assert_eq!(ended.reason.as_deref(), Some("input_missing"), "{ended:?}");
     assert!(ended.cost.unwrap().0 > 0, "{ended:?}");
     let mut answers = ended.seats.iter().filter_map(|seat| seat.answer);
     assert!(answers.all(|answer| answer.outcome == Outcome::InputNotShown), "{ended:?}");
@@ -130,7 +127,7 @@ fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
 }
 
 /// The thief knows all hashes of an uploaded input. It names them in the manifest of a model, at the
-/// API and in a job that it gossips, and alice takes that manifest from its node.
+/// API and in a registration, and alice takes that manifest from its node.
 #[test]
 fn manifests_publish_no_input_and_harm_only_their_senders() {
     send_false_manifests();
@@ -156,17 +153,10 @@ fn send_false_manifests() -> JobDelay {
         let input = &digits.input.bundle;
         assert_eq!(list(&post(&thief, input)["missing"]).len(), 1);
         let claimed = digits.with_model_file(digits.bundle.clone());
-        let spec = thief.spec(claimed.references(), Digest::ZERO, DIGITS_FUEL);
-        let (job, tx) = thief.job_tx(&spec);
-        let (bytes, until) = (encode(&tx), tx.valid_until);
-        let signed = Signed::sign(tx, &thief.key, &thief.chain);
-        let signer = signed.message.signer();
-        let envelope = seal_tx(EnvelopeKind::Tx, &bytes, signer, until, &signed.signature);
         let peer = net.connect_peer(90, "127.4.12.2");
         *peer.world.blob.lock().unwrap() = encode(&claimed.model);
-        // A message is lost if it is published before the node has announced its topics.
+        assert_eq!(thief.register(claimed.model.reference()).status, 202);
         cluster.wait_until("alice has the manifest, and asks for its file", || {
-            let _is_queued = peer.handle.publish(Topic::Tx, envelope.clone()).is_ok();
             peer.world.accesses.lock().unwrap().len() >= 2
         });
 
@@ -191,7 +181,7 @@ fn send_false_manifests() -> JobDelay {
         let large: Vec<u8> = (0..40).flat_map(|byte| vec![byte; CHUNK_BYTES]).collect();
         upload_public_file(&net, "client-2", &large);
 
-        assert_eq!(cluster.wait_for_job(&job).reason.as_deref(), Some("file_missing"));
+        assert!(thief.lease(&claimed.model.root()).holders.is_empty());
         for name in NAMES {
             let (api, path) = (net.api(name), format!("/v1/blobs/{}", input.sha256));
             let (status, text) = http_exchange(connect_from("127.4.12.1", &api), &get(&api, &path));

@@ -29,7 +29,8 @@ fn four_small_numbers_cannot_be_found_by_trying() {
         Input::new(&model.manifest, vec![(None, array)]).unwrap()
     };
     let input = input_of(PRIVATE);
-    let job = sdk.submit(&wallet, &JobOrder::new(&model, &input, DIGITS_FUEL)).unwrap();
+    let job =
+        sdk.submit(&wallet, &JobOrder::new(&model, &input).with_fuel_limit(DIGITS_FUEL)).unwrap();
     // A job is settled only after its trace was revealed.
     net.wait_until_settled(&[job.id.to_string()]);
     let proven = sdk.proven_job(&job.id).unwrap();

@@ -147,7 +147,7 @@ fn marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention() {
     let step = |name: &str| println!("{:5.1} s  {name}", clock.seconds());
     step(&format!("the testnet took {:.1?} to start", net.started_in));
     let client = Client::at(&net, "client-0", FULL);
-    net.ask(FULL, &["model", "put", arg(&example(ECHO))]);
+    net.ask(FULL, &["model", "push", arg(&example(ECHO))]);
     set_profile(&net, "silent-seat");
     let mut jobs = Vec::new();
     for bytes in [SMALL_BYTES, UPLOADED_BYTES] {

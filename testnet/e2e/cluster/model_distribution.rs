@@ -1,0 +1,102 @@
+//! Goal: registered models reach the validators however slowly they come, and nobody is blamed for that.
+
+use palisade_api::registry::LeaseState;
+use palisade_api::status::Status;
+use palisade_api::validators::AvailabilityState;
+use palisade_fixtures::cli::{arg, parse};
+use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, digit_batch};
+use palisade_fixtures::cluster::{Cluster, NAMES};
+use palisade_fixtures::paths::example;
+use palisade_protocol::codec::encode;
+use palisade_protocol::digest::Digest;
+use palisade_protocol::job::Outcome;
+
+/// The model `digits` with a `doc_string` (field 6) of this even number of MiB.
+fn padded_digits(mib: u8) -> JobFiles {
+    let digits = JobFiles::read("digits/digits.onnx", digit_batch(1));
+    let mut file = [&digits.file[..], &[6 << 3 | 2, 0x80, 0x80, 0x80, mib / 2]].concat();
+    for block in 0..16 * u32::from(mib) {
+        file.extend(format!("{block:08}").repeat(8 << 10).into_bytes());
+    }
+    digits.with_model_file(file)
+}
+
+fn restart_with(net: &Cluster, node: &str, (section, key): (&str, &str), value: &str) {
+    net.testnet("fault", &["kill", node]);
+    let file = net.file(&format!("nodes/{node}/node.toml"));
+    let mut config: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();
+    config[section].as_table_mut().unwrap().insert(key.to_owned(), value.into());
+    std::fs::write(file, config.to_string()).unwrap();
+    net.testnet("fault", &["resume", node]);
+    net.wait("agree && all(signing, validators)");
+}
+
+fn is_holder(net: &Cluster, client: &Client, node: &str, root: &Digest) -> bool {
+    client.lease(root).holders.iter().any(|it| it.validator.to_string() == net.validator_id(node))
+}
+
+/// Method: the model is large enough that the uploads overlap.
+#[test]
+fn parallel_submissions_of_one_large_new_model_all_succeed() {
+    let net = Cluster::with_jobs_busy("parallel-uploads");
+    let (model, input) = (net.cli.path("large.onnx"), example("digits/samples/digit-00.npy"));
+    std::fs::write(&model, padded_digits(8).file).unwrap();
+    let submit = || net.submit(&["--model", arg(&model), "--input", arg(&input)]).id;
+    let jobs = std::thread::scope(|scope| {
+        [(); 3].map(|()| scope.spawn(submit)).map(|it| it.join().unwrap())
+    });
+    net.wait_until_settled(&jobs);
+}
+
+/// Method: one copy of the model takes alice's uplink more than twice the wait for a file.
+#[test]
+#[ignore = "long: the model takes a minute"]
+fn the_first_job_of_a_large_model_over_a_slow_uplink_blames_nobody() {
+    let net = Cluster::with_network_rules("slow-uplink", "", &[]);
+    restart_with(&net, "alice", ("net", "uplink"), "1MiB");
+    let (model, input) = (net.cli.path("large.onnx"), example("digits/samples/digit-00.npy"));
+    std::fs::write(&model, padded_digits(12).file).unwrap();
+    let submitted = net.submit(&["--model", arg(&model), "--input", arg(&input)]);
+    let job = net.wait_until_settled(&[submitted.id]).remove(0);
+    assert_eq!(job.answer.unwrap().outcome, Outcome::Ok, "{job:?}");
+    assert!(
+        job.seats.iter().filter_map(|seat| seat.declined).all(|it| it.blame().is_none()),
+        "{job:?}"
+    );
+    net.assert_no_penalties(&NAMES);
+}
+
+#[test]
+#[ignore = "long: two restarts"]
+fn a_validator_reports_a_lost_model_and_fetches_it_again_when_it_has_space() {
+    let net = Cluster::with_jobs("lost-model");
+    let (client, files) = (Client::new(&net, "client-0"), padded_digits(2));
+    let root = files.model.root();
+    assert_eq!(client.register(files.model.reference()).status, 202);
+    net.wait_until("the lease", || client.lease(&root).state == LeaseState::Pending);
+    assert_eq!(client.put("model", &encode(&files.model), &files.file).status, 200);
+    net.wait_for_holders(&root);
+
+    let hash = files.model.file.sha256;
+    let path = net.file(&format!("nodes/bob/data/blobs/models/{hash}"));
+    std::fs::remove_file(&path).unwrap();
+    restart_with(&net, "bob", ("storage", "blobs"), "4MiB");
+    net.wait_until("bob reports the loss", || !is_holder(&net, &client, "bob", &root));
+    net.wait_for_availability("bob", AvailabilityState::Available);
+    let at_bob = Client::at(&net, "client-1", "bob");
+    let status: Status = parse(&at_bob.get("/v1/status").body);
+    assert!(status.checks.iter().any(|it| it.check == "registry" && !it.ok), "{status:?}");
+    net.wait_until_settled(&[at_bob.submit_small(&files, DIGITS_FUEL)]);
+    assert!(!path.exists());
+
+    restart_with(&net, "bob", ("storage", "blobs"), "1GiB");
+    net.wait_for_holders(&root);
+
+    // Damage is found by the next read.
+    std::fs::write(&path, vec![0; files.file.len()]).unwrap();
+    assert_eq!(at_bob.get(&format!("/v1/blobs/{hash}")).status, 404);
+    net.wait_until("bob has the file again", || {
+        std::fs::read(&path).is_ok_and(|it| it == files.file)
+    });
+    net.wait_for_holders(&root);
+}
