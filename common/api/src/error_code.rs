@@ -133,7 +133,6 @@ registry! {
         CheckClock "check.clock" 503 CheckFailed "The clock is off" "Synchronise it (chrony, systemd-timesyncd), then palisade status --why.";
         CheckCommitAge "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade chain validators shows who has voted last; the operators of the missing nodes must start them (docs/operations/chain-stopped.md).";
         CheckConformance "check.conformance" 503 CheckFailed "This node's engine has failed the conformance check" "Run palisade doctor, and use the release of the chain's protocol version; the node still votes.";
-        CheckRegistry "check.registry" 503 CheckFailed "The registered models do not fit on this node" "The validator gets few seats for models that it does not store. Raise `storage.blobs` in node.toml, or grow the volume of the data directory; then palisade doctor.";
         CheckDisk "check.disk" 503 CheckFailed "The disk is nearly full" "Free space on the volume of the home's data directory, or lower `storage.reserve` in node.toml; then palisade doctor.";
         CheckDoppelganger "check.doppelganger" 503 CheckFailed "Checking that no other host signs with this node's key" "Nothing to do: the check ends by itself. palisade status --watch.";
         CheckHeldSlash "check.held_slash" 503 CheckFailed "The validator has a held slash" "Find the cause before the hold ends: palisade validator status names the job, and palisade job explain JOB shows the answers. The others can cancel a slash for a fault of the engine (docs/operations/engine-fault.md).";
@@ -145,6 +144,7 @@ registry! {
         CheckPruned "check.pruned" 503 CheckFailed "The peers no longer have the blocks that this node needs" "Waiting does not help. Get a recent checkpoint from somebody you trust (palisade chain checkpoint), stop the node, run palisade node reset --checkpoint SIZE:ROOT, and start it.";
         CheckQuiesce "check.quiesce" 503 CheckFailed "The node is drained: it takes no new jobs" "palisade drain --off";
         CheckRegistered "check.registered" 503 CheckFailed "No validator is registered with this node's keys" "palisade validator join registers a new one; palisade validator takeover moves yours here from a host that is lost.";
+        CheckRegistry "check.registry" 503 CheckFailed "The registered models do not fit on this node" "The validator gets few seats for models that it does not store. Raise `storage.blobs` in node.toml, or grow the volume of the data directory; then palisade doctor.";
         CheckReplaced "check.replaced" 503 CheckFailed "Another host has taken over this validator" "Stop this node once the new keys are in effect (palisade validator status). If you have not done this, the operator key is stolen.";
         CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
         CheckSigning "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "If no other check of palisade status --why fails, the node signs again within 20 blocks; otherwise fix that check.";
@@ -192,8 +192,8 @@ registry! {
         JobNotQueued "job.not_queued" 422 Rejected "The job cannot be cancelled" "Only a job that has not started can be. palisade job show JOB shows its state and what it costs.";
         JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
         JobPaused "job.paused" 422 Rejected "New jobs are paused" "palisade gov status shows until when. Results, refunds and transfers go on.";
-        JobQueueFull "job.queue_full" 422 Rejected "The queue of jobs is full" "Nothing was charged. Try again later, or outbid the queue: palisade job submit --priority-fee auto.";
         JobPriceLimit "job.price_limit" 422 Rejected "The job costs more than the limit allows" "The job was not sent. palisade job estimate shows its price; raise the limit, or lower the fuel limit or the priority fee.";
+        JobQueueFull "job.queue_full" 422 Rejected "The queue of jobs is full" "Nothing was charged. Try again later, or outbid the queue: palisade job submit --priority-fee auto.";
         JobUnknown "job.unknown" 404 NotFound "Unknown job" "palisade job list";
         KeyAmbiguous "key.ambiguous" 409 Refused "Several keys match" "palisade keys list, then select one with --key NAME.";
         KeyBomb "key.bomb" 422 Refused "The key file's key derivation needs too much work" "Do not use the file: no ordinary tool writes such parameters.";
@@ -292,9 +292,9 @@ registry! {
         JobFuelLimit "job.fuel_limit";
         JobPriceTooLow "job.price_too_low";
         JobUnknownEngine "job.unknown_engine";
+        LedgerBreach "ledger.breach";
         ModelBadLength "model.bad_length";
         ModelLeaseTooLong "model.lease_too_long";
-        LedgerBreach "ledger.breach";
         ReportAhead "report.ahead";
         ReportMalformed "report.malformed";
         ReportSecond "report.second";
