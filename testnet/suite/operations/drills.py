@@ -30,8 +30,6 @@ def first_job(ada, *_):
     assert "label i64 [1] = 4" in shown, shown
     book.assert_proven(ada.host, "proof.json", ada.host)
     ada.variables["OLD_TX"] = re.search(r"transaction (\w{64})", shown)[1]
-    # The successor chain of the last drill has to keep this delegation.
-    ada.host.type(f"palisade --home wallet stake bond {validators(ada.host)['ada']['id']} 100PAL")
 
 
 def offline_key(ada, bob, *_):
@@ -205,6 +203,10 @@ def a_move_while_the_chain_waits(ada, bob, cyd, dan):
 
 
 def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
+    # The successor chain has to keep this delegation.
+    ada.host.type(f"palisade --home wallet stake bond {validators(ada.host)['ada']['id']} 100PAL")
+    wait("its power", lambda: int(validators(ada.host)["ada"]["power"]) == 10_100 * PAL)
+    blocks_pass(ada.host, 2)
     survivors, client = [ada, bob], ada.variables["CLIENT"]
     ada.sign(f"account transfer {bob.address} 1PAL")
     cyd.host.power_off()
