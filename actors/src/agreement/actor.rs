@@ -21,7 +21,7 @@ use palisade_consensus::{
 use palisade_ledger::BlockInvalid;
 use palisade_net::{ConsensusEvent, Offence, PeerId};
 use palisade_protocol::codec::encode;
-use palisade_protocol::digest::{BlockId, ChainId, TxId};
+use palisade_protocol::digest::{BlockId, ChainId};
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Height, Round};
@@ -303,13 +303,9 @@ impl ConsensusActor {
         self.parts.refetch.request_next();
         self.parts.seen_votes.add_commit(&certificate);
         let own = self.parts.keys.validator(&applied.state);
-        let ids: Vec<TxId> = applied.outcomes.iter().map(|outcome| outcome.id).collect();
         self.parts.metrics.committed(&executed.block.header, &certificate, applied, own);
-        let snapshot = self.parts.publisher.publish(&executed, certificate);
+        let snapshot = self.parts.publisher.publish(&executed, certificate, &self.parts.mempool);
         self.parts.snapshot_schedule.committed(&snapshot);
-        // The mempool gets the new state first: the domain actors respond to the events with transactions, which
-        // it must check on this state.
-        self.parts.mempool.tell(MempoolMessage::Included { ids, snapshot: snapshot.clone() });
         self.parts.publisher.send_events(&snapshot, &applied.events);
         self.parts.publisher.notify_byzantine_profile(&self.parts.byzantine, &snapshot, own);
         self.parts.keys.update_signer(&mut self.machine, &applied.state);

@@ -13,7 +13,8 @@ use tokio::sync::watch;
 use crate::agreement::block_executor::ExecutedBlock;
 use crate::byzantine::{ByzantineSwitch, CommitEvent};
 use crate::catalogue::{
-    BlobFetchMessage, DomainEvents, EscrowMessage, EvidenceMessage, JobsMessage, StakingMessage,
+    BlobFetchMessage, DomainEvents, EscrowMessage, EvidenceMessage, JobsMessage, MempoolMessage,
+    StakingMessage,
 };
 use crate::evidence::pairs;
 use crate::feed::{EventFeed, HeightEvents};
@@ -32,11 +33,16 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    /// Replaces the shared `ChainSnapshot`, and appends the block's events to the feed.
+    /// Replaces the shared `ChainSnapshot`, appends the block's events to the feed, and gives the
+    /// mempool the new state.
+    ///
+    /// The mempool is told before anybody can read the snapshot. Otherwise it could refuse a client
+    /// that has seen a payment arrive and spends it at once.
     pub(crate) fn publish(
         &self,
         executed: &ExecutedBlock,
         certificate: Arc<CommitCertificate>,
+        mempool: &Outbox<MempoolMessage>,
     ) -> Arc<ChainSnapshot> {
         let (header, state) = (executed.block.header, executed.applied.state.clone());
         let previous_state = Some(self.snapshots.borrow().state.clone());
@@ -44,7 +50,11 @@ impl Publisher {
             previous_state,
             ..ChainSnapshot::new(state, Some(header), Some(certificate))
         });
-        self.snapshots.send_replace(snapshot.clone());
+        let ids = executed.applied.outcomes.iter().map(|outcome| outcome.id).collect();
+        self.snapshots.send_modify(|shared| {
+            *shared = snapshot.clone();
+            mempool.tell(MempoolMessage::Included { ids, snapshot: snapshot.clone() });
+        });
         self.feed.push(HeightEvents {
             height: header.height,
             events: Arc::new(executed.applied.events.clone()),
