@@ -109,6 +109,7 @@ tx_errors! {
     ModelNotRegistered { model: Digest } = "model.not_registered", "model {model} is not registered, or its lease has ended";
     ModelNotReady { model: Digest, percent: u64 } = "model.not_ready", "validators with {percent} % of the voting power hold model {model}; jobs need more than half";
     ModelLength { bytes: u64, max: u64 } = "model.bad_length", "a model file must have 1 to {max} bytes, not {bytes}";
+    ModelTooLargeForHosts { bytes: u64, max: u64 } = "model.too_large_for_hosts", "the model has {bytes} bytes, but validators with more than half of the voting power have memory only for models of {max}";
     LeaseTooLong { until: TimeMs, latest: TimeMs } = "model.lease_too_long", "the lease would end at block time {until}, but must end by {latest}";
     RegistryFull { bytes: u64, free: u64 } = "model.registry_full", "the model counts {bytes} bytes, and the registry has only {free} left";
     RentTooHigh { rent: Amount, max: Amount } = "model.rent_too_high", "the rent is {rent} upal, above the limit of {max}";

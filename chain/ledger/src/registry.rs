@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! unregistered -> pending        RegisterModel pays the rent of a lease
-//! pending     <-> ready          its holders have more than half of the voting power
+//! pending     <-> ready          holders with the memory for it have more than half of the voting power
 //! any          -> unregistered   the lease has ended, and so have the model's jobs
 //! ```
 //! Hostile validators have less than a third, so an honest one holds every ready model and can supply the
@@ -65,11 +65,16 @@ impl Lease {
 }
 
 impl State {
-    /// The voting power that the holders of a model have in the next block.
+    /// Whether a validator stores a model and has the memory for it.
+    pub(crate) fn can_run(&self, id: &ValidatorId, lease: &Lease) -> bool {
+        lease.is_held_by(id) && self.has_memory_for(id, lease.model.file_bytes)
+    }
+
+    /// The voting power in the next block of those holders of a model that have the memory for it.
     #[must_use]
     pub fn held_power(&self, lease: &Lease) -> Amount {
         let members = self.starting_set().into_iter().flat_map(|set| set.members());
-        let holders = members.filter(|member| lease.is_held_by(&member.id));
+        let holders = members.filter(|member| self.can_run(&member.id, lease));
         Support::of(holders.map(|member| Amount(member.power))).stake
     }
 
@@ -81,9 +86,10 @@ impl State {
 
     pub(crate) fn check_ready(&self, model: Digest, now: TimeMs) -> Result<(), TxError> {
         let lease = self.leases.get(&model).filter(|lease| now < lease.until);
-        let held = self.held_power(lease.ok_or(TxError::ModelNotRegistered { model })?);
-        let total = self.starting_power();
+        let lease = lease.ok_or(TxError::ModelNotRegistered { model })?;
+        let (held, total) = (self.held_power(lease), self.starting_power());
         if held <= total.share(1, 2) {
+            self.check_loadable(lease.model.file_bytes)?;
             return Err(TxError::ModelNotReady { model, percent: held.share(100, total.0).0 });
         }
         Ok(())
@@ -113,6 +119,7 @@ pub(crate) fn register(
         None => {
             // Its sender would pay for a model that no job can use.
             state.check_not_paused()?;
+            state.check_loadable(bytes)?;
             (now, body.until.max(now.saturating_add(params.lease_ms_min)))
         }
     };

@@ -27,6 +27,7 @@ mod bonding;
 mod downtime;
 mod founders;
 mod held_slash;
+mod host_memory;
 mod jail;
 mod payout;
 mod pool;
@@ -59,6 +60,7 @@ pub use held_slash::{Cause, HeldSlash};
 pub(crate) use held_slash::{
     add_claim, cancel_slashes, execute_held_slashes, hold_double_signing, hold_wrong_result,
 };
+pub(crate) use host_memory::set_model_bytes_max;
 pub use jail::{Exit, Jail};
 pub(crate) use jail::{tombstone, unjail};
 pub use payout::Payout;
@@ -109,6 +111,8 @@ pub struct Validator {
     pub double_signing: Option<DoubleSigning>,
     pub turns: Turns,
     pub availability: Availability,
+    /// The longest model file for which its host has memory; `u64::MAX` until it reports one.
+    pub model_bytes_max: u64,
     pub last_report: Option<LastReport>,
     /// `None` until it has published an anchor of its audit log.
     pub audit: Option<AnchoredLog>,
@@ -123,7 +127,7 @@ pub struct LastReport {
 }
 
 impl Canonical for Validator {
-    const BYTES_MAX: usize = 768 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
+    const BYTES_MAX: usize = 776 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
 }
 
 impl Record for Validator {
@@ -158,6 +162,7 @@ impl Validator {
             double_signing: None,
             turns: Turns::default(),
             availability: Availability::Available,
+            model_bytes_max: u64::MAX,
             last_report: None,
             audit: None,
         }

@@ -65,7 +65,7 @@ pub const PEER_ID_BYTES_MAX: usize = 64;
 pub const VALID_UNTIL_BLOCKS_MAX: u64 = 1_000_000;
 /// How far a nonce in the mempool may be ahead of its account's next one.
 pub const NONCE_AHEAD_MAX: u64 = 1_024;
-/// Number of blocks that a job may wait for its start.
+/// Number of blocks that a job may wait for its start: 83 minutes with the network preset.
 pub const JOB_EXPIRY_BLOCKS_MAX: u64 = 10_000;
 /// Number of entries of a validator's report: as many as fit a transaction.
 pub const REPORT_ENTRIES_MAX: usize = 220;
@@ -91,14 +91,16 @@ pub const OUTPUTS_MAX: usize = 64;
 pub const OUTPUT_NAME_BYTES_MAX: usize = 255;
 /// Upper bound of the parameter `output_bytes_max`.
 pub const OUTPUT_BYTES_MAX: u64 = 16 << 20;
-/// Upper bound of the parameter `model_bytes_max`, and the limit of Protocol Buffers.
-pub const MODEL_BYTES_MAX: u64 = 2 << 30;
+/// Upper bound of the parameter `model_bytes_max`.
+pub const MODEL_BYTES_MAX: u64 = 16 << 30;
 /// Upper bound of the parameter `input_bytes_max`.
 pub const INPUT_BYTES_MAX: u64 = 64 << 20;
-/// Upper bound of the parameter `job_mem_bytes_max`: the largest model, and as much for its tensors.
+/// Upper bound of the parameter `job_mem_bytes_max`: a run's tensors, such as the cache of a long prompt.
 pub const JOB_MEM_BYTES_MAX: u64 = 2 * MODEL_BYTES_MAX;
-/// Upper bound of the parameter `job_fuel_max`: about a minute of computation.
-pub const JOB_FUEL_MAX: u64 = 60_000_000_000;
+/// Upper bound of the parameter `job_fuel_max`: about an hour of one core.
+pub const JOB_FUEL_MAX: u64 = 3_600_000_000_000;
+/// Fuel limit of a job in the lane for long jobs: about a minute. A job with more is large.
+pub const LONG_FUEL_MAX: u64 = 60_000_000_000;
 
 /// Length of each of the two messages in evidence, which are envelopes without body.
 pub const EVIDENCE_MESSAGE_BYTES_MAX: usize = 1 << 10;

@@ -33,12 +33,15 @@ pub const INPUT_TENSORS_MAX: usize = 256;
 pub const MODEL_OUTPUTS_MAX: usize = 1_024;
 /// Maximum length of a model's name, and of its licence.
 pub const LABEL_BYTES_MAX: usize = 64;
-/// Maximum length of a model's card.
-pub const CARD_BYTES_MAX: usize = 32 << 10;
-/// Maximum length of a manifest. The chunk hashes of the largest model take four fifths of it.
-pub const MANIFEST_BYTES_MAX: usize = 320 << 10;
-// Those chunk hashes, 32 bytes for each `CHUNK_BYTES`, take at most 256 KiB.
-const _: () = assert!(MODEL_BYTES_MAX.div_ceil(256 << 10) * 32 <= 256 << 10);
+/// Maximum length of a model's card: enough for hundreds of source files and thousands of labels.
+pub const CARD_BYTES_MAX: usize = 128 << 10;
+/// Maximum length of an input's manifest.
+pub const INPUT_MANIFEST_BYTES_MAX: usize = 320 << 10;
+/// Maximum length of a model's manifest. Proofs contain only its [`ModelSummary`].
+pub const MANIFEST_BYTES_MAX: usize = 2_304 << 10;
+// The chunk hashes of the largest model, 32 bytes for each `CHUNK_BYTES`, leave room for the rest.
+const _: () = assert!(MODEL_BYTES_MAX.div_ceil(256 << 10) * 32 <= 2 << 20);
+const _: () = assert!((2 << 20) + 2 * CARD_BYTES_MAX <= MANIFEST_BYTES_MAX);
 
 /// Length and hashes of a file.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -160,7 +163,7 @@ pub struct InputManifest {
 }
 
 impl Canonical for InputManifest {
-    const BYTES_MAX: usize = MANIFEST_BYTES_MAX;
+    const BYTES_MAX: usize = INPUT_MANIFEST_BYTES_MAX;
 }
 
 /// Which rule a manifest breaks, or why a job's inputs do not fit a model.
@@ -512,7 +515,8 @@ mod tests {
     #[test]
     fn the_largest_model_has_a_valid_manifest() {
         let mut model = model();
-        (model.file.size, model.file.chunks) = (2 << 30, vec![Digest::ZERO; 8_192]);
+        (model.file.size, model.file.chunks) = (16 << 30, vec![Digest::ZERO; 65_536]);
+        model.card = vec![0; CARD_BYTES_MAX];
         assert_eq!(model.check(), Ok(()));
         assert_eq!(verify_manifest(&model.root(), &encode(&model)), Some(model.file));
     }

@@ -10,7 +10,7 @@
 //! would be slashed for wrong results.
 
 use crate::digest::Digest;
-use crate::limits::{JOB_MEM_BYTES_MAX, SEAT_WORK_MIN};
+use crate::limits::SEAT_WORK_MIN;
 use crate::units::Fuel;
 
 /// Test engine that tries attacks from within the sandbox. Only available on local chains.
@@ -20,8 +20,8 @@ pub const ENGINE_ONNX: u16 = 2;
 
 /// Digest of the conformance vectors of this release's [`ENGINE_ONNX`]. A new genesis names it.
 pub const CONFORMANCE_DIGEST: Digest = Digest([
-    0x55, 0x46, 0x91, 0x3f, 0xda, 0x24, 0xf2, 0xb1, 0x76, 0xf7, 0x72, 0xa4, 0xde, 0x1d, 0xbe, 0xb1,
-    0x4e, 0xdd, 0x1b, 0x77, 0xd4, 0x95, 0x84, 0x7e, 0x39, 0xb1, 0x46, 0x37, 0xd1, 0x94, 0xd8, 0x28,
+    0xd0, 0x0d, 0xc4, 0xd8, 0x7d, 0x45, 0x15, 0x97, 0x74, 0x72, 0x21, 0xd3, 0x48, 0x9e, 0x38, 0x4b,
+    0xfa, 0x27, 0x5d, 0xe8, 0xcb, 0xcf, 0x6e, 0xd6, 0xd6, 0xf9, 0x38, 0x39, 0x5b, 0xd5, 0xb5, 0x2f,
 ]);
 
 /// Nanoseconds of processor time for each unit of a job's fuel limit, after which a host stops the run.
@@ -29,6 +29,8 @@ pub const CONFORMANCE_DIGEST: Digest = Digest([
 pub const RUN_NS_PER_FUEL: u64 = 5;
 /// Processor time in milliseconds that every run gets.
 pub const RUN_MS_MIN: u64 = 30;
+/// Maximum number of threads of a run. They change neither its result nor its fuel.
+pub const THREADS_MAX: u16 = 16;
 /// A seat's deadline allows for this multiple of all work of its holder. With the margin of a half that
 /// every deadline has, that covers loads and runs that end only at their limit.
 pub const DEADLINE_FACTOR: u64 = 4;
@@ -39,12 +41,16 @@ const _: () = assert!(2 * RUN_MS_MIN * 1_000_000 <= 3 * DEADLINE_FACTOR * SEAT_W
 /// and, by [`RUN_NS_PER_FUEL`], the loader's limit of processor time. Published models need about half of it.
 #[must_use]
 pub const fn load_work(file_bytes: u64) -> Fuel {
-    Fuel(file_bytes.saturating_mul(20).saturating_add(50_000_000))
+    // A small file can consist of tables and trees. A large one is mostly weights, which are only copied.
+    let first = if file_bytes < 256 << 20 { file_bytes } else { 256 << 20 };
+    let work = file_bytes.saturating_mul(8).saturating_add(first.saturating_mul(12));
+    Fuel(work.saturating_add(50_000_000))
 }
 
 /// The most memory in bytes that the constants and attributes of a model may take, by the length of its
 /// file. The engine refuses a model that needs more.
 #[must_use]
 pub fn loaded_bytes_max(file_bytes: u64) -> u64 {
-    file_bytes.saturating_mul(16).saturating_add(64 << 20).min(JOB_MEM_BYTES_MAX)
+    let large = file_bytes.saturating_add(file_bytes.div_ceil(4)).saturating_add(2 << 30);
+    file_bytes.saturating_mul(16).saturating_add(64 << 20).min(large)
 }

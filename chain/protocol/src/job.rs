@@ -33,8 +33,8 @@ pub struct JobParams {
     pub outputs: Vec<String>,
     /// Maximum length of the output blob ([`crate::result`]), with names and shapes, in bytes.
     pub out_bytes: u64,
-    /// Maximum memory of the model's tensors at one time in bytes. A run that needs more ends as
-    /// [`Outcome::ModelTrap`].
+    /// Maximum memory of the model's tensors at one time in bytes, without its weights. A run that needs
+    /// more ends as [`Outcome::ModelTrap`].
     pub mem_bytes: u64,
 }
 
@@ -57,7 +57,7 @@ impl Default for JobParams {
             agreement: Agreement::Exact,
             outputs: Vec::new(),
             out_bytes: OUTPUT_BYTES_MAX,
-            mem_bytes: Params::network().job_mem_bytes_max,
+            mem_bytes: 2 << 30,
         }
     }
 }

@@ -166,11 +166,11 @@ params! {
     fetched_per_block: u64 = 4_u64 << 20, 1_280_u64 << 10;
     /// The most work of a short job, in fuel: its fuel limit, and the time to fetch its input.
     short_work_max: Fuel = 500_000_000, 250_000_000;
-    /// The longest model file of a short job, in bytes. The distinct models of a validator's open seats in a
-    /// lane have at most twice the length of that lane's longest.
+    /// The longest model file of a short or long job, in bytes. A validator keeps two of this length loaded
+    /// for each of these lanes. Jobs with a longer model are large.
     short_model_bytes_max: u64 = 1_u64 << 30, 1_u64 << 30;
     /// Work in open seats of short jobs up to which a validator is in first calls, in fuel. Other jobs
-    /// have a capacity of their own, that of three of the largest.
+    /// have a capacity of their own, that of three of the largest long jobs.
     short_capacity: Fuel = 8_000_000_000, 2_000_000_000;
     /// Maximum number of jobs that wait in each lane.
     queue_jobs_max: u64 = 2_048_u64, 2_048_u64;
@@ -185,15 +185,15 @@ params! {
     /// How far ahead a lease may end, in block time.
     lease_ms_max: TimeMs = 2_592_000_000, 2_592_000_000;
     /// The highest fuel limit that a job may have; 1000000000 is about a second of computation.
-    job_fuel_max: Fuel = 60_000_000_000, 10_000_000_000;
+    job_fuel_max: Fuel = 600_000_000_000, 600_000_000_000;
     /// Maximum length of a model file in bytes.
-    model_bytes_max: u64 = 1_u64 << 30, 1_u64 << 30;
+    model_bytes_max: u64 = 8_u64 << 30, 8_u64 << 30;
     /// Maximum total length of a job's inputs in bytes.
     input_bytes_max: u64 = 64_u64 << 20, 64_u64 << 20;
     /// Maximum total length of a job's outputs in bytes.
     output_bytes_max: u64 = 16_u64 << 20, 16_u64 << 20;
-    /// Maximum memory in bytes that the tensors of a job may take at one time.
-    job_mem_bytes_max: u64 = 2_u64 << 30, 2_u64 << 30;
+    /// Maximum memory in bytes that the tensors of a job may take at one time, besides the model's weights.
+    job_mem_bytes_max: u64 = 4_u64 << 30, 4_u64 << 30;
     /// Fixed part of the reward of a seat, in upal.
     seat_base: Amount = 10_000, 10_000;
     /// Reward of a seat per million units of fuel, in upal. The total is rounded up.

@@ -89,7 +89,7 @@ impl State {
         let (lease, set) = (self.leases.get(model)?, self.starting_set()?);
         let mut candidates = Candidates::default();
         let (mut available, mut all) = (Support::default(), Support::default());
-        for member in set.members().iter().filter(|member| lease.is_held_by(&member.id)) {
+        for member in set.members().iter().filter(|member| self.can_run(&member.id, lease)) {
             match self.availability_for_calls(&member.id) {
                 Some(Availability::Available) => {
                     candidates.available.insert(member.id);
@@ -147,13 +147,13 @@ impl State {
     }
 
     /// Whether a validator has the capacity for a seat of this job, and the memory for its model. A job that
-    /// was submitted under higher limits can exceed either by itself.
+    /// exceeds either by itself does not share it.
     fn has_room(&self, id: &ValidatorId, head: &JobHead) -> bool {
         let (params, lane, own_bytes) = (self.params(), head.lane, counted_bytes(head.model_bytes));
         let others = self.other_open_models(id, head).map(counted_bytes);
         self.open_work(id, lane).saturating_add(head.work) <= params.capacity(lane).max(head.work)
             && others.fold(own_bytes, u64::saturating_add)
-                <= params.model_memory(lane).max(own_bytes)
+                <= self.model_memory_of(id, lane).max(own_bytes)
     }
 
     fn holds_model(&self, id: &ValidatorId, head: &JobHead) -> bool {
@@ -174,7 +174,7 @@ impl State {
     /// restarted, or may have had no seat for a warm model yet.
     fn seat_blocks(&self, id: &ValidatorId, head: &JobHead) -> u64 {
         let params = self.params();
-        let runs = self.open_work(id, head.lane).min(params.capacity(head.lane));
+        let runs = self.open_work(id, head.lane).min(params.backlog_max(head.lane));
         let loads = self.other_open_models(id, head).chain([head.model_bytes]).map(load_work);
         let work = loads.fold(runs.saturating_add(head.work), Fuel::saturating_add);
         params.deadline_blocks(work, if self.holds_model(id, head) { 0 } else { head.model_bytes })
@@ -182,7 +182,9 @@ impl State {
 
     /// Whether a running job can still call a validator of the set of its start.
     pub(super) fn can_call(&self, id: &ValidatorId, head: &JobHead) -> bool {
-        head.seat(id).is_none() && self.may_get_seats(id)
+        head.seat(id).is_none()
+            && self.may_get_seats(id)
+            && self.has_memory_for(id, head.model_bytes)
     }
 
     fn first_call(

@@ -44,8 +44,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     judge_due_jobs(ctx, &mut sets)?;
     let is_last_before_upgrade = ctx.state.upgrade_at(height.next()).is_some();
     if !is_last_before_upgrade && ctx.state.governance().pause.is_none() {
-        calls::start_queued(ctx, Lane::Short)?;
-        calls::start_queued(ctx, Lane::Long)?;
+        Lane::ALL.iter().try_for_each(|lane| calls::start_queued(ctx, *lane))?;
     }
     for job in ctx.state.due_jobs(height) {
         advance(ctx, job, &mut sets)?;

@@ -65,9 +65,11 @@ pub(super) fn record_result(ctx: &mut Context, head: &mut JobHead) {
     let warm_until = ctx.block.time_ms.saturating_add(state.params().model_warm_ms);
     let own = LoadedModel { root, counted_bytes: counted_bytes(head.model_bytes), warm_until };
     let (mut models, mut bytes) = (vec![own], own.counted_bytes);
+    // With more memory than most hosts have, models would count as warm that they have to load again.
+    let memory = state.params().model_memory(head.lane, state.majority_bytes_max());
     for other in state.loaded_in(head.lane).filter(|other| other.root != root) {
         bytes = bytes.saturating_add(other.counted_bytes);
-        if bytes > state.params().model_memory(head.lane) || models.len() == MODELS_MAX {
+        if bytes > memory || models.len() == MODELS_MAX {
             break;
         }
         models.push(other);

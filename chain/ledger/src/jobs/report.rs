@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::registry;
-use crate::staking::{LastReport, set_availability};
+use crate::staking::{LastReport, set_availability, set_model_bytes_max};
 use crate::state::State;
 
 /// Stale entries that never make a report count as padded.
@@ -75,6 +75,9 @@ pub(crate) fn report(
         }
         if let Some(model) = report.model_lost {
             has_effect |= registry::remove_holder(ctx, validator, model);
+        }
+        if let Some(bytes) = report.model_bytes_max {
+            has_effect |= set_model_bytes_max(ctx, validator, bytes)?;
         }
         has_effect |= set_availability(ctx, validator, report.availability)?;
     }

@@ -21,6 +21,7 @@ type Total = (u32, Fuel);
 pub(super) struct JobIndex {
     short_queue: RedBlackTreeSetSync<(QueuePlace, JobId)>,
     long_queue: RedBlackTreeSetSync<(QueuePlace, JobId)>,
+    large_queue: RedBlackTreeSetSync<(QueuePlace, JobId)>,
     /// Running jobs, by their start.
     running: ByHeight,
     /// Running and final jobs, by [`JobHead::due`].
@@ -118,6 +119,7 @@ impl JobIndex {
                 let queue = match head.lane {
                     Lane::Short => &mut self.short_queue,
                     Lane::Long => &mut self.long_queue,
+                    Lane::Large => &mut self.large_queue,
                 };
                 change.in_set(queue, (head.place, job));
             }
@@ -141,6 +143,7 @@ impl JobIndex {
         match lane {
             Lane::Short => &self.short_queue,
             Lane::Long => &self.long_queue,
+            Lane::Large => &self.large_queue,
         }
     }
 }

@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!(world.state.root().to_string(), ROOT_AFTER_JOB);
 }
 
-const GENESIS_ROOT: &str = "b23a0ce5755308c57b7861f711b24d02857dbd676925fa84a39914e38c58daf6";
-const ROOT_AFTER_JOB: &str = "c0790242a64e19343f04729218259e076e156b524cf72a1d56d5dab24babcb08";
+const GENESIS_ROOT: &str = "037be7e63969dce8beff0ad416981862c2b926fc6eb115d1c5dd061b3b610c09";
+const ROOT_AFTER_JOB: &str = "b5638df3d74fc1b9d89b25735f85beb372bd5589ca1cb1b8253c05ce2f9e1ce5";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

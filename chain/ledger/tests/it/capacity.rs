@@ -1,11 +1,13 @@
-//! Capacity by work, its two lanes, and the order of the queue.
+//! Capacity by work, its three lanes, and the order of the queue.
 
 use palisade_ledger::jobs::Phase;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::JobSpec;
+use palisade_protocol::limits::LONG_FUEL_MAX;
 use palisade_protocol::params::{Lane, Params};
 use palisade_protocol::units::{Amount, Fuel};
 
+use crate::registry::{GIB, model};
 use crate::seats::Conduct;
 use crate::world::World;
 
@@ -13,12 +15,16 @@ pub(crate) fn small(world: &World) -> JobSpec {
     world.priced(JobSpec { fuel_limit: Fuel(1_000_000), ..world.spec("small") })
 }
 
-/// The job with the most work.
-fn largest(world: &World) -> JobSpec {
+/// A job that takes a third of the capacity for long jobs.
+fn long(world: &World) -> JobSpec {
     let params = world.state.params();
-    let mut spec = JobSpec { fuel_limit: params.job_fuel_max, ..world.spec("largest") };
+    let mut spec = JobSpec { fuel_limit: Fuel(LONG_FUEL_MAX), ..world.spec("long") };
     spec.input.file_bytes = params.input_bytes_max;
     world.priced(spec)
+}
+
+fn largest(world: &World) -> JobSpec {
+    world.priced(JobSpec { fuel_limit: world.state.params().job_fuel_max, ..long(world) })
 }
 
 fn count(world: &World, jobs: &[JobId], phase: Phase) -> usize {
@@ -41,8 +47,8 @@ fn a_burst_of_a_thousand_jobs_of_one_client_settles_and_nobody_misses() {
 #[test]
 fn long_jobs_cannot_take_the_capacity_of_short_ones() {
     let mut world = World::new();
-    let long = world.submit_many("client-1", &largest(&world), 20);
-    assert!((5..=6).contains(&count(&world, &long, Phase::Running)));
+    let jobs = world.submit_many("client-1", &long(&world), 20);
+    assert!((5..=6).contains(&count(&world, &jobs, Phase::Running)));
     let short = world.submit(small(&world));
     let seat = world.head(short).seats[0];
     assert_eq!(seat.deadline, seat.called.plus(4 + 6 + 50));
@@ -51,17 +57,53 @@ fn long_jobs_cannot_take_the_capacity_of_short_ones() {
 #[test]
 fn deadlines_cover_the_limits_of_the_seat_and_of_the_other_open_work() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
-    let jobs = world.submit_many("client-0", &largest(&world), 2);
+    let jobs = world.submit_many("client-0", &long(&world), 2);
     let mut blocks: Vec<_> = jobs.iter().map(|job| world.seat(*job, "a").deadline.0 - 1).collect();
     blocks.sort_unstable();
-    // The fuel takes 100 blocks, the input 51.2 and the load 0.5. All count six times.
-    assert_eq!(blocks, [911 + 56, 1_818 + 56]);
+    // The fuel takes 600 blocks, the input 51.2 and the load 0.5. All count six times.
+    assert_eq!(blocks, [3_911 + 56, 7_818 + 56]);
+}
+
+#[test]
+fn large_jobs_take_no_capacity_from_others_and_extend_no_deadline_of_theirs() {
+    let mut world = World::new();
+    let large_model = world.distribute(model("large", 8 * GIB));
+    world.submit_many("client-1", &largest(&world), 8);
+    let jobs = [large_model, long(&world), small(&world)].map(|spec| world.submit(spec));
+    assert_eq!(jobs.map(|job| world.phase(job)), [Phase::Queued, Phase::Running, Phase::Running]);
+    let seat = world.head(jobs[1]).seats[0];
+    assert_eq!(seat.deadline, seat.called.plus(3_911 + 56));
+}
+
+#[test]
+fn a_fee_passes_all_jobs_of_ten_minutes_that_do_not_run_yet() {
+    let mut world = World::new();
+    let large = world.submit_many("client-1", &largest(&world), 8);
+    assert_eq!(count(&world, &large, Phase::Running), 2);
+    let work = world.state.params().work_of(&largest(&world));
+    let priority_fee = world.state.suggested_priority_fee(Lane::Large, work);
+    let job = world.submit(world.priced(JobSpec { priority_fee, ..largest(&world) }));
+    world.step();
+    assert_eq!((world.phase(job), count(&world, &large, Phase::Queued)), (Phase::Running, 5));
+}
+
+#[test]
+fn a_later_seat_behind_a_job_of_ten_minutes_has_time_for_both() {
+    let mut world = World::new();
+    let jobs = world.submit_many("client-0", &largest(&world), 2);
+    world.tell(world.names.clone(), Conduct::Silent);
+    let decline = Conduct::Decline(palisade_protocol::job::DeclineReason::Unavailable);
+    world.tell([world.holders(jobs[0]).remove(0)], decline);
+    world.step();
+    let (seat, head) = (world.head(jobs[0]).seats[2], world.head(jobs[0]));
+    let both = world.state.params().deadline_blocks(Fuel(2 * head.work.0), 0);
+    assert!(seat.deadline >= seat.called.plus(both));
 }
 
 #[test]
 fn later_calls_may_exceed_capacity() {
     let mut world = World::new();
-    let jobs = world.submit_many("client-0", &largest(&world), 6);
+    let jobs = world.submit_many("client-0", &long(&world), 6);
     world.tell(["mallory"], Conduct::Decline(palisade_protocol::job::DeclineReason::Unavailable));
     world.tell(["alice", "bob", "carol"], Conduct::Silent);
     world.step();
@@ -82,8 +124,8 @@ fn later_calls_may_exceed_capacity() {
 #[test]
 fn a_client_with_little_work_overtakes_one_with_much() {
     let mut world = World::new();
-    let many = world.submit_many("client-1", &largest(&world), 30);
-    let one = world.submit(largest(&world));
+    let many = world.submit_many("client-1", &long(&world), 30);
+    let one = world.submit(long(&world));
     assert_eq!(world.phase(one), Phase::Queued);
     world.step();
     assert_eq!(world.phase(one), Phase::Running);

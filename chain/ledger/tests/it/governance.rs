@@ -8,10 +8,11 @@ use palisade_protocol::governance::ProposalState::{
     self, Executed, Failed, Rejected, Scheduled, Vetoed, Voting,
 };
 use palisade_protocol::governance::{Action, ActionFailure, Guardian, Upgrade};
+use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX};
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{Propose, Tx, TxBody, Vote};
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 
 use crate::evidence::double_vote;
 use crate::seats::REWARD;
@@ -273,4 +274,24 @@ fn the_state_keeps_a_bounded_number_of_closed_proposals() {
         world.enact(Action::SetPause { blocks: 1 });
     }
     assert_eq!((world.state.proposals.len(), *world.state.proposals.last().unwrap().0), (256, 260));
+}
+
+/// A proposal can at most double a value, so an hour of fuel takes three.
+#[test]
+fn votes_raise_the_limits_of_the_network_preset_to_those_of_the_protocol() {
+    let params = Params { timelock_blocks: 1, timelock_ms: TimeMs(1), ..Params::network() };
+    let mut world = World::with(params, &["alice", "bob", "carol"].map(|name| (name, 10_000)));
+    for (name, max) in [
+        ("model_bytes_max", MODEL_BYTES_MAX),
+        ("job_fuel_max", JOB_FUEL_MAX),
+        ("job_mem_bytes_max", JOB_MEM_BYTES_MAX),
+    ] {
+        while let Some(old) = world.state.params().get(name).filter(|old| *old < max) {
+            world.enact(set(name, max.min(2 * old)));
+        }
+    }
+    let mut spec = world.distribute(crate::registry::model("largest", 16 << 30));
+    (spec.fuel_limit.0, spec.params.mem_bytes) = (3_600 * 1_000_000_000, JOB_MEM_BYTES_MAX);
+    let jobs = world.submit_many("rich", &world.priced(spec), 1);
+    assert_eq!(world.run(jobs[0]), Phase::Settled);
 }

@@ -270,8 +270,7 @@ fn a_later_seat_gets_what_the_first_call_did_not_earn() {
 fn a_generous_fuel_limit_does_not_make_a_job_wait_for_a_silent_seat() {
     let mut world = World::new();
     world.tell(["mallory"], Conduct::Silent);
-    let spec =
-        world.priced(JobSpec { fuel_limit: world.state.params().job_fuel_max, ..world.spec("m") });
+    let spec = world.priced(JobSpec { fuel_limit: Fuel(10_000_000_000), ..world.spec("m") });
     let jobs = world.submit_many("client-0", &spec, 12);
     assert!(world.state.pending_seats(&world.validator("mallory")).count() > 2);
     // One block for the attested fuel, six of slack, and one for the seat that is then called.
@@ -419,15 +418,15 @@ fn every_field_of_the_spec_is_checked_at_submission() {
         ("job.bad_params", |s| s.params.out_bytes = 257),
         ("job.unknown_engine", |s| s.engine = 1),
         ("job.fuel_limit", |s| s.fuel_limit = Fuel(0)),
-        ("job.fuel_limit", |s| s.fuel_limit = Fuel(10_000_100_000)),
+        ("job.fuel_limit", |s| s.fuel_limit = Fuel(600_000_100_000)),
         ("job.price_too_low", |s| s.max_price.0 -= 1),
         ("job.bad_expiry", |s| s.expiry = Height(0)),
         ("job.bad_expiry", |s| s.expiry = Height(10_100)),
         ("job.bad_params", |s| s.params.out_bytes = 0),
         ("job.bad_params", |s| s.params.out_bytes = (16 << 20) + 1),
-        ("job.bad_params", |s| s.model.file_bytes = (1 << 30) + 1),
+        ("job.bad_params", |s| s.model.file_bytes = (8 << 30) + 1),
         ("job.bad_params", |s| s.input.file_bytes = 0),
-        ("job.bad_params", |s| s.params.mem_bytes += 1),
+        ("job.bad_params", |s| s.params.mem_bytes = (4 << 30) + 1),
         ("job.bad_params", |s| s.params.outputs = vec!["a".to_owned(); 65]),
         ("job.bad_params", |s| s.params.outputs = vec!["a".to_owned(); 2]),
         ("job.bad_params", |s| s.params.outputs = vec![String::new()]),

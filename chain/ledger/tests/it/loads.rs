@@ -12,7 +12,7 @@ use crate::world::World;
 
 const MINILM_BYTES: u64 = 90_000_000;
 
-fn pays_a_load(world: &mut World, spec: &JobSpec) -> bool {
+pub(crate) fn pays_a_load(world: &mut World, spec: &JobSpec) -> bool {
     let job = world.submit(spec.clone());
     assert_eq!(world.run(job), Phase::Settled);
     world.head(job).seats[0].paid > REWARD
@@ -63,7 +63,8 @@ fn the_length_of_a_model_does_not_limit_how_many_of_its_jobs_start() {
 
 #[test]
 fn large_models_fill_the_memory_of_their_own_lane_only() {
-    let params = Params { short_model_bytes_max: GIB / 2, ..Params::local() };
+    let params =
+        Params { short_model_bytes_max: GIB / 2, model_bytes_max: 2 * GIB, ..Params::local() };
     let mut world = World::with(params, &[("a", 100), ("b", 100)]);
     let large = ["a", "b", "c"].map(|name| world.distribute(model(name, GIB)));
     let small = world.distribute(model("minilm", MINILM_BYTES));

@@ -18,6 +18,7 @@ mod fuzz;
 mod governance;
 mod growth;
 mod history;
+mod host_memory;
 mod hostile;
 mod jobs;
 mod leaves;

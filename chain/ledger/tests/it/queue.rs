@@ -125,7 +125,7 @@ fn a_tiny_job_with_a_large_load_is_outbid_by_all_that_it_occupies() {
     let mut world = busy();
     let cold = world.distribute(model("large", GIB));
     world.submit(world.priced(JobSpec { priority_fee: Amount(50_000), ..cold }));
-    assert_eq!(with_suggested_fee(&world, small(&world)).priority_fee, Amount(3 * 5));
+    assert_eq!(with_suggested_fee(&world, small(&world)).priority_fee, Amount(5 * 5));
 }
 
 #[test]

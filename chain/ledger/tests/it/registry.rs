@@ -82,7 +82,7 @@ impl World {
         self.priced(JobSpec { model, ..small(self) })
     }
 
-    fn refusal_of_job(&self, model: ManifestRef) -> Option<&'static str> {
+    pub(crate) fn refusal_of_job(&self, model: ManifestRef) -> Option<&'static str> {
         let (_, tx) = self.job_of("client-0", self.priced(JobSpec { model, ..small(self) }));
         self.state.admit(&tx).err().map(|error| error.code())
     }
@@ -133,7 +133,11 @@ fn a_false_length_blocks_nobody() {
 
 #[test]
 fn bad_registrations_are_refused_and_pay_no_rent() {
-    let mut world = World::with_params(Params { registry_bytes_max: 2 * GIB, ..Params::local() });
+    let mut world = World::with_params(Params {
+        registry_bytes_max: 2 * GIB,
+        model_bytes_max: GIB,
+        ..Params::local()
+    });
     world.rent("rich", model("squatter", GIB), 0);
     let cheap = RegisterModel { model: model("m", 1), until: TimeMs(0), max_rent: Amount(16_000) };
     for (code, body) in [

@@ -313,11 +313,13 @@ mod tests {
         ("short_work_max >= the least work of a seat", |p| p.short_work_max.0 = 4_999_999),
         ("short_capacity >= short_work_max", |p| p.short_capacity.0 = 249_999_999),
         ("supported capacity >= short_capacity", |p| p.short_capacity.0 = u64::MAX),
-        ("supported fuel of a job >= job_fuel_max", |p| p.job_fuel_max.0 = 60_000_000_001),
+        ("supported fuel of a job >= job_fuel_max", |p| p.job_fuel_max.0 = JOB_FUEL_MAX + 1),
         ("supported bytes fetched in a block >= fetched_per_block", |p| {
             p.fetched_per_block = u64::MAX
         }),
-        ("supported length of a model >= model_bytes_max", |p| p.model_bytes_max = (2 << 30) + 1),
+        ("supported length of a model >= model_bytes_max", |p| {
+            p.model_bytes_max = MODEL_BYTES_MAX + 1
+        }),
         ("supported length of inputs >= input_bytes_max", |p| p.input_bytes_max += 1),
         ("supported length of outputs >= output_bytes_max", |p| p.output_bytes_max += 1),
         ("supported memory of a job >= job_mem_bytes_max", |p| {

@@ -62,7 +62,7 @@ fn prices_and_deadlines_of_the_local_preset() {
     assert_eq!(params.short_fuel_max(1), Some(Fuel(249_900_000)));
     assert_eq!(params.short_fuel_max(3_200 << 10), None);
     assert_eq!(params.work_blocks(Fuel(SEAT_WORK_MIN)), 1 + 6);
-    assert_eq!(params.deadline_blocks(params.job_fuel_max, 0), 600 + 6 + 50);
+    assert_eq!(params.deadline_blocks(params.job_fuel_max, 0), 36_000 + 6 + 50);
     // The download takes ten blocks.
     assert_eq!(params.deadline_blocks(Fuel(200_000_000), 12_800 << 10), 12 + 15 + 6 + 50);
 }

@@ -4,14 +4,15 @@ use super::{Params, scale_up};
 use crate::codec::byte_enum;
 use crate::engine::DEADLINE_FACTOR;
 use crate::job::JobSpec;
-use crate::limits::{LEASE_BYTES_MIN, SEAT_WORK_MIN};
+use crate::limits::{LEASE_BYTES_MIN, LONG_FUEL_MAX, SEAT_WORK_MIN};
 use crate::units::Fuel;
 
 byte_enum! {
-    /// The queue, capacity and memory that a job uses. Long jobs cannot take those of short ones.
+    /// The queue, capacity and memory that a job uses. A job cannot take those of another lane (ADR 91).
     Lane, "not a lane" {
         Short = 0, "short";
         Long = 1, "long";
+        Large = 2, "large";
     }
 }
 
@@ -44,12 +45,16 @@ impl Params {
         self.work(self.job_fuel_max, self.input_bytes_max)
     }
 
-    /// A job is short if it has little work and a small model.
+    /// A job is large by its model or its fuel limit. Any other is short if it has little work.
     #[must_use]
     pub fn lane_of(&self, spec: &JobSpec) -> Lane {
-        let is_short = self.work_of(spec) <= self.short_work_max
-            && spec.model.file_bytes <= self.short_model_bytes_max;
-        if is_short { Lane::Short } else { Lane::Long }
+        if spec.model.file_bytes > self.short_model_bytes_max || spec.fuel_limit.0 > LONG_FUEL_MAX {
+            Lane::Large
+        } else if self.work_of(spec) > self.short_work_max {
+            Lane::Long
+        } else {
+            Lane::Short
+        }
     }
 
     /// The largest fuel limit with which a job with this input and a small model is short; `None` if the
@@ -60,24 +65,45 @@ impl Params {
         Some(fuel.min(self.job_fuel_max).rounded_down()).filter(|fuel| *fuel > Fuel::ZERO)
     }
 
-    /// The work in a validator's open seats of one lane that a first call does not exceed.
+    /// The work in a validator's open seats of one lane that a first call does not exceed, unless the
+    /// job is the only one. Large jobs have no more than long ones, so they wait in the queue, where a fee can
+    /// pass them, and not on a host.
     #[must_use]
     pub fn capacity(&self, lane: Lane) -> Fuel {
         match lane {
             Lane::Short => self.short_capacity,
-            Lane::Long => Fuel(self.largest_work().0.saturating_mul(3)),
+            Lane::Long | Lane::Large => {
+                let long =
+                    self.work(self.job_fuel_max.min(Fuel(LONG_FUEL_MAX)), self.input_bytes_max);
+                Fuel(long.0.saturating_mul(3))
+            }
+        }
+    }
+
+    /// The most work of a validator's other seats in a lane that extends a deadline. Later calls do not wait
+    /// for capacity, so they can put a seat behind several of the largest jobs.
+    #[must_use]
+    pub fn backlog_max(&self, lane: Lane) -> Fuel {
+        match lane {
+            Lane::Short | Lane::Long => self.capacity(lane),
+            Lane::Large => Fuel(self.largest_work().0.saturating_mul(3)),
         }
     }
 
     /// The [`counted_bytes`] of the distinct models in a validator's open seats of one lane that a first
-    /// call does not exceed.
+    /// call does not exceed: two small models, or the longest one. `host_bytes_max` is the length of the
+    /// longest model for which the validator has memory.
     #[must_use]
-    pub fn model_memory(&self, lane: Lane) -> u64 {
-        let longest = match lane {
-            Lane::Short => self.short_model_bytes_max.min(self.model_bytes_max),
-            Lane::Long => self.model_bytes_max,
-        };
-        counted_bytes(longest).saturating_mul(2)
+    pub fn model_memory(&self, lane: Lane, host_bytes_max: u64) -> u64 {
+        let longest = counted_bytes(self.model_bytes_max.min(host_bytes_max));
+        match lane {
+            Lane::Short | Lane::Long => {
+                let small = longest.min(counted_bytes(self.short_model_bytes_max));
+                // A small host keeps only one, so that it can take longer models.
+                host_bytes_max.div_ceil(4).clamp(small, small.saturating_mul(2))
+            }
+            Lane::Large => longest,
+        }
     }
 
     /// Blocks after which a seat with this much work is late: one and a half times the expected time,

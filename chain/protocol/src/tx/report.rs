@@ -28,6 +28,9 @@ pub struct Report {
     /// The root of a model that it no longer stores. A report is free, so only one is allowed: that bounds
     /// how fast a validator can rewrite the registry by changing its mind.
     pub model_lost: Option<Digest>,
+    /// A change of the length of the longest model file for which the host has memory. The validator gets no
+    /// seat for a longer one.
+    pub model_bytes_max: Option<u64>,
 }
 
 impl Report {

@@ -3,7 +3,7 @@
 
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::manifest::ManifestRef;
-use palisade_protocol::params::{Lane, priority_fee_for};
+use palisade_protocol::params::priority_fee_for;
 use palisade_protocol::units::Fuel;
 use serde::Serialize;
 
@@ -22,6 +22,9 @@ const ACCOUNTS: usize = 16;
 /// About the largest and the smallest fuel limit that make a difference in the short lane.
 const LARGE: Fuel = Fuel(490_000_000);
 const TINY: Fuel = Fuel(4_000_000);
+/// The fuel limit of a short answer of a small language model, which is a long job.
+const CHAT: Fuel = Fuel(4_000_000_000);
+const EMBEDDING_MODEL_BYTES: u64 = 90 << 20;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Attack {
@@ -40,6 +43,8 @@ pub(super) struct Attack {
     /// Whether the attacker fills the queue after each job of the honest clients, with jobs that outbid a
     /// fee of zero and expire at once.
     displaces: bool,
+    /// The fuel limit of the honest clients, and the length of their model.
+    honest: (Fuel, u64),
 }
 
 const NONE: Attack = Attack {
@@ -52,11 +57,52 @@ const NONE: Attack = Attack {
     models: (0, 0),
     priority: 0,
     displaces: false,
+    honest: (FUEL, EMBEDDING_MODEL_BYTES),
 };
 /// Twice the jobs for which the hosts have capacity.
 const BUSY: Attack = Attack { backlog: 72, models: (1, 5 << 20), ..NONE };
 /// Twice the jobs for whose models the hosts have memory.
 const LARGE_MODELS: Attack = Attack { backlog: 8, fuel: TINY, models: (8, 1 << 30), ..NONE };
+const CHATS: Attack = Attack { honest: (CHAT, 400 << 20), ..NONE };
+/// Twice the jobs of ten minutes that can run at once.
+const TEN_MINUTES: Attack =
+    Attack { backlog: 4, fuel: Fuel(600_000_000_000), models: (1, 5 << 20), ..CHATS };
+const LARGEST_MODELS: Attack = Attack { backlog: 4, fuel: TINY, models: (4, 8 << 30), ..CHATS };
+
+/// Attacks with large jobs: on chats with a small model, and on those with a model that makes them large too.
+pub(super) const LARGE_ATTACKS: [Attack; 10] = {
+    let honest = (CHAT, 2 << 30);
+    let validators = Some((Behaviour::ClaimNoInput, Omission::Nothing));
+    [
+        Attack { name: "small model: no attack", ..CHATS },
+        Attack { name: "small: ten minutes", ..TEN_MINUTES },
+        Attack { name: "small: cycle 8 GiB", ..LARGEST_MODELS },
+        Attack { name: "large model: no attack", honest, ..NONE },
+        Attack { name: "large: ten minutes", honest, ..TEN_MINUTES },
+        Attack { name: "large: cycle 8 GiB", honest, ..LARGEST_MODELS },
+        Attack { name: "large: overrun", honest, payload: Payload::Overrun, ..TEN_MINUTES },
+        Attack {
+            name: "large: compute, then crash",
+            honest,
+            payload: Payload::Crash,
+            backlog: 2,
+            ..TEN_MINUTES
+        },
+        Attack {
+            name: "large: missing inputs",
+            honest,
+            payload: Payload::MissingInput,
+            ..TEN_MINUTES
+        },
+        Attack {
+            name: "large: promised inputs",
+            honest,
+            validators,
+            payload: Payload::PromisedInput,
+            ..TEN_MINUTES
+        },
+    ]
+};
 
 pub(super) const ATTACKS: [Attack; 17] = {
     let blaming = Some((Behaviour::ClaimNoInput, Omission::Nothing));
@@ -133,7 +179,7 @@ pub(super) struct CongestionRow {
 
 /// The model of the honest clients, which is as long as MiniLM.
 pub(super) fn embedding_model() -> ManifestRef {
-    model(90 << 20, 0)
+    model(EMBEDDING_MODEL_BYTES, 0)
 }
 
 impl Attack {
@@ -146,10 +192,11 @@ impl Attack {
         let (count, file_bytes) = self.models;
         let models: Vec<_> = (0..count).map(|number| model(file_bytes, number)).collect();
         network.publish(Signer::Attacker(0), &models)?;
-        network.publish(Signer::Ordinary, &[embedding_model()])?;
+        let (fuel, honest_model) = (self.honest.0, model(self.honest.1, 0));
+        network.publish(Signer::Ordinary, &[honest_model])?;
         // The hosts load the model of the honest clients before the attack.
         for _ in 0..3 * VALIDATORS {
-            network.chain.submit(Signer::Attacker(0), network.chain.spec(embedding_model(), FUEL));
+            network.chain.submit(Signer::Attacker(0), network.chain.spec(honest_model, fuel));
         }
         network.finish_jobs()?;
 
@@ -168,8 +215,8 @@ impl Attack {
                 );
             }
             match block % CLIENT_PERIOD_BLOCKS {
-                6 => chain.submit(Signer::Ordinary, chain.spec(embedding_model(), FUEL)),
-                12 => submit_urgent(chain),
+                6 => chain.submit(Signer::Ordinary, chain.spec(honest_model, fuel)),
+                12 => submit_urgent(chain, chain.spec(honest_model, fuel)),
                 13 if self.displaces => {
                     for (_, (account, model)) in
                         (0..chain.state.params().queue_jobs_max).zip(&mut turns)
@@ -203,7 +250,8 @@ fn open_jobs(chain: &Chain) -> u64 {
 
 /// The work by which a job's priority fee is divided.
 fn ranked_work(chain: &Chain, spec: &JobSpec) -> Fuel {
-    let load = chain.state.load_of(Lane::Short, &spec.model_root(), spec.model.file_bytes);
+    let lane = chain.state.params().lane_of(spec);
+    let load = chain.state.load_of(lane, &spec.model_root(), spec.model.file_bytes);
     chain.state.params().work_of(spec).saturating_add(load)
 }
 
@@ -211,8 +259,8 @@ fn with_priority(chain: &Chain, spec: JobSpec, priority: u64) -> JobSpec {
     JobSpec { priority_fee: priority_fee_for(priority, ranked_work(chain, &spec)), ..spec }
 }
 
-fn submit_urgent(chain: &mut Chain) {
-    let spec = chain.spec(embedding_model(), FUEL);
-    let priority_fee = chain.state.suggested_priority_fee(Lane::Short, ranked_work(chain, &spec));
+fn submit_urgent(chain: &mut Chain, spec: JobSpec) {
+    let lane = chain.state.params().lane_of(&spec);
+    let priority_fee = chain.state.suggested_priority_fee(lane, ranked_work(chain, &spec));
     chain.submit(Signer::Urgent, JobSpec { priority_fee, ..spec });
 }

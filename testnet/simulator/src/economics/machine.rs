@@ -1,5 +1,5 @@
 //! The time that one host needs for its seats. The production workflow decides what is loaded and run next,
-//! on one sandbox slot. Loads and runs only take time, which is counted in fuel.
+//! on one sandbox slot and that of large jobs. Loads and runs only take time, which is counted in fuel.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -18,7 +18,7 @@ use super::strategy::{Conduct, Omission};
 use crate::results;
 
 /// Blocks within which every wait of a measurement must end.
-const WAIT_BLOCKS_MAX: u64 = 2 * JOB_EXPIRY_BLOCKS_MAX;
+const WAIT_BLOCKS_MAX: u64 = 4 * JOB_EXPIRY_BLOCKS_MAX;
 
 /// Sums over the ended jobs of a client. Amounts are in upal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -74,6 +74,18 @@ fn congestion_costs_the_attacker_and_the_suggested_fee_gets_a_result() {
 }
 
 #[test]
+fn large_jobs_do_not_delay_a_chat_with_a_small_model() {
+    let [calm, ten_minutes, largest_models, ..] = congestion::LARGE_ATTACKS;
+    let calm = calm.play(16, 1).unwrap();
+    for attack in [ten_minutes, largest_models] {
+        let row = attack.play(16, 1).unwrap();
+        assert_eq!((row.without_fee, row.with_fee), (calm.without_fee, calm.with_fee));
+        // Four loads on three seats, at 0.72 PAL each, are the cheaper of the two.
+        assert!(row.cost > upal(8), "{row:?}");
+    }
+}
+
+#[test]
 fn attacks_on_the_registry_cost_more_than_they_add_to_a_lease() {
     let [calm, attacks @ ..] = squatting::ATTACKS.map(|attack| attack.play(1).unwrap());
     for row in &attacks {

@@ -69,7 +69,8 @@ fn check_capacity(view: &BlockView<'_>, lane: Lane, heads: &[&JobHead], new: &Se
         }
     }
     let (params, bytes) = (view.after().params(), models.len() as u64 * LEASE_BYTES_MIN);
-    ensure(work <= params.capacity(lane).0 && bytes <= params.model_memory(lane), "Q3", || {
+    let memory = view.after().model_memory_of(&new.validator, lane);
+    ensure(work <= params.capacity(lane).0 && bytes <= memory, "Q3", || {
         format!("{} is called with {work} of work and {bytes} bytes of models", new.validator)
     })
 }

@@ -1,0 +1,76 @@
+//! Which models a validator has memory for. Its node reports the length of the longest, and the ledger never
+//! calls it for a longer one, so it neither misses such a seat nor blames the job.
+//!
+//! The claim is not checked. A validator that understates it gives up pay, as if it were drained. One that
+//! overstates it is replaced in its seats.
+
+use std::cmp::Reverse;
+
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::params::Lane;
+
+use crate::context::Context;
+use crate::error::TxError;
+use crate::money::InvariantBroken;
+use crate::state::State;
+
+impl State {
+    fn model_bytes_max_of(&self, id: &ValidatorId) -> u64 {
+        self.validators.get(id).map_or(0, |row| row.model_bytes_max)
+    }
+
+    /// Whether a validator can get seats for a model file of this length.
+    #[must_use]
+    pub fn has_memory_for(&self, id: &ValidatorId, model_bytes: u64) -> bool {
+        model_bytes <= self.model_bytes_max_of(id)
+    }
+
+    /// [`Params::model_memory`](palisade_protocol::params::Params::model_memory) of a validator.
+    #[must_use]
+    pub fn model_memory_of(&self, id: &ValidatorId, lane: Lane) -> u64 {
+        self.params().model_memory(lane, self.model_bytes_max_of(id))
+    }
+
+    /// The length of the longest model that can become ready: the chain allows it, and validators with more
+    /// than half of the voting power have memory for it.
+    #[must_use]
+    pub fn loadable_bytes_max(&self) -> u64 {
+        self.majority_bytes_max().min(self.params().model_bytes_max)
+    }
+
+    /// The highest limit that validators with more than half of the voting power reach.
+    pub(crate) fn majority_bytes_max(&self) -> u64 {
+        let members = self.starting_set().into_iter().flat_map(|set| set.members());
+        let mut hosts: Vec<_> = members
+            .map(|member| (Reverse(self.model_bytes_max_of(&member.id)), member.power))
+            .collect();
+        hosts.sort_unstable();
+        let (half, mut power) = (self.starting_power().share(1, 2).0, 0_u64);
+        let median = hosts.into_iter().find(|(_, own)| {
+            power = power.saturating_add(*own);
+            power > half
+        });
+        median.map_or(0, |(Reverse(bytes), _)| bytes)
+    }
+
+    pub(crate) fn check_loadable(&self, bytes: u64) -> Result<(), TxError> {
+        let max = self.loadable_bytes_max();
+        if bytes > max { Err(TxError::ModelTooLargeForHosts { bytes, max }) } else { Ok(()) }
+    }
+}
+
+/// Applies the length in a report, and returns whether that had an effect. It has none for a validator that
+/// is not active, which could otherwise send free transactions without a stake.
+pub(crate) fn set_model_bytes_max(
+    ctx: &mut Context,
+    id: ValidatorId,
+    bytes: u64,
+) -> Result<bool, InvariantBroken> {
+    let row = ctx.validator(&id)?;
+    let has_effect =
+        bytes != row.model_bytes_max && row.is_active(ctx.state.params().self_bond_min);
+    if has_effect {
+        ctx.update_validator(id, |row| row.model_bytes_max = bytes)?;
+    }
+    Ok(has_effect)
+}
