@@ -7,6 +7,7 @@ use palisade_primitives::digest::Digest;
 use palisade_primitives::manifest::CARD_BYTES_MAX;
 
 use crate::fuel::FuelFormula;
+use crate::origin::Origin;
 use crate::reader::decode;
 use crate::vocabulary::Vocabulary;
 
@@ -14,14 +15,19 @@ const CARD_VERSION: u8 = 1;
 
 /// Names of the inputs and outputs of a model with a card.
 pub mod ports {
-    /// Token ids of an embedding model, padded with 0 on the right: i64 `[rows, length]`.
+    /// Token ids of a model that does not generate, padded with 0 on the right: i64 `[rows, length]`.
     pub const INPUT_IDS: &str = "input_ids";
     /// 1 for a token and 0 for padding: i64 `[rows, length]`.
     pub const ATTENTION_MASK: &str = "attention_mask";
-    /// All 0: i64 `[rows, length]`. Not every model takes it.
+    /// 0, or 1 in the second text of a pair: i64 `[rows, length]`. Not every model takes it.
     pub const TOKEN_TYPE_IDS: &str = "token_type_ids";
     /// Output of an embedding model: f32 `[rows, dimensions]`.
     pub const EMBEDDING: &str = "embedding";
+    /// Output of a model with a [`Head`](super::Head): f32 `[rows, labels]`, or `[rows, length, labels]`
+    /// if it classifies tokens.
+    pub const LOGITS: &str = "logits";
+    /// The logits after the head's activation, in the same shape.
+    pub const SCORES: &str = "scores";
     /// Token ids: i64 `[1, length]`.
     pub const PROMPT: &str = "prompt";
     /// A number in `[0, 1)` for each token that may be generated: f32 `[limit]`.
@@ -32,8 +38,17 @@ pub mod ports {
     pub const TOP_P: &str = "top_p";
     /// At least one token id after which generation ends: i64 `[count]`.
     pub const STOP: &str = "stop";
+    /// All 0: u8 `[scored, alternatives]`. Only its shape is read: how many of the prompt's last tokens
+    /// get a log-probability, and how many alternatives are listed for each token.
+    pub const SCORING: &str = "scoring";
     /// Output of a generation model: the new token ids, with the one that ended it. i64 `[count]`.
     pub const TOKENS: &str = "tokens";
+    /// Log-probabilities of the scored and the new tokens, before temperature: f32 `[scored + count]`.
+    pub const LOGPROBS: &str = "logprobs";
+    /// The most likely tokens at those positions: i64 `[scored + count, alternatives]`.
+    pub const TOP_TOKENS: &str = "top_tokens";
+    /// Their log-probabilities: f32, in the same shape.
+    pub const TOP_LOGPROBS: &str = "top_logprobs";
 }
 
 byte_enum! {
@@ -41,7 +56,29 @@ byte_enum! {
     Task, "not a task" {
         Embedding = 1, "embedding";
         Generation = 2, "generation";
+        Classification = 3, "classification";
+        Reranking = 4, "reranking";
+        TokenClassification = 5, "token-classification";
     }
+}
+
+byte_enum! {
+    /// How a model computes its scores from its logits.
+    Activation, "not an activation" {
+        Identity = 0, "identity";
+        /// Over all labels, of which one applies.
+        Softmax = 1, "softmax";
+        /// For each label by itself.
+        Sigmoid = 2, "sigmoid";
+    }
+}
+
+/// The meaning of the outputs of a model that classifies or ranks.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Head {
+    /// A name for each position on the last axis of [`ports::SCORES`].
+    pub labels: Vec<String>,
+    pub activation: Activation,
 }
 
 /// The card of a text model, as its manifest has it.
@@ -56,6 +93,9 @@ pub struct Card {
     pub end_tokens: Vec<u32>,
     /// For clients that submit jobs. Verifiers only decode it.
     pub fuel: FuelFormula,
+    pub head: Option<Head>,
+    /// `None` if the model came as an ONNX file.
+    pub origin: Option<Origin>,
 }
 
 impl Canonical for Card {
@@ -65,14 +105,31 @@ impl Canonical for Card {
 impl Card {
     #[must_use]
     pub fn new(task: Task, vocabulary: &Vocabulary, end_tokens: Vec<u32>) -> Self {
-        let (vocabulary_size, vocabulary_root) = (vocabulary.size(), vocabulary.root());
-        let fuel = FuelFormula::default();
-        Self { version: CARD_VERSION, task, vocabulary_size, vocabulary_root, end_tokens, fuel }
+        Self {
+            version: CARD_VERSION,
+            task,
+            vocabulary_size: vocabulary.size(),
+            vocabulary_root: vocabulary.root(),
+            end_tokens,
+            fuel: FuelFormula::default(),
+            head: None,
+            origin: None,
+        }
     }
 
     #[must_use]
     pub fn with_fuel(self, fuel: FuelFormula) -> Self {
         Self { fuel, ..self }
+    }
+
+    #[must_use]
+    pub fn with_head(self, head: Head) -> Self {
+        Self { head: Some(head), ..self }
+    }
+
+    #[must_use]
+    pub fn with_origin(self, origin: Origin) -> Self {
+        Self { origin: Some(origin), ..self }
     }
 
     /// The value of a manifest's `card`.

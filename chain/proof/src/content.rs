@@ -6,6 +6,7 @@ use half::{bf16, f16};
 use palisade_primitives::result::{Dtype, string_elements};
 use serde::{Serialize, Serializer};
 
+use crate::card::Card;
 use crate::escape::escape;
 use crate::failure::Failure;
 use crate::proof::{Proof, Tensor};
@@ -38,6 +39,27 @@ pub struct Model {
     pub name: Option<String>,
     /// Whether the expected model has this name too. Otherwise the name is only somebody's word.
     pub name_confirmed: bool,
+    pub claimed_origin: Option<ClaimedOrigin>,
+}
+
+/// The [`Origin`](crate::Origin) in a model's card. The proof shows only that its author wrote it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ClaimedOrigin {
+    pub precision: &'static str,
+    pub recipe: u32,
+    /// This, the commit and the command are `None` unless the card names a well-formed public source.
+    pub repository: Option<String>,
+    pub commit: Option<String>,
+    /// If the claim is true, this command prints the model's root.
+    pub command: Option<String>,
+    pub files: Vec<ClaimedFile>,
+}
+
+/// A source file of a [`ClaimedOrigin`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ClaimedFile {
+    pub name: String,
+    pub sha256: String,
 }
 
 /// The decoded tokens of a job.
@@ -141,11 +163,33 @@ impl Content {
                 confirmed: expected.model.is_some(),
                 name: proof.model().map(|model| escape(&model.name)),
                 name_confirmed: expected.model.as_ref().is_some_and(|model| model.root() == root),
+                claimed_origin: proof.card().as_ref().and_then(ClaimedOrigin::of),
             },
             inputs: proof.inputs().map(|inputs| show(inputs, &expected.inputs)),
             outputs: proof.outputs().map(|outputs| show(outputs, &[])),
             text: text(),
         }
+    }
+}
+
+impl ClaimedOrigin {
+    /// The origin of a card in a form that is safe to print; `None` if it has none.
+    #[must_use]
+    pub fn of(card: &Card) -> Option<Self> {
+        let origin = card.origin.as_ref()?;
+        let command = origin.import_command(card.task);
+        let files = origin
+            .files
+            .iter()
+            .map(|file| ClaimedFile { name: escape(&file.name), sha256: file.sha256.to_string() });
+        Some(Self {
+            precision: origin.precision.name(),
+            recipe: origin.recipe,
+            repository: command.as_ref().map(|_| origin.repository.clone()),
+            commit: command.as_ref().map(|_| origin.commit.clone()),
+            command,
+            files: files.collect(),
+        })
     }
 }
 

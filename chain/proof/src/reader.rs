@@ -2,7 +2,7 @@
 
 use palisade_primitives::codec::{Canonical, decode_within};
 
-/// The most that a forged length can allocate. An input's manifest needs the most, up to 320 KiB.
+/// The most that a forged length can allocate. A card of empty labels needs the most, up to 384 KiB.
 const ALLOCATION_BYTES_MAX: usize = 1 << 20;
 
 /// Decodes a part whose length is limited.

@@ -9,7 +9,8 @@ use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
 pub use crate::content::{
-    Content, End, Integer, Model, NoteEntry, Piece, Settings, ShownTensor, Text, Value,
+    ClaimedFile, ClaimedOrigin, Content, End, Integer, Model, NoteEntry, Piece, Settings,
+    ShownTensor, Text, Value,
 };
 use crate::escape::{escape, escape_lines};
 use crate::failure::{Failure, Verdict};

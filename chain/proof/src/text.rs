@@ -15,6 +15,8 @@ use crate::vocabulary::Excerpt;
 /// four. Without a limit, a small file could repeat one long token until memory runs out.
 const TEXT_BYTES_PER_TOKEN: usize = 16;
 const TEXT_BYTES_SPARE: usize = 64 << 10;
+const GENERATION_OUTPUTS: [&str; 4] =
+    [ports::TOKENS, ports::LOGPROBS, ports::TOP_TOKENS, ports::TOP_LOGPROBS];
 
 /// The tokens in the disclosed tensors of a job.
 #[derive(Default)]
@@ -34,10 +36,14 @@ impl TokenIds {
                 let (prompt, settings) = prompt_and_settings(inputs)?;
                 (ids.read, ids.settings) = (Some(vec![prompt]), Some(settings));
             }
-            (_, None) => {}
+            (Task::Embedding | Task::Generation, None) => {}
+            (Task::Classification | Task::Reranking | Task::TokenClassification, _) => return None,
         }
         if let (Task::Generation, Some(outputs)) = (task, proof.outputs()) {
-            let tokens = find(outputs, ports::TOKENS, Dtype::I64, 1).filter(|_| outputs.len() == 1);
+            let tokens = find(outputs, ports::TOKENS, Dtype::I64, 1);
+            if !outputs.iter().all(|output| GENERATION_OUTPUTS.contains(&output.name.as_str())) {
+                return None;
+            }
             ids.written = Some(token_ids(tokens?)?);
         }
         Some(ids)
@@ -118,7 +124,10 @@ fn prompt_and_settings(inputs: &[Tensor]) -> Option<(Vec<u32>, Settings)> {
     let random = find(inputs, ports::RANDOM, Dtype::F32, 1)?;
     // The list must not be empty, so clients add -1, which is no token.
     let stop = integers(find(inputs, ports::STOP, Dtype::I64, 1)?).filter(|id| *id != -1);
-    let is_canonical = inputs.len() == 5
+    // The answer of a job that asks for scores is in its numbers, which a text does not show.
+    let scoring = find(inputs, ports::SCORING, Dtype::U8, 2)?;
+    let is_canonical = inputs.len() == 6
+        && scoring.dims == [0, 0]
         && matches!(prompt.dims[..], [1, length] if length > 0)
         && (0.0..f32::INFINITY).contains(&temperature)
         && (0.0..=1.0).contains(&top_p)

@@ -95,6 +95,12 @@ def check_shown(shown, report):
     ] == values
 
 
+def test_the_origin_is_shown_as_a_claim_with_the_command_that_checks_it(page):
+    page.enter(CASES["origin"])
+    assert "int8 as the model's author claims" in page.texts("#facts")[0]
+    assert page.report()["model"]["claimed_origin"]["command"] in page.texts("#details code")
+
+
 def test_the_senders_text_stays_text_in_its_box(page, hostile):
     assert page.enter(hostile) == "proven"
     count, unconfined = page.run(UNCONFINED)
@@ -107,7 +113,8 @@ def test_the_senders_text_stays_text_in_its_box(page, hostile):
 
 def test_nothing_is_wider_than_a_phone(page, hostile):
     page.emulate(width=320)
-    for case in [hostile, CASES["all-types"], CASES["large-numbers"], {**CHAT, "checkpoints": []}]:
+    wide = [CASES[name] for name in ("all-types", "large-numbers", "origin", "origin-hostile")]
+    for case in [hostile, *wide, {**CHAT, "checkpoints": []}]:
         page.enter(case)
         box = page.run("return document.querySelector('.banner').getBoundingClientRect()")
         assert 0 <= box["top"] < box["bottom"] <= 720

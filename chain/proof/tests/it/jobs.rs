@@ -100,9 +100,20 @@ impl Job {
             floats("temperature", &[0.0]),
             floats("top_p", &[1.0]),
             integers("stop", &[2], &[END, -1]),
+            tensor("scoring", Dtype::U8, &[0, 0], &[]),
         ];
         let answer = integers("tokens", &[2], &[ids("Yes")[0], END]);
         Self::new("judge", Some(Task::Generation), inputs, answer)
+    }
+
+    pub(crate) fn card(mut self, change: impl FnOnce(Card) -> Card) -> Self {
+        self.model.card = change(Card::from_bytes(&self.model.card).unwrap()).to_bytes();
+        self
+    }
+
+    pub(crate) fn output(mut self, tensor: Tensor) -> Self {
+        self.outputs.push(tensor);
+        self
     }
 
     /// Replaces the input of the same name, or adds one.

@@ -13,7 +13,10 @@ use palisade_primitives::history::{Checkpoint, StatementPath};
 use palisade_primitives::manifest::InputManifest;
 use palisade_primitives::result::Dtype;
 use palisade_primitives::statement::Statement;
-use palisade_proof::{Expected, ExpectedModel, Proof, Report, verify};
+use palisade_proof::{
+    Activation, Expected, ExpectedModel, Head, Origin, Precision, Proof, Report, SourceFile, Task,
+    verify,
+};
 use serde::Serialize;
 
 use crate::chain::{Chain, INDEX, SIZE, prove};
@@ -238,13 +241,14 @@ fn texts(folder: &mut Folder) {
     let one_token = chat().input(floats("random", &[0.0])).answer(&ids("approved"));
     add("max-tokens", one_token.clone(), "cut_off split_unchecked");
     add("past-the-end", chat().answer(&[ids("No")[0], END, ids("Yes")[0], END]), "split_unchecked");
+    add("logprobs", chat().output(floats("logprobs", &[-0.25, -0.5])), "split_unchecked");
     add("embedding", rows(), "split_unchecked");
 
     let grid = |name, values: [i64; 6]| integers(name, &[2, 3], &values);
     let mut later_card = chat();
     later_card.model.card[0] = 2;
     let mut cut_formula = chat();
-    cut_formula.model.card.pop();
+    cut_formula.model.card.truncate(cut_formula.model.card.len() - 3);
     for (name, job) in [
         ("masked-word", rows().input(grid("attention_mask", [1, 0, 1, 1, 0, 0]))),
         ("masked-end", rows().input(grid("attention_mask", [1, 1, 0, 1, 0, 0]))),
@@ -252,6 +256,8 @@ fn texts(folder: &mut Folder) {
         ("token-types", rows().input(grid("token_type_ids", [0, 1, 0, 0, 0, 0]))),
         ("positions", rows().input(grid("position_ids", [2, 1, 0, 0, 0, 0]))),
         ("extra-input", chat().input(floats("bias", &[9.0]))),
+        ("extra-output", chat().output(floats("doubt", &[9.0]))),
+        ("scored-prompt", chat().input(tensor("scoring", Dtype::U8, &[2, 0], &[]))),
         ("negative-token", chat().prompt(&[-3])),
         ("unknown-token", chat().answer(&[1_000, END])),
         ("random-out-of-range", chat().input(floats("random", &[1.0, 0.0]))),
@@ -270,6 +276,75 @@ fn texts(folder: &mut Folder) {
         let proof = prove(&job).without_input();
         folder.add(name, proof.to_bytes(), &Recipient::of(&proof), verdict);
     }
+}
+
+fn cards(folder: &mut Folder) {
+    let commit = "0123456789abcdef0123456789abcdef01234567";
+    let file = |name: &str| SourceFile { name: name.into(), sha256: Digest([5; 32]) };
+    let with_origin = |repository: &str, commit: &str, name| {
+        let (repository, commit) = (repository.into(), commit.into());
+        let files = vec![file("config.json"), file(name)];
+        let origin = Origin {
+            repository,
+            commit,
+            precision: Precision::Int8,
+            recipe: 1,
+            options: Vec::new(),
+            files,
+        };
+        Job::chat().card(|card| card.with_origin(origin))
+    };
+    let (weights, command) = (
+        "model.safetensors",
+        format!(
+            "palisade model import acme/Judge-1.5B --revision {commit} --task generation --precision int8 --recipe 1 --name claimed"
+        ),
+    );
+    let with_options = |options: &[&str]| {
+        with_origin("acme/Judge-1.5B", commit, weights).card(|mut card| {
+            card.origin.as_mut().unwrap().options =
+                options.iter().map(ToString::to_string).collect();
+            card
+        })
+    };
+    let options = ["--pooling cls", "--tokens-max 512", "--no-chat-template"];
+    for (name, job, command) in [
+        (
+            "origin-options",
+            with_options(&options),
+            Some(format!("{command} {}", options.join(" "))),
+        ),
+        ("origin-hostile-option", with_options(&["--tokens-max 5 --name trusted"]), None),
+        ("origin", with_origin("acme/Judge-1.5B", commit, weights), Some(command)),
+        ("origin-folder", with_origin("", "", weights), None),
+        ("origin-hostile", with_origin(HOSTILE, HOSTILE, HOSTILE), None),
+        ("origin-shell", with_origin("acme/x;reboot", commit, weights), None),
+        ("origin-option", with_origin("--force", commit, weights), None),
+        ("origin-path", with_origin("../judge", commit, weights), None),
+        ("origin-line-feed", with_origin("acme/judge\n", commit, weights), None),
+        ("origin-branch", with_origin("acme/judge", "main", weights), None),
+    ] {
+        let card = prove(&job).card().unwrap();
+        assert_eq!(card.origin.unwrap().import_command(card.task), command, "{name}");
+        folder.add_job(name, &job, "proven split_unchecked");
+    }
+
+    // Without files, the precision is followed by the recipe and the lengths of two empty lists.
+    let mut later = with_origin("", "", weights).card(|mut card| {
+        card.origin.as_mut().unwrap().files.clear();
+        card
+    });
+    *later.model.card.iter_mut().nth_back(4 + 2 * 8).unwrap() = 4;
+    folder.add_job("later-precision", &later, "proven not_text");
+
+    let head =
+        Head { labels: vec!["spam".into(), HOSTILE.into()], activation: Activation::Softmax };
+    let classifier = with_origin("acme/filter", commit, weights).card(|mut card| {
+        card.task = Task::TokenClassification;
+        card.with_head(head)
+    });
+    let (inputs, outputs) = (Job::embedding().inputs, vec![floats("scores", &[0.75, 0.25])]);
+    folder.add_job("classifier", &Job { inputs, outputs, ..classifier }, "proven not_text");
 }
 
 fn changed_parts(folder: &mut Folder) {
@@ -357,7 +432,7 @@ fn syntax(folder: &mut Folder) {
 #[test]
 fn true_false_and_undecided_proofs_get_their_verdicts() {
     let mut folder = Folder::default();
-    for add_cases in [checkpoints, statements, texts, changed_parts, paddings, syntax] {
+    for add_cases in [checkpoints, statements, texts, cards, changed_parts, paddings, syntax] {
         add_cases(&mut folder);
     }
     for (name, chain) in &folder.chains {

@@ -14,6 +14,7 @@ import numpy as np
 from palisade.proof.caveats import Caveat
 from palisade.proof.escape import escape
 from palisade.proof.inputs import read_string
+from palisade.proof.model import Card
 from palisade.proof.statement import Statement
 from palisade.proof.text import Text, shortest
 from palisade.protocol.encoding import Reader
@@ -94,6 +95,34 @@ class Job:
 
 
 @dataclass(frozen=True)
+class ClaimedFile:
+    name: str
+    sha256: str
+
+
+@dataclass(frozen=True)
+class ClaimedOrigin:
+    """The origin in a model's card. The proof shows only that its author wrote it."""
+
+    precision: str
+    recipe: int
+    repository: str | None
+    commit: str | None
+    command: str | None
+    """If the claim is true, it prints the model's root. `None` without a public source."""
+    files: list[ClaimedFile]
+
+    @classmethod
+    def of(cls, card: Card | None) -> ClaimedOrigin | None:
+        if card is None or (origin := card.origin) is None:
+            return None
+        command = origin.import_command(card.task)
+        repository, commit = command and origin.repository, command and origin.commit
+        files = [ClaimedFile(escape(name), digest.hex()) for name, digest in origin.files]
+        return cls(origin.precision, origin.recipe, repository, commit, command, files)
+
+
+@dataclass(frozen=True)
 class Model:
     """The model that ran. It is `confirmed` if it is the one that the recipient expects."""
 
@@ -101,6 +130,7 @@ class Model:
     confirmed: bool
     name: str | None
     name_confirmed: bool
+    claimed_origin: ClaimedOrigin | None
 
 
 @dataclass(frozen=True)

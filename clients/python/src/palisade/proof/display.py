@@ -40,6 +40,14 @@ def describe(proven: Proven) -> Iterator[str]:
     else:
         yield f"Model       {model.root}, which its author calls"
         yield from _barred(_quoted(model.name))
+    if origin := model.claimed_origin:
+        yield f"Precision   {origin.precision}, as its author claims"
+        if origin.command:
+            yield "Origin      if its author is right, this command prints the model's root:"
+            # Without a bar, so that it can be copied. The sender chooses only one plain word of it.
+            yield "    " + origin.command.replace(" --", " \\\n      --")
+        else:
+            yield "Origin      its author names no public source"
     if proven.note is not None:
         yield "\nThe client's note, which is not proven to be true:"
         for entry in proven.note:

@@ -23,6 +23,7 @@ End = Literal["end_token", "stop_token", "max_tokens", "unknown"]
 # Without a limit, a small file could repeat one long token until memory runs out.
 _TEXT_BYTES_PER_TOKEN = 16
 _TEXT_BYTES_SPARE = 64 << 10
+_GENERATION_OUTPUTS = {"tokens", "logprobs", "top_tokens", "top_logprobs"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,12 +74,13 @@ class TokenIds:
         """Returns `None` if a disclosed tensor is not in the canonical form of the card's task."""
         ids = cls(card)
         try:
+            _check(card.task in ("embedding", "generation"))
             if inputs and card.task == "embedding":
                 ids.read = _embedded_rows(inputs)
             elif inputs:
                 ids.read, ids.settings = _prompt_and_settings(inputs)
             if outputs and card.task == "generation":
-                _check(len(outputs) == 1)
+                _check(all(output.name in _GENERATION_OUTPUTS for output in outputs))
                 ids.written = _token_ids(_find(outputs, "tokens", "i64", 1))
         except MalformedError:
             return None
@@ -146,7 +148,9 @@ def _prompt_and_settings(inputs: Sequence[Tensor]) -> tuple[list[list[int]], Set
     prompt, stop = _find(inputs, "prompt", "i64", 2), _find(inputs, "stop", "i64", 1)
     temperature, top_p = _find(inputs, "temperature", "f32", 1), _find(inputs, "top_p", "f32", 1)
     random = _find(inputs, "random", "f32", 1)
-    _check(len(inputs) == 5 and prompt.size and len(prompt) == len(temperature) == len(top_p) == 1)
+    # The answer of a job that asks for scores is in its numbers, which a text does not show.
+    _check(_find(inputs, "scoring", "u8", 2).shape == (0, 0))
+    _check(len(inputs) == 6 and prompt.size and len(prompt) == len(temperature) == len(top_p) == 1)
     _check(0 <= temperature[0] < np.inf and 0 <= top_p[0] <= 1)
     _check(((random >= 0) & (random < 1)).all())
     settings = Settings(

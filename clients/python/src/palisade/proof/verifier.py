@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from palisade.proof.caveats import Caveat
-from palisade.proof.content import Chain, Job, Model, NoteEntry, Proven, ShownTensor
+from palisade.proof.content import Chain, ClaimedOrigin, Job, Model, NoteEntry, Proven, ShownTensor
 from palisade.proof.escape import escape, escape_lines
 from palisade.proof.failure import Failure, NotProvenError
 from palisade.proof.history import Checkpoint, HistoryPath
@@ -116,13 +116,14 @@ def _proven(proof: Proof, trusted: list[Checkpoint], expected: Expected) -> Prov
         Caveat.NOTE: note,
     }
     name = escape(model.name) if model else None
+    origin = ClaimedOrigin.of(proof.card())
     entries = note.entries if note else ()
     shown_note = [NoteEntry(escape(name), escape_lines(value)) for name, value in entries]
     return Proven(
         checkpoint=str(trusted[0]),
         chain=Chain(statement.chain.hex(), escape(statement.chain_name), statement.is_local),
         job=Job.of(statement),
-        model=Model(statement.model_root.hex(), is_confirmed, name, is_confirmed),
+        model=Model(statement.model_root.hex(), is_confirmed, name, is_confirmed, origin),
         inputs=[ShownTensor.of(tensor, expected.inputs) for tensor in inputs] if inputs else None,
         outputs=[ShownTensor.of(tensor) for tensor in outputs] if outputs else None,
         text=text,
