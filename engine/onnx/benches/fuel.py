@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A fuzzer that searches for the graphs with the most nanoseconds for a unit of fuel.
 
-    fuel.py [PROGRAM] [--seconds S] [--only REGEX] [--corpus FILE] [--seed N]
+    fuel.py [PROGRAM] [--seconds S] [--only REGEX] [--corpus FILE] [--seed N] [--palisade PALISADE]
 
 It starts from the operator tests of the `onnx` package and our own, and changes their sizes,
 types, values, attributes, and numbers of inputs and outputs. For each operator, element type and order of size it
@@ -9,7 +9,8 @@ keeps the slowest case and goes on from there (MAP-Elites: Mouret and Clune, arX
 `Loop`, as an attacker's would.
 
 About 1 is right on the reference host. Fails if a case takes more than 10, or if the engine dies. A later search
-with the same `--corpus` measures all cases again and continues.
+with the same `--corpus` measures all cases again and continues. With `--palisade`, it also measures small imported
+models of every family and precision.
 """
 
 import copy
@@ -30,6 +31,7 @@ from onnx import AttributeProto, helper, numpy_helper
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/suite"))
 import engine
 import fuel_seeds
+import imported
 import official
 
 RATIO_MAX = 10
@@ -374,12 +376,25 @@ class Search:
         return list(groups.values())
 
 
+def slow_imports(program, palisade):
+    """Prints the nanoseconds for a unit of fuel of each imported model, and returns how many are too slow."""
+    process, failed = engine.Engine(program, fuel=10 * FUEL), 0
+    for name, model, inputs in imported.cases(palisade):
+        answers = [process.answer(model, inputs) for _ in range(10)]
+        ratio = min(it.nanoseconds / it.fuel if it.state == "answered" else math.inf for it in answers)
+        print(f"{ratio:9.1f}  {name} {answers[0].reason}", flush=True)
+        failed += ratio > RATIO_MAX
+    process.close()
+    return failed
+
+
 def main():
     parser = engine.arguments(__doc__)
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--only", default="", metavar="REGEX", help="the operators to search")
     parser.add_argument("--corpus", type=pathlib.Path, help="a file of your own that keeps the cases")
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--palisade", help="the command line, which imports the models")
     options = parser.parse_args()
     program = options.program or engine.build("--release")
     warnings.simplefilter("ignore")
@@ -414,6 +429,8 @@ def main():
     print(f"{search.ran} of {search.tried} graphs ran; median of the slowest of each operator:", end=" ")
     print(f"{worst[len(worst) // 2].ratio:.1f} ns for a unit of fuel")
     print(f"{len(worst) - failed} operators passed, {failed} failed")
+    if options.palisade:
+        failed += slow_imports(program, options.palisade)
     return int(failed > 0)
 
 

@@ -97,6 +97,12 @@ def contributed():
     yield MICROSOFT, "MurmurHash3", [words], 1, {}
     for rule in ({"separators": [" ", "c"]}, {"separators": [""]}, {"tokenexp": "[a-z]+"}):
         yield MICROSOFT, "Tokenizer", [words], 1, rule | {"mark": 0, "mincharnum": 1, "pad_value": "#"}
+    # Random changes would hardly keep the lengths of a long cache consistent.
+    for tokens, past, heads, size in [(1, 4_000, 3, 64), (128, 900, 3, 64), (1, 500_000, 1, 1), (16, 0, 1, 60_000)]:
+        lengths = [np.int32([past + tokens - 1]), np.int32([past + tokens])]
+        inputs = [noise(1, tokens, (heads + 2) * size), None, None, *noise(2, 1, 1, past, size), *lengths]
+        for window in (-1, 1):
+            yield MICROSOFT, "GroupQueryAttention", inputs, 3, {"num_heads": heads, "kv_num_heads": 1, "local_window_size": window}
     scale = [np.array(0.1, np.float32), np.array(128, np.uint8)]
     image, matrix = ([np.full(dims, 130, np.uint8), *scale] for dims in [(1, 3, 6, 6), (5, 5)])
     for operator, inputs, attributes in [

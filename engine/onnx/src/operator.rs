@@ -55,12 +55,20 @@ pub(crate) struct AttributeSpec {
     pub(crate) kind: Kind,
     /// The first and last operator set that have the attribute.
     pub(crate) opsets: (i64, i64),
+    /// The only supported value; see [`only_default`].
+    pub(crate) only: Option<i64>,
 }
 
 /// Defines an attribute that exists in all operator sets.
 pub(crate) const fn attribute(name: &'static str, kind: Kind) -> AttributeSpec {
     let opsets = (1, i64::MAX);
-    AttributeSpec { name, kind, opsets }
+    AttributeSpec { name, kind, opsets, only: None }
+}
+
+/// Defines an integer attribute that turns on a feature which the engine lacks. Exporters write
+/// such attributes out at their `default`, so that value is accepted, and any other is rejected.
+pub(crate) const fn only_default(name: &'static str, default: i64) -> AttributeSpec {
+    AttributeSpec { only: Some(default), ..attribute(name, Kind::Int) }
 }
 
 impl AttributeSpec {

@@ -6,9 +6,9 @@
 
 use std::ops::Range;
 
-use super::instructions::{Instructions, vectorised_with, widest_with};
+use super::instructions::{Instructions, prefetch, vectorised_with, widest_with};
 use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Row, split_panels};
-use super::threads::{MULTIPLICATIONS_PER_THREAD, share_pieces};
+use super::threads::{share_pieces, threads_for};
 use super::{Matrix, product};
 use crate::Buffer;
 use crate::image::stored;
@@ -16,6 +16,8 @@ use crate::image::stored;
 /// The panels are padded to a multiple of this, the most that a product with one row reads at a time.
 const PANELS_PER_GROUP: usize = 4;
 const GROUP_WIDTH: usize = PANELS_PER_GROUP * PANEL_WIDTH;
+/// With one row, a weight takes about as long as this many multiplications of a large product.
+const ROW_COST_FACTOR: usize = 4;
 
 /// One word for each column of a panel. A word holds the numbers of consecutive steps, lowest bits first.
 type Words = [u32; PANEL_WIDTH];
@@ -47,6 +49,12 @@ impl BlockShape {
     /// The number of 32-bit words in a column.
     pub(crate) fn words(self) -> usize {
         self.blocks() * self.block * self.bits / 32
+    }
+
+    /// The highest bit of each number in a word. Flipping it subtracts the middle of the number's range, in
+    /// two's complement.
+    fn highest_bits(self) -> u32 {
+        (u32::MAX / ((1 << self.bits) - 1)) << (self.bits - 1)
     }
 
     /// The number of 32-bit elements in the packed form.
@@ -89,21 +97,32 @@ impl BlockPanels {
     /// a value for each block of each column. The default zero point is the middle of the range.
     pub(crate) fn new(
         shape: BlockShape,
-        numbers: &[u8],
+        numbers: Buffer<u8>,
         scales: &[f32],
         zeros: Option<&[f32]>,
     ) -> Self {
-        // Flipping the highest bit of a number subtracts the middle of its range, in two's complement.
-        let highest_bits = (u32::MAX / ((1 << shape.bits) - 1)) << (shape.bits - 1);
-        let flipped = if zeros.is_some() { 0 } else { highest_bits };
+        let flipped = if zeros.is_some() { 0 } else { shape.highest_bits() };
         let word = |bytes: [u8; 4]| u32::from_le_bytes(bytes) ^ flipped;
-        let per_block = |values: &[f32]| interleaved(shape, values, shape.blocks(), |value| value);
-        Self {
-            shape,
-            words: interleaved(shape, numbers.as_chunks().0, shape.words(), word),
-            scales: per_block(scales),
-            zeros: zeros.map(per_block),
-        }
+        // Zeroed pages take no memory until they are written, and `numbers` shrinks meanwhile.
+        let (mut words, mut done) = (vec![0; shape.padded_columns() * shape.words()], 0);
+        numbers.drain(size_of::<Words>() * shape.words(), |panels| {
+            let (panels, _) = panels.as_chunks();
+            interleave(panels, shape.words(), word, &mut words[done..]);
+            done += panels.len();
+        });
+        let per_block = |values: &[f32]| {
+            let mut panels = vec![0.0; shape.padded_columns() * shape.blocks()];
+            interleave(values, shape.blocks(), |value| value, &mut panels);
+            Buffer::from(panels)
+        };
+        Self { shape, words: words.into(), scales: per_block(scales), zeros: zeros.map(per_block) }
+    }
+
+    /// Appends the numbers of a column as [`Self::new`] got them.
+    pub(crate) fn numbers_of(&self, column: usize, out: &mut Vec<u8>) {
+        let flipped = if self.zeros.is_some() { 0 } else { self.shape.highest_bits() };
+        let words = self.panel(column / PANEL_WIDTH).words.iter();
+        out.extend(words.flat_map(|words| (words[column % PANEL_WIDTH] ^ flipped).to_le_bytes()));
     }
 
     /// Writes `left × self` row by row.
@@ -123,7 +142,7 @@ impl BlockPanels {
         threads: usize,
     ) {
         let multiplications = left.len().saturating_mul(out.len());
-        let threads = threads.min(multiplications / MULTIPLICATIONS_PER_THREAD).max(1);
+        let threads = threads_for(multiplications.saturating_mul(ROW_COST_FACTOR), threads);
         let groups = out.chunks_mut(GROUP_WIDTH).enumerate().collect();
         share_pieces(groups, threads, |groups| {
             for (group, out) in groups {
@@ -139,15 +158,27 @@ impl BlockPanels {
                     continue;
                 }
                 for (first, out) in (first..).step_by(2).zip(out.chunks_mut(2 * PANEL_WIDTH)) {
-                    let sums = vectorised_with(
-                        #[inline(always)]
-                        |first| by_format!(self.sums::<2>(left, first)),
-                        first,
-                    );
+                    let sums = self.sums_of_pair(left, first);
                     out.copy_from_slice(&sums.as_flattened()[..out.len()]);
                 }
             }
         });
+    }
+
+    /// The product of one row and two panels, with vectors of up to 256 bits.
+    fn sums_of_pair(&self, left: &[f32], first: usize) -> [Row; 2] {
+        #[cfg(target_arch = "x86_64")]
+        if self.zeros.is_none() {
+            let panels = [self.panel(first), self.panel(first + 1)];
+            if let Some(sums) = super::blockwise_avx2::sums(self.shape, left, &panels) {
+                return sums;
+            }
+        }
+        vectorised_with(
+            #[inline(always)]
+            |first| by_format!(self.sums::<2>(left, first)),
+            first,
+        )
     }
 
     /// The product of one row and `P` panels.
@@ -160,11 +191,15 @@ impl BlockPanels {
         let panels: [Panel<'_>; P] = std::array::from_fn(|at| self.panel(first + at));
         let per_word = 32 / BITS;
         let mut sums = [[0.0; PANEL_WIDTH]; P];
+        let (words_ahead, scales_ahead) = (P * self.shape.words(), P * self.shape.blocks());
         let mut word = 0;
         for (block, left) in left.chunks(self.shape.block).enumerate() {
             let scales: [&Row; P] = std::array::from_fn(|at| &panels[at].scales[block]);
             let zeros: [&Row; P] = std::array::from_fn(|at| &panels[at].zeros[block]);
+            // The next call reads the next panels, which are too short for the processor's own prefetching.
+            scales.iter().for_each(|scales| prefetch(*scales, scales_ahead));
             for factors in left.chunks(per_word) {
+                panels.iter().for_each(|panel| prefetch(&panel.words[word], words_ahead));
                 let words: [Words; P] = std::array::from_fn(|at| panels[at].words[word]);
                 word += 1;
                 for (nth, factor) in factors.iter().enumerate() {
@@ -189,6 +224,7 @@ impl BlockPanels {
         let (panel, per_word) = (self.panel(panel), 32 / BITS);
         for (word, rows) in (first / per_word..).zip(rows.chunks_mut(per_word)) {
             let block = word * per_word / self.shape.block;
+            prefetch(&panel.words[word], panel.words.len());
             let (zeros, scales) = (&panel.zeros[block], &panel.scales[block]);
             for (nth, row) in rows.iter_mut().enumerate() {
                 *row = weights::<BITS, ZEROS>(&panel.words[word], nth, zeros, scales);
@@ -208,9 +244,9 @@ impl BlockPanels {
     }
 }
 
-struct Panel<'a> {
-    words: &'a [Words],
-    scales: &'a [Row],
+pub(super) struct Panel<'a> {
+    pub(super) words: &'a [Words],
+    pub(super) scales: &'a [Row],
     /// Not read if the matrix has no zero points.
     zeros: &'a [Row],
 }
@@ -233,20 +269,14 @@ fn weights<const BITS: usize, const ZEROS: bool>(
     })
 }
 
-/// Turns `[columns, length]` values into `[panels, length, 16]`. Padding columns are 0.
-fn interleaved<A: Copy, B: Copy + Default>(
-    shape: BlockShape,
-    values: &[A],
-    length: usize,
-    convert: impl Fn(A) -> B,
-) -> Buffer<B> {
-    let mut rows = vec![[B::default(); PANEL_WIDTH]; shape.padded_columns() / PANEL_WIDTH * length];
+/// Turns `[columns, length]` values into `[panels, length, 16]`. Padding columns are not written.
+fn interleave<A: Copy, B>(values: &[A], length: usize, convert: impl Fn(A) -> B, out: &mut [B]) {
+    let (rows, _) = out.as_chunks_mut::<PANEL_WIDTH>();
     for (panel, columns) in rows.chunks_mut(length).zip(values.chunks(PANEL_WIDTH * length)) {
         for (at, column) in columns.chunks(length).enumerate() {
             panel.iter_mut().zip(column).for_each(|(row, value)| row[at] = convert(*value));
         }
     }
-    rows.into_flattened().into()
 }
 
 impl Columns for BlockPanels {

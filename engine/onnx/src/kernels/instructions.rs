@@ -30,7 +30,7 @@ impl Instructions {
     }
 
     #[inline]
-    fn is_available(self) -> bool {
+    pub(super) fn is_available(self) -> bool {
         #[cfg(target_arch = "x86_64")]
         return match self {
             Self::Basic => false,
@@ -48,6 +48,19 @@ impl Instructions {
         #[cfg(not(target_arch = "x86_64"))]
         return self == Self::Basic;
     }
+}
+
+/// Asks the processor to load the cache line that lies `ahead` elements after `element`, if there is one.
+#[inline(always)]
+pub(super) fn prefetch<T>(element: &T, ahead: usize) {
+    let address = std::ptr::from_ref(element).wrapping_add(ahead);
+    #[cfg(target_arch = "x86_64")]
+    // SAFETY: every x86-64 processor has SSE, and a prefetch never faults, whatever its address.
+    unsafe {
+        std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(address.cast());
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = address;
 }
 
 /// Sixteen i32 accumulators for 8-bit products. They use `pmaddwd` through intrinsics, because the compiler does not

@@ -4,14 +4,17 @@
 //! In matrix products, each vector lane holds a different output element. Reductions use eight
 //! accumulators on every processor (`sum`). So neither the vector width nor the number of threads
 //! changes a result. The compiler vectorises plain loops: on x86-64 for AVX2, and the innermost
-//! loops of products also for AVX-512. Only 8-bit products use intrinsics. All `unsafe` code of the
-//! crate is in `instructions`.
+//! loops of products also for AVX-512. Only quantised products use intrinsics. All `unsafe` code of the
+//! crate is in `instructions`, `blockwise_avx2` and `pool`.
 //!
 //! Terms, for `out[i][j] = Σ left[i][k] · right[k][j]`: a step is one index k of the inner dimension, a strip is a few
 //! adjacent rows of `left`, a panel is 16 adjacent columns of `right`, and a tile is the block of `out` that one strip
 //! and a few panels produce.
 
+mod attention;
 mod blockwise;
+#[cfg(target_arch = "x86_64")]
+mod blockwise_avx2;
 mod byte_panels;
 mod byte_product;
 mod byte_strips;
@@ -20,6 +23,7 @@ mod lines;
 mod matrix;
 mod matrix_element;
 mod packed;
+mod pool;
 mod product;
 mod sum;
 #[cfg(test)]
@@ -28,6 +32,7 @@ mod threads;
 mod tile;
 mod windows;
 
+pub(crate) use attention::{QUERIES_PER_TILE, Query, QueryTile};
 pub(crate) use blockwise::{BlockPanels, BlockShape};
 pub(crate) use byte_panels::{Byte, BytePanels, ByteRow, byte_rows, pack_bytes, scratch_rows};
 pub(crate) use byte_product::{ByteProduct, ConvertSums};
@@ -36,7 +41,7 @@ pub(crate) use instructions::{Instructions, vectorised, vectorised_with};
 pub(crate) use lines::{change_lines, read_lines};
 pub(crate) use matrix::Matrix;
 pub(crate) use matrix_element::{MatrixElement, multiply};
-pub(crate) use packed::{Panels, Strips, padded_multiplications};
+pub(crate) use packed::{AlignedRows, Panels, Strips, padded_multiplications};
 pub(crate) use product::{convolve, multiply_packed};
 pub(crate) use sum::{fold, fold_lines, sum, sum_of};
 pub(crate) use threads::{share_pieces, threads_for};

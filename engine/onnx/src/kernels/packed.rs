@@ -2,14 +2,13 @@
 //! of rows, the right one in panels of columns. A step is one index of the inner dimension. The layout is the same on
 //! every processor; instruction sets differ in how many panels they process at a time.
 
-use std::borrow::Cow;
 use std::io;
 use std::ops::Range;
 
 use super::Matrix;
 use crate::Buffer;
 use crate::error::Result;
-use crate::image::{ImageReader, ImageWriter, Stored, read_weights};
+use crate::image::{ImageReader, ImageWriter, Stored};
 
 /// Columns of a panel: 16 f32 fill one cache line, or one 512-bit vector.
 pub(super) const PANEL_WIDTH: usize = 16;
@@ -24,7 +23,7 @@ pub(super) type Row = [f32; PANEL_WIDTH];
 
 /// Rows aligned to cache lines: reading an unaligned row touches two lines.
 #[derive(Debug)]
-pub(super) struct AlignedRows {
+pub(crate) struct AlignedRows {
     buffer: Vec<f32>,
     /// Index in `buffer` of the first aligned element.
     first: usize,
@@ -33,7 +32,7 @@ pub(super) struct AlignedRows {
 impl AlignedRows {
     const LINE_BYTES: usize = 64;
 
-    pub(super) fn new(count: usize) -> Self {
+    pub(crate) fn new(count: usize) -> Self {
         // One more row makes room for the alignment.
         let buffer = vec![0.0_f32; (count + 1) * PANEL_WIDTH];
         // `align_offset` may fail and return `usize::MAX`. The remainder then keeps `first` within
@@ -52,7 +51,30 @@ impl AlignedRows {
 pub(crate) struct Strips<'a> {
     pub(super) rows: usize,
     pub(super) steps: usize,
-    data: Cow<'a, [f32]>,
+    data: StripData<'a>,
+}
+
+#[derive(Debug)]
+enum StripData<'a> {
+    Borrowed(&'a [f32]),
+    Packed(Buffer<f32>),
+}
+
+impl StripData<'_> {
+    #[inline(always)]
+    fn elements(&self) -> &[f32] {
+        match self {
+            Self::Borrowed(elements) => elements,
+            Self::Packed(elements) => elements,
+        }
+    }
+
+    fn to_buffer(&self) -> Buffer<f32> {
+        match self {
+            Self::Borrowed(elements) => elements.to_vec().into(),
+            Self::Packed(elements) => elements.clone(),
+        }
+    }
 }
 
 impl<'a> Strips<'a> {
@@ -65,7 +87,7 @@ impl<'a> Strips<'a> {
         let (rows, steps) = (matrix.rows, matrix.columns);
         // A contiguous row is already a strip.
         if rows == 1 && matrix.column_stride == 1 {
-            let data = Cow::Borrowed(&matrix.data[..steps]);
+            let data = StripData::Borrowed(&matrix.data[..steps]);
             return Self { rows, steps, data };
         }
         let mut data = vec![0.0; Self::elements(rows, steps)];
@@ -78,14 +100,14 @@ impl<'a> Strips<'a> {
                 _ => pack_rows::<STRIP_HEIGHT>(matrix, first, strip),
             }
         }
-        let data = Cow::Owned(data);
+        let data = StripData::Packed(data.into());
         Self { rows, steps, data }
     }
 
     /// The same strips with owned elements.
     pub(crate) fn into_owned(self) -> Strips<'static> {
         let Self { rows, steps, data } = self;
-        let data = Cow::Owned(data.into_owned());
+        let data = StripData::Packed(data.to_buffer());
         Strips { rows, steps, data }
     }
 
@@ -93,7 +115,7 @@ impl<'a> Strips<'a> {
     #[inline(always)]
     pub(super) fn strip(&self, at: usize, steps: &Range<usize>) -> (usize, &[f32]) {
         let height = height(self.rows - at * STRIP_HEIGHT);
-        let strip = &self.data[at * STRIP_HEIGHT * self.steps..];
+        let strip = &self.data.elements()[at * STRIP_HEIGHT * self.steps..];
         (height, &strip[steps.start * height..steps.end * height])
     }
 }
@@ -101,12 +123,12 @@ impl<'a> Strips<'a> {
 impl Stored for Strips<'static> {
     fn write(&self, image: &mut ImageWriter<'_>) -> io::Result<()> {
         image.write(&(self.rows, self.steps))?;
-        image.write_weights(&self.data)
+        image.write(&self.data.to_buffer())
     }
 
     fn read(image: &mut ImageReader) -> Result<Self> {
         let (rows, steps) = image.read()?;
-        Ok(Self { rows, steps, data: Cow::Borrowed(read_weights(image)?) })
+        Ok(Self { rows, steps, data: StripData::Packed(image.read()?) })
     }
 }
 
@@ -216,7 +238,10 @@ impl Panels {
 impl Stored for Panels {
     fn write(&self, image: &mut ImageWriter<'_>) -> io::Result<()> {
         image.write(&(self.steps, self.columns))?;
-        image.write_weights(self.packed_rows())
+        image.write_weights(
+            &self.data,
+            self.first..self.first + self.packed_rows().len() * PANEL_WIDTH,
+        )
     }
 
     fn read(image: &mut ImageReader) -> Result<Self> {

@@ -3,8 +3,10 @@
 
 use super::product::Product;
 use super::{
-    BlockPanels, BlockShape, Instructions, Matrix, Panels, Strips, Windows, multiply, slide,
+    AlignedRows, BlockPanels, BlockShape, Instructions, Matrix, Panels, Query, QueryTile, Strips,
+    Windows, multiply, slide,
 };
+use crate::math::{exp, tanh};
 
 const THREADS: [usize; 3] = [1, 2, 7];
 
@@ -93,6 +95,49 @@ fn products_match_the_reference() {
     }
 }
 
+/// The attention of one query, as the module `attention` defines it.
+fn attention_of(query: &Query<'_>, tile: &QueryTile<'_>) -> Vec<f32> {
+    let QueryTile { keys, values, size, scale, softcap, .. } = *tile;
+    let score = |key: usize| {
+        let score = dot(size, |at| [query.elements[at], keys[key * size + at]]) * scale;
+        let score = if softcap > 0.0 { softcap * tanh(score / softcap) } else { score };
+        score + query.bias.get(key).or(query.bias.first()).unwrap_or(&0.0)
+    };
+    let scores = query.visible.clone().map(score);
+    let largest = scores.clone().chain(query.sink).fold(f32::MIN, f32::max);
+    let weights: Vec<f32> = scores.map(|score| exp(score - largest)).collect();
+    let sink = query.sink.map_or(0.0, |sink| exp(sink - largest));
+    let total = weights.iter().fold(sink, |total, weight| total + weight);
+    let values = &values[query.visible.start * size..];
+    let sum = |at: usize| dot(weights.len(), |key| [weights[key], values[key * size + at]]);
+    (0..size).map(|at| if weights.is_empty() { 0.0 } else { sum(at) / total }).collect()
+}
+
+#[test]
+fn attention_matches_the_reference() {
+    const KEYS: usize = 150;
+    for (count, size, window, softcap) in
+        [(1, 1, 1, 0.0), (3, 64, 130, 0.0), (8, 13, 0, 0.0), (9, 23, 3, 0.5), (16, 32, 101, 2.0)]
+    {
+        let all = numbers((2 * KEYS + count) * size);
+        let (keys, rest) = all.split_at(KEYS * size);
+        let (values, elements) = rest.split_at(KEYS * size);
+        let query = |at: usize| Query {
+            elements: &elements[at * size..][..size],
+            visible: at + 2..at + 2 + window,
+            bias: &all[..[0, 1, KEYS][at % 3]],
+            sink: (at % 2 == 1).then_some(0.3),
+        };
+        let queries = &(0..count).map(query).collect::<Vec<_>>();
+        let tile = QueryTile { queries, keys, values, size, scale: 3.0, softcap };
+        let expected: Vec<f32> = queries.iter().flat_map(|it| attention_of(it, &tile)).collect();
+        let mut scratch = AlignedRows::new(QueryTile::scratch_rows(window + count - 1, size));
+        let mut out = vec![f32::NAN; count * size];
+        tile.write(&mut scratch, &mut out);
+        assert_eq!(out, expected, "{count} queries of size {size}");
+    }
+}
+
 #[test]
 fn convolutions_match_the_reference() {
     let input = numbers(900);
@@ -133,14 +178,23 @@ fn convolutions_match_the_reference() {
 #[test]
 fn blockwise_products_are_those_of_the_dequantised_weights() {
     // Rows, inner dimension, columns and block size.
-    let sizes =
-        [(1, 1, 1, 16), (1, 300, 70, 32), (1, 64, 200, 128), (7, 523, 49, 16), (2, 32, 3, 512)];
+    let sizes = [
+        (1, 1, 1, 16),
+        (1, 300, 70, 32),
+        (1, 64, 200, 128),
+        (2, 96, 70, 32),
+        (1, 48, 40, 16),
+        (7, 523, 49, 16),
+        (2, 32, 3, 512),
+    ];
     for ((rows, steps, columns, block), bits) in
         sizes.iter().flat_map(|size| [2, 4, 8].map(|bits| (*size, bits)))
     {
         let shape = BlockShape { steps, columns, bits, block };
         let bytes = numbers(columns * shape.words() * 4).into_iter().map(|x| x.to_le_bytes()[1]);
-        let (bytes, scales) = (bytes.collect::<Vec<_>>(), numbers(columns * shape.blocks()));
+        let (bytes, mut scales) = (bytes.collect::<Vec<_>>(), numbers(columns * shape.blocks()));
+        // Scales this small make `blockwise_avx2` leave the first panels to the portable loop.
+        scales[..shape.blocks()].iter_mut().for_each(|scale| *scale *= 1e-33);
         let zeros: Vec<f32> = scales.iter().rev().map(|x| 9.0 * x).collect();
         let left = numbers(rows * steps);
         for zeros in [None, Some(&zeros[..])] {
@@ -157,7 +211,7 @@ fn blockwise_products_are_those_of_the_dequantised_weights() {
                 dot(steps, |step| [left[at / columns * steps + step], weight(step, at % columns)])
             };
             let expected: Vec<f32> = (0..rows * columns).map(element).collect();
-            let panels = BlockPanels::new(shape, &bytes, &scales, zeros);
+            let panels = BlockPanels::new(shape, bytes.clone().into(), &scales, zeros);
             for threads in THREADS {
                 let mut out = vec![f32::NAN; rows * columns];
                 panels.multiply(Matrix::new(&left, rows, steps), &mut out, threads);

@@ -2,16 +2,22 @@
 //! number of threads does not change a result. Outputs are split between strips (groups of rows) or
 //! panels (groups of columns), see `packed`.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::thread::Builder;
 
 use super::packed::{PANEL_WIDTH, STRIP_HEIGHT};
+use super::pool::{lock, run_on_threads};
 
-/// Minimum multiplications per thread; for less work, starting a thread costs more than it saves.
+/// Minimum multiplications per thread; for less work, waking a thread costs more than it saves.
 /// Tests use 1, so that small products are split too.
 pub(super) const MULTIPLICATIONS_PER_THREAD: usize = if cfg!(test) { 1 } else { 1 << 20 };
 
-/// How many of `threads` are worth starting for this work. Fuel does not count the start of a thread,
+/// Work is cut into this many parts for each thread, so that one that begins late or runs slowly does less.
+const PARTS_PER_THREAD: usize = 4;
+/// Columns are split in multiples of the panels of the widest tile.
+const PANELS_PER_TILE_MAX: usize = 4;
+
+/// How many of `threads` are worth waking for this work. Fuel does not count waking a thread,
 /// but the sandbox's CPU limit does.
 pub(crate) fn threads_for(multiplications: usize, threads: usize) -> usize {
     threads.min(multiplications / MULTIPLICATIONS_PER_THREAD).max(1)
@@ -27,14 +33,15 @@ pub(super) struct Part<'o> {
 }
 
 impl Part<'_> {
-    /// Splits the whole output into at most `parts` parts: by rows if there are more strips than
-    /// panels, else by columns.
-    fn split(self, parts: usize) -> Vec<Self> {
+    /// Splits the whole output for `threads` threads: by rows if there are more strips than panels,
+    /// else by columns.
+    fn split(self, threads: usize) -> Vec<Self> {
         let strips = self.rows.len().div_ceil(STRIP_HEIGHT);
         let panels = self.rows.first().map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
         let mut split = Vec::new();
         if strips > panels {
-            let per_part = strips.div_ceil(parts);
+            // Each part may pack the whole right operand, so more parts would be more work.
+            let per_part = strips.div_ceil(threads);
             let mut rows = self.rows.into_iter().peekable();
             while rows.peek().is_some() {
                 split.push(Part {
@@ -45,7 +52,9 @@ impl Part<'_> {
             }
             return split;
         }
-        let per_part = panels.div_ceil(parts).max(1);
+        let per_part =
+            panels.div_ceil(threads * PARTS_PER_THREAD).next_multiple_of(PANELS_PER_TILE_MAX);
+        let per_part = per_part.min(panels.div_ceil(threads)).max(1);
         for first_panel in (0..panels).step_by(per_part) {
             let (first_strip, rows) = (0, Vec::with_capacity(self.rows.len()));
             split.push(Part { first_strip, first_panel, rows });
@@ -58,7 +67,7 @@ impl Part<'_> {
     }
 }
 
-/// Splits the row-major matrix `out` into parts, and calls `fill` for each on its own thread.
+/// Splits the row-major matrix `out` into parts, and calls `fill` for each on one of the threads.
 /// `multiplications` is the total work, which may reduce the number of threads below `threads`.
 pub(super) fn fill_in_parallel(
     out: &mut [f32],
@@ -76,11 +85,11 @@ pub(super) fn fill_in_parallel(
     if threads < 2 {
         return fill(whole);
     }
-    in_parallel(whole.split(threads), Builder::new, fill);
+    in_parallel(whole.split(threads), threads, Builder::new, fill);
 }
 
-/// Divides `pieces` among up to `threads` threads, including the current one, and calls `work` on
-/// each thread with its pieces. `threads` must not be 0.
+/// Divides `pieces` among up to `threads` threads, including the current one, and calls `work` with
+/// a few adjacent pieces at a time. `threads` must not be 0.
 pub(crate) fn share_pieces<P: Send>(
     mut pieces: Vec<P>,
     threads: usize,
@@ -89,32 +98,26 @@ pub(crate) fn share_pieces<P: Send>(
     if threads == 1 {
         return work(pieces);
     }
-    let per_part = pieces.len().div_ceil(threads).max(1);
+    let per_part = pieces.len().div_ceil(threads * PARTS_PER_THREAD).max(1);
     let mut parts = Vec::new();
     while pieces.len() > per_part {
         parts.push(pieces.split_off(pieces.len() - per_part));
     }
     parts.push(pieces);
-    in_parallel(parts, Builder::new, work);
+    in_parallel(parts, threads, Builder::new, work);
 }
 
-/// Calls `work` for each part, on up to as many threads as there are parts.
-///
-/// A busy host can refuse a thread, because those of earlier operators count against the sandbox's
-/// limit until they have exited. The other threads then do its part: a panic would be blamed on the job.
-fn in_parallel<P: Send>(parts: Vec<P>, new_thread: fn() -> Builder, work: impl Fn(P) + Sync) {
-    let threads = parts.len();
+/// Calls `work` for each part, on up to `threads` threads.
+fn in_parallel<P: Send>(
+    parts: Vec<P>,
+    threads: usize,
+    new_thread: fn() -> Builder,
+    work: impl Fn(P) + Sync,
+) {
+    let threads = threads.min(parts.len());
     let parts = Mutex::new(parts);
-    let next = || parts.lock().unwrap_or_else(PoisonError::into_inner).pop();
-    let take_parts = || std::iter::from_fn(next).for_each(&work);
-    std::thread::scope(|scope| {
-        for _ in 1..threads {
-            if new_thread().spawn_scoped(scope, take_parts).is_err() {
-                break;
-            }
-        }
-        take_parts();
-    });
+    let next = || lock(&parts).pop();
+    run_on_threads(threads, new_thread, &|| std::iter::from_fn(next).for_each(&work));
 }
 
 #[cfg(test)]
@@ -125,7 +128,7 @@ mod tests {
     fn all_parts_are_computed_if_the_host_refuses_threads() {
         let mut parts = [0; 4];
         let too_large = || Builder::new().stack_size(1 << 60);
-        in_parallel(parts.iter_mut().collect(), too_large, |part: &mut i32| *part += 1);
+        in_parallel(parts.iter_mut().collect(), 4, too_large, |part: &mut i32| *part += 1);
         assert_eq!(parts, [1; 4]);
     }
 }

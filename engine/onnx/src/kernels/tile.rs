@@ -134,6 +134,6 @@ fn add_products<const R: usize, const P: usize>(
 
 /// Returns `factor · row + sums` by value: with AVX-512, sums updated in place would not stay in registers.
 #[inline(always)]
-pub(super) fn add_row(factor: f32, row: &Row, sums: Row) -> Row {
+pub(super) fn add_row<const W: usize>(factor: f32, row: &[f32; W], sums: [f32; W]) -> [f32; W] {
     std::array::from_fn(|at| factor.mul_add(row[at], sums[at]))
 }

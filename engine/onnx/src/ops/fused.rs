@@ -9,7 +9,7 @@
 use super::expansion::{Expansion, float, has_input, has_output, int, text};
 use crate::attributes::Attributes;
 use crate::error::{Result, unsupported};
-use crate::operator::{AttributeSpec, Kind, Operator, attribute, expanded};
+use crate::operator::{AttributeSpec, Kind, Operator, attribute, expanded, only_default};
 use crate::proto;
 
 const EPSILON: AttributeSpec = attribute("epsilon", Kind::Float);
@@ -39,8 +39,8 @@ pub(super) const OPERATORS: &[Operator] = &[
         attribute("alpha", Kind::Float),
         attribute("transA", Kind::Int),
         attribute("transB", Kind::Int),
-        attribute("transBatchA", Kind::Int),
-        attribute("transBatchB", Kind::Int),
+        only_default("transBatchA", 0),
+        only_default("transBatchB", 0),
     ]),
     expanded("FusedGemm", |node, attributes| with_activation(node, attributes, "Gemm", "a b c"))
         .inputs(2, 3)
@@ -48,6 +48,8 @@ pub(super) const OPERATORS: &[Operator] = &[
             ACTIVATION,
             attribute("activation_alpha", Kind::Float),
             attribute("activation_beta", Kind::Float),
+            // Ignored: no supported activation has a third parameter.
+            attribute("activation_gamma", Kind::Float),
             attribute("alpha", Kind::Float),
             attribute("beta", Kind::Float),
             attribute("transA", Kind::Int),
@@ -69,14 +71,20 @@ pub(super) const OPERATORS: &[Operator] = &[
         attribute("mask_filter_value", Kind::Float),
         attribute("num_heads", Kind::Int),
         attribute("qkv_hidden_sizes", Kind::Ints),
+        // Ignored: it matters only with `do_rotary`.
+        attribute("rotary_embedding_dim", Kind::Int),
         attribute("scale", Kind::Float),
         attribute("unidirectional", Kind::Int),
+        only_default("do_rotary", 0),
+        only_default("past_present_share_buffer", 0),
     ]),
     expanded("QAttention", attention).inputs(5, 9).outputs(2).attributes(&[
         attribute("mask_filter_value", Kind::Float),
         attribute("num_heads", Kind::Int),
         attribute("scale", Kind::Float),
         attribute("unidirectional", Kind::Int),
+        only_default("do_rotary", 0),
+        only_default("past_present_share_buffer", 0),
     ]),
 ];
 
@@ -199,9 +207,6 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
 /// `alpha · A · B`, where `transA` and `transB` transpose the last two axes of an operand.
 fn fused_matmul(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let is_set = |name: &str| attributes.int(name).is_some_and(|flag| flag != 0);
-    if is_set("transBatchA") || is_set("transBatchB") {
-        return Err(unsupported("transBatchA or transBatchB"));
-    }
     let mut body = Expansion::default();
     let mut operand = |flag: &str, name: &str, transposed: &str| {
         if !is_set(flag) {
@@ -310,10 +315,11 @@ fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
         body.add("Squeeze", "past_values first", "past_value", &[]);
         inputs += " past_key past_value";
     }
+    let shared = ["mask_filter_value", "num_heads", "scale", "unidirectional"];
     let forwarded: Vec<_> = node
         .attribute
         .iter()
-        .filter(|attribute| attribute.name != "qkv_hidden_sizes")
+        .filter(|attribute| shared.contains(&attribute.name.as_str()))
         .cloned()
         .collect();
     let has_present = has_output(node, 1);

@@ -2,10 +2,10 @@
 """Check that the engine gives the same bits in every build, on every processor and on any number of threads.
 
     pip install -c .ci/requirements.txt onnx
-    python3 engine/onnx/tests/suite/bits.py [PROGRAM] [--debug PROGRAM] [--arm PROGRAM]
+    python3 engine/onnx/tests/suite/bits.py [PROGRAM] --palisade PALISADE [--debug PROGRAM] [--arm PROGRAM]
 
-Runs the operator tests of the `onnx` package, products large enough for several threads and graphs with
-NaNs inside, and compares outputs, samples, reasons and fuel:
+Runs the operator tests of the `onnx` package, products large enough for several threads, graphs with
+NaNs inside and imported models of every family and precision, and compares outputs, samples, reasons and fuel:
 debug and release builds; 1, 2 and 7 threads; `qemu-x86_64` as a Haswell, which
 has no AVX-512; and `qemu-aarch64` with the PROGRAM that `build_arm.sh` built, if one is given. A missing
 emulator is left out with a message; with CI=true it is a failure.
@@ -21,6 +21,7 @@ from onnx import helper
 from onnx.backend.test.loader import load_model_tests
 
 import engine
+import imported
 import official
 
 
@@ -44,6 +45,23 @@ def products():
         inputs = {name: array for name, array in (("left", left), ("right", right)) if array is not None}
         node = helper.make_node(operator, list(inputs), ["y"], **attributes)
         yield name, engine.model_of([node], 17, inputs, ["y"]).SerializeToString(), inputs
+
+
+def quantised_rows():
+    """A token's products, large enough for several threads. Whole blocks have their own kernel on AVX2."""
+    numbers = np.random.default_rng(1)
+    for bits in (4, 8):
+        inputs = {
+            "row": numbers.standard_normal((1, 1024), np.float32),
+            "numbers": numbers.integers(256, size=(900, 32, 4 * bits), dtype=np.uint8),
+            # From subnormal scales to those whose weights overflow.
+            "scales": np.float32(numbers.uniform(-1, 1, (900, 32)) * np.logspace(-44, 38, 900)[:, None]),
+        }
+        sizes = {"K": 1024, "N": 900, "bits": bits, "block_size": 32}
+        node = helper.make_node("MatMulNBits", list(inputs), ["y"], domain="com.microsoft", **sizes)
+        model = engine.model_of([node], 21, inputs, ["y"])
+        model.opset_import.append(helper.make_opsetid("com.microsoft", 1))
+        yield f"row_of_{bits}_bits", model.SerializeToString(), inputs
 
 
 def inner_nans():
@@ -81,6 +99,7 @@ def answers(command, threads, given):
 
 def main():
     parser = engine.arguments(__doc__)
+    parser.add_argument("--palisade", required=True, help="the command line, which imports the models")
     parser.add_argument("--debug", metavar="PROGRAM", help="the same in a debug build")
     parser.add_argument("--arm", metavar="PROGRAM", help="the example `run` for 64-bit ARM")
     options = parser.parse_args()
@@ -101,7 +120,12 @@ def main():
             sys.exit(f"{command[0]} is not installed")
         else:
             print(f"skipped: {command[0]} is not installed")
-    given = list(cases(release))
+    given = [*quantised_rows(), *imported.cases(options.palisade)]
+    # Equal failures would prove nothing about these.
+    for (name, *_), (state, _, reason, *_) in zip(given, answers([release], 1, given), strict=True):
+        if state != "answered":
+            sys.exit(f"{name}: {state} {reason}")
+    given += cases(release)
     expected = answers([release], 1, given)
     failed = 0
     for name, (command, threads) in others.items():

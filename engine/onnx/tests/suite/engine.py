@@ -3,6 +3,7 @@
 import argparse
 import dataclasses
 import json
+import os
 import pathlib
 import struct
 import subprocess
@@ -57,6 +58,27 @@ def build(*options):
     ).stdout
     built = [json.loads(line).get("executable") for line in messages.splitlines()]
     return [path for path in built if path][-1]
+
+
+def import_model(palisade, store, source, *flags):
+    """Runs `palisade model import` with its store in the folder `store`, and returns the path of the ONNX file."""
+    command = [palisade, "model", "import", source, *flags, "--output=json"]
+    done = subprocess.run(command, env=os.environ | {"XDG_DATA_HOME": str(store.resolve())}, capture_output=True, check=False)
+    if done.returncode:
+        raise ChildProcessError(done.stderr.decode())
+    return pathlib.Path(json.loads(done.stdout)["file"])
+
+
+def generation(prompt, limit, scoring=(0, 0), temperature=0, top_p=1):
+    """The inputs with which an imported decoder generates exactly `limit` tokens."""
+    return {
+        "prompt": np.int64([prompt]),
+        "random": np.random.default_rng(1).random(limit, np.float32),
+        "temperature": np.float32([temperature]),
+        "top_p": np.float32([top_p]),
+        "stop": np.int64([-1]),
+        "scoring": np.zeros(scoring, np.uint8),
+    }
 
 
 def table(program):

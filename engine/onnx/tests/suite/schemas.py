@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""Compare the engine's table of operators with the standard.
+"""Compare the engine's table of operators with the schemas of the standard and of onnxruntime.
 
-    pip install -c .ci/requirements.txt onnx
+    pip install -c .ci/requirements.txt onnx onnxruntime
     python3 engine/onnx/tests/suite/schemas.py [PROGRAM]
 
 PROGRAM is the built example `run`; without it, cargo builds one. Every row must have the numbers of inputs
 and outputs, the attributes with their kinds, and the types of the first input that `onnx.defs` has in each
-operator set of the row. Prints every difference, and fails if there is one. No differences are:
+operator set of the row. A row that only onnxruntime defines must have all its attributes.
+Prints every difference, and fails if there is one. No differences are:
 
 - an older operator set that takes or gives what a newer one does, such as an input that became optional;
 - a type that the engine does not have at all, or that newer operator sets have dropped again;
@@ -18,10 +19,13 @@ import functools
 import sys
 
 import onnx
+from onnxruntime.capi.onnxruntime_pybind11_state import get_all_operator_schema
 
 import engine
 
 DOMAINS = {"ai.onnx": ("", range(7, 30)), "ai.onnx.ml": ("ai.onnx.ml", range(1, 6))}
+DOMAINS["com.microsoft"] = ("com.microsoft", range(1, 2))
+RUNTIME_SCHEMAS = {(each.domain, each.name): each for each in get_all_operator_schema() if each.since_version == 1}
 NAMES = {"float": "float32", "double": "float64"}
 # What onnxruntime has in the default domain in every operator set, so that its optimiser can write it.
 EXTENSIONS = {"LayerNormalization", "SimplifiedLayerNormalization"}
@@ -37,6 +41,16 @@ def schema_of(row, opset):
         return onnx.defs.get_schema(row.name, opset, DOMAINS[row.domain][0])
     except onnx.defs.SchemaError:
         return None
+
+
+def runtime_schema_of(row):
+    """onnxruntime's definition of a row that the standard lacks."""
+    return RUNTIME_SCHEMAS[DOMAINS[row.domain][0], row.name]
+
+
+def default_of(attribute):
+    """The default that either kind of schema declares, as an `AttributeProto`; without one, its type is 0."""
+    return onnx.AttributeProto.FromString(attribute._default_value)
 
 
 def number(count):
@@ -64,11 +78,21 @@ def versions(name, domain):
     return sorted(own, key=lambda schema: schema.since_version)
 
 
+def attribute_differences(row, opset, schema):
+    own = {name: kind for name, kind, first, last in row.attributes if first <= opset <= (last or opset)}
+    kinds = {name: attribute.type.name.title() for name, attribute in schema.attributes.items()}
+    for name in sorted(own.keys() | kinds.keys()):
+        if own.get(name) != kinds.get(name) and (row.name, name) not in OMITTED:
+            yield f"attribute {name} is {kinds.get(name)}, not {own.get(name)}"
+
+
 def differences(row, opset, known):
     """What a row says otherwise than the standard does; `known` are the types that the engine has."""
     schema = schema_of(row, opset)
     if schema is None:
-        if row.name not in EXTENSIONS:
+        if row.domain == "com.microsoft" or row.name in EXTENSIONS:
+            yield from attribute_differences(row, opset, runtime_schema_of(row))
+        else:
             yield "does not exist"
         return
     newer = [
@@ -76,11 +100,7 @@ def differences(row, opset, known):
     ]
     if (*row.inputs, row.outputs) not in map(ports_of, newer):
         yield f"has {ports_of(schema)} inputs and outputs, not {(*row.inputs, row.outputs)}"
-    own = {name: kind for name, kind, first, last in row.attributes if first <= opset <= (last or opset)}
-    kinds = {name: attribute.type.name.title() for name, attribute in schema.attributes.items()}
-    for name in sorted(own.keys() | kinds.keys()):
-        if own.get(name) != kinds.get(name) and (row.name, name) not in OMITTED:
-            yield f"attribute {name} is {kinds.get(name)}, not {own.get(name)}"
+    yield from attribute_differences(row, opset, schema)
     if schema.inputs:
         types = [types_of(other) for other in newer]
         if missing := types[0] & types[-1] & known - row.types - OMITTED_TYPES.get(row.name, set()):
@@ -92,8 +112,7 @@ def differences(row, opset, known):
 
 def main():
     program = engine.arguments(__doc__).parse_args().program or engine.build()
-    # The standard does not define what only onnxruntime has.
-    table = [row for row in engine.table(program) if row.domain in DOMAINS]
+    table = engine.table(program)
     known = set().union(*(row.types for row in table))
     found, covered = collections.defaultdict(list), collections.Counter()
     for row in table:

@@ -60,7 +60,6 @@ fn multi_head(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         value,
         scale: scale(call),
         softcap: 0.0,
-        sinks: None,
         masks,
         mask_length: keys,
         visible: &|_, query_index| match causal {

@@ -1,12 +1,12 @@
 //! `GroupQueryAttention`, the attention of decoders from onnxruntime's model builder. It can apply
-//! rotary position embeddings, appends to a KV cache, and then calls [`attend`].
+//! rotary position embeddings, appends to a KV cache, and then computes [`TiledAttention`].
 
 use std::ops::Range;
 
-use super::fused::{FLOATS, heads_of, scale};
+use super::fused::{FLOATS, heads_of};
 use super::heads::{Heads, appended};
 use super::rotary::Angles;
-use super::standard::{Attention, attend};
+use super::tiled::TiledAttention;
 use crate::budget::collect_exact;
 use crate::call::{Call, to_i64, to_usize};
 use crate::error::{Result, trap, unsupported};
@@ -108,20 +108,18 @@ fn group_query(call: &mut Call<'_>, angles: Option<(Tensor, Tensor)>) -> Result<
     let cache = Cache::new(call, &past_lengths, key.dims()[2])?;
     let [keys, values] = [(PAST_KEY, key), (PAST_VALUE, value)].map(|(past, new)| {
         let new = Heads::new(&new, None)?;
-        appended(call, call.optional(past), &new, |batch| cache.kept(batch), cache.length)
+        let past = call.inputs.get_mut(past).and_then(Option::take);
+        appended(call, past, &new, |batch| cache.kept(batch), cache.length)
     });
     let (keys, values) = (keys?, values?);
     let (causal, seqlens) = (call.flag("causal", true), call.ints(SEQLENS)?);
     let sinks = sinks(call, heads)?;
-    let attention = Attention {
-        query: Heads::new(&query, None)?,
-        key: Heads::new(&keys, None)?,
-        value: Heads::new(&values, None)?,
-        scale: scale(call),
-        softcap: call.float("softcap").unwrap_or(0.0),
+    let attention = TiledAttention {
+        query: &query,
+        keys: &keys,
+        values: &values,
+        bias: call.optional(BIAS),
         sinks: sinks.as_deref(),
-        masks: call.optional(BIAS).cloned().into_iter().collect(),
-        mask_length: cache.length,
         visible: &|batch, query_index| {
             let last = match causal {
                 true => cache.kept(batch).saturating_add(query_index),
@@ -131,10 +129,8 @@ fn group_query(call: &mut Call<'_>, angles: Option<(Tensor, Tensor)>) -> Result<
             let end = cache.length.min(last.saturating_add(1));
             end.saturating_sub(cache.window)..end
         },
-        joined: true,
-        scores_mode: None,
     };
-    let (output, _) = attend(call, attention)?;
+    let output = attention.attend(call)?;
     Ok(vec![output, cache.present(call, keys)?, cache.present(call, values)?])
 }
 
@@ -301,6 +297,41 @@ mod tests {
             .int("kv_num_heads", 1);
         let inputs = vec![query, key.clone(), key, None, None, Some(lengths), Some(total)];
         case.run(inputs)
+    }
+
+    /// The bits of the outputs for 40 tokens that are read `piece` at a time, with a window of 11. Token 20
+    /// is NaN. `rows` is the length of the first past.
+    fn in_pieces(piece: usize, rows: usize, sliding_cache: i64) -> Vec<Option<u32>> {
+        // Six query heads, two key heads and two value heads, each of size 5.
+        let element = |at: usize| if at / 50 == 20 { f32::NAN } else { libm::sinf(at as f32) };
+        let tokens: Vec<f32> = (0..40 * 50).map(element).collect();
+        let mut cache = vec![tensor(&[1, 2, rows, 5], vec![0.0_f32; rows * 10]); 2];
+        let (mut bits, mut total) = (Vec::new(), 0);
+        for piece in tokens.chunks(piece * 50) {
+            total += i32::try_from(piece.len() / 50).unwrap();
+            let mut inputs = vec![Some(tensor(&[1, piece.len() / 50, 50], piece)), None, None];
+            inputs.extend(cache.into_iter().map(Some));
+            inputs.extend([total - 1, total].map(|length| Some(tensor(&[1], [length]))));
+            let case = node("GroupQueryAttention").domain("com.microsoft").outputs(3);
+            let case = case.int("num_heads", 6).int("kv_num_heads", 2).int("local_window_size", 11);
+            cache = case.int("sliding_window_cache", sliding_cache).run(inputs).unwrap();
+            let output = cache.remove(0).into_elements::<f32>().unwrap();
+            bits.extend(output.iter().map(|x| (!x.is_nan()).then_some(x.to_bits())));
+        }
+        bits
+    }
+
+    #[test]
+    fn bits_depend_neither_on_pieces_nor_on_the_kind_of_cache() {
+        let whole = in_pieces(40, 0, 0);
+        for (at, bits) in whole.iter().enumerate() {
+            assert_eq!(bits.is_none(), (20..31).contains(&(at / 30)), "token {}", at / 30);
+        }
+        for piece in [1, 3, 17] {
+            for (rows, sliding_cache) in [(0, 0), (25, 0), (64, 0), (11, 1), (14, 1)] {
+                assert!(in_pieces(piece, rows, sliding_cache) == whole, "{piece} {rows}");
+            }
+        }
     }
 
     #[test]

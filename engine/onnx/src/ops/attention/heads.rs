@@ -6,7 +6,7 @@ use crate::error::{Result, trap, unsupported};
 use crate::ops::linear_algebra::contraction::{Axis, View};
 use crate::shape::strides;
 use crate::tensor::by_type;
-use crate::{Data, Tensor};
+use crate::{Data, Element, Tensor};
 
 /// Limit on the attributes that [`count`] reads: far above any real model, and low enough that
 /// their sums cannot overflow.
@@ -14,6 +14,10 @@ const COUNT_MAX: usize = 1 << 20;
 
 /// Fixed price per head that is copied to the KV cache, on top of the price per element.
 const HEAD_MILLIFUEL: u64 = 10_000;
+
+/// A cache that grows gets this fraction of its size as spare capacity, so that most tokens need no
+/// allocation. The budget does not count it, so it must stay small.
+const SPARE_DIVISOR: usize = 64;
 
 /// A tensor viewed as `[batch, heads, length, size]`, where `length` counts tokens and `size` is
 /// the head size. It is stored either in that shape or as `[batch, length, heads · size]`.
@@ -78,10 +82,10 @@ pub(crate) fn count(call: &Call<'_>, name: &str) -> Result<Option<usize>> {
 }
 
 /// Builds a KV cache `[batch, heads, length, size]`. Batch entry `b` holds the first `used(b)`
-/// tokens of `past`, then all tokens of `new`, then zeros.
+/// tokens of `past`, then all tokens of `new`, then zeros. It reuses the memory of `past` if it can.
 pub(crate) fn appended(
     call: &Call<'_>,
-    past: Option<&Tensor>,
+    past: Option<Tensor>,
     new: &Heads,
     used: impl Fn(usize) -> usize,
     length: usize,
@@ -90,8 +94,8 @@ pub(crate) fn appended(
     // Bring `new` into the layout of the cache: batch, head, token (`t`), element (`d`).
     let new = new.view(None, ['t', 'd']).in_order(call, &['b', 'h', 't', 'd'])?.tensor;
     let dims = [batch, heads, length, size];
-    let past_length = past.map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
-    let fits = past.is_none_or(|past| past.dims() == [batch, heads, past_length, size]);
+    let past_length = past.as_ref().map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
+    let fits = past.as_ref().is_none_or(|past| past.dims() == [batch, heads, past_length, size]);
     let elements = call.reserve_output(&dims, new.dtype())?;
     if fits && elements == 0 {
         return Tensor::from_data(dims, Data::zeros(new.dtype(), 0));
@@ -105,15 +109,48 @@ pub(crate) fn appended(
     }
     call.charge(batch.saturating_mul(heads), HEAD_MILLIFUEL)?;
     by_type!(new.data(), [F32 F64], new => {
-        let past = past.map_or(Ok(&new[..0]), Tensor::elements)?;
-        let mut out = vec![Default::default(); elements];
+        let kept = |head: usize| used(head / heads) * size;
+        let mut out = spread(past, batch * heads, length * size, kept)?;
         for (at, out) in out.chunks_exact_mut(length * size).enumerate() {
-            let kept = used(at / heads) * size;
-            out[..kept].copy_from_slice(&past[at * past_length * size..][..kept]);
-            out[kept..][..added * size].copy_from_slice(&new[at * added * size..][..added * size]);
+            let (appended, rest) = out[kept(at)..].split_at_mut(added * size);
+            appended.copy_from_slice(&new[at * added * size..][..added * size]);
+            rest.fill(0.0);
         }
         Tensor::new(dims, out)
     })
+}
+
+/// Returns `[heads, stride]` elements, in which each head begins with its first `kept(head)` elements of
+/// `past`. The others have any value. `stride` must be at least that of `past`.
+fn spread<T: Element + Copy>(
+    past: Option<Tensor>,
+    heads: usize,
+    stride: usize,
+    kept: impl Fn(usize) -> usize,
+) -> Result<Vec<T>> {
+    let elements = heads * stride;
+    let Some(past) = past else {
+        return Ok(vec![T::default(); elements]);
+    };
+    let past_stride = past.len() / heads;
+    let source = |head: usize| head * past_stride..head * past_stride + kept(head);
+    if past.data().is_shared() {
+        let (past, mut out) = (past.elements::<T>()?, Vec::with_capacity(elements));
+        for head in 0..heads {
+            out.extend_from_slice(&past[source(head)]);
+            out.resize((head + 1) * stride, T::default());
+        }
+        return Ok(out);
+    }
+    let mut out = past.into_elements::<T>()?;
+    if out.capacity() < elements {
+        out.reserve_exact(elements - out.len() + out.len() / SPARE_DIVISOR);
+    }
+    out.resize(elements, T::default());
+    if stride > past_stride {
+        (1..heads).rev().for_each(|head| out.copy_within(source(head), head * stride));
+    }
+    Ok(out)
 }
 
 #[cfg(test)]

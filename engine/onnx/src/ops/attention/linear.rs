@@ -9,30 +9,42 @@ use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
 use crate::kernels::vectorised;
 use crate::math::exp;
-use crate::operator::{Kind, Operator, attribute, operator};
+use crate::operator::{AttributeSpec, Kind, Operator, attribute, only_default, operator};
 use crate::ops::convolution::causal_conv::add_scaled;
 use crate::ops::reduction::normalize::in_f32;
 use crate::{Dtype, Tensor};
 
 pub(crate) const OPERATORS: &[Operator] = &[
-    ATTENTION.since(27),
+    ATTENTION.since(27).attributes(&[
+        CHUNK_SIZE,
+        KV_HEADS,
+        QUERY_HEADS,
+        SCALE,
+        UPDATE_RULE,
+        attribute("v_num_heads", Kind::Int).since(29),
+    ]),
     // The earlier `com.microsoft` version of the same operator.
-    ATTENTION.microsoft(),
+    ATTENTION.microsoft().attributes(&[
+        CHUNK_SIZE,
+        KV_HEADS,
+        QUERY_HEADS,
+        SCALE,
+        UPDATE_RULE,
+        only_default("state_window", 0),
+    ]),
 ];
+
+/// Ignored: a hint on how many tokens to compute together, which does not change the result.
+const CHUNK_SIZE: AttributeSpec = attribute("chunk_size", Kind::Int);
+const KV_HEADS: AttributeSpec = attribute("kv_num_heads", Kind::Int);
+const QUERY_HEADS: AttributeSpec = attribute("q_num_heads", Kind::Int);
+const SCALE: AttributeSpec = attribute("scale", Kind::Float);
+const UPDATE_RULE: AttributeSpec = attribute("update_rule", Kind::String);
 
 const ATTENTION: Operator = operator("LinearAttention", attention)
     .types(Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]))
     .inputs(3, 6)
-    .outputs(3)
-    .attributes(&[
-        // Ignored: a hint on how many tokens to compute together, which does not change the result.
-        attribute("chunk_size", Kind::Int),
-        attribute("kv_num_heads", Kind::Int),
-        attribute("q_num_heads", Kind::Int),
-        attribute("scale", Kind::Float),
-        attribute("update_rule", Kind::String),
-        attribute("v_num_heads", Kind::Int).since(29),
-    ]);
+    .outputs(3);
 
 /// Positions of the optional inputs, which follow the query, key and value.
 const PAST_STATE: usize = 3;

@@ -6,4 +6,5 @@ pub(crate) mod heads;
 pub(crate) mod linear;
 pub(crate) mod rotary;
 pub(crate) mod standard;
+mod tiled;
 pub(crate) mod visible_keys;

@@ -1,6 +1,6 @@
 //! `Attention`: for each head, `softmax(scale · query · keyᵀ + masks) · value`.
 //!
-//! [`attend`] does the computation; the `com.microsoft` operators in `fused` and `grouped` call it too.
+//! [`attend`] does the computation; the `com.microsoft` operators in `fused` call it too.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -14,9 +14,7 @@ use crate::math::Real;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::layout::view;
 use crate::ops::linear_algebra::contraction::{View, product};
-use crate::ops::reduction::softmax::{
-    LINE_MILLIFUEL, charge_exponentials, largest, softmax_beside,
-};
+use crate::ops::reduction::softmax::{LINE_MILLIFUEL, charge_exponentials, largest, softmax};
 use crate::shape::{broadcast, broadcast_strides};
 use crate::tensor::{by_type, unshared};
 use crate::{Data, Tensor};
@@ -45,12 +43,12 @@ const SETUP_MILLIFUEL: u64 = 2_000_000;
 /// Price per score of scaling, masking and the exponential.
 const SCORE_MILLIFUEL: u64 = 2_000;
 /// Price per score of the softcap.
-const CAP_MILLIFUEL: u64 = 1_000;
+pub(super) const CAP_MILLIFUEL: u64 = 1_000;
 /// Price per element of converting a boolean mask. The price per score cannot cover it: a mask is
 /// converted even if there are no scores, as with zero queries.
 const BOOL_MASK_MILLIFUEL: u64 = 250;
 
-/// The operands and options of `Attention`, `MultiHeadAttention` or `GroupQueryAttention`.
+/// The operands and options of `Attention` or `MultiHeadAttention`.
 pub(crate) struct Attention<'a> {
     pub(crate) query: Heads,
     pub(crate) key: Heads,
@@ -59,8 +57,6 @@ pub(crate) struct Attention<'a> {
     pub(crate) scale: Option<f32>,
     /// If positive, each score becomes `softcap · tanh(score / softcap)`.
     pub(crate) softcap: f32,
-    /// For each head, the score of a further key whose value is zero (Xiao et al. 2023, "attention sink").
-    pub(crate) sinks: Option<&'a [f32]>,
     /// Tensors that broadcast to the scores `[batch, heads, queries, keys]` and are added to them; false is -∞.
     pub(crate) masks: Vec<Tensor>,
     /// The number of leading keys that the masks cover. `visible` must exclude all later keys.
@@ -98,7 +94,6 @@ fn attention(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         value,
         scale: call.float("scale"),
         softcap: call.float("softcap").unwrap_or(0.0),
-        sinks: None,
         masks: call.optional(3).cloned().into_iter().collect(),
         mask_length,
         visible: &|batch, query| visible.of(batch, query),
@@ -128,7 +123,7 @@ pub(crate) fn append_to_cache(
     }
     let past_length = past.map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
     let length = past_length.saturating_add(new.dims[2]);
-    let present = appended(call, past, &new, |_| past_length, length)?;
+    let present = appended(call, past.cloned(), &new, |_| past_length, length)?;
     Ok((Heads::new(&present, None)?, present))
 }
 
@@ -259,9 +254,7 @@ fn weights_in_place<T: Real>(
         // A query that sees no key gives zeros.
         match largest(row) == neg_infinity {
             true => row.fill(T::default()),
-            false => {
-                softmax_beside(row, attention.sinks.map(|sinks| T::from_f64(sinks[head].into())))
-            }
+            false => softmax(row),
         }
         save(3, row);
     }
@@ -269,7 +262,7 @@ fn weights_in_place<T: Real>(
 }
 
 /// Converts a mask to an additive one for scores of shape `dims`: true is 0 and false is -∞.
-fn additive_mask<'a, T: Real>(
+pub(super) fn additive_mask<'a, T: Real>(
     call: &Call<'_>,
     mask: &'a Tensor,
     dims: [usize; 4],

@@ -5,7 +5,7 @@ use crate::call::{Call, to_usize};
 use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
 use crate::kernels::vectorised;
-use crate::operator::{Kind, Operator, attribute, operator};
+use crate::operator::{Kind, Operator, attribute, only_default, operator};
 use crate::ops::elementwise::activation::swish;
 use crate::{Dtype, Tensor};
 
@@ -20,7 +20,14 @@ pub(crate) const OPERATORS: &[Operator] = &[
     BASE_OPERATOR.microsoft().attributes(&[
         attribute("activation", Kind::String),
         attribute("dilation", Kind::Int),
-        attribute("ndim", Kind::Int),
+        only_default("channels_last", 0),
+        only_default("input_channel_offset", 0),
+        only_default("input_channels", 0),
+        only_default("ndim", 1),
+        only_default("state_channels_last", -1),
+        only_default("state_length", 0),
+        only_default("state_update_capacity", 0),
+        only_default("state_window", 0),
     ]),
 ];
 
@@ -78,9 +85,6 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         "silu" | "swish" => true,
         other => return Err(unsupported(format!("the activation {other:?}"))),
     };
-    if call.int("ndim").is_some_and(|axes| axes != 1) {
-        return Err(unsupported("an ndim other than 1"));
-    }
     let dims = [sizes.batch, sizes.channels, length];
     let state_dims = [sizes.batch, sizes.channels, history];
     let elements = call.reserve_output(&dims, Dtype::F32)?;

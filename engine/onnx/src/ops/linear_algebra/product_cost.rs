@@ -12,7 +12,7 @@ use crate::kernels::{BlockShape, Strips, padded_multiplications};
 use crate::ops::convolution::window_layout::WindowLayout;
 
 /// Price of one multiply-add in the f32 kernel.
-const MULTIPLY_MILLIFUEL: u64 = 20;
+pub(crate) const MULTIPLY_MILLIFUEL: u64 = 20;
 /// Price of packing one element of an operand.
 const PACK_MILLIFUEL: u64 = 200;
 /// Writing an output row is charged per `WRITE_CHUNK` elements, the width of the widest tile.

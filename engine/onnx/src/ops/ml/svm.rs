@@ -197,16 +197,22 @@ fn prepare_regressor(node: &Node) -> Result<Prepared> {
     let [rho] = floats(attributes, "rho") else {
         return Err(bad_model("rho must be a single number"));
     };
-    if Transform::of(attributes)? != Transform::None || count == 0 {
-        return Err(unsupported("a model without support vectors or with a post_transform"));
+    if Transform::of(attributes)? != Transform::None {
+        return Err(unsupported("a post_transform"));
     }
-    if coefficients.len() != count {
+    let (kernel, coefficients) = if count == 0 {
+        // As in onnxruntime, the coefficients are then the weights of a linear model.
+        (SvmKernel::of(&Attributes::default(), coefficients, 1)?, vec![1.0])
+    } else if coefficients.len() == count {
+        let vectors = floats(attributes, "support_vectors");
+        (SvmKernel::of(attributes, vectors, count)?, coefficients.to_vec())
+    } else {
         let why = format!("expected {count} coefficients, got {}", coefficients.len());
         return Err(bad_model(why));
-    }
+    };
     Ok(Some(Arc::new(Regressor {
-        kernel: SvmKernel::of(attributes, floats(attributes, "support_vectors"), count)?,
-        coefficients: coefficients.to_vec(),
+        kernel,
+        coefficients,
         rho: *rho,
         one_class: attributes.int("one_class").unwrap_or(0) != 0,
     })))
@@ -256,6 +262,13 @@ mod tests {
         let outputs = svm.run(vec![Some(tensor(&[2, 2], [2.0_f32, 0.0, 0.0, 2.0]))]).unwrap();
         assert_eq!(outputs[0], tensor(&[2], [5_i64, 6]));
         assert_eq!(outputs[1], tensor(&[2, 2], [-2.5_f32, 2.5, 1.5, -1.5]));
+    }
+
+    #[test]
+    fn a_regressor_without_support_vectors_is_linear() {
+        let svm = node("SVMRegressor").ml().floats("coefficients", &[1.0, -2.0]);
+        let outputs = svm.floats("rho", &[0.5]).run(vec![Some(tensor(&[1, 2], [3.0_f32, 1.0]))]);
+        assert_eq!(outputs.unwrap()[0], tensor(&[1, 1], [1.5_f32]));
     }
 
     #[test]

@@ -10,12 +10,12 @@ use crate::attributes::Attributes;
 use crate::call::Call;
 use crate::convert::widen;
 use crate::dtype::Types;
-use crate::error::{Result, bad_model, trap, unsupported};
+use crate::error::{Result, bad_model, trap, unsupported, unsupported_type};
 use crate::graph::Node;
 use crate::kernels::{BlockPanels, BlockShape, Matrix};
 use crate::operator::{Claim, Kind, Operator, Prepared, attribute, operator};
 use crate::ops::linear_algebra::product_cost::reserve_blockwise_product;
-use crate::{Dtype, Tensor};
+use crate::{Dtype, Element as _, Tensor};
 
 pub(crate) const OPERATORS: &[Operator] =
     &[operator("MatMulNBits", |call| call.run_widened(multiply))
@@ -76,30 +76,32 @@ fn has_input(node: &Node, at: usize) -> bool {
 
 /// Packs the weights at load time, if numbers, scales and zero points are all constants.
 fn pack(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
-    let constant = |at: usize| constants.get(at)?.as_ref();
+    let [_, numbers, Some(scales), rest @ ..] = constants else { return None };
     let zeros = match has_input(node, ZERO_POINTS) {
-        true => Some(constant(ZERO_POINTS)?),
+        true => Some(rest.first()?.as_ref()?),
         false => None,
     };
     let shape = shape_of(node).ok()?;
-    let panels = packed(shape, constant(NUMBERS)?, constant(SCALES)?, zeros, claim).ok()?;
+    let panels = packed(shape, numbers, scales, zeros, claim).ok()?;
     constants.iter_mut().take(ZERO_POINTS + 1).skip(NUMBERS).for_each(|weights| *weights = None);
     Some(Arc::new(panels))
 }
 
+/// Takes `numbers` if it succeeds, and frees them while it packs unless they are shared.
 fn packed(
     shape: BlockShape,
-    numbers: &Tensor,
+    numbers: &mut Option<Tensor>,
     scales: &Tensor,
     zeros: Option<&Tensor>,
     claim: Claim<'_>,
 ) -> Result<BlockPanels> {
+    let bytes = numbers.as_ref().ok_or_else(|| bad_model("B is missing"))?;
     let blocks = shape.columns * shape.blocks();
     // Zero points of the numbers' own width are packed like them, each column in whole bytes.
     let zero_bytes = (shape.blocks() * shape.bits).div_ceil(8);
     let are_packed = zeros.is_some_and(|zeros| zeros.dtype() == Dtype::U8);
     for (name, tensor, length) in [
-        ("B", Some(numbers), shape.columns * shape.words() * 4),
+        ("B", Some(bytes), shape.columns * shape.words() * 4),
         ("scales", Some(scales), blocks),
         ("zero_points", zeros, if are_packed { shape.columns * zero_bytes } else { blocks }),
     ] {
@@ -116,7 +118,10 @@ fn packed(
     });
     let (scales, zeros) = (widen(scales.clone())?, zeros.transpose()?);
     let zeros = zeros.as_ref().map(Tensor::elements).transpose()?;
-    Ok(BlockPanels::new(shape, numbers.elements()?, scales.elements()?, zeros))
+    let bytes = u8::shared(bytes.data()).cloned().ok_or_else(|| unsupported_type(bytes.dtype()))?;
+    let scales = scales.elements()?;
+    *numbers = None;
+    Ok(BlockPanels::new(shape, bytes, scales, zeros))
 }
 
 /// The zero point of each block, from columns of `bytes_per_column` bytes.
@@ -139,7 +144,7 @@ fn multiply(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 call.reserve_scratch(elements.saturating_mul(2), dtype)?;
                 call.charge(elements, PACK_MILLIFUEL)
             };
-            let (numbers, scales) = (call.input(NUMBERS)?, call.input(SCALES)?);
+            let (numbers, scales) = (&mut Some(call.input(NUMBERS)?.clone()), call.input(SCALES)?);
             let zeros = call.optional(ZERO_POINTS);
             packed_now = packed(shape_of(call.node)?, numbers, scales, zeros, claim)?;
             &packed_now

@@ -7,8 +7,10 @@ use crate::call::Call;
 use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
 use crate::graph::Node;
-use crate::operator::{Kind, Operator, Prepared, attribute, operator};
+use crate::kernels::BlockPanels;
+use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::indexing::gather::gather_slices;
+use crate::ops::indexing::index_offsets::normalize_indices;
 use crate::shape::volume;
 use crate::{Dtype, Tensor};
 
@@ -24,27 +26,34 @@ pub(crate) const OPERATORS: &[Operator] = &[operator("GatherBlockQuantized", gat
         attribute("gather_axis", Kind::Int),
         attribute("quantize_axis", Kind::Int),
     ])
-    .prepare(check_axes)];
+    .check(check_axes)
+    // `packing` gives the node the weights of a `MatMulNBits` with the same numbers, if there is one.
+    .pack::<BlockPanels>(|_, _, _| None)];
 
 /// onnxruntime's default for the attribute `block_size`.
 const DEFAULT_BLOCK_SIZE: i64 = 128;
 
 /// Price of unpacking one 4-bit value.
 const NIBBLE_MILLIFUEL: u64 = 1_000;
+/// Price of a byte from packed weights, where every four bytes of a row are in another cache line.
+const PACKED_BYTE_MILLIFUEL: u64 = 2_000;
+/// Price of finding such a row.
+const PACKED_ROW_MILLIFUEL: u64 = 50_000;
 
-fn check_axes(node: &Node) -> Result<Prepared> {
+fn check_axes(node: &Node) -> Result<()> {
     let axes = ["gather_axis", "quantize_axis"].map(|name| node.attributes.int(name));
     // The table must be gathered along its first axis and quantised along its second.
     if !matches!(axes, [None | Some(0 | -2), None | Some(1 | -1)]) {
         return Err(unsupported("gather_axis != 0 or quantize_axis != 1"));
     }
-    Ok(None)
+    Ok(())
 }
 
 /// Gathers the same rows from the table (input 0), its scales (2) and its optional zero points (3),
 /// by the indices in input 1, and dequantises them.
 fn gather_rows(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let is_u8 = call.input(0)?.dtype() == Dtype::U8;
+    let packed = call.prepared::<BlockPanels>().ok();
+    let is_u8 = packed.is_some() || call.input(0)?.dtype() == Dtype::U8;
     let bits = call.int("bits").unwrap_or(4);
     if is_u8 && ![4, 8].contains(&bits) {
         return Err(unsupported(format!("{bits}-bit quantization")));
@@ -53,7 +62,8 @@ fn gather_rows(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         table if table.rank() == 2 => gather_slices(call, table, call.input(1)?, 0),
         other => Err(trap(format!("expected rank 2, got shape {:?}", other.dims()))),
     };
-    let (mut values, scales) = (rows(0)?, rows(2)?);
+    let mut values = packed.map_or_else(|| rows(0), |table| packed_rows(call, table))?;
+    let scales = rows(2)?;
     let mut zeros = call.optional(3).map(|_| rows(3)).transpose()?;
     if is_u8 && bits == 4 {
         let width = width_of(&values).saturating_mul(2);
@@ -72,6 +82,19 @@ fn gather_rows(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     call.inputs = vec![Some(values), Some(scales), zeros];
     let size = call.int("block_size").unwrap_or(DEFAULT_BLOCK_SIZE);
     dequantize_blocks(call, Blocks { axis: -1, size })
+}
+
+/// Gathers from a table whose rows are the columns of a product's weights.
+fn packed_rows(call: &Call<'_>, table: &BlockPanels) -> Result<Tensor> {
+    let indices = call.input(1)?;
+    let rows = normalize_indices(call, indices, table.shape.columns)?;
+    let dims = [indices.dims(), &[table.shape.words() * size_of::<u32>()]].concat();
+    let bytes = call.reserve_output(&dims, Dtype::U8)?;
+    call.charge(rows.len(), PACKED_ROW_MILLIFUEL)?;
+    call.charge(bytes, PACKED_BYTE_MILLIFUEL)?;
+    let mut out = Vec::with_capacity(bytes);
+    rows.into_iter().for_each(|row| table.numbers_of(row, &mut out));
+    Tensor::new(dims, out)
 }
 
 fn width_of(rows: &Tensor) -> usize {

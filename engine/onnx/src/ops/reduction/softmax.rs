@@ -99,16 +99,7 @@ fn lines(call: &Call<'_>, opset: i64, dims: &[usize]) -> Result<Lines> {
 
 /// Softmax of a line: each `e^(x − largest)` divided by their sum.
 pub(crate) fn softmax<T: Real>(line: &mut [T]) {
-    softmax_beside(line, None);
-}
-
-/// The [`softmax`] of a line that may have one `further` element, whose own result is left out.
-pub(crate) fn softmax_beside<T: Real>(line: &mut [T], further: Option<T>) {
-    let largest = further.into_iter().fold(largest(line), T::larger);
-    let mut sum = exponentiate_and_sum(line, largest);
-    if let Some(further) = further {
-        sum = sum + exponentiate_and_sum(&mut [further], largest);
-    }
+    let sum = exponentiate_and_sum(line, largest(line));
     vectorised(
         #[inline(always)]
         || {
