@@ -3,16 +3,19 @@
 //! The manifest states the digest of the file and the inputs and outputs of the model
 //! ([`palisade_protocol::manifest`]).
 
+use std::io;
+
 use palisade_onnx_format::proto::{self, ValueInfo};
 use palisade_onnx_format::{Dim, FormatError, dims_of, element_type_of, graph_of, inputs_of};
 use palisade_protocol::engine::loaded_bytes_max;
 use palisade_protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
 use palisade_protocol::manifest::{
-    DimSpec, FileDigest, InputSpec, MANIFEST_VERSION, ManifestError, ModelKind, ModelManifest,
-    OutputSpec,
+    DimSpec, InputSpec, MANIFEST_VERSION, ManifestError, ModelKind, ModelManifest, OutputSpec,
 };
 use palisade_protocol::result::{Dtype, TENSOR_RANK_MAX};
 use thiserror::Error;
+
+use crate::ModelFile;
 
 /// Default limit for an input axis without a fixed length. An element takes at least one byte, so
 /// this value excludes no valid input that has elements.
@@ -25,7 +28,9 @@ pub const OUTPUT_LIST_BYTES_MAX: usize = 896;
 #[non_exhaustive]
 pub enum DescribeError {
     #[error("the model has {bytes} bytes, at most {MODEL_BYTES_MAX} allowed")]
-    TooLong { bytes: usize },
+    TooLong { bytes: u64 },
+    #[error("cannot read the model: {0}")]
+    Unreadable(String),
     /// The file cannot be decoded.
     #[error(transparent)]
     Format(#[from] FormatError),
@@ -36,14 +41,21 @@ pub enum DescribeError {
     Manifest(#[from] ManifestError),
 }
 
-/// Creates the manifest of an ONNX file from its declarations. Its nodes are not checked.
+impl From<io::Error> for DescribeError {
+    fn from(error: io::Error) -> Self {
+        Self::Unreadable(error.to_string())
+    }
+}
+
+/// Creates the manifest of an ONNX file from its declarations. Its nodes are not checked, and its
+/// weights are only hashed.
 ///
 /// The manifest limits each input axis without a fixed length to `free_axis_max`.
 ///
 /// # Errors
 /// [`DescribeError`] if the file is malformed, or no valid manifest describes it.
 pub fn create_manifest(
-    file: &[u8],
+    file: &ModelFile,
     name: &str,
     licence: &str,
     free_axis_max: u64,
@@ -58,7 +70,7 @@ pub fn create_manifest(
         name: name.to_owned(),
         licence: licence.to_owned(),
         card: Vec::new(),
-        file: FileDigest::of(file),
+        file: file.digest(drop)?,
         inputs: inputs.map(|input| input_spec(input, free_axis_max)).collect::<Result<_, _>>()?,
         outputs: graph.output.iter().map(output_spec).collect(),
     };
@@ -70,8 +82,8 @@ pub fn create_manifest(
 ///
 /// # Errors
 /// [`DescribeError::TooLong`].
-pub fn check_length(file: &[u8]) -> Result<(), DescribeError> {
-    if file.len() as u64 > MODEL_BYTES_MAX {
+pub fn check_length(file: &ModelFile) -> Result<(), DescribeError> {
+    if file.len() > MODEL_BYTES_MAX {
         return Err(DescribeError::TooLong { bytes: file.len() });
     }
     Ok(())
@@ -82,7 +94,7 @@ pub fn check_length(file: &[u8]) -> Result<(), DescribeError> {
 ///
 /// # Errors
 /// If the file is malformed.
-pub fn declared_output_bytes(file: &[u8]) -> Result<Vec<(String, u64)>, DescribeError> {
+pub fn declared_output_bytes(file: &ModelFile) -> Result<Vec<(String, u64)>, DescribeError> {
     let declared = |output: &ValueInfo| {
         let dims = dims_of(output)?;
         let fixed = dims.iter().filter_map(|dim| match dim {
@@ -111,9 +123,9 @@ pub fn list_output_sizes<'a>(mut sizes: impl Iterator<Item = (&'a str, u64)>) ->
     entries.join(", ")
 }
 
-/// Decodes a file within the memory that validators allow for it.
-fn decode(file: &[u8]) -> Result<proto::Model, FormatError> {
-    palisade_onnx_format::decode(file.to_vec().into(), loaded_bytes_max(file.len() as u64))
+/// Decodes a file without its weights, within the memory that validators allow for it.
+fn decode(file: &ModelFile) -> Result<proto::Model, DescribeError> {
+    Ok(palisade_onnx_format::decode_structure(file.reader(), loaded_bytes_max(file.len()))??.model)
 }
 
 /// The declared element type, if the protocol has it. The protocol uses the codes of ONNX.

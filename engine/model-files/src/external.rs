@@ -1,191 +1,247 @@
 //! Inlines the external data of an ONNX model, on the client before it uploads the model.
 //!
-//! Exporters write large constants to separate files, but a job has only one model file.
+//! Exporters write large constants to separate files, but a job has only one model file. The model
+//! says which files those are, and the result is public. So they must be named like the model:
+//! otherwise a downloaded model could publish any file that lies beside it.
 
-use std::ffi::OsStr;
-use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
-use std::path::{Component, Path, PathBuf};
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::Path;
 
-use palisade_onnx_format::ExternalData;
+use palisade_onnx_format::{ExternalData, FormatError, Part, plan_inlining};
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use thiserror::Error;
 
-/// Why the external data of a model cannot be inlined.
+use crate::ModelFile;
+use crate::folder::{Folder, FolderError, Links, open_named};
+
+/// Why a model cannot be made into one file.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ExternalDataError {
+    /// The model file itself cannot be opened.
+    #[error(transparent)]
+    Open(FolderError),
     /// The model is malformed.
     #[error(transparent)]
-    Model(#[from] palisade_onnx_format::FormatError),
-    #[error("external data {0:?} is not in the folder of the model, or hidden")]
-    OutsideFolder(String),
-    /// The file is missing, unreadable or too short.
+    Model(#[from] FormatError),
+    #[error(
+        "external data {0:?} is not named like the model: NAME.onnx may only use NAME.onnx.data or \
+         NAME.onnx_data in its own folder"
+    )]
+    Name(String),
     #[error("external data {location:?}: {error}")]
-    Unreadable { location: String, error: io::Error },
-    #[error("the model and its external data have more than {MODEL_BYTES_MAX} bytes")]
+    Unreadable { location: String, error: FolderError },
+    #[error("external data {0:?} is shorter than the model says")]
+    TooShort(String),
+    #[error("the model has more than {MODEL_BYTES_MAX} bytes")]
     TooLong,
+    #[error("cannot copy the model to a temporary file: {0}")]
+    Io(#[from] io::Error),
 }
 
-/// Returns the model with its external data inlined. `file` is the content of the model file at
-/// `path`; the external data is read from files in the same folder.
-///
-/// # Errors
-/// [`ExternalDataError`] if the data cannot be read or is too long.
-pub fn inline_external_data(path: &Path, file: Vec<u8>) -> Result<Vec<u8>, ExternalDataError> {
-    let mut bytes_left = MODEL_BYTES_MAX.saturating_sub(file.len() as u64);
-    let inlined = palisade_onnx_format::inline_external_data(file.clone(), |external| {
-        let data = read_external(path, external, bytes_left)?;
-        bytes_left -= data.len() as u64;
-        Ok::<_, ExternalDataError>(data)
-    });
-    // `None` means that the model has no external data.
-    Ok(inlined?.unwrap_or(file))
-}
-
-/// Returns the canonical path of the data file at `location`, or `None` if it must not be read.
-///
-/// The file must be below the folder of `model`. If `model` is a symbolic link, as in the cache of
-/// Hugging Face, the file may also be directly in the folder of the link's target. Hidden files and
-/// folders are never read, so that an untrusted model cannot make the client upload, say, `.ssh`.
-/// It can name any other file in these places, so keep it in a folder of its own.
-fn resolve_location(model: &Path, location: &str) -> io::Result<Option<PathBuf>> {
-    // Paths are compared after `canonicalize`, because a symbolic link can lead out of a folder.
-    let folder = model
-        .parent()
-        .filter(|folder| *folder != Path::new(""))
-        .unwrap_or(Path::new("."))
-        .canonicalize()?;
-    let link_target = model.canonicalize()?;
-    let mut parts = Path::new(location).components();
-    if !parts.all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
-        return Ok(None);
-    }
-    let path = folder.join(location).canonicalize()?;
-    let relative = match (path.strip_prefix(&folder), path.file_name()) {
-        (Ok(relative), _) => relative,
-        (Err(_), Some(name)) if path.parent() == link_target.parent() => Path::new(name),
-        _ => return Ok(None),
-    };
-    let is_hidden = |part: &OsStr| part.as_encoded_bytes().starts_with(b".");
-    if relative.iter().any(is_hidden) {
-        return Ok(None);
-    }
-    Ok(Some(path))
-}
-
-/// Reads the data of one constant, which must have at most `bytes_max` bytes.
-fn read_external(
-    model: &Path,
-    external: &ExternalData,
-    bytes_max: u64,
-) -> Result<Vec<u8>, ExternalDataError> {
-    let location = &external.location;
-    let unreadable = |error| ExternalDataError::Unreadable { location: location.clone(), error };
-    let path = resolve_location(model, location)
-        .map_err(unreadable)?
-        .ok_or_else(|| ExternalDataError::OutsideFolder(location.clone()))?;
-    let read = || {
-        let mut file = File::open(&path)?;
-        file.seek(SeekFrom::Start(external.offset))?;
-        let mut bytes = Vec::new();
-        // One byte more than allowed, to detect that the data is too long.
-        let limit = bytes_max.saturating_add(1);
-        file.take(external.length.unwrap_or(u64::MAX).min(limit)).read_to_end(&mut bytes)?;
-        Ok(bytes)
-    };
-    let bytes: Vec<u8> = read().map_err(unreadable)?;
-    let length = bytes.len() as u64;
-    if length > bytes_max {
-        return Err(ExternalDataError::TooLong);
-    }
-    match external.length {
-        Some(expected) if expected != length => {
-            let text = format!("{length} bytes instead of {expected}");
-            Err(unreadable(io::Error::other(text)))
+impl ExternalDataError {
+    /// What the user can do about it, where the error does not say.
+    #[must_use]
+    pub const fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Name(_) => Some(
+                "Models are public. If that file does hold weights, save the model again: \
+                 onnx.save(onnx.load(PATH), 'NAME.onnx', save_as_external_data=True, \
+                 location='NAME.onnx.data')",
+            ),
+            Self::Unreadable { .. } | Self::TooShort(_) => {
+                Some("Put the complete data file beside the model, as a file and not as a link.")
+            }
+            Self::Io(_) => Some("Set TMPDIR to a folder with enough free space for the model."),
+            _ => None,
         }
-        _ => Ok(bytes),
     }
+}
+
+/// Opens the ONNX file at `path`. If it has external data, the result is a temporary file.
+pub fn read_model(path: &Path) -> Result<ModelFile, ExternalDataError> {
+    let model = ModelFile::from_file(open_named(path).map_err(ExternalDataError::Open)?)?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    inline_external_data(model, &name, |data| {
+        let open = || Folder::around(path)?.open(data, Links::None);
+        let unreadable = |error| ExternalDataError::Unreadable { location: data.to_owned(), error };
+        Ok(ModelFile::from_file(open().map_err(unreadable)?)?)
+    })
+}
+
+/// Returns `model`, whose file name is `name`, or a temporary file with its external data inlined.
+/// `open` is called once for each data file, with a file name that is checked against `name`.
+pub fn inline_external_data<E: From<ExternalDataError> + From<FormatError> + From<io::Error>>(
+    model: ModelFile,
+    name: &str,
+    mut open: impl FnMut(&str) -> Result<ModelFile, E>,
+) -> Result<ModelFile, E> {
+    check_length(model.len())?;
+    let mut files = BTreeMap::new();
+    let locate = |external: &ExternalData| -> Result<_, E> {
+        let location = external.location.trim_start_matches("./");
+        if !is_named_like(name, location) {
+            return Err(ExternalDataError::Name(external.location.clone()).into());
+        }
+        if !files.contains_key(location) {
+            files.insert(location.to_owned(), open(location)?);
+        }
+        let (file, start) = (&files[location], external.offset);
+        let end = external.length.map_or(file.len(), |length| start.saturating_add(length));
+        if start.max(end) > file.len() {
+            return Err(ExternalDataError::TooShort(location.to_owned()).into());
+        }
+        Ok((file.clone(), start..end))
+    };
+    let Some(parts) = plan_inlining(model.reader(), model.len(), locate)? else {
+        return Ok(model);
+    };
+    check_length(parts.iter().map(Part::bytes).fold(0, u64::saturating_add))?;
+    Ok(concatenate(&model, &parts)?)
+}
+
+const fn check_length(bytes: u64) -> Result<(), ExternalDataError> {
+    if bytes > MODEL_BYTES_MAX { Err(ExternalDataError::TooLong) } else { Ok(()) }
+}
+
+/// Exporters write `model.onnx.data`, `model.onnx_data` and `model.onnx_data_1`. A shared stem is
+/// not enough, because the model's author chooses its name, too: `wallet.onnx` and `wallet.data`.
+fn is_named_like(model: &str, location: &str) -> bool {
+    let suffix = location.strip_prefix(model).and_then(|rest| rest.strip_prefix(['.', '_']));
+    let number = suffix.and_then(|suffix| suffix.strip_prefix("data"));
+    let is_number = |text: &str| text.chars().all(|c| c.is_ascii_digit() || "._-".contains(c));
+    model.ends_with(".onnx") && number.is_some_and(is_number)
+}
+
+fn concatenate(model: &ModelFile, parts: &[Part<ModelFile>]) -> io::Result<ModelFile> {
+    let mut output = BufWriter::with_capacity(1 << 20, tempfile::tempfile()?);
+    for part in parts {
+        let (mut input, start) = match part {
+            Part::Header(header) => {
+                output.write_all(header)?;
+                continue;
+            }
+            Part::Model(range) => (model.reader(), range.start),
+            Part::Data(file, range) => (file.reader(), range.start),
+        };
+        input.seek(SeekFrom::Start(start))?;
+        if io::copy(&mut input.take(part.bytes()), &mut output)? != part.bytes() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    ModelFile::from_file(output.into_inner()?)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::{self, File};
+    use std::os::unix::fs::symlink;
+
+    use tempfile::TempDir;
+
     use super::*;
 
-    #[test]
-    fn only_the_models_folder_is_read() {
-        let home = tempfile::tempdir().unwrap();
-        let folder = home.path().join("model");
-        for below in ["data", ".ssh"] {
-            std::fs::create_dir_all(folder.join(below)).unwrap();
+    /// The field numbers from a model down to an initializer of its graph.
+    const INITIALIZER: &[u32] = &[7, 5];
+
+    /// `content` within length-delimited fields, of which the first is the outermost.
+    fn within(fields: &[u32], content: &[u8]) -> Vec<u8> {
+        fields.iter().rfold(content.to_vec(), |content, field| {
+            let mut outer = Vec::new();
+            prost::encoding::bytes::encode(*field, &content, &mut outer);
+            outer
+        })
+    }
+
+    /// A `TensorProto` whose external data has these entries, such as `location=a offset=8`.
+    fn tensor(entries: &str) -> Vec<u8> {
+        let entries = entries.split(' ').flat_map(|entry| {
+            let (key, value) = entry.split_once('=').unwrap();
+            within(&[13], &[within(&[1], key.as_bytes()), within(&[2], value.as_bytes())].concat())
+        });
+        entries.chain([14 << 3, 1]).collect()
+    }
+
+    fn folder(files: &[&str]) -> TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        for path in files.iter().map(|file| folder.path().join(file)) {
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "0123456789").unwrap();
         }
-        for secret in ["secret", "model/.ssh/id", "model/.netrc"] {
-            std::fs::write(home.path().join(secret), b"secret").unwrap();
-        }
-        std::fs::write(folder.join("data/weights"), b"0123456789").unwrap();
-        std::fs::write(folder.join("model.onnx"), b"").unwrap();
-        for (target, link) in [("../secret", "link"), (".ssh", "keys")] {
-            std::os::unix::fs::symlink(target, folder.join(link)).unwrap();
-        }
-        let read = |location: &str, offset, length, bytes_max| {
-            let location = location.to_owned();
-            let external = ExternalData { location, offset, length };
-            read_external(&folder.join("model.onnx"), &external, bytes_max)
-        };
-        assert_eq!(read("data/weights", 2, Some(3), 9).unwrap(), b"234");
-        assert_eq!(read("./data/weights", 8, None, 9).unwrap(), b"89");
-        let secret = home.path().join("secret");
-        for outside in [
-            "../secret",
-            "link",
-            "data/../../secret",
-            secret.to_str().unwrap(),
-            ".netrc",
-            "./.ssh/id",
-            "keys/id",
-        ] {
-            let refused = read(outside, 0, None, 9);
-            assert!(matches!(refused, Err(ExternalDataError::OutsideFolder(_))), "{outside}");
-        }
-        for (location, offset, length) in [("none", 0, None), ("data/weights", 8, Some(3))] {
-            let refused = read(location, offset, length, 9);
-            assert!(matches!(refused, Err(ExternalDataError::Unreadable { .. })));
-        }
-        let refused = read("data/weights", 0, None, 9);
-        assert!(matches!(refused, Err(ExternalDataError::TooLong)));
+        folder
+    }
+
+    fn read(folder: &TempDir, model: &[u8]) -> Result<Vec<u8>, ExternalDataError> {
+        let path = folder.path().join("m.onnx");
+        fs::write(&path, model)?;
+        Ok(read_model(&path)?.to_vec()?)
     }
 
     #[test]
-    fn links_may_lead_to_the_folder_of_the_models_target() {
-        let cache = tempfile::tempdir().unwrap();
-        let [blobs, snapshot] = ["blobs", "snapshot"].map(|name| cache.path().join(name));
-        for folder in [&blobs, &snapshot] {
-            std::fs::create_dir(folder).unwrap();
+    fn constants_are_inlined_in_graphs_attributes_and_functions() {
+        let folder = folder(&["m.onnx.data", "m.onnx_data_1"]);
+        let (producer, note) = (within(&[2], b"exporter"), within(&[6], b"/home/alice"));
+        for place in [INITIALIZER, &[7, 1, 5, 5], &[7, 1, 5, 6, 5], &[25, 7, 5, 5], &[25, 11, 5]] {
+            for (entries, data) in [
+                ("location=m.onnx.data offset=2 length=3", "234"),
+                ("location=./m.onnx_data_1 offset=8", "89"),
+            ] {
+                let model = [&note[..], &within(place, &tensor(entries)), &producer].concat();
+                let inlined = within(place, &within(&[9], data.as_bytes()));
+                assert_eq!(read(&folder, &model).unwrap(), [&inlined[..], &producer].concat());
+                let whole = [&note[..], &inlined].concat();
+                assert_eq!(read(&folder, &whole).unwrap(), whole);
+            }
         }
-        std::fs::create_dir(blobs.join("below")).unwrap();
-        for secret in ["secret", "blobs/.secret", "blobs/below/secret"] {
-            std::fs::write(cache.path().join(secret), b"secret").unwrap();
-        }
-        for (name, target) in [
-            ("model.onnx", "../blobs/1"),
-            ("model.onnx.data", "../blobs/2"),
-            ("other", "../secret"),
-            ("hidden", "../blobs/.secret"),
-            ("below", "../blobs/below/secret"),
-        ] {
-            std::os::unix::fs::symlink(target, snapshot.join(name)).unwrap();
-        }
-        for blob in ["1", "2"] {
-            std::fs::write(blobs.join(blob), blob).unwrap();
-        }
-        let read = |location: &str| {
-            let external = ExternalData { location: location.to_owned(), offset: 0, length: None };
-            read_external(&snapshot.join("model.onnx"), &external, 9)
+    }
+
+    #[test]
+    fn external_data_comes_only_from_files_named_like_the_model() {
+        let others =
+            ["secrets/password", "m.data", "m.onnx.key", "m.onnx_data/1", "a/m.onnx.data", ".env"];
+        let folder = folder(&others);
+        let refused = |location: &str| {
+            let model = within(INITIALIZER, &tensor(&format!("location={location}")));
+            read(&folder, &model).unwrap_err()
         };
-        assert_eq!(read("model.onnx.data").unwrap(), b"2");
-        for outside in ["other", "hidden", "below", "../blobs/2", "../secret"] {
-            let refused = read(outside);
-            assert!(matches!(refused, Err(ExternalDataError::OutsideFolder(_))), "{outside}");
+        for location in others.into_iter().chain(["../m.onnx.data", "/etc/passwd"]) {
+            assert!(matches!(refused(location), ExternalDataError::Name(_)), "{location}");
         }
+        assert!(!is_named_like("customer", "customer_data"));
+        symlink("m.data", folder.path().join("m.onnx.data")).unwrap();
+        assert!(refused("m.onnx.data").to_string().contains("symbolic link"));
+    }
+
+    #[test]
+    fn malformed_and_oversized_models_are_refused() {
+        let folder = folder(&["m.onnx.data"]);
+        let sparse = File::create(folder.path().join("m.onnx_data")).unwrap();
+        sparse.set_len(MODEL_BYTES_MAX / 64).unwrap();
+        let model = |entries| within(INITIALIZER, &tensor(entries));
+        for (model, why) in [
+            (model("offset=1"), "no location"),
+            (model("location=m.onnx.data offset=-1"), "not a number"),
+            (model("location=m.onnx.data offset=11"), "shorter"),
+            (model("location=m.onnx.data offset=8 length=18446744073709551615"), "shorter"),
+            (model("location=m.onnx.data1"), "No such file"),
+            (model("location=m.onnx_data").repeat(64), "more than"),
+            (model("location=m.onnx.data")[..9].to_vec(), "truncated"),
+            (within(&[7], &within(&[1, 5, 6].repeat(40), &[])), "nested"),
+        ] {
+            let error = read(&folder, &model).unwrap_err().to_string();
+            assert!(error.contains(why), "{why}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_inlined_model_may_exceed_4_gib() {
+        let model = within(INITIALIZER, &tensor("location=a"));
+        let locate = |_: &_| Ok::<_, ExternalDataError>(((), 0..1 << 32));
+        let parts = plan_inlining(io::Cursor::new(&model), model.len() as u64, locate).unwrap();
+        let header =
+            |field: u8, rest: u8| Part::Header(vec![field << 3 | 2, 128 + rest, 128, 128, 128, 16]);
+        let data = Part::Data((), 0..1 << 32);
+        assert_eq!(parts.unwrap(), [header(7, 12), header(5, 6), header(9, 0), data]);
     }
 }

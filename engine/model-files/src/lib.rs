@@ -1,7 +1,8 @@
 //! Turns a user's files into the model and the input of a job, without the engine.
 //!
 //! [`external`] makes one file of an ONNX model and its external data, [`describe`] creates the
-//! manifest of that file, and [`npy`] reads and writes tensors.
+//! manifest of that file, and [`npy`] reads and writes tensors. [`folder`] opens the files of a
+//! downloaded model without reaching any others.
 //!
 //! A manifest repeats what a file declares. Whether validators can run the model is a question for
 //! the engine: see `check_model` in `palisade-runner`.
@@ -9,4 +10,8 @@
 
 pub mod describe;
 pub mod external;
+pub mod folder;
+mod model_file;
 pub mod npy;
+
+pub use model_file::{ModelFile, ModelReader};

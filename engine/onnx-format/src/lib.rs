@@ -3,16 +3,18 @@
 //! The engine, `palisade-onnx`, and the clients both read files with this crate, so they agree on a
 //! model's inputs and outputs. It knows no operators: the engine may refuse a file that decodes.
 //!
-//! Reading order: [`proto`], [`decode`], `declarations`, [`inline_external_data`].
+//! Reading order: [`proto`], [`decode`], [`decode_structure`], `declarations`, [`plan_inlining`].
 #![forbid(unsafe_code)]
 
 mod declarations;
 mod error;
 mod external;
 pub mod proto;
+mod structure;
 mod wire;
 
 pub use declarations::{Dim, dims_of, element_type_of, graph_of, inputs_of};
 pub use error::FormatError;
-pub use external::{ExternalData, inline_external_data};
+pub use external::{ExternalData, Part, plan_inlining};
+pub use structure::{Structure, decode_stream, decode_structure};
 pub use wire::{begins_like_model, count_varints, decode, varint};

@@ -148,6 +148,10 @@ pub struct Tensor {
     /// `DataLocation`: 1 if the elements are in another file.
     #[prost(int32, tag = "14")]
     pub data_location: i32,
+    /// Not part of ONNX, and never in a file: the index of the `raw_data` in
+    /// [`Structure::weights`](crate::Structure::weights). Protobuf reserves this field number for libraries.
+    #[prost(uint64, optional, tag = "19000")]
+    pub detached: Option<u64>,
 }
 
 /// `StringStringEntryProto`: a key and its value.

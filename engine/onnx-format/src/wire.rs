@@ -16,16 +16,16 @@ const BASE_MEMORY: u64 = 32 << 20;
 /// file and eight when decoded.
 const MEMORY_PER_FILE_BYTE: u64 = 8;
 /// Deepest nesting of messages; prost has the same limit.
-const DEPTH_MAX: usize = 100;
+pub(crate) const DEPTH_MAX: usize = 100;
 /// Bytes counted for a string, byte string or packed list of floats, regardless of its length. The
 /// contents are not counted, because they take no more memory than they do in the file.
 const TEXT_BYTES: u64 = 64;
 
 /// Wire types of protobuf, in the low three bits of a field's key.
-const VARINT: u64 = 0;
-const FIXED_64: u64 = 1;
-const LENGTH_DELIMITED: u64 = 2;
-const FIXED_32: u64 = 5;
+pub(crate) const VARINT: u64 = 0;
+pub(crate) const FIXED_64: u64 = 1;
+pub(crate) const LENGTH_DELIMITED: u64 = 2;
+pub(crate) const FIXED_32: u64 = 5;
 
 /// The size of a message in memory, and which of its fields hold other messages.
 struct Layout {
@@ -71,19 +71,24 @@ layouts! {
 /// If the file is malformed, or its messages would take more than `memory` bytes, or far more than
 /// the file itself.
 pub fn decode(file: Bytes, memory: u64) -> Result<proto::Model> {
-    check_size(&file, memory)?;
-    proto::Model::decode(file).map_err(|error| malformed(format!("not an ONNX file: {error}")))
+    let file_bytes = file.len() as u64;
+    decode_part(file, file_bytes, memory)
+}
+
+/// As [`decode`], for messages that were taken from a file of `file_bytes` bytes.
+pub(crate) fn decode_part(messages: Bytes, file_bytes: u64, memory: u64) -> Result<proto::Model> {
+    check_size(&messages, file_bytes, memory)?;
+    proto::Model::decode(messages).map_err(|error| malformed(format!("not an ONNX file: {error}")))
 }
 
 /// Fails if the decoded messages of a file would take more than `memory` bytes, or more than
 /// [`BASE_MEMORY`] plus [`MEMORY_PER_FILE_BYTE`] for each byte of the file.
-fn check_size(file: &[u8], memory: u64) -> Result<()> {
-    let allowed =
-        BASE_MEMORY.saturating_add((file.len() as u64).saturating_mul(MEMORY_PER_FILE_BYTE));
-    let needed = decoded_bytes(file, &MODEL, DEPTH_MAX)?;
+fn check_size(messages: &[u8], file_bytes: u64, memory: u64) -> Result<()> {
+    let allowed = BASE_MEMORY.saturating_add(file_bytes.saturating_mul(MEMORY_PER_FILE_BYTE));
+    let needed = decoded_bytes(messages, &MODEL, DEPTH_MAX)?;
     if needed > allowed.min(memory) {
         let why =
-            format!("decoding the {}-byte file would take {needed} bytes of memory", file.len());
+            format!("decoding the {file_bytes}-byte file would take {needed} bytes of memory");
         return Err(FormatError::LimitExceeded(why));
     }
     Ok(())
@@ -92,10 +97,7 @@ fn check_size(file: &[u8], memory: u64) -> Result<()> {
 /// Estimates the bytes of memory of a decoded message, including nested messages. `depth` is the
 /// number of nesting levels that are still allowed.
 fn decoded_bytes(mut message: &[u8], layout: &Layout, depth: usize) -> Result<u64> {
-    let depth = depth.checked_sub(1).ok_or_else(|| {
-        let why = format!("protobuf messages are nested more than {DEPTH_MAX} deep");
-        FormatError::LimitExceeded(why)
-    })?;
+    let depth = descend(depth)?;
     let mut bytes = layout.bytes as u64;
     while !message.is_empty() {
         let key = varint(&mut message)?;
@@ -122,6 +124,14 @@ fn decoded_bytes(mut message: &[u8], layout: &Layout, depth: usize) -> Result<u6
         };
     }
     Ok(bytes)
+}
+
+/// The levels of nesting that remain inside a message.
+pub(crate) fn descend(depth: usize) -> Result<usize> {
+    depth.checked_sub(1).ok_or_else(|| {
+        let why = format!("protobuf messages are nested more than {DEPTH_MAX} deep");
+        FormatError::LimitExceeded(why)
+    })
 }
 
 /// Whether a file of `file_bytes` bytes that begins with `start` may be a model: `start` must parse as fields of
