@@ -15,23 +15,45 @@ pub struct CountingAllocator;
 
 /// Bytes that glibc's allocator uses for an allocation: with an 8-byte header, rounded up to 16,
 /// and at least 32.
-fn chunk_size(layout: Layout) -> usize {
-    (layout.size() + 8).next_multiple_of(16).max(32)
+fn chunk_size(bytes: usize) -> usize {
+    (bytes + 8).next_multiple_of(16).max(32)
+}
+
+fn count(layout: Layout) {
+    let live = LIVE_BYTES.get().wrapping_add(chunk_size(layout.size()));
+    LIVE_BYTES.set(live);
+    PEAK_BYTES.set(PEAK_BYTES.get().max(live));
 }
 
 #[expect(unsafe_code, reason = "an allocator cannot be written without")]
 // SAFETY: every call is forwarded to the system's allocator unchanged.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let live = LIVE_BYTES.get().wrapping_add(chunk_size(layout));
-        LIVE_BYTES.set(live);
-        PEAK_BYTES.set(PEAK_BYTES.get().max(live));
+        count(layout);
         // SAFETY: the caller upholds the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
 
+    /// The default would touch every page, unlike the allocator that it stands for.
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        count(layout);
+        // SAFETY: the caller upholds the contract of `alloc_zeroed`.
+        unsafe { System.alloc_zeroed(layout) }
+    }
+
+    /// A block that grows counts twice for a moment, because it may move. One that shrinks stays in place.
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        let both = LIVE_BYTES.get().wrapping_add(chunk_size(size));
+        if size > layout.size() {
+            PEAK_BYTES.set(PEAK_BYTES.get().max(both));
+        }
+        LIVE_BYTES.set(both.saturating_sub(chunk_size(layout.size())));
+        // SAFETY: the caller upholds the contract of `realloc`.
+        unsafe { System.realloc(pointer, layout, size) }
+    }
+
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        LIVE_BYTES.set(LIVE_BYTES.get().saturating_sub(chunk_size(layout)));
+        LIVE_BYTES.set(LIVE_BYTES.get().saturating_sub(chunk_size(layout.size())));
         // SAFETY: the caller upholds the contract of `dealloc`.
         unsafe { System.dealloc(pointer, layout) }
     }

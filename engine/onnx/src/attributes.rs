@@ -1,10 +1,11 @@
 //! The attributes of an ONNX node, such as `axis` of `Concat`. The graph builder checks them
 //! against the operator's [`AttributeSpec`]s and decodes them once, when the model is loaded.
 
-use crate::constant::{tensor_of, text_of};
+use crate::constant::text_of;
 use crate::error::{Result, bad_model, unsupported};
 use crate::graph::{Graph, Subgraph};
 use crate::operator::{AttributeSpec, Kind};
+use crate::weights::Weights;
 use crate::{Dtype, Tensor, proto};
 
 /// The value of an attribute.
@@ -90,10 +91,14 @@ pub(crate) fn find_spec(
     let fits = |spec: &&AttributeSpec| {
         spec.name == attribute.name && (spec.opsets.0..=spec.opsets.1).contains(&opset)
     };
-    specs.iter().find(fits).ok_or_else(|| {
-        let name = &attribute.name;
-        unsupported(format!("the attribute {name} in operator set {opset}"))
-    })
+    let name = &attribute.name;
+    match specs.iter().find(fits) {
+        None => Err(unsupported(format!("the attribute {name} in operator set {opset}"))),
+        Some(AttributeSpec { only: Some(only), .. }) if attribute.i != *only => {
+            Err(unsupported(format!("the attribute {name} with a value other than {only}")))
+        }
+        Some(spec) => Ok(spec),
+    }
 }
 
 /// The code of a kind in `AttributeProto.AttributeType`.
@@ -110,8 +115,12 @@ const fn code_of(kind: Kind) -> i32 {
     }
 }
 
-/// Reads an attribute other than a graph.
-pub(crate) fn read_value(attribute: &proto::Attribute, kind: Kind) -> Result<AttributeValue> {
+/// Reads an attribute other than a graph, and returns it with the bytes that it takes.
+pub(crate) fn read_value(
+    attribute: &proto::Attribute,
+    kind: Kind,
+    weights: &mut Weights,
+) -> Result<(AttributeValue, u64)> {
     let (name, found) = (&attribute.name, attribute.r#type);
     // 0 is `UNDEFINED`: the file does not state the type.
     if found != 0 && found != code_of(kind) {
@@ -121,7 +130,7 @@ pub(crate) fn read_value(attribute: &proto::Attribute, kind: Kind) -> Result<Att
         )));
     }
     let missing = || bad_model(format!("the attribute {name} has no value"));
-    Ok(match kind {
+    let value = match kind {
         Kind::Int => AttributeValue::Int(attribute.i),
         Kind::Ints => AttributeValue::Ints(attribute.ints.clone()),
         Kind::Float => AttributeValue::Float(attribute.f),
@@ -132,9 +141,12 @@ pub(crate) fn read_value(attribute: &proto::Attribute, kind: Kind) -> Result<Att
             AttributeValue::Strings(texts.collect::<Result<_>>()?)
         }
         Kind::Tensor => {
-            AttributeValue::Tensor(tensor_of(attribute.t.as_ref().ok_or_else(missing)?)?)
+            let (tensor, bytes) = weights.tensor(attribute.t.as_ref().ok_or_else(missing)?)?;
+            return Ok((AttributeValue::Tensor(tensor), bytes));
         }
         // The caller builds graphs itself, so it gets here only if the graph is absent.
         Kind::Graph => return Err(missing()),
-    })
+    };
+    let bytes = value.bytes();
+    Ok((value, bytes))
 }

@@ -65,7 +65,7 @@ impl Budget {
         self.millifuel.get().div_ceil(MILLIFUEL)
     }
 
-    /// The peak of the counted memory in bytes: live tensors, constants and scratch buffers.
+    /// The peak of the counted memory in bytes: live tensors and scratch buffers.
     #[must_use]
     pub fn peak_bytes(&self) -> u64 {
         self.peak_bytes.get()

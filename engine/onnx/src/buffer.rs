@@ -3,6 +3,9 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+/// [`Buffer::drain`] frees a larger buffer in pieces of this size.
+const PIECE_BYTES: usize = 32 << 20;
+
 /// Elements on the heap or in an [`Image`](crate::Image). Clones share them.
 #[derive(Debug)]
 pub struct Buffer<T: 'static>(Storage<T>);
@@ -41,6 +44,27 @@ impl<T> Buffer<T> {
         match &self.0 {
             Storage::Heap(elements) => Arc::as_ptr(elements).addr(),
             Storage::Image(elements) => elements.as_ptr().addr(),
+        }
+    }
+
+    /// Passes all elements to `consume` in order, in pieces whose lengths are multiples of `multiple`, except
+    /// for the last. Unless the buffer is shared, each piece is freed before the next, so that converting a
+    /// large buffer takes little more memory than the result.
+    pub(crate) fn drain(self, multiple: usize, mut consume: impl FnMut(&[T])) {
+        let piece = (PIECE_BYTES / size_of::<T>()).next_multiple_of(multiple.max(1));
+        let mut elements = match self.try_unwrap() {
+            Ok(elements) if elements.len() > piece => elements,
+            Ok(elements) => return consume(&elements),
+            Err(shared) => return consume(&shared),
+        };
+        // An allocation can shrink only at its end.
+        elements.reverse();
+        while !elements.is_empty() {
+            let rest = elements.len().saturating_sub(piece);
+            elements[rest..].reverse();
+            consume(&elements[rest..]);
+            elements.truncate(rest);
+            elements.shrink_to_fit();
         }
     }
 
@@ -88,5 +112,21 @@ impl<T> Clone for Buffer<T> {
 impl<T: PartialEq> PartialEq for Buffer<T> {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_buffer_is_drained_in_order_and_in_whole_multiples() {
+        let buffer: Buffer<[u64; 8_192]> = (0..1_100).map(|at| [at; 8_192]).collect();
+        let (mut lengths, mut seen) = (Vec::new(), Vec::new());
+        buffer.drain(100, |piece| {
+            lengths.push(piece.len());
+            seen.extend(piece.iter().map(|element| element[0]));
+        });
+        assert_eq!((lengths, seen), (vec![600, 500], (0..1_100).collect()));
     }
 }

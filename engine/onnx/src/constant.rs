@@ -9,8 +9,8 @@ use crate::error::{ErrorKind, ModelError, Result, bad_model};
 use crate::proto;
 use crate::run::RANK_MAX;
 use crate::shape::volume;
-use crate::tensor::Element;
-use crate::{Data, Dtype, Tensor};
+use crate::tensor::{Element, by_dtype};
+use crate::{Buffer, Data, Dtype, Tensor};
 
 /// The `TensorProto.DataType` codes of unsigned and signed 4-bit integers.
 const UINT4: i32 = 21;
@@ -24,8 +24,52 @@ pub(crate) fn is_4_bit(proto: &proto::Tensor) -> bool {
 
 /// Decodes a constant. Its elements are little-endian in `raw_data`, or in the list field of their type.
 ///
-/// External data is rejected: callers embed it first with [`crate::inline_external_data`].
+/// External data is rejected: clients inline it before they upload a model.
 pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
+    let (dims, dtype) = declared(proto)?;
+    let data = if proto.raw_data.is_empty() {
+        typed_field(proto, dtype)?
+    } else {
+        from_raw(&proto.raw_data, dtype)?
+    };
+    shaped(proto, dims, data)
+}
+
+/// Checks a constant that has this many bytes of `raw_data`, and returns the bytes that its tensor takes.
+pub(crate) fn check_detached(proto: &proto::Tensor, raw_bytes: u64) -> Result<u64> {
+    let (dims, dtype) = declared(proto)?;
+    from_raw(&[], dtype)?;
+    let bytes = volume(&dims).ok().map(|elements| (elements * dtype.width()) as u64);
+    let per_raw_byte = if is_4_bit(proto) { 2 } else { 1 };
+    bytes.filter(|bytes| bytes.div_ceil(per_raw_byte) == raw_bytes).ok_or_else(|| {
+        let name = &proto.name;
+        bad_model(format!(
+            "{name:?} has {raw_bytes} bytes, which does not match its shape {dims:?}"
+        ))
+    })
+}
+
+/// Decodes a constant that has passed [`check_detached`], and frees `raw` meanwhile.
+pub(crate) fn detached_tensor_of(proto: &proto::Tensor, raw: Vec<u8>) -> Result<Tensor> {
+    let (dims, dtype) = declared(proto)?;
+    let data = match dtype {
+        Dtype::U8 => Data::U8(raw.into()),
+        Dtype::Bool => from_raw(&raw, dtype)?,
+        _ => by_dtype!(dtype, numbers, Number => converted(raw, Number::from_le_bytes)),
+    };
+    shaped(proto, dims, data)
+}
+
+fn converted<T: Element, const N: usize>(raw: Vec<u8>, convert: impl Fn([u8; N]) -> T) -> Data {
+    let mut elements = Vec::with_capacity(raw.len() / N);
+    Buffer::from(raw).drain(N, |piece| {
+        elements.extend(piece.as_chunks().0.iter().map(|bytes| convert(*bytes)));
+    });
+    T::wrap(elements.into())
+}
+
+/// The dimensions of a constant, and the type as which its elements are read.
+fn declared(proto: &proto::Tensor) -> Result<(Vec<usize>, Dtype)> {
     let name = &proto.name;
     if proto.data_location != 0 {
         let why = format!("{name:?} is stored as external data");
@@ -46,11 +90,11 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
         let why = format!("{name:?} has elements of the unknown type {}", proto.data_type);
         ModelError::new(ErrorKind::UnsupportedType, why)
     })?;
-    let data = if proto.raw_data.is_empty() {
-        typed_field(proto, dtype)?
-    } else {
-        from_raw(&proto.raw_data, dtype)?
-    };
+    Ok((dims, dtype))
+}
+
+fn shaped(proto: &proto::Tensor, dims: Vec<usize>, data: Data) -> Result<Tensor> {
+    let name = &proto.name;
     let data = match data {
         Data::U8(bytes) if is_4_bit(proto) => {
             let mut nibbles = unpack_nibbles(&bytes, proto.data_type == INT4);

@@ -7,6 +7,9 @@ use crate::kernels::Instructions;
 use crate::run::run_alone;
 use crate::{Budget, Tensor};
 
+/// Operators whose output shares the elements of their input, so that folding them takes no memory.
+const VIEWS: [&str; 5] = ["Flatten", "Identity", "Reshape", "Squeeze", "Unsqueeze"];
+
 impl Builder<'_> {
     /// Computes the outputs of a node whose inputs are all constants, while [`Limits::folding_fuel`] lasts.
     ///
@@ -32,6 +35,9 @@ impl Builder<'_> {
         };
         let inputs = node.inputs.iter().map(constant).collect::<Option<Vec<_>>>()?;
         let memory = self.limits.folding_memory.min(self.limits.memory).saturating_sub(self.bytes);
+        let viewed = inputs.iter().flatten().next().filter(|_| VIEWS.contains(&node.operator.name));
+        let viewed = viewed.map(|input| input.data().address());
+        let memory = if viewed.is_some() { self.limits.memory } else { memory };
         let budget = Budget::new(self.folding_fuel_left, memory);
         let outputs = run_alone(node, inputs, &budget);
         self.folding_fuel_left = self.folding_fuel_left.saturating_sub(budget.fuel_used());
@@ -40,7 +46,8 @@ impl Builder<'_> {
         if outputs.len() < node.outputs.len() {
             return None;
         }
-        self.claim(outputs.iter().map(Tensor::bytes).sum()).ok()?;
+        let new = outputs.iter().filter(|output| Some(output.data().address()) != viewed);
+        self.claim(new.map(Tensor::bytes).sum()).ok()?;
         Some(outputs)
     }
 }

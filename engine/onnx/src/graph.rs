@@ -6,13 +6,14 @@ use std::collections::{BTreeSet, HashMap};
 use palisade_onnx_format::inputs_of;
 
 use crate::attributes::{AttributeValue, Attributes, find_spec, read_value};
-use crate::constant::{is_4_bit, tensor_of};
+use crate::constant::is_4_bit;
 use crate::error::{ErrorKind, ModelError, Result, bad_model, unsupported};
 use crate::function::{Function, Functions};
 use crate::model::value_info_of;
 use crate::names::{free_names, sorted_topologically};
 use crate::operator::{Domain, Kind, Operator, Prepared};
 use crate::ops::{constant_of, operator_of};
+use crate::weights::Weights;
 use crate::{Limits, Tensor, ValueInfo, proto};
 
 /// Operators that may read 4-bit constants (`INT4`, `UINT4`), because their outputs never take that type.
@@ -83,6 +84,7 @@ pub(crate) struct Captured<'a> {
 pub(crate) struct Builder<'m> {
     pub(crate) limits: &'m Limits,
     pub(crate) functions: Functions<'m>,
+    pub(crate) weights: Weights,
     pub(crate) opsets: HashMap<Domain, i64>,
     /// Nodes added so far, including those of subgraphs and inlined functions.
     pub(crate) nodes: usize,
@@ -175,8 +177,8 @@ impl Builder<'_> {
         }
         scope.graph.inputs = scope.graph.slots;
         for constant in &proto.initializer {
-            let tensor = tensor_of(constant)?;
-            self.claim(tensor.bytes())?;
+            let (tensor, bytes) = self.weights.tensor(constant)?;
+            self.claim(bytes)?;
             scope.add_constant(&constant.name, tensor, is_4_bit(constant))?;
         }
         let nesting = self.limits.nesting;
@@ -311,11 +313,11 @@ impl Builder<'_> {
             if operator.name != "Constant" && attribute.t.as_ref().is_some_and(is_4_bit) {
                 return Err(unsupported_4_bit());
             }
-            let value = match (&attribute.g, spec.kind) {
-                (Some(graph), Kind::Graph) => self.build_subgraph(scope, graph, depth + 1)?,
-                _ => read_value(attribute, spec.kind)?,
+            let (value, bytes) = match (&attribute.g, spec.kind) {
+                (Some(graph), Kind::Graph) => (self.build_subgraph(scope, graph, depth + 1)?, 0),
+                _ => read_value(attribute, spec.kind, &mut self.weights)?,
             };
-            self.claim(value.bytes())?;
+            self.claim(bytes)?;
             attributes.insert(spec.name, value)?;
         }
         Ok(attributes)

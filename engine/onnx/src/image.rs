@@ -15,6 +15,7 @@ mod graph;
 use std::any::Any;
 use std::collections::HashMap;
 use std::io::{self, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
 use zerocopy::{Immutable, IntoBytes, TryFromBytes};
@@ -90,13 +91,31 @@ impl std::fmt::Debug for Image {
 }
 
 impl Model {
-    /// Writes the model as an [`Image`].
+    /// Writes the model as an [`Image`]. Weights are freed as they are written, so that model and image
+    /// together take little more memory than one of them.
     ///
     /// # Errors
     /// If `out` fails.
-    pub fn write_image(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub fn write_image(self, out: &mut dyn Write) -> io::Result<()> {
+        let mut weights = Vec::new();
+        let (description, _) = self.describe(&mut weights)?;
+        drop(self);
+        weights.into_iter().try_for_each(|write| write(out))?;
+        out.write_all(&description)
+    }
+
+    /// The [`Image::fuel`] of this model's image, which is not written.
+    ///
+    /// # Errors
+    /// Only if the table of operators contradicts itself.
+    pub fn image_fuel(&self) -> io::Result<u64> {
+        self.describe(&mut Vec::new()).map(|(_, fuel)| fuel)
+    }
+
+    /// Returns the description with the footer, and the fuel.
+    fn describe(&self, weights: &mut Vec<WriteWeights>) -> io::Result<(Vec<u8>, u64)> {
         let mut image = ImageWriter {
-            out,
+            weights,
             weight_bytes: 0,
             booleans: 0,
             description: Vec::new(),
@@ -109,7 +128,7 @@ impl Model {
             + image.weight_bytes as u64 / WEIGHT_BYTES_PER_FUEL
             + image.booleans as u64 * FUEL_PER_BOOLEAN;
         image.write(&(length, fuel))?;
-        image.out.write_all(&image.description)
+        Ok((image.description, fuel))
     }
 }
 
@@ -117,9 +136,12 @@ pub(crate) fn damaged() -> ModelError {
     bad_model("the image is damaged")
 }
 
-/// Writes weights at once, and collects the description.
+/// Writes and frees one list of weights.
+type WriteWeights = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()>>;
+
+/// Collects the description, and the weights in their order.
 pub(crate) struct ImageWriter<'a> {
-    out: &'a mut dyn Write,
+    weights: &'a mut Vec<WriteWeights>,
     weight_bytes: usize,
     booleans: usize,
     description: Vec<u8>,
@@ -153,13 +175,28 @@ impl ImageWriter<'_> {
         list.iter().try_for_each(|item| self.write(item))
     }
 
-    /// Writes elements that are read as a [`Buffer`].
-    pub(crate) fn write_weights<T: IntoBytes + Immutable>(&mut self, list: &[T]) -> io::Result<()> {
+    /// Writes a part of a buffer, which is read as a whole [`Buffer`].
+    pub(crate) fn write_weights<T: IntoBytes + Immutable>(
+        &mut self,
+        buffer: &Buffer<T>,
+        mut part: Range<usize>,
+    ) -> io::Result<()> {
         let start = self.weight_bytes.next_multiple_of(Image::ALIGNMENT);
-        self.out.write_all(&[0; Image::ALIGNMENT][..start - self.weight_bytes])?;
-        self.out.write_all(list.as_bytes())?;
-        self.weight_bytes = start + size_of_val(list);
-        self.write(&(start, size_of_val(list)))
+        let (padding, bytes) = (start - self.weight_bytes, size_of_val(&buffer[part.clone()]));
+        let buffer = buffer.clone();
+        self.weights.push(Box::new(move |out| {
+            let mut written = out.write_all(&[0; Image::ALIGNMENT][..padding]);
+            buffer.drain(1, |piece| {
+                let (from, to) = (part.start.min(piece.len()), part.end.min(piece.len()));
+                part = part.start - from..part.end - to;
+                if written.is_ok() {
+                    written = out.write_all(piece[from..to].as_bytes());
+                }
+            });
+            written
+        }));
+        self.weight_bytes = start + bytes;
+        self.write(&(start, bytes))
     }
 }
 
@@ -342,19 +379,13 @@ impl<T: Stored, const N: usize> Stored for [T; N] {
 
 impl<T: IntoBytes + TryFromBytes + Immutable> Stored for Buffer<T> {
     fn write(&self, image: &mut ImageWriter<'_>) -> io::Result<()> {
-        image.write_weights(self)
+        image.write_weights(self, 0..self.len())
     }
 
     fn read(image: &mut ImageReader) -> Result<Self> {
-        read_weights(image).map(Self::in_image)
+        let (start, length): (usize, usize) = image.read()?;
+        let bytes = image.weights.get(start..).and_then(|rest| rest.get(..length));
+        let elements = <[T]>::try_ref_from_bytes(bytes.ok_or_else(damaged)?);
+        elements.map(Self::in_image).map_err(|_| damaged())
     }
-}
-
-/// Reads what [`ImageWriter::write_weights`] has written.
-pub(crate) fn read_weights<T: TryFromBytes + Immutable>(
-    image: &mut ImageReader,
-) -> Result<&'static [T]> {
-    let (start, length): (usize, usize) = image.read()?;
-    let bytes = image.weights.get(start..).and_then(|rest| rest.get(..length));
-    <[T]>::try_ref_from_bytes(bytes.ok_or_else(damaged)?).map_err(|_| damaged())
 }

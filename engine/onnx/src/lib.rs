@@ -54,6 +54,7 @@ mod table;
 mod tensor;
 #[cfg(test)]
 mod testing;
+mod weights;
 mod widening;
 
 /// The example of the README is compiled as a test.
@@ -70,7 +71,7 @@ pub use error::{ErrorKind, ModelError};
 pub use half::{bf16, f16};
 pub use image::Image;
 pub use model::{Limits, Model, ValueInfo};
-pub use palisade_onnx_format::{Dim, ExternalData, FormatError, inline_external_data};
+pub use palisade_onnx_format::{Dim, FormatError};
 pub use sequence::Sequence;
 pub use table::operators;
 pub use tensor::{Data, Element, Tensor};

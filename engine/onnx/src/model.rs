@@ -3,9 +3,11 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::io::{self, Read, Seek};
 
-use palisade_onnx_format::{Dim, decode, dims_of, element_type_of, graph_of, inputs_of};
-use prost::bytes::Bytes;
+use palisade_onnx_format::{
+    Dim, decode_stream, decode_structure, dims_of, element_type_of, graph_of, inputs_of,
+};
 
 use crate::budget::Budget;
 use crate::error::{ErrorKind, ModelError, Result, unsupported};
@@ -17,6 +19,7 @@ use crate::operator::{Domain, MICROSOFT_OPSETS, ML_OPSETS, OPSETS};
 use crate::ops::stacked;
 use crate::run::RANK_MAX;
 use crate::samples::SampleSink;
+use crate::weights::Weights;
 use crate::{Dtype, Tensor, proto};
 
 /// Price of looking for a NaN in an element of an output.
@@ -37,8 +40,7 @@ pub struct Limits {
     /// are not charged for them. When it is used up, the remaining nodes stay in the graph. The
     /// default, 0, disables folding and suits a model that runs once.
     pub folding_fuel: u64,
-    /// No node is folded if constants and attributes would then take more bytes than this. They count
-    /// against the memory of every run.
+    /// No node is folded if constants and attributes would then take more bytes than this.
     pub folding_memory: u64,
 }
 
@@ -69,7 +71,6 @@ pub struct ValueInfo {
 #[derive(Debug)]
 pub struct Model {
     pub(crate) graph: Graph,
-    /// Bytes of the constants and attributes, which count against the memory budget of every run.
     pub(crate) bytes: u64,
     pub(crate) inputs: Vec<ValueInfo>,
     pub(crate) outputs: Vec<ValueInfo>,
@@ -80,26 +81,48 @@ impl Model {
     ///
     /// # Errors
     /// If the file is malformed, exceeds a limit, or uses an unsupported feature.
-    pub fn load(file: impl Into<Bytes>, limits: &Limits) -> Result<Self> {
-        let model = decode(file.into(), limits.memory)?;
-        let graph = graph_of(&model)?;
-        let mut builder = Builder {
-            limits,
-            functions: Functions::new(&model.functions)?,
-            opsets: opsets_of(&model.opset_import)?,
-            nodes: 0,
-            name_visits_left: limits.nodes.saturating_mul(NAMES_PER_NODE),
-            bytes: 0,
-            folding_fuel_left: limits.folding_fuel,
-        };
-        let mut built = builder.build_graph(graph, Vec::new(), 0)?;
-        builder.pack_constants(&mut built);
-        Ok(Self {
-            graph: built,
-            bytes: builder.bytes,
-            inputs: inputs_of(graph).map(value_info_of).collect(),
-            outputs: graph.output.iter().map(value_info_of).collect(),
-        })
+    pub fn load(file: impl AsRef<[u8]>, limits: &Limits) -> Result<Self> {
+        let mut file = file.as_ref();
+        let file_bytes = file.len() as u64;
+        Self::read(&mut file, file_bytes, limits).expect("reading a slice cannot fail")
+    }
+
+    /// As [`Model::load`], in one pass over a stream of `file_bytes` bytes. It takes little more memory than the
+    /// loaded model.
+    ///
+    /// # Errors
+    /// The outer error if the stream fails or ends early. The inner one depends only on the file and the limits.
+    pub fn read(file: &mut dyn Read, file_bytes: u64, limits: &Limits) -> io::Result<Result<Self>> {
+        let file = decode_stream(file, file_bytes, limits.memory)?;
+        Ok(file.map_err(ModelError::from).and_then(|file| {
+            let (mut built, mut builder) = build(&file.model, Weights::read(file.weights), limits)?;
+            builder.pack_constants(&mut built);
+            let graph = graph_of(&file.model)?;
+            Ok(Self {
+                graph: built,
+                bytes: builder.bytes,
+                inputs: inputs_of(graph).map(value_info_of).collect(),
+                outputs: graph.output.iter().map(value_info_of).collect(),
+            })
+        }))
+    }
+
+    /// Makes the checks of [`Model::read`] without reading the weights, and so without constant folding.
+    ///
+    /// # Errors
+    /// As [`Model::read`].
+    pub fn check(file: impl Read + Seek, limits: &Limits) -> io::Result<Result<()>> {
+        let limits = Limits { folding_fuel: 0, ..limits.clone() };
+        let file = decode_structure(file, limits.memory)?.map_err(ModelError::from);
+        Ok(file.and_then(|file| {
+            build(&file.model, Weights::skipped(&file.weights), &limits).map(drop)
+        }))
+    }
+
+    /// Bytes of the constants, packed weights and attributes. Runs share them, so no [`Budget`] counts them.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Declared inputs, in the order in which [`Model::run`] takes them. An input that has an
@@ -175,7 +198,7 @@ impl Model {
                 )));
             }
         }
-        let live_bytes = inputs.iter().map(Tensor::bytes).fold(self.bytes, u64::saturating_add);
+        let live_bytes = inputs.iter().map(Tensor::bytes).fold(0, u64::saturating_add);
         budget.claim(live_bytes)?;
         let inputs = inputs.into_iter().map(Some).collect();
         let outputs = crate::run::run(&self.graph, inputs, budget, samples)?;
@@ -186,6 +209,28 @@ impl Model {
         };
         outputs.into_iter().map(finish).collect()
     }
+}
+
+/// Builds the main graph, which then has the only references to its weights.
+fn build<'m>(
+    model: &'m proto::Model,
+    weights: Weights,
+    limits: &'m Limits,
+) -> Result<(Graph, Builder<'m>)> {
+    let graph = graph_of(model)?;
+    let mut builder = Builder {
+        limits,
+        functions: Functions::new(&model.functions)?,
+        weights,
+        opsets: opsets_of(&model.opset_import)?,
+        nodes: 0,
+        name_visits_left: limits.nodes.saturating_mul(NAMES_PER_NODE),
+        bytes: 0,
+        folding_fuel_left: limits.folding_fuel,
+    };
+    let built = builder.build_graph(graph, Vec::new(), 0)?;
+    builder.weights = Weights::default();
+    Ok((built, builder))
 }
 
 /// Reads the declaration of an input or output.

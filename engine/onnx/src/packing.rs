@@ -3,32 +3,56 @@
 //! It begins when all graphs are built, because only then is it known who reads a constant: a `Loop`
 //! captures its weights from the graph around it, both branches of an `If` capture the same ones, and some
 //! models use one layer many times. Nodes that pack the same weights in the same way share the result.
+//!
+//! Meanwhile the constants of all graphs are in one [`Pool`]. The last reader of a constant thus gets the only
+//! reference to it, and can free it while it packs.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::graph::{Builder, Graph, Node, ValueSource};
 use crate::kernels::Instructions;
 use crate::operator::{PackFn, Prepared};
-use crate::{Dtype, Tensor};
+use crate::{Data, Dtype, Tensor};
 
 /// All that a `pack` function can see of a node.
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Job {
     operator: (&'static str, i64),
     attributes: String,
     inputs: Vec<Input>,
 }
 
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 enum Input {
     Omitted,
     Computed,
-    /// The address of the elements, and the dimensions.
-    Constant(usize, Vec<usize>),
+    Constant(Constant),
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Constant {
+    /// Identifies the elements even after they are freed, because all constants existed together.
+    address: usize,
+    dims: Vec<usize>,
 }
 
 /// The packed weights, and for each input whether they replace it.
 type Packed = (Prepared, Vec<bool>);
+
+/// The address of quantised numbers, and how many rows of an embedding table they make.
+type Table = (usize, usize);
+
+#[derive(Default)]
+struct Pool {
+    /// Elements by their address.
+    elements: HashMap<usize, Data>,
+    /// How many inputs and outputs need them in their original form. Nodes with the same job count as one.
+    readers: HashMap<usize, usize>,
+    done: HashMap<Job, Packed>,
+    /// The packed weights of each `MatMulNBits`. A language model with tied embeddings gathers from the
+    /// same numbers, which are its largest tensor, so `GatherBlockQuantized` reads the packed form too.
+    tables: HashMap<Table, Prepared>,
+}
 
 impl Builder<'_> {
     /// Calls the `pack` function of each node's operator, and frees the constants that nothing reads
@@ -37,91 +61,200 @@ impl Builder<'_> {
     /// Packing is skipped on a processor without the required vector instructions, so that a model can
     /// still be inspected there.
     pub(crate) fn pack_constants(&mut self, graph: &mut Graph) {
-        if Instructions::available().next().is_some() {
-            self.free_unread(graph);
-            self.pack_graph(graph, &mut HashMap::new());
+        if Instructions::available().next().is_none() {
+            return;
         }
-    }
-
-    /// Frees the inputs of folded nodes, and the constants that a graph holds only for its subgraphs.
-    fn free_unread(&mut self, graph: &mut Graph) {
-        for (readers, constant) in readers(graph).into_iter().zip(&mut graph.constants) {
-            if readers == 0 {
-                self.free(constant);
-            }
-        }
-        let subgraphs = graph.nodes.iter_mut().flat_map(|node| node.attributes.graphs_mut());
-        subgraphs.for_each(|graph| self.free_unread(graph));
-    }
-
-    /// A placeholder keeps the indices of the other constants valid.
-    fn free(&mut self, constant: &mut Tensor) {
-        let unread = std::mem::replace(constant, Tensor::scalar(0_u8));
-        if !unread.data().is_shared() {
-            self.bytes = self.bytes.saturating_sub(unread.bytes());
-        }
-    }
-
-    fn pack_graph(&mut self, graph: &mut Graph, done: &mut HashMap<Job, Packed>) {
-        let mut readers = readers(graph);
-        for node in &mut graph.nodes {
-            node.attributes.graphs_mut().for_each(|graph| self.pack_graph(graph, done));
-            let Some(packing) = node.operator.pack else {
-                continue;
-            };
-            let job = done.entry(job_of(node, &graph.constants));
-            let (prepared, replaced) =
-                job.or_insert_with(|| self.pack_node(node, packing.pack, &graph.constants));
-            node.prepared.clone_from(prepared);
-            for (input, replaced) in node.inputs.iter_mut().zip(replaced) {
-                if let Some(ValueSource::Constant(at)) = input.take_if(|_| *replaced) {
-                    readers[at] -= 1;
-                    if readers[at] == 0 {
-                        self.free(&mut graph.constants[at]);
-                    }
+        let (mut pool, mut constants) = (Pool::default(), Vec::new());
+        each_graph(graph, &mut |graph| constants.push(pool.take_constants(graph)));
+        let mut visit = |visitor: &mut dyn FnMut(&mut Graph, &[Constant])| {
+            let mut constants = constants.iter();
+            each_graph(graph, &mut |graph| {
+                visitor(graph, constants.next().expect("the graphs are the same in every pass"));
+            });
+        };
+        let mut jobs = HashSet::new();
+        visit(&mut |graph, constants| pool.count_readers(graph, constants, &mut jobs));
+        // Frees the inputs of folded nodes.
+        visit(&mut |_, constants| {
+            for constant in constants {
+                if !pool.readers.contains_key(&constant.address) {
+                    let bytes = pool.take(constant).map_or(0, |tensor| tensor.bytes());
+                    self.bytes = self.bytes.saturating_sub(bytes);
                 }
             }
+        });
+        visit(&mut |graph, constants| {
+            graph.nodes.iter_mut().for_each(|node| self.pack_node(node, constants, &mut pool));
+        });
+        visit(&mut |graph, constants| pool.return_constants(graph, constants));
+    }
+
+    fn pack_node(&mut self, node: &mut Node, constants: &[Constant], pool: &mut Pool) {
+        let Some(packing) = node.operator.pack else { return };
+        let (job, table) = (job_of(node, constants), multiplied_table(node, constants));
+        if !pool.done.contains_key(&job) {
+            let packed = self.perform(node, packing.pack, constants, pool);
+            pool.done.insert(job.clone(), packed);
+        }
+        let (prepared, replaced) = &pool.done[&job];
+        node.prepared.clone_from(prepared);
+        for (input, replaced) in node.inputs.iter_mut().zip(replaced) {
+            input.take_if(|_| *replaced);
+        }
+        if let Some(table) = table.filter(|_| prepared.is_some()) {
+            pool.tables.insert(table, prepared.clone());
         }
     }
 
-    fn pack_node(&mut self, node: &Node, pack: PackFn, constants: &[Tensor]) -> Packed {
-        let constant = |source: &Option<ValueSource>| match source {
-            Some(ValueSource::Constant(at)) => Some(&constants[*at]),
-            _ => None,
-        };
-        let mut offered: Vec<_> =
-            node.inputs.iter().map(|input| constant(input).cloned()).collect();
+    fn perform(
+        &mut self,
+        node: &Node,
+        pack: PackFn,
+        constants: &[Constant],
+        pool: &mut Pool,
+    ) -> Packed {
+        let inputs = pool.read_constants(node, constants);
+        let mut offered: Vec<_> = inputs.iter().map(|input| pool.lend((*input)?)).collect();
+        let sizes: Vec<_> =
+            offered.iter().map(|tensor| tensor.as_ref().map_or(0, flat_bytes)).collect();
         let mut claim = |elements: usize, dtype: Dtype| {
             self.claim((elements as u64).saturating_mul(dtype.width() as u64))
         };
         let prepared = pack(node, &mut offered, &mut claim);
-        let inputs = node.inputs.iter().zip(offered);
-        (
-            prepared,
-            inputs.map(|(input, left)| constant(input).is_some() && left.is_none()).collect(),
-        )
+        let mut replaced = Vec::new();
+        for ((input, left), bytes) in inputs.into_iter().zip(offered).zip(sizes) {
+            replaced.push(input.is_some() && left.is_none());
+            let Some(constant) = input else { continue };
+            if let Some(left) = left {
+                pool.elements.entry(constant.address).or_insert(left.into_parts().1);
+            } else if pool.remove_reader(constant) == 0 {
+                self.bytes = self.bytes.saturating_sub(bytes);
+            }
+        }
+        (prepared, replaced)
     }
 }
 
-/// For each constant of a graph, how many of its own nodes and outputs read it.
-fn readers(graph: &Graph) -> Vec<usize> {
-    let mut readers = vec![0; graph.constants.len()];
-    let inputs = graph.nodes.iter().flat_map(|node| node.inputs.iter().flatten());
-    for source in inputs.chain(&graph.outputs) {
-        if let ValueSource::Constant(at) = source {
-            readers[*at] += 1;
+impl Pool {
+    /// Placeholders keep the indices of the graph's constants valid.
+    fn take_constants(&mut self, graph: &mut Graph) -> Vec<Constant> {
+        let take = |tensor: &mut Tensor| {
+            let (dims, data) = std::mem::replace(tensor, Tensor::scalar(0_u8)).into_parts();
+            let address = data.address();
+            self.elements.insert(address, data);
+            Constant { address, dims }
+        };
+        let constants: Vec<_> = graph.constants.iter_mut().map(take).collect();
+        let tables = graph.nodes.iter().filter_map(|node| multiplied_table(node, &constants));
+        self.tables.extend(tables.map(|table| (table, None)));
+        constants
+    }
+
+    fn count_readers(&mut self, graph: &Graph, constants: &[Constant], jobs: &mut HashSet<Job>) {
+        let mut read: Vec<_> =
+            graph.outputs.iter().map(|output| constant_of(Some(*output), constants)).collect();
+        for node in &graph.nodes {
+            if node.operator.pack.is_none() || jobs.insert(job_of(node, constants)) {
+                read.extend(self.read_constants(node, constants));
+            }
+        }
+        for constant in read.into_iter().flatten() {
+            *self.readers.entry(constant.address).or_default() += 1;
         }
     }
-    readers
+
+    /// The constant of each input, except for a tied table: its product either packs that or keeps it.
+    fn read_constants<'c>(
+        &self,
+        node: &Node,
+        constants: &'c [Constant],
+    ) -> Vec<Option<&'c Constant>> {
+        let mut inputs: Vec<_> =
+            node.inputs.iter().map(|input| constant_of(*input, constants)).collect();
+        if self.tied_weights(node, constants).is_some() {
+            inputs[0] = None;
+        }
+        inputs
+    }
+
+    fn tied_weights(&self, node: &Node, constants: &[Constant]) -> Option<&Prepared> {
+        let table = constant_of(*node.inputs.first()?, constants)?;
+        match (node.operator.name, table.dims.as_slice()) {
+            ("GatherBlockQuantized", [rows, _]) => self.tables.get(&(table.address, *rows)),
+            _ => None,
+        }
+    }
+
+    fn get(&self, constant: &Constant) -> Option<Tensor> {
+        Tensor::from_data(constant.dims.clone(), self.elements.get(&constant.address)?.clone()).ok()
+    }
+
+    fn take(&mut self, constant: &Constant) -> Option<Tensor> {
+        Tensor::from_data(constant.dims.clone(), self.elements.remove(&constant.address)?).ok()
+    }
+
+    fn lend(&mut self, constant: &Constant) -> Option<Tensor> {
+        match self.readers.get(&constant.address) {
+            Some(1) => self.take(constant),
+            _ => self.get(constant),
+        }
+    }
+
+    /// Returns the number of readers that remain.
+    fn remove_reader(&mut self, constant: &Constant) -> usize {
+        let readers = self.readers.entry(constant.address).or_insert(1);
+        *readers -= 1;
+        if *readers == 0 {
+            self.elements.remove(&constant.address);
+        }
+        *readers
+    }
+
+    /// Gives a graph the constants that its own nodes and outputs still read.
+    fn return_constants(&self, graph: &mut Graph, constants: &[Constant]) {
+        for node in &mut graph.nodes {
+            if let Some(packed @ Some(_)) = self.tied_weights(node, constants) {
+                node.prepared.clone_from(packed);
+                node.inputs[0] = None;
+            }
+        }
+        let inputs = graph.nodes.iter().flat_map(|node| node.inputs.iter().flatten());
+        for source in inputs.chain(&graph.outputs) {
+            if let ValueSource::Constant(at) = *source {
+                graph.constants[at] = self.get(&constants[at]).expect("it has a reader");
+            }
+        }
+    }
 }
 
-/// Addresses identify constants although some are freed meanwhile: all that are read existed together.
-fn job_of(node: &Node, constants: &[Tensor]) -> Job {
+fn each_graph(graph: &mut Graph, visitor: &mut dyn FnMut(&mut Graph)) {
+    visitor(graph);
+    let subgraphs = graph.nodes.iter_mut().flat_map(|node| node.attributes.graphs_mut());
+    subgraphs.for_each(|graph| each_graph(graph, visitor));
+}
+
+/// The bytes of a numeric tensor. Unlike [`Tensor::bytes`], it takes constant time for strings too.
+fn flat_bytes(tensor: &Tensor) -> u64 {
+    (tensor.len() * tensor.dtype().width()) as u64
+}
+
+fn constant_of(source: Option<ValueSource>, constants: &[Constant]) -> Option<&Constant> {
+    match source? {
+        ValueSource::Constant(at) => Some(&constants[at]),
+        _ => None,
+    }
+}
+
+fn multiplied_table(node: &Node, constants: &[Constant]) -> Option<Table> {
+    let numbers = node.inputs.get(1).filter(|_| node.operator.name == "MatMulNBits")?;
+    let rows = usize::try_from(node.attributes.int("N")?).ok()?;
+    Some((constant_of(*numbers, constants)?.address, rows))
+}
+
+fn job_of(node: &Node, constants: &[Constant]) -> Job {
     let input = |source: &Option<ValueSource>| match source {
         None => Input::Omitted,
-        Some(ValueSource::Constant(at)) => {
-            Input::Constant(constants[*at].data().address(), constants[*at].dims().to_vec())
-        }
+        Some(ValueSource::Constant(at)) => Input::Constant(constants[*at].clone()),
         Some(_) => Input::Computed,
     };
     Job {

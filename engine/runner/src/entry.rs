@@ -8,7 +8,7 @@ use std::io::{self, Read, Seek, Write};
 
 use palisade_protocol::codec::{Canonical as _, decode_canonical, encode};
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
+use palisade_protocol::limits::INPUT_BYTES_MAX;
 
 use crate::ENGINE_PROBE;
 use crate::prepared::{PrepareError, prepare};
@@ -42,7 +42,7 @@ pub enum AttackResult {
 pub fn load(
     engine: u16,
     task: File,
-    file: impl Read,
+    mut file: impl Read,
     out: &mut impl Write,
     seal: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
@@ -51,10 +51,7 @@ pub fn load(
     let task = read(Some(task), LoadRequest::BYTES_MAX as u64);
     let task = task.map_err(|(_, remark)| io::Error::other(remark))?;
     let request: LoadRequest = decode_canonical(&task).map_err(io::Error::other)?;
-    let length = request.file_bytes.min(MODEL_BYTES_MAX);
-    let mut bytes = Vec::with_capacity(usize::try_from(length).map_err(io::Error::other)?);
-    file.take(length).read_to_end(&mut bytes)?;
-    prepared.load(&request, bytes, out)?;
+    prepared.load(&request, &mut file, out)?;
     out.flush()
 }
 

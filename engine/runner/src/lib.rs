@@ -18,6 +18,7 @@
 
 pub mod conformance;
 pub mod entry;
+mod host_memory;
 mod load;
 mod prepared;
 pub mod report;
@@ -26,9 +27,10 @@ mod run;
 mod tensor;
 mod trial;
 
+pub use host_memory::{check_memory, host_memory};
 pub use load::check_model;
 pub use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 pub use prepared::{PrepareError, PreparedEngine, check_cpu_features, prepare};
 pub use report::{RefusalReason, RunnerReport, RunnerResult};
-pub use request::{LoadRequest, RunRequest, RunnerTask};
+pub use request::{LoadRequest, RunRequest, RunnerTask, local_threads};
 pub use trial::Trial;

@@ -5,13 +5,15 @@
 //! refuses the file. A last byte tells which. The node keeps these bytes in a sealed file without reading
 //! them, and every runner maps that, so a model that was loaded long ago runs exactly as a new one.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use palisade_onnx::{Image, Limits, Model, ModelError};
 use palisade_protocol::codec::{Canonical, decode_canonical, encode};
 use palisade_protocol::engine::loaded_bytes_max;
+use sha2::{Digest as _, Sha256};
 
 use crate::report::{REMARK_BYTES_MAX, truncated};
+use crate::request::LoadRequest;
 use crate::run::RunFailure;
 
 const IMAGE: u8 = 0;
@@ -19,6 +21,8 @@ const FAILURE: u8 = 1;
 
 /// Fuel for constant folding per byte of the file: enough to transpose or dequantise all weights.
 const FOLDING_FUEL_PER_BYTE: u64 = 4;
+/// Folding may grow a model to this size, and a larger one by a quarter of it.
+const FOLDED_BYTES_MAX: u64 = 1 << 30;
 
 impl Canonical for RunFailure {
     const BYTES_MAX: usize = REMARK_BYTES_MAX + 64;
@@ -26,27 +30,66 @@ impl Canonical for RunFailure {
 
 /// The limits with which validators load a file of this length.
 fn limits(file_bytes: u64) -> Limits {
+    let folded_max = FOLDED_BYTES_MAX.max(file_bytes.saturating_add(FOLDED_BYTES_MAX / 4));
     Limits {
         memory: loaded_bytes_max(file_bytes),
         folding_fuel: file_bytes.saturating_mul(FOLDING_FUEL_PER_BYTE),
-        // Room for 8-bit weights in f32, but no more than half of the memory that jobs usually have.
-        folding_memory: file_bytes.saturating_mul(5).saturating_add(16 << 20).min(1 << 30),
+        // Room for 8-bit weights in f32.
+        folding_memory: file_bytes.saturating_mul(5).saturating_add(16 << 20).min(folded_max),
         ..Limits::default()
     }
 }
 
-/// Runs all checks of the engine that need no input, in the calling process. Nothing is computed.
+/// Runs all checks of the engine that need no input, in the calling process. No weights are read.
 ///
 /// # Errors
-/// If validators would refuse the ONNX file.
-pub fn check_model(file: &[u8]) -> Result<(), ModelError> {
-    Model::load(file.to_vec(), &Limits { folding_fuel: 0, ..limits(file.len() as u64) }).map(drop)
+/// The outer error if the file cannot be read, and the inner one if validators would refuse it.
+pub fn check_model(mut file: impl Read + Seek) -> io::Result<Result<(), ModelError>> {
+    let limits = limits(file.seek(SeekFrom::End(0))?);
+    Model::check(file, &limits)
 }
 
-/// Loads an ONNX file, and writes what [`read`] reads.
-pub(crate) fn write(file: Vec<u8>, out: &mut dyn Write) -> io::Result<()> {
-    let limits = limits(file.len() as u64);
-    match Model::load(file, &limits) {
+/// Passes a file to `consume`, and returns the result only if the whole file is that of the request. So a
+/// damaged copy is always an error of this host, and never a verdict on the model.
+pub(crate) fn verified<T>(
+    request: &LoadRequest,
+    file: &mut dyn Read,
+    consume: impl FnOnce(&mut dyn Read) -> io::Result<T>,
+) -> io::Result<T> {
+    let mut file = HashingReader { file, hasher: Sha256::new() }.take(request.file_bytes);
+    let result = consume(&mut file)?;
+    io::copy(&mut file, &mut io::sink())?;
+    match file.limit() == 0 && file.into_inner().hasher.finalize()[..] == request.sha256.0 {
+        true => Ok(result),
+        false => Err(io::Error::other("the model does not match its manifest")),
+    }
+}
+
+struct HashingReader<'a> {
+    file: &'a mut dyn Read,
+    hasher: Sha256,
+}
+
+impl Read for HashingReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read(buffer)?;
+        self.hasher.update(&buffer[..length]);
+        Ok(length)
+    }
+}
+
+/// Loads an ONNX file in one pass. The errors are those of [`check_model`].
+pub(crate) fn load(
+    request: &LoadRequest,
+    file: &mut dyn Read,
+) -> io::Result<Result<Model, ModelError>> {
+    let limits = limits(request.file_bytes);
+    verified(request, file, |file| Model::read(file, request.file_bytes, &limits))
+}
+
+/// Writes what [`read`] reads.
+pub(crate) fn write(model: Result<Model, ModelError>, out: &mut dyn Write) -> io::Result<()> {
+    match model {
         Ok(model) => {
             model.write_image(out)?;
             out.write_all(&[IMAGE])

@@ -1,10 +1,9 @@
 //! Checks that this release has a job's engine ([`palisade_protocol::engine`]) and that the processor can
 //! run it. The runner does this first, before it reads untrusted data.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 
 use palisade_onnx::Image;
-use palisade_protocol::digest::sha256;
 use palisade_protocol::job::DeclineReason;
 use thiserror::Error;
 
@@ -81,7 +80,8 @@ impl PreparedEngine {
     #[must_use]
     pub fn run(&self, request: &RunRequest, model: Vec<u8>, bundle: &[u8]) -> RunnerReport {
         let mut loaded = Vec::new();
-        match self.load(&LoadRequest::of(&request.model), model, &mut loaded) {
+        match self.load(&LoadRequest::of(&request.model), &mut io::Cursor::new(model), &mut loaded)
+        {
             Ok(()) => self.run_loaded(request, Image::leak(&loaded), bundle),
             Err(error) => {
                 RunnerReport::declined(self.engine, DeclineReason::Unavailable, &error.to_string())
@@ -93,15 +93,12 @@ impl PreparedEngine {
     pub(crate) fn load(
         &self,
         request: &LoadRequest,
-        file: Vec<u8>,
+        file: &mut dyn Read,
         out: &mut dyn Write,
     ) -> io::Result<()> {
-        if sha256(&file) != request.sha256 {
-            return Err(io::Error::other("the model does not match its manifest"));
-        }
         match self.engine {
-            ENGINE_ONNX => load::write(file, out),
-            _ => out.write_all(&file),
+            ENGINE_ONNX => load::write(load::load(request, file)?, out),
+            _ => load::verified(request, file, |file| io::copy(file, out).map(drop)),
         }
     }
 
@@ -112,7 +109,11 @@ impl PreparedEngine {
         model: &'static [u8],
         bundle: &[u8],
     ) -> RunnerReport {
-        run::run(self.engine, request, model, bundle)
+        let Some(image) = load::read(model) else {
+            let remark = "the loaded model is damaged";
+            return RunnerReport::declined(self.engine, DeclineReason::Unavailable, remark);
+        };
+        run::run(self.engine, request, image.map(run::Loaded::Image), bundle)
     }
 
     /// Runs the [`conformance`] vectors and reports the digest of their results.

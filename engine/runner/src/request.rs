@@ -4,6 +4,7 @@
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Digest, JobId};
+use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::limits::{OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use palisade_protocol::manifest::{InputManifest, MANIFEST_BYTES_MAX, ModelManifest};
 use palisade_protocol::units::Fuel;
@@ -12,6 +13,13 @@ use palisade_protocol::units::Fuel;
 /// and 256 bytes for the remaining fields.
 pub(crate) const TASK_BYTES_MAX: usize =
     2 * MANIFEST_BYTES_MAX + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8) + 256;
+
+/// The threads of a run on a client's machine: one for each core, within the sandbox's limit.
+#[must_use]
+pub fn local_threads() -> u16 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    u16::try_from(cores).unwrap_or(u16::MAX).min(THREADS_MAX)
+}
 
 /// The manifests of a model and its input, and the limits of the run. The loaded model and the input
 /// data are passed as separate files.
@@ -26,7 +34,7 @@ pub struct RunRequest {
     pub fuel_limit: Fuel,
     /// Maximal length of the encoded outputs.
     pub out_bytes: u64,
-    /// Maximal memory for the tensors of the model at one time.
+    /// Maximal memory for the tensors of the run at one time, besides the weights.
     pub mem_bytes: u64,
     /// Threads of the run, which change neither results nor fuel.
     pub threads: u16,

@@ -21,7 +21,7 @@ use palisade_protocol::units::Fuel;
 
 use crate::report::{MEMORY_EXCEEDED, OPERATOR_FAILED, RefusalReason, RunnerReport, RunnerResult};
 use crate::request::RunRequest;
-use crate::{load, tensor};
+use crate::tensor;
 
 /// Fuel for each byte of the encoded outputs, which are copied several times on their way out.
 const FUEL_PER_OUTPUT_BYTE: u64 = 2;
@@ -63,6 +63,14 @@ impl From<palisade_onnx::ModelError> for RunFailure {
     }
 }
 
+/// A model that the engine has accepted. Both forms give the same reports.
+#[derive(Clone, Copy)]
+pub(crate) enum Loaded<'a> {
+    Image(Image),
+    /// A model in this process, and the fuel for opening its image.
+    Model(&'a Model, u64),
+}
+
 /// A request with what its bundle contains.
 struct Job<'a> {
     request: &'a RunRequest,
@@ -95,13 +103,13 @@ impl Meter {
 pub(crate) fn run(
     engine: u16,
     request: &RunRequest,
-    model: &'static [u8],
+    model: Result<Loaded<'_>, RunFailure>,
     bundle: &[u8],
 ) -> RunnerReport {
-    let Some(model) = load::read(model).filter(|_| request.input.bundle.matches(bundle)) else {
-        let remark = "the loaded model is damaged, or the input does not match its manifest";
+    if !request.input.bundle.matches(bundle) {
+        let remark = "the input does not match its manifest";
         return RunnerReport::declined(engine, DeclineReason::Unavailable, remark);
-    };
+    }
     // A shorter bundle is refused below, because its manifest cannot be valid.
     let secret = JobSecret::of_bundle(bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
     let job = Job {
@@ -130,11 +138,11 @@ pub(crate) fn run(
 /// includes the fuel used even if the run fails.
 fn run_metered(
     job: &Job<'_>,
-    model: Result<Image, RunFailure>,
+    model: Result<Loaded<'_>, RunFailure>,
     trace: &mut TraceHasher,
 ) -> (RunnerResult, String) {
     let mut meter = Meter { limit: job.request.fuel_limit.0, used: 0 };
-    let outputs = model.and_then(|image| compute_outputs(job, image, &mut meter, trace));
+    let outputs = model.and_then(|model| compute_outputs(job, model, &mut meter, trace));
     let fuel = Fuel(meter.used);
     match outputs {
         Ok(blob) => (RunnerResult::Completed { fuel, blob }, String::new()),
@@ -149,15 +157,22 @@ fn run_metered(
 /// Runs the model and encodes the requested outputs.
 fn compute_outputs(
     job: &Job<'_>,
-    image: Image,
+    model: Loaded<'_>,
     meter: &mut Meter,
     trace: &mut TraceHasher,
 ) -> Result<Vec<u8>, RunFailure> {
     let Job { request, elements, salt } = job;
-    meter.charge(image.fuel(), "opening the model")?;
-    let model = image.open()?;
-    check_request(request, &model)?;
-    let requested = requested_outputs(request, &model)?;
+    let opened;
+    let model = match model {
+        Loaded::Image(image) => {
+            meter.charge(image.fuel(), "opening the model")?;
+            opened = image.open()?;
+            &opened
+        }
+        Loaded::Model(model, fuel) => meter.charge(fuel, "opening the model").map(|()| model)?,
+    };
+    check_request(request, model)?;
+    let requested = requested_outputs(request, model)?;
     check_memory(request, elements)?;
     let inputs = tensor::decode_inputs(&request.input.inputs, elements)?;
     let mut budget =

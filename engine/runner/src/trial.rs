@@ -2,18 +2,24 @@
 //!
 //! There is no sandbox: this is for models that the client has chosen itself.
 
-use palisade_onnx::Image;
+use std::io::{self, Read};
+
+use palisade_onnx::{Model, ModelError};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::JobParams;
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_protocol::params::Params;
 
-use crate::{ENGINE_ONNX, PrepareError, RunRequest, RunnerReport, check_cpu_features, load, run};
+use crate::{
+    ENGINE_ONNX, LoadRequest, RunRequest, RunnerReport, check_cpu_features, check_memory, load,
+    local_threads, run,
+};
 
-/// A loaded model. Its memory is never freed.
+/// A loaded model.
 pub struct Trial {
     manifest: ModelManifest,
-    loaded: &'static [u8],
+    model: Result<Model, ModelError>,
+    opening_fuel: u64,
 }
 
 impl std::fmt::Debug for Trial {
@@ -26,12 +32,14 @@ impl Trial {
     /// Loads an ONNX file as a validator does. If the engine refuses it, every run reports that.
     ///
     /// # Errors
-    /// If this processor cannot run the engine.
-    pub fn load(manifest: ModelManifest, file: Vec<u8>) -> Result<Self, PrepareError> {
-        check_cpu_features()?;
-        let mut loaded = Vec::new();
-        load::write(file, &mut loaded).expect("a vector takes all bytes");
-        Ok(Self { manifest, loaded: Image::leak(&loaded) })
+    /// If this processor cannot run the engine, or the file cannot be read or is not that of the manifest.
+    /// [`io::ErrorKind::OutOfMemory`] if this host is too small for the model.
+    pub fn load(manifest: ModelManifest, mut file: impl Read) -> io::Result<Self> {
+        check_cpu_features().map_err(io::Error::other)?;
+        check_memory(manifest.file.size)?;
+        let model = load::load(&LoadRequest::of(&manifest), &mut file)?;
+        let opening_fuel = model.as_ref().map_or(Ok(0), Model::image_fuel)?;
+        Ok(Self { manifest, model, opening_fuel })
     }
 
     /// Runs the model within the limits of a chain, with the most fuel that a job may have.
@@ -52,8 +60,12 @@ impl Trial {
             fuel_limit: params.job_fuel_max,
             out_bytes,
             mem_bytes,
-            threads: 1,
+            threads: local_threads(),
         };
-        run::run(ENGINE_ONNX, &request, self.loaded, bundle)
+        let model = match &self.model {
+            Ok(model) => Ok(run::Loaded::Model(model, self.opening_fuel)),
+            Err(error) => Err(error.clone().into()),
+        };
+        run::run(ENGINE_ONNX, &request, model, bundle)
     }
 }

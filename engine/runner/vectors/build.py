@@ -181,6 +181,12 @@ def quantized(v):
         numbers = np.random.default_rng(74).integers(0, 256, (20, 2, 2 * bits)).astype(np.uint8)
         sizes = {"K": 32, "N": 20, "bits": bits, "block_size": 16}
         v("MatMulNBits", noise(75, rows, 32), numbers, noise(76, 20, 2), zeros, domain=MICROSOFT, **sizes)
+    # The other operator of quantised decoders, for a token and for a piece of a prompt.
+    for tokens, options in [(1, {}), (7, {"local_window_size": 9, "softcap": 2.0})]:
+        past = noise(77, 2, 1, 1, 10, 8)
+        lengths = ints(9 + tokens, dtype=np.int32), ints(10 + tokens, dtype=np.int32)
+        inputs = noise(78, 1, tokens, 40), None, None, *past, *lengths
+        v("GroupQueryAttention", *inputs, domain=MICROSOFT, outputs=3, num_heads=3, kv_num_heads=1, **options)
 
 
 def types(v):

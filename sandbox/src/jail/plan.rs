@@ -100,7 +100,8 @@ pub(crate) fn rlimits(start: &StartJob) -> Vec<(libc::__rlimit_resource_t, libc:
     // The slot stops a job at its exact limit. If it does not, the kernel sends SIGXCPU at the soft
     // limit, and SIGKILL at the hard limit. The kernel samples ticks, which overestimate the time on a
     // busy host, so a runner, which the slot can measure in every tier, gets a margin.
-    let cpu_seconds = limits.cpu_ms.saturating_mul(if native { 1 } else { 2 }).div_ceil(1_000);
+    let cpu_ms = limits.cpu_ms.saturating_mul(limits.cores);
+    let cpu_seconds = cpu_ms.saturating_mul(if native { 1 } else { 2 }).div_ceil(1_000);
     let cpu = libc::rlimit { rlim_cur: cpu_seconds, rlim_max: cpu_seconds.saturating_add(1) };
     let mut rows = vec![
         (libc::RLIMIT_CPU, cpu),
@@ -155,7 +156,7 @@ mod tests {
     #[test]
     fn the_hard_cpu_limit_is_one_second_above_the_soft_limit() {
         let start = start(Profile::Runner, LimitedBy::LauncherCgroup);
-        assert_eq!(limit(&start, libc::RLIMIT_CPU), Some((600, 601)));
+        assert_eq!(limit(&start, libc::RLIMIT_CPU), Some((36_000, 36_001)));
     }
 
     #[test]

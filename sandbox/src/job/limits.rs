@@ -37,6 +37,10 @@ pub struct Limits {
     pub wall_ms: u64,
     /// CPU time of all threads and processes in milliseconds.
     pub cpu_ms: u64,
+    /// How many cores the job may use at once without using up `cpu_ms` sooner, from 1, the default, to
+    /// `tasks`. Threads that wait for memory or for each other take more CPU time for the same work. So a job
+    /// may exceed `cpu_ms` up to this factor, but only until that much time has elapsed.
+    pub cores: u64,
     /// Memory in bytes. With a control group, the limit applies to all processes together;
     /// without one, to each process.
     pub memory_bytes: u64,
@@ -63,11 +67,12 @@ impl Limits {
         // CPU time and memory cover the largest job that the protocol allows; see
         // `actors/src/engine/run_limits.rs`.
         let runner = Limits {
-            wall_ms: 360_000,
-            cpu_ms: 300_000,
-            memory_bytes: 12_288 * MIB,
+            wall_ms: 21_600_000,
+            cpu_ms: 18_000_000,
+            cores: 1,
+            memory_bytes: 65_536 * MIB,
             address_space_bytes: None,
-            tasks: 8,
+            tasks: 16,
             open_files: RUNNER_OPEN_FILES,
             file_bytes: 0,
             stdin_bytes: 8 * MIB,
@@ -97,6 +102,13 @@ impl Limits {
         Duration::from_millis(self.wall_ms)
     }
 
+    /// The part of a job's CPU time that counts against `cpu_ms`.
+    #[must_use]
+    pub fn counted_cpu_us(&self, cpu_us: u64, wall: Duration) -> u64 {
+        let wall_us = u64::try_from(wall.as_micros()).unwrap_or(u64::MAX);
+        wall_us.clamp(cpu_us / self.cores.max(1), cpu_us)
+    }
+
     /// Checks that every limit is within the range that the profile allows.
     pub(crate) fn check(&self, profile: Profile) -> Result<(), RunSpecError> {
         let max = Limits::ceiling(profile);
@@ -106,6 +118,7 @@ impl Limits {
             ("cpu_ms", self.cpu_ms, 1, max.cpu_ms),
             ("memory_bytes", self.memory_bytes, 4 * MIB, max.memory_bytes),
             ("tasks", self.tasks, 1, max.tasks),
+            ("cores", self.cores, 1, self.tasks),
             ("open_files", self.open_files, INPUTS_MAX as u64 + FIXED_DESCRIPTORS, max.open_files),
             ("file_bytes", self.file_bytes, 0, max.file_bytes),
             ("stdin_bytes", self.stdin_bytes, 0, max.stdin_bytes),
@@ -128,6 +141,22 @@ impl Limits {
                 })
             }
             _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_cores_neither_use_up_the_time_sooner_nor_prolong_a_run() {
+        // Cores, CPU time, elapsed time, and the time that counts.
+        for (cores, cpu, wall, counted) in
+            [(1, 80, 10, 80), (8, 80, 15, 15), (4, 80, 10, 20), (8, 80, 80, 80), (8, 80, 500, 80)]
+        {
+            let limits = Limits { cores, ..Limits::ceiling(Profile::Runner) };
+            assert_eq!(limits.counted_cpu_us(cpu, Duration::from_micros(wall)), counted);
         }
     }
 }

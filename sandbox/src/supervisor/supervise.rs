@@ -246,7 +246,8 @@ impl<'a> SupervisedRun<'a> {
             Profile::Runner if self.launcher_deadline.is_some() => None,
             Profile::Runner => self.pid.and_then(|pid| sys::cpu_us(pid).ok()),
         };
-        let used_ms = used_us.unwrap_or(0) / 1_000;
+        let used_ms =
+            self.spec.limits.counted_cpu_us(used_us.unwrap_or(0), now - self.started) / 1_000;
         self.next_cpu_check = now + time_to_use(&self.spec.limits, used_ms);
         if used_ms >= self.spec.limits.cpu_ms {
             self.stop(RunOutcome::CpuTimeout);
@@ -364,12 +365,13 @@ impl<'a> SupervisedRun<'a> {
             (Profile::Native, None) => wall.saturating_mul(allowed_cpus()),
         };
         let sampled_cpu_us = job_end.map_or(0, |end| end.sampled_cpu_us);
+        let cpu_us = rusage_cpu_us.max(cgroup.cpu_us).max(sampled_cpu_us);
         let outcome = RunFacts {
             stop_cause: self.stop_cause.take(),
             overdue: job_end.is_some_and(|end| end.overdue),
             setup_error: job_end.and_then(|end| end.setup_error),
             exit: job_end.and_then(program_exit),
-            cpu_us: rusage_cpu_us.max(cgroup.cpu_us).max(sampled_cpu_us),
+            cpu_us: self.spec.limits.counted_cpu_us(cpu_us, wall),
             cpu_limit_ms: self.spec.limits.cpu_ms,
             oom_kills: cgroup.oom_kills,
             pids_refused: cgroup.pids_refused,

@@ -125,6 +125,7 @@ proptest! {
         spec.limits = Limits {
             wall_ms: pick(0, max.wall_ms),
             cpu_ms: pick(1, max.cpu_ms),
+cores: 1,
             memory_bytes: pick(2, max.memory_bytes),
             address_space_bytes: max.address_space_bytes,
             tasks: pick(3, max.tasks),

@@ -62,10 +62,9 @@ pub(crate) fn order_inputs(
 }
 
 /// The model as validators run it: opened from its image. The image is never freed.
-fn through_image(model: Model) -> io::Result<Model> {
+pub(crate) fn through_image(model: Model) -> io::Result<Model> {
     let mut bytes = Vec::new();
     model.write_image(&mut bytes)?;
-    drop(model);
     Image::new(Image::leak(&bytes)).and_then(|image| image.open()).map_err(io::Error::other)
 }
 

@@ -11,7 +11,7 @@ use std::time::Instant;
 use palisade_onnx::{Limits, Model};
 use palisade_onnx_fixtures::unpack::unpack;
 
-use crate::cases::{FUEL, budget, order_inputs};
+use crate::cases::{FUEL, budget, order_inputs, through_image};
 
 /// Fuel for constant folding, about ten seconds of work. It is generous because the benchmarks
 /// compare with onnxruntime, which folds constants without a limit.
@@ -24,7 +24,9 @@ pub(crate) fn serve(file: &str, inputs: &str, threads: usize) -> Result<(), Box<
     let started = now();
     let limits = Limits { folding_fuel: FOLDING_FUEL, ..Limits::default() };
     let model = Model::load(file, &limits)?;
-    writeln!(out, "{}", started.elapsed().as_nanos())?;
+    let loading = started.elapsed();
+    let model = through_image(model)?;
+    writeln!(out, "{}", loading.as_nanos())?;
     let inputs = order_inputs(&model, unpack(&mut std::fs::read(inputs)?.as_slice())?)?;
     for line in io::stdin().lock().lines() {
         line?;

@@ -9,7 +9,7 @@ use crate::files::{constant, graph, model, node, value_info};
 use crate::proto;
 use crate::vectors::{Vector, vectors};
 
-fn bytes_of(model: &Model) -> Vec<u8> {
+fn bytes_of(model: Model) -> Vec<u8> {
     let mut bytes = Vec::new();
     model.write_image(&mut bytes).unwrap();
     bytes
@@ -17,7 +17,7 @@ fn bytes_of(model: &Model) -> Vec<u8> {
 
 fn image_of(graph: proto::Graph) -> &'static [u8] {
     let model = Model::load(model(graph).encode_to_vec(), &Limits::default()).unwrap();
-    Image::leak(&bytes_of(&model))
+    Image::leak(&bytes_of(model))
 }
 
 /// Outputs, samples, fuel and peak memory of a run.
@@ -31,9 +31,12 @@ fn observe(model: &Model, inputs: Vec<Tensor>) -> (Vec<Vec<u8>>, Vec<u8>, u64, u
 #[test]
 fn an_image_changes_nothing_about_a_run() {
     for Vector { name, model, inputs, .. } in vectors() {
-        let opened = Image::new(Image::leak(&bytes_of(&model))).unwrap().open().unwrap();
-        assert_eq!((opened.inputs(), opened.outputs()), (model.inputs(), model.outputs()));
-        assert_eq!(observe(&opened, inputs.clone()), observe(&model, inputs), "{name}");
+        let declared = |model: &Model| [model.inputs().to_vec(), model.outputs().to_vec()];
+        let before =
+            (declared(&model), model.image_fuel().unwrap(), observe(&model, inputs.clone()));
+        let image = Image::new(Image::leak(&bytes_of(model))).unwrap();
+        let opened = image.open().unwrap();
+        assert_eq!((declared(&opened), image.fuel(), observe(&opened, inputs)), before, "{name}");
     }
 }
 

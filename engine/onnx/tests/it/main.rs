@@ -1,10 +1,10 @@
 //! Integration tests of the engine through its public interface: malformed and hostile files,
 //! memory accounting, constant folding, images, samples, and models with known outputs.
 
-mod external;
 mod files;
 mod folding;
 mod image;
+mod loading;
 mod malformed;
 mod mutations;
 mod samples;

@@ -19,8 +19,8 @@ fn run(file: &[u8], inputs: &[Tensor]) {
     let limits = Limits { memory: MEMORY, ..Limits::default() };
     let run_on = |threads| {
         let mut budget = Budget::new(FUEL, MEMORY).on_threads(threads);
-        let outputs = Model::load(file.to_vec(), &limits)
-            .and_then(|model| model.run(inputs.to_vec(), &mut budget));
+        let outputs =
+            Model::load(file, &limits).and_then(|model| model.run(inputs.to_vec(), &mut budget));
         (format!("{outputs:?}"), budget.fuel_used(), budget.peak_bytes())
     };
     let (single_threaded, peak) = measured(|| run_on(1));

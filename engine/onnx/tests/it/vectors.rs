@@ -49,7 +49,7 @@ pub(crate) fn vectors() -> impl Iterator<Item = Vector> {
         let file = std::fs::read(&path).unwrap();
         let mut file = file.as_slice();
         let [model, mut inputs, mut expected] = std::array::from_fn(|_| read_part(&mut file));
-        let model = Model::load(model.to_vec(), &Limits::default()).unwrap();
+        let model = Model::load(model, &Limits::default()).unwrap();
         let mut named_inputs = unpack(&mut inputs).unwrap();
         let mut take_input = |name: &str| {
             let index = named_inputs.iter().position(|(input_name, _)| input_name == name);

@@ -6,13 +6,15 @@ use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
 
 use palisade_protocol::codec::{decode_canonical, encode};
+use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
+use palisade_protocol::params::Params;
 use palisade_runner::entry::{AttackResult, RunnerFiles, load, serve};
 use palisade_runner::{
-    ENGINE_ONNX, ENGINE_PROBE, LoadRequest, RunnerReport, RunnerResult, RunnerTask,
+    ENGINE_ONNX, ENGINE_PROBE, LoadRequest, RunnerReport, RunnerResult, RunnerTask, Trial,
 };
 
-use crate::support::{declined, floats, manifest_of, outputs, request};
+use crate::support::{declined, engine, floats, manifest_of, outputs, request};
 
 const ECHO: &[u8] = include_bytes!("../../../../examples/demo/echo.onnx");
 
@@ -57,6 +59,30 @@ fn a_loader_takes_only_the_requested_file_and_only_under_its_filter() {
     assert_eq!(cut.to_string(), "the model does not match its manifest");
     let unsealed = load_as_echo(ECHO, || Err(io::Error::other("no filter"))).unwrap_err();
     assert_eq!(unsealed.to_string(), "no filter");
+}
+
+/// The loader decodes before it knows the hash, so it must withhold its verdict on a damaged copy.
+#[test]
+fn a_damaged_or_unreadable_copy_gives_no_verdict() {
+    for at in 0..ECHO.len() {
+        let mut damaged = ECHO.to_vec();
+        damaged[at] ^= 0xff;
+        assert!(load_as_echo(&damaged, || Ok(())).is_err(), "{at}");
+        assert!(load_as_echo(&ECHO[..at], || Ok(())).is_err(), "{at}");
+    }
+    let directory = File::open("/").unwrap();
+    let error = Trial::load(manifest_of(ECHO), directory).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::IsADirectory);
+}
+
+#[test]
+fn a_trial_gives_the_result_and_the_fuel_of_a_runner() {
+    let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[2], &[1.0, 2.0]))]);
+    request.job = JobId::ZERO;
+    let trial = Trial::load(manifest_of(ECHO), ECHO).unwrap();
+    let report = trial.run(&request.input, &bytes, &[], &Params::local());
+    assert_eq!(outputs(&report)[0].name, "y");
+    assert_eq!(report, engine().run(&request, ECHO.to_vec(), &bytes));
 }
 
 #[test]

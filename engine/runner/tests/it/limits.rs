@@ -19,7 +19,7 @@ const SPIN_X: &[u8] = include_bytes!("../../../../examples/demo/spin-x.npy");
 /// The fuel of a job that ends before its first node.
 fn opening_fuel(file: &[u8]) -> u64 {
     let mut image = Vec::new();
-    Model::load(file.to_vec(), &Limits::default()).unwrap().write_image(&mut image).unwrap();
+    Model::load(file, &Limits::default()).unwrap().write_image(&mut image).unwrap();
     Image::new(Image::leak(&image)).unwrap().fuel()
 }
 

@@ -6,8 +6,8 @@ use palisade_model_files::describe::{FREE_AXIS_MAX, create_manifest};
 use palisade_model_files::npy::{Array, bundle};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
-use palisade_protocol::limits::JOB_MEM_BYTES_MAX;
 use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::params::Params;
 use palisade_protocol::result::{Dtype, OutputTensor, decode_blob};
 use palisade_protocol::units::Fuel;
 use palisade_runner::{
@@ -42,7 +42,7 @@ pub(crate) fn request(
             outputs,
             fuel_limit: Fuel(u64::MAX),
             out_bytes: 1 << 20,
-            mem_bytes: JOB_MEM_BYTES_MAX,
+            mem_bytes: Params::network().job_mem_bytes_max,
             threads: 1,
         },
         bytes,
@@ -50,8 +50,11 @@ pub(crate) fn request(
 }
 
 pub(crate) fn manifest_of(file: &[u8]) -> ModelManifest {
-    palisade_runner::check_model(file).expect("the engine accepts the model");
-    create_manifest(file, "test", "", FREE_AXIS_MAX).expect("the model has a manifest")
+    palisade_runner::check_model(std::io::Cursor::new(file))
+        .unwrap()
+        .expect("the engine accepts the model");
+    create_manifest(&file.to_vec().into(), "test", "", FREE_AXIS_MAX)
+        .expect("the model has a manifest")
 }
 
 /// Runs a model on arrays in the order of its inputs.

@@ -103,6 +103,6 @@ fn a_sequence_input_is_refused() {
         outputs: vec![shapeless("n")],
         ..Graph::default()
     };
-    let refused = create_manifest(&graph.file(), "test", "", FREE_AXIS_MAX);
+    let refused = create_manifest(&graph.file().into(), "test", "", FREE_AXIS_MAX);
     assert_eq!(refused, Err(DescribeError::Untyped("s".to_owned())));
 }
