@@ -68,6 +68,10 @@ impl Rate {
     }
 }
 
+/// A response that is longer than the burst would never be sent.
+const PUBLIC_BURST_MIN: u32 = 2_320 * KIB;
+const _: () = assert!(RequestProtocol::Blob.response_bytes_max() <= PUBLIC_BURST_MIN as usize);
+
 /// Percentages of the uplink: for the files that all validators together get, for the outputs among
 /// them, and for all that strangers get. The rest is left to consensus and gossip.
 pub(crate) const FILES_PERCENT: u32 = 60;
@@ -85,7 +89,7 @@ pub(crate) fn uplink_share(uplink_bytes_per_second: u32, percent: u32) -> Rate {
 /// once, and what the link cannot send would delay votes.
 pub(crate) fn public_files_share(uplink_bytes_per_second: u32) -> Rate {
     let bytes = uplink_bytes_per_second / 2;
-    Rate::per_second(bytes, bytes.max(MIB))
+    Rate::per_second(bytes, bytes.max(PUBLIC_BURST_MIN))
 }
 
 /// Limits of one gossip topic.
@@ -258,6 +262,13 @@ impl RateLimits {
     pub const fn validator_requests(&self, protocol: RequestProtocol) -> Rate {
         let factor = if protocol.carries_job_files() { self.validator_factor } else { 1 };
         self.protocol(protocol).requests.times(factor)
+    }
+
+    /// The limit on the bytes of models and snapshots for a peer that belongs to a validator. It grows
+    /// with the uplink, and leaves a third of [`public_files_share`] to the other validators.
+    pub(crate) fn validator_file_bytes(&self, uplink_bytes_per_second: u32) -> Rate {
+        let (least, bytes) = (self.blob.response_bytes, uplink_bytes_per_second / 3);
+        if bytes > least.count { Rate::per_second(bytes, bytes.max(least.burst)) } else { least }
     }
 
     /// Signature checks a second for one topic. Consensus messages are checked first.

@@ -12,11 +12,12 @@
 //!   right to a file, and no input ever becomes a model.
 //! - A chunk that was sent once is used once, so the work for a file is in proportion to the bytes
 //!   that were sent for it.
+//! - Chunks survive a restart, so that uploads and downloads resume.
 //! - Reads never wait for a write. They check hashes, and delete a damaged file, so that it is
 //!   fetched again. Only [`BlobStore::open_file`] leaves the check to its caller.
 //! - No write takes the reserve of the disk.
 //!
-//! Reading order: `catalog`, `store` (reads), `assembly` (writes), `eviction`, `retention`.
+//! Reading order: `catalog`, `store` (reads), `assembly` and `uploads` (writes), `eviction`, `retention`.
 
 mod assembly;
 mod catalog;
@@ -24,6 +25,7 @@ mod eviction;
 mod files;
 mod retention;
 mod store;
+mod uploads;
 
 use std::io;
 
@@ -33,6 +35,7 @@ use palisade_protocol::manifest::verify_manifest;
 pub use eviction::{capacity_for_models, store_capacity};
 pub use retention::{DisputedInput, Retention, UPLOAD_RETENTION};
 pub use store::{BlobConfig, BlobStore, FileChunk};
+pub use uploads::Receipt;
 
 /// Size of the chunks in which files are transferred and verified.
 pub const CHUNK_BYTES: usize = palisade_protocol::manifest::CHUNK_BYTES;
@@ -53,7 +56,8 @@ pub enum BlobClass {
 pub enum Sender {
     /// An account that uploads through the API.
     Client(Address),
-    /// The peers from which this node fetches the file of the manifest with this root.
+    /// The peers from which this node fetches the file of the manifest with this root. If that is a
+    /// leased model, clients can send its chunks in their place.
     Peers(Digest),
 }
 
@@ -74,6 +78,8 @@ pub enum BlobError {
     InvalidManifest(String),
     #[error("size or chunk hashes of manifest {root} do not match its file")]
     ManifestMismatch { root: Digest },
+    #[error("the file of {root} is being verified")]
+    Assembling { root: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
     Offset { key: Digest, offset: u64 },
     #[error("{held} bytes that no job or lease names; the quota is {quota}")]

@@ -134,6 +134,7 @@ class FakeNode:
             "state": chain.lease_state,
             "until_ms": chain.lease_until_ms,
             "holders": [],
+            "loadable_bytes_max": chain.loadable_bytes_max,
             "held_power": "3" if chain.is_held else "1",
             "total_power": "4",
             "registry_bytes": chain.other_leases_bytes + own,

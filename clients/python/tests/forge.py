@@ -109,6 +109,7 @@ class Chain:
         self.lease_until_ms: int | None = 1 << 60
         """The end of the one lease that stands for those of all models."""
         self.is_held = True
+        self.loadable_bytes_max = 8 << 30
         self.other_leases_bytes = 0
         self.rents: list[int] = []
         """What each registration has paid."""

@@ -253,7 +253,7 @@ def test_without_a_wallet_it_says_how_to_make_one(node: FakeNode) -> None:
         Client(node.url, chain=forge.CHAIN.id.hex()).run(MODEL, IMAGE)
 
 
-@pytest.mark.parametrize("wrong", [None, "5", -1, float("nan"), pytest.param(10**400, id="huge")])
+@pytest.mark.parametrize("wrong", ["5", -1, float("nan"), pytest.param(10**400, id="huge")])
 def test_a_wrong_option_pays_nothing(node: FakeNode, client: Client, wrong: Any) -> None:
     with pytest.raises(PalisadeError, match="timeout: "):
         client.run(MODEL, IMAGE, timeout=wrong)

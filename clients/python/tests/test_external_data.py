@@ -3,127 +3,114 @@
 from __future__ import annotations
 
 import json
-import re
-import struct
+import os
 import subprocess
+import tracemalloc
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import onnx
 import pytest
-from test_models import message
+from onnx import helper, numpy_helper
 
-import forge
 from palisade import Model, PalisadeError
-from palisade.protocol.external_data import FIELDS
+from palisade.model_file import open_model
 
-DIGITS = forge.REPOSITORY / "examples" / "digits"
-ADDED = struct.pack("<2f", 3, 4)
-FACTORS = struct.pack("<f", 1.5), struct.pack("<f", 2)
-# The type of an attribute, whose field number takes two bytes.
-FLOATS = b"\xa0\1\6"
-
-
-def value(name: bytes) -> bytes:
-    """An input or output f32[2]."""
-    tensor = message((1, 1), (2, message((1, message((1, 2))))))
-    return message((1, name), (2, message((1, tensor))))
+ADDED = np.array([3, 4], "f4")
+DATA = "sum.onnx.data"
 
 
 def exported(**places: str) -> bytes:
-    """`y = x * [1.5, 2] + w` as exporters write it, with `w` in another file.
+    """Adds constants of the graph, a subgraph and a function to `x`.
 
-    They write empty texts, lists of numbers that are not packed, and fields that the engine lacks.
+    With `places` they are in another file, and every message has notes such as exporters leave.
     """
-    entries = [message((1, key.encode()), (2, place.encode())) for key, place in places.items()]
-    factors = b"".join(b"\x3d" + number for number in FACTORS)
-    attribute = message((1, b"value_floats")) + factors + FLOATS
-    graph = message(
-        (1, message((2, b"c"), (3, b""), (4, b"Constant"), (5, attribute), (6, b"a comment"))),
-        (1, message((1, b"x"), (1, b"c"), (2, b"m"), (4, b"Mul"), (7, b""))),
-        (1, message((1, b"m"), (1, b"w"), (2, b"y"), (4, b"Add"))),
-        (2, b"main"),
-        (5, message((1, 2), (2, 1), (8, b"w"), *((13, entry) for entry in entries), (14, 1))),
-        (11, value(b"x")),
-        (12, value(b"y")),
-        (13, value(b"m")),
-    )
-    return message((1, 8), (2, b"an exporter"), (7, graph), (8, message((1, b""), (2, 17))))
+
+    def noted(message: Any) -> Any:
+        if places:
+            message.doc_string = "/home/alice/train.py"
+            if hasattr(message, "metadata_props"):
+                message.metadata_props.add(key="stack_trace", value=message.doc_string)
+        return message
+
+    def value(name: str) -> Any:
+        return noted(helper.make_tensor_value_info(name, onnx.TensorProto.FLOAT, [2]))
+
+    tensor = noted(numpy_helper.from_array(ADDED, "w"))
+    for key, place in places.items():
+        tensor.ClearField("raw_data")
+        tensor.data_location = onnx.TensorProto.EXTERNAL
+        tensor.external_data.add(key=key, value=place)
+    constant = noted(helper.make_node("Constant", [], ["c"], value=tensor))
+    attribute = noted(constant.attribute[0])
+    opsets = [helper.make_opsetid("", 17), helper.make_opsetid("own", 1)]
+    function = noted(helper.make_function("own", "F", [], ["c"], [constant], opsets))
+    function.attribute_proto.append(attribute)
+    function.value_info.append(value("c"))
+    branch = noted(helper.make_graph([constant], "branch", [], [value("c")]))
+    nodes = [
+        helper.make_node("If", ["yes"], ["a"], then_branch=branch, else_branch=branch),
+        helper.make_node("F", [], ["b"], domain="own"),
+        helper.make_node("Sum", ["x", "w", "a", "b"], ["location"]),
+    ]
+    constants = [tensor, numpy_helper.from_array(np.ones((), bool), "yes")]
+    graph = helper.make_graph(nodes, "main", [value("x")], [value("location")], constants)
+    graph.value_info.append(value("a"))
+    model = helper.make_model(graph, opset_imports=opsets, functions=[function], ir_version=10)
+    return bytes(noted(model).SerializeToString())
 
 
-def embedded() -> bytes:
-    """The same in one file, with what the engine reads of it."""
-    attribute = message((1, b"value_floats"), (7, b"".join(FACTORS))) + FLOATS
-    graph = message(
-        (1, message((2, b"c"), (4, b"Constant"), (5, attribute))),
-        (1, message((1, b"x"), (1, b"c"), (2, b"m"), (4, b"Mul"))),
-        (1, message((1, b"m"), (1, b"w"), (2, b"y"), (4, b"Add"))),
-        (2, b"main"),
-        (5, message((1, b"\2"), (2, 1), (8, b"w"), (9, ADDED))),
-        (11, value(b"x")),
-        (12, value(b"y")),
-    )
-    return message((1, 8), (7, graph), (8, message((2, 17))))
+def read(path: Path) -> bytes:
+    with open_model(path) as file:
+        return file.read()
 
 
 @pytest.fixture
 def model(tmp_path: Path) -> Path:
-    """The path of a model whose folder has its data, a link to a file outside and a hidden file."""
-    (tmp_path / "secret").write_bytes(ADDED)
+    """The path of a model beside its data, and beside files, links and a pipe of its user."""
     folder = tmp_path / "model"
-    (folder / "data").mkdir(parents=True)
-    (folder / "data" / "weights").write_bytes(bytes(4) + ADDED)
-    (folder / "link").symlink_to("../secret")
-    (folder / ".netrc").write_bytes(ADDED)
+    (folder / "secrets").mkdir(parents=True)
+    for name in (DATA, f"../{DATA}", "secrets/password", ".netrc", "sum.data", "sum.onnx.key"):
+        (folder / name).write_bytes(bytes(4) + ADDED.tobytes())
+    for number, target in enumerate([f"../{DATA}", "sum.data", "/dev/zero"]):
+        (folder / f"sum.onnx_data_{number}").symlink_to(target)
+    os.mkfifo(folder / "sum.onnx_data_3")
     path = folder / "sum.onnx"
-    path.write_bytes(exported(location="data/weights", offset="4", length="8"))
+    path.write_bytes(exported(location=DATA, offset="4", length="8"))
     return path
 
 
-def test_external_data_is_embedded(model: Path) -> None:
-    assert Model.of(model).file.data == embedded()
-    model.write_bytes(exported(location="./data/weights", offset="4"))
-    assert Model.of(str(model)).file.data == embedded()
+REFUSED = [
+    ({"location": "secrets/password"}, "not named like the model"),
+    ({"location": "sum.data"}, "not named like the model"),
+    ({"location": "sum.onnx.key"}, "not named like the model"),
+    ({"location": ".netrc"}, "not named like the model"),
+    ({"location": f"../{DATA}"}, "not named like the model"),
+    ({"location": __file__}, "not named like the model"),
+    ({"location": "sum.onnx_data_0"}, "symbolic link"),
+    ({"location": "sum.onnx_data_1"}, "symbolic link"),
+    ({"location": "sum.onnx_data_2"}, "symbolic link"),
+    ({"location": "sum.onnx_data_3"}, "not a regular file"),
+    ({"location": "sum.onnx_data_4"}, "No such file"),
+    ({"location": DATA, "offset": "8", "length": "8"}, "shorter than the model says"),
+    ({"location": DATA, "offset": "-4"}, "offset of external data is not a number"),
+    ({"offset": "4"}, "no location"),
+]
 
 
-def test_links_may_lead_to_where_the_model_itself_is(tmp_path: Path) -> None:
-    """As in the cache of Hugging Face, but neither to hidden files there nor further down."""
-    blobs, path = tmp_path / "blobs", tmp_path / "snapshot" / "model.onnx"
-    for folder in (blobs / "below", path.parent):
-        folder.mkdir(parents=True)
-    path.symlink_to(blobs / "1")
-    for name, target in {"data": "2", "hidden": ".2", "below": "below/2"}.items():
-        (blobs / target).write_bytes(ADDED)
-        (path.parent / name).symlink_to(blobs / target)
-    path.write_bytes(exported(location="data"))
-    assert Model.of(path).file.data == embedded()
-    for name in ("hidden", "below"):
-        path.write_bytes(exported(location=name))
-        with pytest.raises(PalisadeError, match="not in the folder"):
-            Model.of(path)
+def test_external_data_is_inlined_and_notes_are_dropped(model: Path) -> None:
+    assert read(model) == exported()
+    model.write_bytes(exported(location=f"./{DATA}", offset="4"))
+    assert read(model) == exported()
 
 
-def test_other_models_stay_as_they_are(tmp_path: Path) -> None:
-    """The name of an output makes this one look as if it had external data."""
-    path = tmp_path / "model.onnx"
-    path.write_bytes(message((2, b"an exporter"), (7, message((11, value(b"location"))))))
-    assert Model.of(path).file.data == path.read_bytes()
+def test_other_models_stay_as_they_are(model: Path) -> None:
+    model.write_bytes(onnx.ModelProto(doc_string="a note").SerializeToString() + exported())
+    assert read(model) == model.read_bytes()
 
 
-@pytest.mark.parametrize(
-    ("places", "why"),
-    [
-        ({"location": "../secret"}, "not in the folder"),
-        ({"location": "link"}, "not in the folder"),
-        ({"location": "data/../../secret"}, "not in the folder"),
-        ({"location": str(forge.REPOSITORY / "README.md")}, "not in the folder"),
-        ({"location": ".netrc"}, "or hidden"),
-        ({"location": "none"}, "No such file"),
-        ({"location": "data/weights", "offset": "8", "length": "8"}, "4 bytes instead of 8"),
-        ({"location": "data/weights", "offset": "-4"}, "offset of external data is not a number"),
-        ({"offset": "4"}, "constants are in other files"),
-    ],
-)
+@pytest.mark.parametrize(("places", "why"), REFUSED)
 def test_other_places_are_refused(model: Path, places: dict[str, str], why: str) -> None:
     model.write_bytes(exported(**places))
     with pytest.raises(PalisadeError, match=why) as caught:
@@ -131,49 +118,65 @@ def test_other_places_are_refused(model: Path, places: dict[str, str], why: str)
     assert caught.value.code == "model.refused"
 
 
-def test_file_and_data_have_one_limit(model: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    size = len(model.read_bytes()) + len(ADDED)
-    monkeypatch.setattr("palisade.model_file.MODEL_BYTES_MAX", size)
-    assert Model.of(model).file.data == embedded()
+def test_a_snapshot_reaches_only_its_own_blobs(tmp_path: Path) -> None:
+    """The cache of Hugging Face consists of links, and a download can imitate it."""
+
+    def snapshot(repository: str, blob: str) -> Path:
+        folder, target = tmp_path / repository / "snapshots" / "0" / "onnx", tmp_path / blob
+        for each in (folder, target.parent):
+            each.mkdir(parents=True, exist_ok=True)
+        target.write_bytes(ADDED.tobytes())
+        (folder / DATA).symlink_to(target)
+        (folder / "sum.onnx").symlink_to(target.with_name("00"))
+        (folder / "sum.onnx").write_bytes(exported(location=DATA))
+        return folder / "sum.onnx"
+
+    assert read(snapshot("models--a", "models--a/blobs/ab")) == exported()
+    assert read(snapshot("models--b", "blobs/ee/" + "e" * 64)) == exported()
+    (tmp_path / "models--c").mkdir()
+    (tmp_path / "models--c" / "blobs").symlink_to(tmp_path)
+    for path in (
+        snapshot("models--c", "models--c/blobs/ab"),
+        snapshot("models--d", "models--a/blobs/ab"),
+        snapshot("models--e", "models--e/blobs/key"),
+        snapshot("backup", "backup/blobs/ab"),
+    ):
+        with pytest.raises(PalisadeError, match="symbolic link"):
+            Model.of(path)
+
+
+def test_data_is_streamed_up_to_the_limit(model: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    os.truncate(model.with_name(DATA), 8 << 20)
+    model.write_bytes(exported(location=DATA))
+    tracemalloc.start()
+    with open_model(model) as file:
+        size, peak = file.seek(0, os.SEEK_END), tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert peak < 8 << 20 < size
     monkeypatch.setattr("palisade.model_file.MODEL_BYTES_MAX", size - 1)
     with pytest.raises(PalisadeError, match=f"more than {size - 1} bytes"):
         Model.of(model)
 
 
-def test_the_fields_are_those_of_the_engine() -> None:
-    """One that only the engine reads would be lost, and the command line would keep it."""
-    source = (forge.REPOSITORY / "engine" / "onnx-format" / "src" / "proto.rs").read_text()
-    kinds = {"i64": "int", "i32": "int", "f32": "float", "String": "raw", "Bytes": "raw"}
-    expected = {}
-    for name, body in re.findall(r"struct (\w+) \{\n(.*?)\n\}", source, re.DOTALL):
-        rows = re.findall(r'tag = "(\d+)"\)\]\n.*?: (?:(\w+)<)?(\w+)>?,', body)
-        expected[name] = sorted(
-            (int(tag), kinds.get(kind, kind) + "*" * (wrapper == "Vec"))
-            for tag, wrapper, kind in rows
-        )
-        assert len(rows) == body.count("#[prost(")
-    assert {name: list(row.items()) for name, row in FIELDS.items()} == expected
-
-
 @pytest.mark.binary
-def test_the_command_line_makes_the_same_model(palisade: Path, model: Path) -> None:
-    """A model made by hand, and one that the library of ONNX writes."""
-    folder = model.parent
-    np.save(folder / "x.npy", np.array([1, 2], "f4"))
-    digits = folder / "digits.onnx"
-    onnx.save_model(
-        onnx.load_model(str(DIGITS / "digits.onnx")),
-        str(digits),
-        save_as_external_data=True,
-        location="digits.onnx.data",
-        size_threshold=0,
-    )
-    assert (folder / "digits.onnx.data").stat().st_size > 10_000
-    inputs = {model: folder / "x.npy", digits: DIGITS / "samples" / "digit-00.npy"}
-    for path, arrays in inputs.items():
-        command = [str(palisade), "--output", "json", "model", "run", str(path)]
-        command += ["--input", str(arrays)]
-        run = subprocess.run(command, capture_output=True, check=False)
-        assert run.returncode == 0, run.stderr.decode()
-        root = Model.of(path).file.reference.model_root().hex()
-        assert json.loads(run.stdout)["model"] == root
+def test_the_command_line_makes_and_refuses_the_same_models(palisade: Path, model: Path) -> None:
+    def call(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+        command = [palisade, "--output", "json", "model", *arguments]
+        environment = os.environ | {"XDG_DATA_HOME": str(model.parents[1] / "data")}
+        return subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+
+    inputs = model.with_name("x.npy")
+    np.save(inputs, ADDED)
+    commands: list[list[str | Path]] = [["run", model, "--input", inputs]]
+    commands += [["import", model], ["import", model.parent]]
+    root = Model.of(model).file.reference.model_root().hex()
+    for command in commands:
+        done = call(*command)
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert root in json.loads(done.stdout).values()
+    for places, why in REFUSED:
+        model.write_bytes(exported(**places))
+        for command in commands:
+            done = call(*command)
+            assert done.returncode != 0
+            assert why in done.stdout + done.stderr

@@ -81,6 +81,14 @@ def test_a_job_that_cannot_be_paid_pays_no_rent(
     assert (caught.value.code, node.transactions, node.blobs) == (code, [], set())
 
 
+def test_a_model_that_validators_cannot_load_is_not_uploaded(node: FakeNode) -> None:
+    node.chain.loadable_bytes_max = 1
+    with pytest.raises(PalisadeError) as caught:
+        client_of(node).run(MODEL, IMAGE)
+    assert caught.value.code == "model.too_large_for_hosts"
+    assert (node.transactions, node.blobs) == ([], set())
+
+
 def test_a_high_rent_can_be_allowed(node: FakeNode, client: Client) -> None:
     node.chain.other_leases_bytes = 13 << 30
     pushed = client.push(MODEL, days=2, max_rent=Amount.pal(1))

@@ -17,6 +17,7 @@ from palisade.protocol.identifiers import (
 from palisade.protocol.keys import ORDER, SecretKey, address_of, verify
 from palisade.protocol.manifests import (
     Axis,
+    FileDigest,
     InputTensor,
     Port,
     Reference,
@@ -94,7 +95,7 @@ def test_transactions() -> None:
     statements = u32(0) + answer + sha256(b"seal"), u32(1) + u8(2), u32(2) + sha256(b"trace")
     entries = items(JOB + statement for statement in statements)
     report = u32(7) + u64(4) + u8(1) + optional(u32(1) + u8(3)) + entries
-    report += items([sha256(b"held")]) + optional(sha256(b"lost"))
+    report += items([sha256(b"held")]) + optional(sha256(b"lost")) + optional(u64(3 << 30))
     found = {
         0: transfer(b"\5" * 20, 3),
         5: spec.encode() + optional(sponsor),
@@ -127,7 +128,9 @@ def test_manifests() -> None:
     file = b"\7" * ((256 << 10) + 1)
     image = Port("image", 1, (Axis(64), Axis(8)))
     # The vector bounds its first axis by 64, for which files have no word.
-    manifest = model_manifest("digits", "Apache-2.0", file, [image], [Port("label", 7, (Axis(1),))])
+    manifest = model_manifest(
+        "digits", "Apache-2.0", FileDigest.of(file), [image], [Port("label", 7, (Axis(1),))]
+    )
     manifest = manifest.replace(u32(0) + u64(64), u32(1) + u64(64))
     root = summary_of(manifest).reference().model_root()
     assert [root.hex()] == golden(path, "MODEL_ROOT")

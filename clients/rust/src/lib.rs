@@ -17,13 +17,14 @@ pub mod test_utils;
 pub mod testnet;
 mod transport;
 mod trust;
+mod upload;
 mod verifier;
 mod wallet;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use palisade_api::{self as api, ErrorCode, Problem};
-pub use palisade_model_files::npy;
+pub use palisade_model_files::{ModelFile, ModelReader, npy};
 pub use palisade_proof as proof;
 pub use palisade_protocol as protocol;
 

@@ -5,40 +5,36 @@
 //! model, so the same file under another name is another model. Inputs have manifests and roots too.
 
 use std::fmt;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_keystore::file::read_user_file;
 use palisade_keystore::format::random;
-use palisade_model_files::{describe, external, npy};
+use palisade_model_files::{ModelFile, describe, external, npy};
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::job::JobSecret;
-use palisade_protocol::limits::{
-    INPUT_BYTES_MAX, MODEL_BYTES_MAX, OUTPUTS_MAX, SMALL_INPUT_BYTES_MAX,
-};
+use palisade_protocol::limits::{INPUT_BYTES_MAX, OUTPUTS_MAX, SMALL_INPUT_BYTES_MAX};
 use palisade_protocol::manifest::{
     CHUNK_BYTES, FileDigest, InputManifest, InputSpec, ModelManifest,
 };
 use palisade_protocol::params::Params;
 
+use crate::upload::{Meter, Upload};
 use crate::{Result, Transport};
 
 /// SPDX's expression for a licence that is not stated.
 pub const LICENCE_UNKNOWN: &str = "NOASSERTION";
 /// Maximum size of an input file: the elements and a header.
 const NPY_BYTES_MAX: u64 = INPUT_BYTES_MAX + (64 << 10);
-/// Bytes between two progress messages of an upload; must be a multiple of `CHUNK_BYTES`.
-const PROGRESS_BYTES: usize = 32 << 20;
-/// How often the missing chunks of a file are sent.
-const UPLOAD_ATTEMPTS: usize = 3;
 
-/// A model with its file.
+/// A model with its file, which stays on the disk.
 #[derive(Clone, Debug)]
 pub struct Model {
     pub manifest: ModelManifest,
-    /// The ONNX file, with its external data inlined.
-    pub file: Vec<u8>,
+    /// The ONNX file, with its external data inlined. Empty after [`Self::registered`].
+    pub file: ModelFile,
 }
 
 /// The input tensors of a job, and a job secret that keeps others from guessing them.
@@ -77,19 +73,24 @@ impl Model {
         path: &Path,
         name: Option<&str>,
         licence: &str,
-        check: impl FnOnce(&[u8]) -> Result<()>,
+        check: impl FnOnce(&ModelFile) -> Result<()>,
     ) -> Result<Self> {
-        let refused = |error: String| Problem::new(ErrorCode::ModelRefused, printable(&error));
-        let file = read_user_file(path, MODEL_BYTES_MAX, ErrorCode::ModelRefused)?;
-        let file = external::inline_external_data(path, file)
-            .map_err(|error| refused(error.to_string()))?;
+        let file = external::read_model(path).map_err(|error| {
+            let code = match error {
+                external::ExternalDataError::Open(_) => ErrorCode::FileUnreadable,
+                _ => ErrorCode::ModelRefused,
+            };
+            let problem = Problem::new(code, printable(&format!("{}: {error}", path.display())));
+            error.hint().into_iter().fold(problem, Problem::hint)
+        })?;
         check(&file)?;
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        Self::from_bytes(file, name.unwrap_or(&stem), licence)
+        Self::from_file(file, name.unwrap_or(&stem), licence)
     }
 
     /// As [`Self::read_as`], for an ONNX file without external data.
-    pub fn from_bytes(file: Vec<u8>, name: &str, licence: &str) -> Result<Self> {
+    pub fn from_file(file: impl Into<ModelFile>, name: &str, licence: &str) -> Result<Self> {
+        let file = file.into();
         let manifest = describe::create_manifest(&file, name, licence, describe::FREE_AXIS_MAX)
             .map_err(|error| {
                 Problem::new(ErrorCode::ModelRefused, printable(&error.to_string()))
@@ -121,31 +122,40 @@ impl Model {
         Ok(manifest)
     }
 
-    /// Downloads a stored model, and verifies it against the root.
+    /// A model that the network holds, without its file. That is all that jobs need.
+    pub fn registered(transport: &Transport, root: &Digest) -> Result<Self> {
+        let manifest = transport.on_any_node(|node| Self::find(node, root))?;
+        Ok(Self { manifest, file: Vec::new().into() })
+    }
+
+    /// Downloads a stored model to a temporary file, and verifies it against the root.
     pub fn download(transport: &Transport, root: &Digest) -> Result<Self> {
-        // A node keeps a bounded set of public files, and the request for a manifest adds its file.
         let manifest = Self::find(transport, root)?;
-        let (size, hash) = (manifest.file.size, manifest.file.sha256);
-        if size > MODEL_BYTES_MAX {
-            refuse!(
-                ErrorCode::ModelRefused,
-                "a file of {size} bytes, at most {MODEL_BYTES_MAX} allowed"
-            );
-        }
-        let mut file = Vec::new();
-        while (file.len() as u64) < size {
-            let part = transport.blob(&hash, file.len())?;
-            if part.is_empty() {
-                refuse!(
-                    ErrorCode::BlobMissing,
-                    "the node sent {} of {size} bytes of {hash}",
-                    file.len()
-                );
+        manifest.check().map_err(|error| Problem::new(ErrorCode::ModelRefused, error))?;
+        let FileDigest { sha256: hash, size, ref chunks } = manifest.file;
+        let wrong = || {
+            Problem::new(ErrorCode::BlobDigest, format!("the node sent the wrong file for {hash}"))
+        };
+        let not_written = |error: io::Error| {
+            Problem::new(ErrorCode::StorageFailed, format!("temporary file of the model: {error}"))
+                .hint(format!("Set TMPDIR to a folder with {size} bytes of free space."))
+        };
+        let mut file = tempfile::tempfile().map_err(not_written)?;
+        let mut meter = Meter::new(transport, "downloaded", size);
+        for (offset, expected) in (0..size).step_by(CHUNK_BYTES).zip(chunks) {
+            let chunk = transport.blob(&hash, offset)?;
+            if chunk.is_empty() {
+                refuse!(ErrorCode::BlobMissing, "the node sent {offset} of {size} bytes of {hash}");
             }
-            file.extend(part);
+            if chunk.len() > CHUNK_BYTES || sha256(&chunk) != *expected {
+                return Err(wrong());
+            }
+            file.write_all(&chunk).map_err(not_written)?;
+            meter.advance_to(offset);
         }
-        if !manifest.file.matches(&file) {
-            refuse!(ErrorCode::BlobDigest, "the node sent the wrong file for {hash}");
+        let file = ModelFile::from_file(file).map_err(not_written)?;
+        if file.digest(drop).map_err(not_written)? != manifest.file {
+            return Err(wrong());
         }
         Ok(Self { manifest, file })
     }
@@ -162,7 +172,7 @@ impl Model {
         if bytes > max {
             let text = format!("a file of {bytes} bytes, but model_bytes_max is {max}");
             return Err(Problem::new(ErrorCode::ModelRefused, text).hint(
-                "Quantise the model, or ask the validators to raise the parameter, up to 2 GiB: \
+                "Quantise the model, or ask the validators to raise the parameter, up to 16 GiB: \
                  palisade gov propose --help.",
             ));
         }
@@ -190,17 +200,16 @@ impl Model {
         refuse!(ErrorCode::OutputRefused, "{reason}; the model has {}", known.join(", "))
     }
 
-    /// Lists the outputs with the lengths that the file declares. Decodes the whole file again.
+    /// Lists the outputs with the lengths that the file declares. Decodes its graph again.
     pub(crate) fn describe_output_sizes(&self) -> Option<String> {
         let sizes = describe::declared_output_bytes(&self.file).ok()?;
         let sizes = sizes.iter().map(|(name, bytes)| (name.as_str(), *bytes));
         Some(describe::list_output_sizes(sizes)).filter(|list| !list.is_empty())
     }
 
-    /// Uploads the model to the current node. Anybody can then download it. Nodes accept uploads
-    /// only from a transport that signs its requests.
-    pub fn upload(&self, transport: &Transport) -> Result<()> {
-        upload(transport, &self.root(), &encode(&self.manifest), &self.file)
+    /// The upload of this model. Anybody can download it afterwards.
+    pub(crate) fn upload(&self) -> Upload<'_> {
+        Upload::new(self.root(), encode(&self.manifest), &self.manifest.file, self.file.clone())
     }
 }
 
@@ -264,7 +273,8 @@ impl Input {
     }
 
     pub(crate) fn upload(&self, transport: &Transport) -> Result<()> {
-        upload(transport, &self.root(), &encode(&self.manifest), &self.bundle)
+        let (manifest, file) = (encode(&self.manifest), self.bundle.clone().into());
+        Upload::new(self.root(), manifest, &self.manifest.bundle, file).send(transport)
     }
 }
 
@@ -286,38 +296,6 @@ fn describe_inputs(model: &ModelManifest) -> String {
     };
     let inputs: Vec<String> = model.inputs.iter().map(input).collect();
     if inputs.is_empty() { "no input".to_owned() } else { inputs.join(", ") }
-}
-
-/// Uploads a file and its manifest. The node stores a manifest only if it has all chunks, so the
-/// manifest is sent again after the missing ones. A node loses them if it restarts or is full.
-fn upload(transport: &Transport, root: &Digest, manifest: &[u8], file: &[u8]) -> Result<()> {
-    let mut missing = transport.post_manifest(root, manifest)?;
-    for _ in 0..UPLOAD_ATTEMPTS {
-        if missing.is_empty() {
-            break;
-        }
-        let (count, mut sent) = (missing.len(), 0_usize);
-        for chunk in file.chunks(CHUNK_BYTES) {
-            let digest = sha256(chunk);
-            // A chunk is listed as often as it has to be sent.
-            if let Some(index) = missing.iter().position(|listed| *listed == digest) {
-                missing.swap_remove(index);
-                transport.put_chunk(&digest, chunk)?;
-            }
-            sent += chunk.len();
-            if sent.is_multiple_of(PROGRESS_BYTES) {
-                transport.progress(&format!("{} of {} MiB sent", sent >> 20, file.len() >> 20));
-            }
-        }
-        transport.progress(&format!("{count} chunks sent to {}", transport.url()));
-        missing = transport.post_manifest(root, manifest)?;
-    }
-    match missing.len() {
-        0 => Ok(()),
-        left => {
-            refuse!(ErrorCode::BlobMissing, "{left} chunks are still missing after sending them")
-        }
-    }
 }
 
 #[cfg(test)]
@@ -362,11 +340,11 @@ mod tests {
     fn a_model_that_is_too_large_names_the_parameter() {
         let mut model = Model::read("../../examples/demo/echo.onnx").unwrap();
         for params in [Params::local(), Params::network()] {
-            model.manifest.file.size = 1 << 30;
+            model.manifest.file.size = 8 << 30;
             model.check_size(&params).unwrap();
             model.manifest.file.size += 1;
             let detail = model.check_size(&params).unwrap_err().detail;
-            assert_eq!(detail, "a file of 1073741825 bytes, but model_bytes_max is 1073741824");
+            assert_eq!(detail, "a file of 8589934593 bytes, but model_bytes_max is 8589934592");
         }
     }
 

@@ -31,6 +31,9 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
 /// Number of turns that nodes get to make a model ready. A turn lasts this part of the transport's
 /// `retry` time, and another second for each MiB of the model.
 const TURNS: u32 = 18;
+/// Nodes take this much at once without a lease, and then 2 MiB a second. A larger model is therefore
+/// registered before it is uploaded.
+const UNPAID_UPLOAD_BYTES_MAX: u64 = 8 << 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Name of the folder in the state directory that has the lock files of registrations.
 const LOCKS_DIR: &str = "registering";
@@ -113,6 +116,10 @@ impl LeaseOrder {
     }
 }
 
+const fn is_large(model: &Model) -> bool {
+    model.manifest.file.size > UNPAID_UPLOAD_BYTES_MAX
+}
+
 fn ms_left(lease: &Lease) -> u64 {
     lease.until_ms.map_or(0, |until| until.0.saturating_sub(lease.time_ms.0))
 }
@@ -120,7 +127,7 @@ fn ms_left(lease: &Lease) -> u64 {
 impl Client {
     /// Uploads a model, which publishes it, and pays for its lease. Jobs do this by themselves, so it
     /// is needed only to prepare ahead of time, for a longer lease, or to pay the rent for others.
-    /// It is safe to repeat, because only added time is charged.
+    /// It is safe to repeat, because only added time is charged, and an interrupted upload resumes.
     ///
     /// # Errors
     /// `model.rent_too_high`, `model.registry_full`, `model.lease_too_long`, or as [`Self::transact`].
@@ -249,12 +256,12 @@ impl Client {
     ) -> Result<Option<(Rent, SignedTx)>> {
         let (params, _turn) = (self.params()?, self.take_turn(tenancy.model));
         let mut nodes_left = self.transport.node_count();
-        loop {
+        let paid = loop {
             // The node that takes the upload becomes the current one, and so gets the transaction.
             let due =
                 self.transport.on_any_ready_node(|node| self.stage(node, tenancy, &params))?;
             let Some(rent) = due else {
-                return Ok(None);
+                break None;
             };
             match self.pay_rent(tenancy, tenancy.order.span(&params), rent, record) {
                 // The node's figures were outdated or false.
@@ -262,9 +269,31 @@ impl Client {
                     nodes_left -= 1;
                     self.transport.leave();
                 }
-                paid => return paid.map(|tx| Some((rent, tx))),
+                tx => break Some((rent, tx?)),
             }
+        };
+        if is_large(tenancy.model) {
+            self.upload_leased(tenancy)?;
         }
+        Ok(paid)
+    }
+
+    fn upload_leased(&self, Tenancy { wallet, model, .. }: Tenancy<'_>) -> Result<()> {
+        let (root, upload) = (model.root(), model.upload().under_lease());
+        let sent = self.transport.on_any_ready_node(|node| {
+            node.check_ready()?;
+            match node.lease(&root)?.state {
+                LeaseState::Ready => Ok(()),
+                _ => upload.send(&node.signed_by(wallet, self.genesis.chain_id)),
+            }
+        });
+        sent.map_err(|problem| {
+            let hint = format!(
+                "{} Repeating the command resumes the upload, without a second rent.",
+                problem.hint
+            );
+            problem.hint(hint)
+        })
     }
 
     /// Makes this user's threads and processes register a model one after the other, so that only
@@ -291,6 +320,7 @@ impl Client {
         let Tenancy { wallet, model, order, job_price } = tenancy;
         self.height_in(&node.check_ready()?)?;
         let lease = node.lease(&model.root())?;
+        check_loadable(&lease, model)?;
         let rent = order.rent(&lease, model.manifest.file.size, params)?;
         if let Some(rent) = rent {
             let account = wallet.address();
@@ -306,7 +336,12 @@ impl Client {
             }
         }
         if lease.state != LeaseState::Ready {
-            model.upload(&node.signed_by(wallet, self.genesis.chain_id))?;
+            let (node, upload) = (node.signed_by(wallet, self.genesis.chain_id), model.upload());
+            if is_large(model) {
+                upload.offer(&node)?;
+            } else {
+                upload.send(&node)?;
+            }
         }
         Ok(rent)
     }
@@ -335,7 +370,8 @@ impl Client {
     /// Uploads a registered model to the current node. Validators may be fetching it from another, so
     /// only the wait for them can fail.
     fn offer_model(&self, wallet: &Wallet, model: &Model) {
-        drop(model.upload(&self.transport.pinned().signed_by(wallet, self.genesis.chain_id)));
+        let upload = if is_large(model) { model.upload().under_lease() } else { model.upload() };
+        drop(upload.send(&self.transport.pinned().signed_by(wallet, self.genesis.chain_id)));
     }
 
     /// Polls the nodes in turn until the model is ready. `begin_turn` runs after each change of node.
@@ -352,7 +388,8 @@ impl Client {
         loop {
             let state = match transport.on_any_node(|node| node.lease(&root)) {
                 Ok(lease) if lease.state == LeaseState::Ready => return Ok(lease),
-                Ok(lease) => describe_holders(&lease),
+                Ok(lease) => check_loadable(&lease, model)
+                    .map_or_else(|problem| problem.detail, |()| describe_holders(&lease)),
                 Err(problem) => problem.detail,
             };
             if report_at.passed() {
@@ -373,6 +410,16 @@ impl Client {
             }
         }
     }
+}
+
+/// Saves the upload of a model that could not become ready.
+fn check_loadable(lease: &Lease, model: &Model) -> Result<()> {
+    let (bytes, max) = (model.manifest.file.size, lease.loadable_bytes_max);
+    if bytes > max {
+        let error = palisade_ledger::TxError::ModelTooLargeForHosts { bytes, max };
+        refuse!(ErrorCode::ModelTooLargeForHosts, "{error}");
+    }
+    Ok(())
 }
 
 fn describe_holders(lease: &Lease) -> String {

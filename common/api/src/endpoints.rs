@@ -409,14 +409,19 @@ endpoints! {
         .errors(&[JobUnknown, BlobMissing, ApiOverloaded]);
 
     /// Upload a chunk of a model or input.
+    ///
+    /// With `lease`, a chunk that the node lacks does not count against the rate limit or the
+    /// account's quota, and is kept as long as the lease. The manifest must have been sent with the
+    /// same `lease` since the node started; otherwise the error is `blob.missing`.
     PutChunk = PUT "/v1/blobs/{sha256}" in Files
         .must_be_signed()
         .parameter(in_path::<wire::Hash>("sha256"))
+        .parameter(lease())
         .bytes_body("256 KiB of a file, or less at its end.")
         .status(201, "Stored.")
         .errors(UNAUTHORIZED)
         .errors(&[ApiBadRequest, AuthRole, BlobDigest, BlobQuota, StorageFailed, Internal])
-        .errors(&[BlobNoRoom]);
+        .errors(&[BlobNoRoom, BlobMissing, ModelNotRegistered]);
 
     /// Download a chunk of a model.
     ///
@@ -431,16 +436,19 @@ endpoints! {
 
     /// Upload a manifest, and assemble its file from the uploaded chunks.
     ///
-    /// Send the manifest, upload the chunks that are missing, and send the manifest again.
+    /// Send the manifest, upload the chunks that are missing, and repeat until none is missing.
     /// A chunk that occurs several times is listed, and has to be uploaded, as often. Chunks are kept
-    /// for an hour, but not across a restart of the node.
+    /// for an hour, also across a restart of the node. While the node verifies a large file, the
+    /// answer is `blob.assembling`. For a model above 8 MiB, register it first and add `lease`.
     PutManifest = POST "/v1/blobs/manifests" -> ManifestResult in Files
         .see("transactions.md#manifests", "Encoding of manifests")
         .must_be_signed()
-        .bytes_body("The manifest of a model or an input, at most 320 KiB.")
+        .parameter(lease())
+        .bytes_body("The manifest of a model, at most 2304 KiB, or of an input, at most 320 KiB.")
         .errors(UNAUTHORIZED)
         .errors(&[AuthRole, BlobMissing, ApiBodyTooLarge, ModelRefused, BlobQuota, StorageFailed])
-        .errors(&[Internal, BlobNoRoom, ApiOverloaded]);
+        .errors(&[Internal, BlobNoRoom, ApiOverloaded, BlobAssembling, ApiBadRequest])
+        .errors(&[ModelNotRegistered]);
 
     /// Models that this node stores.
     ListModels = GET "/v1/models" -> ModelList in Files

@@ -120,6 +120,7 @@ registry! {
         AuthReplay "auth.replay" 401 Refused "The nonce of the signature was used before" "Sign again with a new nonce.";
         AuthRequired "auth.required" 401 Refused "A signed request is required" "Sign it with a wallet or session key; the Accept-Signature header shows the expected form.";
         AuthRole "auth.role" 403 Refused "The key that signed has no access" "Sign with a wallet key that has an account, or with a validator's session key.";
+        BlobAssembling "blob.assembling" 503 Unavailable "The node has all chunks, and is still verifying the file" "Send the manifest again in a second, as `palisade model push` does.";
         BlobDigest "blob.digest" 422 Rejected "The content does not match its SHA-256 digest" "Hash what you send: PUT /v1/blobs/<sha256 of the body>, as palisade model push FILE does.";
         BlobMissing "blob.missing" 404 NotFound "This node does not store the blob" "Ask another node, or upload it first with `palisade model push`.";
         BlobNoRoom "blob.no_room" 507 Unavailable "The node has no space for the blob" "Use another node (palisade --api URL), or ask the operator to free disk space or raise `storage.blobs` in node.toml.";
@@ -139,6 +140,7 @@ registry! {
         CheckJail "check.jail" 503 CheckFailed "The validator is jailed or tombstoned" "palisade validator status";
         CheckKeys "check.keys" 503 CheckFailed "This node lacks the keys with which the chain expects it to sign" "palisade validator status shows whether new keys are about to take effect; palisade keys list shows those of this home.";
         CheckLeft "check.left" 503 CheckFailed "The validator has withdrawn its whole stake and left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
+        CheckMemory "check.memory" 503 CheckFailed "This host has too little memory for a model" "A validator gets no seats for that model, and still serves smaller ones. Add memory, or raise the container's limit or `sandbox.memory` in node.toml; palisade doctor shows the longest model that fits.";
         CheckModels "check.models" 503 CheckFailed "This processor cannot run models" "Use a processor with AVX2 and FMA (palisade doctor); the node still votes.";
         CheckPeers "check.peers" 503 CheckFailed "Too few peers" "palisade net check examines net.listen and net.persistent of node.toml.";
         CheckPruned "check.pruned" 503 CheckFailed "The peers no longer have the blocks that this node needs" "Waiting does not help. Get a recent checkpoint from somebody you trust (palisade chain checkpoint), stop the node, run palisade node reset --checkpoint SIZE:ROOT, and start it.";
@@ -217,6 +219,7 @@ registry! {
         ModelRefused "model.refused" 422 Rejected "The model cannot be run" "The detail names the graph node and the reason; docs/reference/models.md says what is supported and how to export it.";
         ModelRegistryFull "model.registry_full" 422 Rejected "The registry of models is full" "palisade model list shows when leases end. A proposal can raise registry_bytes_max.";
         ModelRentTooHigh "model.rent_too_high" 422 Rejected "The rent of the model is above the limit" "The rent rises as the registry fills. To pay it: palisade model push FILE --max-rent AMOUNT.";
+        ModelTooLargeForHosts "model.too_large_for_hosts" 422 Rejected "Too few validators have the memory for this model" "Use a smaller model, or fewer bits: palisade model import SOURCE --precision int4.";
         ModelUnknown "model.unknown" 404 NotFound "Unknown model" "palisade model list";
         NodeStopping "node.stopping" 503 Unavailable "The node is stopping" "Use another node: palisade --api URL.";
         OutputRefused "output.refused" 422 Rejected "A job cannot return these outputs" "The detail lists the model's outputs. Choose up to 64 with one `--output-name NAME` each; `palisade chain params` shows output_bytes_max.";

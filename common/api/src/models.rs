@@ -149,6 +149,9 @@ pub struct ModelOutput {
     pub rank: Option<u8>,
 }
 
+/// Maximum length of [`ManifestResult::missing`]: the chunks of 1 GiB.
+pub const MISSING_CHUNKS_MAX: usize = 4_096;
+
 /// The state of the file of an uploaded manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ManifestResult {
@@ -157,8 +160,8 @@ pub struct ManifestResult {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub root: Digest,
-    /// SHA-256 of the chunks to upload before the same request succeeds. If there are none, the
-    /// file is stored.
+    /// SHA-256 of the next chunks to upload, at most 4096, in the order of the file. If there are
+    /// none, the file is stored.
     #[serde(with = "wire")]
     #[schema(value_type = Vec<wire::Hash>)]
     pub missing: Vec<Digest>,

@@ -46,7 +46,7 @@ pub struct Lease {
     pub until_ms: Option<TimeMs>,
     /// The members of the validator set that have reported that they store the file.
     pub holders: Vec<Holder>,
-    /// Voting power of the holders.
+    /// Voting power of those holders that have the memory for the model.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Amount)]
     pub held_power: Amount,
@@ -55,6 +55,9 @@ pub struct Lease {
     pub total_power: Amount,
     /// Bytes of all leases, this one included. The rent depends on them.
     pub registry_bytes: u64,
+    /// Length of the longest model that can become ready: validators with more than half of the voting
+    /// power have the memory for it.
+    pub loadable_bytes_max: u64,
 }
 
 /// A validator that stores a model.

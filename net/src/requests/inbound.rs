@@ -117,6 +117,8 @@ pub(crate) struct InboundRequests {
     public_uplink: TokenBuckets<()>,
     /// Takes the place of `response_limits` for pieces of inputs, which must not wait for models.
     input_limit: TokenBuckets<PeerId>,
+    /// Likewise, for the models and snapshots that validators download.
+    validator_file_limit: TokenBuckets<PeerId>,
     /// Number of responses that are being read from disk, for all peers but strangers.
     disk_reads: usize,
     stranger_disk_reads: usize,
@@ -150,6 +152,10 @@ impl InboundRequests {
                 clock,
             ),
             input_limit: TokenBuckets::new(env.config.limits.blob.response_bytes, clock),
+            validator_file_limit: TokenBuckets::new(
+                env.config.limits.validator_file_bytes(env.config.uplink_bytes_per_second),
+                clock,
+            ),
             disk_reads: 0,
             stranger_disk_reads: 0,
             stranger_queue: StrangerQueue::new(share(STRANGERS_PERCENT).count),
@@ -376,7 +382,7 @@ impl InboundRequests {
         responder: Responder,
         mut bytes: Vec<u8>,
     ) {
-        let is_allowed = self.take_bytes(&responder, bytes.len());
+        let is_allowed = self.take_bytes(connections.peers(), &responder, bytes.len());
         let Responder { protocol, peer, channel, id, is_charged, is_input } = responder;
         if is_charged {
             self.stranger_queue.refund(&peer, protocol, bytes.len());
@@ -400,11 +406,14 @@ impl InboundRequests {
     }
 
     /// Counts a response against the limits of its peer and of the uplink, if they allow it.
-    fn take_bytes(&self, responder: &Responder, length: usize) -> bool {
+    fn take_bytes(&self, peers: &Peers, responder: &Responder, length: usize) -> bool {
         let &Responder { protocol, peer, is_charged, is_input, .. } = responder;
         let length = u32::try_from(length).unwrap_or(u32::MAX);
-        let peer_limit =
-            if is_input { &self.input_limit } else { &self.response_limits[protocol.index()] };
+        let peer_limit = match protocol {
+            _ if is_input => &self.input_limit,
+            RequestProtocol::Blob if peers.is_validator(&peer) => &self.validator_file_limit,
+            _ => &self.response_limits[protocol.index()],
+        };
         let part = match protocol {
             RequestProtocol::Output => Some(&self.output_uplink),
             RequestProtocol::Blob if !is_input => Some(&self.public_uplink),
@@ -449,5 +458,6 @@ impl InboundRequests {
         let requests = self.request_limits.iter().chain(&self.validator_limits);
         requests.chain(&self.response_limits).for_each(TokenBuckets::prune);
         self.input_limit.prune();
+        self.validator_file_limit.prune();
     }
 }

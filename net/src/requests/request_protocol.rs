@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use palisade_protocol::manifest::MANIFEST_BYTES_MAX;
+
 /// A request-response protocol between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum RequestProtocol {
@@ -79,7 +81,7 @@ impl RequestProtocol {
     }
 
     /// Maximal length of a response, checked before anything is allocated. A block has at most
-    /// 1 MiB, a chunk 256 KiB and a manifest 320 KiB; their limits add room for the other fields of
+    /// 1 MiB, a chunk 256 KiB and a manifest 2304 KiB; their limits add room for the other fields of
     /// the response.
     #[must_use]
     pub const fn response_bytes_max(self) -> usize {
@@ -91,7 +93,7 @@ impl RequestProtocol {
             Self::Block => MIB + KIB,
             Self::Sync => 4 * MIB,
             Self::Snapshot => MIB,
-            Self::Blob => 320 * KIB + 64,
+            Self::Blob => MANIFEST_BYTES_MAX + 64,
             Self::Output => 256 * KIB + 64,
             Self::Peers => 16 * KIB,
         }

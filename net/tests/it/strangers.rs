@@ -67,7 +67,16 @@ fn strangers_that_use_up_their_share_leave_validators_theirs() {
 /// Method: the host's clock stands still, so its limits never refill.
 #[test]
 fn models_leave_uplink_to_inputs_and_an_input_that_is_held_back_is_not_denied() {
-    let (clock, uplink_bytes_per_second) = (Clock::manual(), 1 << 20);
+    check_chunks_served_at_once(1 << 20, 9);
+}
+
+#[test]
+fn one_validator_gets_models_with_a_third_of_a_fast_uplink() {
+    check_chunks_served_at_once(51 << 20, 67);
+}
+
+fn check_chunks_served_at_once(uplink_bytes_per_second: u32, model_chunks: usize) {
+    let clock = Clock::manual();
     let host = Node::start(Config {
         clock: clock.clone(),
         uplink_bytes_per_second,
@@ -88,7 +97,7 @@ fn models_leave_uplink_to_inputs_and_an_input_that_is_held_back_is_not_denied() 
         })
     };
     let model = BlobRequest { key: sha256(&[7; CHUNK_BYTES]), offset: 0 };
-    assert_eq!(first_failure(model), Some((3, FetchFailure::NoAnswer)));
+    assert_eq!(first_failure(model), Some((model_chunks, FetchFailure::NoAnswer)));
     assert_eq!(first_failure(BlobRequest::input(JobId::ZERO, 0)), Some((63, FetchFailure::Busy)));
 }
 

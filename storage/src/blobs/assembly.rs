@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, sha256};
@@ -18,8 +18,10 @@ use super::files::TemporaryFile;
 use super::store::chunk_length;
 use super::{BlobClass, BlobError, BlobStore, CHUNK_BYTES, Sender, io_error, is_chunk_with_key};
 
-/// Number of chunks in all [`Announcements`]: those of two of the largest models.
+/// Number of chunks in all [`Announcements`]. A file with more than half as many is not recorded.
 const ANNOUNCED_CHUNKS_MAX: usize = 16_384;
+/// An assembly syncs after this many chunks. One sync of gigabytes would delay those of consensus.
+const SYNC_INTERVAL_CHUNKS: usize = 64;
 
 /// A manifest that follows the rules of its type.
 #[derive(Debug)]
@@ -53,7 +55,7 @@ impl CheckedManifest {
         Ok(checked(BlobClass::Input, input.root(), input.bundle))
     }
 
-    const fn mismatch(&self) -> BlobError {
+    pub(super) const fn mismatch(&self) -> BlobError {
         BlobError::ManifestMismatch { root: self.root }
     }
 }
@@ -75,6 +77,9 @@ impl Announcements {
     }
 
     fn add(&mut self, sender: Sender, manifest: &CheckedManifest) {
+        if manifest.file.chunks.len() > ANNOUNCED_CHUNKS_MAX / 2 {
+            return;
+        }
         self.remove(sender, manifest.root);
         self.files.push_back((sender, manifest.root, manifest.file.clone()));
         self.chunks += manifest.file.chunks.len();
@@ -152,7 +157,7 @@ impl Catalog {
 }
 
 impl BlobStore {
-    /// Stores a chunk for [`Self::put_manifest`]. It does not survive a restart.
+    /// Stores a chunk for [`Self::put_manifest`].
     ///
     /// # Errors
     /// When it is too long, there is no room, or writing fails. [`BlobError::WrongHash`] when the key
@@ -176,10 +181,10 @@ impl BlobStore {
         }
         catalog.promised_bytes += counted;
         drop(catalog);
-        let written = self.0.layout.temporary(bytes);
+        let written = self.0.layout.chunk(sender, key, bytes);
         let mut catalog = self.catalog();
         catalog.promised_bytes -= counted;
-        let file = Arc::new(written.map_err(io_error("write"))?.0);
+        let file = Arc::new(written.map_err(io_error("write"))?);
         catalog.add_chunk(
             sender,
             key,
@@ -201,16 +206,26 @@ impl BlobStore {
         bytes: &[u8],
     ) -> Result<(Digest, Vec<Digest>), BlobError> {
         let manifest = CheckedManifest::decode(bytes)?;
+        Ok((manifest.root, self.put_checked(self.catalog(), sender, &manifest, bytes)?))
+    }
+
+    /// As [`Self::put_manifest`], for a caller that has decoded `bytes` and locked the catalog.
+    pub(super) fn put_checked<'a>(
+        &'a self,
+        mut catalog: MutexGuard<'a, Catalog>,
+        sender: Sender,
+        manifest: &CheckedManifest,
+        bytes: &[u8],
+    ) -> Result<Vec<Digest>, BlobError> {
         let root = manifest.root;
-        let mut catalog = self.catalog();
         while catalog.assembling.contains(&(sender, root)) {
             catalog = self.0.assembled.wait(catalog).unwrap_or_else(PoisonError::into_inner);
         }
-        let has_file = catalog.has_file_for(sender, &manifest)?;
-        let (sent, missing) = catalog.sent_and_missing(sender, &manifest);
+        let has_file = catalog.has_file_for(sender, manifest)?;
+        let (sent, missing) = catalog.sent_and_missing(sender, manifest);
         if !has_file && !missing.is_empty() {
-            catalog.announcements.add(sender, &manifest);
-            return Ok((root, missing));
+            catalog.announcements.add(sender, manifest);
+            return Ok(missing);
         }
         catalog.announcements.remove(sender, root);
         let chunks: Vec<Chunk> =
@@ -218,9 +233,9 @@ impl BlobStore {
         if sender.account().is_none() {
             catalog.remove_chunks_of(sender);
         }
-        if has_file && catalog.renew(sender, &manifest) {
+        if has_file && catalog.renew(sender, manifest) {
             drop(catalog);
-            return Ok((root, Vec::new()));
+            return Ok(Vec::new());
         }
         let needed = counted_bytes(bytes.len()) + if has_file { 0 } else { manifest.file.size };
         let mut outcome = self.make_room(&mut catalog, needed, sender.account());
@@ -235,10 +250,11 @@ impl BlobStore {
             catalog.assembling.insert((sender, root));
             let was_pinned = catalog.is_pinned(&root);
             drop(catalog);
-            outcome = self.write(sender, &manifest, bytes, (!has_file).then_some(&chunks));
+            outcome = self.write(sender, manifest, bytes, (!has_file).then_some(&chunks));
             catalog = self.catalog();
             catalog.promised_bytes -= needed;
             catalog.assembling.remove(&(sender, root));
+            catalog.end_leased_upload(root, &outcome);
             self.0.assembled.notify_all();
             if was_pinned && !catalog.is_pinned(&root) {
                 catalog.remove_fetched(root);
@@ -249,7 +265,7 @@ impl BlobStore {
         }
         // The files of the chunks are deleted after this, without the lock.
         drop(catalog);
-        Ok((root, outcome?))
+        outcome
     }
 
     /// Writes a manifest and, from `chunks`, its file. Without them, the file is that of another
@@ -263,17 +279,20 @@ impl BlobStore {
     ) -> Result<Vec<Digest>, BlobError> {
         let (layout, &CheckedManifest { class, root, ref file, length }) =
             (&self.0.layout, manifest);
-        let assembled = chunks.map(|chunks| self.join(manifest, chunks)).transpose()?;
+        let assembled = chunks.map(|chunks| self.join(file, chunks)).transpose()?.flatten();
+        if let (Some(chunks), None) = (chunks, &assembled) {
+            return self.keep_intact(sender, manifest, chunks);
+        }
         let (written, opened) = layout.temporary(bytes).map_err(io_error("write"))?;
         opened.sync_all().map_err(io_error("write"))?;
         let mut catalog = self.catalog();
         if !catalog.renew(sender, manifest) {
             if catalog.root_of_file(class, file.sha256).is_none() {
                 let Some(assembled) = &assembled else { return Ok(file.chunks.clone()) };
-                fs::rename(&assembled.0, layout.file(class, &file.sha256))
+                fs::rename(&assembled.path, layout.file(class, &file.sha256))
                     .map_err(io_error("store"))?;
             }
-            let renamed = fs::rename(&written.0, layout.manifest(class, &root));
+            let renamed = fs::rename(&written.path, layout.manifest(class, &root));
             let (file, sender) = (file.clone(), Some(sender));
             catalog.add_manifest(
                 class,
@@ -291,34 +310,60 @@ impl BlobStore {
         Ok(Vec::new())
     }
 
-    /// Joins chunks to a synced file, and checks its hash.
+    /// Joins chunks to a synced file. `None` if that does not have the expected length and hash.
     fn join(
         &self,
-        manifest: &CheckedManifest,
+        file: &FileDigest,
         chunks: &[Chunk],
-    ) -> Result<TemporaryFile, BlobError> {
-        let file = &manifest.file;
-        if chunks.iter().enumerate().any(|(index, chunk)| chunk.length != chunk_length(file, index))
-        {
-            return Err(manifest.mismatch());
-        }
+    ) -> Result<Option<TemporaryFile>, BlobError> {
         let (temporary, mut output) = self.0.layout.temporary(&[]).map_err(io_error("create"))?;
         let mut hasher = Sha256::new();
-        for (chunk, hash) in chunks.iter().zip(&file.chunks) {
-            let bytes = match fs::read(&chunk.file.0) {
-                Ok(bytes) if sha256(&bytes) == *hash => bytes,
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(io_error("read")(error));
-                }
-                _ => return Err(BlobError::Corrupt { root: manifest.root }),
-            };
+        for (index, chunk) in chunks.iter().enumerate() {
+            let bytes = chunk.read()?;
+            if bytes.len() != chunk_length(file, index) {
+                return Ok(None);
+            }
             hasher.update(&bytes);
             output.write_all(&bytes).map_err(io_error("write"))?;
-        }
-        if Digest(hasher.finalize().into()) != file.sha256 {
-            return Err(manifest.mismatch());
+            if (index + 1).is_multiple_of(SYNC_INTERVAL_CHUNKS) {
+                output.sync_data().map_err(io_error("write"))?;
+            }
         }
         output.sync_all().map_err(io_error("write"))?;
-        Ok(temporary)
+        Ok((Digest(hasher.finalize().into()) == file.sha256).then_some(temporary))
+    }
+
+    /// Finds out why chunks did not give their file. A crash can have damaged some; those are returned
+    /// as missing, and the others are kept. If all are intact, the manifest is false.
+    fn keep_intact(
+        &self,
+        sender: Sender,
+        manifest: &CheckedManifest,
+        chunks: &[Chunk],
+    ) -> Result<Vec<Digest>, BlobError> {
+        let (mut intact, mut damaged) = (Vec::new(), Vec::new());
+        for (chunk, &key) in chunks.iter().zip(&manifest.file.chunks) {
+            match sha256(&chunk.read()?) == key {
+                true => intact.push((key, Chunk { copies: 1, ..chunk.clone() })),
+                false => damaged.push(key),
+            }
+        }
+        if damaged.is_empty() {
+            return Err(manifest.mismatch());
+        }
+        let mut catalog = self.catalog();
+        intact.into_iter().for_each(|(key, chunk)| catalog.add_chunk(sender, key, chunk));
+        damaged.iter().for_each(|key| catalog.remove(Key::Chunk(sender, *key)));
+        Ok(damaged)
+    }
+}
+
+impl Chunk {
+    /// The stored bytes; none if the file is gone.
+    fn read(&self) -> Result<Vec<u8>, BlobError> {
+        match fs::read(&self.file.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            read => read.map_err(io_error("read")),
+        }
     }
 }

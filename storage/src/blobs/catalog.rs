@@ -11,10 +11,14 @@ use palisade_protocol::units::TimeMs;
 use super::assembly::Announcements;
 use super::eviction::EvictionOrder;
 use super::files::{Layout, TemporaryFile, remove};
+use super::uploads::LeasedUpload;
 use super::{BlobClass, Sender};
 
 /// Least size that an entry counts with, because each takes memory and a directory entry.
 const ENTRY_BYTES_MIN: u64 = 64 << 10;
+
+/// More chunks than this, which only a model has, are deleted without the lock of the catalog.
+const DELETED_AT_ONCE_MAX: usize = 1_024;
 
 /// The size that a chunk or a manifest of this length counts with.
 pub(super) fn counted_bytes(length: usize) -> u64 {
@@ -58,6 +62,7 @@ pub(super) struct Catalog {
     pub(super) pinned: Option<BTreeMap<Digest, TimeMs>>,
     pub(super) announcements: Announcements,
     pub(super) assembling: BTreeSet<(Sender, Digest)>,
+    pub(super) leased_uploads: BTreeMap<Digest, LeasedUpload>,
     /// Counted size of all entries and files.
     pub(super) bytes: u64,
     /// Size of the writes that are in progress.
@@ -66,6 +71,12 @@ pub(super) struct Catalog {
     deleted_inputs: Vec<Digest>,
     /// Likewise, the number of unused chunks. They may be parts of inputs.
     pub(super) deleted_chunks: usize,
+}
+
+impl Drop for Catalog {
+    fn drop(&mut self) {
+        self.chunks.values().for_each(|chunk| chunk.file.keep());
+    }
 }
 
 impl Catalog {
@@ -79,6 +90,7 @@ impl Catalog {
             pinned: None,
             announcements: Announcements::default(),
             assembling: BTreeSet::new(),
+            leased_uploads: BTreeMap::new(),
             bytes: 0,
             promised_bytes: 0,
             deleted_inputs: Vec::new(),
@@ -97,7 +109,14 @@ impl Catalog {
     }
 
     /// Adds a manifest that is not in the catalog. It and its file are in place.
-    pub(super) fn add_manifest(&mut self, class: BlobClass, root: Digest, manifest: Manifest) {
+    pub(super) fn add_manifest(&mut self, class: BlobClass, root: Digest, mut manifest: Manifest) {
+        // Anybody can store a model under further names, and its hashes take up to 2 MiB.
+        let other = self.root_of_file(class, manifest.file.sha256);
+        if let Some(other) = other.and_then(|other| self.manifests.get(&(class, other)))
+            && other.file == manifest.file
+        {
+            manifest.file = other.file.clone();
+        }
         let roots = self.files.entry((class, manifest.file.sha256)).or_default();
         let file_bytes = if roots.is_empty() { manifest.file.size } else { 0 };
         roots.insert(root);
@@ -126,6 +145,8 @@ impl Catalog {
         self.bytes += bytes;
         match account {
             Some(account) => self.order.add_upload(key, account, bytes),
+            // Fetched chunks are never evicted, and go with their job or lease.
+            None if matches!(key, Key::Chunk(..)) => {}
             None => self.order.add_cached(key),
         }
     }
@@ -146,8 +167,13 @@ impl Catalog {
 
     pub(super) fn remove_chunks_of(&mut self, sender: Sender) {
         let own = self.chunks.range((sender, Digest::ZERO)..).map(|(key, _)| *key);
-        for (_, key) in own.take_while(|(other, _)| *other == sender).collect::<Vec<_>>() {
-            self.remove(Key::Chunk(sender, key));
+        let keys: Vec<_> = own.take_while(|(other, _)| *other == sender).collect();
+        let chunks: Vec<Chunk> =
+            keys.into_iter().filter_map(|(_, key)| self.forget_chunk(sender, key)).collect();
+        self.deleted_chunks += chunks.len();
+        if chunks.len() > DELETED_AT_ONCE_MAX {
+            // If no thread can be started, they are dropped here.
+            drop(std::thread::Builder::new().name("blobs-delete".into()).spawn(|| drop(chunks)));
         }
     }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use palisade_protocol::digest::{Address, Digest};
 
 use super::catalog::{Catalog, Key};
-use super::{BlobClass, BlobError, BlobStore, Sender, io_error};
+use super::{BlobClass, BlobError, BlobStore, io_error};
 
 #[derive(Clone, Copy, Debug)]
 struct Upload {
@@ -87,10 +87,8 @@ impl EvictionOrder {
 
 impl Catalog {
     fn cached_to_evict(&self) -> Option<Key> {
-        self.order.cache.values().copied().find(|key| match key {
-            Key::Manifest(_, root) | Key::Chunk(Sender::Peers(root), _) => !self.is_pinned(root),
-            Key::Chunk(Sender::Client(_), _) => true,
-        })
+        let is_unused = |key: &Key| matches!(key, Key::Manifest(_, root) if !self.is_pinned(root));
+        self.order.cache.values().copied().find(is_unused)
     }
 }
 
@@ -128,7 +126,7 @@ impl BlobStore {
         true
     }
 
-    fn room(&self, catalog: &Catalog) -> Result<u64, BlobError> {
+    pub(super) fn room(&self, catalog: &Catalog) -> Result<u64, BlobError> {
         let free = (self.0.free_space)(&self.0.layout.dir).map_err(io_error("measure"))?;
         let usable = free.saturating_add(catalog.bytes).saturating_sub(self.0.config.reserve.0);
         Ok(store_capacity(self.0.config.quota_bytes, usable))
@@ -175,7 +173,7 @@ mod tests {
     use palisade_protocol::digest::sha256;
     use palisade_protocol::units::{ByteLen, TimeMs};
 
-    use super::super::{BlobConfig, CHUNK_BYTES, Retention};
+    use super::super::{BlobConfig, CHUNK_BYTES, Retention, Sender};
     use super::*;
 
     const RESERVE: u64 = 32 << 20;

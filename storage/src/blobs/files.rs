@@ -4,18 +4,19 @@
 //! models/ROOT.manifest, models/SHA256    a model; several manifests may name one file
 //! inputs/ROOT.manifest, inputs/SHA256    an input
 //! disputed/JOB.*                         manifest and bundle of an input during a dispute
-//! tmp/NUMBER                             a chunk, or a file that is being written; deleted at the start
+//! tmp/SENDER.SHA256.NUMBER               a chunk; SENDER is an account in hexadecimal, or a root
+//! tmp/NUMBER                             a file that is being written; deleted at the start
 //! ```
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use palisade_protocol::digest::Digest;
+use palisade_protocol::digest::{Address, Digest};
 
-use super::BlobClass;
+use super::{BlobClass, Sender};
 
 #[derive(Debug)]
 pub(super) struct Layout {
@@ -24,9 +25,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Creates the directories and deletes the temporary files of an earlier run, whose number it
-    /// returns.
-    pub(super) fn open(dir: PathBuf) -> io::Result<(Self, usize)> {
+    /// Creates the directories.
+    pub(super) fn open(dir: PathBuf) -> io::Result<Self> {
         let layout = Self { dir, temporary_files: AtomicU64::new(0) };
         let temporary = layout.dir.join("tmp");
         for folder in
@@ -35,12 +35,17 @@ impl Layout {
             fs::create_dir_all(folder)?;
         }
         File::open(&layout.dir)?.sync_all()?;
-        let mut deleted = 0;
-        for entry in fs::read_dir(temporary)? {
-            fs::remove_file(entry?.path())?;
-            deleted += 1;
-        }
-        Ok((layout, deleted))
+        Ok(layout)
+    }
+
+    /// The temporary files of an earlier run. Must be called before new ones are created.
+    pub(super) fn left_over(&self) -> io::Result<Vec<TemporaryFile>> {
+        let entries = fs::read_dir(self.dir.join("tmp"))?.map(|entry| Ok(entry?.path()));
+        let paths = entries.collect::<io::Result<Vec<PathBuf>>>()?;
+        let number = |path: &PathBuf| path.extension()?.to_str()?.parse::<u64>().ok();
+        let last = paths.iter().filter_map(number).max().unwrap_or(0);
+        self.temporary_files.store(last.wrapping_add(1), Ordering::Relaxed);
+        Ok(paths.into_iter().map(TemporaryFile::new).collect())
     }
 
     pub(super) fn folder(&self, class: BlobClass) -> PathBuf {
@@ -60,9 +65,27 @@ impl Layout {
 
     /// Creates a temporary file that begins with `bytes`. It is not synced.
     pub(super) fn temporary(&self, bytes: &[u8]) -> io::Result<(TemporaryFile, File)> {
+        self.create("", bytes)
+    }
+
+    /// Writes a chunk. It is not synced, because the hash of the assembled file shows any damage.
+    pub(super) fn chunk(
+        &self,
+        sender: Sender,
+        key: Digest,
+        bytes: &[u8],
+    ) -> io::Result<TemporaryFile> {
+        let sender = match sender {
+            Sender::Client(account) => hex::encode(account.0),
+            Sender::Peers(root) => root.to_string(),
+        };
+        Ok(self.create(&format!("{sender}.{key}."), bytes)?.0)
+    }
+
+    fn create(&self, prefix: &str, bytes: &[u8]) -> io::Result<(TemporaryFile, File)> {
         let number = self.temporary_files.fetch_add(1, Ordering::Relaxed);
-        let temporary = TemporaryFile(self.dir.join("tmp").join(number.to_string()));
-        let mut file = create_private(&temporary.0)?;
+        let temporary = TemporaryFile::new(self.dir.join(format!("tmp/{prefix}{number}")));
+        let mut file = create_private(&temporary.path)?;
         file.write_all(bytes)?;
         Ok((temporary, file))
     }
@@ -83,10 +106,36 @@ pub(super) fn remove(path: &Path) {
 
 /// The path of a file that is deleted when this is dropped, unless it was renamed.
 #[derive(Debug)]
-pub(super) struct TemporaryFile(pub(super) PathBuf);
+pub(super) struct TemporaryFile {
+    pub(super) path: PathBuf,
+    is_kept: AtomicBool,
+}
+
+impl TemporaryFile {
+    const fn new(path: PathBuf) -> Self {
+        Self { path, is_kept: AtomicBool::new(false) }
+    }
+
+    /// Leaves the file for the next run.
+    pub(super) fn keep(&self) {
+        self.is_kept.store(true, Ordering::Relaxed);
+    }
+
+    /// The sender and the hash, if this is a chunk.
+    pub(super) fn chunk_key(&self) -> Option<(Sender, Digest)> {
+        let (sender, key) = self.path.file_stem()?.to_str()?.split_once('.')?;
+        let sender = match sender.parse() {
+            Ok(root) => Sender::Peers(root),
+            Err(_) => Sender::Client(Address(hex::decode(sender).ok()?.try_into().ok()?)),
+        };
+        Some((sender, key.parse().ok()?))
+    }
+}
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
-        remove(&self.0);
+        if !*self.is_kept.get_mut() {
+            remove(&self.path);
+        }
     }
 }

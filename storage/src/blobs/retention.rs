@@ -5,10 +5,10 @@
 //! | an input | when a job that has proved its possession has ended |
 //! | an input or chunks that this node has fetched | when no open job or lease names them |
 //! | an uploaded input | after an hour, or when the jobs that have named it within that hour have ended |
-//! | an uploaded chunk | after an hour |
+//! | an uploaded chunk | after an hour, or with the lease that it was sent for |
 //! | the copy in `disputed/` of an input whose job contradicted this validator | when the hold of its slash has ended |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::time::Duration;
@@ -79,6 +79,7 @@ impl Catalog {
     /// Removes what was fetched for a root that no job names any more, except a whole model.
     pub(super) fn remove_fetched(&mut self, root: Digest) {
         self.remove_chunks_of(Sender::Peers(root));
+        self.leased_uploads.remove(&root);
         let input = self.manifests.get(&(BlobClass::Input, root));
         if input.is_some_and(|input| input.sender == Some(Sender::Peers(root))) {
             self.remove(Key::Manifest(BlobClass::Input, root));
@@ -103,11 +104,19 @@ impl Catalog {
                 }
             }
         }
-        let chunks = self.chunks.iter().filter(|((sender, _), chunk)| match sender {
-            Sender::Client(_) => has_expired(chunk.written, now),
-            Sender::Peers(root) => !self.is_pinned(root),
-        });
-        expired.extend(chunks.map(|(&(sender, key), _)| Key::Chunk(sender, key)));
+        let mut fetched: BTreeSet<Digest> = self.leased_uploads.keys().copied().collect();
+        for (&(sender, key), chunk) in &self.chunks {
+            match sender {
+                Sender::Client(_) => expired
+                    .extend(has_expired(chunk.written, now).then_some(Key::Chunk(sender, key))),
+                Sender::Peers(root) => fetched.extend([root]),
+            }
+        }
+        for root in fetched {
+            if !self.is_pinned(&root) || self.manifests.contains_key(&(BlobClass::Model, root)) {
+                self.remove_fetched(root);
+            }
+        }
         expired.into_iter().for_each(|key| self.remove(key));
         cached.into_iter().for_each(|key| self.order.add_cached(key));
     }

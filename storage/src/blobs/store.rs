@@ -15,7 +15,7 @@ use palisade_protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX, verify_manifes
 use palisade_protocol::units::{ByteLen, TimeMs};
 
 use super::assembly::CheckedManifest;
-use super::catalog::{Catalog, Key, Manifest};
+use super::catalog::{Catalog, Chunk, Key, Manifest};
 use super::files::Layout;
 use super::{BlobClass, BlobError, CHUNK_BYTES, io_error};
 use crate::disk;
@@ -65,7 +65,7 @@ pub struct FileChunk {
 }
 
 impl BlobStore {
-    /// Opens the directory, and deletes what is incomplete. Verifies only the manifests.
+    /// Opens the directory, and deletes what is neither a complete file nor a chunk. Verifies only the manifests.
     ///
     /// # Errors
     /// When the directory cannot be read or created.
@@ -77,10 +77,10 @@ impl BlobStore {
         config: BlobConfig,
         free_space: fn(&Path) -> io::Result<u64>,
     ) -> Result<Self, BlobError> {
-        let (layout, deleted) = Layout::open(config.dir.clone()).map_err(io_error("list"))?;
+        let layout = Layout::open(config.dir.clone()).map_err(io_error("list"))?;
         let layout = Arc::new(layout);
         let mut catalog = Catalog::new(layout.clone());
-        catalog.deleted_chunks = deleted;
+        load_chunks(&layout, &mut catalog).map_err(io_error("list"))?;
         for class in [BlobClass::Model, BlobClass::Input] {
             load(&layout, class, &mut catalog).map_err(io_error("list"))?;
         }
@@ -254,6 +254,26 @@ pub(super) fn chunk_length(file: &FileDigest, index: usize) -> usize {
     usize::try_from(rest).map_or(CHUNK_BYTES, |rest| rest.min(CHUNK_BYTES))
 }
 
+fn written_at(metadata: &fs::Metadata) -> io::Result<TimeMs> {
+    let age = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(TimeMs(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+}
+
+/// Adds the chunks of an earlier run to the catalog, and deletes its other temporary files.
+fn load_chunks(layout: &Layout, catalog: &mut Catalog) -> io::Result<()> {
+    for file in layout.left_over()? {
+        let metadata = file.path.metadata()?;
+        match (file.chunk_key(), usize::try_from(metadata.len())) {
+            (Some((sender, key)), Ok(length @ 1..=CHUNK_BYTES)) => {
+                let (file, written) = (Arc::new(file), written_at(&metadata)?);
+                catalog.add_chunk(sender, key, Chunk { file, length, copies: 1, written });
+            }
+            _ => catalog.deleted_chunks += 1,
+        }
+    }
+    Ok(())
+}
+
 /// Adds the complete manifests of a class to the catalog, oldest first, and deletes all other files.
 fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<()> {
     let entries = fs::read_dir(layout.folder(class))?.map(|entry| Ok(entry?.path()));
@@ -266,15 +286,17 @@ fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<
             && *path == layout.manifest(manifest.class, &manifest.root)
             && layout.file(class, &manifest.file.sha256).exists()
         {
-            let age = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
-            found.push((TimeMs(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)), manifest));
+            let (CheckedManifest { root, file, length, .. }, written) =
+                (manifest, written_at(&metadata)?);
+            found.push((written, root, file.sha256));
+            catalog.add_manifest(class, root, Manifest { file, length, sender: None, written });
         }
     }
-    found.sort_by_key(|(written, _)| *written);
-    for (written, CheckedManifest { root, file, length, .. }) in found {
+    found.sort_unstable();
+    for (_, root, sha256) in found {
         unused.remove(&layout.manifest(class, &root));
-        unused.remove(&layout.file(class, &file.sha256));
-        catalog.add_manifest(class, root, Manifest { file, length, sender: None, written });
+        unused.remove(&layout.file(class, &sha256));
+        catalog.order.touch(Key::Manifest(class, root));
     }
     if class == BlobClass::Input {
         catalog.deleted_chunks += unused.len();

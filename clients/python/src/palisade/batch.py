@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from palisade.errors import MapError, PalisadeError, QueueFullError, resume_hint
-from palisade.jobs import Job, Result, announced, pause
+from palisade.jobs import TIMEOUT_SECONDS, Job, Result, announced, pause
 from palisade.models import InputFile
 from palisade.node import Node
 from palisade.progress import Progress
@@ -27,7 +27,7 @@ class Batch:
         submit: Callable[[InputFile], Job],
         groups: Sequence[Group],
         parallel: int,
-        timeout: float,
+        timeout: float | None,
     ) -> None:
         self._node, self._submit, self._groups = node, submit, groups
         self._parallel, self._timeout = parallel, timeout
@@ -102,7 +102,8 @@ class Batch:
                 self._full_since = clock.now() if self._full_since is None else self._full_since
                 self._next_send = clock.now() + _QUEUE_SECONDS
                 self._waiting.append(at)
-                if clock.now() >= self._full_since + self._timeout:
+                patience = TIMEOUT_SECONDS if self._timeout is None else self._timeout
+                if clock.now() >= self._full_since + patience:
                     self._fail(at, error)
             except PalisadeError as error:
                 self._fail(at, error)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache, partial
 
 from palisade.amount import Amount
 from palisade.arguments import account_bytes, job_bytes, seconds, whole
@@ -13,6 +14,7 @@ from palisade.confirmation import confirm, confirm_id
 from palisade.errors import after_sending, printable
 from palisade.events import Event, after_block, stream
 from palisade.governance import Governance
+from palisade.imports import find_model, root_of
 from palisade.jobs import TIMEOUT_SECONDS, Job, Result
 from palisade.models import InputFile, Inputs, Model, ModelSource
 from palisade.node import U64_MAX, Node, number
@@ -30,6 +32,17 @@ from palisade.testnet import Testnet
 from palisade.transport import Transport
 from palisade.trust import Trust
 from palisade.wallet import Wallet
+
+_MODELS_MAX = 64
+# How long validators may take to fetch a model.
+_SECONDS_PER_MIB = 18
+
+
+def _wait(model: Model, timeout: float | None) -> float:
+    """The seconds for each wait before a job is sent, such as that for validators to fetch it."""
+    if timeout is None:
+        return TIMEOUT_SECONDS + _SECONDS_PER_MIB * (model.file.size >> 20)
+    return seconds("timeout", timeout)
 
 
 class Client:
@@ -71,6 +84,7 @@ class Client:
         self._node = Node(transports, Trust(genesis, source), wallet)
         self._registry = Registry(self._node)
         self._submitter = Submitter(self._node, self._registry)
+        self._find_model = lru_cache(_MODELS_MAX)(partial(find_model, self._node))
         self._node.reach()
 
     @classmethod
@@ -116,6 +130,14 @@ class Client:
         """
         return str(newest_checkpoint(self._node))
 
+    def model(self, source: ModelSource) -> Model:
+        """Returns an imported model by its name or root, or a registered model by its root.
+
+        Their weights are neither read nor downloaded. Anything else goes to `Model.of`.
+        """
+        root = root_of(source) if isinstance(source, str) else None
+        return Model.of(source) if root is None else self._find_model(root)
+
     def run(
         self,
         model: ModelSource,
@@ -126,11 +148,11 @@ class Client:
         max_price: int | None = None,
         priority_fee: PriorityFee = 0,
         note: Mapping[str, str] | None = None,
-        timeout: float = TIMEOUT_SECONDS,
+        timeout: float | None = None,
     ) -> Result:
         """Submits a job, waits for it and verifies its result. See `submit` and `Job.result`."""
-        model, timeout = Model.of(model), seconds("timeout", timeout)
-        options = Options(outputs, fuel_limit, max_price, priority_fee, timeout)
+        model = self.model(model)
+        options = Options(outputs, fuel_limit, max_price, priority_fee, _wait(model, timeout))
         job = self._submitter.submit(model, model.input(inputs, note=note), options)
         return job.result(timeout)
 
@@ -152,10 +174,13 @@ class Client:
         input. `outputs` are the names of those to return, by default all. If an error has no
         `transaction`, no job was sent.
 
+        `model` may also be the name or root of an import, or the root of a registered model.
+
         On a model's first use, this pays its rent and waits until the validators have the file.
 
-        `fuel_limit` bounds work and price. By default it follows from the client's earlier jobs.
-        If there is no similar one yet, but one is running, this waits up to a minute for it.
+        `fuel_limit` bounds work and price. By default it follows from the model's card, or from the
+        client's earlier jobs. If there is no similar one yet, but one is running, this waits up to
+        a minute for it.
 
         `max_price` limits, in upal, the rent and all attempts together, without transaction fees.
         `priority_fee` buys a better place in the queue: upal, or "auto" for what the node suggests,
@@ -164,8 +189,8 @@ class Client:
         `note` binds your own words to the job, such as `{"case": "17"}`. Neither the model nor any
         node sees them; a proof that is saved with its input shows them.
         """
-        model = Model.of(model)
-        options = Options(outputs, fuel_limit, max_price, priority_fee, TIMEOUT_SECONDS)
+        model = self.model(model)
+        options = Options(outputs, fuel_limit, max_price, priority_fee, _wait(model, None))
         return self._submitter.submit(model, model.input(inputs, note=note), options)
 
     def map(
@@ -180,7 +205,7 @@ class Client:
         max_price: int | None = None,
         priority_fee: PriorityFee = 0,
         note: Mapping[str, str] | None = None,
-        timeout: float = TIMEOUT_SECONDS,
+        timeout: float | None = None,
     ) -> list[Result]:
         """Runs a model on many inputs, up to `parallel` jobs at a time; results keep their order.
 
@@ -195,12 +220,16 @@ class Client:
         was sent is waited for, each job for `timeout` seconds, and `MapError` has all results and
         errors. After Ctrl-C, the `results` of the `KeyboardInterrupt` have what there is.
         """
-        model = Model.of(model)
-        timeout = seconds("timeout", timeout)
+        model = self.model(model)
         parallel = whole("parallel", parallel, 1, U64_MAX)
         jobs = groups(model, inputs, outputs, whole("per_job", per_job, 1, U64_MAX), note)
         options = Options(
-            outputs, fuel_limit, max_price, priority_fee, timeout, waits_for_queue=True
+            outputs,
+            fuel_limit,
+            max_price,
+            priority_fee,
+            _wait(model, timeout),
+            waits_for_queue=True,
         )
 
         def start(file: InputFile) -> Job:
@@ -214,7 +243,7 @@ class Client:
         *,
         days: int | None = None,
         max_rent: int | None = None,
-        timeout: float = TIMEOUT_SECONDS,
+        timeout: float | None = None,
     ) -> Registration:
         """Registers a model ahead of its jobs, and waits until the validators have it.
 
@@ -222,17 +251,17 @@ class Client:
         is added is paid for, so it is safe to repeat this. `max_rent` is in upal; the default is 16
         times the rent in an empty registry.
         """
-        model, timeout = Model.of(model), seconds("timeout", timeout)
+        model = self.model(model)
         params = refresh_params(self._node)
         model.check_size(params["model_bytes_max"])
         days = 0 if days is None else whole("days", days, 1, params["lease_ms_max"] // DAY_MS)
         max_rent = None if max_rent is None else whole("max_rent", max_rent, 0, U64_MAX)
         span_ms = max(days * DAY_MS, params["lease_ms_min"])
-        return self._registry.push(model.file, span_ms, max_rent, timeout)
+        return self._registry.push(model.file, span_ms, max_rent, _wait(model, timeout))
 
     def lease(self, model: ModelSource) -> Lease:
         """Returns until when a model is registered, and who holds it. The answer has no proof."""
-        return self._registry.lease(Model.of(model).file)
+        return self._registry.lease(self.model(model).file)
 
     def job(self, identifier: str) -> Job:
         """Returns a job that was submitted before, by its id of 64 digits."""

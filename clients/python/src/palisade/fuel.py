@@ -1,8 +1,8 @@
 """Chooses the fuel limit of a job whose caller has given none, as the Rust SDK does.
 
 A job occupies validators by its limit, and pays for a part of what it leaves unused. So the limit
-follows from the proven fuel of earlier jobs. Without any, it is the largest of a short job. The
-SDK's two other sources do not exist here: a `Model` has no card, and this package has no engine.
+follows from the formula in the model's card, or else from the proven fuel of earlier jobs. Without
+any, it is the largest of a short job. This package has no engine, so it makes no trial run.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import math
 import threading
 from dataclasses import dataclass
 
+from palisade.proof.model import Card
 from palisade.protocol.prices import FUEL_STEP, round_down, round_up, short_fuel_max
 
 Shapes = tuple[tuple[int, ...], ...]
@@ -50,6 +51,17 @@ class Estimate:
     is_guess: bool
 
 
+def card_limit(card: Card | None, shapes: Shapes) -> int | None:
+    """Evaluates the formula of a card; `None` if there is none, or it does not fit these inputs."""
+    terms = card.fuel if card else ()
+    try:
+        fuel = sum(each * math.prod(shapes[at][axis] for at, axis in axes) for each, axes in terms)
+    except IndexError:
+        return None
+    limit = round_up(fuel, FUEL_STEP)
+    return limit if 0 < limit < 1 << 64 else None
+
+
 class FuelHistory:
     """The fuel of earlier jobs with one model and one choice of outputs."""
 
@@ -67,6 +79,10 @@ class FuelHistory:
             known[shapes] = max(fuel, known.pop(shapes, 0))
             if len(known) > _SHAPES_MAX:
                 del known[next(iter(known))]
+
+    def exhausted(self, shapes: Shapes) -> int:
+        """Returns the highest limit that was too low for these shapes, or 0."""
+        return self._exhausted.get(shapes, 0)
 
     def estimate(self, shapes: Shapes, bounds: Bounds) -> Estimate:
         with self._lock:

@@ -29,6 +29,7 @@ from palisade.errors import (
     after_sending,
     printable,
 )
+from palisade.imports import manifest_at
 from palisade.job_proof import JobProof
 from palisade.models import summary_of
 from palisade.node import JobTransaction, Node
@@ -50,6 +51,10 @@ if TYPE_CHECKING:
     from palisade.submission import Submission
 
 TIMEOUT_SECONDS = 600
+# A job may wait half an hour for its start.
+_RESULT_SECONDS = 2_400
+# A slow validator takes 5 ns for a unit of fuel, and others may have to repeat its run.
+_SECONDS_PER_FUEL = 15e-9
 # How often a job is asked about while the event stream is silent about it.
 _CHECK_SECONDS = 5
 # The longest wait for the stream, so that progress is shown.
@@ -165,8 +170,10 @@ class Job:
         """The id of that transaction."""
         return None if self.sent is None else self.sent.id.hex()
 
-    def result(self, timeout: float = TIMEOUT_SECONDS) -> Result:
+    def result(self, timeout: float | None = None) -> Result:
         """Waits until the job is decided, and verifies its result. `timeout` is in seconds.
+
+        The default is 40 minutes, and more for a high fuel limit or a large model.
 
         A job that exhausts a fuel limit which the client has chosen is sent again with more.
 
@@ -183,8 +190,13 @@ class Job:
                     pause(self._node, [self])
             return result
 
-    def within(self, timeout: float) -> Job:
+    def within(self, timeout: float | None) -> Job:
         """Lets `poll` raise `UnavailableError` from `timeout` seconds on, and returns the job."""
+        if timeout is None:
+            spec = self.sent.spec if self.sent else None
+            fuel = spec.fuel_limit if spec else self._node.params["job_fuel_max"]
+            load_seconds = spec.model.file_bytes >> 22 if spec else 0
+            timeout = _RESULT_SECONDS + fuel * _SECONDS_PER_FUEL + load_seconds
         self._last_block = time.monotonic()
         self._until = self._last_block + seconds("timeout", timeout)
         return self
@@ -414,8 +426,8 @@ class Job:
         if self.sent is not None:
             return proof.with_model(self.sent.model.summary)
         with suppress(PalisadeError, MalformedError):
-            answer = self._node.transport.get(f"/v1/models/{proof.statement.model_root.hex()}")
-            return proof.with_model(summary_of(hex_member(answer, "manifest")))
+            manifest = manifest_at(self._node.transport, proof.statement.model_root.hex())
+            return proof.with_model(summary_of(manifest))
         return proof
 
     def _with_output(self, proof: Proof) -> Proof:

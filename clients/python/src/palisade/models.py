@@ -15,8 +15,10 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from palisade.errors import PalisadeError, printable
-from palisade.model_file import read_model
+from palisade.model_file import open_model
+from palisade.open_file import OpenFile, contents_of
 from palisade.proof import ModelSummary, Note
+from palisade.proof.model import Card
 from palisade.protocol.digests import sha256
 from palisade.protocol.encoding import MalformedError, Reader
 from palisade.protocol.manifests import (
@@ -24,12 +26,14 @@ from palisade.protocol.manifests import (
     MODEL_BYTES_MAX,
     SECRET_BYTES,
     Axis,
+    FileDigest,
     InputTensor,
     Port,
     Reference,
     input_manifest,
     input_reference,
     model_manifest,
+    read_model_manifest,
 )
 from palisade.protocol.onnx_file import ports
 from palisade.protocol.tensors import DTYPES, OUTPUTS_MAX, RANK_MAX, STRING, Array, elements_of
@@ -44,15 +48,23 @@ class Serializable(Protocol):
 
 
 @dataclass(frozen=True)
-class File:
-    """A file to upload, with its manifest."""
+class ModelFile:
+    """The file of a model, with its manifest. `data` is empty if only the network has the file."""
 
-    data: bytes = field(repr=False)
+    data: bytes | OpenFile = field(repr=False)
     manifest: bytes = field(repr=False)
 
+    @property
+    def size(self) -> int:
+        return self.summary.file_bytes
 
-class ModelFile(File):
-    """The file of a model."""
+    @cached_property
+    def digest(self) -> FileDigest:
+        return read_model_manifest(self.manifest)[0]
+
+    @cached_property
+    def card(self) -> Card | None:
+        return Card.from_bytes(self.summary.card)
 
     @cached_property
     def summary(self) -> ModelSummary:
@@ -76,9 +88,11 @@ def summary_of(manifest: bytes) -> ModelSummary:
 
 
 @dataclass(frozen=True)
-class InputFile(File):
+class InputFile:
     """The input of one job: the job's secret, then the elements of its tensors."""
 
+    data: bytes = field(repr=False)
+    manifest: bytes = field(repr=False)
     tensors: list[InputTensor]
     note: Note | None
 
@@ -93,6 +107,10 @@ class InputFile(File):
     @cached_property
     def reference(self) -> Reference:
         return input_reference(self.manifest, self.data)
+
+    @cached_property
+    def digest(self) -> FileDigest:
+        return FileDigest.of(self.data)
 
     @property
     def shapes(self) -> tuple[tuple[int, ...], ...]:
@@ -111,21 +129,34 @@ class InputFile(File):
 class Model:
     """An ONNX model with the inputs and outputs that its file declares."""
 
-    def __init__(self, data: bytes, name: str = "model") -> None:
+    def __init__(self, data: bytes | OpenFile, name: str = "model") -> None:
         if not 0 < len(data) <= MODEL_BYTES_MAX:
             raise _refused(f"a file of {len(data)} bytes, 1 to {MODEL_BYTES_MAX} allowed")
         try:
-            self.inputs, self.outputs = ports(data)
+            self.inputs, self.outputs = ports(data.mapped() if isinstance(data, OpenFile) else data)
         except MalformedError as error:
             raise _refused(str(error)) from None
         self.name = name.encode()[:LABEL_BYTES_MAX].decode(errors="ignore")
-        self._data = data
-        self.file = self.file_named(self.name, "NOASSERTION")
+        digest = FileDigest.of(data)
+        manifest = model_manifest(self.name, "NOASSERTION", digest, self.inputs, self.outputs)
+        self.file = ModelFile(data, manifest)
 
     def file_named(self, name: str, licence: str) -> ModelFile:
         """Returns the file with a manifest that has these labels. Its root depends on them."""
-        manifest = model_manifest(name, licence, self._data, self.inputs, self.outputs)
-        return ModelFile(self._data, manifest)
+        if (name, licence) == (self.file.summary.name, self.file.summary.licence):
+            return self.file
+        manifest = model_manifest(name, licence, self.file.digest, self.inputs, self.outputs)
+        return ModelFile(self.file.data, manifest)
+
+    @classmethod
+    def described_by(cls, file: ModelFile) -> Model:
+        """Returns the model of a manifest without reading its file; raises `MalformedError`."""
+        model = cls.__new__(cls)
+        model.name, model.file = file.summary.name, file
+        _, model.inputs, model.outputs = read_model_manifest(file.manifest)
+        if any(port.dtype not in (None, *DTYPES) for port in model.inputs + model.outputs):
+            raise MalformedError("a tensor of an unknown type")
+        return model
 
     @classmethod
     def of(cls, source: ModelSource) -> Model:
@@ -144,7 +175,8 @@ class Model:
             return cls(source.SerializeToString())
         path = Path(source)
         try:
-            return cls(read_model(path), path.stem)
+            with open_model(path) as file:
+                return cls(contents_of(file), path.stem)
         except OSError as error:
             raise PalisadeError("file.unreadable", error) from None
         except MalformedError as error:
@@ -152,9 +184,9 @@ class Model:
 
     def check_size(self, bytes_max: int) -> None:
         """Refuses a model that is larger than a chain allows."""
-        if len(self.file.data) > bytes_max:
-            detail = f"a file of {len(self.file.data)} bytes, but model_bytes_max is {bytes_max}"
-            hint = "Quantise the model, or ask the validators to raise the parameter, up to 2 GiB."
+        if self.file.size > bytes_max:
+            detail = f"a file of {self.file.size} bytes, but model_bytes_max is {bytes_max}"
+            hint = "Quantise the model, or ask the validators to raise the parameter, up to 16 GiB."
             raise PalisadeError("model.refused", detail, hint)
 
     def chosen(self, names: Sequence[str]) -> list[Port]:

@@ -6,23 +6,20 @@ import json
 import threading
 import time
 import weakref
-from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, TypeVar
 
 from palisade.errors import PalisadeError, UnavailableError, UnprovenError, printable
-from palisade.models import File, InputFile, ModelFile
+from palisade.models import InputFile, ModelFile
 from palisade.notices import Notices
 from palisade.progress import Progress
-from palisade.protocol.digests import sha256
-from palisade.protocol.manifests import chunks
 from palisade.protocol.transactions import JobSpec, SignedTransaction
 from palisade.retry import OUTAGE_SECONDS, Backoff, Clock
 from palisade.transport import Signer, Transport
 from palisade.trust import Trust
+from palisade.upload import Upload
 from palisade.wallet import Wallet
 
 U64_MAX = (1 << 64) - 1
@@ -317,46 +314,17 @@ class Node:
         if not _is_small(source):
             self.upload(source)
 
-    def upload(self, file: File) -> None:
+    def upload(self, file: ModelFile | InputFile, lease: str | None = None) -> None:
+        """Uploads what a node lacks of a file. `lease` is the root of a registered model."""
         with Progress() as progress:
-            self._put(file, progress)
-
-    def _put(self, file: File, progress: Progress) -> None:
-        """Uploads the chunks of a file that the node lacks.
-
-        Begins anew if another node had to be asked meanwhile, which lacks others.
-        """
-        for attempt in range(len(self._transports) + 2):
-            missing = self.repeat(lambda: self._missing(file))
-            # This node may claim for ever that it lacks them.
-            if missing and attempt == 2 and self.ask_another():
-                continue
-            if not missing:
-                return
-            sent = 0
-            for chunk in chunks(file.data):
-                name = sha256(chunk).hex()
-                if missing[name]:
-                    missing[name] -= 1
-                    self.repeat(partial(self._put_chunk, name, chunk))
-                sent += len(chunk)
-                progress.show(f"sending {sent >> 20} of {len(file.data) >> 20} MiB")
-        if self.repeat(lambda: self._missing(file)):
-            raise PalisadeError("blob.missing", "the node lacks chunks that it was sent")
-
-    def _put_chunk(self, name: str, chunk: bytes) -> None:
-        self.transport.exchange("PUT", f"/v1/blobs/{name}", chunk, signer=self.signer)
-
-    def _missing(self, file: File) -> Counter[str]:
-        """How often each chunk has to be sent."""
-        answer = self.transport.post("/v1/blobs/manifests", file.manifest, self.signer)
-        missing = answer.get("missing")
-        if not isinstance(missing, list):
-            raise UnprovenError(
-                "api.bad_request", "the node's answer has no list of missing chunks"
+            self.repeat(
+                lambda: Upload(self.transport, self.signer, file, lease).send(self.clock, progress)
             )
-        return Counter(map(str, missing))
+
+    def offer(self, model: ModelFile) -> None:
+        """Finds a node that accepts the manifest of a model, and has room for its file."""
+        self.repeat(lambda: Upload(self.transport, self.signer, model, None).offer())
 
 
-def _is_small(source: File) -> bool:
+def _is_small(source: InputFile) -> bool:
     return len(source.manifest) + len(source.data) <= _SMALL_INPUT_BYTES_MAX

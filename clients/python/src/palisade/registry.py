@@ -28,7 +28,10 @@ from palisade.sent import registering
 LEASE_REFUSALS = frozenset({"model.not_registered", "model.not_ready"})
 # Without a limit, a lease may cost this many times what it would in an empty registry.
 _RENT_FACTOR_MAX = 16
-# How long no validator may get a model before another node is sent the file.
+# Nodes take this much at once without a lease, and then 2 MiB a second. A larger model is therefore
+# registered before it is uploaded.
+_UNPAID_UPLOAD_BYTES_MAX = 8 << 20
+# How long no validator may get a model before another node is sent the file; 1 s more per MiB.
 _STALL_SECONDS = 60
 # Between two attempts to renew a lease.
 _RENEWAL_SECONDS = 60
@@ -51,6 +54,8 @@ class Lease:
     total_power: int
     registry_bytes: int
     """The size of all leases together, with which the rent rises."""
+    loadable_bytes_max: int
+    """The size of the largest model for which enough validators have the memory."""
 
     def left_ms(self, now_ms: int) -> int:
         return max(0, (self.until_ms or 0) - now_ms)
@@ -147,6 +152,7 @@ class Registry:
         node = self._node
         lease, until = self.lease(model), None
         while lease.state != "ready":
+            self._check_loadable(model, lease)
             if until is not None:
                 if node.clock.now() >= until:
                     raise _not_ready(model, lease, budget)
@@ -155,19 +161,37 @@ class Registry:
             if not budget.paid:
                 # A lease that is too expensive is refused before the upload.
                 node.repeat(lambda: self._quote(model, span_ms, due_ms, budget))
-            node.upload(model)
+            is_large = model.size > _UNPAID_UPLOAD_BYTES_MAX
+            if is_large:
+                node.offer(model)
+            else:
+                node.upload(model)
             if not budget.paid:
                 self._register(model, span_ms, due_ms, budget)
+            if is_large:
+                node.upload(model, lease=model.root)
             until = node.clock.now() + timeout if until is None else until
             lease = self._wait(model, budget, until)
         return lease
+
+    def _check_loadable(self, model: ModelFile, lease: Lease) -> None:
+        """Saves the upload of a model that could not become ready, unless any node disagrees."""
+        size, most = model.reference.file_bytes, lease.loadable_bytes_max
+        for turn in range(1, len(self._node.transports()) if size > most else 0):
+            with suppress(PalisadeError):
+                most = max(most, self._read(model, turn).loadable_bytes_max)
+        if size > most:
+            detail = f"the model has {size} bytes, but too few validators can load more than {most}"
+            hint = "Use fewer bits: palisade model import SOURCE --precision int4."
+            raise PalisadeError("model.too_large_for_hosts", detail, hint)
 
     def _wait(self, model: ModelFile, budget: RentBudget, until: float) -> Lease:
         """Asks all nodes in turn, until the model is ready or no holder is added for a while."""
         node, lease = self._node, self.lease(model)
         held, since, turn = lease.held_power, node.clock.now(), 0
+        stall = _STALL_SECONDS + (model.size >> 20)
         with Progress() as progress:
-            while lease.state != "ready" and node.clock.now() < min(until, since + _STALL_SECONDS):
+            while lease.state != "ready" and node.clock.now() < min(until, since + stall):
                 progress.show(f"rent {Amount(budget.paid)}; {_share(lease)} has the model")
                 node.clock.pause(node.poll_seconds)
                 turn += 1
@@ -208,7 +232,7 @@ class Registry:
         now_ms, lease = block_time_ms(node), self._read(model)
         if lease.left_ms(now_ms) >= due_ms:
             return None
-        quote = _priced(node.params, lease, len(model.data), now_ms, span_ms, budget)
+        quote = _priced(node.params, lease, model.size, now_ms, span_ms, budget)
         needed = quote.rent + fee_min(register_model(model.reference, 0, 0)) + budget.reserve
         balance = number(node.account(node.wallet.address), "balance")
         check_balance(node, balance, needed, "with the rent this needs")
@@ -231,6 +255,7 @@ class Registry:
             held_power=number(answer, "held_power"),
             total_power=number(answer, "total_power"),
             registry_bytes=number(answer, "registry_bytes"),
+            loadable_bytes_max=number(answer, "loadable_bytes_max"),
         )
 
 

@@ -12,7 +12,7 @@ from palisade.amount import Amount
 from palisade.arguments import whole
 from palisade.chain_state import refresh_params
 from palisade.errors import PalisadeError, QueueFullError
-from palisade.fuel import Bounds, FuelHistory, Shapes
+from palisade.fuel import Bounds, FuelHistory, Shapes, card_limit
 from palisade.jobs import Job, peek
 from palisade.models import InputFile, Model
 from palisade.node import U64_MAX, JobTransaction, Node
@@ -28,8 +28,8 @@ from palisade.protocol.transactions import JobSpec, input_proof, job_fee
 from palisade.registry import LEASE_REFUSALS, Registry, RentBudget
 from palisade.retry import Backoff
 
-# How long a job may wait for its start: ten minutes, within the chain's limit of 10,000 blocks.
-_EXPIRY_MS = 600_000
+# How long a job may wait for its start: half an hour, within the chain's limit of 10,000 blocks.
+_EXPIRY_MS = 1_800_000
 _EXPIRY_BLOCKS_MAX = 9_000
 # How long others wait for a pilot job, and for how many of one model. Jobs that fail tell nothing
 # about fuel, and would otherwise run one at a time for ever.
@@ -108,6 +108,9 @@ class Submitter:
         submission = Submission(node, self._registry, usage.history, model, file, options)
         if options.fuel_limit is not None:
             return submission.start(options.fuel_limit)
+        limit = card_limit(model.file.card, file.shapes)
+        if limit is not None and limit > usage.history.exhausted(file.shapes):
+            return submission.start(min(limit, bounds.most))
         if usage.history.estimate(file.shapes, bounds).is_guess:
             with usage.lock:
                 self._wait_for_pilot(usage, options.timeout)

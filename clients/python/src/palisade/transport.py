@@ -95,9 +95,13 @@ class Transport:
         self._idle: list[_Idle] = []
         weakref.finalize(self, _close_all, self._idle)
 
-    def get(self, path: str, seconds: float | None = None) -> dict[str, Any]:
+    def get(
+        self, path: str, seconds: float | None = None, limit: int = DOCUMENT_BYTES_MAX
+    ) -> dict[str, Any]:
         """Requests a JSON object. A node has `seconds` to answer, by default 20."""
-        return _document(self.exchange("GET", path, seconds=seconds or _ANSWER_SECONDS))
+        return _document(
+            self.exchange("GET", path, seconds=seconds or _ANSWER_SECONDS, limit=limit)
+        )
 
     def post(
         self,

@@ -231,6 +231,7 @@ impl Chain {
                 entries,
                 models_held,
                 model_lost: None,
+                model_bytes_max: None,
             }),
         };
         Some(Signed::sign(tx, &key, &self.genesis.chain_id).to_bytes())

@@ -393,12 +393,13 @@ impl FakeState {
                 let block = self.block(height.parse().unwrap());
                 (200, block.to_bytes())
             }
-            ("post", ["v1", "blobs", "manifests"]) => {
+            ("post", ["v1", "blobs", "manifests", ..]) => {
                 let model = decode_canonical::<ModelManifest>(&body).map(|model| model.root());
                 let input = |_| decode_canonical::<InputManifest>(&body).unwrap().root();
                 let (schema, root) = (ManifestResultSchema, model.unwrap_or_else(input));
                 json_response(200, &ManifestResult { schema, root, missing: Vec::new() })
             }
+            ("put", ["v1", "blobs", ..]) => (201, Vec::new()),
             ("get", ["v1", "models", root, "lease"]) => {
                 json_response(200, &self.lease(root.parse().unwrap()))
             }
@@ -454,6 +455,7 @@ impl FakeState {
             size: lease.map(|lease| lease.model.file_bytes),
             until_ms: lease.map(|lease| lease.until),
             holders: Vec::new(),
+            loadable_bytes_max: state.loadable_bytes_max(),
             held_power: Amount(lease.is_some().into()),
             total_power: Amount(1),
             registry_bytes: state.registry_bytes(),
@@ -655,7 +657,7 @@ fn serve_model(hash: &str) -> Response {
             return json_response(200, &ModelDetails::from(&model.manifest));
         }
         if model.manifest.file.sha256.to_string() == hash {
-            return (200, model.file.clone());
+            return (200, model.file.to_vec().unwrap());
         }
     }
     let models = models.iter().map(|model| (&model.manifest).into()).collect();

@@ -65,6 +65,10 @@ pub(crate) struct EncodedStatement {
     pub(crate) light_block: String,
 }
 
+fn lease_query(lease: Option<Digest>) -> String {
+    lease.map(|root| format!("?lease={root}")).unwrap_or_default()
+}
+
 impl Transport {
     fn read<E: Endpoint<Response: DeserializeOwned>>(
         &self,
@@ -395,20 +399,30 @@ impl Transport {
 
     /// Offers the manifest with this root. Returns the hashes of the chunks that this account still
     /// has to upload; the node stores the manifest only if there are none.
-    pub(crate) fn post_manifest(&self, root: &Digest, manifest: &[u8]) -> Result<Vec<Digest>> {
-        let answer =
-            self.post_bytes(&path::<PutManifest>("", ""), BINARY, manifest, self.timeouts().file)?;
+    pub(crate) fn post_manifest(
+        &self,
+        root: &Digest,
+        manifest: &[u8],
+        lease: Option<Digest>,
+    ) -> Result<Vec<Digest>> {
+        let path = path::<PutManifest>("", &lease_query(lease));
+        let answer = self.post_bytes(&path, BINARY, manifest, self.timeouts().file)?;
         let answer: ManifestResult = parse_json(&answer)?;
         require_same("manifest", root, &answer.root)?;
         Ok(answer.missing)
     }
 
-    pub(crate) fn put_chunk(&self, sha256: &Digest, chunk: &[u8]) -> Result<()> {
-        self.put_bytes(&path::<PutChunk>(sha256, ""), chunk).map(drop)
+    pub(crate) fn put_chunk(
+        &self,
+        sha256: &Digest,
+        chunk: &[u8],
+        lease: Option<Digest>,
+    ) -> Result<()> {
+        self.put_bytes(&path::<PutChunk>(sha256, &lease_query(lease)), chunk).map(drop)
     }
 
     /// A part of a stored file, from `offset` on.
-    pub(crate) fn blob(&self, sha256: &Digest, offset: usize) -> Result<Vec<u8>> {
+    pub(crate) fn blob(&self, sha256: &Digest, offset: u64) -> Result<Vec<u8>> {
         self.get_bytes(&path::<GetChunk>(sha256, &format!("?offset={offset}")))
     }
 

@@ -211,6 +211,6 @@ fn another_model_is_refused_for_a_root() {
     let lie = |node: &FakeNode| node.replace("/v1/models/", 200, &other);
     assert_refused(by_root, lie, ErrorCode::ApiBadRequest, "wrong manifest");
 
-    let lie = |node: &FakeNode| node.replace("/v1/blobs/", 200, &vec![0; echo.file.len()]);
+    let lie = |node: &FakeNode| node.replace("/v1/blobs/", 200, b"other");
     assert_refused(by_root, lie, ErrorCode::BlobDigest, "wrong file");
 }

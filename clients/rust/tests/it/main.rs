@@ -8,4 +8,5 @@ mod payments;
 mod queue;
 mod registry;
 mod trusted_header;
+mod uploads;
 mod verifier;

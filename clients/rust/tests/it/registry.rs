@@ -15,7 +15,7 @@ use crate::payments::{Net, wallet};
 
 fn with_new_model<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     with_order(|order| {
-        let model = Model::from_bytes(order.model.file.clone(), "new", "MIT").unwrap();
+        let model = Model::from_file(order.model.file.clone(), "new", "MIT").unwrap();
         action(JobOrder { model: &model, ..order })
     })
 }
@@ -70,6 +70,18 @@ fn no_rent_is_paid_for_a_job_that_cannot_follow() {
         }
         assert!(net.included().is_empty());
         client.run(&wallet(), &within(quote.price.0 + quote.rent.0)).unwrap();
+    });
+}
+
+#[test]
+fn a_model_that_validators_cannot_load_is_refused_unless_another_node_disagrees() {
+    let net = Net::start();
+    edit_leases(&net.nodes[0], |lease| lease["loadable_bytes_max"] = json!(1));
+    with_new_model(|order| {
+        let refused = net.client(&[&net.nodes[0]]).run(&wallet(), &order).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::ModelTooLargeForHosts);
+        assert!(net.included().is_empty());
+        net.client(&[&net.nodes[0], &net.nodes[1]]).run(&wallet(), &order).unwrap();
     });
 }
 

@@ -19,6 +19,8 @@ use crate::problem::Problem;
 const CROWDED: usize = 10_000;
 /// Number of nonces that a key can always have, and so its requests per second in a crowded table.
 const SHARE: usize = 64;
+/// Number of nonces beyond which no key grows, so that the upload of one model does not crowd the table.
+const KEY_MAX: usize = CROWDED / 4;
 /// Seconds between two removals of expired nonces.
 const CLEANUP_SECONDS: u64 = 5;
 
@@ -81,8 +83,8 @@ impl UsedNonces {
         }
         let nonces = self.keys.entry(signature.params.key).or_default();
         nonces.used.insert(entry_of(&signature.params));
-        if self.count >= CROWDED
-            && nonces.used.len() > SHARE
+        let allowed = if self.count >= CROWDED { SHARE } else { KEY_MAX };
+        if nonces.used.len() > allowed
             && let Some((created, _)) = nonces.used.pop_first()
         {
             nonces.complete_from = created + 1;
@@ -156,7 +158,7 @@ mod tests {
         let (mut nonces, key) = (UsedNonces::default(), secret(0).public());
         let first = request(key, NOW, 0);
         nonces.take(&first, NOW).unwrap();
-        for number in 1..=CROWDED {
+        for number in 1..=KEY_MAX {
             nonces.take(&request(key, NOW + 1, number), NOW + 1).unwrap();
         }
         let mut replay_at = |now| {

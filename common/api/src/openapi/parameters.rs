@@ -117,6 +117,11 @@ pub(crate) fn chunk_offset() -> ParameterBuilder {
     query("offset", offset, "Where the chunk begins in the file.")
 }
 
+pub(crate) fn lease() -> ParameterBuilder {
+    let description = "The root of the registered model that this is a part of.";
+    query("lease", Ref::from_schema_name(wire::Hash::name()), description)
+}
+
 pub(crate) fn topics() -> ParameterBuilder {
     let description = "Domains, joined by commas; all by default.";
     query("topics", matching("^([a-z]+(,[a-z]+)*)?$"), description)

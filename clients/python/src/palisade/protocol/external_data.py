@@ -1,7 +1,7 @@
-"""Embeds the constants that an ONNX file keeps in other files, as exporters do for large models.
+"""Inlines the constants that an ONNX file keeps in other files, as exporters do for large models.
 
 The command line does the same, and both must give the same bytes, because another file is another
-model: the fields that the engine reads, each message encoded anew in the order of their numbers.
+model. See `engine/onnx-format/src/external.rs`.
 """
 
 from __future__ import annotations
@@ -9,36 +9,37 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import BinaryIO
 
 from palisade.protocol.encoding import MalformedError
-from palisade.protocol.onnx_file import Value, fields, text
+from palisade.protocol.onnx_file import text
 
-# As in engine/onnx-format/src/proto.rs: `raw` is text or bytes, `*` marks a list.
-_MESSAGES = """
-Model 1:int 7:Graph 8:OperatorSet* 25:Function*
-OperatorSet 1:raw 2:int
-Function 1:raw 4:raw* 5:raw* 6:raw* 7:Node* 9:OperatorSet* 10:raw 11:Attribute* 13:raw
-Graph 1:Node* 2:raw 5:Tensor* 11:ValueInfo* 12:ValueInfo* 15:SparseTensor*
-Node 1:raw* 2:raw* 3:raw 4:raw 5:Attribute* 7:raw 8:raw
-Attribute 1:raw 2:float 3:int 4:raw 5:Tensor 6:Graph 7:float* 8:int* 9:raw* 20:int 21:raw
-Tensor 1:int* 2:int 4:raw* 5:raw* 6:raw* 7:raw* 8:raw 9:raw 10:raw* 11:raw* 13:Entry* 14:int
-Entry 1:raw 2:raw
-SparseTensor 1:Tensor 2:Tensor 3:int*
-ValueInfo 1:raw 2:ValueType
-ValueType 1:TensorType
-TensorType 1:int 2:Shape
-Shape 1:Dimension*
-Dimension 1:int 2:raw
-"""
-FIELDS: dict[str, dict[int, str]] = {
-    name: {int(number): kind for number, kind in re.findall(r"(\d+):(\S+)", row)}
-    for name, row in re.findall(r"^(\w+) (.+)$", _MESSAGES, re.MULTILINE)
+# By field number, the messages of `onnx.proto` that can contain constants or notes.
+_NESTED: dict[str, dict[int, str]] = {
+    "Model": {7: "Graph", 25: "Function"},
+    "Function": {7: "Node", 11: "Attribute", 12: "ValueInfo"},
+    "Graph": {1: "Node", 5: "Tensor", 11: "ValueInfo", 12: "ValueInfo", 13: "ValueInfo"},
+    "Node": {5: "Attribute"},
+    "Attribute": {5: "Tensor", 6: "Graph"},
+    "Tensor": {},
+    "ValueInfo": {},
 }
-_WIRE_TYPES = {"int": 0, "float": 5}
-# Zeros of both types, and no value at all, are left out.
-_ZEROS = (b"", b"\0", bytes(4), b"\0\0\0\x80")
+# `doc_string` and `metadata_props`, where exporters leave stack traces with local paths.
+_NOTES = {
+    "Model": {6, 14},
+    "Function": {8, 14},
+    "Graph": {10, 16},
+    "Node": {6, 9},
+    "Attribute": {13},
+    "Tensor": {12, 16},
+    "ValueInfo": {3, 4},
+}
 _RAW_DATA, _EXTERNAL_DATA, _DATA_LOCATION = 9, 13, 14
 _EXTERNAL = 1
+_VARINT, _FIXED_64, _DELIMITED, _FIXED_32 = 0, 1, 2, 5
+_DEPTH_MAX = 100
+_PARTS_MAX = 1 << 22
+_ENTRY_BYTES_MAX = 8 << 10
 
 
 @dataclass(frozen=True)
@@ -52,68 +53,100 @@ class ExternalData:
     """In bytes; `None` means up to the end of the file."""
 
 
-Read = Callable[[ExternalData], bytes]
-Parts = list[bytes | memoryview]
+@dataclass(slots=True)
+class Span:
+    """Consecutive bytes of a file."""
+
+    file: BinaryIO
+    start: int
+    end: int
+
+    def __len__(self) -> int:
+        return self.end - self.start
 
 
-def embed_external_data(file: bytes, read: Read) -> bytes:
-    """Returns an ONNX file with the data that `read` returns, or the same file if none is external.
+Locate = Callable[[ExternalData], Span]
 
-    Raises `MalformedError` if the file is malformed, and what `read` raises.
+
+def plan_inlining(file: BinaryIO, size: int, locate: Locate) -> list[bytes | Span] | None:
+    """Returns the parts of the model with its external data, and without documentation or metadata.
+
+    Returns `None` if it has no external data. Raises `MalformedError`, and what `locate` raises.
     """
-    # External data names its location. Other models are not decoded.
-    if b"location" not in file:
-        return file
-    found: list[ExternalData] = []
-
-    def read_found(external: ExternalData) -> bytes:
-        found.append(external)
-        return read(external)
-
-    parts = _message("Model", memoryview(file), read_found)
-    return b"".join(parts) if found else file
+    planner = _Planner(file, locate)
+    planner.message("Model", 0, size, _DEPTH_MAX)
+    has_data = any(isinstance(part, Span) and part.file is not file for part in planner.parts)
+    return planner.parts if has_data else None
 
 
-def _message(name: str, data: memoryview, read: Read) -> Parts:
-    values: dict[int, list[Value]] = {number: [] for number in FIELDS[name]}
-    for number, value in fields(data):
-        if number in values:
-            values[number].append(value)
-    if name == "Tensor" and _EXTERNAL in values[_DATA_LOCATION][-1:]:
-        values[_RAW_DATA] = [memoryview(read(_external_data(values[_EXTERNAL_DATA])))]
-        values[_EXTERNAL_DATA], values[_DATA_LOCATION] = [], []
-    parts: Parts = []
-    for number, kind in FIELDS[name].items():
-        parts += _field(number, kind, values[number], read)
-    return parts
+class _Planner:
+    def __init__(self, file: BinaryIO, locate: Locate) -> None:
+        self.file, self.locate = file, locate
+        self.parts: list[bytes | Span] = []
 
+    def message(self, name: str, at: int, end: int, depth: int) -> None:
+        entries: dict[str, str] = {}
+        is_external = False
+        while at < end:
+            if depth == 0 or len(self.parts) > _PARTS_MAX:
+                raise MalformedError("the protobuf messages are too many, or nested too deeply")
+            number, kind, value, content = self._field(at, end)
+            if kind == _DELIMITED and number in _NESTED[name]:
+                header = len(self.parts)
+                self.parts.append(b"")
+                self.message(_NESTED[name][number], content.start, content.end, depth - 1)
+                if not content or self.parts[header + 1 :] == [content]:
+                    del self.parts[header:]
+                    self._keep(at, content.end)
+                else:
+                    self.parts[header] = _header(number, sum(map(len, self.parts[header:])))
+            elif (name, number) == ("Tensor", _EXTERNAL_DATA):
+                if len(content) > _ENTRY_BYTES_MAX:
+                    raise MalformedError("an entry of external data is too long")
+                entry = memoryview(self.file.read(len(content)))
+                entries.setdefault(text(entry, 1), text(entry, 2))
+            elif (name, number) == ("Tensor", _DATA_LOCATION):
+                is_external = (kind, value) == (_VARINT, _EXTERNAL)
+            elif number not in _NOTES[name]:
+                self._keep(at, content.end)
+            at = content.end
+        if is_external:
+            data = self.locate(_external_data(entries))
+            self.parts += [_header(_RAW_DATA, len(data)), data]
 
-def _field(number: int, kind: str, values: list[Value], read: Read) -> Parts:
-    """Encodes a field. Of several values for one that is no list, the last counts."""
-    name, is_list = kind.removesuffix("*"), kind.endswith("*")
-    values = values if is_list else values[-1:]
-    contents: list[Parts]
-    if name in _WIRE_TYPES:
-        numbers = b"".join(_varint(v) if isinstance(v, int) else v for v in values)
-        if not is_list:
-            key = _varint(number << 3 | _WIRE_TYPES[name])
-            return [] if numbers in _ZEROS else [key, numbers]
-        contents = [[numbers]] if numbers else []
-    else:
-        texts = [value for value in values if isinstance(value, memoryview)]
-        if len(texts) < len(values):
-            raise MalformedError("no ONNX file: a number in place of text or a message")
-        if name == "raw":
-            contents = [[value] for value in texts if is_list or len(value)]
+    def _keep(self, start: int, end: int) -> None:
+        last = self.parts[-1] if self.parts else None
+        if isinstance(last, Span) and last.file is self.file and last.end == start:
+            last.end = end
         else:
-            contents = [_message(name, value, read) for value in texts]
-    parts: Parts = []
-    for content in contents:
-        parts += [_varint(number << 3 | 2), _varint(sum(map(len, content))), *content]
-    return parts
+            self.parts.append(Span(self.file, start, end))
+
+    def _field(self, at: int, end: int) -> tuple[int, int, int, Span]:
+        """Reads a field's number, wire type and varint, and stops before its content."""
+        self.file.seek(at)
+        number, kind = divmod(self._varint(), 8)
+        value = self._varint() if kind in (_VARINT, _DELIMITED) else 0
+        length = {_VARINT: 0, _FIXED_64: 8, _DELIMITED: value, _FIXED_32: 4}.get(kind)
+        start = self.file.tell()
+        if length is None or start + length > end:
+            raise MalformedError("no ONNX file: a field that ends beyond it")
+        return number, kind, value, Span(self.file, start, start + length)
+
+    def _varint(self) -> int:
+        value = 0
+        for shift in range(0, 64, 7):
+            for byte in self.file.read(1):
+                value |= (byte & 127) << shift
+                if byte < 128:
+                    return value % (1 << 64)
+        raise MalformedError("no ONNX file: a number without end")
 
 
-def _varint(value: int) -> bytes:
+def _header(number: int, length: int) -> bytes:
+    return _encode_varint(number << 3 | _DELIMITED) + _encode_varint(length)
+
+
+def _encode_varint(value: int) -> bytes:
     encoded = bytearray()
     while value > 127:
         encoded.append(value & 127 | 128)
@@ -122,14 +155,11 @@ def _varint(value: int) -> bytes:
     return bytes(encoded)
 
 
-def _external_data(entries: list[Value]) -> ExternalData:
-    pairs = [(text(entry, 1), text(entry, 2)) for entry in entries if isinstance(entry, memoryview)]
-    # Of several entries with one key, the first counts.
-    values = dict(reversed(pairs))
-    if "location" not in values:
-        raise MalformedError("external data without a location")
+def _external_data(entries: dict[str, str]) -> ExternalData:
+    if "location" not in entries:
+        raise MalformedError("external data has no location")
     for key in ("offset", "length"):
-        if not re.fullmatch(r"\d{1,18}", values.get(key, "0"), re.ASCII):
+        if not re.fullmatch(r"\d{1,18}", entries.get(key, "0"), re.ASCII):
             raise MalformedError(f"the {key} of external data is not a number")
-    length = int(values["length"]) if "length" in values else None
-    return ExternalData(values["location"], int(values.get("offset", "0")), length)
+    length = int(entries["length"]) if "length" in entries else None
+    return ExternalData(entries["location"], int(entries.get("offset", "0")), length)

@@ -2,27 +2,49 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import hashlib
 from dataclasses import dataclass
+from typing import Protocol
 
 from palisade.protocol.digests import sha256, tagged
-from palisade.protocol.encoding import items, octets, optional, text, u8, u32, u64
+from palisade.protocol.encoding import Reader, decode, items, octets, optional, text, u8, u32, u64
 
 CHUNK_BYTES = 256 << 10
-MODEL_BYTES_MAX = 2 << 30
+MODEL_BYTES_MAX = 16 << 30
+MANIFEST_BYTES_MAX = 2_304 << 10
 FREE_AXIS_MAX = 64 << 20
 LABEL_BYTES_MAX = 64
 SECRET_BYTES = 32
 _VERSION = 1
 
 
-def chunks(data: bytes) -> Iterator[bytes]:
-    """Yields the chunks in which a file is uploaded."""
-    return (data[at : at + CHUNK_BYTES] for at in range(0, len(data), CHUNK_BYTES))
+class Contents(Protocol):
+    """The bytes of a file, in memory or on disk."""
+
+    def __len__(self) -> int: ...
+
+    def __getitem__(self, part: slice, /) -> bytes: ...
 
 
-def _file(data: bytes) -> bytes:
-    return sha256(data) + u64(len(data)) + items(sha256(chunk) for chunk in chunks(data))
+@dataclass(frozen=True)
+class FileDigest:
+    """The SHA-256 of a file, its length, and the SHA-256 of each chunk in which it is uploaded."""
+
+    whole: bytes
+    size: int
+    chunks: list[bytes]
+
+    @classmethod
+    def of(cls, data: Contents) -> FileDigest:
+        whole, chunks = hashlib.sha256(), []
+        for at in range(0, len(data), CHUNK_BYTES):
+            chunk = data[at : at + CHUNK_BYTES]
+            whole.update(chunk)
+            chunks.append(sha256(chunk))
+        return cls(whole.digest(), len(data), chunks)
+
+    def encode(self) -> bytes:
+        return self.whole + u64(self.size) + items(self.chunks)
 
 
 @dataclass(frozen=True)
@@ -65,7 +87,7 @@ class Port:
 
 
 def model_manifest(
-    name: str, licence: str, file: bytes, inputs: list[Port], outputs: list[Port]
+    name: str, licence: str, file: FileDigest, inputs: list[Port], outputs: list[Port]
 ) -> bytes:
     """Encodes the manifest of an ONNX file. `name` and `licence` have at most 64 bytes."""
     any_shape = [u32(2)]
@@ -81,7 +103,33 @@ def model_manifest(
 
     no_card = octets(b"")
     head = u8(_VERSION) + u32(0) + text(name) + text(licence) + no_card
-    return head + _file(file) + items(map(taken, inputs)) + items(map(given, outputs))
+    return head + file.encode() + items(map(taken, inputs)) + items(map(given, outputs))
+
+
+def read_model_manifest(manifest: bytes) -> tuple[FileDigest, list[Port], list[Port]]:
+    """Returns the file, inputs and outputs that a manifest describes; raises `MalformedError`."""
+
+    def read(reader: Reader) -> tuple[FileDigest, list[Port], list[Port]]:
+        def axis() -> Axis | None:
+            if (kind := reader.variant(3)) == 2:
+                return None
+            length = reader.u64()
+            return Axis(length if kind == 0 else None)
+
+        def taken() -> Port:
+            name, dtype, dims = reader.text(), reader.u8(), reader.items(axis)
+            return Port(name, dtype, None if None in dims else tuple(filter(None, dims)))
+
+        def given() -> Port:
+            name, dtype = reader.text(), reader.optional(reader.u8)
+            rank = reader.optional(reader.u8)
+            return Port(name, dtype, None if rank is None else (Axis(None),) * rank)
+
+        _head = reader.u8(), reader.u32(), reader.text(), reader.text(), reader.octets()
+        file = FileDigest(reader.take(32), reader.u64(), reader.items(lambda: reader.take(32)))
+        return file, reader.items(taken), reader.items(given)
+
+    return decode(manifest, read, MANIFEST_BYTES_MAX)
 
 
 @dataclass(frozen=True)
@@ -100,7 +148,8 @@ class InputTensor:
 
 def input_manifest(tensors: list[InputTensor], bundle: bytes) -> bytes:
     """Encodes the manifest of an input, whose file has the job secret and all elements."""
-    return u8(_VERSION) + items(tensor.encode() for tensor in tensors) + _file(bundle)
+    declared = items(tensor.encode() for tensor in tensors)
+    return u8(_VERSION) + declared + FileDigest.of(bundle).encode()
 
 
 def input_reference(manifest: bytes, file: bytes) -> Reference:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import mmap
 from collections.abc import Iterator
 from itertools import islice
 
@@ -11,6 +12,7 @@ from palisade.protocol.tensors import DTYPES, RANK_MAX
 
 INPUTS_MAX = 256
 MODEL_OUTPUTS_MAX = 1_024
+_RELEASED_BYTES_MIN = 4 << 10
 Value = int | memoryview | bytes
 
 
@@ -84,7 +86,7 @@ def _port(data: memoryview) -> Port:
     return Port(text(data, 1), code if code in DTYPES else None, dims)
 
 
-def ports(file: bytes) -> tuple[list[Port], list[Port]]:
+def ports(file: bytes | mmap.mmap) -> tuple[list[Port], list[Port]]:
     """Returns the inputs and outputs of an ONNX file in its order.
 
     Constants that old files list among the inputs are left out. Raises `MalformedError` if this is
@@ -93,12 +95,23 @@ def ports(file: bytes) -> tuple[list[Port], list[Port]]:
     graph = _last(memoryview(file), 7)
     if graph is None:
         raise MalformedError("no ONNX file: it has no graph")
+
+    def members(number: int) -> Iterator[memoryview]:
+        for found, value in fields(graph):
+            if isinstance(value, memoryview):
+                if found == number:
+                    yield value
+                # The system maps the weights around each byte that is read.
+                is_large = len(value) >= _RELEASED_BYTES_MIN and hasattr(mmap, "MADV_DONTNEED")
+                if is_large and isinstance(file, mmap.mmap):
+                    file.madvise(mmap.MADV_DONTNEED)
+
     constants = set()
-    for constant in _all(graph, 5):
+    for constant in members(5):
         if _number(constant, 14) == 1:
             raise MalformedError("constants are in other files; give the path or onnx.load(path)")
         constants.add(text(constant, 8))
-    declared = (value for value in _all(graph, 11) if text(value, 1) not in constants)
+    declared = (value for value in members(11) if text(value, 1) not in constants)
     inputs = list(map(_port, islice(declared, INPUTS_MAX + 1)))
     if len(inputs) > INPUTS_MAX:
         raise MalformedError(f"it has more than {INPUTS_MAX} inputs")
@@ -107,7 +120,7 @@ def ports(file: bytes) -> tuple[list[Port], list[Port]]:
             raise MalformedError(
                 f"input {port.name!r} is declared without the element type of a tensor"
             )
-    outputs = list(map(_port, islice(_all(graph, 12), MODEL_OUTPUTS_MAX + 1)))
+    outputs = list(map(_port, islice(members(12), MODEL_OUTPUTS_MAX + 1)))
     if len(outputs) > MODEL_OUTPUTS_MAX:
         raise MalformedError(f"it has more than {MODEL_OUTPUTS_MAX} outputs")
     return inputs, outputs

@@ -23,7 +23,7 @@ def short_fuel_max(params: dict[str, int], input_bytes: int) -> int | None:
 
 def price_min(params: dict[str, int], spec: JobSpec, seats: int) -> int:
     """Returns the least `max_price` for a first call of this many seats."""
-    load = 50_000_000 + 20 * spec.model.file_bytes
+    load = 50_000_000 + 8 * spec.model.file_bytes + 12 * min(spec.model.file_bytes, 256 << 20)
     fuel = work(params, spec.fuel_limit, spec.input.file_bytes) + load
     moved = spec.input.file_bytes + spec.output_bytes
     paid = seats * (

@@ -1,0 +1,226 @@
+//! Uploads a model or a large input to one node.
+//!
+//! The client sends the manifest, the node lists chunks that it lacks, and the client sends those.
+//! This is repeated until the list is empty. The node keeps the chunks, so an interrupted upload
+//! resumes without any record at the client.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use palisade_api::models::MISSING_CHUNKS_MAX;
+use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_clock::Deadline;
+use palisade_protocol::digest::{Digest, sha256};
+use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
+
+use crate::{ModelFile, Result, Transport, faulty_node, lock};
+
+/// How often a node can make the client send a whole file.
+const ATTEMPTS: usize = 3;
+/// Chunks of a leased model that are sent at once, so that the round trip does not limit the speed.
+const CONNECTIONS_MAX: usize = 8;
+/// The slowest verification that the client waits for.
+const ASSEMBLY_BYTES_PER_SECOND: u64 = 8 << 20;
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Reports how far a transfer is, at regular intervals.
+pub(crate) struct Meter<'a> {
+    node: &'a Transport,
+    verb: &'static str,
+    size: u64,
+    report_at: Deadline,
+}
+
+impl<'a> Meter<'a> {
+    pub(crate) fn new(node: &'a Transport, verb: &'static str, size: u64) -> Self {
+        Self { node, verb, size, report_at: Deadline::after(PROGRESS_INTERVAL) }
+    }
+
+    pub(crate) fn advance_to(&mut self, offset: u64) {
+        self.report(&format!("{} of {} MiB {}", offset >> 20, self.size >> 20, self.verb));
+    }
+
+    fn report(&mut self, text: &str) {
+        if self.report_at.passed() {
+            self.node.progress(text);
+            self.report_at = Deadline::after(PROGRESS_INTERVAL);
+        }
+    }
+}
+
+/// A file with its manifest.
+pub(crate) struct Upload<'a> {
+    root: Digest,
+    manifest: Vec<u8>,
+    digest: &'a FileDigest,
+    file: ModelFile,
+    /// The root, if a lease pays for the upload.
+    lease: Option<Digest>,
+}
+
+/// What the connections of an upload share.
+struct Sending<'a> {
+    /// Offsets and hashes of the chunks to send, last first.
+    queue: Vec<(u64, Digest)>,
+    sent: usize,
+    failure: Option<Problem>,
+    meter: Meter<'a>,
+    /// Until then, the client waits for a node that has taken chunks and is unavailable.
+    patience: Deadline,
+}
+
+impl<'a> Upload<'a> {
+    pub(crate) const fn new(
+        root: Digest,
+        manifest: Vec<u8>,
+        digest: &'a FileDigest,
+        file: ModelFile,
+    ) -> Self {
+        Self { root, manifest, digest, file, lease: None }
+    }
+
+    /// The same upload for a registered model, whose speed nodes do not limit.
+    pub(crate) fn under_lease(self) -> Self {
+        Self { lease: Some(self.root), ..self }
+    }
+
+    /// Sends only the manifest, and returns the chunks to send next.
+    ///
+    /// # Errors
+    /// If the node refuses the manifest or has no room for the file, or neither side has the file.
+    pub(crate) fn offer(&self, node: &Transport) -> Result<Vec<Digest>> {
+        let missing = node.post_manifest(&self.root, &self.manifest, self.lease)?;
+        if self.file.is_empty() && !missing.is_empty() {
+            refuse!(ErrorCode::BlobMissing, "{} lacks the file of model {}", node.url(), self.root);
+        }
+        Ok(missing)
+    }
+
+    /// Sends what the node lacks, and waits until it has stored the file. `node` must sign requests.
+    pub(crate) fn send(&self, node: &Transport) -> Result<()> {
+        let (size, chunks) = (self.digest.size, self.digest.chunks.len());
+        let (meter, patience) = (Meter::new(node, "sent", size), Deadline::after(Duration::ZERO));
+        let mut sending = Sending { queue: Vec::new(), sent: 0, failure: None, meter, patience };
+        let mut connections = self.lease.map_or(1, |_| CONNECTIONS_MAX);
+        let mut rounds_left = ATTEMPTS * chunks.div_ceil(MISSING_CHUNKS_MAX);
+        let (mut assembly_end, mut resumptions_left) = (None, ATTEMPTS + chunks / 64);
+        loop {
+            let sent_before = sending.sent;
+            let outcome = match self.offer(node) {
+                Ok(missing) if missing.is_empty() => break,
+                Ok(missing) if rounds_left == 0 || sending.sent >= ATTEMPTS * chunks => {
+                    let left = missing.len();
+                    refuse!(
+                        ErrorCode::BlobMissing,
+                        "{left} chunks are still missing after sending them"
+                    )
+                }
+                Ok(missing) => {
+                    sending.queue = self.locate(&missing)?;
+                    self.send_queue(node, &mut sending, connections)
+                }
+                Err(problem) => Err(problem),
+            };
+            let Err(problem) = outcome else {
+                rounds_left -= 1;
+                connections = self.lease.map_or(1, |_| CONNECTIONS_MAX.min(2 * connections));
+                continue;
+            };
+            resumptions_left -= usize::from(sending.sent > sent_before);
+            let may_wait = match problem.code {
+                ErrorCode::BlobAssembling => {
+                    sending.patience = Deadline::after(node.timeouts().file);
+                    let time = Duration::from_secs(size / ASSEMBLY_BYTES_PER_SECOND);
+                    !assembly_end
+                        .get_or_insert(Deadline::after(node.timeouts().file + time))
+                        .passed()
+                }
+                // On a slow link, parallel chunks all miss the node's time limit for a body.
+                _ if is_interruption(&problem) && connections > 1 && !sending.queue.is_empty() => {
+                    connections /= 2;
+                    true
+                }
+                _ => {
+                    is_interruption(&problem) && self.lease.is_some() && !sending.patience.passed()
+                }
+            };
+            if !may_wait || resumptions_left == 0 {
+                return Err(problem);
+            }
+            sending.queue.clear();
+            sending.meter.report(&format!("waiting for the node: {}", problem.detail));
+            std::thread::sleep(RETRY_PAUSE);
+        }
+        if sending.sent > 0 {
+            node.progress(&format!("{} chunks sent to {}", sending.sent, node.url()));
+        }
+        Ok(())
+    }
+
+    /// Finds the listed chunks in the file. One that occurs repeatedly is listed as often as it is needed.
+    fn locate(&self, missing: &[Digest]) -> Result<Vec<(u64, Digest)>> {
+        let offsets = (0..self.digest.size).step_by(CHUNK_BYTES);
+        let offsets: BTreeMap<&Digest, u64> = self.digest.chunks.iter().zip(offsets).collect();
+        let listed = missing.iter().take(self.digest.chunks.len()).rev();
+        let found = listed.map(|hash| Some((*offsets.get(hash)?, *hash)));
+        let found: Option<_> = found.collect();
+        found.ok_or_else(|| faulty_node("the node asks for a chunk that is not part of the file"))
+    }
+
+    /// Sends the queued chunks, and stops at the first failure.
+    fn send_queue(
+        &self,
+        node: &Transport,
+        sending: &mut Sending<'_>,
+        connections: usize,
+    ) -> Result<()> {
+        let shared = Mutex::new(&mut *sending);
+        let next = || Some(lock(&shared)).filter(|it| it.failure.is_none())?.queue.pop();
+        let work = || {
+            while let Some((offset, hash)) = next() {
+                let outcome = self
+                    .read(offset, &hash)
+                    .and_then(|chunk| node.put_chunk(&hash, &chunk, self.lease));
+                let mut sending = lock(&shared);
+                if let Err(problem) = outcome {
+                    sending.queue.push((offset, hash));
+                    sending.failure.get_or_insert(problem);
+                } else {
+                    sending.sent += 1;
+                    sending.patience = Deadline::after(node.timeouts().file);
+                    sending.meter.advance_to(offset);
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 1..connections {
+                scope.spawn(work);
+            }
+            work();
+        });
+        sending.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// Reads a chunk. The file may have been overwritten, and other contents must not be published.
+    fn read(&self, offset: u64, hash: &Digest) -> Result<Vec<u8>> {
+        let cause = match self.file.read_at(offset, CHUNK_BYTES) {
+            Ok(chunk) if sha256(&chunk) == *hash => return Ok(chunk),
+            Ok(_) => "it has changed since its manifest was made".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let text = format!("the file of {} at byte {offset}: {cause}", self.root);
+        Err(Problem::new(ErrorCode::FileUnreadable, text)
+            .hint("Repeat the command. For an imported model, repeat palisade model import first."))
+    }
+}
+
+/// Whether the connection has dropped, or the node is busy or has restarted.
+fn is_interruption(problem: &Problem) -> bool {
+    problem.status == 503
+        || matches!(
+            problem.code,
+            ErrorCode::ApiUnreachable | ErrorCode::ApiTimeout | ErrorCode::BlobMissing
+        )
+}

@@ -1,0 +1,142 @@
+//! The rules for what clients send, beyond those of `assembly`.
+//!
+//! A lease pays for one copy of its model on each node. Clients therefore send the chunks of a leased
+//! model as [`Sender::Peers`]: all accounts add to the same copy, which is neither evicted nor counted
+//! against their quotas. Only chunks that the manifest lacks are stored, and a false manifest is
+//! assembled once, so a lease cannot be used to write more than it has paid for.
+
+use std::collections::BTreeMap;
+
+use palisade_protocol::digest::Digest;
+use palisade_protocol::limits::INPUT_BYTES_MAX;
+
+use super::assembly::CheckedManifest;
+use super::catalog::Catalog;
+use super::{BlobClass, BlobError, BlobStore, Sender, capacity_for_models};
+
+/// A leased model whose manifest a client has sent.
+#[derive(Debug)]
+pub(super) enum LeasedUpload {
+    Open {
+        size: u64,
+        /// How often each chunk is still needed.
+        wanted: BTreeMap<Digest, usize>,
+    },
+    /// Its chunks did not give the file that the manifest describes.
+    False,
+}
+
+/// The result of [`BlobStore::upload_chunk`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Receipt {
+    /// A leased model needed the chunk.
+    Paid,
+    Unpaid,
+}
+
+impl Catalog {
+    /// Called after an assembly.
+    pub(super) fn end_leased_upload<T>(&mut self, root: Digest, outcome: &Result<T, BlobError>) {
+        let was_known = self.leased_uploads.remove(&root).is_some();
+        if was_known && matches!(outcome, Err(BlobError::ManifestMismatch { .. })) {
+            self.leased_uploads.insert(root, LeasedUpload::False);
+        }
+    }
+
+    /// Length of the models that cannot be evicted: those in use, and those that are being uploaded.
+    fn reserved_bytes(&self) -> u64 {
+        let pinned = self.pinned.iter().flat_map(BTreeMap::keys);
+        let size = |root: &Digest| match self.leased_uploads.get(root) {
+            Some(LeasedUpload::Open { size, .. }) => Some(*size),
+            _ => Some(self.manifests.get(&(BlobClass::Model, *root))?.file.size),
+        };
+        pinned.filter_map(size).sum()
+    }
+}
+
+impl BlobStore {
+    /// As [`Self::put_manifest`], for a client. The caller must have checked that the root in
+    /// [`Sender::Peers`] has a lease.
+    ///
+    /// # Errors
+    /// Also [`BlobError::NoRoom`] if a model will not fit, which a client needs to know before it pays.
+    /// [`BlobError::Assembling`] takes the place of a long wait for another call.
+    pub fn upload_manifest(
+        &self,
+        sender: Sender,
+        bytes: &[u8],
+    ) -> Result<(Digest, Vec<Digest>), BlobError> {
+        let manifest = CheckedManifest::decode(bytes)?;
+        let (root, size) = (manifest.root, manifest.file.size);
+        if let Sender::Peers(leased) = sender
+            && leased != root
+        {
+            return Err(BlobError::InvalidManifest(format!("its root is {root}, not {leased}")));
+        }
+        let catalog = self.catalog();
+        if size > INPUT_BYTES_MAX && catalog.assembling.contains(&(sender, root)) {
+            return Err(BlobError::Assembling { root });
+        }
+        let is_begun = match catalog.leased_uploads.get(&root) {
+            Some(LeasedUpload::False) => return Err(manifest.mismatch()),
+            upload => upload.is_some(),
+        };
+        let missing = self.put_checked(catalog, sender, &manifest, bytes)?;
+        if missing.is_empty() || manifest.class == BlobClass::Input {
+            return Ok((root, missing));
+        }
+        let mut catalog = self.catalog();
+        let (used, room) = (catalog.reserved_bytes(), self.room(&catalog)?);
+        let needed = capacity_for_models(used + size, size) - used;
+        if !is_begun && used + needed > room {
+            return Err(BlobError::NoRoom { needed, used, room });
+        }
+        let is_false = matches!(catalog.leased_uploads.get(&root), Some(LeasedUpload::False));
+        if sender.account().is_none() && !is_false {
+            let mut wanted = BTreeMap::new();
+            missing.iter().for_each(|key| *wanted.entry(*key).or_default() += 1);
+            catalog.leased_uploads.insert(root, LeasedUpload::Open { size, wanted });
+        }
+        Ok((root, missing))
+    }
+
+    /// As [`Self::put_chunk`], for a client. A chunk that a leased model does not need is ignored,
+    /// because another client may have been faster.
+    ///
+    /// # Errors
+    /// Also [`BlobError::Missing`] if the manifest of a leased model has to be sent first.
+    pub fn upload_chunk(
+        &self,
+        sender: Sender,
+        key: Digest,
+        bytes: &[u8],
+    ) -> Result<Receipt, BlobError> {
+        let Sender::Peers(root) = sender else {
+            return self.put_chunk(sender, key, bytes).map(|()| Receipt::Unpaid);
+        };
+        if !self.with_wanted(root, key, |_| ())? {
+            return Ok(Receipt::Unpaid);
+        }
+        // Only a verified chunk counts, or anybody could make the store ignore the true one.
+        self.put_chunk(sender, key, bytes)?;
+        Ok(match self.with_wanted(root, key, |count| *count -= 1) {
+            Ok(true) => Receipt::Paid,
+            _ => Receipt::Unpaid,
+        })
+    }
+
+    /// Returns whether a leased model needs this chunk, and if so passes its count to `update`.
+    fn with_wanted(
+        &self,
+        root: Digest,
+        key: Digest,
+        update: fn(&mut usize),
+    ) -> Result<bool, BlobError> {
+        match self.catalog().leased_uploads.get_mut(&root) {
+            Some(LeasedUpload::Open { wanted, .. }) => {
+                Ok(wanted.get_mut(&key).filter(|count| **count > 0).map(update).is_some())
+            }
+            _ => Err(BlobError::Missing { key: root }),
+        }
+    }
+}
