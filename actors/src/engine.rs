@@ -21,6 +21,7 @@ use palisade_protocol::units::Fuel;
 use palisade_sandbox::{CancelToken, SharedFile};
 
 use crate::byzantine::ByzantineProfile;
+use crate::execution::capacity::{Allowance, Capacity};
 use crate::execution::workflow::{Attempt, RunOrder};
 use crate::seat::SeatResult;
 
@@ -33,6 +34,7 @@ pub use run_limits::{fuel_limit_for, of_load as load_limits};
 pub struct SeatWork {
     pub order: RunOrder,
     pub attempt: Attempt,
+    pub allowance: Allowance,
     pub model: ModelManifest,
     pub input: InputManifest,
     /// The result of [`RunSlot::load`].
@@ -104,7 +106,7 @@ impl RunEnd {
 /// Loads or runs one model at a time, always on the thread that created it.
 pub trait RunSlot {
     /// Checks a model's file against its manifest, and converts it to the form that runs use. Blocks
-    /// until that has ended or is cancelled.
+    /// until that has ended or is cancelled. `free_bytes` is the memory that this host has left for models.
     ///
     /// # Errors
     /// The reason to decline the seats that wait for the model. It is `ModelMissing` if the file may be
@@ -114,6 +116,7 @@ pub trait RunSlot {
         engine: u16,
         model: &ModelManifest,
         file: &mut dyn Read,
+        free_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<SharedFile, DeclineReason>;
 
@@ -125,6 +128,11 @@ pub trait RunSlot {
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Number of slots; zero if this host cannot run models.
     fn slots(&self) -> usize;
+
+    /// The memory and the cores of this host.
+    fn capacity(&self) -> Capacity {
+        Capacity::UNMEASURED
+    }
 
     /// Creates a slot. Called on the slot's own thread, because the sandbox launcher dies with the thread
     /// that started it.

@@ -85,6 +85,7 @@ mod tests {
                 entries,
                 models_held: vec![hash; REPORT_MODELS_MAX],
                 model_lost: Some(hash),
+                model_bytes_max: Some(u64::MAX),
                 ..Report::default()
             });
             let (anchor, proof) =

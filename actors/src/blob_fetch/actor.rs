@@ -196,11 +196,11 @@ impl BlobFetchActor {
     /// once. A model that storage has lost is missing again at the next block.
     fn follow_leases(&mut self, state: &State) {
         self.offer_models(state);
-        if self.keys.validator(state).is_none() {
+        let Some(own) = self.keys.validator(state) else {
             return self.workflow.set_leases(&[], ModelSpace::default());
-        }
+        };
         let (missing, space) =
-            registry::compare(state, self.effects.storage.blobs(), &self.effects.metrics);
+            registry::compare(state, &own, self.effects.storage.blobs(), &self.effects.metrics);
         let view = self.effects.routes.net.view();
         self.step_with_peers(|fetcher| {
             fetcher.set_leases(&missing, space);

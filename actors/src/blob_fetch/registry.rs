@@ -2,6 +2,7 @@
 
 use palisade_ledger::State;
 use palisade_metrics::{IntGaugeVec, Registry};
+use palisade_protocol::digest::ValidatorId;
 use palisade_storage::blobs::BlobStore;
 
 use super::workflow::{MissingModel, ModelSpace};
@@ -22,9 +23,11 @@ impl RegistryMetrics {
     }
 }
 
-/// Returns the leased models that are not stored and the space for them, and updates the metrics.
+/// Returns the leased models that are not stored and the space for them, and updates the metrics. Models for
+/// which the validator has no memory are left out.
 pub(super) fn compare(
     state: &State,
+    own: &ValidatorId,
     blobs: &BlobStore,
     metrics: &RegistryMetrics,
 ) -> (Vec<MissingModel>, ModelSpace) {
@@ -35,7 +38,7 @@ pub(super) fn compare(
         if stored.contains(&root) {
             held += 1;
             held_bytes += bytes;
-        } else {
+        } else if state.has_memory_for(own, bytes) {
             *(if state.is_ready(&root) { &mut missing } else { &mut pending }) += 1;
             absent.push(MissingModel { root, bytes, holders: lease.holders.len() });
         }

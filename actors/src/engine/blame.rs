@@ -8,6 +8,8 @@ use std::time::Duration;
 use palisade_protocol::job::DeclineReason;
 use palisade_sandbox::{RunOutcome, RunReport};
 
+use super::run_limits::PROCESS_MEMORY_BYTES;
+
 /// The signals that a process brings upon itself: SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE and SIGSEGV.
 /// As process 1 of its namespace a runner survives SIGABRT, and `abort()` then ends it with SIGSEGV.
 const CRASH_SIGNALS: [i32; 6] = [4, 5, 6, 7, 8, 11];
@@ -46,6 +48,21 @@ pub(super) fn decline_reason(run: &RunReport, cpu_limit_ms: u64) -> Option<Decli
             DeclineReason::Unavailable
         }
     })
+}
+
+/// A process that has run out of memory is not to blame if this host had less than the chain allows it.
+pub(super) fn excuse_lack_of_memory(
+    reason: DeclineReason,
+    free_bytes: u64,
+    allowed_bytes: u64,
+) -> DeclineReason {
+    if reason == DeclineReason::MemoryLimit
+        && free_bytes < allowed_bytes.saturating_add(PROCESS_MEMORY_BYTES)
+    {
+        tracing::warn!(free_bytes, allowed_bytes, "host_memory_exhausted");
+        return DeclineReason::Unavailable;
+    }
+    reason
 }
 
 #[cfg(test)]
@@ -99,6 +116,13 @@ mod tests {
     #[test]
     fn a_run_that_was_stopped_before_it_had_its_time_is_not_to_blame() {
         assert_eq!(decline_reason(&run(RunOutcome::CpuTimeout), 40), Some(OutOfTime));
+    }
+
+    #[test]
+    fn a_small_host_does_not_blame_a_job_for_its_own_lack_of_memory() {
+        assert_eq!(excuse_lack_of_memory(MemoryLimit, 1 << 30, 4 << 30), Unavailable);
+        assert_eq!(excuse_lack_of_memory(MemoryLimit, 5 << 30, 4 << 30), MemoryLimit);
+        assert_eq!(excuse_lack_of_memory(CpuLimit, 1 << 30, 4 << 30), CpuLimit);
     }
 
     #[test]

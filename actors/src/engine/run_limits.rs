@@ -7,13 +7,16 @@ use palisade_protocol::job::JobSpec;
 use palisade_protocol::units::Fuel;
 use palisade_sandbox::{Limits, Profile};
 
+use crate::execution::capacity::Allowance;
 use crate::execution::workflow::Attempt;
 
 /// Memory of a process in addition to tensors and model: the encoded input and output, and overhead of
 /// the allocator. With less, the sandbox could kill runs that the engine would end with a result.
-const PROCESS_MEMORY_BYTES: u64 = 128 << 20;
+pub(super) const PROCESS_MEMORY_BYTES: u64 = 128 << 20;
 /// Memory for the graph, per byte of a loaded model: decoded, and in the form that its operators use.
 const GRAPH_COPIES: u64 = 3;
+/// The rest of a larger model is weights, which are not copied.
+const GRAPH_BYTES_MAX: u64 = 2 << 30;
 /// The work of reading, hashing and decoding a byte of input, which is paid by the byte, in fuel.
 const FUEL_PER_INPUT_BYTE: u64 = 4;
 /// Processor time of a trial. A small model takes a few milliseconds, most of them to start.
@@ -30,7 +33,7 @@ pub(super) fn of_run(spec: &JobSpec, attempt: Attempt, model_bytes: u64) -> Limi
         Attempt::Trial => TRIAL_MS,
         Attempt::Full => nanoseconds.div_ceil(1_000_000).max(RUN_MS_MIN),
     };
-    limits(cpu_ms, spec.params.mem_bytes.saturating_add(model_bytes.saturating_mul(GRAPH_COPIES)))
+    limits(cpu_ms, spec.params.mem_bytes.saturating_add(graph_memory(model_bytes)))
 }
 
 /// The fuel limit with which a run that took `cpu` would also end in time on a host of half the speed.
@@ -51,7 +54,17 @@ pub fn of_load(file_bytes: u64) -> (Limits, u64) {
     let cpu_ms = load_work(file_bytes).0.saturating_mul(RUN_NS_PER_FUEL) / 1_000_000;
     let loaded = loaded_bytes_max(file_bytes);
     // An image also holds padding and the nodes, which the engine does not count.
-    (limits(cpu_ms, file_bytes.saturating_add(loaded * GRAPH_COPIES)), 2 * loaded)
+    (limits(cpu_ms, loaded.saturating_add(graph_memory(loaded))), 2 * loaded)
+}
+
+/// Adapts limits to what this host can give.
+pub(super) fn within(limits: Limits, allowance: Allowance) -> Limits {
+    let memory_bytes = limits.memory_bytes.min(allowance.memory_bytes);
+    Limits { cores: allowance.threads.into(), memory_bytes, ..limits }
+}
+
+fn graph_memory(model_bytes: u64) -> u64 {
+    model_bytes.min(GRAPH_BYTES_MAX) * GRAPH_COPIES
 }
 
 fn limits(cpu_ms: u64, memory_bytes: u64) -> Limits {
@@ -65,7 +78,8 @@ fn limits(cpu_ms: u64, memory_bytes: u64) -> Limits {
 
 #[cfg(test)]
 mod tests {
-    use palisade_protocol::limits::{JOB_FUEL_MAX, MODEL_BYTES_MAX};
+    use palisade_protocol::engine::THREADS_MAX;
+    use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX};
     use palisade_protocol::params::{Lane, Params};
 
     use super::*;
@@ -103,6 +117,16 @@ mod tests {
         let ceiling_ns = Limits::ceiling(Profile::Runner).cpu_ms * 1_000_000;
         assert!(JOB_FUEL_MAX * RUN_NS_PER_FUEL <= ceiling_ns);
         assert!(load_work(MODEL_BYTES_MAX).0 * RUN_NS_PER_FUEL <= ceiling_ns);
+    }
+
+    #[test]
+    fn the_sandbox_allows_the_memory_and_the_threads_of_the_largest_job() {
+        let (ceiling, mut largest) = (Limits::ceiling(Profile::Runner), spec(1, 0));
+        largest.params.mem_bytes = JOB_MEM_BYTES_MAX;
+        let (load, image_bytes) = of_load(MODEL_BYTES_MAX);
+        assert!(load.memory_bytes < ceiling.memory_bytes);
+        assert!(of_run(&largest, Attempt::Full, image_bytes).memory_bytes < ceiling.memory_bytes);
+        assert!(u64::from(THREADS_MAX) <= ceiling.tasks);
     }
 
     /// Goal: runs that are stopped only by their limit make no later seat miss its deadline.

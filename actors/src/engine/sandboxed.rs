@@ -10,28 +10,26 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use palisade_protocol::digest::Digest;
-use palisade_protocol::engine::ENGINE_ONNX;
+use palisade_protocol::engine::{ENGINE_ONNX, loaded_bytes_max};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::params::Lane;
 use palisade_sandbox::{
     CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, SharedFile, Slot,
 };
 
 use crate::byzantine::ByzantineProfile;
-use crate::engine::blame::{EXIT_HOST_FAILED, decline_reason};
+use crate::engine::blame::{EXIT_HOST_FAILED, decline_reason, excuse_lack_of_memory};
 use crate::engine::conformance::{ConformanceCheck, SharedStatus};
 use crate::engine::run_limits;
 use crate::engine::{
     Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults, VectorsFailed,
 };
+use crate::execution::capacity::{Allowance, Capacity};
 use crate::execution::workflow::{Attempt, EXTRA_SANDBOXES};
 use crate::seat::SeatResult;
 
 /// Minimum number of slots, because one is kept for short jobs.
 pub const SLOTS_MIN: u16 = 2;
-/// Maximum number of threads of a run.
-pub const THREADS_MAX: u16 = 8;
 /// Wall-clock limit of the conformance vectors, which take a fraction of a second.
 const VECTORS_WALL_MS: u64 = 60_000;
 
@@ -116,8 +114,7 @@ impl Runner {
 pub struct Resources {
     /// Runs at once, at least [`SLOTS_MIN`].
     pub slots: u16,
-    /// Threads of a long job, 1 to [`THREADS_MAX`].
-    pub threads: u16,
+    pub capacity: Capacity,
 }
 
 /// The number of sandboxes of a host with this many slots. Each has a user id of its own, and the last
@@ -162,15 +159,14 @@ impl Engine for SandboxEngine {
         if self.runner.sandbox.allows(Profile::Runner) { self.resources.slots.into() } else { 0 }
     }
 
+    fn capacity(&self) -> Capacity {
+        self.resources.capacity
+    }
+
     fn slot(&self, index: u32) -> Result<Box<dyn RunSlot>, String> {
         let status = self.check.as_ref().ok_or("only validators run jobs")?.status.clone();
         let slot = self.runner.spawn_slot(index)?;
-        Ok(Box::new(SandboxSlot {
-            slot,
-            runner: self.runner.clone(),
-            status,
-            threads: self.resources.threads,
-        }))
+        Ok(Box::new(SandboxSlot { slot, runner: self.runner.clone(), status }))
     }
 
     fn tier(&self) -> String {
@@ -198,19 +194,17 @@ struct SandboxSlot {
     slot: Slot,
     runner: Arc<Runner>,
     status: Arc<SharedStatus>,
-    threads: u16,
 }
 
 impl SandboxSlot {
     /// Describes the runner process for this work: arguments, limits and inputs.
     fn spec(&self, work: &SeatWork) -> io::Result<RunSpec> {
         let (job, model) = (&work.order.spec, &work.loaded_model);
-        let is_long = work.order.lane == Lane::Long && work.attempt == Attempt::Full;
-        let threads = if is_long { self.threads } else { 1 };
-        let request = self.runner.codec.request(work, threads);
+        let request = self.runner.codec.request(work, work.allowance.threads);
         let mut spec = self.runner.spec(self.runner.runner_mode, job.engine, &request)?;
         spec.inputs.extend([model.input()?, Input::new(&work.bundle)?]);
-        spec.limits = run_limits::of_run(job, work.attempt, model.bytes());
+        let limits = run_limits::of_run(job, work.attempt, model.bytes());
+        spec.limits = run_limits::within(limits, work.allowance);
         Ok(spec)
     }
 
@@ -228,6 +222,7 @@ impl RunSlot for SandboxSlot {
         engine: u16,
         model: &ModelManifest,
         file: &mut dyn Read,
+        free_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<SharedFile, DeclineReason> {
         if let Some(reason) = self.status.checked().decline_reason() {
@@ -239,6 +234,8 @@ impl RunSlot for SandboxSlot {
             DeclineReason::Unavailable
         };
         let (runner, (limits, bytes_max)) = (&self.runner, run_limits::of_load(model.file.size));
+        let limits = run_limits::within(limits, Allowance { threads: 1, memory_bytes: free_bytes });
+        let bytes_max = bytes_max.min(free_bytes);
         let spec = runner.spec(runner.loader_mode, engine, &runner.codec.load_request(model));
         let cpu_ms = limits.cpu_ms;
         let spec = RunSpec { limits, ..spec.map_err(|error| refused(&error))? };
@@ -248,7 +245,14 @@ impl RunSlot for SandboxSlot {
         if load.outcome == RunOutcome::Exited(EXIT_HOST_FAILED.into()) {
             return Err(DeclineReason::ModelMissing);
         }
-        loaded.ok_or_else(|| decline_reason(&load, cpu_ms).unwrap_or(DeclineReason::Unavailable))
+        loaded.ok_or_else(|| {
+            let reason = match load.outcome {
+                // The output of a loader is the loaded model.
+                RunOutcome::OutputLimit { .. } => DeclineReason::MemoryLimit,
+                _ => decline_reason(&load, cpu_ms).unwrap_or(DeclineReason::Unavailable),
+            };
+            excuse_lack_of_memory(reason, free_bytes, loaded_bytes_max(model.file.size))
+        })
     }
 
     fn run(&mut self, work: &SeatWork, cancel: &CancelToken) -> RunEnd {
@@ -271,7 +275,11 @@ impl RunSlot for SandboxSlot {
         self.renew_after_crash(&run.outcome);
         let result = match decline_reason(&run, cpu_ms) {
             None => self.runner.codec.report(work.order.spec.engine, &run.stdout),
-            Some(reason) => Err(reason),
+            Some(reason) => Err(excuse_lack_of_memory(
+                reason,
+                work.allowance.memory_bytes,
+                work.order.spec.params.mem_bytes,
+            )),
         };
         // A trial that is out of time is repeated, and nothing is wrong with it.
         let outcome = match (work.attempt, run.outcome) {

@@ -22,6 +22,7 @@ use palisade_storage::handle::StorageHandle;
 use crate::blob_fetch::Inputs;
 use crate::catalogue::ExecutionMessage;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
+use crate::execution::capacity::Allowance;
 use crate::execution::workflow::{Attempt, EXTRA_SANDBOXES, ModelKey, RunOrder};
 use crate::mailbox::Outbox;
 
@@ -30,8 +31,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 const LOG_TARGET: &str = "sandbox";
 
 enum Task {
-    Load(ModelKey),
-    Run { order: Box<RunOrder>, attempt: Attempt, model: SharedFile },
+    Load { model: ModelKey, free_bytes: u64 },
+    Run { order: Box<RunOrder>, attempt: Attempt, allowance: Allowance, model: SharedFile },
 }
 
 /// Starts and stops tasks on the slot threads.
@@ -40,7 +41,8 @@ pub(crate) struct Slots {
     tasks: Option<SyncSender<(Task, CancelToken)>>,
     /// Closed when the last thread has ended. Never receives a value.
     ended: Receiver<()>,
-    running: HashMap<JobId, CancelToken>,
+    /// The token and the number of threads of each run.
+    running: HashMap<JobId, (CancelToken, u16)>,
     /// Cancels all loads at shutdown. Until then a load goes on, because other jobs may follow.
     loads: CancelToken,
     execution: Outbox<ExecutionMessage>,
@@ -76,8 +78,8 @@ impl Slots {
         Ok(Self { tasks: Some(tasks), ended, running, loads, execution })
     }
 
-    pub(crate) fn start_load(&self, model: ModelKey) {
-        if !self.queue(Task::Load(model), self.loads.clone()) {
+    pub(crate) fn start_load(&self, model: ModelKey, free_bytes: u64) {
+        if !self.queue(Task::Load { model, free_bytes }, self.loads.clone()) {
             let end = Err(DeclineReason::Unavailable);
             self.execution.tell(ExecutionMessage::LoadEnded { model, end });
         }
@@ -87,13 +89,14 @@ impl Slots {
         &mut self,
         order: Box<RunOrder>,
         attempt: Attempt,
+        allowance: Allowance,
         model: Option<SharedFile>,
     ) {
         let job = order.job;
         if let (Some(model), Ok(cancel)) = (model, CancelToken::new())
-            && self.queue(Task::Run { order, attempt, model }, cancel.clone())
+            && self.queue(Task::Run { order, attempt, allowance, model }, cancel.clone())
         {
-            self.running.insert(job, cancel);
+            self.running.insert(job, (cancel, allowance.threads));
         } else {
             let end = Box::new(RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
             self.execution.tell(ExecutionMessage::RunEnded { job, end });
@@ -105,7 +108,7 @@ impl Slots {
     }
 
     pub(crate) fn stop(&mut self, job: &JobId) {
-        if let Some(cancel) = self.running.remove(job) {
+        if let Some((cancel, _)) = self.running.remove(job) {
             cancel.cancel();
         }
     }
@@ -113,6 +116,11 @@ impl Slots {
     /// Forgets a run whose end was reported.
     pub(crate) fn ended(&mut self, job: &JobId) {
         self.running.remove(job);
+    }
+
+    /// The number of threads of each run.
+    pub(crate) fn threads(&self) -> impl Iterator<Item = u16> {
+        self.running.values().map(|(_, threads)| *threads)
     }
 
     /// Number of runs that are queued or in progress, without those that were stopped.
@@ -123,7 +131,7 @@ impl Slots {
 
 impl Drop for Slots {
     fn drop(&mut self) {
-        for cancel in self.running.values().chain([&self.loads]) {
+        for cancel in self.running.values().map(|(cancel, _)| cancel).chain([&self.loads]) {
             cancel.cancel();
         }
         self.tasks = None;
@@ -153,16 +161,17 @@ impl SlotThread {
                 return;
             };
             self.execution.tell(match task {
-                Task::Load(model) => {
-                    let end = self.with_slot(&mut slot, |slot| self.load(slot, model, &cancel));
+                Task::Load { model, free_bytes } => {
+                    let end = self
+                        .with_slot(&mut slot, |slot| self.load(slot, model, free_bytes, &cancel));
                     let end = end.unwrap_or(Err(DeclineReason::Unavailable));
                     ExecutionMessage::LoadEnded { model, end }
                 }
-                Task::Run { order, attempt, model } => {
+                Task::Run { order, attempt, allowance, model } => {
                     let job = order.job;
                     let end = self
                         .with_slot(&mut slot, |slot| {
-                            self.serve(slot, *order, attempt, model, &cancel)
+                            self.serve(slot, *order, attempt, allowance, model, &cancel)
                         })
                         .unwrap_or_else(|label| {
                             RunEnd::declined(DeclineReason::Unavailable, label)
@@ -203,6 +212,7 @@ impl SlotThread {
         &self,
         slot: &mut dyn RunSlot,
         ModelKey { engine, root }: ModelKey,
+        free_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<SharedFile, DeclineReason> {
         let blobs = self.storage.blobs();
@@ -211,7 +221,7 @@ impl SlotThread {
             tracing::warn!(target: LOG_TARGET, %root, "model_file_missing");
             return Err(DeclineReason::ModelMissing);
         };
-        slot.load(engine, &model, &mut file, cancel).inspect_err(|reason| {
+        slot.load(engine, &model, &mut file, free_bytes, cancel).inspect_err(|reason| {
             // Storage deletes a damaged file, which the node then reports as lost and fetches again.
             let is_damaged = *reason == DeclineReason::ModelMissing
                 && blobs.verify_file(BlobClass::Model, root).is_err();
@@ -227,6 +237,7 @@ impl SlotThread {
         slot: &mut dyn RunSlot,
         order: RunOrder,
         attempt: Attempt,
+        allowance: Allowance,
         loaded_model: SharedFile,
         cancel: &CancelToken,
     ) -> RunEnd {
@@ -239,7 +250,7 @@ impl SlotThread {
         };
         let is_proven = order.spec.proves_input(&order.client, &bundle);
         self.inputs.note_proof(job, is_proven);
-        let work = SeatWork { order, attempt, model, input, loaded_model, bundle };
+        let work = SeatWork { order, attempt, allowance, model, input, loaded_model, bundle };
         if is_proven { slot.run(&work, cancel) } else { RunEnd::input_not_shown(&work) }
     }
 

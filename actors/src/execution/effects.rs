@@ -13,6 +13,7 @@ use crate::audit::AuditTrail;
 use crate::catalogue::JobsMessage;
 use crate::engine::RunEnd;
 use crate::engine::slots::Slots;
+use crate::execution::capacity::{Allowance, Capacity};
 use crate::execution::workflow::{Attempt, Intent, ModelKey};
 use crate::mailbox::Outbox;
 
@@ -117,6 +118,7 @@ fn abnormal_end(run: &RunEnd) -> Option<String> {
 
 pub(crate) struct ExecutionEffects {
     pub(crate) slots: Slots,
+    pub(crate) capacity: Capacity,
     pub(crate) models: BTreeMap<ModelKey, SharedFile>,
     pub(crate) jobs: Outbox<JobsMessage>,
     pub(crate) audit: AuditTrail,
@@ -148,6 +150,14 @@ impl ExecutionEffects {
         model: ModelKey,
         end: Result<SharedFile, DeclineReason>,
     ) -> Result<u64, DeclineReason> {
+        // The loaders of several lanes can have counted on the same memory.
+        let end = end.and_then(|loaded| match self.loaded_bytes() + loaded.bytes() {
+            needed_bytes if needed_bytes > self.capacity.loaded_bytes_max() => {
+                tracing::warn!(root = %model.root, needed_bytes, "model_memory_exhausted");
+                Err(DeclineReason::Unavailable)
+            }
+            _ => Ok(loaded),
+        });
         self.metrics
             .loads
             .with_label_values(&[if end.is_ok() { "loaded" } else { "failed" }])
@@ -158,8 +168,12 @@ impl ExecutionEffects {
         bytes
     }
 
+    fn loaded_bytes(&self) -> u64 {
+        self.models.values().map(SharedFile::bytes).sum()
+    }
+
     fn update_models(&self) {
-        let bytes: u64 = self.models.values().map(SharedFile::bytes).sum();
+        let bytes = self.loaded_bytes();
         self.metrics.models.set(i64::try_from(self.models.len()).unwrap_or(i64::MAX));
         self.metrics.model_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
@@ -170,7 +184,11 @@ impl ExecutionEffects {
 
     pub(crate) fn perform(&mut self, intent: Intent) {
         match intent {
-            Intent::Load(model) => self.slots.start_load(model),
+            Intent::Load(model) => {
+                let free_bytes =
+                    self.capacity.loaded_bytes_max().saturating_sub(self.loaded_bytes());
+                self.slots.start_load(model, free_bytes);
+            }
             Intent::Unload(model) => {
                 self.models.remove(&model);
                 self.update_models();
@@ -180,7 +198,12 @@ impl ExecutionEffects {
                     self.jobs.tell(JobsMessage::RunStarted(order.job));
                 }
                 let model = self.models.get(&ModelKey::of(&order.spec)).cloned();
-                self.slots.start_run(order, attempt, model);
+                let threads = match attempt {
+                    Attempt::Trial => 1,
+                    Attempt::Full => self.capacity.threads(order.lane, self.slots.threads()),
+                };
+                let memory_bytes = self.capacity.free_bytes(self.loaded_bytes());
+                self.slots.start_run(order, attempt, Allowance { threads, memory_bytes }, model);
                 self.update_running();
             }
             Intent::Kill(job) => {

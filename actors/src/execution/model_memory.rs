@@ -27,6 +27,18 @@ use super::workflow::ModelKey;
 const OVERHEAD_DIVISOR: u64 = 8;
 /// The allowance for expansion is this part of that for files.
 const EXPANSION_DIVISOR: u64 = 2;
+/// Large models expand little, because the engine limits constant folding.
+const EXPANSION_BYTES_MAX: u64 = 1 << 30;
+
+fn expansion_allowance(file_bytes: u64) -> u64 {
+    file_bytes.div_ceil(EXPANSION_DIVISOR).min(EXPANSION_BYTES_MAX)
+}
+
+/// The most memory that the models take which fit a lane with this memory for files.
+pub(super) fn loaded_bytes_of_lane(file_bytes: u64) -> u64 {
+    let overhead = file_bytes.div_ceil(OVERHEAD_DIVISOR);
+    file_bytes.saturating_add(overhead).saturating_add(expansion_allowance(file_bytes))
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ModelSize {
@@ -45,10 +57,10 @@ pub(super) struct ModelMemory {
 
 impl ModelMemory {
     /// `file_bytes` is the lane's memory as the ledger counts it.
-    pub(super) const fn new(file_bytes: u64) -> Self {
+    pub(super) fn new(file_bytes: u64) -> Self {
         Self {
             free_for_files: file_bytes,
-            free_for_expansion: file_bytes.div_ceil(EXPANSION_DIVISOR),
+            free_for_expansion: expansion_allowance(file_bytes),
             kept: BTreeSet::new(),
         }
     }

@@ -123,6 +123,37 @@ fn long_jobs_leave_one_slot_to_short_ones() {
 }
 
 #[test]
+fn large_jobs_run_one_at_a_time_and_take_no_slot_from_others() {
+    let steps = [
+        (run(1, Lane::Large, 10), Some(1)),
+        (run(2, Lane::Large, 10), None),
+        (run(3, Long, 10), Some(3)),
+        (run(4, Short, 10), Some(4)),
+        (ended(1), Some(2)),
+    ];
+    assert_starts(2, steps);
+}
+
+#[test]
+fn a_large_model_that_does_not_fit_is_loaded_after_the_running_job() {
+    let large = |number: u16, model| {
+        with_model(
+            RunOrder { model_memory: 100 * MIB, ..order(number, Lane::Large, number.into()) },
+            model,
+        )
+    };
+    let (first, second) = (key(LARGE), key(LARGE + 1));
+    let steps = [
+        (Input::Run(large(1, LARGE)), vec![Intent::Load(first)]),
+        (loaded(LARGE, 100), vec![Intent::Start(large(1, LARGE), Full)]),
+        (Input::Run(large(2, LARGE + 1)), vec![]),
+        (Input::Run(large(3, LARGE)), vec![]),
+        (ended(1), vec![report(1, FAILURE), Intent::Unload(first), Intent::Load(second)]),
+    ];
+    assert_steps(Execution::new(2), steps);
+}
+
+#[test]
 fn a_stopped_run_keeps_its_slot_until_it_ends_and_is_not_reported() {
     let steps = [
         (run_model(1, LARGE), vec![start(1, LARGE, Full)]),
@@ -242,6 +273,17 @@ fn models_that_expand_push_out_only_each_other() {
         assert!(serve(&mut execution, Long, model, 80), "{model}");
     }
     assert!(!serve(&mut execution, Long, LARGE, 100) && !serve(&mut execution, Long, 1, 1));
+}
+
+#[test]
+fn a_model_that_exceeds_its_lane_is_unloaded_before_another_lane_loads() {
+    let mut execution = Execution::new(2);
+    serve(&mut execution, Short, LARGE, 1_000);
+    assert!(!serve(&mut execution, Short, LARGE, 1_000));
+    assert_steps(
+        execution,
+        [(run_model(1, 1), vec![Intent::Unload(key(LARGE)), Intent::Load(key(1))])],
+    );
 }
 
 #[test]

@@ -7,6 +7,7 @@
 //! ```
 //! **Slots.** Short jobs go first, but a lane with waiting jobs gets at least one slot, and long jobs
 //! always leave one to short ones, unless there is only one. A killed run keeps its slot until it has ended.
+//! Large jobs take none of these slots. They run one at a time in an extra one.
 //!
 //! **Order.** Within a lane the earliest deadline goes first. A job with a higher priority fee passes
 //! waiting ones, but only as far as their deadlines have time to spare.
@@ -41,11 +42,11 @@ use palisade_protocol::job::{DeclineReason, JobSpec};
 use palisade_protocol::params::Lane;
 use palisade_protocol::units::{Fuel, Height};
 
-use super::model_memory::{ModelMemory, ModelSize};
+use super::model_memory::{ModelMemory, ModelSize, loaded_bytes_of_lane};
 use crate::seat::SeatResult;
 
-/// Sandboxes that can be busy besides the slots: a trial and two loaders.
-pub const EXTRA_SANDBOXES: u16 = 3;
+/// Sandboxes that can be busy besides the slots: a trial, a large job and three loaders.
+pub const EXTRA_SANDBOXES: u16 = 5;
 /// The most bytes that count as small files.
 const SMALL_BYTES_MAX: u64 = 4 << 20;
 /// A job lets others pass with this part of the work that was ahead of it. Its deadline allows 6 ns for
@@ -188,7 +189,7 @@ pub struct Execution {
 }
 
 impl Execution {
-    /// `slots` is the number of full attempts at once.
+    /// `slots` is the number of full attempts of short and long jobs at once.
     #[must_use]
     pub fn new(slots: usize) -> Self {
         Self { slots, ..Self::default() }
@@ -281,11 +282,15 @@ impl Execution {
     }
 
     fn next_full_attempt(&self) -> Option<Turn> {
-        if self.runs(Attempt::Full).count() >= self.slots {
-            return None;
-        }
         let running = |lane| self.runs(Attempt::Full).filter(|job| job.order.lane == lane).count();
         let (short, long) = (running(Lane::Short), running(Lane::Long));
+        // Otherwise later jobs of the loaded model would keep the first job's model out of memory.
+        let is_first_served = self.queued_in(Lane::Large).take(1).all(|job| self.has(&job.model));
+        let next_large =
+            self.next_of(Lane::Large).filter(|_| running(Lane::Large) == 0 && is_first_served);
+        if next_large.is_some() || short.saturating_add(long) >= self.slots {
+            return next_large;
+        }
         let may_start_long = long < self.slots.saturating_sub(1).max(1);
         let next_long = self.next_of(Lane::Long).filter(|_| may_start_long);
         let next_short = self.next_of(Lane::Short);
@@ -337,7 +342,7 @@ impl Execution {
 
     fn load_and_unload(&mut self) {
         let (mut needed, mut loads) = (BTreeSet::new(), Vec::new());
-        for lane in [Lane::Short, Lane::Long] {
+        for &lane in Lane::ALL {
             let kept = self.models_to_keep(lane);
             let is_missing = |job: &&Job| kept.contains(&job.model) && !self.has(&job.model);
             let missing = self.queued_in(lane).find(is_missing).map(|job| (job.model, job.size));
@@ -367,13 +372,15 @@ impl Execution {
     }
 
     /// Gives the memory of a lane to running jobs, then to queued jobs in their order, and then to the
-    /// models that were used last. The first queued job gets its model even if it does not fit.
+    /// models that were used last. The first queued job gets its model even if it does not fit, but a
+    /// large one only after the running job has ended.
     fn models_to_keep(&self, lane: Lane) -> BTreeSet<ModelKey> {
         let Some(models) = self.lanes.get(&lane) else { return BTreeSet::new() };
         let mut memory = ModelMemory::new(models.memory);
         let running =
             self.running.values().map(|run| &run.job).filter(|job| job.order.lane == lane);
-        for job in running.chain(self.queued_in(lane).take(1)) {
+        let next = self.queued_in(lane).next().filter(|_| lane != Lane::Large);
+        for job in running.chain(next) {
             memory.keep(job.model, job.size);
         }
         for job in self.queued_in(lane) {
@@ -381,8 +388,13 @@ impl Execution {
         }
         let mut idle = Vec::from_iter(models.used.iter().filter(|(model, _)| self.has(model)));
         idle.sort_by_key(|(_, used)| Reverse(used.step));
+        let is_load_due = self.queued.values().any(|job| !self.has(&job.model));
         for (model, used) in idle {
-            memory.try_keep(*model, self.size(model, used.file_bytes));
+            let size = self.size(model, used.file_bytes);
+            // A model that exceeds its whole lane has borrowed from the others.
+            if !is_load_due || size.loaded_bytes <= loaded_bytes_of_lane(models.memory) {
+                memory.try_keep(*model, size);
+            }
         }
         memory.kept
     }

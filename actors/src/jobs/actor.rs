@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use palisade_protocol::digest::Digest;
+use palisade_protocol::params::Params;
 
 use crate::blob_fetch::Artifact;
 use crate::catalogue::{DomainEvents, JobsMessage};
@@ -46,6 +47,7 @@ impl JobsActor {
         let view = own.map(|own| {
             let held = self.effects.submitter.storage.blobs().held_models();
             ChainView::of(&snapshot.state, own, |root| held.contains(root))
+                .with_memory(&snapshot.state, self.model_bytes_max(snapshot.state.params()))
         });
         let starts = view.iter().flat_map(|view| &view.seats).map(|seat| seat.started);
         let oldest_open = starts.min().unwrap_or(snapshot.height.next());
@@ -56,6 +58,21 @@ impl JobsActor {
             self.step(Input::Committed(Box::new(view)));
         }
         self.effects.metrics.set_waiting(self.workflow.waiting());
+    }
+
+    /// The longest model for which this host has memory. A vote can change it.
+    fn model_bytes_max(&self, params: &Params) -> u64 {
+        let capacity = self.host.engine.capacity();
+        let (longest, allowed) = (capacity.model_bytes_max(params), params.model_bytes_max);
+        if self.effects.metrics.set_model_bytes_max(longest.min(allowed)) && longest < allowed {
+            tracing::info!(
+                memory_mib = capacity.memory_bytes >> 20,
+                longest_model_mib = longest >> 20,
+                allowed_mib = allowed >> 20,
+                "memory_limits_models"
+            );
+        }
+        longest
     }
 
     /// Reports a new model without waiting for the next block, which takes long on an idle chain.

@@ -13,6 +13,7 @@ pub(crate) struct JobsMetrics {
     seats: IntCounterVec,
     pub(super) reports: IntCounter,
     queue: IntGauge,
+    model_bytes_max: IntGauge,
 }
 
 impl JobsMetrics {
@@ -38,11 +39,20 @@ impl JobsMetrics {
             )?,
             reports: registry
                 .counter("palisade_seats_reports_total", "Reports that this node has signed")?,
+model_bytes_max: registry.gauge("palisade_seats_model_limit_bytes", "Length of the longest model that the chain allows and for which this validator has memory")?,
             queue: registry.gauge(
                 "palisade_jobs_queue_depth",
                 "Seats of this validator that wait for files or a sandbox slot",
             )?,
         })
+    }
+
+    /// Returns whether the value has changed.
+    pub(super) fn set_model_bytes_max(&self, bytes: u64) -> bool {
+        let (before, bytes) =
+            (self.model_bytes_max.get(), i64::try_from(bytes).unwrap_or(i64::MAX));
+        self.model_bytes_max.set(bytes);
+        before != bytes
     }
 
     pub(super) fn set_waiting(&self, count: usize) {

@@ -47,6 +47,8 @@ pub struct ModelChanges {
     pub held: Vec<Digest>,
     /// The root of a model that lists it, but is not stored.
     pub lost: Option<Digest>,
+    /// The length of the longest model for which the host has memory, if the chain shows another.
+    pub bytes_max: Option<u64>,
 }
 
 /// A seat about which its validator may still have something to report.
@@ -95,6 +97,15 @@ impl ChainView {
             models: ModelChanges::of(state, &validator, holds),
         }
     }
+
+    /// Compares the length of the longest model for which the host has memory with the chain's.
+    #[must_use]
+    pub fn with_memory(mut self, state: &State, model_bytes_max: u64) -> Self {
+        let row = state.validators.get(&self.validator).filter(|_| self.availability.is_some());
+        let differs = row.is_some_and(|row| row.model_bytes_max != model_bytes_max);
+        self.models.bytes_max = differs.then_some(model_bytes_max);
+        self
+    }
 }
 
 impl ModelChanges {
@@ -118,6 +129,7 @@ impl ModelChanges {
         Self {
             held: held.into_iter().take(REPORT_MODELS_MAX).map(|(_, root)| root).collect(),
             lost: in_use.find(|root| lost.contains(root)).or(lost.first().copied()),
+            bytes_max: None,
         }
     }
 }
@@ -156,7 +168,7 @@ impl SeatView {
             spec,
             lane: head.lane,
             priority: head.place.priority,
-            model_memory: params.model_memory(head.lane),
+            model_memory: state.model_memory_of(&seat.validator, head.lane),
             deadline,
         };
         Some(Self { task, order, started: head.started()?, input_due })

@@ -343,6 +343,7 @@ impl Jobs {
             availability: host.availability,
             models_held: host.models.held.clone(),
             model_lost: host.models.lost,
+            model_bytes_max: host.models.bytes_max,
             entries,
         }));
         let count = number.saturating_add(1);

@@ -214,6 +214,7 @@ const fn is_caused_by_others(error: &TxError) -> bool {
         TxError::QueueFull { .. }
             | TxError::ModelNotRegistered { .. }
             | TxError::ModelNotReady { .. }
+            | TxError::ModelTooLargeForHosts { .. }
             | TxError::RegistryFull { .. }
             | TxError::RentTooHigh { .. }
     )

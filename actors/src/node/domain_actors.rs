@@ -103,6 +103,7 @@ pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionA
         workflow: Execution::new(engine.slots()),
         effects: ExecutionEffects {
             slots: Slots::start(engine, &node.storage, &node.inputs, outbox)?,
+            capacity: engine.capacity(),
             models: BTreeMap::new(),
             jobs: node.actors.jobs.clone(),
             audit: node.audit.clone(),

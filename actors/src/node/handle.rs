@@ -230,6 +230,12 @@ impl NodeHandle {
         self.node.engine.slots()
     }
 
+    /// The memory and the cores of this host.
+    #[must_use]
+    pub fn capacity(&self) -> crate::execution::capacity::Capacity {
+        self.node.engine.capacity()
+    }
+
     /// Name of the sandbox tier (level of isolation) under which models run.
     #[must_use]
     pub fn tier(&self) -> String {

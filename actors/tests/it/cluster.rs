@@ -24,7 +24,7 @@ use palisade_protocol::units::{Amount, Height, TimeMs};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::fake::Gate;
+use crate::fake::{FakeEngine, Gate};
 use crate::node::{Configure, JOINER_SEED, NODES_MAX, Node, key, node_key, start_node, vrf_key};
 
 /// Timeout for all conditions, far longer than any of them needs.
@@ -128,6 +128,8 @@ pub(crate) struct Cluster {
     /// Checkpoint of the nodes that are started from now on.
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) configure: Configure,
+    /// Memory of the nodes that are started from now on.
+    pub(crate) memory_bytes: u64,
     /// One gate for each node. While it is closed, the node's model runs are blocked.
     pub(crate) gates: Vec<Gate>,
 }
@@ -185,6 +187,7 @@ impl Cluster {
             profiles,
             checkpoint: None,
             configure: |_, _| (),
+            memory_bytes: u64::MAX,
             gates: (0..NODES_MAX).map(|_| Gate::default()).collect(),
         }
     }
@@ -202,7 +205,7 @@ impl Cluster {
             (self.addresses(), self.configure),
             self.checkpoint,
             &self.profiles,
-            &self.gates[index],
+            FakeEngine { gate: self.gates[index].clone(), memory_bytes: self.memory_bytes },
         )
         .unwrap();
         let mut views = node.handle.net().watch_view();

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::sync::{Arc, Condvar, Mutex};
 
 use palisade_actors::engine::{Engine, RunEnd, RunSlot, SeatWork};
+use palisade_actors::execution::capacity::Capacity;
 use palisade_actors::seat::SeatResult;
 use palisade_protocol::attestation::{Answer, TraceHasher};
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
@@ -40,7 +41,10 @@ impl Gate {
 
 /// An engine with one slot, so that it runs one job at a time.
 #[derive(Debug)]
-pub(crate) struct FakeEngine(pub(crate) Gate);
+pub(crate) struct FakeEngine {
+    pub(crate) gate: Gate,
+    pub(crate) memory_bytes: u64,
+}
 
 struct FakeSlot(Gate);
 
@@ -49,8 +53,12 @@ impl Engine for FakeEngine {
         1
     }
 
+    fn capacity(&self) -> Capacity {
+        Capacity { memory_bytes: self.memory_bytes, ..Capacity::UNMEASURED }
+    }
+
     fn slot(&self, _: u32) -> Result<Box<dyn RunSlot>, String> {
-        Ok(Box::new(FakeSlot(self.0.clone())))
+        Ok(Box::new(FakeSlot(self.gate.clone())))
     }
 
     fn tier(&self) -> String {
@@ -64,6 +72,7 @@ impl RunSlot for FakeSlot {
         _: u16,
         model: &ModelManifest,
         file: &mut dyn Read,
+        _: u64,
         _: &CancelToken,
     ) -> Result<SharedFile, DeclineReason> {
         let mut bytes = Vec::new();

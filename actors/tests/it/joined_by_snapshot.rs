@@ -16,7 +16,7 @@ use palisade_storage::light_blocks::{checkpoint_block, light_block};
 use palisade_storage::paths::SegmentSizes;
 
 use crate::cluster::Cluster;
-use crate::fake::Gate;
+use crate::fake::{FakeEngine, Gate};
 use crate::node::{OBSERVER, SNAPSHOT_INTERVAL, start_node};
 
 /// Waits until the observer's block log has no gaps, and returns the first height in it.
@@ -138,7 +138,7 @@ fn refusal(cluster: &Cluster, checkpoint: Checkpoint) -> HaltReason {
         (cluster.addresses(), cluster.configure),
         Some(checkpoint),
         &profiles,
-        &Gate::default(),
+        FakeEngine { gate: Gate::default(), memory_bytes: u64::MAX },
     );
     let Some(StartError::Fatal(fatal)) = started.err() else {
         panic!("the node has started");

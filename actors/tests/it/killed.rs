@@ -12,7 +12,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 
 use crate::cluster::{Cluster, genesis, is_signed_by};
-use crate::fake::Gate;
+use crate::fake::{FakeEngine, Gate};
 use crate::node::start_node;
 
 /// Environment variables that pass the home directory and the peers to the child process.
@@ -32,7 +32,7 @@ fn run_fourth_node(home: &Path) {
         (peers, |_, _| ()),
         None,
         &profiles,
-        &Gate::default(),
+        FakeEngine { gate: Gate::default(), memory_bytes: u64::MAX },
     )
     .unwrap();
     let mut buffer = [0];

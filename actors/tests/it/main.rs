@@ -23,4 +23,5 @@ mod paid_job;
 mod restarted;
 mod slot_panics;
 mod slow_files;
+mod small_host;
 mod wrong_result;

@@ -25,7 +25,7 @@ use palisade_storage::sign::slot::SignerIdentity;
 use palisade_storage::state::Backend;
 use palisade_storage::{HomeLock, StorageConfig};
 
-use crate::fake::{FakeEngine, Gate};
+use crate::fake::FakeEngine;
 
 /// Number of blocks between two snapshots of the state.
 pub(crate) const SNAPSHOT_INTERVAL: u64 = 5;
@@ -76,7 +76,7 @@ pub(crate) fn start_node(
     (peers, configure): (Vec<Multiaddr>, Configure),
     checkpoint: Option<Checkpoint>,
     profiles: &Arc<dyn Profiles>,
-    gate: &Gate,
+    engine: FakeEngine,
 ) -> Result<Node, StartError> {
     let seed = u8::try_from(index + 1).unwrap();
     let data = home.join("data");
@@ -129,7 +129,7 @@ pub(crate) fn start_node(
         checkpoint,
         net,
         peer_store: Arc::new(JsonPeerStore::new(&data)),
-        engine: Arc::new(FakeEngine(gate.clone())),
+        engine: Arc::new(engine),
         profiles: profiles.clone(),
         registry: registry.clone(),
         supervisor,

@@ -6,9 +6,10 @@
 use std::net::{IpAddr, SocketAddr};
 
 use actix_web::http::uri::Authority;
-use palisade_actors::engine::sandboxed::{SLOTS_MIN, THREADS_MAX};
+use palisade_actors::engine::sandboxed::SLOTS_MIN;
 use palisade_api::{ErrorCode, Problem};
 use palisade_net::{Multiaddr, NODE_ADDRESSES_MAX};
+use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::MONIKER_BYTES_MAX;
@@ -102,6 +103,10 @@ impl Config {
         if !(SLOTS_MIN..=SLOTS_MAX).contains(&slots) {
             let text = format!("{slots}, {SLOTS_MIN} to {SLOTS_MAX} allowed");
             return Err(InvalidValue::new("sandbox.slots", text));
+        }
+        if (1..128 << 20).contains(&self.sandbox.memory.0) {
+            let text = format!("{}, at least 128MiB needed", self.sandbox.memory);
+            return Err(InvalidValue::new("sandbox.memory", text));
         }
         if self.sandbox.threads > THREADS_MAX {
             let text = format!("{}, at most {THREADS_MAX} allowed", self.sandbox.threads);
@@ -450,7 +455,8 @@ mod tests {
             ("[limits]\nconsensus_factor = 1001", "limits.consensus_factor"),
             ("[sandbox]\nslots = 1", "sandbox.slots"),
             ("[sandbox]\nslots = 17", "sandbox.slots"),
-            ("[sandbox]\nthreads = 9", "sandbox.threads"),
+            ("[sandbox]\nthreads = 17", "sandbox.threads"),
+            ("[sandbox]\nmemory = \"16MiB\"", "sandbox.memory"),
             ("[sandbox]\nallow_degraded = [\"nope\"]", "sandbox.allow_degraded[0]"),
             ("[sandbox]\nuid_base = 0", "sandbox.uid_base"),
             ("[sandbox]\nuid_base = 4294967295", "sandbox.uid_base"),

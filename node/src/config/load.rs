@@ -273,6 +273,10 @@ fn comment_of(line: &str) -> Option<&'static str> {
         "consensus_factor" => "factor for rate limits of consensus messages, 1 to 1000",
         "tx_factor" => "factor for rate limits of transactions and signature checks, 1 to 1000",
         "slots" => "concurrent jobs, 2 to 16; one is kept for short jobs",
+        "threads" => "most threads of a long job, up to 16; 0 takes the idle cores",
+        "memory" => {
+            "for the node, its models and its jobs; 0GiB takes that of the host or container"
+        }
         "allow_degraded" => "sandbox layers that may be missing: cgroup, landlock-abi, namespaces",
         "uid_base" => "first user id of jobs, when the node runs as root",
         "archive" => "keep all blocks, whatever block_retention says",

@@ -16,7 +16,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use palisade_actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
-use palisade_actors::engine::sandboxed::{Resources, THREADS_MAX};
+use palisade_actors::engine::sandboxed::Resources;
+use palisade_actors::execution::capacity::Capacity;
+use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::history::{BadCheckpoint, Checkpoint};
 use palisade_protocol::params::Params;
 use serde::{Deserialize, Serialize};
@@ -174,8 +176,11 @@ pub struct SandboxSection {
     /// Maximum number of concurrent jobs, 2 to 16. One slot is kept for short jobs. Loading a model, and
     /// a job that ends within milliseconds, need no slot.
     pub slots: u16,
-    /// Threads of a long job, 1 to 8. With 0, the slots share all cores but two.
+    /// Most threads of a long job, up to 16. With 0, it gets the cores that are idle when it starts.
     pub threads: u16,
+    /// Memory for the node, its loaded models and its jobs together. With 0, that of the machine or the limit
+    /// of the container. It decides the longest model for which a validator takes seats.
+    pub memory: Size,
     /// Sandbox layers that may be missing: `cgroup`, `landlock-abi`, `namespaces`.
     pub allow_degraded: Vec<String>,
     /// First user id for jobs, used if the node runs as root.
@@ -185,7 +190,7 @@ pub struct SandboxSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageSection {
-    /// Maximum size of all models and uploaded inputs together. A validator needs a sixth more than the
+    /// Maximum size of all models and uploaded inputs together. A validator needs a third more than the
     /// chain's `registry_bytes_max`; `palisade doctor` shows the exact size.
     pub blobs: Size,
     /// Disk space to keep free, because a failed write stops the node. With less, the node sets its
@@ -344,24 +349,34 @@ impl Default for LimitsSection {
 
 impl Default for SandboxSection {
     fn default() -> Self {
-        Self { slots: 2, threads: 0, allow_degraded: Vec::new(), uid_base: 700_000 }
+        Self {
+            slots: 2,
+            threads: 0,
+            memory: Size(0),
+            allow_degraded: Vec::new(),
+            uid_base: 700_000,
+        }
     }
 }
 
 impl SandboxSection {
-    /// What jobs may use on a host with this many cores.
-    pub(crate) fn resources(&self, cores: usize) -> Resources {
-        let spare = cores.saturating_sub(2) / usize::from(self.slots.max(1));
-        let shared = u16::try_from(spare).unwrap_or(THREADS_MAX).clamp(1, THREADS_MAX);
-        let threads = if self.threads == 0 { shared } else { self.threads };
-        Resources { slots: self.slots, threads }
+    /// What jobs may use on this host.
+    pub(crate) fn resources(&self) -> Resources {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = u16::try_from(cores).unwrap_or(u16::MAX);
+        // The node needs a fraction of a core, and has priority over jobs. A larger host leaves it a whole one.
+        let cores = if cores > 2 { cores - 1 } else { cores };
+        let threads_max = if self.threads == 0 { THREADS_MAX } else { self.threads };
+        let memory_bytes =
+            if self.memory.0 == 0 { palisade_runner::host_memory() } else { self.memory.0 };
+        Resources { slots: self.slots, capacity: Capacity { memory_bytes, cores, threads_max } }
     }
 }
 
 impl Default for StorageSection {
     fn default() -> Self {
         Self {
-            blobs: Size(80 * GIB),
+            blobs: Size(96 * GIB),
             reserve: Size(2 * GIB),
             output_retention: Period(std::time::Duration::from_secs(24 * 3_600)),
             // The default evidence age (14 days) and unbonding period (21 days) fit into it.

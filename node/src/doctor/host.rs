@@ -1,4 +1,4 @@
-//! Host checks of `palisade doctor`: processor, engine, ports, file descriptors, clock and disk.
+//! Host checks of `palisade doctor`: processor, engine, ports, file descriptors, clock, disk and memory.
 //! They also work before the node's home directory exists.
 
 use std::io;
@@ -42,6 +42,7 @@ pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
     rows.extend([descriptors(), clock(), disk(&home.data_dir(), config.storage.reserve)]);
     if let Some(chain) = home.chain().ok().filter(|_| config.node.role == NodeRole::Validator) {
         rows.push(registry(&home.data_dir(), &config.storage, &chain.genesis.params));
+        rows.push(memory(config, &chain.genesis.params));
     }
     rows
 }
@@ -199,6 +200,18 @@ fn disk(data: &Path, reserve: Size) -> CheckRow {
     let remedy = "free space on the volume of the home, or lower storage.reserve in node.toml";
     let found = format!("{} MiB free at {}", free >> 20, data.display());
     CheckRow::new("disk", Verdict::of(free >= reserve.0), found, (&needed, remedy))
+}
+
+/// Whether a validator has memory for the longest model that the chain allows.
+fn memory(config: &Config, params: &Params) -> CheckRow {
+    let (capacity, allowed) = (config.sandbox.resources().capacity, params.model_bytes_max);
+    let longest = capacity.model_bytes_max(params).min(allowed);
+    let verdict = if longest == allowed { Verdict::Pass } else { Verdict::Degraded };
+    let found =
+        format!("{} MiB, for models of up to {} MiB", capacity.memory_bytes >> 20, longest >> 20);
+    let needed = format!("memory for models of {} MiB, to get seats for all models", allowed >> 20);
+    let remedy = "add memory, or raise the container's limit or sandbox.memory in node.toml";
+    CheckRow::new("memory", verdict, found, (&needed, remedy))
 }
 
 /// Whether a validator could store a full registry. The models that it has already count as free space.

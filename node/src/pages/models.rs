@@ -70,6 +70,9 @@ pub(crate) fn show(lease: &Lease, details: Option<&ModelDetails>) -> Markup {
     });
     let meaning = match lease.state {
         LeaseState::Ready => "jobs can use it",
+        LeaseState::Pending if lease.size > Some(lease.loadable_bytes_max) => {
+            "too few validators have the memory for it"
+        }
         LeaseState::Pending => "too few validators hold it",
         LeaseState::Unregistered => "jobs need a lease first",
     };

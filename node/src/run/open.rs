@@ -160,12 +160,11 @@ pub(super) fn open_sandbox(
             }
             let is_validator = config.node.role == NodeRole::Validator;
             let conformance = is_validator.then_some(chain.likely_conformance());
-            let cores = std::thread::available_parallelism().map_or(1, usize::from);
-            let mut resources = config.sandbox.resources(cores);
+            let mut resources = config.sandbox.resources();
             if sandbox.tier().has(Degradation::Namespaces) {
                 // Without a user namespace, the task limit of a job counts all threads of its user,
                 // so the job could not start another one.
-                resources.threads = 1;
+                resources.capacity.threads_max = 1;
             }
             let engine = SandboxEngine::start(own_runner(sandbox)?, resources, conformance)?;
             Ok((Arc::new(engine), HostInfo { tier, sandbox_error: None, cpu_error, data }))

@@ -211,6 +211,7 @@ async fn handle(
         output_grant: header_text(palisade_api::delivery::OUTPUT_GRANT_HEADER),
         wants_bytes: header_text("accept").is_some_and(|mime| mime == "application/octet-stream"),
         caller: caller.clone(),
+        client,
         connection: connection.clone(),
     };
     let response = call_handler(route, shared, || api_request(body)).await?;

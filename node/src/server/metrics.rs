@@ -361,7 +361,7 @@ impl ApiMetrics {
         let rows = set.members().iter().filter_map(|member| state.validators.get(&member.id));
         let silent = rows.filter(|row| row.availability == events::Availability::Silent);
         self.silent_validators.set(count(silent.count()));
-        for lane in [Lane::Short, Lane::Long] {
+        for &lane in Lane::ALL {
             self.queued.with_label_values(&[lane.name()]).set(count(state.queue_len(lane)));
             let fee = state.suggested_priority_fee(lane, Fuel(1_000_000_000));
             self.suggested_fee.with_label_values(&[lane.name()]).set(to_float(fee.0));

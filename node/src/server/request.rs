@@ -1,6 +1,7 @@
 //! [`ApiRequest`], which `dispatch` passes to a route handler after all checks, and query parsing.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use palisade_api::{ErrorCode, Problem};
@@ -32,6 +33,8 @@ pub(crate) struct ApiRequest {
     /// Whether the `Accept` header asks for the canonical binary encoding instead of JSON.
     pub(crate) wants_bytes: bool,
     pub(crate) caller: Caller,
+    /// The address under which the request is rate-limited. `None` on the unix socket.
+    pub(crate) client: Option<IpAddr>,
     /// The connection of the request. `None` on the unix socket.
     pub(crate) connection: Option<ConnectionHandle>,
 }

@@ -64,9 +64,17 @@ fn models_are_reported_at_once_and_until_the_chain_shows_them() {
         let view =
             ChainView { height: Height(height), models: models.clone(), ..ChainView::default() };
         let report = report_in(&jobs.step(Input::Committed(Box::new(view)))).cloned()?;
-        Some(ModelChanges { held: report.models_held, lost: report.model_lost })
+        Some(ModelChanges {
+            held: report.models_held,
+            lost: report.model_lost,
+            bytes_max: report.model_bytes_max,
+        })
     };
-    let changes = ModelChanges { held: vec![sha256(b"new")], lost: Some(sha256(b"lost")) };
+    let changes = ModelChanges {
+        held: vec![sha256(b"new")],
+        lost: Some(sha256(b"lost")),
+        bytes_max: Some(7),
+    };
     let reports = [START, 11, 12].map(|height| reported(height, &changes));
     assert_eq!(reports, [Some(changes.clone()), None, Some(changes)]);
     assert_eq!(reported(14, &ModelChanges::default()), None);

@@ -6,11 +6,12 @@
 //! rules and the quotas.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use palisade_api::models::{ManifestResult, ManifestResultSchema};
+use palisade_api::models::{MISSING_CHUNKS_MAX, ManifestResult, ManifestResultSchema};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::Digest;
-use palisade_storage::blobs::{BlobError, Sender};
+use palisade_storage::blobs::{BlobError, Receipt, Sender};
 
 use crate::panic::run_blocking;
 use crate::run::upload_quota_bytes;
@@ -18,9 +19,13 @@ use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
 
+/// After this time, an assembly continues without its request. It is below the timeout of handlers.
+const ASSEMBLY_WAIT: Duration = Duration::from_secs(8);
+
 fn upload_problem(error: BlobError) -> Problem {
     let code = match error {
         BlobError::Missing { .. } | BlobError::Corrupt { .. } => ErrorCode::BlobMissing,
+        BlobError::Assembling { .. } => ErrorCode::BlobAssembling,
         BlobError::WrongHash { .. } => ErrorCode::BlobDigest,
         BlobError::TooLong { .. } => ErrorCode::ApiBodyTooLarge,
         BlobError::InvalidManifest(_) | BlobError::ManifestMismatch { .. } => {
@@ -34,8 +39,14 @@ fn upload_problem(error: BlobError) -> Problem {
     Problem::new(code, error)
 }
 
-/// The account that signed the upload. The route requires a signature.
-fn sender(request: &ApiRequest) -> Result<Sender, Problem> {
+/// The lease that the upload names, or else the account that signed it. The route requires a signature.
+fn sender(shared: &ApiState, request: &ApiRequest) -> Result<Sender, Problem> {
+    if let Some(root) = request.query.get("lease") {
+        let malformed = |_| Problem::new(ErrorCode::ApiBadRequest, "?lease is not a model root");
+        let root: Digest = root.parse().map_err(malformed)?;
+        let sender = shared.snapshot().state.leases.get(&root).map(|_| Sender::Peers(root));
+        return sender.ok_or_else(|| Problem::new(ErrorCode::ModelNotRegistered, root));
+    }
     let sender = request.caller.account().map(Sender::Client);
     sender.ok_or_else(|| Problem::new(ErrorCode::AuthRequired, "the request is not signed"))
 }
@@ -43,12 +54,18 @@ fn sender(request: &ApiRequest) -> Result<Sender, Problem> {
 /// `PUT /v1/blobs/{sha256}`: stores one chunk.
 pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, ErrorCode::ApiBadRequest)?;
-    let (sender, bytes) = (sender(&request)?, request.body);
+    let (sender, bytes) = (sender(&shared, &request)?, request.body);
     // A proposal can change the limits from which the quota follows.
     let quota = upload_quota_bytes(shared.snapshot().state.params());
-    shared.node.storage().blobs().set_upload_quota(quota);
-    let put = run_blocking(move || shared.node.storage().blobs().put_chunk(sender, key, &bytes));
-    put.await.map(|()| ApiResponse::Created).map_err(upload_problem)
+    let blobs = shared.node.storage().blobs().clone();
+    blobs.set_upload_quota(quota);
+    let receipt = run_blocking(move || blobs.upload_chunk(sender, key, &bytes)).await;
+    if receipt.map_err(upload_problem)? == Receipt::Paid
+        && let Some((client, account)) = request.client.zip(request.caller.account())
+    {
+        shared.rate_limits.refund(client, account);
+    }
+    Ok(ApiResponse::Created)
 }
 
 /// `GET /v1/blobs/{sha256}?offset=N`: the chunk of a model at this offset, a multiple of 256 KiB.
@@ -66,8 +83,11 @@ pub(crate) async fn manifest(
     shared: Arc<ApiState>,
     request: ApiRequest,
 ) -> Result<ManifestResult, Problem> {
-    let (sender, bytes) = (sender(&request)?, request.body);
-    let put = run_blocking(move || shared.node.storage().blobs().put_manifest(sender, &bytes));
-    let (root, missing) = put.await.map_err(upload_problem)?;
+    let (sender, bytes) = (sender(&shared, &request)?, request.body);
+    let put = run_blocking(move || shared.node.storage().blobs().upload_manifest(sender, &bytes));
+    let unfinished = |_| Problem::new(ErrorCode::BlobAssembling, "the file is being verified");
+    let outcome = tokio::time::timeout(ASSEMBLY_WAIT, put).await.map_err(unfinished)?;
+    let (root, mut missing) = outcome.map_err(upload_problem)?;
+    missing.truncate(MISSING_CHUNKS_MAX);
     Ok(ManifestResult { schema: ManifestResultSchema, root, missing })
 }

@@ -56,6 +56,7 @@ pub(super) fn api_lease(state: &State, root: Digest) -> Lease {
         holders: holders.collect(),
         held_power: row.map(|row| state.held_power(row)).unwrap_or_default(),
         total_power: state.starting_power(),
+        loadable_bytes_max: state.loadable_bytes_max(),
         registry_bytes: state.registry_bytes(),
     }
 }

@@ -14,7 +14,7 @@ use palisade_ledger::{State, staking};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::limits::SET_DELAY_BLOCKS;
 use palisade_protocol::params::Lane;
-use palisade_protocol::units::{Amount, Height, Round};
+use palisade_protocol::units::{Amount, Fuel, Height, Round};
 
 use super::delegations;
 use super::governance::deadline;
@@ -76,8 +76,7 @@ fn describe(
     let mut rotations = state.keys_since(*id, state.height().plus(2));
     let detail = state_detail(id, validator, state);
     let held = state.held_slashes_of(id).map(|(_, row)| row);
-    let [(short_seats, short_work), (long_seats, long_work)] =
-        [Lane::Short, Lane::Long].map(|lane| state.open_seats(id, lane));
+    let open = || Lane::ALL.iter().map(|lane| state.open_seats(id, *lane));
     let commission = validator.commission.at(state.height(), state.head().time_ms);
     let earned = validator.earnings;
     Validator {
@@ -116,8 +115,8 @@ fn describe(
             })
             .collect(),
         active_from: validator.active_from,
-        open_seats: short_seats.saturating_add(long_seats),
-        open_work: short_work.saturating_add(long_work),
+        open_seats: open().map(|(seats, _)| seats).sum(),
+        open_work: open().map(|(_, work)| work).fold(Fuel::ZERO, Fuel::saturating_add),
         peer_id: validator.peer_id.clone(),
         consensus_pk: validator.consensus_pk,
         session_pk: validator.session_pk,

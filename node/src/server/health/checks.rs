@@ -7,7 +7,7 @@
 //! - voting: `keys`, `sync`, `peers`, `chain_time`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
 //!   `doppelganger`, `signing`;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
-//!   node is not draining), `held_slash`, `available`, `registry` (the leased models fit).
+//!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the leased models fit).
 //!
 //! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
@@ -96,6 +96,7 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     report.add_voting_checks(shared, snapshot);
     report.add_seat_checks(shared, snapshot);
     report.add_registry_check(shared, snapshot);
+    report.add_memory_check(shared, snapshot);
     report
 }
 
@@ -279,6 +280,22 @@ impl HealthReport {
             format!("leased models need {} of {} MiB", needed.div_ceil(1 << 20), capacity >> 20);
         let ok = needed <= capacity || shared.registered_validator(snapshot).is_none();
         self.add(CheckScope::Seats, "registry", ErrorCode::CheckRegistry, ok, detail);
+    }
+
+    /// Like that of the registry, this check never makes the validator unavailable.
+    fn add_memory_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        let (state, params) = (&snapshot.state, snapshot.state.params());
+        let longest = shared.node.capacity().model_bytes_max(params);
+        let too_long = state.leases.iter().filter(|(_, lease)| lease.model.file_bytes > longest);
+        let too_long = shared.registered_validator(snapshot).map_or(0, |_| too_long.count());
+        let mib = longest.min(params.model_bytes_max) >> 20;
+        let detail = match too_long {
+            0 => format!("enough for models of up to {mib} MiB"),
+            _ => format!(
+                "enough for models of up to {mib} MiB, so no seats for {too_long} of the leased ones"
+            ),
+        };
+        self.add(CheckScope::Seats, "memory", ErrorCode::CheckMemory, too_long == 0, detail);
     }
 
     /// Whether all checks for voting pass.

@@ -7,7 +7,8 @@
 //!
 //! The buckets are small, because requests are free. A transaction pays a fee, so each one that the
 //! mempool admits earns *credits*: further requests, for the next transaction and for the result of
-//! its job. A paying client is thus limited only by the mempool.
+//! its job. A paying client is thus limited only by the mempool. Likewise, each chunk that a leased
+//! model lacked earns the request for the next one.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -121,7 +122,7 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
         self.credits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn credit(&self, key: K) {
+    fn credit(&self, key: K, requests: u32) {
         let mut credits = self.credits();
         while credits.len() > CREDITED_KEYS_MAX {
             credits.retain(|_, left| {
@@ -130,7 +131,7 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
             });
         }
         let left = credits.entry(key).or_default();
-        *left = (*left + CREDITS_PER_TX).min(CREDITS_MAX);
+        *left = (*left + requests).min(CREDITS_MAX);
     }
 
     /// Takes a token, or else a credit if jobs need this class.
@@ -213,12 +214,18 @@ impl<C: Clock + Clone> RateLimits<C> {
 
     /// Credits the IP address from which the mempool has admitted a transaction.
     pub(crate) fn credit(&self, client: IpAddr) {
-        self.ips.credit(network_of(client));
+        self.ips.credit(network_of(client), CREDITS_PER_TX);
     }
 
     /// Credits the account whose transaction the mempool has admitted.
     pub(crate) fn credit_account(&self, account: Address) {
-        self.accounts.credit(account);
+        self.accounts.credit(account, CREDITS_PER_TX);
+    }
+
+    /// Gives back a signed request that a lease has paid for.
+    pub(crate) fn refund(&self, client: IpAddr, account: Address) {
+        self.ips.credit(network_of(client), 1);
+        self.accounts.credit(account, 1);
     }
 }
 
@@ -278,6 +285,18 @@ mod tests {
         assert_eq!(allowed(CostClass::Tx, stranger), 20);
         assert_eq!(allowed(CostClass::Heavy, payer), 10);
         assert_eq!(allowed(CostClass::Tx, payer), CREDITS_MAX as usize - 2);
+    }
+
+    #[test]
+    fn paid_chunks_are_not_limited_and_earn_nothing_more() {
+        let limits = RateLimits::with_clock(&FakeRelativeClock::default(), false, 1);
+        let (client, account) = ("192.0.2.1".parse().unwrap(), Address([1; 20]));
+        for _ in 0..10_000 {
+            limits.take(CostClass::Blob, client).unwrap();
+            limits.take_account(CostClass::Blob, &account).unwrap();
+            limits.refund(client, account);
+        }
+        assert_eq!((0..100).filter(|_| limits.take(CostClass::Blob, client).is_ok()).count(), 32);
     }
 
     #[test]
