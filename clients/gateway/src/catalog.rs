@@ -1,29 +1,26 @@
-//! [`Catalog`]: the models that may be used, each loaded when it is first needed.
+//! [`Catalog`]: the models that may be used, each opened when it is first needed. Their weights stay on disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_models::{Entry, Store};
-use palisade_proof::{Proof, Task, Vocabulary};
+use palisade_models::{Entry, Store, TextCodec};
+use palisade_proof::{Proof, Vocabulary};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::params::Params;
 use palisade_sdk::Model;
 
 use crate::error::{Refusal, Result};
 use crate::lock;
-use crate::text::TextCodec;
 use crate::trial::LocalModel;
 
-/// A loaded model.
+/// An open model.
 pub(crate) struct Served {
     pub(crate) model: Model,
-    pub(crate) local: LocalModel,
+    /// `None` for a text model, whose card has a formula for its fuel.
+    pub(crate) local: Option<LocalModel>,
     /// For a model that was imported with a tokenizer.
     pub(crate) text: Option<TextCodec>,
-    /// The length of its vectors, if it is an embedding model.
-    pub(crate) dimensions: Option<u64>,
 }
 
 /// Locked while the model is loaded, so that this happens once.
@@ -36,24 +33,17 @@ pub(crate) struct Catalog {
     loaded: Mutex<BTreeMap<Digest, Place>>,
     /// Of the models whose proofs were requested. Answers never wait for this lock.
     vocabularies: Mutex<BTreeMap<Digest, Arc<Vocabulary>>>,
-    /// The limits of the run that finds the dimensions of an embedding.
-    params: Params,
 }
 
 impl Catalog {
     /// Loads the models with these names, which keep their roots from now on. No name allows all.
-    pub(crate) fn open(names: &[String], params: &Params) -> Result<Self, Problem> {
+    pub(crate) fn open(names: &[String]) -> Result<Self, Problem> {
         let store = Store::of_user();
         let entry = |name: &String| Ok(Entry { name: name.clone(), root: store.root_of(name)? });
         let entries = names.iter().map(entry).collect::<Result<Vec<_>, Problem>>()?;
         let allowed = (!entries.is_empty()).then(|| entries.clone());
-        let catalog = Self {
-            store,
-            allowed,
-            loaded: Mutex::default(),
-            vocabularies: Mutex::default(),
-            params: params.clone(),
-        };
+        let catalog =
+            Self { store, allowed, loaded: Mutex::default(), vocabularies: Mutex::default() };
         for entry in &entries {
             catalog.load(entry)?;
         }
@@ -126,12 +116,9 @@ impl Catalog {
         }
         tracing::info!(model = entry.name, root = %entry.root, "loading");
         let imported = self.store.load(&entry.root)?;
-        let (local, text) = (LocalModel::load(&imported.model)?, TextCodec::of(&imported)?);
-        let embedder = text.as_ref().filter(|codec| codec.card.task == Task::Embedding);
-        let dimensions = embedder
-            .map(|codec| local.output_width(&codec.embedding_input(&[vec![0]])?, &self.params))
-            .transpose()?;
-        let served = Served { model: imported.model, local, text, dimensions };
+        let text = TextCodec::of(&imported)?;
+        let local = text.is_none().then(LocalModel::default);
+        let served = Served { model: imported.model, local, text };
         Ok(place.insert(Arc::new(served)).clone())
     }
 }

@@ -6,7 +6,7 @@
 //!                              -> payer:   limits, one payment for a repeated request, stored proofs
 //!                                          -> SDK (fuel limits, leases) -> nodes
 //! ```
-//! Reading order: `server`, `openai`, `text`, `payer`, `inference`.
+//! Reading order: `server`, `openai`, `payer`, `inference`.
 //!
 //! Invariants: status 200 is sent only after all outputs are verified. A transaction is on disk, and counted
 //! against the limits, before any node sees it. A request that is refused costs nothing.
@@ -25,7 +25,6 @@ mod options;
 mod payer;
 mod routes;
 mod server;
-mod text;
 mod trial;
 
 use std::io::IsTerminal as _;
@@ -48,13 +47,15 @@ struct Gateway {
 }
 
 fn main() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|mode| mode == palisade_text::WORKER_MODE) {
+        return palisade_text::worker_main();
+    }
     let options = Options::parse();
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
     log.with_ansi(std::io::stderr().is_terminal()).with_env_filter("warn,palisade=info").init();
     let result = match &options.command {
         None => serve(&options),
         Some(Command::Token) => options.token().map(|token| println!("{token}")),
-        Some(Command::CheckSplit { model }) => text::check_split(model),
     };
     let Err(problem) = result else {
         return ExitCode::SUCCESS;
@@ -70,7 +71,7 @@ fn serve(options: &Options) -> Result<(), Problem> {
     let wallet = options.wallet(client.genesis())?;
     let token = options.token()?;
     let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    let catalog = Catalog::open(models, &client.genesis().params)?;
+    let catalog = Catalog::open(models)?;
     let payer = Payer::open(client, wallet, &options.state_dir(), limits, metrics.clone())?;
     server::run(Gateway { catalog, payer, metrics }, options, &token, tls)
 }

@@ -5,9 +5,10 @@ mod generation;
 
 use std::collections::BTreeMap;
 
-use palisade_models::Entry;
-use palisade_proof::Note;
+use palisade_models::{Entry, TextCodec};
+use palisade_proof::{Card, Note};
 use palisade_sdk::Input;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 pub(crate) use self::embeddings::embeddings;
@@ -22,22 +23,60 @@ use crate::server::Response;
 const METADATA_ENTRIES_MAX: usize = 16;
 const METADATA_KEY_CHARS_MAX: usize = 64;
 const METADATA_VALUE_CHARS_MAX: usize = 512;
+/// Far more than the average bytes of a token in any real text.
+const TOKEN_BYTES_MAX: usize = 128;
 
 /// The entries of a [`Note`], each named after the field of the request that it comes from.
 type NoteEntries = Vec<(String, String)>;
 
+/// OpenAI's model object, with three fields of our own.
+#[derive(Serialize)]
+struct ModelObject {
+    id: String,
+    object: &'static str,
+    created: u64,
+    owned_by: &'static str,
+    root: String,
+    /// `None` for a model that takes only tensors.
+    task: Option<&'static str>,
+    /// `None` for a model that was imported from an ONNX file.
+    precision: Option<&'static str>,
+}
+
 pub(crate) fn models(gateway: &Gateway) -> Response {
-    let data: Vec<Value> = gateway.catalog.list().iter().map(describe).collect();
+    let data: Vec<_> =
+        gateway.catalog.list().into_iter().map(|model| describe(gateway, model)).collect();
     Response::json(&json!({ "object": "list", "data": data }))
 }
 
 pub(crate) fn model(gateway: &Gateway, name: &str) -> Result<Response> {
-    Ok(Response::json(&describe(&gateway.catalog.find(name)?)))
+    Ok(Response::json(&json!(describe(gateway, gateway.catalog.find(name)?))))
 }
 
-fn describe(model: &Entry) -> Value {
-    let root = model.root.to_string();
-    json!({ "id": model.name, "object": "model", "created": 0, "owned_by": "palisade", "root": root })
+fn describe(gateway: &Gateway, model: Entry) -> ModelObject {
+    let manifest = gateway.catalog.manifest(&model.name).ok();
+    let card = manifest.and_then(|manifest| Card::from_bytes(&manifest.card));
+    ModelObject {
+        id: model.name,
+        object: "model",
+        created: 0,
+        owned_by: "palisade",
+        root: model.root.to_string(),
+        task: card.as_ref().map(|card| card.task.name()),
+        precision: card.and_then(|card| card.origin).map(|origin| origin.precision.name()),
+    }
+}
+
+/// Refuses a text that is far too long, before the tokenizer spends time and memory on it.
+fn check_length(codec: &TextCodec, param: &str, bytes: usize) -> Result<()> {
+    let max = codec.config.tokens_max;
+    if bytes / TOKEN_BYTES_MAX > max as usize {
+        return Err(Refusal::too_long(
+            param,
+            format!("{bytes} bytes; the model takes {max} tokens"),
+        ));
+    }
+    Ok(())
 }
 
 /// The job with number `part` of a request. Its secret commits to the note.

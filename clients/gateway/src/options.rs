@@ -65,7 +65,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "model")]
     all_models: bool,
     /// The most that one request may lock, including rent, such as 0.5PAL.
-    #[arg(long, default_value = "10PAL", value_name = "AMOUNT", value_parser = parse_amount)]
+    #[arg(long, default_value = "25PAL", value_name = "AMOUNT", value_parser = parse_amount)]
     request_limit: u64,
     /// The most to spend from midnight to midnight, UTC. On a local chain, 100PAL by default.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
@@ -113,9 +113,6 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     /// Print the bearer token, and create it if there is none.
     Token,
-    /// For `palisade verify`: say whether an imported model's tokenizer gives the token ids on standard input.
-    #[command(hide = true)]
-    CheckSplit { model: String },
 }
 
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]

@@ -27,7 +27,8 @@ use palisade_protocol::result::OutputTensor;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::{
-    Charge, Client, Input, JobOrder, PriorityFee, ProvenJob, Wallet, not_proven, read_proof,
+    Charge, Client, Input, JobOrder, PriorityFee, ProvenJob, TrialRun, Wallet, not_proven,
+    read_proof,
 };
 use tokio::sync::Semaphore;
 
@@ -65,14 +66,18 @@ pub(crate) struct Limits {
     pub(crate) keep: Duration,
 }
 
-/// Unpredictable, and the same for all repetitions of a request.
-#[derive(Clone, Copy)]
-pub(crate) struct Salt([u8; 32]);
+/// What the jobs of a request depend on besides the request. It is the same for all retries.
+#[derive(Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Salt {
+    random: [u8; 32],
+    /// When the request first arrived. A chat template may put this into the prompt.
+    pub(crate) unix_seconds: u64,
+}
 
 impl Salt {
     /// Random bytes that reveal nothing about those for another purpose.
     pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {
-        sha256(&[&self.0, purpose.as_bytes()].concat()).0
+        sha256(&[&self.random, purpose.as_bytes()].concat()).0
     }
 }
 
@@ -253,7 +258,7 @@ impl Payer {
             // as the priority fee.
             let mut order = JobOrder::new(&served.model, &job.input);
             order.fuel_limit = job.fuel_limit;
-            order.trial = Some(&served.local);
+            order.trial = served.local.as_ref().map(|local| local as &dyn TrialRun);
             order.priority_fee = self.limits.priority_fee;
             order.outputs = &job.outputs;
             if record.earlier(part).is_none() {

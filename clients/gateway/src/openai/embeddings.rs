@@ -1,18 +1,18 @@
-//! `POST /v1/embeddings`. Texts of similar length share a job.
+//! `POST /v1/embeddings`. Texts of similar length share a job, unless that would change their vectors.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use palisade_proof::ports;
+use palisade_models::{Batching, TextCodec};
+use palisade_proof::{Task, ports};
 use palisade_protocol::result::blob_len;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{job_of, read_metadata, texts_of};
+use super::{check_length, job_of, read_metadata, texts_of};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::fields::Fields;
 use crate::server::{Request, Response};
-use crate::text::TextCodec;
 
 /// The most texts of a request, as at OpenAI.
 const TEXTS_MAX: usize = 2048;
@@ -41,21 +41,31 @@ pub(crate) fn embeddings(gateway: &Gateway, request: &Request) -> Result<Respons
     fields.finish()?;
 
     let served = gateway.catalog.get(&name)?;
-    let text = served.text.as_ref().zip(served.dimensions);
-    let (codec, width) = text.ok_or_else(|| Refusal::invalid("model", "is no embedding model"))?;
-    if dimensions.is_some_and(|wanted| wanted != width) {
-        return Err(Refusal::unsupported("dimensions", format!("the model has {width}")));
+    let text = served.text.as_ref().filter(|codec| codec.card.task == Task::Embedding);
+    let codec = text.ok_or_else(|| Refusal::invalid("model", "is not an embedding model"))?;
+    let width = codec.config.dimensions;
+    if dimensions.is_some() && dimensions != width {
+        let why = width.map_or("the model does not declare them".to_owned(), |width| {
+            format!("the model has {width}")
+        });
+        return Err(Refusal::unsupported("dimensions", why));
     }
     let (ids, params) = (encode_texts(codec, &texts)?, gateway.payer.params()?);
     let lengths: Vec<usize> = ids.iter().map(Vec::len).collect();
     let batches = split(&lengths, |rows, length| {
-        codec.fits(rows, length, params.job_fuel_max)
-            && blob_len([(ports::EMBEDDING, 2, 4 * width * rows as u64)]) <= params.output_bytes_max
+        let output_fits = |width: u64| {
+            blob_len([(ports::EMBEDDING, 2, width.saturating_mul(4 * rows as u64))])
+                <= params.output_bytes_max
+        };
+        let may_share = codec.config.batching == Batching::Shared && width.is_some();
+        (rows == 1 || may_share)
+            && width.is_none_or(output_fits)
+            && codec.fits(rows, length, params.job_fuel_max)
     })?;
     let proven = gateway.payer.run(&request.key, &served, |salt| {
         let job = |(part, rows): (usize, &Vec<usize>)| {
             let input = codec
-                .embedding_input(&rows.iter().map(|row| ids[*row].clone()).collect::<Vec<_>>())?;
+                .encoder_input(&rows.iter().map(|row| ids[*row].clone()).collect::<Vec<_>>())?;
             let originals = rows.iter().map(|row| (format!("input[{row}]"), texts[*row].clone()));
             let note = metadata.iter().cloned().chain(originals).collect();
             Ok(job_of(&input, note, salt, part))
@@ -105,8 +115,8 @@ fn read_texts(input: Value) -> Result<Vec<String>> {
 fn encode_texts(codec: &TextCodec, texts: &[String]) -> Result<Vec<Vec<u32>>> {
     let encode_text = |(at, text): (usize, &String)| {
         let (param, max) = (format!("input[{at}]"), codec.config.tokens_max as usize);
-        codec.check_length(&param, text)?;
-        let ids = codec.encode(text)?;
+        check_length(codec, &param, text.len())?;
+        let ids = codec.tokenizer.encode(text)?;
         match ids.len() {
             0 => Err(Refusal::invalid(&param, "has no tokens")),
             length if length <= max => Ok(ids),

@@ -2,15 +2,20 @@
 //!
 //! A stream begins only when that job is verified, so that its status says whether there is an answer.
 
-use palisade_proof::Task;
+use palisade_api::ErrorCode;
+use palisade_models::{Answer, Sampling, TextCodec};
+use palisade_proof::{Task, ports};
+use palisade_protocol::limits::LONG_FUEL_MAX;
+use palisade_protocol::units::Fuel;
+use palisade_text::{Chat, Message, Role};
 use serde_json::{Value, json};
 
-use super::{NoteEntries, job_of, read_metadata, texts_of};
+use super::{NoteEntries, check_length, job_of, read_metadata, texts_of};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::fields::Fields;
+use crate::payer::Job;
 use crate::server::{Request, Response};
-use crate::text::{Answer, Message, Sampling, TextCodec};
 
 /// The most tokens of an answer if a request does not say. That for completions is OpenAI's.
 const CHAT_TOKENS: u32 = 512;
@@ -63,8 +68,9 @@ pub(crate) fn completions(gateway: &Gateway, request: &Request) -> Result<Respon
 
 fn read_message(mut fields: Fields) -> Result<Message> {
     let role = match fields.required::<String>("role")?.as_str() {
-        "developer" => "system".to_owned(),
-        role @ ("system" | "user" | "assistant") => role.to_owned(),
+        "developer" | "system" => Role::System,
+        "user" => Role::User,
+        "assistant" => Role::Assistant,
         _ => {
             return Err(Refusal::unsupported(&fields.path("role"), "is system, user or assistant"));
         }
@@ -134,35 +140,29 @@ fn generate(
     let served = gateway.catalog.get(&settings.model)?;
     let text = served.text.as_ref().filter(|codec| codec.card.task == Task::Generation);
     let codec = text.ok_or_else(|| Refusal::invalid("model", "does not generate text"))?;
-    let prompt = question.encode(codec)?;
-    let (prompt_tokens, fuel_max) = (prompt.len(), gateway.payer.params()?.job_fuel_max);
-    let room = (codec.config.tokens_max as usize).saturating_sub(prompt_tokens);
-    let affordable =
-        (1_u32..).take(room).take_while(|new| codec.fits(*new as usize, prompt_tokens, fuel_max));
-    let most = affordable.last().unwrap_or(0);
-    let max_tokens = settings.max_tokens.unwrap_or(question.default_tokens().min(most).max(1));
-    if max_tokens > most {
-        let why = format!(
-            "after these {prompt_tokens} tokens, the model's context of {} and the fuel of a job leave \
-             room for {most}, not for {max_tokens}",
-            codec.config.tokens_max
-        );
-        return Err(Refusal::too_long(
-            if most == 0 { question.param() } else { "max_tokens" },
-            why,
-        ));
-    }
+    let mut prompt = Vec::new();
     let proven = gateway.payer.run(&request.key, &served, |salt| {
+        prompt = question.encode(codec, salt.unix_seconds)?;
+        let fuel_max = gateway.payer.params()?.job_fuel_max;
+        let max_tokens = token_limit(codec, question, prompt.len(), settings.max_tokens, fuel_max)?;
         // A seed of 32 bits survives every reader of JSON.
         let [a, b, c, d, ..] = salt.derive("seed");
         let seed = settings.seed.unwrap_or(u32::from_le_bytes([a, b, c, d]).into());
         let Settings { temperature, top_p, .. } = *settings;
         let sampling = Sampling { max_tokens, temperature, top_p, seed };
-        let input = codec.generation_input(&prompt, &sampling, &codec.card.end_tokens)?;
+        let input = codec.generation_input(&prompt, &sampling)?;
         let note = note_entries(question, settings, seed);
-        Ok(vec![job_of(&input, note, salt, 0)])
+        Ok(vec![Job { outputs: vec![ports::TOKENS.to_owned()], ..job_of(&input, note, salt, 0) }])
     })?;
-    let (id, answer) = (proven[0].id, codec.answer(&settings.stop, &proven[0].outputs)?);
+    let (id, prompt_tokens) = (proven[0].id, prompt.len());
+    let context = if matches!(question, Question::Completion(_)) { &prompt[..] } else { &[] };
+    let answer = codec.answer(context, &settings.stop, &proven[0].outputs).map_err(|problem| {
+        let refusal = match problem.code {
+            ErrorCode::Internal => problem.into(),
+            _ => Refusal::new(422, "job_failed", problem.detail),
+        };
+        Refusal { job: Some(id), ..refusal }
+    })?;
     let head = json!({
         "id": id.to_string(),
         "created": palisade_clock::unix_seconds(),
@@ -175,6 +175,40 @@ fn generate(
         "total_tokens": prompt_tokens + answer.tokens,
     });
     Ok(respond(question, settings, &head, &answer, usage).of_job(id))
+}
+
+/// The most tokens of the answer: as many as the request wants, or else a default that fits.
+fn token_limit(
+    codec: &TextCodec,
+    question: &Question,
+    prompt_tokens: usize,
+    wanted: Option<u32>,
+    fuel_max: Fuel,
+) -> Result<u32> {
+    let room = (codec.config.tokens_max as usize).saturating_sub(prompt_tokens);
+    let limit = wanted.unwrap_or(question.default_tokens());
+    let most_within = |fuel| {
+        let counts = (1..=limit).take(room);
+        counts.take_while(|new| codec.fits(*new as usize, prompt_tokens, fuel)).last().unwrap_or(0)
+    };
+    let most = most_within(fuel_max);
+    if most < wanted.unwrap_or(1) {
+        let why = format!(
+            "after these {prompt_tokens} tokens, the model's context of {} and the fuel of a job leave \
+             room for {most}, not for {}",
+            codec.config.tokens_max,
+            wanted.unwrap_or(1)
+        );
+        return Err(Refusal::too_long(
+            if most == 0 { question.param() } else { "max_tokens" },
+            why,
+        ));
+    }
+    // A job with more fuel may wait behind jobs of many minutes. Up to half of the default is given up
+    // to avoid that.
+    let modest =
+        Some(most_within(Fuel(LONG_FUEL_MAX).min(fuel_max))).filter(|modest| *modest > most / 2);
+    Ok(wanted.or(modest).unwrap_or(most))
 }
 
 /// What the job's tensors do not say about a request.
@@ -239,16 +273,19 @@ impl Question {
         }
     }
 
-    fn encode(&self, codec: &TextCodec) -> Result<Vec<u32>> {
+    fn encode(&self, codec: &TextCodec, unix_seconds: u64) -> Result<Vec<u32>> {
         let tokens = match self {
             Self::Chat(messages) => {
-                let all: String = messages.iter().map(|message| message.content.as_str()).collect();
-                codec.check_length(self.param(), &all)?;
-                codec.encode_chat(messages)?
+                check_length(
+                    codec,
+                    self.param(),
+                    messages.iter().map(|message| message.content.len()).sum(),
+                )?;
+                codec.tokenizer.encode_chat(Chat { messages: messages.clone(), unix_seconds })?
             }
             Self::Completion(prompt) => {
-                codec.check_length(self.param(), prompt)?;
-                codec.encode(prompt)?
+                check_length(codec, self.param(), prompt.len())?;
+                codec.tokenizer.encode(prompt)?
             }
         };
         if tokens.is_empty() {

@@ -21,7 +21,7 @@ const OPEN_AGE_MAX: Duration = Duration::from_secs(super::DAY_SECONDS);
 #[serde(rename_all = "snake_case")]
 enum Line {
     /// The last one for a part holds.
-    Signed { salt: [u8; 32], part: usize, job: [u8; 32], nonce: u64, fee: u64, tx: Vec<u8> },
+    Signed { salt: Salt, part: usize, job: [u8; 32], nonce: u64, fee: u64, tx: Vec<u8> },
     /// The last job of a part is proven to be refunded, so a retry needs a new one.
     Refunded { part: usize },
     /// The request has had a final answer.
@@ -69,7 +69,8 @@ impl Requests {
 
     /// Waits until no request with this key is running, and reads its record.
     pub(super) fn open(&self, key: Digest) -> Result<Record<'_>> {
-        let (arrived, salt) = (palisade_clock::file_time(), Salt(random()?));
+        let arrived = palisade_clock::file_time();
+        let salt = Salt { random: random()?, unix_seconds: palisade_clock::unix_seconds() };
         let busy = self.freed.wait_while(lock(&self.busy), |busy| busy.contains(&key));
         busy.unwrap_or_else(PoisonError::into_inner).insert(key);
         self.read(key, salt, arrived)
@@ -80,7 +81,7 @@ impl Requests {
         let key = |path: PathBuf| path.file_name()?.to_str()?.parse::<Digest>().ok();
         for key in files_in(&self.dir).filter_map(key) {
             if lock(&self.busy).insert(key) {
-                drop(self.read(key, Salt([0; 32]), palisade_clock::file_time()));
+                drop(self.read(key, Salt::default(), palisade_clock::file_time()));
             }
         }
     }
@@ -98,7 +99,7 @@ impl Requests {
         for line in lines {
             match line {
                 Line::Signed { salt, part, job, nonce, fee, tx } => {
-                    record.salt = Salt(salt);
+                    record.salt = salt;
                     lock(&record.signed)
                         .insert(part, Earlier { job: JobId(Digest(job)), nonce, fee, tx });
                 }
@@ -132,7 +133,7 @@ impl Record<'_> {
     /// Stores a signed job durably.
     pub(super) fn add(&self, part: usize, signed: &SignedJob<'_>) -> Result<()> {
         let (job, nonce, fee) = (signed.id, signed.tx.nonce, signed.tx.fee.0);
-        let (salt, tx) = (self.salt.0, signed.tx.bytes.clone());
+        let (salt, tx) = (self.salt, signed.tx.bytes.clone());
         let line = Line::Signed { salt, part, job: *job.as_bytes(), nonce, fee, tx: tx.clone() };
         let mut known = lock(&self.signed);
         journal::commit(&self.path(), &line)?;

@@ -3,8 +3,6 @@
 import contextlib
 import os
 import pathlib
-import shlex
-import subprocess
 import sys
 
 import httpx
@@ -15,7 +13,7 @@ from harness import CHAT, DIGITS, MINILM, ROOT, Gateway, Palisade
 sys.path.append(str(ROOT / "testnet/suite"))
 import local_net
 
-MINILM_COMMIT = "751bff37182d3f1213fa05d7196b954e230abad9"
+MINILM_COMMIT = "1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
 
 
 @pytest.fixture(scope="session")
@@ -54,15 +52,7 @@ def minilm(palisade):
 
 @pytest.fixture(scope="session")
 def smollm(palisade):
-    """Imports SmolLM2 by the commands that the error for its folder gives, except for the installation."""
-    refusal = palisade.fails("model", "import", pathlib.Path(os.environ["MODELS"]) / CHAT)
-    _, export, then = refusal["hint"].split(" && ")
-    builder = os.environ["BUILDER"]
-    env = os.environ | {"PATH": f"{builder}/bin", "LD_LIBRARY_PATH": f"{builder}/lib"}
-    done = subprocess.run(shlex.split(export), cwd=palisade.folder, env=env, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    palisade.json(*shlex.split(then)[1:])
-    return palisade.json("model", "import", "exported", "--name", CHAT)
+    return palisade.json("model", "import", pathlib.Path(os.environ["MODELS"]) / CHAT, "--name", CHAT)
 
 
 @pytest.fixture(scope="session")

@@ -13,7 +13,7 @@ import numpy as np
 import openai
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
-MINILM = "Xenova/all-MiniLM-L6-v2"
+MINILM = "sentence-transformers/all-MiniLM-L6-v2"
 CHAT = "HuggingFaceTB/SmolLM2-135M-Instruct"
 DIGITS = ROOT / "examples/digits/digits.onnx"
 IMAGE = np.load(ROOT / "examples/digits/samples/digit-00.npy")
@@ -78,6 +78,13 @@ class Gateway:
         tensor = {"name": "image", "datatype": "FP32", "shape": image.shape, "data": image.ravel().tolist()}
         body = {"id": request_id or str(uuid.uuid4()), "inputs": [tensor], "outputs": [{"name": "label"}]}
         return self.http.post("/v2/models/digits/infer", json=body)
+
+
+def greedy(prompt, max_tokens, stop=-1):
+    """The tensors of a generation job."""
+    numbers = {"random": [0] * max_tokens, "temperature": [0], "top_p": [1]}
+    others = {"prompt": np.int64([prompt]), "stop": np.int64([stop]), "scoring": np.zeros((0, 0), np.uint8)}
+    return others | {name: np.float32(one) for name, one in numbers.items()}
 
 
 def wait_for(condition):

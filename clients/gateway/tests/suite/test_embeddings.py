@@ -1,5 +1,6 @@
 """Goal: stock clients get the embeddings of the model as its authors use it."""
 
+import json
 import os
 import pathlib
 import random
@@ -11,17 +12,23 @@ import onnxruntime
 import openai
 import pytest
 import tokenizers
-from conftest import MINILM_COMMIT
 from harness import MINILM, ROOT, Palisade
 from langchain_openai import OpenAIEmbeddings
 from langchain_tests.integration_tests import EmbeddingsIntegrationTests
 from llama_index.embeddings.openai_like import OpenAILikeEmbedding
 from palisade.proof import Proof
 
-pytestmark = pytest.mark.usefixtures("minilm")
-SNAPSHOT = pathlib.Path(os.environ["HF_HOME"], "hub", f"models--{MINILM.replace('/', '--')}", "snapshots", MINILM_COMMIT)
+pytestmark = pytest.mark.usefixtures("minilm", "export")
+# The same model, published as ONNX files.
+EXPORT, EXPORT_COMMIT = "Xenova/all-MiniLM-L6-v2", "751bff37182d3f1213fa05d7196b954e230abad9"
+SNAPSHOT = pathlib.Path(os.environ["HF_HOME"], "hub", f"models--{EXPORT.replace('/', '--')}", "snapshots", EXPORT_COMMIT)
 # The longest is beyond the 128 tokens at which tokenizer.json cuts, and at the model's limit of 256.
 TEXTS = ["a sentence", "", "Größere Straßen, 東京 and 🙂!", "word " * 254, "Two dogs run over a wide, green field."]
+
+
+@pytest.fixture(scope="module")
+def export(palisade):
+    return palisade.json("model", "import", EXPORT, "--revision", EXPORT_COMMIT)
 
 
 def reference(texts, pooling="mean"):
@@ -69,6 +76,20 @@ def test_the_bits_of_a_row_do_not_depend_on_its_batch(gateway):
     assert embed(gateway, texts).tobytes() == b"".join(embed(gateway, [text]).tobytes() for text in texts)
 
 
+def test_rows_of_a_dynamically_quantised_model_share_no_job(palisade, gateway):
+    palisade.json("model", "import", EXPORT, "--revision", EXPORT_COMMIT, "--file", "onnx/model_quantized.onnx", "--name", "dynamic")
+    texts = ["a sentence", "another text", "a somewhat longer text"]
+    assert embed(gateway, texts, "dynamic").tobytes() == b"".join(embed(gateway, [text], "dynamic").tobytes() for text in texts)
+
+
+def test_the_default_prompt_is_put_before_each_text(palisade, gateway, tmp_path):
+    shutil.copytree(SNAPSHOT, tmp_path / "prompted")
+    prompts = {"prompts": {"query": "query: ", "document": "passage: "}, "default_prompt_name": "query"}
+    (tmp_path / "prompted/config_sentence_transformers.json").write_text(json.dumps(prompts))
+    palisade.json("model", "import", tmp_path / "prompted", "--pooling", "mean")
+    np.testing.assert_allclose(embed(gateway, ["a dog"], "prompted"), reference(["query: a dog"]), rtol=0, atol=1e-5)
+
+
 def test_a_thousand_texts_are_split_into_jobs(gateway):
     texts = [f"number {number} " + "a " * random.Random(number).randrange(4) for number in range(1000)]
     answer = gateway.openai.embeddings.create(model=MINILM, input=texts)
@@ -91,16 +112,17 @@ def test_job_and_model_are_named(gateway, minilm):
     assert answer._request_id == answer.id and answer.system_fingerprint == minilm["root"]
     assert Proof.parse(gateway.proof(answer.id)).statement.job.hex() == answer.id
     assert MINILM in [model.id for model in gateway.openai.models.list()]
-    assert gateway.openai.models.retrieve(MINILM).root == minilm["root"]
+    model = gateway.openai.models.retrieve(MINILM)
+    assert (model.root, model.task, model.precision) == (minilm["root"], "embedding", "f32")
 
 
-def test_a_copy_of_the_source_has_the_same_root(palisade, minilm, tmp_path):
+def test_a_copy_of_the_source_has_the_same_root(palisade, export, tmp_path):
     shutil.copytree(SNAPSHOT, tmp_path / "copy")
     elsewhere = Palisade(palisade.program, tmp_path, XDG_DATA_HOME=tmp_path / "data")
     imported = elsewhere.json("model", "import", "copy", "--name", "mine")
-    assert (imported["root"], imported["task"], imported["tokens_max"]) == (minilm["root"], "embedding", 256)
+    assert (imported["root"], imported["task"], imported["tokens_max"]) == (export["root"], "embedding", 256)
     # The root must not change with the machine, or with a release that has the same engine.
-    assert minilm["root"] == "3be507f6d0ec36f6f0ba423731be5e9bd0a62fda7384d5cd2929ca248c490bd8"
+    assert export["root"] == "6ad81a6557f2df6b09275d1e9a6f2f9f388a461eca84edafdd38d41c6adb6a61"
 
 
 def test_llama_index(gateway):

@@ -1,16 +1,19 @@
-"""Goal: a chat is one paid job, whose text follows from its seed. Method: SmolLM2 in 4 bits."""
+"""Goal: a chat is one paid job, whose text follows from its seed. Method: SmolLM2."""
 
 import hashlib
+import json
+import os
+import pathlib
+import re
 import struct
 
 import jinja2
 import numpy as np
-import onnx
 import onnxruntime
 import openai
 import pytest
 import tokenizers
-from harness import CHAT
+from harness import CHAT, greedy
 from langchain_openai import ChatOpenAI
 from llama_index.core.llms import ChatMessage
 from llama_index.llms.openai_like import OpenAILike
@@ -21,33 +24,24 @@ STORY = [{"role": "user", "content": "Tell me a long story about a dragon."}]
 
 
 @pytest.fixture(scope="module")
-def reference(palisade):
-    """Generates with the exported decoder in onnxruntime, and samples in NumPy."""
-    folder = palisade.folder / "exported"
+def reference(smollm):
+    """Runs the imported file in onnxruntime, and samples from its log-probabilities in NumPy."""
+    folder = pathlib.Path(os.environ["MODELS"], CHAT)
     tokenizer = tokenizers.Tokenizer.from_file(str(folder / "tokenizer.json"))
-    model = onnx.load(folder / "model.onnx")
-    # The builder declares some wrong shapes, and lets onnxruntime round activations to 8 bits.
-    del model.graph.value_info[:]
-    for attribute in (attribute for node in model.graph.node for attribute in node.attribute):
-        if attribute.name == "accuracy_level":
-            attribute.i = 1
-    session = onnxruntime.InferenceSession(model.SerializeToString())
-    caches = [port.name for port in session.get_inputs() if port.name.startswith("past")]
-    template = jinja2.Template((folder / "chat_template.jinja").read_text())
+    template = jinja2.Template(json.loads((folder / "tokenizer_config.json").read_text())["chat_template"])
+    session = onnxruntime.InferenceSession(smollm["file"])
 
     def generate(messages, max_tokens, temperature, top_p=1.0, seed=0):
         prompt = tokenizer.encode(template.render(messages=messages, add_generation_prompt=True)).ids
-        tokens, past = [], [np.zeros((1, 3, 0, 64), np.float32)] * len(caches)
-        for step in range(max_tokens):
-            mask = np.ones((1, len(prompt) + step), np.int64)
-            inputs = {"input_ids": np.array([tokens[-1:] or prompt]), "attention_mask": mask, **dict(zip(caches, past))}
-            logits, *past = session.run(["logits", *(name.replace("past_key_values", "present") for name in caches)], inputs)
-            scores = logits[0, -1].astype(np.float64)
-            order = np.argsort(-scores, kind="stable") if top_p < 1 else np.arange(len(scores))
-            sums = np.cumsum(np.exp((scores[order] - scores.max()) / (temperature or 1e-20)))
-            random = int.from_bytes(hashlib.sha256(struct.pack("<qI", seed, step)).digest()[:3]) / 2**24
+        random = [int.from_bytes(hashlib.sha256(struct.pack("<qI", seed, step)).digest()[:3]) / 2**24 for step in range(max_tokens)]
+        sampling = {"random": np.float32(random), "temperature": np.float32([temperature]), "top_p": np.float32([top_p])}
+        scoring = {"scoring": np.zeros((0, tokenizer.get_vocab_size()), np.uint8)}
+        tokens, tops = [], session.run(["top_tokens", "top_logprobs"], greedy(prompt, max_tokens) | sampling | scoring)
+        for ids, scores, number in zip(*tops, random):
+            order = np.arange(len(ids)) if top_p < 1 else np.argsort(ids)
+            sums = np.cumsum(np.exp(np.float64(scores[order] - scores[0]) / (temperature or 1e-20)))
             nucleus = sums[np.searchsorted(sums, top_p * sums[-1])]
-            tokens.append(order[np.searchsorted(sums, nucleus * random, side="right")])
+            tokens.append(ids[order[np.searchsorted(sums, nucleus * number, side="right")]])
         return tokenizer.decode(tokens)
 
     return generate
@@ -92,14 +86,22 @@ def test_a_completion_ends_before_a_stop_text(gateway):
 
 
 def test_langchain_keeps_the_job_of_a_long_prompt(gateway):
-    """The fuel limit is extrapolated from prompts of up to 128 tokens."""
+    """The default limits of gateway and testnet admit 2,000 tokens."""
     model = ChatOpenAI(model=CHAT, base_url=f"{gateway.url}/v1", api_key=gateway.token, max_tokens=2)
     signed = gateway.metric("jobs_signed_total")
-    answer = model.invoke("word " * 400)
+    answer = model.invoke("word " * 2000)
     statement = Proof.parse(gateway.proof(answer.response_metadata["id"])).statement
     assert gateway.metric("jobs_signed_total") == signed + 1 and statement.limits.fuel <= 1.5 * statement.run.fuel
 
 
+def test_the_gateway_does_not_read_the_weights_of_a_registered_model(palisade, start, smollm):
+    palisade.json("model", "push", CHAT, "--key", "client-1")
+    gateway = start("--model", CHAT)
+    gateway.openai.completions.create(model=CHAT, prompt="one,", max_tokens=1)
+    read = re.search(r"rchar: (\d+)", pathlib.Path(f"/proc/{gateway.process.pid}/io").read_text())
+    assert int(read[1]) < pathlib.Path(smollm["file"]).stat().st_size / 10
+
+
 def test_an_answer_that_no_job_could_hold_is_refused(gateway):
-    with pytest.raises(openai.BadRequestError, match=r"leave room for \d+, not for 8000"):
-        gateway.openai.chat.completions.create(model=CHAT, messages=STORY, max_tokens=8000)
+    with pytest.raises(openai.BadRequestError, match=r"leave room for \d+, not for 8190"):
+        gateway.openai.chat.completions.create(model=CHAT, messages=STORY, max_tokens=8190)

@@ -1,0 +1,72 @@
+//! The child process of a [`Tokenizer`](crate::Tokenizer). It limits itself before it parses a model's
+//! files, and exits when its parent closes the pipe.
+
+use std::io;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::signal::{SigEvent, SigevNotify, Signal};
+use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
+use nix::time::ClockId;
+use serde::Serialize;
+
+use crate::Pipeline;
+use crate::wire::{self, REQUEST_BYTES_MAX, Reply, Request, Setup};
+
+/// The first argument with which a program is started as a worker.
+pub const WORKER_MODE: &str = "__text";
+const STACK_BYTES: u64 = 8 << 20;
+const LOAD_CPU_TIME: Duration = Duration::from_secs(30);
+
+/// Serves the parent on standard input and output.
+#[must_use]
+pub fn worker_main() -> ExitCode {
+    match serve() {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => ExitCode::SUCCESS,
+        _ => ExitCode::FAILURE,
+    }
+}
+
+fn serve() -> io::Result<()> {
+    nix::sys::prctl::set_name(c"palisade-text")?;
+    let mut input = io::stdin().lock();
+    let setup: Setup = wire::read(&mut input, REQUEST_BYTES_MAX)?;
+    lower_limit(Resource::RLIMIT_AS, setup.memory_bytes)?;
+    lower_limit(Resource::RLIMIT_STACK, STACK_BYTES)?;
+    // A core dump would put prompts on disk.
+    lower_limit(Resource::RLIMIT_CORE, 0)?;
+    // Unlike `RLIMIT_CPU`, a timer can start again for each request.
+    let kill = SigEvent::new(SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 });
+    let mut timer = Timer::new(ClockId::CLOCK_PROCESS_CPUTIME_ID, kill)?;
+    let mut allow =
+        |time: Duration| timer.set(Expiration::OneShot(time.into()), TimerSetTimeFlags::empty());
+
+    allow(LOAD_CPU_TIME)?;
+    let loaded = Pipeline::new(&wire::read_frame(&mut input, REQUEST_BYTES_MAX)?, setup.settings);
+    let pipeline = match loaded {
+        Ok(pipeline) => pipeline,
+        Err(error) => return reply::<()>(Err(error)),
+    };
+    reply(Ok(()))?;
+    loop {
+        allow(setup.cpu_time)?;
+        match wire::read(&mut input, REQUEST_BYTES_MAX)? {
+            Request::Encode(text) => reply(pipeline.encode(&text)),
+            Request::EncodeChat(chat) => reply(pipeline.encode_chat(&chat)),
+            Request::Decode { context, ids } => reply(pipeline.decode(&context, &ids)),
+            Request::CheckTemplate => reply(pipeline.check_template()),
+            Request::IsUsualSplit(row) => reply(Ok(pipeline.is_usual_split(&row))),
+        }?;
+    }
+}
+
+fn lower_limit(resource: Resource, limit: u64) -> nix::Result<()> {
+    let limit = limit.min(getrlimit(resource)?.1);
+    setrlimit(resource, limit, limit)
+}
+
+fn reply<T: Serialize>(result: tokenizers::Result<T>) -> io::Result<()> {
+    let reply: Reply<T> = result.map_err(|error| error.to_string());
+    wire::write(&mut io::stdout().lock(), &reply)
+}
