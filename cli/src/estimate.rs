@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
+use palisade_node::modes::EXIT_HOST_FAILED;
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::engine::ENGINE_ONNX;
@@ -127,16 +128,12 @@ pub(crate) fn run_model(
     // Estimates also work on hosts that lack isolation layers which a validator needs. The model
     // then runs without those layers, so it is less isolated than on a validator.
     config.allow_degraded = palisade_sandbox::Degradation::ALL.to_vec();
-    let request = RunnerTask::Run(Box::new(RunRequest {
-        job: JobId::ZERO,
-        model: model.manifest.clone(),
-        input: input.manifest.clone(),
-        outputs: outputs.to_vec(),
-        fuel_limit: limits.fuel,
-        out_bytes: limits.output_bytes,
-        mem_bytes: limits.memory_bytes,
-        threads: 1,
-    }));
+    palisade_runner::check_memory(model.manifest.file.size).map_err(|error| {
+        Problem::new(ErrorCode::CheckMemory, error).hint(
+            "Use a host with more memory, or a smaller model. To submit a job without a run on this \
+             machine: palisade job submit --no-estimate.",
+        )
+    })?;
     if let Err(error) = palisade_runner::check_cpu_features() {
         return Err(declined(DeclineReason::UnsupportedCpu, &error.to_string()).into());
     }
@@ -145,10 +142,24 @@ pub(crate) fn run_model(
     if let Some(warning) = sandbox.tier().warning() {
         context.output.progress(&warning);
     }
+    // Without a user namespace, the sandbox cannot start threads.
+    let can_spawn = !sandbox.tier().has(palisade_sandbox::Degradation::Namespaces);
+    let threads = if can_spawn { palisade_runner::local_threads() } else { 1 };
+    let request = RunnerTask::Run(Box::new(RunRequest {
+        job: JobId::ZERO,
+        model: model.manifest.clone(),
+        input: input.manifest.clone(),
+        outputs: outputs.to_vec(),
+        fuel_limit: limits.fuel,
+        out_bytes: limits.output_bytes,
+        mem_bytes: limits.memory_bytes,
+        threads,
+    }));
     let mut slot = Slot::spawn(sandbox.slot(0)?)?;
-    let loaded = load(&mut slot, model)?;
+    let loaded = context.output.while_busy("loading the model", || load(&mut slot, model))?;
     let inputs = vec![Input::new(&encode(&request))?, loaded.input()?, Input::new(&input.bundle)?];
-    let run = slot.run(spec(palisade_node::modes::RUNNER_MODE, inputs)?, &CancelToken::new()?)?;
+    let (runner, cancel) = (spec(palisade_node::modes::RUNNER_MODE, inputs)?, CancelToken::new()?);
+    let run = context.output.while_busy("running the model", || slot.run(runner, &cancel))?;
     match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
         (RunOutcome::Exited(0), Ok(report)) => Ok((report, run.usage)),
         (outcome, _) => {
@@ -162,9 +173,15 @@ fn load(slot: &mut Slot, model: &Model) -> Result<SharedFile> {
     let request = LoadRequest::of(&model.manifest);
     let (limits, bytes_max) = palisade_node::modes::load_limits(request.file_bytes);
     let loader = spec(palisade_node::modes::LOADER_MODE, vec![Input::new(&encode(&request))?])?;
-    let (loader, mut file) = (RunSpec { limits, ..loader }, &model.file[..]);
+    let (loader, mut file) = (RunSpec { limits, ..loader }, model.file.reader());
     match slot.convert(loader, &mut file, bytes_max, &CancelToken::new()?)? {
         (_, Some(loaded)) => Ok(loaded),
+        (run, None) if run.outcome == RunOutcome::Exited(EXIT_HOST_FAILED.into()) => {
+            let text = "the model's file cannot be read, or does not match its root";
+            Err(Problem::new(ErrorCode::ModelRefused, text)
+                .hint("Import it again: palisade model import SOURCE.")
+                .into())
+        }
         (run, None) => {
             refuse!(ErrorCode::ModelRefused, "loading the model failed: {}", run.outcome)
         }

@@ -1,6 +1,6 @@
 //! Internal modes in which the binary starts itself as a helper process: the sandbox's launcher and
-//! probe, the loader of a model, the runner of a job, and the supervisor of a testnet. They are matched first in `main`,
-//! before the command line parser, threads, logging and the panic hook are set up.
+//! probe, the loader of a model, the runner of a job, a tokenizer, and the supervisor of a testnet. They
+//! are matched first in `main`, before the command line parser, threads, logging and the panic hook are set up.
 
 use std::ffi::{CString, OsString};
 use std::fs::File;
@@ -22,6 +22,7 @@ pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
         palisade_sandbox::PROBE_MODE | LOADER_MODE | RUNNER_MODE => {
             Some(run_sandboxed(args).into())
         }
+        palisade_text::WORKER_MODE => Some(palisade_text::worker_main()),
         SUPERVISOR_MODE => Some(supervise(args)),
         _ => None,
     }
@@ -81,6 +82,8 @@ fn load_model(engine: Option<&OsString>) -> u8 {
     else {
         return Exit::Usage.code();
     };
+    // Weights that were written must go back to the system. If this fails, loading only takes more memory.
+    let _is_small = palisade_node::heap::keep_small();
     let mut out = io::BufWriter::new(io::stdout().lock());
     exit_code(palisade_runner::entry::load(engine, task.into(), io::stdin().lock(), &mut out, seal))
 }

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::Duration;
 
 use palisade_api::{ErrorCode, Exit, Problem};
 use serde::{Serialize, Serializer};
@@ -58,6 +60,24 @@ impl Output {
         if !self.quiet {
             print_stderr(text);
         }
+    }
+
+    /// Does work whose progress cannot be measured, and says at growing intervals that it continues.
+    pub(crate) fn while_busy<T>(&self, activity: &str, work: impl FnOnce() -> T) -> T {
+        std::thread::scope(|scope| {
+            let (_running, ended) = sync_channel::<()>(0);
+            scope.spawn(move || {
+                let (mut seconds, mut step) = (0, 2);
+                while ended.recv_timeout(Duration::from_secs(step))
+                    == Err(RecvTimeoutError::Timeout)
+                {
+                    seconds += step;
+                    step = seconds.min(30);
+                    self.progress(&format!("{activity}: {seconds} s"));
+                }
+            });
+            work()
+        })
     }
 
     /// Prints on stderr what the user has to read before confirming, even with `--quiet`.

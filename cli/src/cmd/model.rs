@@ -1,8 +1,10 @@
-//! `palisade model …`: imports ONNX models, runs them locally, registers them and shows their leases.
+//! `palisade model …`: imports models, runs them locally, registers them and shows their leases.
 
+mod card;
 mod import;
 mod registry;
 mod run;
+mod trial;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -13,6 +15,7 @@ use palisade_models::Store;
 use palisade_sdk::Model;
 use serde::Serialize;
 
+use self::card::CardDocument;
 use super::Context;
 
 #[derive(Subcommand, Debug)]
@@ -23,7 +26,7 @@ pub(crate) enum ModelCommand {
     Names,
     /// Forget the name of an imported model, and delete its files unless it has another.
     Remove {
-        /// Name of the model.
+        /// Name of the model, or the root of one that has lost its name to a later import.
         name: String,
     },
     /// Run a model on this machine as a validator would, without a node or a chain.
@@ -33,7 +36,7 @@ pub(crate) enum ModelCommand {
     Push(registry::PushArgs),
     /// List the models that are registered or that the node stores, with their leases.
     List,
-    /// Show inputs, outputs, licence, lease and holders of a model.
+    /// Show inputs, outputs, licence, origin, lease and holders of a model.
     Show {
         /// Name of an imported model, or the root of one that the node stores.
         model: String,
@@ -47,6 +50,9 @@ struct ShowDocument {
     #[serde(flatten)]
     details: Option<ModelDetails>,
     schema: &'static str,
+    /// What the author says about a text model.
+    #[serde(flatten)]
+    card: Option<CardDocument>,
     /// As the node reports it; null if no node answers.
     lease: Option<Lease>,
 }
@@ -62,6 +68,19 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
         ModelCommand::Show { model } => show(context, model)?,
     }
     Ok(Exit::Ok)
+}
+
+/// Reads an ONNX file, and says so if that will take seconds.
+pub(super) fn read_file(
+    context: &Context,
+    path: &str,
+    name: Option<&str>,
+    licence: &str,
+) -> palisade_sdk::Result<Model> {
+    if let Ok(mib @ 512..) = std::fs::metadata(path).map(|file| file.len() >> 20) {
+        context.output.progress(&format!("hashing {mib} MiB"));
+    }
+    palisade_models::read_runnable(path.as_ref(), name, licence)
 }
 
 /// The imported model with this name or root, if there is one.
@@ -86,13 +105,19 @@ fn show(context: &Context, name: &str) -> Result<()> {
     let details = manifest.as_ref().map(ModelDetails::from);
     let described = details.as_ref().map(format_model).transpose()?;
     let mut text = described.unwrap_or_else(|| format!("this node does not store {root}"));
+    let card = manifest.as_ref().map(CardDocument::of);
+    for (key, value) in card.iter().flat_map(CardDocument::rows) {
+        text += &format!("\n{key:<16} {}", printable(&value));
+    }
     if let Some(lease) = &lease {
         text += &format!("\n{:<16} {}", "lease", registry::describe(lease));
         for holder in &lease.holders {
             text += &format!("\n{:<16} {}", "holder", printable(&holder.moniker));
         }
     }
-    context.output.document(&ShowDocument { details, schema: "palisade.model/1", lease }, || text);
+    context
+        .output
+        .document(&ShowDocument { details, schema: "palisade.model/1", card, lease }, || text);
     Ok(())
 }
 

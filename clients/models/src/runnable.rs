@@ -6,7 +6,7 @@ use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_model_files::describe::check_length;
-use palisade_sdk::{Model, Result};
+use palisade_sdk::{Model, ModelFile, Result};
 
 /// As [`Model::read_as`], and runs all checks of the engine that need no input.
 ///
@@ -16,9 +16,10 @@ pub fn read_runnable(path: &Path, name: Option<&str>, licence: &str) -> Result<M
     Model::read_checked(path, name, licence, check_runnable)
 }
 
-pub(crate) fn check_runnable(file: &[u8]) -> Result<()> {
+pub(crate) fn check_runnable(file: &ModelFile) -> Result<()> {
     check_length(file).map_err(refused)?;
-    palisade_runner::check_model(file).map_err(refused)
+    let verdict = palisade_runner::check_model(file.reader());
+    verdict.map_err(|error| Problem::new(ErrorCode::FileUnreadable, error))?.map_err(refused)
 }
 
 fn refused(error: impl ToString) -> Problem {
@@ -34,7 +35,7 @@ mod tests {
     #[test]
     fn an_unknown_operator_is_refused_although_the_sdk_reads_the_file() {
         let digits = Path::new("../../examples/digits/digits.onnx");
-        let mut file = read_runnable(digits, None, LICENCE_UNKNOWN).unwrap().file;
+        let mut file = read_runnable(digits, None, LICENCE_UNKNOWN).unwrap().file.to_vec().unwrap();
         // Field 4 of a node, `op_type`, with a length of four bytes.
         let at = file.windows(6).position(|field| field == b"\x22\x04Relu").unwrap();
         file[at + 2..at + 6].copy_from_slice(b"Nope");

@@ -5,6 +5,7 @@
 //!                               /<root>/manifest.bin
 //!                               /<root>/tokenizer.json    for models of text
 //!                               /names/<name>             a root; the name is percent-encoded
+//!                               /incoming/                files of running imports
 //! ```
 
 use std::fs;
@@ -16,13 +17,13 @@ use palisade_fs::{Access, parent_dir};
 use palisade_keystore::file::{read_user_file, xdg_dir};
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::Digest;
-use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_protocol::manifest::{MANIFEST_BYTES_MAX, ModelManifest};
-use palisade_sdk::{Model, Result};
+use palisade_sdk::{Model, ModelFile, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use tempfile::NamedTempFile;
 
 use crate::import::TEXT_FILE_BYTES_MAX;
-use crate::{ImportedModel, TextConfig};
+use crate::{ImportedModel, Staged, TextConfig};
 
 const MODEL: &str = "model.onnx";
 const MANIFEST: &str = "manifest.bin";
@@ -75,27 +76,56 @@ impl Store {
         Ok(())
     }
 
-    /// Stores a model, and lets `name` stand for it from now on.
-    pub fn add(&self, name: &str, imported: &ImportedModel) -> Result<()> {
+    /// A file for an import, which stays locked while that runs. Those of killed imports are deleted.
+    pub(crate) fn temporary_file(&self) -> Result<NamedTempFile> {
+        let dir = self.dir.join("incoming");
+        let create = || {
+            fs::create_dir_all(&dir)?;
+            // Keeps other imports from seeing a file between its creation and its lock.
+            let turn = fs::File::create(self.dir.join("incoming.lock"))?;
+            turn.lock()?;
+            for path in fs::read_dir(&dir)?.flatten().map(|entry| entry.path()) {
+                if fs::File::open(&path).is_ok_and(|file| file.try_lock_shared().is_ok()) {
+                    drop(fs::remove_file(path));
+                }
+            }
+            let file = NamedTempFile::new_in(&dir)?;
+            file.as_file().lock().map(|()| file)
+        };
+        create().map_err(|error| failed(&dir, &error))
+    }
+
+    /// Stores a model that was imported into this store, and lets `name` stand for it from now on. The
+    /// manifest and the name are written last, so a crash leaves no half model that can be found.
+    pub fn add(&self, name: &str, staged: Staged) -> Result<()> {
         Self::check_name(name)?;
-        let ImportedModel { model, tokenizer } = imported;
+        let Staged { imported: ImportedModel { model, tokenizer }, file, .. } = staged;
         let dir = self.dir.join(model.root().to_string());
-        write(&dir.join(MODEL), &model.file)?;
+        let keep = || {
+            file.as_file().sync_all()?;
+            fs::create_dir_all(&dir)?;
+            file.persist(dir.join(MODEL))?;
+            palisade_fs::sync_dir(&dir).and_then(|()| palisade_fs::sync_dir(&self.dir))
+        };
+        keep().map_err(|error| failed(&dir, &error))?;
         if let Some(tokenizer) = tokenizer {
-            write(&dir.join(TOKENIZER), tokenizer)?;
+            write(&dir.join(TOKENIZER), &tokenizer)?;
         }
         write(&dir.join(MANIFEST), &encode(&model.manifest))?;
         write(&self.name_file(name), format!("{}\n", model.root()).as_bytes())
     }
 
-    /// Forgets a name. The model's files are deleted unless it has another name.
+    /// Forgets a name. The model's files are deleted unless it has another name. A model that has
+    /// lost its name to a later import is removed by its root.
     pub fn remove(&self, name: &str) -> Result<Digest> {
         let (root, file) = (self.root_of(name)?, self.name_file(name));
-        if !file.exists() {
+        let is_nameless = || self.list().iter().all(|entry| entry.root != root);
+        if file.exists() {
+            fs::remove_file(&file).map_err(|error| failed(&file, &error))?;
+        } else if !self.contains(&root) || !is_nameless() {
             return Err(unknown(name));
         }
-        fs::remove_file(&file).map_err(|error| failed(&file, &error))?;
-        if self.list().iter().all(|entry| entry.root != root) {
+        if is_nameless() {
             let dir = self.dir.join(root.to_string());
             fs::remove_dir_all(&dir).map_err(|error| failed(&dir, &error))?;
         }
@@ -151,21 +181,22 @@ impl Store {
         manifest.filter(|manifest| manifest.root() == *root).ok_or_else(|| damaged(&path))
     }
 
-    /// Reads a model and its tokenizer, and verifies them against the root.
+    /// Opens a model, and verifies its tokenizer and text settings against the root. The weights are
+    /// not read; whoever uploads or loads them checks them against the manifest.
     pub fn load(&self, root: &Digest) -> Result<ImportedModel> {
         let (manifest, path) = (self.manifest(root)?, self.file_of(root));
-        let file = read_user_file(&path, MODEL_BYTES_MAX, ErrorCode::ModelRefused)?;
-        if !manifest.file.matches(&file) {
-            return Err(damaged(&path));
-        }
+        let file = ModelFile::open(&path).ok().filter(|file| file.len() == manifest.file.size);
+        let model = Model { manifest, file: file.ok_or_else(|| damaged(&path))? };
+        let has_card = !model.manifest.card.is_empty();
+        let config =
+            if has_card { TextConfig::read(&model).map_err(|_| damaged(&path))? } else { None };
         let path = path.with_file_name(TOKENIZER);
         let read_tokenizer = |config: TextConfig| {
             let bytes = read_user_file(&path, TEXT_FILE_BYTES_MAX, ErrorCode::ModelRefused)?;
             if config.has_tokenizer(&bytes) { Ok(bytes) } else { Err(damaged(&path)) }
         };
-        let config = TextConfig::of_file(&file).filter(|_| !manifest.card.is_empty());
         let tokenizer = config.map(read_tokenizer).transpose()?;
-        Ok(ImportedModel { model: Model { manifest, file }, tokenizer })
+        Ok(ImportedModel { model, tokenizer })
     }
 
     fn name_file(&self, name: &str) -> PathBuf {
@@ -202,24 +233,32 @@ fn unknown(name: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::import::fixture::quiet;
+    use crate::{ImportOptions, Source, import};
 
-    fn example(path: &str) -> ImportedModel {
-        let model = Model::read(format!("../../examples/{path}.onnx")).unwrap();
-        ImportedModel { model, tokenizer: None }
+    fn stage(store: &Store, example: &str) -> Staged {
+        let source = Source::open(&format!("../../examples/{example}.onnx"), None, &quiet());
+        import(&source.unwrap(), &ImportOptions::default(), store, &quiet()).unwrap()
+    }
+
+    fn add(store: &Store, name: &str, example: &str) -> Digest {
+        store.add(name, stage(store, example)).unwrap();
+        store.root_of(name).unwrap()
     }
 
     #[test]
     fn names_stand_for_the_last_import_and_share_files() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::at(dir.path());
-        let (echo, digits) = (example("demo/echo"), example("digits/digits"));
-        store.add("org/a", &echo).unwrap();
-        store.add("org/a", &digits).unwrap();
-        store.add("b", &digits).unwrap();
-        let root = digits.model.root();
+        let replaced = add(&store, "org/a", "demo/echo");
+        let [root, _] = ["org/a", "b"].map(|name| add(&store, name, "digits/digits"));
         assert_eq!(store.list(), ["b", "org/a"].map(|name| Entry { name: name.into(), root }));
+        store.remove(&replaced.to_string()).unwrap();
+        assert!(!store.contains(&replaced));
+        store.remove(&root.to_string()).unwrap_err();
         store.remove("b").unwrap();
-        assert_eq!(store.load(&root).unwrap().model.file, digits.model.file);
+        let stored = store.load(&root).unwrap().model.file.to_vec().unwrap();
+        assert_eq!(stored, fs::read("../../examples/digits/digits.onnx").unwrap());
         store.remove("org/a").unwrap();
         assert_eq!(store.load(&root).unwrap_err().code, ErrorCode::ModelUnknown);
         assert_eq!(store.root_of("b").unwrap_err().code, ErrorCode::ModelUnknown);
@@ -228,10 +267,21 @@ mod tests {
     #[test]
     fn a_changed_file_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, echo) = (Store::at(dir.path()), example("demo/echo"));
-        store.add("echo", &echo).unwrap();
-        fs::write(store.file_of(&echo.model.root()), example("digits/digits").model.file).unwrap();
-        assert!(store.load(&echo.model.root()).unwrap_err().detail.ends_with("is damaged"));
+        let store = Store::at(dir.path());
+        let root = add(&store, "echo", "demo/echo");
+        fs::copy("../../examples/digits/digits.onnx", store.file_of(&root)).unwrap();
+        assert!(store.load(&root).unwrap_err().detail.ends_with("is damaged"));
+    }
+
+    #[test]
+    fn an_import_deletes_the_files_of_killed_imports_but_not_of_running_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, incoming) = (Store::at(dir.path()), dir.path().join("incoming"));
+        let running = stage(&store, "demo/echo");
+        fs::write(incoming.join("killed"), "half a model").unwrap();
+        drop(stage(&store, "digits/digits"));
+        store.add("echo", running).unwrap();
+        assert_eq!(fs::read_dir(incoming).unwrap().count(), 0);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::import::unsupported;
 
 /// Bounds the memory for a file with one huge id. Large vocabularies have a quarter of a million tokens.
-const TOKENS_MAX: usize = 1 << 22;
+pub(crate) const TOKENS_MAX: usize = 1 << 22;
 
 /// The parts of `tokenizer.json` that say what an id means.
 #[derive(Deserialize)]
@@ -56,7 +56,7 @@ enum ModelKind {
 /// The tokens as the file spells them, such as `Ġthe`, `▁the` or `##ing`.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Pieces {
+pub(crate) enum Pieces {
     WithIds(BTreeMap<String, usize>),
     /// In the order of their ids.
     WithScores(Vec<(String, f64)>),

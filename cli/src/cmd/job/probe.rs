@@ -26,7 +26,7 @@ pub(super) fn model(attack: &str) -> Model {
             rank: Some(0),
         }],
     };
-    Model { manifest, file }
+    Model { manifest, file: file.into() }
 }
 
 /// Every job has an input; the probe reads none. The secret is replaced on submission.

@@ -8,14 +8,16 @@ use std::sync::OnceLock;
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
-use palisade_models::{Store, read_runnable};
+use palisade_models::Store;
 use palisade_node::home::Chain;
 use palisade_node::problem::from_error;
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
+use palisade_sdk::proof::Card;
 use palisade_sdk::{
-    Client, Input, JobOrder, LICENCE_UNKNOWN, Model, PriorityFee, Quote, SubmittedJob, TrialRun,
+    Client, Input, JobOrder, LICENCE_UNKNOWN, Model, PriorityFee, Quote, SubmittedJob, Transport,
+    TrialRun,
 };
 use serde::Serialize;
 
@@ -72,6 +74,7 @@ pub(crate) struct SubmitArgs {
 pub(super) struct Request<'a> {
     context: &'a Context,
     args: &'a SubmitArgs,
+    transport: Transport,
     engine: u16,
     model: Model,
     input: Input,
@@ -125,7 +128,7 @@ pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) 
 }
 
 impl<'a> Request<'a> {
-    /// Reads the input, and reads or downloads the model.
+    /// Reads the input, and opens the model or downloads its manifest.
     pub(super) fn read(
         context: &'a Context,
         node: &NodeClient,
@@ -135,23 +138,28 @@ impl<'a> Request<'a> {
         let (engine, model, input) = if args.engine == "probe" || args.probe_attack.is_some() {
             (ENGINE_PROBE, read_probe(chain, args)?, probe::input())
         } else {
-            let model = read_model(node, args)?;
+            let model = read_model(context, node, args)?;
             let input = inputs::read(&model.manifest, &args.input)?;
             let name = printable(&model.manifest.name);
-            context.output.progress(&format!("model {name} ({} bytes)", model.file.len()));
+            context.output.progress(&format!("model {name} ({} bytes)", model.manifest.file.size));
             (ENGINE_ONNX, model, input)
         };
-        Ok(Self { context, args, engine, model, input, estimate: OnceLock::new() })
+        let transport = node.transport.clone();
+        Ok(Self { context, args, transport, engine, model, input, estimate: OnceLock::new() })
     }
 
     pub(super) fn order(&self) -> JobOrder<'_> {
         let args = self.args;
+        // A trial would load the weights of a language model, and take as long as its job.
+        let has_formula = Card::from_bytes(&self.model.manifest.card)
+            .is_some_and(|card| card.fuel.limit(&self.input.manifest.inputs).is_some());
         JobOrder {
             model: &self.model,
             input: &self.input,
             outputs: &args.output_name,
             fuel_limit: args.fuel_limit.map(Fuel),
-            trial: (self.engine == ENGINE_ONNX && !args.no_estimate).then_some(self),
+            trial: (self.engine == ENGINE_ONNX && !args.no_estimate && !has_formula)
+                .then_some(self),
             max_price: args.max_price.map(Amount),
             priority_fee: args.priority_fee.unwrap_or_default(),
             expiry_blocks: args.expiry,
@@ -199,7 +207,10 @@ impl<'a> Request<'a> {
 impl TrialRun for Request<'_> {
     /// Runs are deterministic, so after a failed one the client would pay validators for the same failure.
     fn fuel(&self, order: &JobOrder<'_>, params: &Params) -> Result<Fuel, Problem> {
-        let mut run = estimate::run(self.context, order.model, order.input, order.outputs, params)
+        let download = || Model::download(&self.transport, &order.model.root());
+        let downloaded = order.model.file.is_empty().then(download).transpose()?;
+        let model = downloaded.as_ref().unwrap_or(order.model);
+        let mut run = estimate::run(self.context, model, order.input, order.outputs, params)
             .map_err(|error| from_error(&error))?;
         if let Some(limit) = order.fuel_limit {
             run.apply_fuel_limit(limit.rounded_up());
@@ -233,17 +244,18 @@ fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
-fn read_model(node: &NodeClient, args: &SubmitArgs) -> Result<Model, Problem> {
+fn read_model(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Model, Problem> {
     if args.engine != "onnx" {
         let text = format!("--engine {}: this release has only onnx", args.engine);
         return Err(Problem::new(ErrorCode::Usage, text).hint(HELP));
     }
     let name_or_file = args.model.as_deref().unwrap_or_default();
     if name_or_file.ends_with(".onnx") {
-        return read_runnable(name_or_file.as_ref(), None, LICENCE_UNKNOWN);
+        return model::read_file(context, name_or_file, None, LICENCE_UNKNOWN);
     }
-    let download = || Model::download(&node.transport, &Store::of_user().root_of(name_or_file)?);
-    model::imported(name_or_file).unwrap_or_else(download)
+    let registered =
+        || Model::registered(&node.transport, &Store::of_user().root_of(name_or_file)?);
+    model::imported(name_or_file).unwrap_or_else(registered)
 }
 
 fn read_probe(chain: &Chain, args: &SubmitArgs) -> Result<Model, Problem> {

@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use palisade_api::{Exit, printable};
-use palisade_models::{ImportOptions, Kind, Pooling, Source, Store};
+use palisade_models::{ImportOptions, Kind, Pooling, Source, SourceFile, Store, TextCodec};
+use palisade_protocol::digest::Digest;
 use palisade_sdk::Progress;
+use palisade_sdk::proof::{Precision, Task};
 use serde::Serialize;
 
+use super::card::CardDocument;
+use super::trial;
 use crate::cmd::Context;
 
 #[derive(clap::Args, Debug)]
@@ -20,10 +24,17 @@ pub(crate) struct ImportArgs {
     /// Branch, tag or commit of the repository; main by default.
     #[arg(long)]
     revision: Option<String>,
-    /// ONNX file within the source; onnx/model.onnx, model.onnx or the only one by default.
+    /// How to store the weights of safetensors; int8 for decoders by default, and always f32 for encoders.
+    #[arg(long, value_enum, conflicts_with = "file")]
+    precision: Option<PrecisionArg>,
+    /// Version of the rules that turn safetensors into a model; the newest by default.
+    #[arg(long, value_name = "N", conflicts_with = "file")]
+    recipe: Option<u32>,
+    /// ONNX file within the source, instead of its safetensors. Without those, onnx/model.onnx,
+    /// model.onnx or the only one by default.
     #[arg(long, value_name = "PATH")]
     file: Option<String>,
-    /// What to import the model as; recognised from its inputs and outputs by default.
+    /// What to import the model as; recognised from its files by default.
     #[arg(long, value_enum)]
     task: Option<TaskArg>,
     /// Pool embeddings like this and normalise them, whatever the source's configuration says.
@@ -35,12 +46,25 @@ pub(crate) struct ImportArgs {
     /// The most tokens of one text; as the source's configuration says by default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     tokens_max: Option<u32>,
+    /// Leave out the chat template. The model then completes texts, but does not chat.
+    #[arg(long)]
+    no_chat_template: bool,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum PrecisionArg {
+    F32,
+    Int8,
+    Int4,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum TaskArg {
     Embedding,
     Generation,
+    Classification,
+    Reranking,
+    TokenClassification,
     Onnx,
 }
 
@@ -48,6 +72,37 @@ enum TaskArg {
 enum PoolingArg {
     Mean,
     Cls,
+    LastToken,
+}
+
+impl ImportArgs {
+    fn options(&self) -> ImportOptions {
+        ImportOptions {
+            kind: self.task.map(|task| match task {
+                TaskArg::Embedding => Kind::Text(Task::Embedding),
+                TaskArg::Generation => Kind::Text(Task::Generation),
+                TaskArg::Classification => Kind::Text(Task::Classification),
+                TaskArg::Reranking => Kind::Text(Task::Reranking),
+                TaskArg::TokenClassification => Kind::Text(Task::TokenClassification),
+                TaskArg::Onnx => Kind::Onnx,
+            }),
+            precision: self.precision.map(|precision| match precision {
+                PrecisionArg::F32 => Precision::F32,
+                PrecisionArg::Int8 => Precision::Int8,
+                PrecisionArg::Int4 => Precision::Int4,
+            }),
+            recipe: self.recipe,
+            file: self.file.clone(),
+            pooling: self.pooling.map(|pooling| match pooling {
+                PoolingArg::Mean => Pooling::Mean,
+                PoolingArg::Cls => Pooling::Cls,
+                PoolingArg::LastToken => Pooling::LastToken,
+            }),
+            pooling_from: self.pooling_from.clone(),
+            tokens_max: self.tokens_max,
+            no_chat_template: self.no_chat_template,
+        }
+    }
 }
 
 /// The output of `model import`.
@@ -56,11 +111,51 @@ struct ImportDocument<'a> {
     schema: &'static str,
     name: &'a str,
     root: String,
-    task: &'static str,
+    #[serde(flatten)]
+    card: CardDocument,
+    licence: String,
     size: u64,
     tokens_max: Option<u32>,
     commit: Option<&'a str>,
     file: String,
+    /// The files of the source that went into the model.
+    embedded: Vec<EmbeddedDocument>,
+    /// Null for a model of tensors, and if this host cannot run the model.
+    trial: Option<String>,
+}
+
+#[derive(Serialize)]
+struct EmbeddedDocument {
+    name: String,
+    bytes: u64,
+    sha256: String,
+}
+
+impl From<&SourceFile> for EmbeddedDocument {
+    fn from(file: &SourceFile) -> Self {
+        Self { name: file.name.clone(), bytes: file.bytes, sha256: file.sha256.to_string() }
+    }
+}
+
+impl ImportDocument<'_> {
+    fn to_text(&self) -> String {
+        let Self { root, name, card, licence, size, .. } = self;
+        let tokens = self.tokens_max.map(|max| format!(", a context of {max} tokens"));
+        let mut lines = vec![
+            format!("{root}  {}", with_precision(name, card.precision)),
+            format!(
+                "{} model, {size} bytes{}, licence {licence}",
+                card.task,
+                tokens.unwrap_or_default()
+            ),
+            "made from these files, and public once it is pushed or used in a job:".to_owned(),
+        ];
+        let file =
+            |file: &EmbeddedDocument| format!("{:>12} B  {}", file.bytes, printable(&file.name));
+        lines.extend(self.embedded.iter().map(file));
+        lines.extend(self.trial.iter().map(|answer| format!("trial: {answer}")));
+        lines.join("\n") + "\nnext: palisade-gateway"
+    }
 }
 
 /// The output of `model names` and `model remove`.
@@ -74,6 +169,19 @@ struct NamesDocument {
 struct NameDocument {
     name: String,
     root: String,
+    precision: Option<&'static str>,
+}
+
+impl NameDocument {
+    fn new(store: &Store, name: String, root: &Digest) -> Self {
+        let precision =
+            store.manifest(root).ok().and_then(|model| CardDocument::of(&model).precision);
+        Self { name, root: root.to_string(), precision }
+    }
+}
+
+fn with_precision(name: &str, precision: Option<&str>) -> String {
+    precision.map_or_else(|| name.to_owned(), |precision| format!("{name} ({precision})"))
 }
 
 pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
@@ -82,52 +190,42 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
     let source = Source::open(&args.source, args.revision.as_deref(), &progress)?;
     let name = &args.name.clone().unwrap_or_else(|| source.default_name());
     Store::check_name(name)?;
-    let options = ImportOptions {
-        kind: args.task.map(|task| match task {
-            TaskArg::Embedding => Kind::Embedding,
-            TaskArg::Generation => Kind::Generation,
-            TaskArg::Onnx => Kind::Onnx,
-        }),
-        file: args.file.clone(),
-        pooling: args.pooling.map(|pooling| match pooling {
-            PoolingArg::Mean => Pooling::Mean,
-            PoolingArg::Cls => Pooling::Cls,
-        }),
-        pooling_from: args.pooling_from.clone(),
-        tokens_max: args.tokens_max,
-    };
-    let imported = palisade_models::import(&source, &options, &progress)?;
-    let (store, root) = (Store::of_user(), imported.model.root());
-    let before = store.root_of(name).ok().filter(|before| *before != root);
-    store.add(name, &imported)?;
-    if let Some(before) = before {
-        output.notice(&format!("{name} stood for {before} until now"));
-    }
+    let store = Store::of_user();
+    let staged = palisade_models::import(&source, &args.options(), &store, &progress)?;
+    let (model, codec) = (&staged.imported.model, TextCodec::of(&staged.imported)?);
+    let trial = codec.as_ref().map_or(Ok(None), |codec| trial::answer(context, model, codec))?;
+    let root = model.root();
     let document = ImportDocument {
         schema: "palisade.model-import/1",
         name,
         root: root.to_string(),
-        task: imported.kind().name(),
-        size: imported.model.manifest.file.size,
-        tokens_max: imported.text_config().map(|config| config.tokens_max),
+        card: CardDocument::of(&model.manifest),
+        licence: model.manifest.licence.clone(),
+        size: model.manifest.file.size,
+        tokens_max: codec.map(|codec| codec.config.tokens_max),
         commit: source.commit(),
         file: store.file_of(&root).display().to_string(),
+        embedded: staged.files.iter().map(Into::into).collect(),
+        trial,
     };
-    output.document(&document, || {
-        let tokens = document.tokens_max.map(|max| format!(", a context of {max} tokens"));
-        let (task, size, tokens) = (document.task, document.size, tokens.unwrap_or_default());
-        format!("{root}  {name}\n{task} model, {size} bytes{tokens}\nnext: palisade-gateway")
-    });
+    let before = store.root_of(name).ok().filter(|before| *before != root);
+    store.add(name, staged)?;
+    if let Some(before) = before {
+        output.notice(&format!("{name} stood for {before} until now"));
+    }
+    output.document(&document, || document.to_text());
     Ok(Exit::Ok)
 }
 
 pub(super) fn names(context: &Context) -> Exit {
-    let entries = Store::of_user().list().into_iter();
+    let store = Store::of_user();
     let models =
-        entries.map(|entry| NameDocument { name: entry.name, root: entry.root.to_string() });
+        store.list().into_iter().map(|entry| NameDocument::new(&store, entry.name, &entry.root));
     let document = NamesDocument { schema: "palisade.model-names/1", models: models.collect() };
     context.output.document(&document, || {
-        let lines = document.models.iter().map(|model| format!("{}  {}", model.root, model.name));
+        let lines = document.models.iter().map(|model| {
+            format!("{}  {}", model.root, with_precision(&model.name, model.precision))
+        });
         let lines: Vec<String> = lines.collect();
         if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
     });
@@ -135,8 +233,9 @@ pub(super) fn names(context: &Context) -> Exit {
 }
 
 pub(super) fn remove(context: &Context, name: &str) -> Result<Exit> {
-    let root = Store::of_user().remove(name)?.to_string();
-    let models = vec![NameDocument { name: name.to_owned(), root }];
+    let store = Store::of_user();
+    let models = vec![NameDocument::new(&store, name.to_owned(), &store.root_of(name)?)];
+    store.remove(name)?;
     let document = NamesDocument { schema: "palisade.model-remove/1", models };
     context.output.document(&document, || format!("removed {name}"));
     Ok(Exit::Ok)

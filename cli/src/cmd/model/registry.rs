@@ -1,7 +1,6 @@
 //! `palisade model push` and `palisade model list`: the chain's registry of models.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,7 +8,6 @@ use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::models::{Model, ModelListSchema};
 use palisade_api::printable;
 use palisade_api::registry::{Lease, LeaseList, LeaseState};
-use palisade_models::read_runnable;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{LICENCE_UNKNOWN, LeaseOrder, Registration};
 use serde::Serialize;
@@ -20,7 +18,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PushArgs {
-    /// ONNX file with its external data in the same folder, or the name of an imported model.
+    /// ONNX file with any external data in FILE.data or FILE_data, or the name of an imported model.
     file: String,
     /// Label of an ONNX file, which is part of its root; the file name by default.
     #[arg(long)]
@@ -64,7 +62,7 @@ struct ListDocument<'a> {
 }
 
 pub(super) fn push(context: &Context, args: &PushArgs) -> Result<()> {
-    let read = || read_runnable(Path::new(&args.file), args.name.as_deref(), &args.licence);
+    let read = || super::read_file(context, &args.file, args.name.as_deref(), &args.licence);
     let model = super::imported(&args.file).unwrap_or_else(read)?;
     let node = context.node_client()?;
     let chain = node.chain()?;
@@ -140,5 +138,7 @@ pub(super) fn describe(lease: &Lease) -> String {
         minutes => format!("{} days", minutes / 1_440),
     };
     let percent = lease.held_power.share(100, lease.total_power.0.max(1)).0;
-    format!("{}, held by {percent} % of the voting power, {left} left", lease.state)
+    let lacks_memory = lease.size.is_some_and(|bytes| bytes > lease.loadable_bytes_max);
+    let cause = if lacks_memory { " (too few validators have the memory for it)" } else { "" };
+    format!("{}{cause}, held by {percent} % of the voting power, {left} left", lease.state)
 }

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use palisade_api::amount::format_pal;
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_models::read_runnable;
+use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_models::{Sampling, Store, TextCodec};
 use palisade_protocol::job::Outcome;
 use palisade_protocol::params::Params;
 use palisade_protocol::result::{OutputTensor, decode_blob};
-use palisade_sdk::LICENCE_UNKNOWN;
+use palisade_sdk::proof::{Card, Task};
+use palisade_sdk::{Input, LICENCE_UNKNOWN};
 use serde::Serialize;
 
 use crate::cmd::Context;
@@ -20,11 +21,17 @@ use crate::estimate::{self, Estimate};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RunArgs {
-    /// ONNX file with its external data in the same folder, or the name of an imported model.
+    /// ONNX file with any external data in FILE.data or FILE_data, or the name of an imported model.
     file: String,
     /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
+    /// Text for an imported language model to continue, at temperature 0 and without its chat template.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["input", "output_name"])]
+    prompt: Option<String>,
+    /// The most tokens to add to the prompt.
+    #[arg(long, value_name = "N", default_value_t = 32, requires = "prompt")]
+    max_tokens: u32,
     /// Name of an output to return; repeat for each. By default all outputs of the model.
     #[arg(long, value_name = "NAME")]
     output_name: Vec<String>,
@@ -39,8 +46,14 @@ struct RunDocument<'a> {
     schema: &'static str,
     model: String,
     outputs: Vec<OutputDocument>,
+    /// The continuation of `--prompt`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<&'a str>,
     files: &'a [String],
     fuel: u64,
+    /// The limit that the formula in the model's card gives for this input.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fuel_limit: Option<u64>,
     cpu_ms: u128,
     memory_bytes: u64,
     /// What a job pays each of its seats, in upal.
@@ -53,10 +66,14 @@ struct RunDocument<'a> {
 pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let dir = args.output_dir.as_deref();
     dir.map(outputs::create_writable_dir).transpose()?;
-    let read = || read_runnable(args.file.as_ref(), None, LICENCE_UNKNOWN);
+    let read = || super::read_file(context, &args.file, None, LICENCE_UNKNOWN);
     let model = super::imported(&args.file).unwrap_or_else(read)?;
     model.check_outputs(&args.output_name)?;
-    let input = inputs::read(&model.manifest, &args.input)?;
+    let prompt = args.prompt.as_ref().map(|text| Prompt::new(&args.file, text)).transpose()?;
+    let input = match &prompt {
+        Some(prompt) => prompt.input(args.max_tokens)?,
+        None => inputs::read(&model.manifest, &args.input)?,
+    };
     let params = Params::network();
     let estimate = estimate::run(context, &model, &input, &args.output_name, &params)?;
     let Some(blob) = &estimate.blob else {
@@ -65,6 +82,8 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         refuse!(code, "{}: {}", estimate.outcome, estimate.remark)
     };
     let tensors = decode_blob(blob).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+    let answer =
+        prompt.map(|prompt| prompt.codec.answer(&prompt.ids, &[], &tensors)).transpose()?;
     let mut files = Vec::new();
     if let Some(dir) = dir {
         for (output, name) in tensors.iter().zip(outputs::file_names(&tensors)) {
@@ -77,8 +96,11 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         schema: "palisade.model-run/1",
         model: model.root().to_string(),
         outputs: tensors.iter().map(OutputDocument::from).collect(),
+        text: answer.as_ref().map(|answer| answer.text.as_str()),
         files: &files,
         fuel: estimate.fuel.0,
+        fuel_limit: Card::from_bytes(&model.manifest.card)
+            .and_then(|card| Some(card.fuel.limit(&input.manifest.inputs)?.0)),
         cpu_ms: estimate.cpu.as_millis(),
         memory_bytes: estimate.memory_bytes,
         seat_price: price.to_string(),
@@ -86,10 +108,46 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     context.output.document(&document, || {
         let usage = format_usage(&estimate);
         let price = format_pal(price.0);
-        let outputs = format_outputs(&tensors, &files);
+        let outputs = match document.text {
+            Some(text) => text.lines().map(|line| printable(line) + "\n").collect(),
+            None => format_outputs(&tensors, &files),
+        };
         format!("{outputs}{usage}\neach seat of a job costs {price} at a network's default prices")
     });
     Ok(Exit::Ok)
+}
+
+/// The tokens of `--prompt`.
+struct Prompt {
+    codec: TextCodec,
+    ids: Vec<u32>,
+}
+
+impl Prompt {
+    fn new(model: &str, text: &str) -> Result<Self> {
+        let store = Store::of_user();
+        let root = store.root_of(model).ok().filter(|root| store.contains(root));
+        let codec = root.map(|root| TextCodec::of(&store.load(&root)?)).transpose()?.flatten();
+        let codec = codec.filter(|codec| codec.card.task == Task::Generation).ok_or_else(|| {
+            Problem::new(ErrorCode::InputRefused, "--prompt needs an imported model that generates text")
+                .hint("palisade model list shows the imported models. Give others their tensors with --input.")
+        })?;
+        Ok(Self { ids: codec.tokenizer.encode(text)?, codec })
+    }
+
+    fn input(&self, max_tokens: u32) -> Result<Input> {
+        let (tokens, context) = (self.ids.len(), self.codec.config.tokens_max);
+        let allowed = context.saturating_sub(max_tokens) as usize;
+        if !(1..=allowed).contains(&tokens) {
+            refuse!(
+                ErrorCode::InputRefused,
+                "the prompt has {tokens} tokens; it needs at least one, and must fit in the model's {context} \
+                 together with --max-tokens {max_tokens}"
+            )
+        }
+        let sampling = Sampling { max_tokens, temperature: 0.0, top_p: 1.0, seed: 0 };
+        Ok(self.codec.generation_input(&self.ids, &sampling)?)
+    }
 }
 
 /// Formats the outputs as text, with the file that each was written to.

@@ -1,11 +1,9 @@
 //! [`OwnModel`]: what `verify --model` names. Nothing in it comes from the proof.
 
 use std::borrow::Cow;
-use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::Result;
 use palisade_api::{ErrorCode, Problem};
 use palisade_models::{Store, read_runnable};
 use palisade_protocol::digest::Digest;
@@ -13,9 +11,6 @@ use palisade_protocol::manifest::ModelManifest;
 use palisade_sdk::proof::report::Caveat;
 use palisade_sdk::proof::{ExpectedModel, Proof};
 use palisade_sdk::{LICENCE_UNKNOWN, Model};
-
-/// The program that has a tokenizer.
-const GATEWAY: &str = "palisade-gateway";
 
 pub(super) enum OwnModel {
     Root(Digest),
@@ -62,8 +57,8 @@ impl OwnModel {
             && store().is_ok_and(|store| store.contains(&root))
             && let Some(rows) = proof.input_tokens()
         {
-            let finding = split_caveat(&root, &rows)?;
-            caveats.splice(at..=at, finding);
+            let is_usual = store()?.load(&root)?.is_usual_split(&rows)?;
+            caveats.splice(at..=at, (!is_usual).then_some(Caveat::SplitUnusual));
         }
         Ok(())
     }
@@ -84,28 +79,4 @@ fn store() -> Result<Store, Problem> {
             .hint("Set HOME or XDG_DATA_HOME to an absolute path, or use palisade verify --model FILE."));
     }
     Ok(store)
-}
-
-fn split_caveat(model: &Digest, rows: &[Vec<u32>]) -> Result<Option<Caveat>> {
-    // `PATH` is not searched, because it may include the working directory.
-    let mut command = Command::new(std::env::current_exe()?.with_file_name(GATEWAY));
-    command.args(["check-split", &model.to_string()]);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let rows = serde_json::to_vec(rows)?;
-    let mut child =
-        command.spawn().with_context(|| format!("install {GATEWAY} in the folder of palisade"))?;
-    // If the write fails, the program has exited and says why.
-    drop(child.stdin.take().map(|mut stdin| stdin.write_all(&rows)));
-    let ended = child.wait_with_output()?;
-    match (ended.status.success(), &ended.stdout[..]) {
-        (true, b"usual\n") => Ok(None),
-        (true, b"unusual\n") => Ok(Some(Caveat::SplitUnusual)),
-        _ => {
-            let stderr = String::from_utf8_lossy(&ended.stderr);
-            let problem =
-                serde_json::from_str::<Problem>(stderr.lines().last().unwrap_or_default());
-            let cause = problem.map_or_else(|_| ended.status.to_string(), |problem| problem.detail);
-            bail!("{GATEWAY}: {cause}")
-        }
-    }
 }

@@ -73,6 +73,9 @@ pub(super) fn run(
                 confirmed: true,
                 name: Some(palisade_sdk::proof::escape(&model.manifest.name)),
                 name_confirmed: true,
+                claimed_origin: palisade_sdk::proof::Card::from_bytes(&model.manifest.card)
+                    .as_ref()
+                    .and_then(report::ClaimedOrigin::of),
             };
             let caveats = Caveat::of(proof, &content);
             Rerun::Reproduced(Some(Box::new(Reproduced { content, caveats })))

@@ -5,7 +5,8 @@ use palisade_node::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{
-    Caveat, Content, End, Integer, Job, Model, NoteEntry, Piece, Proven, Settings, ShownTensor,
+    Caveat, ClaimedOrigin, Content, End, Integer, Job, Model, NoteEntry, Piece, Proven, Settings,
+    ShownTensor,
 };
 use palisade_sdk::proof::{Failure, Report};
 
@@ -187,6 +188,23 @@ fn model(page: &mut Page, model: &Model) {
         if !model.name_confirmed {
             page.field("", "(only the word of whoever published it)");
         }
+    }
+    if let Some(claimed) = &model.claimed_origin {
+        origin(page, claimed);
+    }
+}
+
+fn origin(page: &mut Page, origin: &ClaimedOrigin) {
+    page.heading("Origin of the model, as its author claims");
+    page.field("precision", origin.precision);
+    match origin.repository.as_ref().zip(origin.command.as_ref()) {
+        Some((repository, command)) => {
+            page.quoted_field("repository", repository);
+            page.field("to check", "this command must print the model's root:");
+            // Without a gutter, so that it can be copied. The sender chooses only one plain word of it.
+            page.line(&format!("    {}", command.replace(" --", " \\\n      --")));
+        }
+        None => page.field("source", "not public; --output json lists the hashes of its files"),
     }
 }
 

@@ -1,20 +1,18 @@
-//! Appends pooling and normalisation to an encoder, so that a proof covers the embedding itself.
+//! Appends pooling and the further modules of sentence-transformers to a graph, so that a proof covers
+//! the embedding itself.
 //!
-//! The operators used here have the same form in all operator sets.
+//! Exports have any operator set, so this avoids the operators whose form has changed, like `ReduceSum`.
 
-use palisade_api::{ErrorCode, Problem};
-use palisade_proof::ports;
-use palisade_sdk::{Progress, Result};
-use serde_json::Value;
+use palisade_api::{ErrorCode, refuse};
+use palisade_proof::{FuelFormula, ports};
+use palisade_sdk::Result;
 
-use super::graph::{Builder, F32, ModelProto, Port};
-use super::{ImportOptions, Source, SourceSettings, count, origin, unsupported};
+use super::graph::{Builder, F32, ModelProto, Port, dim, int, int_list};
+use super::layers::{FUNCTION, LINE, Layers, OUTPUT, Per};
+use super::modules::{Dense, Pipeline, Step};
 
 /// Names of the output with a vector for each token: `[rows, tokens, dimensions]`.
 pub(super) const HIDDEN_STATES: [&str; 2] = ["last_hidden_state", "token_embeddings"];
-/// Output of a model that was exported together with all modules of sentence-transformers.
-const POOLED: &str = "sentence_embedding";
-const INPUTS: [&str; 3] = [ports::INPUT_IDS, ports::ATTENTION_MASK, ports::TOKEN_TYPE_IDS];
 
 /// How the vectors of a text's tokens become one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,149 +20,163 @@ pub enum Pooling {
     Mean,
     /// That of the first token.
     Cls,
+    LastToken,
+    /// The largest value in each dimension.
+    Max,
+    /// The sum, divided by the square root of the number of tokens.
+    MeanSqrtLength,
+    /// The mean in which the n-th token has the weight n.
+    WeightedMean,
 }
 
-/// What the files of sentence-transformers say.
-#[derive(Debug)]
-struct Recipe {
-    pooling: Result<Pooling>,
-    normalises: bool,
-    lowercase: bool,
-    tokens_max: Option<u32>,
+impl Pooling {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Mean => "mean",
+            Self::Cls => "cls",
+            Self::LastToken => "last-token",
+            Self::Max => "max",
+            Self::MeanSqrtLength => "mean-sqrt-length",
+            Self::WeightedMean => "weighted-mean",
+        }
+    }
 }
 
-/// Gives the model the one output [`ports::EMBEDDING`].
-pub(super) fn wrap(
+/// The vectors that are pooled.
+#[derive(Clone, Copy)]
+pub(super) struct Hidden<'a> {
+    pub(super) name: &'a str,
+    /// `None` if an export does not declare it.
+    pub(super) width: Option<usize>,
+    /// How many tokens at the start of each row are left out.
+    pub(super) skipped: u32,
+}
+
+/// Gives the model the one output [`ports::EMBEDDING`], and returns the fuel that this adds.
+pub(super) fn append(
     model: &mut ModelProto,
-    source: &Source,
-    config: &Value,
-    options: &ImportOptions,
-    progress: &Progress,
-) -> Result<SourceSettings> {
-    let graph = &mut model.graph;
-    if let Some(other) = graph.input.iter().find(|port| !INPUTS.contains(&port.name.as_str())) {
-        return Err(unsupported(format!("text does not give the input {:?}", other.name)));
+    hidden: Hidden,
+    pipeline: Pipeline,
+) -> Result<FuelFormula> {
+    let mut layers = Layers::new(model.builder());
+    let pool = |pooling: &Pooling| pool(&mut layers.builder, hidden, *pooling);
+    let parts: Vec<String> = pipeline.poolings.iter().map(pool).collect();
+    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let mut vector = layers.builder.apply_with("Concat", &parts, &[int("axis", 1)]);
+    let mut width = hidden.width.map(|width| width.saturating_mul(parts.len()));
+    layers.charge(Per::Token, &[width.unwrap_or(0), 2 * FUNCTION]);
+    layers.charge(Per::Row, &[parts.len(), 16 * LINE]);
+    for step in pipeline.steps {
+        vector = match step {
+            Step::Normalize => layers.builder.apply("LpNormalization", &[&vector]),
+            Step::Dense(dense) => {
+                let [inputs, outputs] = dense.widths;
+                if let Some(given) = width.replace(outputs).filter(|given| *given != inputs) {
+                    refuse!(
+                        ErrorCode::ModelRefused,
+                        "a Dense module has in_features = {inputs}, but gets {given}"
+                    );
+                }
+                apply_dense(&mut layers, dense, &vector)?
+            }
+            Step::Truncate(kept) => {
+                width = width.map(|width| width.min(kept));
+                let [start, end, axis] = [0, dim(kept), 1].map(|one| layers.builder.ints(&[one]));
+                layers.builder.apply("Slice", &[&vector, &start, &end, &axis])
+            }
+        };
+        layers.charge(Per::Row, &[width.unwrap_or(0), 2 * FUNCTION]);
     }
-    if !graph.input.iter().any(|port| port.name == ports::ATTENTION_MASK) {
-        return Err(unsupported("the model has no input attention_mask"));
-    }
-    let gives = |name: &&str| graph.output.iter().any(|port| port.name == *name);
-    let recipe = find_recipe(source, config, options, progress)?;
-    let mut builder = Builder::default();
-    let embedding = match HIDDEN_STATES.into_iter().find(gives) {
-        _ if gives(&POOLED) && options.pooling.is_none() => builder.cast(POOLED, F32),
-        Some(hidden) => pool(&mut builder, hidden, recipe.pooling?, recipe.normalises),
-        None => return Err(unsupported("the model has no output last_hidden_state")),
-    };
-    builder.node("Identity", &[&embedding], &[ports::EMBEDDING], &[]);
-    graph.node.extend(builder.take_nodes());
-    graph.initializer.extend(builder.constants);
-    graph.output = vec![Port::new(ports::EMBEDDING, F32, &[None, None])];
-    let of_tokenizer = count(&source.json("tokenizer_config.json")?["model_max_length"]);
-    let limits = [of_tokenizer, count(&config["max_position_embeddings"])];
-    let tokens_max = recipe.tokens_max.or(limits.into_iter().flatten().min());
-    Ok(SourceSettings { tokens_max, lowercase: recipe.lowercase, ..SourceSettings::default() })
+    layers.charge(Per::Row, &[width.unwrap_or(0), OUTPUT]);
+    let (builder, fuel) = layers.finish();
+    set_output(model, builder, &vector, width.map(dim));
+    Ok(fuel)
 }
 
-fn pool(builder: &mut Builder, hidden: &str, pooling: Pooling, normalises: bool) -> String {
-    let hidden = builder.cast(hidden, F32);
-    let pooled = match pooling {
-        Pooling::Cls => builder.pick(&hidden, 1, 0),
-        Pooling::Mean => {
-            let mask = builder.cast(ports::ATTENTION_MASK, F32);
-            let row = builder.reshape(&mask, &[0, 1, -1]);
-            let column = builder.reshape(&mask, &[0, -1, 1]);
-            let sum = builder.apply("MatMul", &[&row, &hidden]);
-            let tokens = builder.apply("MatMul", &[&row, &column]);
-            let mean = builder.apply("Div", &[&sum, &tokens]);
-            builder.apply("Flatten", &[&mean])
+/// Makes `vector` the model's embedding.
+pub(super) fn set_output(
+    model: &mut ModelProto,
+    mut builder: Builder,
+    vector: &str,
+    width: Option<i64>,
+) {
+    builder.node("Cast", &[vector], &[ports::EMBEDDING], &[int("to", F32)]);
+    model.append(builder);
+    model.graph.output = vec![Port::new(ports::EMBEDDING, F32, &[None, width])];
+}
+
+fn apply_dense(layers: &mut Layers, dense: Dense, vector: &str) -> Result<String> {
+    let Dense { mut weights, widths, has_bias, activation } = dense;
+    let layer = if has_bias { Layers::linear } else { Layers::project };
+    let product = layer(layers, &mut weights, "linear", (Per::Row, vector), widths)?;
+    weights.finish()?;
+    Ok(layers.builder.apply(activation, &[&product]))
+}
+
+/// f32 `[rows, width]`. All modes but the maximum are weighted means.
+fn pool(builder: &mut Builder, hidden: Hidden, pooling: Pooling) -> String {
+    let vectors = builder.cast(hidden.name, F32);
+    if (pooling, hidden.skipped) == (Pooling::Cls, 0) {
+        return builder.pick(&vectors, 1, 0);
+    }
+    let mut mask = builder.cast(ports::ATTENTION_MASK, F32);
+    if hidden.skipped > 0 {
+        mask = keep(builder, &mask, Counted::Forward, "Greater", hidden.skipped);
+    }
+    let column = builder.reshape(&mask, &[0, -1, 1]);
+    let weights = match pooling {
+        Pooling::Max => return maximum(builder, &vectors, &column),
+        Pooling::Mean | Pooling::MeanSqrtLength => mask,
+        Pooling::Cls => keep(builder, &mask, Counted::Forward, "Equal", hidden.skipped + 1),
+        Pooling::LastToken => keep(builder, &mask, Counted::Backward, "Equal", 1),
+        Pooling::WeightedMean => {
+            let numbers = number_tokens(builder, Counted::Forward);
+            let numbers = builder.cast(&numbers, F32);
+            builder.apply("Mul", &[&mask, &numbers])
         }
     };
-    if normalises { builder.apply("LpNormalization", &[&pooled]) } else { pooled }
-}
-
-/// The user's choice, or the source's configuration, or that of the repository it was exported from.
-fn find_recipe(
-    source: &Source,
-    config: &Value,
-    options: &ImportOptions,
-    progress: &Progress,
-) -> Result<Recipe> {
-    let unknown = |why: String| {
-        Problem::new(ErrorCode::ModelRefused, format!("{source} does not say how to pool{why}"))
-            .hint("Add --pooling-from with the repository that it was exported from, or --pooling mean or cls as the model's page says.")
-    };
-    let bare = |pooling| Recipe { pooling, normalises: true, lowercase: false, tokens_max: None };
-    let recipe = match (options.pooling, &options.pooling_from, origin(config)) {
-        (Some(pooling), ..) => Some(bare(Ok(pooling))),
-        (None, Some(other), _) => read_recipe(&Source::open(other, None, progress)?)?,
-        (None, None, Some(name)) if !source.has("modules.json") => {
-            progress(&format!("taking the pooling from {name}, of which this is an export"));
-            let original = Source::hub(name, "main", progress);
-            read_recipe(&original.map_err(|error| unknown(format!(", and {}", error.detail)))?)?
-        }
-        _ => read_recipe(source)?,
-    };
-    Ok(recipe.unwrap_or_else(|| bare(Err(unknown(String::new())))))
-}
-
-fn read_recipe(source: &Source) -> Result<Option<Recipe>> {
-    let Value::Array(modules) = source.json("modules.json")? else {
-        return Ok(None);
-    };
-    let kind = |module: &Value| module["type"].as_str()?.rsplit('.').next().map(str::to_owned);
-    let kinds: Vec<String> = modules.iter().map(|one| kind(one).unwrap_or_default()).collect();
-    let pooling = match kinds.join(", ").as_str() {
-        "Transformer, Pooling" | "Transformer, Pooling, Normalize" => {
-            let folder = modules[1]["path"].as_str().unwrap_or_default();
-            pooling_of(&source.json(&format!("{folder}/config.json"))?)
-        }
-        other => Err(unsupported(format!("these modules are not supported: {other}"))),
-    };
-    let transformer = source.json("sentence_bert_config.json")?;
-    Ok(Some(Recipe {
-        pooling,
-        normalises: kinds.iter().any(|kind| kind == "Normalize"),
-        lowercase: transformer["do_lower_case"] == true,
-        tokens_max: count(&transformer["max_seq_length"]),
-    }))
-}
-
-/// Reads the configuration of a `Pooling` module, which has a flag for each mode, or names one.
-fn pooling_of(config: &Value) -> Result<Pooling> {
-    let flags = config.as_object().into_iter().flatten().filter(|(_, value)| **value == true);
-    let flagged = flags.filter_map(|(name, _)| name.strip_prefix("pooling_mode_"));
-    let modes: Vec<&str> = config["pooling_mode"].as_str().into_iter().chain(flagged).collect();
-    match modes[..] {
-        ["mean" | "mean_tokens"] => Ok(Pooling::Mean),
-        ["cls" | "cls_token"] => Ok(Pooling::Cls),
-        _ => Err(unsupported(format!("pooling by {modes:?} is not supported, only mean and cls"))),
+    let row = builder.reshape(&weights, &[0, 1, -1]);
+    let sum = builder.apply("MatMul", &[&row, &vectors]);
+    let mut total = builder.apply("MatMul", &[&row, &column]);
+    if pooling == Pooling::MeanSqrtLength {
+        total = builder.apply("Sqrt", &[&total]);
     }
+    let mean = builder.apply("Div", &[&sum, &total]);
+    builder.apply("Flatten", &[&mean])
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Counted {
+    Forward,
+    Backward,
+}
 
-    use super::*;
+/// Numbers the tokens of each row from 1: i64 `[rows, length]`.
+fn number_tokens(builder: &mut Builder, counted: Counted) -> String {
+    let (axis, reverse) = (builder.scalar(1), int("reverse", counted == Counted::Backward));
+    builder.apply_with("CumSum", &[ports::ATTENTION_MASK, &axis], &[reverse])
+}
 
-    #[test]
-    fn pooling_is_one_known_mode() {
-        for (config, expected) in [
-            (
-                json!({"pooling_mode_mean_tokens": true, "include_prompt": true}),
-                Some(Pooling::Mean),
-            ),
-            (
-                json!({"pooling_mode_cls_token": true, "pooling_mode_max_tokens": false}),
-                Some(Pooling::Cls),
-            ),
-            (json!({"pooling_mode": "cls"}), Some(Pooling::Cls)),
-            (json!({"pooling_mode_cls_token": true, "pooling_mode_mean_tokens": true}), None),
-            (json!({"pooling_mode_lasttoken": true}), None),
-            (Value::Null, None),
-        ] {
-            assert_eq!(pooling_of(&config).ok(), expected, "{config}");
-        }
-    }
+/// The mask with only those tokens whose number passes a comparison with `bound`.
+fn keep(
+    builder: &mut Builder,
+    mask: &str,
+    counted: Counted,
+    comparison: &str,
+    bound: u32,
+) -> String {
+    let (numbers, bound) = (number_tokens(builder, counted), builder.scalar(bound.into()));
+    let passes = builder.apply(comparison, &[&numbers, &bound]);
+    let passes = builder.cast(&passes, F32);
+    builder.apply("Mul", &[mask, &passes])
+}
+
+/// `mask` is `[rows, length, 1]`. Its logarithm is 0 for a token and -∞ for padding.
+fn maximum(builder: &mut Builder, vectors: &str, mask: &str) -> String {
+    let offsets = builder.apply("Log", &[mask]);
+    let masked = builder.apply("Add", &[vectors, &offsets]);
+    let channels = builder.apply_with("Transpose", &[&masked], &[int_list("perm", &[0, 2, 1])]);
+    let largest = builder.apply("GlobalMaxPool", &[&channels]);
+    builder.apply("Flatten", &[&largest])
 }

@@ -14,6 +14,9 @@ use palisade_runner::{RunnerResult, Trial};
 use palisade_sdk::npy::Array;
 use palisade_sdk::{Input, Model, Progress, Result};
 
+use super::generation::axes::{LIMIT, PROMPT, SCORED};
+use super::generation::{PIECE_TOKENS, fuel_of_lists};
+
 /// Kernels round lengths up to their tiles, so a job can take more than the polynomial says.
 const MARGIN_PERCENT: i128 = 15;
 
@@ -54,26 +57,62 @@ pub(super) fn measure(
     let unknowns = unknowns(task, tokens_max);
     let Some(axes) = axes_of(&model.manifest, task) else { return Ok(FuelFormula::default()) };
     progress("measuring the model's fuel");
-    let trial = Trial::load(model.manifest.clone(), model.file.clone())
+    let trial = Trial::load(model.manifest.clone(), model.file.reader())
         .map_err(|error| Problem::new(ErrorCode::CheckModels, error))?;
     let without_formula = |why: &str| {
         progress(&format!("the model gets no fuel formula: {}", printable(why)));
         Ok(FuelFormula::default())
     };
-    let mut runs: BTreeMap<Size, i128> = sizes(&unknowns).map(|size| (size, 0)).collect();
-    for (size, used) in &mut runs {
-        let input = match input_of(&model.manifest, *size) {
+    // The inner error says why the model cannot run this input.
+    let run = |size, scored| -> Result<std::result::Result<u64, String>> {
+        let input = match input_of(&model.manifest, size, scored) {
             Ok(input) => input,
-            Err(problem) => return without_formula(&problem.detail),
+            Err(problem) => return Ok(Err(problem.detail)),
         };
         let report = trial.run(&input.manifest, &input.bundle, &[], &Params::network());
         match report.result {
-            RunnerResult::Completed { fuel, .. } => *used = fuel.0.into(),
-            RunnerResult::Failed { .. } => return without_formula(&report.remark),
+            RunnerResult::Completed { fuel, .. } => Ok(Ok(fuel.0)),
+            RunnerResult::Failed { .. } => Ok(Err(report.remark)),
             _ => refuse!(ErrorCode::CheckModels, "{}", printable(&report.remark)),
         }
+    };
+    let mut runs: BTreeMap<Size, i128> = sizes(&unknowns).map(|size| (size, 0)).collect();
+    for (size, used) in &mut runs {
+        match run(*size, 0)? {
+            Ok(fuel) => *used = fuel.into(),
+            Err(why) => return without_formula(&why),
+        }
     }
-    Ok(fit(&unknowns, runs, axes))
+    let mut formula = fit(&unknowns, runs, axes);
+    if task == Task::Generation {
+        // An export that gives only the last logits cannot score, and needs no fuel for it.
+        let fuel = |length, scored| run([1, length], scored).map(|fuel| fuel.unwrap_or(0));
+        add_pieces(&mut formula, fuel(2, 0)?);
+        add_scoring(&mut formula, [fuel(4, 0)?, fuel(4, 1)?, fuel(4, 3)?]);
+    }
+    Ok(formula)
+}
+
+/// The fitted runs read one piece. Each further piece costs at most as much to start as the `smallest`
+/// job, and to copy the cache as a new token does.
+fn add_pieces(formula: &mut FuelFormula, smallest: u64) {
+    let cached = formula.terms.iter().find(|term| term.axes == [LIMIT, PROMPT]);
+    let cached = cached.map_or(0, |term| term.coefficient);
+    let terms = [(smallest, vec![PROMPT]), (cached / 2, vec![PROMPT, PROMPT])];
+    formula.terms.extend(
+        terms
+            .map(|(fuel, axes)| FuelTerm { coefficient: fuel.div_ceil(PIECE_TOKENS.into()), axes }),
+    );
+}
+
+/// From the fuel of one job with 0, 1 and 3 scored tokens. The first makes the output matrix use another
+/// kernel. The others are counted twice, which covers starting that kernel for each piece.
+fn add_scoring(formula: &mut FuelFormula, [none, one, three]: [u64; 3]) {
+    formula.terms.extend([
+        FuelTerm { coefficient: one.saturating_sub(none), axes: Vec::new() },
+        FuelTerm { coefficient: three.saturating_sub(one), axes: vec![SCORED] },
+    ]);
+    formula.terms.extend(fuel_of_lists());
 }
 
 fn unknowns(task: Task, tokens_max: u32) -> Vec<Unknown> {
@@ -83,7 +122,7 @@ fn unknowns(task: Task, tokens_max: u32) -> Vec<Unknown> {
     let slope = |from, to| vec![(1, to), (-1, from)];
     let unknown = |products, differences| Unknown { products, differences };
     let mut unknowns = match task {
-        Task::Embedding => {
+        Task::Embedding | Task::Classification | Task::Reranking | Task::TokenClassification => {
             // Short rows fill their tiles worst.
             let further_rows =
                 [1, 3, 9].map(|length| slope([12, unit.min(length)], [24, unit.min(length)]));
@@ -147,18 +186,21 @@ fn axes_of(model: &ModelManifest, task: Task) -> Option<[InputAxis; 2]> {
         Some(InputAxis { input: input.try_into().ok()?, axis })
     };
     Some(match task {
-        Task::Embedding => [find(ports::ATTENTION_MASK, 0)?, find(ports::ATTENTION_MASK, 1)?],
-        Task::Generation => [find(ports::RANDOM, 0)?, find(ports::PROMPT, 1)?],
+        Task::Embedding | Task::Classification | Task::Reranking | Task::TokenClassification => {
+            [find(ports::ATTENTION_MASK, 0)?, find(ports::ATTENTION_MASK, 1)?]
+        }
+        Task::Generation => [LIMIT, PROMPT],
     })
 }
 
 /// The most expensive input of a size: no token stops generation, and a `top_p` below 1 makes it sort.
-fn input_of(model: &ModelManifest, [count, length]: Size) -> Result<Input> {
+fn input_of(model: &ModelManifest, [count, length]: Size, scored: u16) -> Result<Input> {
     let array = |input: &InputSpec| {
         let (dims, element): (&[u16], &[u8]) = match input.name.as_str() {
             ports::PROMPT => (&[1, length], &[0; 8]),
             ports::RANDOM => (&[count], &[0; 4]),
             ports::TEMPERATURE | ports::TOP_P => (&[1], &0.5_f32.to_le_bytes()),
+            ports::SCORING => (&[scored, 1], &[0]),
             ports::STOP => (&[1], &(-1_i64).to_le_bytes()),
             ports::ATTENTION_MASK => (&[count, length], &1_i64.to_le_bytes()),
             _ => (&[count, length], &[0; 8]),

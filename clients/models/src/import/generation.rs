@@ -1,258 +1,332 @@
-//! Wraps a decoder in a `Loop` that samples a token and carries the cache of keys and values, so that
-//! one job generates a whole answer. [`ports`] has its inputs and output.
+//! Wraps a decoder in a `Loop`, so that one job reads a prompt and generates a whole answer. [`ports`] has
+//! the inputs and outputs.
+//!
+//! ```text
+//! text = prompt
+//! repeat until a stop token or the limit:
+//!     read the next piece of the text, which extends the cache of keys and values
+//!     if the piece has positions that are scored:
+//!         compute their logits
+//!         if all of the text is read: choose a token and append it to the text
+//!         look up the log-probability of the token that follows each position
+//! ```
+//! After the prompt, each piece is the one token that was just chosen. The operators used here have the
+//! same form in all operator sets from 11 on.
 
-use std::collections::BTreeMap;
+mod export;
+mod sampling;
 
-use palisade_proof::ports;
-use palisade_sdk::Result;
-use serde_json::Value;
+use palisade_proof::{FuelTerm, InputAxis, ports};
 
-use super::graph::{BOOL, Builder, F32, F64, Graph, I64, ModelProto, Node, Port, int, subgraph};
-use super::{Source, SourceSettings, count, unsupported};
-use crate::ChatTemplate;
+pub(super) use self::export::{CACHE, wrap};
+use self::values::{READ_AFTER, READ_BEFORE, READ_MAX, SCORED};
+use super::graph::{BOOL, Builder, F32, Graph, I64, Node, Port, U8, int, subgraph};
 
-/// The start of the names of a decoder's cache inputs: `[1, heads, tokens, head size]`.
-pub(super) const CACHE: &str = "past_key_values";
-const IDS: &str = "input_ids";
-const MASK: &str = "attention_mask";
-const POSITIONS: &str = "position_ids";
-const LOGITS: &str = "logits";
-/// The first operator set with `CumSum` and `Range`.
-const OPSET_MIN: i64 = 11;
-/// Stands for a temperature of 0: all weights but the largest become 0.
-const TEMPERATURE_MIN: f32 = 1e-20;
+/// The tokens of a prompt that are read at once: enough to amortise reading the weights, and few enough
+/// for the activations to stay in the processor's cache.
+pub(super) const PIECE_TOKENS: u32 = 128;
+/// Takes the place of a token if the logits are not numbers, and ends the answer.
+const NO_TOKEN: i64 = -1;
 
-/// Replaces the graph of a decoder.
-pub(super) fn wrap(
-    model: &mut ModelProto,
-    source: &Source,
-    config: &Value,
-) -> Result<SourceSettings> {
-    if model.opset() < OPSET_MIN {
-        return Err(unsupported(format!("generation needs operator set {OPSET_MIN} or later")));
+/// What the loop gives a [`Decoder`], besides the piece in [`ports::INPUT_IDS`].
+pub(super) mod values {
+    /// i64 `[1]`: the most tokens that the job can read.
+    pub(in crate::import) const READ_MAX: &str = "palisade/read_max";
+    /// i64 `[1]`: the number of tokens before the piece, and up to its end.
+    pub(in crate::import) const READ_BEFORE: &str = "palisade/read_before";
+    pub(in crate::import) const READ_AFTER: &str = "palisade/read_after";
+    /// The part of the hidden states that needs logits: `[1, positions, width]`.
+    pub(in crate::import) const SCORED: &str = "palisade/scored";
+}
+
+/// The lengths on which the fuel of a job depends.
+pub(super) mod axes {
+    use super::InputAxis;
+
+    pub(in crate::import) const PROMPT: InputAxis = InputAxis { input: 0, axis: 1 };
+    pub(in crate::import) const LIMIT: InputAxis = InputAxis { input: 1, axis: 0 };
+    pub(super) const STOP: InputAxis = InputAxis { input: 4, axis: 0 };
+    pub(in crate::import) const SCORED: InputAxis = InputAxis { input: 5, axis: 0 };
+    pub(super) const TOP: InputAxis = InputAxis { input: 5, axis: 1 };
+}
+
+/// The keys or the values of one layer: `[1, heads, tokens, head_size]`.
+pub(super) struct Cache {
+    /// Its names before and after a piece is read.
+    pub(super) past: String,
+    pub(super) present: String,
+    pub(super) element: i32,
+    pub(super) heads: i64,
+    pub(super) head_size: i64,
+}
+
+/// The nodes of a decoder. They may read the [`values`].
+pub(super) struct Decoder {
+    /// Runs once, before the loop.
+    pub(super) setup: Vec<Node>,
+    /// Reads a piece, and gives `hidden`, `[1, tokens, width]`, and the present caches.
+    pub(super) body: Vec<Node>,
+    pub(super) hidden: String,
+    /// Turns [`SCORED`] into `logits`, `[.., positions, vocabulary]`.
+    pub(super) head: Vec<Node>,
+    pub(super) logits: String,
+    pub(super) caches: Vec<Cache>,
+    pub(super) piece_tokens: u32,
+}
+
+/// The element types of what each step may extend: the text, and the three outputs with scores.
+const RECORDS: [i32; 4] = [I64, F32, I64, F32];
+
+/// Values that are computed once, before the loop.
+struct Job {
+    /// i64 `[1]`: the first position that needs logits.
+    first_scored: String,
+    /// i64 `[1]`: the number of alternatives for each position.
+    top: String,
+    /// The tokens that end the answer.
+    stop: String,
+    /// The [`RECORDS`] without rows.
+    empty: [String; 4],
+}
+
+/// Adds the nodes of the main graph to the builder, and returns its inputs and outputs.
+pub(super) fn generate(builder: &mut Builder, mut decoder: Decoder) -> (Vec<Port>, Vec<Port>) {
+    let [zero, one, end] = [0, 1, i64::MAX].map(|value| builder.ints(&[value]));
+    let prompt = builder.reshape(ports::PROMPT, &[-1]);
+    let [length, limit] = [&prompt, ports::RANDOM].map(|list| builder.apply("Shape", &[list]));
+    // Nothing follows the last token, so it is never read.
+    let last = builder.apply("Sub", &[&length, &one]);
+    builder.node("Add", &[&last, &limit], &[READ_MAX], &[]);
+    let job = job(builder, &last);
+    builder.extend(std::mem::take(&mut decoder.setup));
+
+    let has_work = builder.apply("Less", &[&job.first_scored, READ_MAX]);
+    let mut inputs = vec![String::new(), builder.reshape(&has_work, &[]), prompt];
+    inputs.extend(job.empty[1..].iter().cloned().chain([zero]));
+    for Cache { element, heads, head_size, .. } in &decoder.caches {
+        inputs.push(builder.constant(*element, &[1, *heads, 0, *head_size], Vec::new()));
     }
-    let genai = &source.json("genai_config.json")?["model"];
-    let head_size = count(&genai["decoder"]["head_size"])
-        .or_else(|| count(&config["head_dim"]))
-        .or_else(|| Some(count(&config["hidden_size"])? / count(&config["num_attention_heads"])?));
-    model.graph = generator(std::mem::take(&mut model.graph), head_size)?;
+    let text = builder.fresh_name();
+    let unused: Vec<String> = (0..=decoder.caches.len()).map(|_| builder.fresh_name()).collect();
+    let outputs =
+        [vec![&text, ports::LOGPROBS, ports::TOP_TOKENS, ports::TOP_LOGPROBS], names(&unused)];
+    let body = nested(builder, "step", |builder| step(builder, decoder, &job));
+    builder.node("Loop", &names(&inputs), &outputs.concat(), &[subgraph("body", body)]);
+    builder.node("Slice", &[&text, &length, &end], &[ports::TOKENS], &[]);
 
-    let generation = source.json("generation_config.json")?;
-    let stop = [&generation, genai, config].map(|file| &file["eos_token_id"]);
-    let end_tokens =
-        stop.into_iter().map(token_ids).find(|ids| !ids.is_empty()).unwrap_or_default();
-    let tokenizer = source.json("tokenizer_config.json")?;
-    let token = |name: &str| {
-        let token = &tokenizer[name];
-        token.as_str().or(token["content"].as_str()).unwrap_or_default().to_owned()
+    let inputs = vec![
+        Port::new(ports::PROMPT, I64, &[Some(1), None]),
+        Port::new(ports::RANDOM, F32, &[None]),
+        Port::new(ports::TEMPERATURE, F32, &[Some(1)]),
+        Port::new(ports::TOP_P, F32, &[Some(1)]),
+        Port::new(ports::STOP, I64, &[None]),
+        Port::new(ports::SCORING, U8, &[None, None]),
+    ];
+    let outputs = vec![
+        Port::new(ports::TOKENS, I64, &[None]),
+        Port::new(ports::LOGPROBS, F32, &[None]),
+        Port::new(ports::TOP_TOKENS, I64, &[None, None]),
+        Port::new(ports::TOP_LOGPROBS, F32, &[None, None]),
+    ];
+    (inputs, outputs)
+}
+
+/// The fuel for lists that do not depend on the model: the stop tokens, and the scores, which each
+/// step copies.
+pub(super) fn fuel_of_lists() -> [FuelTerm; 9] {
+    use axes::{LIMIT, PROMPT, SCORED, STOP, TOP};
+    [
+        (16, &[STOP, LIMIT][..]),
+        (8, &[STOP, PROMPT]),
+        (150, &[TOP, LIMIT]),
+        (150, &[TOP, SCORED]),
+        (1, &[TOP, LIMIT, LIMIT]),
+        (2, &[TOP, SCORED, LIMIT]),
+        (1, &[TOP, SCORED, SCORED]),
+        (1, &[SCORED, LIMIT]),
+        (1, &[SCORED, SCORED]),
+    ]
+    .map(|(coefficient, axes)| FuelTerm { coefficient, axes: axes.to_vec() })
+}
+
+/// `last` is the position of the prompt's last token.
+fn job(builder: &mut Builder, last: &str) -> Job {
+    let [zero, one, no_token] = [0, 1, NO_TOKEN].map(|value| builder.ints(&[value]));
+    let shape = builder.apply("Shape", &[ports::SCORING]);
+    let [scored, top] = [&zero, &one].map(|axis| builder.apply("Gather", &[&shape, axis]));
+    // This is `last − scored`, but traps unless a token precedes the scored ones.
+    let (last, back) = (builder.reshape(last, &[]), builder.scalar(-1));
+    let backwards = builder.apply("Range", &[&last, &back, &back]);
+    let first_scored = builder.apply("Gather", &[&backwards, &scored]);
+    let table = concat(builder, &zero, &top);
+    let empty =
+        [(I64, &zero), (F32, &zero), (I64, &table), (F32, &table)].map(|(element, shape)| {
+            let floats = builder.apply("ConstantOfShape", &[shape]);
+            builder.cast(&floats, element)
+        });
+    Job { first_scored, top, stop: concat(builder, ports::STOP, &no_token), empty }
+}
+
+/// The body of the loop. Its states are the [`RECORDS`], the number of tokens read, and the caches.
+fn step(builder: &mut Builder, decoder: Decoder, job: &Job) -> (Vec<Port>, Vec<Port>) {
+    let Decoder { body, hidden, head, logits, caches, piece_tokens, .. } = decoder;
+    let records = RECORDS.map(|_| builder.fresh_name());
+    let text = &records[0];
+    next_piece(builder, text, piece_tokens);
+    builder.extend(body);
+
+    let is_scored = builder.apply("Less", &[&job.first_scored, READ_AFTER]);
+    let scores = |builder: &mut Builder| {
+        let first = select(builder, "Greater", &job.first_scored, READ_BEFORE);
+        // Counted from the end, because some exports give only the last position.
+        let start = builder.apply("Sub", &[&first, READ_AFTER]);
+        let [end, axis] = [i64::MAX, 1].map(|value| builder.ints(&[value]));
+        builder.node("Slice", &[&hidden, &start, &end, &axis], &[SCORED], &[]);
+        builder.extend(head);
+        let logits = builder.apply_with("Flatten", &[&logits], &[int("axis", -1)]);
+        let logits = builder.cast(&logits, F32);
+        score(builder, &logits, text, &first, job)
     };
-    let chat_template = match source.read("chat_template.jinja")? {
-        Some(file) => Some(String::from_utf8_lossy(&file).into_owned()),
-        None => default_template(&tokenizer["chat_template"]).map(str::to_owned),
+    let added = branch(builder, &is_scored, RECORDS, scores, |_| job.empty.clone());
+    let extended = [0, 1, 2, 3].map(|at| concat(builder, &records[at], &added[at]));
+
+    let flag = |name: &str| Port::new(name, BOOL, &[]);
+    let mut inputs = vec![Port::new(&builder.fresh_name(), I64, &[]), flag(&builder.fresh_name())];
+    let mut outputs = vec![flag(&continues(builder, &added[0], &job.stop))];
+    let mut state = |before: &str, after: &str, element| {
+        inputs.push(Port::shapeless(before, element));
+        outputs.push(Port::shapeless(after, element));
     };
-    let (bos_token, eos_token) = (token("bos_token"), token("eos_token"));
-    let limits =
-        [&genai["context_length"], &config["max_position_embeddings"], &config["n_positions"]];
-    Ok(SourceSettings {
-        tokens_max: limits.into_iter().find_map(count),
-        lowercase: false,
-        chat_template: chat_template.map(|source| ChatTemplate { source, bos_token, eos_token }),
-        end_tokens,
-    })
+    (0..RECORDS.len()).for_each(|at| state(&records[at], &extended[at], RECORDS[at]));
+    state(READ_BEFORE, READ_AFTER, I64);
+    caches.iter().for_each(|cache| state(&cache.past, &cache.present, cache.element));
+    (inputs, outputs)
 }
 
-/// One id, or a list of them.
-fn token_ids(value: &Value) -> Vec<u32> {
-    let ids = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    ids.iter().filter_map(|id| u32::try_from(id.as_u64()?).ok()).collect()
+/// Computes [`ports::INPUT_IDS`] and [`READ_AFTER`]. Only the first piece of a prompt is short, so the
+/// scored positions are in as few pieces as possible.
+fn next_piece(builder: &mut Builder, text: &str, piece_tokens: u32) {
+    let most = builder.ints(&[piece_tokens.into()]);
+    let length = builder.apply("Shape", &[text]);
+    let minus_unread = builder.apply("Sub", &[READ_BEFORE, &length]);
+    let missing = builder.apply("Mod", &[&minus_unread, &most]);
+    let count = builder.apply("Sub", &[&most, &missing]);
+    let end = builder.apply("Add", &[READ_BEFORE, &count]);
+    let end = select(builder, "Less", &end, READ_MAX);
+    builder.node("Identity", &[&end], &[READ_AFTER], &[]);
+    let piece = builder.apply("Slice", &[text, READ_BEFORE, READ_AFTER]);
+    builder.node("Flatten", &[&piece], &[ports::INPUT_IDS], &[int("axis", 0)]);
 }
 
-/// One template, or the default among named ones.
-fn default_template(value: &Value) -> Option<&str> {
-    let named = || value.as_array()?.iter().find(|one| one["name"] == "default");
-    value.as_str().or_else(|| named()?["template"].as_str())
+/// What a step adds to the [`RECORDS`]. `logits` has a row for each position from `first` on.
+fn score(builder: &mut Builder, logits: &str, text: &str, first: &str, job: &Job) -> [String; 4] {
+    let [zero, one] = [0, 1].map(|value| builder.ints(&[value]));
+    let logprobs = builder.apply("LogSoftmax", &[logits]);
+    let length = builder.apply("Shape", &[text]);
+    let is_at_end = builder.apply("Equal", &[&length, READ_AFTER]);
+    let choose = |builder: &mut Builder| [new_token(builder, logits, &logprobs)];
+    let [token] = branch(builder, &is_at_end, [I64], choose, |_| [job.empty[0].clone()]);
+
+    let [start, end] = [first, READ_AFTER].map(|position| builder.apply("Add", &[position, &one]));
+    let given = builder.apply("Slice", &[text, &start, &end]);
+    let following = concat(builder, &given, &token);
+    let following = builder.reshape(&following, &[-1, 1]);
+    let found = builder.apply_with("GatherElements", &[&logprobs, &following], &[int("axis", 1)]);
+
+    // `TopK` charges for the whole vocabulary even if it selects nothing.
+    let wants_top = builder.apply("Greater", &[&job.top, &zero]);
+    let [top_logprobs, top_tokens] = branch(
+        builder,
+        &wants_top,
+        [F32, I64],
+        |builder| top_k(builder, &logprobs, &job.top),
+        |builder| {
+            [&found, &following].map(|column| builder.apply("Slice", &[column, &zero, &zero, &one]))
+        },
+    );
+    [token, builder.reshape(&found, &[-1]), top_tokens, top_logprobs]
 }
 
-fn generator(mut decoder: Graph, head_size: Option<u32>) -> Result<Graph> {
-    let (caches, others): (Vec<Port>, Vec<Port>) =
-        decoder.input.drain(..).partition(|port| port.name.starts_with(CACHE));
-    let is_supplied = |port: &&Port| [IDS, MASK, POSITIONS].contains(&port.name.as_str());
-    if let Some(other) = others.iter().find(|port| !is_supplied(port)) {
-        return Err(unsupported(format!("generation does not give the input {:?}", other.name)));
-    }
-    if caches.is_empty() || decoder.output.iter().all(|port| port.name != LOGITS) {
-        return Err(unsupported(format!("a decoder takes {CACHE}.* and gives {LOGITS}")));
-    }
-    let mut builder = Builder::default();
-    if others.iter().any(|port| port.name == POSITIONS) {
-        number_new_tokens(&mut builder);
-    }
-    let body = step(&mut builder, decoder.node, &caches);
-
-    let mut empty_caches = Vec::new();
-    for cache in &caches {
-        let size = cache.length(3).or(head_size.map(i64::from));
-        let (Some(heads), Some(size)) = (cache.length(1), size) else {
-            return Err(unsupported(format!("the shape of {} is not known", cache.name)));
-        };
-        empty_caches.push(builder.constant(cache.element(), &[1, heads, 0, size], Vec::new()));
-    }
-    let steps = builder.apply("Size", &[ports::RANDOM]);
-    let always = builder.constant(BOOL, &[], vec![1]);
-    let (one, shape) = (builder.scalar(1), builder.apply("Shape", &[ports::PROMPT]));
-    let mask = builder.apply("Expand", &[&one, &shape]);
-    let mut inputs = vec![steps.as_str(), &always, ports::PROMPT, &mask];
-    inputs.extend(empty_caches.iter().map(String::as_str));
-    let last_states: Vec<String> = (2..inputs.len()).map(|_| builder.fresh_name()).collect();
-    let outputs: Vec<&str> =
-        last_states.iter().map(String::as_str).chain([ports::TOKENS]).collect();
-    builder.node("Loop", &inputs, &outputs, &[subgraph("body", body)]);
-    Ok(Graph {
-        node: builder.take_nodes(),
-        name: "generate".to_owned(),
-        initializer: [decoder.initializer, builder.constants].concat(),
-        sparse_initializer: decoder.sparse_initializer,
-        input: vec![
-            Port::new(ports::PROMPT, I64, &[Some(1), None]),
-            Port::new(ports::RANDOM, F32, &[None]),
-            Port::new(ports::TEMPERATURE, F32, &[Some(1)]),
-            Port::new(ports::TOP_P, F32, &[Some(1)]),
-            Port::new(ports::STOP, I64, &[None]),
-        ],
-        output: vec![Port::new(ports::TOKENS, I64, &[None])],
-    })
+/// The token after the last row of `logits`, or [`NO_TOKEN`]: i64 `[1]`.
+fn new_token(builder: &mut Builder, logits: &str, logprobs: &str) -> String {
+    let prompt_length = builder.apply("Size", &[ports::PROMPT]);
+    let number = builder.apply("Sub", &[READ_AFTER, &prompt_length]);
+    let random = builder.apply("Gather", &[ports::RANDOM, &number]);
+    let last = builder.pick(logits, 0, -1);
+    let token = sampling::choose(builder, &last, &random);
+    // One logit that is NaN or +∞ makes all log-probabilities of its row NaN.
+    let column = builder.pick(logprobs, 1, 0);
+    let any = builder.pick(&column, 0, -1);
+    let (is_broken, no_token) = (builder.apply("IsNaN", &[&any]), builder.scalar(NO_TOKEN));
+    builder.apply("Where", &[&is_broken, &no_token, &token])
 }
 
-/// Computes [`POSITIONS`]. The new tokens are the last ones of the mask.
-fn number_new_tokens(builder: &mut Builder) {
-    let [total, added] = [MASK, IDS].map(|value| {
-        let shape = builder.apply("Shape", &[value]);
-        builder.pick(&shape, 0, 1)
-    });
-    let (first, one) = (builder.apply("Sub", &[&total, &added]), builder.scalar(1));
-    let (numbers, row) = (builder.apply("Range", &[&first, &total, &one]), builder.ints(&[1, -1]));
-    builder.node("Reshape", &[&numbers, &row], &[POSITIONS], &[]);
-}
-
-/// The body of the loop: the builder's nodes so far, the decoder, and the choice of a token.
-fn step(builder: &mut Builder, mut decoder: Vec<Node>, caches: &[Port]) -> Graph {
-    let mut node = builder.take_nodes();
-    score_last_position_only(builder, &mut decoder);
-    node.extend(decoder);
-    let (number, going) = (builder.fresh_name(), builder.fresh_name());
-    let token = sample(builder, &number, &mut node);
-    let (ids, scalar) = (builder.reshape(&token, &[1, 1]), builder.reshape(&token, &[]));
-    let one = builder.constant(I64, &[1, 1], 1_i64.to_le_bytes().to_vec());
-    let mask = builder.apply_with("Concat", &[MASK, &one], &[int("axis", 1)]);
-    let matches = builder.apply("Equal", &[&token, ports::STOP]);
+/// Whether another step follows. `token` has one element, or none within the prompt.
+fn continues(builder: &mut Builder, token: &str, stop: &str) -> String {
+    let column = builder.apply("Flatten", &[token]);
+    let matches = builder.apply("Equal", &[&column, stop]);
     let matches = builder.cast(&matches, F32);
-    let stops = builder.apply_with("ReduceMax", &[&matches], &[int("keepdims", 0)]);
-    let stops = builder.cast(&stops, BOOL);
-    let goes_on = builder.apply("Not", &[&stops]);
-    node.extend(builder.take_nodes());
-
-    let row = |name: &str| Port::new(name, I64, &[Some(1), None]);
-    let past = caches.iter().map(|port| Port::shapeless(&port.name, port.element()));
-    let present = caches
-        .iter()
-        .map(|port| Port::shapeless(&port.name.replace(CACHE, "present"), port.element()));
-    let inputs = [Port::new(&number, I64, &[]), Port::new(&going, BOOL, &[]), row(IDS), row(MASK)];
-    let outputs = [Port::new(&goes_on, BOOL, &[]), row(&ids), row(&mask)];
-    Graph {
-        node,
-        name: "step".to_owned(),
-        input: inputs.into_iter().chain(past).collect(),
-        output: outputs.into_iter().chain(present).chain([Port::new(&scalar, I64, &[])]).collect(),
-        ..Graph::default()
-    }
+    let count = builder.apply_with("ReduceSum", &[&matches], &[int("keepdims", 0)]);
+    let zero = builder.float(0.0);
+    let is_open = builder.apply("Equal", &[&count, &zero]);
+    let is_short = builder.apply("Less", &[READ_AFTER, READ_MAX]);
+    let both = builder.apply("And", &[&is_open, &is_short]);
+    builder.reshape(&both, &[])
 }
 
-/// Cuts the input of the output matrix to the last token. The other tokens of a prompt need no scores,
-/// which would cost a large part of the job. Does nothing if that matrix is not recognised.
-fn score_last_position_only(builder: &mut Builder, nodes: &mut Vec<Node>) {
-    let Some(at) = output_matrix(nodes) else {
-        return;
+/// A subgraph of the nodes that `make` adds. It returns the subgraph's inputs and outputs.
+fn nested(
+    builder: &mut Builder,
+    name: &str,
+    make: impl FnOnce(&mut Builder) -> (Vec<Port>, Vec<Port>),
+) -> Graph {
+    let outer = builder.take_nodes();
+    let (input, output) = make(builder);
+    let node = builder.take_nodes();
+    builder.extend(outer);
+    Graph { node, name: name.to_owned(), input, output, ..Graph::default() }
+}
+
+/// An `If` whose outputs have these element types.
+fn branch<const N: usize>(
+    builder: &mut Builder,
+    condition: &str,
+    elements: [i32; N],
+    then: impl FnOnce(&mut Builder) -> [String; N],
+    otherwise: impl FnOnce(&mut Builder) -> [String; N],
+) -> [String; N] {
+    // ONNX does not let a branch return a value of the graph around it.
+    let ports = |values: [String; N], builder: &mut Builder| {
+        let copies = values.map(|value| builder.apply("Identity", &[&value]));
+        let ports =
+            copies.iter().zip(elements).map(|(name, element)| Port::shapeless(name, element));
+        (Vec::new(), ports.collect())
     };
-    let bounds = [-1, i64::MAX, 1].map(|value| builder.ints(&[value]));
-    let last = builder.apply("Slice", &[&nodes[at].input[0], &bounds[0], &bounds[1], &bounds[2]]);
-    nodes[at].input[0] = last;
-    nodes.splice(at..at, builder.take_nodes());
+    let then = nested(builder, "then", |builder| ports(then(builder), builder));
+    let otherwise = nested(builder, "else", |builder| ports(otherwise(builder), builder));
+    let outputs = elements.map(|_| builder.fresh_name());
+    let branches = [subgraph("then_branch", then), subgraph("else_branch", otherwise)];
+    builder.node("If", &[condition], &names(&outputs), &branches);
+    outputs
 }
 
-/// The position of the product from which [`LOGITS`] follow element by element.
-fn output_matrix(nodes: &[Node]) -> Option<usize> {
-    let computing = nodes.iter().enumerate().filter(|(_, node)| node.op_type != "Constant");
-    let producers: BTreeMap<&str, usize> = computing
-        .flat_map(|(at, node)| node.output.iter().map(move |name| (name.as_str(), at)))
-        .collect();
-    let mut at = *producers.get(LOGITS)?;
-    loop {
-        let mut computed = nodes[at].input.iter().filter_map(|name| producers.get(name.as_str()));
-        at = match (nodes[at].op_type.as_str(), computed.next(), computed.next()) {
-            ("MatMul" | "MatMulNBits", Some(_), _) => return Some(at),
-            ("Cast" | "Identity" | "Add" | "Mul" | "Div" | "Tanh", Some(only), None)
-                if *only < at =>
-            {
-                *only
-            }
-            _ => return None,
-        };
-    }
+/// `left` if the comparison holds, else `right`. `Min` and `Max` take no integers in operator set 11.
+fn select(builder: &mut Builder, comparison: &str, left: &str, right: &str) -> String {
+    let holds = builder.apply(comparison, &[left, right]);
+    builder.apply("Where", &[&holds, left, right])
 }
 
-/// Chooses a token, i64 `[1]`, by inverting the cumulative distribution at the step's random number. With
-/// `top_p` below 1 that is nucleus sampling (Holtzman et al., 2020). `nodes` gets the first of the nodes.
-fn sample(builder: &mut Builder, step: &str, nodes: &mut Vec<Node>) -> String {
-    let scores = builder.pick(LOGITS, 1, -1);
-    let scores = builder.reshape(&scores, &[-1]);
-    let scores = builder.cast(&scores, F32);
-    let best = builder.apply("ReduceMax", &[&scores]);
-    let least = builder.float(TEMPERATURE_MIN);
-    let temperature = builder.apply("Max", &[ports::TEMPERATURE, &least]);
-    let below_best = builder.apply("Sub", &[&scores, &best]);
-    let scaled = builder.apply("Div", &[&below_best, &temperature]);
-    let weights = builder.apply("Exp", &[&scaled]);
-    nodes.extend(builder.take_nodes());
-
-    let (weights, tokens) = candidates(builder, &weights);
-    let (weights, axis) = (builder.cast(&weights, F64), builder.scalar(0));
-    let sums = builder.apply("CumSum", &[&weights, &axis]);
-    let (total, top_p) = (builder.pick(&sums, 0, -1), builder.cast(ports::TOP_P, F64));
-    let target = builder.apply("Mul", &[&total, &top_p]);
-    let is_short = builder.apply("Less", &[&sums, &target]);
-    let reaching = builder.apply("Where", &[&is_short, &total, &sums]);
-    let nucleus = builder.apply("ReduceMin", &[&reaching]);
-    let random = builder.apply("Gather", &[ports::RANDOM, step]);
-    let random = builder.cast(&random, F64);
-    let point = builder.apply("Mul", &[&nucleus, &random]);
-    let is_beyond = builder.apply("Greater", &[&sums, &point]);
-    let is_beyond = builder.cast(&is_beyond, F32);
-    let first = builder.apply("ArgMax", &[&is_beyond]);
-    builder.apply("Gather", &[&tokens, &first])
+fn concat(builder: &mut Builder, first: &str, second: &str) -> String {
+    builder.apply_with("Concat", &[first, second], &[int("axis", 0)])
 }
 
-/// The weights and their tokens: sorted by weight if `top_p` is below 1, else by token.
-fn candidates(builder: &mut Builder, weights: &str) -> (String, String) {
-    let branch = |builder: &mut Builder, name: &str, weights: &str, tokens: &str| Graph {
-        node: builder.take_nodes(),
-        name: name.to_owned(),
-        output: vec![Port::new(weights, F32, &[None]), Port::new(tokens, I64, &[None])],
-        ..Graph::default()
-    };
-    let (values, tokens) = (builder.fresh_name(), builder.fresh_name());
-    let all = builder.apply("Shape", &[weights]);
-    builder.node("TopK", &[weights, &all], &[&values, &tokens], &[]);
-    let sorted = branch(builder, "sorted", &values, &tokens);
+/// The largest elements along the last axis, in order, and their indices.
+fn top_k(builder: &mut Builder, values: &str, count: &str) -> [String; 2] {
+    let outputs = [builder.fresh_name(), builder.fresh_name()];
+    builder.node("TopK", &[values, count], &names(&outputs), &[]);
+    outputs
+}
 
-    let (values, all) = (builder.apply("Identity", &[weights]), builder.apply("Size", &[weights]));
-    let (zero, one) = (builder.scalar(0), builder.scalar(1));
-    let tokens = builder.apply("Range", &[&zero, &all, &one]);
-    let unsorted = branch(builder, "unsorted", &values, &tokens);
-
-    let whole = builder.float(1.0);
-    let is_cut = builder.apply("Less", &[ports::TOP_P, &whole]);
-    let (values, tokens) = (builder.fresh_name(), builder.fresh_name());
-    let branches = [subgraph("then_branch", sorted), subgraph("else_branch", unsorted)];
-    builder.node("If", &[&is_cut], &[&values, &tokens], &branches);
-    (values, tokens)
+fn names(values: &[String]) -> Vec<&str> {
+    values.iter().map(String::as_str).collect()
 }

@@ -1,24 +1,42 @@
 //! The messages of `onnx.proto` that an import changes, and a builder for further nodes.
 //!
-//! Weights, attributes and functions are passed on as bytes. What the engine ignores is dropped.
+//! Attributes and functions are passed on as bytes, and weights stay on disk until the model is
+//! written. What the engine ignores is dropped.
 
-use palisade_api::{ErrorCode, Problem};
+mod file;
+
 use palisade_sdk::Result;
 use prost::Message;
 use prost::bytes::Bytes;
 
+pub(super) use self::file::Sink;
+use self::file::Weight;
+use super::checkpoint;
+
 /// Element types.
 pub(super) const F32: i32 = 1;
+pub(super) const U8: i32 = 2;
+pub(super) const I32: i32 = 6;
 pub(super) const I64: i32 = 7;
 pub(super) const BOOL: i32 = 9;
 pub(super) const F64: i32 = 11;
 
-#[derive(Clone, PartialEq, Message)]
+/// The versions of the graphs that the recipe writes.
+const IR_VERSION: i64 = 10;
+const OPERATOR_SETS: [(&str, i64); 2] = [("", 21), ("com.microsoft", 1)];
+
 pub(super) struct ModelProto {
+    header: Header,
+    pub(super) graph: Graph,
+    /// Further initializers of the main graph, whichever that is when the model is written.
+    weights: Vec<Weight>,
+}
+
+/// The fields of a model other than its graph.
+#[derive(Clone, PartialEq, Message)]
+struct Header {
     #[prost(int64, tag = "1")]
     ir_version: i64,
-    #[prost(message, required, tag = "7")]
-    pub(super) graph: Graph,
     #[prost(message, repeated, tag = "8")]
     opset_import: Vec<OperatorSet>,
     #[prost(bytes = "bytes", repeated, tag = "25")]
@@ -71,10 +89,16 @@ pub(super) struct Node {
 pub(super) struct Attribute {
     #[prost(string, tag = "1")]
     name: String,
+    #[prost(float, optional, tag = "2")]
+    float: Option<f32>,
     #[prost(int64, optional, tag = "3")]
     int: Option<i64>,
+    #[prost(string, optional, tag = "4")]
+    string: Option<String>,
     #[prost(message, optional, tag = "6")]
     graph: Option<Graph>,
+    #[prost(int64, repeated, packed = "false", tag = "8")]
+    ints: Vec<i64>,
     #[prost(int32, tag = "20")]
     kind: i32,
 }
@@ -129,22 +153,30 @@ struct Dim {
 }
 
 impl ModelProto {
-    pub(super) fn parse(file: Vec<u8>) -> Result<Self> {
-        Self::decode(Bytes::from(file))
-            .map_err(|error| Problem::new(ErrorCode::ModelRefused, error))
-    }
-
     /// The version of the standard operators.
     pub(super) fn opset(&self) -> i64 {
         let is_standard = |set: &&OperatorSet| matches!(set.domain.as_str(), "" | "ai.onnx");
-        self.opset_import.iter().find(is_standard).map_or(0, |set| set.version)
+        self.header.opset_import.iter().find(is_standard).map_or(0, |set| set.version)
     }
 
-    /// The file that begins with the fields in `head`.
-    pub(super) fn encode_after(self, mut head: Vec<u8>) -> Vec<u8> {
-        head.reserve_exact(self.encoded_len());
-        self.encode(&mut head).expect("a vector takes all bytes");
-        head
+    /// Adds all that a builder has made to the end of the graph.
+    pub(super) fn append(&mut self, builder: Builder) {
+        self.graph.node.extend(builder.nodes);
+        self.graph.initializer.extend(builder.constants);
+        self.weights.extend(builder.weights);
+    }
+
+    /// A builder whose names differ from those of the builders that made this model.
+    pub(super) fn builder(&self) -> Builder {
+        let outputs = self.graph.node.iter().map(|node| node.output.len()).sum::<usize>();
+        Builder { scope: format!("{outputs}/"), ..Builder::default() }
+    }
+}
+
+impl Node {
+    pub(super) fn remove_attribute(&mut self, name: &str) {
+        self.attribute
+            .retain(|bytes| !Attribute::decode(bytes.clone()).is_ok_and(|one| one.name == name));
     }
 }
 
@@ -173,11 +205,28 @@ impl Port {
 }
 
 pub(super) fn int(name: &str, value: impl Into<i64>) -> Attribute {
-    Attribute { name: name.to_owned(), int: Some(value.into()), graph: None, kind: 2 }
+    Attribute { name: name.to_owned(), int: Some(value.into()), kind: 2, ..Attribute::default() }
+}
+
+pub(super) fn float(name: &str, value: f32) -> Attribute {
+    Attribute { name: name.to_owned(), float: Some(value), kind: 1, ..Attribute::default() }
+}
+
+pub(super) fn string(name: &str, value: &str) -> Attribute {
+    Attribute { name: name.to_owned(), string: Some(value.into()), kind: 3, ..Attribute::default() }
+}
+
+pub(super) fn int_list(name: &str, values: &[i64]) -> Attribute {
+    Attribute { name: name.to_owned(), ints: values.to_vec(), kind: 7, ..Attribute::default() }
+}
+
+/// A length as ONNX writes it.
+pub(super) fn dim(length: usize) -> i64 {
+    i64::try_from(length).unwrap_or(i64::MAX)
 }
 
 pub(super) fn subgraph(name: &str, graph: Graph) -> Attribute {
-    Attribute { name: name.to_owned(), int: None, graph: Some(graph), kind: 5 }
+    Attribute { name: name.to_owned(), graph: Some(graph), kind: 5, ..Attribute::default() }
 }
 
 /// Makes nodes and constants, and names their values.
@@ -186,13 +235,19 @@ pub(super) struct Builder {
     nodes: Vec<Node>,
     /// They belong into the main graph, where all subgraphs can read them.
     pub(super) constants: Vec<Bytes>,
+    weights: Vec<Weight>,
+    scope: String,
     values: usize,
 }
 
 impl Builder {
     pub(super) fn fresh_name(&mut self) -> String {
         self.values += 1;
-        format!("palisade/{}", self.values)
+        format!("palisade/{}{}", self.scope, self.values)
+    }
+
+    pub(super) fn node_count(&self) -> usize {
+        self.nodes.len()
     }
 
     /// Takes the nodes that were made since the last call.
@@ -200,6 +255,11 @@ impl Builder {
         std::mem::take(&mut self.nodes)
     }
 
+    pub(super) fn extend(&mut self, nodes: Vec<Node>) {
+        self.nodes.extend(nodes);
+    }
+
+    /// An operator of another domain is written like `com.microsoft.MatMulNBits`.
     pub(super) fn node(
         &mut self,
         operator: &str,
@@ -208,11 +268,13 @@ impl Builder {
         attributes: &[Attribute],
     ) {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        let (domain, operator) = operator.rsplit_once('.').unwrap_or(("", operator));
         self.nodes.push(Node {
             input: owned(inputs),
             output: owned(outputs),
             op_type: operator.to_owned(),
             attribute: attributes.iter().map(|one| one.encode_to_vec().into()).collect(),
+            domain: domain.to_owned(),
             ..Node::default()
         });
     }
@@ -257,7 +319,7 @@ impl Builder {
     }
 
     pub(super) fn ints(&mut self, values: &[i64]) -> String {
-        let length = i64::try_from(values.len()).unwrap_or(i64::MAX);
+        let length = dim(values.len());
         self.constant(I64, &[length], values.iter().flat_map(|value| value.to_le_bytes()).collect())
     }
 
@@ -267,5 +329,44 @@ impl Builder {
 
     pub(super) fn float(&mut self, value: f32) -> String {
         self.constant(F32, &[], value.to_le_bytes().to_vec())
+    }
+
+    /// A constant whose elements `write` produces when the model is written. Weights are written in
+    /// the order in which they were made.
+    pub(super) fn weight(
+        &mut self,
+        data_type: i32,
+        dims: &[usize],
+        write: impl FnOnce(&mut Sink) -> Result<()> + 'static,
+    ) -> String {
+        let name = self.fresh_name();
+        self.weights.push(Weight::new(&name, data_type, dims, Box::new(write)));
+        name
+    }
+
+    /// A tensor of a checkpoint, in f32.
+    pub(super) fn tensor(&mut self, tensor: &checkpoint::Tensor) -> String {
+        let source = tensor.clone();
+        self.weight(F32, tensor.shape(), move |sink| source.for_each_rows(|rows| sink.floats(rows)))
+    }
+
+    /// A matrix of a checkpoint in f32, with PyTorch's `[outputs, inputs]` as `[inputs, outputs]`.
+    pub(super) fn transposed(&mut self, matrix: &checkpoint::Tensor) -> String {
+        let dims: Vec<usize> = matrix.shape().iter().rev().copied().collect();
+        let source = matrix.clone();
+        self.weight(F32, &dims, move |sink| source.for_each_columns(|columns| sink.floats(columns)))
+    }
+
+    /// A model of all that was made, but for the nodes that were taken.
+    pub(super) fn into_model(self, name: &str, input: Vec<Port>, output: Vec<Port>) -> ModelProto {
+        let set = |(domain, version): (&str, i64)| OperatorSet { domain: domain.into(), version };
+        let opset_import = OPERATOR_SETS.map(set).into();
+        let mut model = ModelProto {
+            header: Header { ir_version: IR_VERSION, opset_import, functions: Vec::new() },
+            graph: Graph { name: name.to_owned(), input, output, ..Graph::default() },
+            weights: Vec::new(),
+        };
+        model.append(self);
+        model
     }
 }

@@ -1,54 +1,104 @@
 //! Downloads the files of one commit from Hugging Face, into the cache that its own clients use.
 //!
-//! `HF_ENDPOINT`, `HF_HOME`, `HF_HUB_CACHE` and `HF_TOKEN` mean what they do for `huggingface_hub`.
+//! A file is used only if it has the hash that the hub lists for the commit, whether it was just
+//! downloaded or found in the cache. The list itself is the hub's word: its API offers nothing that
+//! ties the list to the commit's id.
 
-use std::collections::BTreeSet;
-use std::io::{self, Read as _};
-use std::path::{Component, Path, PathBuf};
-use std::time::Duration;
-use std::{env, fmt, fs};
+mod client;
+#[cfg(test)]
+mod tests;
 
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::path::Path;
+
+use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 use palisade_api::{ErrorCode, Problem};
-use palisade_keystore::file::xdg_dir;
-use palisade_protocol::limits::MODEL_BYTES_MAX;
-use palisade_sdk::{Progress, Result, Tls};
+use palisade_model_files::folder::{Folder, Links};
+use palisade_sdk::{Progress, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use ureq::config::RedirectAuthHeaders;
-use ureq::{Agent, Body};
+use ureq::http::StatusCode;
 
+pub(super) use self::client::Hub;
+use self::client::{gated, header};
+use super::source::HashedFile;
 use crate::Store;
 use crate::store::failed;
 
-const ENDPOINT: &str = "https://huggingface.co";
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 const PATH: &AsciiSet = &SEGMENT.remove(b'/');
 /// Bytes between two progress messages.
 const PROGRESS_BYTES: u64 = 16 << 20;
+/// The hub lists up to 1,000 files on a page.
+const PAGES_MAX: usize = 20;
+/// A download is given up after this many requests in a row that bring it no further.
+const ATTEMPTS: usize = 3;
+/// Lengths of hashes in hexadecimal. Commits have a SHA-1, which the hub lets users abbreviate.
+const SHA1_DIGITS: usize = 40;
+const SHA256_DIGITS: usize = 64;
+const ABBREVIATION_DIGITS_MIN: usize = 5;
 
 /// A repository at one commit.
 pub(super) struct Repository {
     pub(super) name: String,
     pub(super) commit: String,
-    agent: Agent,
-    progress: Progress,
-}
-
-impl fmt::Debug for Repository {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.name, self.commit)
-    }
+    pub(super) files: BTreeMap<String, Listed>,
+    hub: Hub,
 }
 
 #[derive(Deserialize)]
 struct Revision {
     sha: String,
-    siblings: Vec<Sibling>,
+}
+
+/// A file or folder in the tree of a commit.
+#[derive(Deserialize)]
+pub(super) struct Listed {
+    #[serde(rename = "type")]
+    kind: String,
+    path: String,
+    #[serde(default)]
+    size: u64,
+    /// Git's SHA-1 of the blob, which for a large file is only a pointer.
+    oid: String,
+    lfs: Option<LargeFile>,
 }
 
 #[derive(Deserialize)]
-struct Sibling {
-    rfilename: String,
+struct LargeFile {
+    /// The SHA-256 of the contents.
+    oid: String,
+}
+
+impl Listed {
+    /// `None` if the hub masks the hash, as it does in a gated repository.
+    fn hash(&self) -> Option<&str> {
+        let (hash, digits) = match &self.lfs {
+            Some(large) => (&large.oid, SHA256_DIGITS),
+            None => (&self.oid, SHA1_DIGITS),
+        };
+        (hash.len() == digits && is_hexadecimal(hash)).then_some(hash)
+    }
+
+    /// Returns `file` if it has the listed contents.
+    fn verify(&self, file: File, progress: &Progress) -> io::Result<Option<HashedFile>> {
+        if file.metadata()?.len() != self.size {
+            return Ok(None);
+        }
+        let mut blob = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
+        blob.update(format!("blob {}\0", self.size).as_bytes());
+        let mut blob = self.lfs.is_none().then_some(blob);
+        let hashed = HashedFile::new(file, &self.path, progress, |bytes| {
+            blob.iter_mut().for_each(|blob| blob.update(bytes));
+        })?;
+        let hash = match blob {
+            Some(blob) => hex::encode(blob.finish()),
+            None => hex::encode(hashed.sha256.as_bytes()),
+        };
+        Ok((self.hash() == Some(&hash)).then_some(hashed))
+    }
 }
 
 /// Whether a text has the form `OWNER/NAME`.
@@ -56,111 +106,137 @@ pub(super) fn is_repository(text: &str) -> bool {
     text.contains('/') && Store::check_name(text).is_ok()
 }
 
+fn is_hexadecimal(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 impl Repository {
     /// Resolves a revision, and lists the files of its commit.
-    pub(super) fn open(
-        name: &str,
-        revision: &str,
-        progress: &Progress,
-    ) -> Result<(Self, BTreeSet<String>)> {
-        let agent = agent()?;
+    pub(super) fn open(hub: Hub, name: &str, revision: &str) -> Result<Self> {
         let path = format!("api/models/{name}/revision/{}", utf8_percent_encode(revision, SEGMENT));
-        let bytes =
-            get(&agent, &path)?.read_to_vec().map_err(|error| unreachable(&path, &error))?;
-        let Revision { sha: commit, siblings } =
-            serde_json::from_slice(&bytes).map_err(|error| unreachable(&path, &error))?;
-        // Commit and file names become parts of paths.
-        if commit.len() != 40 || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(unreachable(&path, &"the answer names no commit"));
+        let commit = hub.page::<Revision>(&path)?.0.sha.to_ascii_lowercase();
+        // The commit and the names of files become parts of paths.
+        if commit.len() != SHA1_DIGITS || !is_hexadecimal(&commit) {
+            return Err(hub.failure(&path, &"the answer names no commit"));
         }
-        let is_inside = |file: &String| {
-            Path::new(file).components().all(|part| matches!(part, Component::Normal(_)))
-        };
-        let files = siblings.into_iter().map(|file| file.rfilename).filter(is_inside).collect();
-        progress(&format!("{name} is at commit {commit}"));
-        Ok((Self { name: name.to_owned(), commit, agent, progress: progress.clone() }, files))
-    }
-
-    /// The path of a file in the cache, to which it is downloaded unless it is there.
-    pub(super) fn download(&self, file: &str) -> Result<PathBuf> {
-        let folder = format!("models--{}/snapshots/{}", self.name.replace('/', "--"), self.commit);
-        let cache = variable("HF_HUB_CACHE").map_or_else(|| home().join("hub"), PathBuf::from);
-        let path = cache.join(folder).join(file);
-        if path.exists() {
-            return Ok(path);
+        let is_commit = revision.len() >= ABBREVIATION_DIGITS_MIN && is_hexadecimal(revision);
+        if is_commit && !commit.starts_with(&revision.to_ascii_lowercase()) {
+            return Err(hub.mismatch(&format!("the commit {commit} for the revision {revision}")));
         }
-        let url =
-            format!("{}/resolve/{}/{}", self.name, self.commit, utf8_percent_encode(file, PATH));
-        let body = get(&self.agent, &url)?;
-        let total = body.content_length().map(|bytes| format!(" of {}", bytes >> 20));
-        let dir = path.parent().unwrap_or(&cache);
-        let partial = fs::create_dir_all(dir).and_then(|()| tempfile::NamedTempFile::new_in(dir));
-        let mut partial = partial.map_err(|error| failed(dir, &error))?;
-        let mut reader = body.into_with_config().limit(MODEL_BYTES_MAX).reader();
-        let mut received = 0;
-        loop {
-            let copied = io::copy(&mut reader.by_ref().take(PROGRESS_BYTES), &mut partial);
-            let copied = copied.map_err(|error| unreachable(&url, &error))?;
-            if copied < PROGRESS_BYTES {
-                break;
+        let tree = format!("api/models/{name}/tree/{commit}");
+        let (mut files, mut query) = (BTreeMap::new(), "recursive=true".to_owned());
+        for _ in 0..PAGES_MAX {
+            let (mut page, next) = hub.page::<Vec<Listed>>(&format!("{tree}?{query}"))?;
+            page.retain(|listed| listed.kind == "file" && Folder::admits(&listed.path));
+            files.extend(page.into_iter().map(|listed| (listed.path.clone(), listed)));
+            match next {
+                Some(next) => query = next,
+                None => return Ok(Self { name: name.to_owned(), commit, files, hub }),
             }
-            received += copied;
-            let total = total.as_deref().unwrap_or_default();
-            (self.progress)(&format!("{file}: {}{total} MiB", received >> 20));
         }
-        partial.as_file().sync_all().map_err(|error| failed(&path, &error))?;
-        partial.persist(&path).map_err(|error| failed(&path, &error.error))?;
-        Ok(path)
+        let text = format!("{name} lists more than {PAGES_MAX} pages of files");
+        Err(Problem::new(ErrorCode::ModelRefused, text)
+            .hint("Download the model's files, and then: palisade model import FOLDER"))
     }
-}
 
-fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.is_empty())
-}
-
-fn home() -> PathBuf {
-    let default = || xdg_dir("XDG_CACHE_HOME", ".cache").join("huggingface");
-    variable("HF_HOME").map_or_else(default, PathBuf::from)
-}
-
-fn endpoint() -> String {
-    variable("HF_ENDPOINT").unwrap_or_else(|| ENDPOINT.to_owned()).trim_end_matches('/').to_owned()
-}
-
-fn agent() -> Result<Agent> {
-    let config = Agent::config_builder()
-        .tls_config(Tls::default().for_ureq()?)
-        .redirect_auth_headers(RedirectAuthHeaders::SameHost)
-        .timeout_connect(Some(Duration::from_secs(30)))
-        .timeout_recv_body(Some(Duration::from_secs(3600)))
-        .timeout_recv_response(Some(Duration::from_secs(3600)))
-        .build();
-    Ok(config.into())
-}
-
-fn get(agent: &Agent, path: &str) -> Result<Body> {
-    let mut request = agent.get(format!("{}/{path}", endpoint()));
-    if let Some(token) =
-        variable("HF_TOKEN").or_else(|| fs::read_to_string(home().join("token")).ok())
-    {
-        request = request.header("authorization", format!("Bearer {}", token.trim()));
-    }
-    match request.call() {
-        Ok(response) => Ok(response.into_body()),
-        Err(ureq::Error::StatusCode(status @ (401 | 403 | 404))) => {
-            let text = format!("{}/{path}: status {status}", endpoint());
-            Err(Problem::new(ErrorCode::ModelUnknown, text).hint(
-                "Check the name and the revision. A private or gated repository needs HF_TOKEN.",
-            ))
+    /// Opens a file in the cache, after downloading it if it is missing or has other contents.
+    pub(super) fn fetch(
+        &self,
+        listed: &Listed,
+        bytes_max: u64,
+        progress: &Progress,
+    ) -> Result<HashedFile> {
+        HashedFile::check_length(&listed.path, listed.size, bytes_max)?;
+        let hash = listed.hash().ok_or_else(|| gated(&self.name))?;
+        let (cache, folder) =
+            (&self.hub.cache, format!("models--{}", self.name.replace('/', "--")));
+        let snapshot = cache.join(format!("{folder}/snapshots/{}", self.commit));
+        let cached = || {
+            let file = Folder::new(&snapshot).ok()?.open(&listed.path, Links::None).ok()?;
+            listed.verify(file, progress).ok()?
+        };
+        if let Some(file) = cached() {
+            return Ok(file);
         }
-        Err(error) => Err(unreachable(path, &error)),
+        progress(&format!("downloading {}", listed.path));
+        // Another import, or `huggingface_hub`, may be downloading the same file.
+        let lock_path = cache.join(format!(".locks/{folder}/{hash}.lock"));
+        let lock = open_to_append(&lock_path)?;
+        lock.lock().map_err(|error| failed(&lock_path, &error))?;
+        if let Some(file) = cached() {
+            return Ok(file);
+        }
+        let partial = cache.join(format!("{folder}/blobs/{hash}.incomplete"));
+        let file = self.download(listed, &partial, progress)?;
+        let path = snapshot.join(&listed.path);
+        fs::create_dir_all(palisade_fs::parent_dir(&path))
+            .and_then(|()| fs::rename(&partial, &path))
+            .map_err(|error| failed(&path, &error))?;
+        Ok(file)
+    }
+
+    /// Completes the file at `partial` and verifies it. It is removed if its contents are wrong.
+    fn download(&self, listed: &Listed, partial: &Path, progress: &Progress) -> Result<HashedFile> {
+        let storage = |error| failed(partial, &error);
+        let file = open_to_append(partial)?;
+        let length = || file.metadata().map(|file| file.len()).map_err(storage);
+        let (mut furthest, mut failures) = (length()?, 0);
+        let is_resumed = furthest > 0;
+        while length()? < listed.size {
+            let Err(problem) = self.append(listed, &file, progress) else { break };
+            failures = if length()? > furthest { 0 } else { failures + 1 };
+            furthest = furthest.max(length()?);
+            if problem.code != ErrorCode::ApiUnreachable || failures == ATTEMPTS {
+                return Err(problem);
+            }
+        }
+        file.sync_all().map_err(storage)?;
+        if let Some(file) = listed.verify(file, progress).map_err(storage)? {
+            return Ok(file);
+        }
+        fs::remove_file(partial).map_err(storage)?;
+        if is_resumed {
+            // The wrong bytes may be those of the earlier download.
+            return self.download(listed, partial, progress);
+        }
+        let (path, commit) = (&listed.path, &self.commit);
+        Err(self.hub.mismatch(&format!("a {path} whose hash is not that of commit {commit}")))
+    }
+
+    /// Requests the bytes that `file` lacks, and appends them.
+    fn append(&self, listed: &Listed, mut file: &File, progress: &Progress) -> Result<()> {
+        let (name, storage) = (&listed.path, |error| failed(&self.hub.cache, &error));
+        let path =
+            format!("{}/resolve/{}/{}", self.name, self.commit, utf8_percent_encode(name, PATH));
+        let mut length = file.metadata().map_err(storage)?.len();
+        let response = self.hub.get(&path, length)?;
+        if header(&response, "x-repo-commit").is_some_and(|commit| commit != self.commit) {
+            return Err(self.hub.mismatch(&format!("the {name} of another commit")));
+        }
+        if response.status() != StatusCode::PARTIAL_CONTENT {
+            file.set_len(0).map_err(storage)?;
+            length = 0;
+        }
+        // One byte more than listed, so that a longer file fails the verification.
+        let mut body = response.into_body().into_reader().take(listed.size + 1 - length);
+        let mut buffer = vec![0; 1 << 18];
+        loop {
+            let count = body.read(&mut buffer).map_err(|error| self.hub.failure(&path, &error))?;
+            if count == 0 {
+                return Ok(());
+            }
+            file.write_all(&buffer[..count]).map_err(storage)?;
+            length += count as u64;
+            if length % PROGRESS_BYTES < count as u64 {
+                let (done, total) = (length >> 20, listed.size >> 20);
+                progress(&format!("downloading {name}: {done} of {total} MiB"));
+            }
+        }
     }
 }
 
-fn unreachable(path: &str, error: &dyn fmt::Display) -> Problem {
-    let text = format!("{}/{path}: {error}", endpoint());
-    let problem = Problem::new(ErrorCode::ApiUnreachable, text).hint(
-        "Try again, or set HF_ENDPOINT to a mirror. Complete files are not downloaded twice.",
-    );
-    Problem { title: "The download failed".to_owned(), ..problem }
+fn open_to_append(path: &Path) -> Result<File> {
+    fs::create_dir_all(palisade_fs::parent_dir(path))
+        .and_then(|()| File::options().read(true).append(true).create(true).open(path))
+        .map_err(|error| failed(path, &error))
 }

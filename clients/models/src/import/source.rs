@@ -1,32 +1,57 @@
 //! [`Source`]: the files of a model, in a folder or on Hugging Face.
+//!
+//! An import opens files only through this type. What it reads becomes public, so it reads nothing
+//! outside the source (see [`Folder`]), and records every file with its hash.
 
-use std::collections::BTreeSet;
-use std::fmt;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
-use palisade_api::{ErrorCode, Problem};
-use palisade_keystore::file::read_user_file;
+use palisade_api::{ErrorCode, Problem, printable};
+use palisade_model_files::ModelFile;
+use palisade_model_files::external::{ExternalDataError, inline_external_data};
+use palisade_model_files::folder::{Folder, FolderError, Links, open_named};
+use palisade_protocol::digest::Digest;
+use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_sdk::{Progress, Result};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 
 use super::TEXT_FILE_BYTES_MAX;
-use super::hub::{self, Repository};
+use super::hub::{self, Hub, Repository};
 
-/// Where exporters and repositories put the main ONNX file.
-const USUAL_FILES: [&str; 2] = ["onnx/model.onnx", "model.onnx"];
+const MAIN: &str = "main";
+/// Quantisation can make 4 bits of the 32 that a weight has in its file.
+const WEIGHT_FILE_BYTES_MAX: u64 = 8 * MODEL_BYTES_MAX;
+/// Bytes that are hashed at a time, and between two progress messages.
+const BLOCK_BYTES: usize = 1 << 20;
+const PROGRESS_BYTES: u64 = 256 << 20;
 
 /// Where a model comes from.
-#[derive(Debug)]
 pub struct Source {
     place: Place,
     /// Relative paths, separated by slashes.
     files: BTreeSet<String>,
+    /// They stay open, so a file that is replaced later is still the one that was hashed.
+    opened: RefCell<BTreeMap<String, HashedFile>>,
+    progress: Progress,
 }
 
-#[derive(Debug)]
+/// A file that an import has read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceFile {
+    /// Its path within the source.
+    pub name: String,
+    pub bytes: u64,
+    pub sha256: Digest,
+}
+
 enum Place {
     Folder(PathBuf),
-    /// An ONNX file, without the other files of its folder.
+    /// An ONNX file, with only its external data of the other files in its folder.
     File(PathBuf),
     Hub(Repository),
 }
@@ -42,20 +67,32 @@ impl Source {
         if path.exists() && revision.is_some() {
             refused(ErrorCode::Usage, "is on this machine, and so has no --revision")
         } else if path.is_dir() {
-            Ok(Self { place: Place::Folder(path.to_owned()), files: files_of(path) })
+            Ok(Self::new(Place::Folder(path.to_owned()), files_of(path), progress))
         } else if let Some(name) = path.file_name().filter(|_| path.exists()) {
             let files = [name.to_string_lossy().into_owned()].into();
-            Ok(Self { place: Place::File(path.to_owned()), files })
+            Ok(Self::new(Place::File(path.to_owned()), files, progress))
         } else if hub::is_repository(text) && !text.ends_with(".onnx") {
-            Self::hub(text, revision.unwrap_or("main"), progress)
+            let (hub, revision) = (Hub::from_environment()?, revision.unwrap_or(MAIN));
+            Ok(Self::of(Repository::open(hub, text, revision)?, progress))
         } else {
             refused(ErrorCode::ModelUnknown, "is no file, no folder, and no OWNER/NAME")
         }
     }
 
-    pub(super) fn hub(name: &str, revision: &str, progress: &Progress) -> Result<Self> {
-        let (repository, files) = Repository::open(name, revision, progress)?;
-        Ok(Self { place: Place::Hub(repository), files })
+    /// Opens a repository that a file names, and not the user. It must not be one of the user's private
+    /// repositories, so no token is sent.
+    pub(super) fn public(name: &str, progress: &Progress) -> Result<Self> {
+        Ok(Self::of(Repository::open(Hub::from_environment()?.anonymous(), name, MAIN)?, progress))
+    }
+
+    pub(super) fn of(repository: Repository, progress: &Progress) -> Self {
+        progress(&format!("{} is at commit {}", repository.name, repository.commit));
+        let files = repository.files.keys().cloned().collect();
+        Self::new(Place::Hub(repository), files, progress)
+    }
+
+    fn new(place: Place, files: BTreeSet<String>, progress: &Progress) -> Self {
+        Self { place, files, opened: RefCell::default(), progress: progress.clone() }
     }
 
     /// The name of the repository, folder or file.
@@ -80,85 +117,167 @@ impl Source {
         }
     }
 
-    pub(super) fn has(&self, file: &str) -> bool {
-        self.files.contains(file)
-    }
-
-    /// The path of a file on this machine, to which it is downloaded if necessary.
-    fn path(&self, file: &str) -> Result<PathBuf> {
+    /// `OWNER/NAME` of a repository.
+    #[must_use]
+    pub fn repository(&self) -> Option<&str> {
         match &self.place {
-            Place::Folder(folder) => Ok(folder.join(file)),
-            Place::File(path) => Ok(path.clone()),
-            Place::Hub(repository) => repository.download(file),
+            Place::Hub(repository) => Some(&repository.name),
+            _ => None,
         }
     }
 
-    /// The path of an ONNX file, beside its external data such as `model.onnx_data`.
-    pub(super) fn onnx_path(&self, file: &str) -> Result<PathBuf> {
-        for data in self.files.iter().filter(|other| other.starts_with(file)) {
-            self.path(data)?;
-        }
-        self.path(file)
+    /// All files that have been opened so far, sorted by name.
+    #[must_use]
+    pub fn files_read(&self) -> Vec<SourceFile> {
+        let describe = |(name, HashedFile { file, sha256 }): (&String, &HashedFile)| SourceFile {
+            name: name.clone(),
+            bytes: file.len(),
+            sha256: *sha256,
+        };
+        self.opened.borrow().iter().map(describe).collect()
     }
 
-    pub(super) fn read(&self, file: &str) -> Result<Option<Vec<u8>>> {
-        let read =
-            || read_user_file(&self.path(file)?, TEXT_FILE_BYTES_MAX, ErrorCode::ModelRefused);
-        self.has(file).then(read).transpose()
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(String::as_str)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.files.contains(name)
+    }
+
+    /// Opens a file, which is downloaded if necessary. `name` need not be trusted.
+    pub(crate) fn file(&self, name: &str) -> Result<ModelFile> {
+        self.open_file(name, Links::Inside, WEIGHT_FILE_BYTES_MAX)
+    }
+
+    /// An ONNX file with its external data inlined.
+    pub(crate) fn onnx(&self, name: &str) -> Result<ModelFile> {
+        let (folder, model) = name.split_at(name.rfind('/').map_or(0, |slash| slash + 1));
+        let inlined = inline_external_data(
+            self.open_file(name, Links::Inside, MODEL_BYTES_MAX)?,
+            model,
+            |data| {
+                self.open_file(&format!("{folder}{data}"), Links::None, MODEL_BYTES_MAX)
+                    .map_err(Failed)
+            },
+        );
+        inlined.map_err(|Failed(problem)| problem)
+    }
+
+    /// A tokenizer, template or configuration; `None` if the source has no such file.
+    pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        if Folder::admits(name) && !self.has(name) {
+            return Ok(None);
+        }
+        let file = self.open_file(name, Links::Inside, TEXT_FILE_BYTES_MAX)?;
+        file.to_vec().map(Some).map_err(|error| self.unreadable(name, &error.into()))
+    }
+
+    /// A JSON file; `None` if the source has no such file.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        let parsed = self.read(name)?.map(|bytes| serde_json::from_slice(&bytes));
+        parsed.transpose().map_err(|error| {
+            let text = printable(&format!("{name} of {self}: {:.400}", error.to_string()));
+            Problem::new(ErrorCode::ModelRefused, text)
+                .hint("Correct the file; it must be JSON as transformers writes it.")
+        })
     }
 
     /// A configuration file; null if there is none.
-    pub(super) fn json(&self, file: &str) -> Result<Value> {
-        let Some(bytes) = self.read(file)? else {
-            return Ok(Value::Null);
-        };
-        serde_json::from_slice(&bytes).map_err(|error| {
-            Problem::new(ErrorCode::ModelRefused, format!("{file} of {self}: {error}"))
-                .hint("Correct the file; it must be JSON.")
-        })
+    pub(crate) fn json(&self, name: &str) -> Result<Value> {
+        Ok(self.parse(name)?.unwrap_or_default())
     }
 
-    /// The ONNX file that the user wants, or else the usual or the only one.
-    pub(super) fn choose_onnx(&self, wanted: Option<&str>, config: &Value) -> Result<String> {
+    fn open_file(&self, name: &str, links: Links, bytes_max: u64) -> Result<ModelFile> {
+        if let Some(HashedFile { file, .. }) = self.opened.borrow().get(name) {
+            return HashedFile::check_length(name, file.len(), bytes_max).map(|()| file.clone());
+        }
+        let failed = |error: io::Error| self.unreadable(name, &error.into());
+        let hash = |file: Result<File, FolderError>| {
+            let file = file.map_err(|error| self.unreadable(name, &error))?;
+            HashedFile::check_length(name, file.metadata().map_err(failed)?.len(), bytes_max)?;
+            HashedFile::new(file, name, &self.progress, |_| ()).map_err(failed)
+        };
+        let hashed = match &self.place {
+            Place::Folder(path) => hash(Folder::new(path).map_err(failed)?.open(name, links)),
+            Place::File(path) if self.has(name) => hash(open_named(path)),
+            Place::File(path) => hash(Folder::around(path).map_err(failed)?.open(name, links)),
+            Place::Hub(repository) => match repository.files.get(name) {
+                Some(listed) => repository.fetch(listed, bytes_max, &self.progress),
+                None => Err(failed(io::Error::other("the commit has no such file"))),
+            },
+        }?;
+        Ok(self.opened.borrow_mut().entry(name.to_owned()).or_insert(hashed).file.clone())
+    }
+
+    fn unreadable(&self, name: &str, error: &FolderError) -> Problem {
+        let text = printable(&format!("{name:.200} of {self}: {error}"));
+        match error {
+            FolderError::Io(_) => Problem::new(ErrorCode::FileUnreadable, text),
+            _ => Problem::new(ErrorCode::ModelRefused, text).hint(
+                "Models are public, so an import reads only the model's own files. If this one may \
+                 be published, copy it into the folder and repeat the command.",
+            ),
+        }
+    }
+
+    /// A file that the user has named counts whatever its extension.
+    pub(super) fn onnx_files(&self) -> Vec<&str> {
         let is_onnx = |file: &&str| file.ends_with(".onnx") || matches!(self.place, Place::File(_));
-        let all: Vec<&str> = self.files.iter().map(String::as_str).filter(is_onnx).collect();
-        let chosen = match (wanted, &all[..]) {
-            (_, []) => return Err(self.not_exported(config)),
-            (Some(file), _) => self.has(file).then_some(file),
-            (None, [only]) => Some(*only),
-            (None, _) => USUAL_FILES.into_iter().find(|file| self.has(file)),
-        };
-        chosen.map(str::to_owned).ok_or_else(|| {
-            let text = format!("{self} has these ONNX files: {}", all.join(", "));
-            Problem::new(ErrorCode::ModelUnknown, text).hint("Choose one with --file PATH.")
-        })
+        self.names().filter(is_onnx).collect()
+    }
+}
+
+/// Lets [`inline_external_data`] return the problems of a source beside its own errors.
+struct Failed(Problem);
+
+impl<E: Into<ExternalDataError>> From<E> for Failed {
+    fn from(error: E) -> Self {
+        let error = error.into();
+        let problem = Problem::new(ErrorCode::ModelRefused, printable(&error.to_string()));
+        Self(error.hint().into_iter().fold(problem, Problem::hint))
+    }
+}
+
+/// An open file with the hash of its contents.
+pub(super) struct HashedFile {
+    file: ModelFile,
+    pub(super) sha256: Digest,
+}
+
+impl HashedFile {
+    /// Reads the file once. `inspect` sees the same bytes as the hash.
+    pub(super) fn new(
+        file: File,
+        name: &str,
+        progress: &Progress,
+        mut inspect: impl FnMut(&[u8]),
+    ) -> io::Result<Self> {
+        let (file, mut hasher) = (ModelFile::from_file(file)?, Sha256::new());
+        for at in (0..file.len()).step_by(BLOCK_BYTES) {
+            if at > 0 && at % PROGRESS_BYTES == 0 {
+                progress(&format!("hashing {name}: {} of {} MiB", at >> 20, file.len() >> 20));
+            }
+            let block = file.read_at(at, BLOCK_BYTES)?;
+            hasher.update(&block);
+            inspect(&block);
+        }
+        Ok(Self { file, sha256: Digest(hasher.finalize().into()) })
     }
 
-    /// The error for a source without an ONNX file, with the commands that export and import one.
-    fn not_exported(&self, config: &Value) -> Problem {
-        let (option, model) = match &self.place {
-            Place::Hub(repository) => ("-m", repository.name.clone()),
-            Place::Folder(path) | Place::File(path) => ("-i", path.display().to_string()),
-        };
-        let architecture = config["architectures"][0].as_str().unwrap_or_default();
-        let embeds = self.has("modules.json");
-        let export = if !embeds && architecture.ends_with("ForCausalLM") {
-            format!(
-                "pip install onnxruntime-genai onnx onnx-ir torch transformers && python3 -m \
-                 onnxruntime_genai.models.builder {option} {model} -o exported -e cpu -p int4 \
-                 --extra_options hf_token=false"
-            )
-        } else {
-            let task = if embeds { " --task feature-extraction" } else { "" };
-            format!(
-                "pip install 'optimum-onnx[onnxruntime]' && optimum-cli export onnx --model \
-                 {model}{task} exported"
-            )
-        };
-        let name = self.default_name();
-        let pooling = if embeds { format!(" --pooling-from {model}") } else { String::new() };
-        Problem::new(ErrorCode::ModelUnknown, format!("{self} has no ONNX file"))
-            .hint(format!("{export} && palisade model import exported --name {name}{pooling}"))
+    pub(super) fn check_length(name: &str, bytes: u64, bytes_max: u64) -> Result<()> {
+        if bytes > bytes_max {
+            let text = format!("{name} has {bytes} bytes, and at most {bytes_max} are allowed");
+            return Err(Problem::new(ErrorCode::ModelRefused, printable(&text))
+                .hint("Check that the file is what its name says."));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Source({self})")
     }
 }
 
@@ -171,7 +290,8 @@ impl fmt::Display for Source {
     }
 }
 
-/// The files of a folder and of its direct subfolders.
+/// The files of a folder and of its direct subfolders. Links and pipes are listed, too, so that an
+/// import which needs one fails instead of making another model without it.
 fn files_of(folder: &Path) -> BTreeSet<String> {
     let names = |dir: &Path| {
         let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
@@ -183,5 +303,44 @@ fn files_of(folder: &Path) -> BTreeSet<String> {
         children.into_iter().chain([name])
     };
     let files = names(folder).into_iter().flat_map(with_children);
-    files.filter(|file| folder.join(file).is_file()).collect()
+    files.filter(|file| Folder::admits(file) && !folder.join(file).is_dir()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+    use std::sync::Arc;
+
+    use palisade_protocol::digest::sha256;
+
+    use super::*;
+
+    #[test]
+    fn a_source_reads_only_its_own_files_and_lists_them() {
+        let home = tempfile::tempdir().unwrap();
+        let folder = home.path().join("model");
+        fs::create_dir(&folder).unwrap();
+        for file in ["config.json", "model/config.json", "model/unused.json"] {
+            fs::write(home.path().join(file), "{}").unwrap();
+        }
+        symlink("/proc/self/environ", folder.join("chat_template.jinja")).unwrap();
+        symlink("..", folder.join("1_Pooling")).unwrap();
+        symlink("nowhere", folder.join("modules.json")).unwrap();
+        File::create(folder.join("vocab.txt")).unwrap().set_len(TEXT_FILE_BYTES_MAX + 1).unwrap();
+        let quiet: Progress = Arc::new(|_| ());
+        let source = Source::open(folder.to_str().unwrap(), None, &quiet).unwrap();
+
+        for name in ["chat_template.jinja", "1_Pooling/config.json", "../config.json", "/dev/null"]
+        {
+            assert_eq!(source.read(name).unwrap_err().code, ErrorCode::ModelRefused, "{name}");
+            assert_eq!(source.file(name).unwrap_err().code, ErrorCode::ModelRefused, "{name}");
+        }
+        assert_eq!(source.read("modules.json").unwrap_err().code, ErrorCode::FileUnreadable);
+        assert!(source.read("vocab.txt").unwrap_err().detail.contains("at most"));
+        assert_eq!(source.read("absent.json").unwrap(), None);
+        assert_eq!(source.read("config.json").unwrap().unwrap(), b"{}");
+        let name = "config.json".to_owned();
+        assert_eq!(source.files_read(), [SourceFile { name, bytes: 2, sha256: sha256(b"{}") }]);
+    }
 }

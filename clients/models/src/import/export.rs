@@ -1,0 +1,180 @@
+//! Makes a text model of an ONNX file that another tool has exported.
+
+use palisade_api::{ErrorCode, Problem};
+use palisade_onnx_format::{decode_structure, proto};
+use palisade_proof::{Task, ports};
+use palisade_sdk::{ModelFile, Progress, Result};
+
+use super::config::Config;
+use super::embedding::{self, HIDDEN_STATES, Hidden};
+use super::graph::{Graph, ModelProto};
+use super::modules::{self, Modules, POOLED};
+use super::{
+    Draft, ImportOptions, Kind, Made, Source, SourceFile, Text, count, generation, hub, other_ways,
+    text, tokenizer, unsupported,
+};
+use crate::Batching;
+
+/// Where exporters and repositories put the main ONNX file.
+pub(super) const USUAL_FILES: [&str; 2] = ["onnx/model.onnx", "model.onnx"];
+const INPUTS: [&str; 3] = [ports::INPUT_IDS, ports::ATTENTION_MASK, ports::TOKEN_TYPE_IDS];
+
+/// The ONNX file that the user wants, or else the usual or the only one.
+pub(super) fn choose(source: &Source, config: &Config, options: &ImportOptions) -> Result<String> {
+    let all = source.onnx_files();
+    let chosen = match (options.file.as_deref(), &all[..]) {
+        (_, []) => return Err(other_ways::nothing_to_import(source, config)),
+        (Some(file), _) => all.contains(&file).then_some(file),
+        (None, [only]) => Some(*only),
+        (None, _) => USUAL_FILES.into_iter().find(|file| source.has(file)),
+    };
+    let list = || format!("{source} has these ONNX files: {:.1000}", all.join(", "));
+    if options.precision.is_some() || options.recipe.is_some() {
+        let text = format!("--precision and --recipe do not change an ONNX file. {}", list());
+        return Err(Problem::new(ErrorCode::Usage, text)
+            .hint("Leave them out; --file PATH chooses a file."));
+    }
+    chosen.map(str::to_owned).ok_or_else(|| {
+        Problem::new(ErrorCode::ModelUnknown, list()).hint("Choose one with --file PATH.")
+    })
+}
+
+/// `None` if the file is imported as it is. The engine must have checked it.
+pub(super) fn draft(
+    file: &ModelFile,
+    source: &Source,
+    config: &Config,
+    options: &ImportOptions,
+    progress: &Progress,
+) -> Result<Option<Draft>> {
+    let pools = options.pooling.is_some() || options.pooling_from.is_some();
+    let chosen = match options.kind {
+        Some(Kind::Text(task)) => Some(task),
+        None if pools => Some(Task::Embedding),
+        None if tokenizer::exists(source) => None,
+        _ => return Ok(None),
+    };
+    let mut model = ModelProto::parse(file)?;
+    let Some(task) = chosen.or_else(|| task_of(&model.graph)) else { return Ok(None) };
+    let original = match task {
+        Task::Embedding => original_of(source, config, options, progress)?,
+        Task::Generation => None,
+        _ => {
+            return Err(unsupported(format!(
+                "{} needs safetensors of a supported family",
+                task.name()
+            )));
+        }
+    };
+    let modules = Modules::read(original.as_ref().unwrap_or(source))?;
+    let mut text = Text::read(source, task, &modules, options)?;
+    if let Some(original) = &original {
+        text.settings.default_prompt = text::default_prompt(original)?;
+    }
+    let batching = batching_of(file)?;
+    let tokens_max = if task == Task::Generation {
+        generation::wrap(&mut model, source, config.raw(), batching)?
+    } else {
+        embed(&mut model, config, &modules, &text, options)?;
+        let of_tokenizer = count(&source.json("tokenizer_config.json")?["model_max_length"]);
+        let limits = [of_tokenizer, count(&config.raw()["max_position_embeddings"])];
+        modules.tokens_max.or(limits.into_iter().flatten().min())
+    };
+    let Some(tokens_max) = options.tokens_max.or(tokens_max) else {
+        let text = format!("{source} does not say how many tokens the model takes");
+        return Err(Problem::new(ErrorCode::ModelRefused, text).hint("Add --tokens-max N."));
+    };
+    let other_files = original.iter().flat_map(|original| {
+        let qualify = move |file: SourceFile| SourceFile {
+            name: format!("{original}/{}", file.name),
+            ..file
+        };
+        original.files_read().into_iter().map(qualify)
+    });
+    let made = Made::FromExport { other_files: other_files.collect() };
+    Ok(Some(Draft { model, task, text, tokens_max, batching, made }))
+}
+
+/// Recognises a model of text by the names that exporters give its tensors.
+fn task_of(graph: &Graph) -> Option<Task> {
+    let takes = |start| graph.input.iter().any(|input| input.name.starts_with(start));
+    let embeds = graph.output.iter().any(|output| HIDDEN_STATES.contains(&output.name.as_str()));
+    let task = if takes(generation::CACHE) {
+        Some(Task::Generation)
+    } else {
+        embeds.then_some(Task::Embedding)
+    };
+    task.filter(|_| takes(ports::INPUT_IDS))
+}
+
+/// The source that has the modules of sentence-transformers, if this one lacks them.
+fn original_of(
+    source: &Source,
+    config: &Config,
+    options: &ImportOptions,
+    progress: &Progress,
+) -> Result<Option<Source>> {
+    let exported = config.raw()["_name_or_path"].as_str().filter(|name| hub::is_repository(name));
+    match (&options.pooling_from, exported) {
+        (Some(other), _) => Source::open(other, None, progress).map(Some),
+        (None, Some(name)) if options.pooling.is_none() && !source.has(modules::LIST) => {
+            progress(&format!("taking the pooling from {name}, of which this is an export"));
+            let original = Source::public(name, progress);
+            original.map(Some).map_err(|error| unknown_pooling(&format!(", and {}", error.detail)))
+        }
+        _ => Ok(None),
+    }
+}
+
+fn unknown_pooling(why: &str) -> Problem {
+    Problem::new(ErrorCode::ModelRefused, format!("the export does not say how to pool{why}")).hint(
+        "Add --pooling-from with the repository that it was exported from, or --pooling as the \
+         model's page says.",
+    )
+}
+
+fn embed(
+    model: &mut ModelProto,
+    config: &Config,
+    modules: &Modules,
+    text: &Text,
+    options: &ImportOptions,
+) -> Result<()> {
+    let graph = &model.graph;
+    if let Some(other) = graph.input.iter().find(|port| !INPUTS.contains(&port.name.as_str())) {
+        return Err(unsupported(format!("text does not give the input {:?}", other.name)));
+    }
+    if !graph.input.iter().any(|port| port.name == ports::ATTENTION_MASK) {
+        return Err(unsupported("the model has no input attention_mask"));
+    }
+    let output = |name: &str| graph.output.iter().find(|port| port.name == name).cloned();
+    // Such an export contains all modules already, but does not know where a prompt ends.
+    let is_complete = options.pooling.is_none()
+        && (text.settings.default_prompt.is_empty() || modules.includes_prompt()?);
+    if let Some(pooled) = output(POOLED).filter(|_| is_complete) {
+        embedding::set_output(model, model.builder(), POOLED, pooled.length(1));
+        return Ok(());
+    }
+    let Some(states) = HIDDEN_STATES.into_iter().find_map(output) else {
+        return Err(unsupported("the model has no output last_hidden_state"));
+    };
+    let pipeline = modules.pipeline(options.pooling)?.ok_or_else(|| unknown_pooling(""))?;
+    let declared = states.length(2).and_then(|width| width.try_into().ok());
+    let width = declared.or_else(|| config.size("hidden_size").ok());
+    let hidden = Hidden { name: &states.name, width, skipped: text.unpooled_tokens(&pipeline)? };
+    embedding::append(model, hidden, pipeline).map(drop)
+}
+
+fn batching_of(file: &ModelFile) -> Result<Batching> {
+    let structure = decode_structure(file.reader(), u64::MAX).map_err(unsupported)?;
+    let model = structure.map_err(unsupported)?.model;
+    let mut lists: Vec<&[proto::Node]> = model.functions.iter().map(|one| &one.node[..]).collect();
+    lists.extend(model.graph.iter().map(|graph| &graph.node[..]));
+    let mut operators = Vec::new();
+    while let Some(nodes) = lists.pop() {
+        operators.extend(nodes.iter().map(|node| node.op_type.as_str()));
+        let graphs = nodes.iter().flat_map(|node| &node.attribute).flat_map(|one| &one.g);
+        lists.extend(graphs.map(|graph| &graph.node[..]));
+    }
+    Ok(Batching::of_operators(operators))
+}

@@ -1,0 +1,67 @@
+//! Reads the labels of a model that classifies or ranks, and how its scores follow from its logits.
+
+use std::collections::BTreeMap;
+
+use palisade_api::{ErrorCode, Problem};
+use palisade_proof::{Activation, Head, Task};
+use palisade_protocol::manifest::CARD_BYTES_MAX;
+use palisade_sdk::Result;
+
+use super::config::Config;
+use super::modules::{Modules, operator_of};
+
+/// `None` for the tasks without a head.
+pub(super) fn read(config: &Config, modules: &Modules, task: Task) -> Result<Option<Head>> {
+    if matches!(task, Task::Embedding | Task::Generation) {
+        return Ok(None);
+    }
+    modules.require_none()?;
+    let labels = labels(config)?;
+    // As the pipelines of `transformers` choose it.
+    let activation = match (task, config.get::<String>("problem_type")?.as_deref(), labels.len()) {
+        (Task::Reranking, _, 1) => reranker_activation(config, &modules.general)?,
+        (Task::Reranking, _, count) => {
+            let text = format!("a reranker gives one score, but this model has {count} labels");
+            return Err(
+                Problem::new(ErrorCode::ModelRefused, text).hint("Use --task classification.")
+            );
+        }
+        (Task::TokenClassification, ..) => Activation::Softmax,
+        (_, Some("regression"), _) => Activation::Identity,
+        (_, Some("multi_label_classification"), _) | (_, _, 1) => Activation::Sigmoid,
+        (_, None | Some("single_label_classification"), _) => Activation::Softmax,
+        _ => return Err(config.refuse("problem_type")),
+    };
+    Ok(Some(Head { labels, activation }))
+}
+
+pub(super) fn labels(config: &Config) -> Result<Vec<String>> {
+    let (key, labels) = match config.get::<BTreeMap<usize, String>>("id2label")? {
+        Some(named) => ("id2label", named),
+        None => {
+            let ids = 0..config.size_or("num_labels", 2)?.min(CARD_BYTES_MAX);
+            ("num_labels", ids.map(|id| (id, format!("LABEL_{id}"))).collect())
+        }
+    };
+    let bytes: usize = labels.values().map(|label| label.len() + 1).sum();
+    if !(1..CARD_BYTES_MAX).contains(&bytes) || !labels.keys().copied().eq(0..labels.len()) {
+        return Err(config.refuse(key));
+    }
+    Ok(labels.into_values().collect())
+}
+
+/// As `CrossEncoder` of sentence-transformers chooses it, whose versions save it in three places.
+fn reranker_activation(config: &Config, general: &Config) -> Result<Activation> {
+    let section = config.section("sentence_transformers");
+    let places = [Some(general), section.as_ref()].into_iter().flatten();
+    let places = places.map(|place| (place, "activation_fn"));
+    for (place, key) in places.chain([(config, "sbert_ce_default_activation_function")]) {
+        match operator_of(place, key)? {
+            None => {}
+            Some("Identity") => return Ok(Activation::Identity),
+            Some("Sigmoid") => break,
+            Some(_) => return Err(place.refuse(key)),
+        }
+    }
+    Ok(Activation::Sigmoid)
+}

@@ -1,0 +1,199 @@
+//! Downloads from a fake hub on the loopback interface.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+
+use palisade_protocol::digest::sha256;
+use tempfile::TempDir;
+
+use super::*;
+use crate::Source;
+
+const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
+/// The contents of both files, and what `git hash-object` prints for them.
+const CONTENTS: &str = "hello world\n";
+const BLOB: &str = "3b18e512dba79e4c8300dd08aeb37f8e728b8dad";
+const FILES: [&str; 2] = ["small", "onnx/large"];
+
+struct FakeHub {
+    url: String,
+    requests: mpsc::Receiver<String>,
+    cache: TempDir,
+}
+
+/// `head` is a status, which headers may follow.
+fn reply(head: &str, body: &str) -> String {
+    let length = body.len();
+    format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
+}
+
+fn honest(request: &str) -> String {
+    match request.split_once("range: bytes=").and_then(|(_, rest)| rest.split_once('-')) {
+        Some((from, _)) => reply("206 Partial", &CONTENTS[from.parse().unwrap()..]),
+        None => reply("200 OK", CONTENTS),
+    }
+}
+
+/// Answers every revision with [`COMMIT`], and lists its files on two pages.
+fn api(request: &str) -> String {
+    let file = |path: &str, lfs: &str| {
+        format!(
+            r#"{{"type": "file", "path": "{path}", "size": 12, "oid": "{BLOB}", "lfs": {lfs}}}"#
+        )
+    };
+    if request.contains("/revision/") {
+        reply("200 OK", &format!(r#"{{"sha": "{COMMIT}"}}"#))
+    } else if request.contains("cursor=2") {
+        let large = file("onnx/large", &format!(r#"{{"oid": "{}"}}"#, sha256(CONTENTS.as_bytes())));
+        reply("200 OK", &format!("[{large}, {}]", file("masked", r#"{"oid": "****"}"#)))
+    } else {
+        let files = ["small", "../out", "/out", "a/../../out"].map(|path| file(path, "null"));
+        let head = "200 OK\r\nlink: <https://elsewhere.invalid/?cursor=2>; rel=\"next\"";
+        reply(head, &format!("[{}]", files.join(",")))
+    }
+}
+
+impl FakeHub {
+    /// `download` answers the requests for files, which are recorded.
+    fn new(download: impl Fn(&str) -> String + Send + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let (record, requests) = mpsc::channel();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().map(Result::unwrap) {
+                let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                let request = Vec::from_iter(lines.take_while(|line| !line.is_empty())).join("\n");
+                let answer = if request.starts_with("GET /api/") {
+                    api(&request)
+                } else {
+                    record.send(request.clone()).unwrap();
+                    download(&request)
+                };
+                stream.write_all(answer.as_bytes()).unwrap();
+            }
+        });
+        Self { url, requests, cache: tempfile::tempdir().unwrap() }
+    }
+
+    fn open(&self, revision: &str) -> Result<Source> {
+        let hub = Hub::new(&self.url, self.cache.path().into(), Some("secret".to_owned()))?;
+        let quiet: Progress = Arc::new(|_| ());
+        Ok(Source::of(Repository::open(hub, "a/b", revision)?, &quiet))
+    }
+
+    fn read(&self, name: &str) -> Result<String> {
+        Ok(String::from_utf8(self.open("main")?.read(name)?.unwrap()).unwrap())
+    }
+
+    fn cached(&self, name: &str) -> PathBuf {
+        self.cache.path().join(format!("models--a--b/snapshots/{COMMIT}/{name}"))
+    }
+
+    /// For each download since the last call, whether its request contained `text`.
+    fn saw(&self, text: &str) -> Vec<bool> {
+        self.requests.try_iter().map(|request| request.contains(text)).collect()
+    }
+}
+
+#[test]
+fn another_commit_than_the_requested_one_is_refused() {
+    let other = "f".repeat(40);
+    let head = format!("200 OK\r\nx-repo-commit: {other}");
+    let hub = FakeHub::new(move |_| reply(&head, CONTENTS));
+    for revision in ["main", "v1.0", COMMIT, &COMMIT[..7], &COMMIT.to_uppercase()] {
+        assert_eq!(hub.open(revision).unwrap().commit(), Some(COMMIT));
+    }
+    for revision in [&other, &other[..7], &other.to_uppercase()] {
+        assert_eq!(hub.open(revision).unwrap_err().code, ErrorCode::ModelRefused);
+    }
+    assert!(hub.read("small").unwrap_err().detail.contains("another commit"));
+}
+
+#[test]
+fn a_listing_names_no_file_outside_the_snapshot() {
+    let source = FakeHub::new(honest).open("main").unwrap();
+    assert_eq!(Vec::from_iter(source.names()), ["masked", "onnx/large", "small"]);
+    assert!(source.file("../out").unwrap_err().detail.contains("no such file"));
+}
+
+#[test]
+fn a_download_with_other_contents_is_refused_and_not_kept() {
+    for contents in ["HELLO WORLD\n", "hello", "hello world\n and more"] {
+        let hub = FakeHub::new(|_| reply("200 OK", contents));
+        for name in FILES {
+            assert!(hub.read(name).unwrap_err().detail.contains("whose hash"), "{contents}");
+            assert!(!hub.cached(name).exists());
+        }
+    }
+}
+
+#[test]
+fn a_cached_file_is_used_only_if_it_has_the_listed_hash() {
+    let hub = FakeHub::new(honest);
+    let key = hub.cache.path().join("key");
+    fs::write(&key, "private key\n").unwrap();
+    for name in FILES {
+        let downloads = || {
+            assert_eq!(hub.read(name).unwrap(), CONTENTS);
+            hub.saw(COMMIT).len()
+        };
+        assert_eq!([downloads(), downloads()], [1, 0]);
+        fs::write(hub.cached(name), CONTENTS.to_uppercase()).unwrap();
+        assert_eq!(downloads(), 1);
+        fs::remove_file(hub.cached(name)).unwrap();
+        std::os::unix::fs::symlink(&key, hub.cached(name)).unwrap();
+        assert_eq!(downloads(), 1);
+    }
+    assert_eq!(fs::read_to_string(key).unwrap(), "private key\n");
+}
+
+#[test]
+fn a_download_continues_where_the_connection_broke() {
+    let hub = FakeHub::new(|request| honest(request).replace(CONTENTS, "hello"));
+    assert_eq!(hub.read("small").unwrap(), CONTENTS);
+    assert_eq!(hub.saw("bytes=5-"), [false, true]);
+
+    let stuck = FakeHub::new(|_| honest("").replace(CONTENTS, "hello"));
+    assert_eq!(stuck.read("small").unwrap_err().code, ErrorCode::ApiUnreachable);
+    assert_eq!(stuck.saw(COMMIT).len(), 1 + ATTEMPTS);
+}
+
+#[test]
+fn what_an_earlier_import_left_is_completed_or_replaced() {
+    for (hub, left, ranges) in [
+        (FakeHub::new(honest), "hello", &[true][..]),
+        (FakeHub::new(honest), "wrong", &[true, false]),
+        (FakeHub::new(honest), CONTENTS, &[]),
+        (FakeHub::new(|_| honest("")), "hello", &[true]),
+    ] {
+        let partial = hub.cache.path().join(format!("models--a--b/blobs/{BLOB}.incomplete"));
+        open_to_append(&partial).unwrap().write_all(left.as_bytes()).unwrap();
+        assert_eq!(hub.read("small").unwrap(), CONTENTS);
+        assert_eq!(hub.saw("bytes=5-"), ranges, "{left}");
+    }
+}
+
+#[test]
+fn the_token_goes_only_to_the_endpoint() {
+    let redirect = |to: &str| reply(&format!("302 Found\r\nlocation: {to}"), "");
+    let after_a_redirect = |answer: String| {
+        FakeHub::new(move |request| match request.contains("/moved") {
+            true => answer.clone(),
+            false => redirect("/moved"),
+        })
+    };
+    let storage = after_a_redirect(honest(""));
+    let hub = after_a_redirect(redirect(&storage.url));
+    assert_eq!(hub.read("small").unwrap(), CONTENTS);
+    assert_eq!([hub.saw("secret"), storage.saw("secret")], [[true; 2], [false; 2]]);
+}
+
+#[test]
+fn a_gated_repository_says_how_to_get_access() {
+    let hub = FakeHub::new(|_| reply("401 Unauthorized\r\nx-error-code: GatedRepo", ""));
+    for name in ["small", "masked"] {
+        assert!(hub.read(name).unwrap_err().detail.contains("must grant you access"));
+    }
+}

@@ -1,0 +1,84 @@
+//! What needs no Python. `test_tokenizers.py` compares token ids with `transformers`.
+
+use std::sync::Arc;
+
+use palisade_protocol::digest::sha256;
+use palisade_sdk::Progress;
+
+use super::*;
+use crate::vocabulary_of;
+
+type File = (&'static str, &'static str);
+
+const WORDS: File = ("vocab.txt", "[UNK]\n[CLS]\r\n[SEP]\n<s>\n</s>\na\n##b\n");
+const BYTES: File = ("vocab.json", r#"{"<s>": 0, "</s>": 1, "a": 2, "Ġ": 3, "Ġa": 4}"#);
+const MERGES: File = ("merges.txt", "#version: 0.2\nĠ a\n");
+const PIECES: File = (FILE, r#"{"model": {"vocab": {"<s>": 0, "▁a": 1}, "merges": []}}"#);
+const SCORES: File =
+    (FILE, r#" {"model" : {"vocab": [["<s>", 0], ["</s>", -1.10]]} , "padding": {"a": "},"}} "#);
+
+fn tokenizer(class: &str, files: &[File]) -> Result<String> {
+    let folder = tempfile::tempdir().unwrap();
+    let config = format!(r#"{{"tokenizer_class": "{class}Tokenizer"}}"#);
+    for (name, text) in files.iter().chain(&[("config.json", config.as_str())]) {
+        std::fs::write(folder.path().join(name), text).unwrap();
+    }
+    let quiet: Progress = Arc::new(|_| ());
+    let source = Source::open(folder.path().to_str().unwrap(), None, &quiet)?;
+    read(&source).map(|bytes| String::from_utf8(bytes).unwrap())
+}
+
+/// Other bytes would give published models other roots, which needs a new recipe.
+#[test]
+fn every_class_keeps_its_bytes_and_has_a_vocabulary() {
+    let classes: [(_, &[File]); 8] = [
+        ("Bert", &[WORDS]),
+        ("MPNet", &[WORDS]),
+        ("Roberta", &[BYTES, MERGES]),
+        ("GPT2", &[BYTES, MERGES]),
+        ("Qwen2", &[BYTES, MERGES]),
+        ("XLMRoberta", &[SCORES]),
+        ("Llama", &[PIECES]),
+        ("Gemma", &[PIECES]),
+    ];
+    let all = classes.map(|(class, files)| tokenizer(class, files).unwrap());
+    for file in &all {
+        vocabulary_of(file.as_bytes()).unwrap();
+    }
+    let golden = "2e37c7a5496a19f75f6683b614eec2d2a9790d773a080e4830d17d24892f9776";
+    assert_eq!(sha256(all.concat().as_bytes()).to_string(), golden);
+}
+
+#[test]
+fn a_file_that_its_class_does_not_fit_loses_only_padding_and_truncation() {
+    let model = r#""model":{"vocab": [["<s>", 0], ["</s>", -1.10]]}"#;
+    let expected = format!(r#"{{"added_tokens":[],{model},"padding":null,"truncation":null}}"#);
+    assert_eq!(tokenizer("Bert", &[SCORES]).unwrap(), expected);
+}
+
+#[test]
+fn paths_and_credentials_in_the_configuration_stay_out() {
+    let config =
+        r#"{"name_or_path": "/home/alice", "use_auth_token": "hf_alice", "pad_token": "<i>"}"#;
+    let file = tokenizer("Bert", &[WORDS, ("tokenizer_config.json", config)]).unwrap();
+    assert!(file.contains(r#"{"id":7,"content":"<i>""#) && !file.contains("alice"), "{file}");
+}
+
+#[test]
+fn what_cannot_be_built_is_refused_by_name() {
+    let cases: [(_, &[File], _); 9] = [
+        ("Bert", &[], "no vocab.txt"),
+        ("Bert", &[("vocab.txt", "a\n")], "unk_token"),
+        ("Bert", &[("vocab.txt", "[UNK]\n")], "cls_token"),
+        ("Bert", &[(FILE, "{}")], "no model"),
+        ("Bert", &[(FILE, r#"{"model": {"#)], "EOF"),
+        ("GPT2", &[BYTES], "no merges.txt"),
+        ("GPT2", &[BYTES, ("merges.txt", "a\n")], "not a pair"),
+        ("Llama", &[("tokenizer.model", "")], "no tokenizer.json, which LlamaTokenizer"),
+        ("BertJapanese", &[WORDS], "BertJapaneseTokenizer"),
+    ];
+    for (class, files, named) in cases {
+        let refused = tokenizer(class, files).unwrap_err();
+        assert!(refused.detail.contains(named), "{named}: {}", refused.detail);
+    }
+}

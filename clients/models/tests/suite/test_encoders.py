@@ -1,0 +1,182 @@
+"""Imported encoders give the values of `transformers` and `sentence-transformers`."""
+
+import shlex
+
+import numpy as np
+import onnxruntime
+import pytest
+import torch
+import transformers
+from sentence_transformers import CrossEncoder, SentenceTransformer
+from sentence_transformers.sentence_transformer import modules
+
+TEXTS = [
+    "Angela Merkel visited Paris, and liked it.",
+    "No!",
+    "Über den Wolken: 東京 is far away.",
+    "The film was long, dull and much too loud. " * 11,
+]
+FAMILIES = ["bert", "distilbert", "roberta", "xlm-roberta", "mpnet"]
+# The class and the number of labels for each task.
+TASKS = {
+    "embedding": (transformers.AutoModelForMaskedLM, 2),
+    "classification": (transformers.AutoModelForSequenceClassification, 3),
+    "reranking": (transformers.AutoModelForSequenceClassification, 1),
+    "token-classification": (transformers.AutoModelForTokenClassification, 5),
+}
+
+
+def assert_close(found, expected):
+    expected = np.asarray(expected)
+    print(f"largest difference: {np.abs(found - expected).max():.1e}")
+    np.testing.assert_allclose(found, expected, rtol=0, atol=1e-4, equal_nan=False, strict=True)
+
+
+def inputs_of(palisade, imported, batch):
+    """The tensors that the model takes. Clients pad with 0, whatever the padding token is."""
+    names = [port["name"] for port in palisade.json("model", "show", imported["root"])["inputs"]]
+    return {name: (batch.get(name, 0) * batch["attention_mask"]).numpy() for name in names}
+
+
+def run(palisade, imported, batch):
+    return palisade.run(imported["root"], **inputs_of(palisade, imported, batch))[0]
+
+
+def assert_same_answers(outputs, model, batch):
+    mask = batch["attention_mask"]
+    if "embedding" in outputs:
+        states = model.base_model(**batch).last_hidden_state * mask[..., None]
+        assert_close(outputs["embedding"], states.sum(1) / mask.sum(1, keepdim=True))
+        return
+    logits = model(**batch).logits
+    scores = logits.sigmoid() if logits.shape[-1] == 1 else logits.softmax(-1)
+    used = mask.numpy() == 1 if logits.ndim == 3 else ...
+    assert_close(outputs["logits"][used], logits[used])
+    assert_close(outputs["scores"][used], scores[used])
+
+
+def tiny(family, task, **settings):
+    """All parameters are random and large, since a bias of 0 or a scale of 1 would hide its absence."""
+    loader, labels = TASKS[task]
+    inner = "hidden_dim" if family == "distilbert" else "intermediate_size"
+    shape = {"vocab_size": 16, "hidden_size": 24, "num_hidden_layers": 2, "num_attention_heads": 3, inner: 40}
+    config = transformers.AutoConfig.for_model(
+        family, max_position_embeddings=150, num_labels=labels, **shape, **settings
+    )
+    torch.manual_seed(0)
+    model = loader.from_config(config).eval()
+    for name, parameter in model.named_parameters():
+        parameter.normal_(float(name.lower().endswith("norm.weight")), 0.25)
+    return model
+
+
+def random_batch(model, longest):
+    """Rows of several lengths, which also contain the padding token as text."""
+    mask = (torch.arange(longest) < torch.tensor([[longest], [1], [37]])).long()
+    batch = {"input_ids": torch.randint(16, mask.shape), "attention_mask": mask}
+    batch["input_ids"][0].clamp_(min=4)
+    if types := getattr(model.config, "type_vocab_size", 0):
+        batch["token_type_ids"] = torch.randint(types, mask.shape)
+    return batch
+
+
+@pytest.mark.parametrize("task", TASKS)
+@pytest.mark.parametrize("family", FAMILIES)
+def test_each_family_does_each_task(palisade, save_tiny, family, task):
+    model = tiny(family, task)
+    imported = palisade.import_model(save_tiny(model))
+    assert (imported["task"], imported["precision"]) == (task, "f32")
+    batch = random_batch(model, imported["tokens_max"])
+    assert_same_answers(run(palisade, imported, batch), model, batch)
+
+    session = onnxruntime.InferenceSession(imported["file"])
+    names = [output.name for output in session.get_outputs()]
+    outputs = session.run(names, inputs_of(palisade, imported, batch))
+    assert_same_answers(dict(zip(names, outputs, strict=True)), model, batch)
+
+
+@pytest.mark.parametrize(
+    ("family", "dtype", "settings"),
+    [
+        ("bert", torch.float16, {"hidden_act": "gelu_new", "type_vocab_size": 3}),
+        ("bert", torch.bfloat16, {"hidden_act": "silu", "layer_norm_eps": 0.1}),
+        ("distilbert", torch.float32, {"activation": "relu", "sinusoidal_pos_embds": True, "layer_norm_eps": 0.1}),
+        ("roberta", torch.float32, {"pad_token_id": 3, "type_vocab_size": 1}),
+        ("mpnet", torch.float32, {"pad_token_id": 3}),
+    ],
+)
+def test_settings_and_sharded_weights(palisade, save_tiny, family, dtype, settings):
+    model = tiny(family, "token-classification", **settings).to(dtype)
+    imported = palisade.import_model(save_tiny(model, max_shard_size="10KB"))
+    assert sum(file["name"].endswith(".safetensors") for file in imported["embedded"]) > 1
+    batch = random_batch(model, imported["tokens_max"])
+    assert_same_answers(run(palisade, imported, batch), model.float(), batch)
+
+
+@pytest.mark.parametrize("include_prompt", [True, False])
+def test_modules_of_sentence_transformers(palisade, save_tiny, tmp_path, include_prompt):
+    layers = [
+        modules.Transformer(str(save_tiny(tiny("bert", "embedding"))), max_seq_length=50),
+        modules.Pooling(24, modules.Pooling.POOLING_MODES[::-1], include_prompt=include_prompt),
+        modules.Dense(6 * 24, 20),
+        modules.Dense(20, 10, bias=False, activation_function=None),
+        modules.Normalize(),
+    ]
+    model = SentenceTransformer(modules=layers, prompts={"query": "k l "}, default_prompt_name="query", truncate_dim=8)
+    model.save(str(tmp_path), create_model_card=False)
+    imported = palisade.import_model(tmp_path)
+    assert imported["tokens_max"] == 50
+    texts = ["a", "b c d e f g h", "j a j"]
+    batch = model.tokenizer([f"k l {text}" for text in texts], padding=True, return_tensors="pt")
+    assert_close(run(palisade, imported, batch)["embedding"], model.encode(texts))
+
+
+def test_a_model_that_fails_its_trial_is_not_stored(palisade, save_tiny):
+    model = tiny("bert", "classification")
+    model.resize_token_embeddings(2)
+    assert "fails on a trial text" in palisade.fails("model", "import", save_tiny(model))["detail"]
+    assert not any(file.stat().st_size for file in palisade.folder.rglob("*") if file.is_file())
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "sentence-transformers/all-MiniLM-L6-v2",
+        "sentence-transformers/all-mpnet-base-v2",
+        "sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2",
+        "intfloat/e5-small-v2",
+    ],
+)
+def test_published_embeddings(palisade, name):
+    imported = palisade.import_model(name)
+    model = SentenceTransformer(name, revision=imported["commit"])
+    assert imported["tokens_max"] == model.max_seq_length
+    batch = model.tokenizer(TEXTS, padding=True, truncation=True, return_tensors="pt")
+    assert_close(run(palisade, imported, batch)["embedding"], model.encode(TEXTS))
+
+
+@pytest.mark.parametrize(
+    ("name", "task"),
+    [
+        ("distilbert/distilbert-base-uncased-finetuned-sst-2-english", "classification"),
+        ("dslim/bert-base-NER", "token-classification"),
+    ],
+)
+def test_published_classifiers(palisade, name, task):
+    imported = palisade.import_model(name)
+    model = TASKS[task][0].from_pretrained(name, revision=imported["commit"])
+    assert (imported["task"], dict(enumerate(imported["labels"]))) == (task, model.config.id2label)
+    batch = transformers.AutoTokenizer.from_pretrained(name)(TEXTS, padding=True, return_tensors="pt")
+    assert_same_answers(run(palisade, imported, batch), model, batch)
+
+
+def test_a_published_reranker_and_the_command_that_derives_its_root(palisade):
+    name = "cross-encoder/ms-marco-MiniLM-L6-v2"
+    imported = palisade.import_model(name)
+    assert (imported["task"], imported["licence"]) == ("reranking", "apache-2.0")
+    model, pairs = CrossEncoder(name, revision=imported["commit"]), [("Who was in Paris?", text) for text in TEXTS]
+    batch = model.tokenizer(pairs, padding=True, return_tensors="pt")
+    assert_close(run(palisade, imported, batch)["scores"][:, 0], model.predict(pairs))
+
+    command = palisade.json("model", "show", name)["origin"]["command"]
+    assert palisade.json(*shlex.split(command)[1:])["root"] == imported["root"]

@@ -1,0 +1,20 @@
+"""`palisade model run --prompt` continues a text as `transformers` does."""
+
+import torch
+import transformers
+
+
+def test_a_prompt_is_continued_greedily(palisade, save_tiny):
+    torch.manual_seed(0)
+    sizes = {"hidden_size": 32, "intermediate_size": 32, "num_hidden_layers": 1, "num_attention_heads": 2}
+    config = transformers.LlamaConfig(vocab_size=16, max_position_embeddings=16, **sizes)
+    model = transformers.LlamaForCausalLM(config).eval()
+    # No special token is chosen.
+    model.lm_head.weight[:4] = 0
+    folder = save_tiny(model)
+    tokenizer = transformers.AutoTokenizer.from_pretrained(folder)
+    expected = model.generate(torch.tensor([tokenizer.encode("a b")]), max_new_tokens=5, do_sample=False)[0, -5:]
+
+    run = ["model", "run", palisade.import_model(folder, "--precision=f32")["root"], "--prompt=a b"]
+    assert palisade.json(*run, "--max-tokens=5")["text"] == " " + tokenizer.decode(expected)
+    assert "--max-tokens 15" in palisade.fails(*run, "--max-tokens=15")["detail"]
