@@ -145,12 +145,11 @@ run_ignored_tests() {
 run_gateway_suite() {
     cmp -s .ci/gateway-requirements.txt "$tools/gateway/requirements.txt" ||
         cannot_run "the stock clients are missing; see .ci/run setup"
-    need_builder
     build_release
-    # `palisade verify` looks for the gateway beside itself.
+    # The tests look for the gateway beside `palisade`.
     cp "$palisade" "$work/palisade"
     cp "$gateway" "$work/palisade-gateway"
-    PALISADE=$work/palisade BUILDER=$tools/builder MODELS=$tools/python/models HF_HOME=$tools/huggingface \
+    PALISADE=$work/palisade MODELS=$tools/python/models HF_HOME=$tools/huggingface \
         "$tools/gateway/bin/python" -m pytest --quiet -p no:cacheprovider --basetemp "$work/tests" "$@"
 }
 

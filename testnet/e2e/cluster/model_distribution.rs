@@ -10,6 +10,7 @@ use palisade_fixtures::paths::example;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::job::Outcome;
+use palisade_protocol::manifest::CHUNK_BYTES;
 
 /// The model `digits` with a `doc_string` (field 6) of this even number of MiB.
 fn padded_digits(mib: u8) -> JobFiles {
@@ -46,6 +47,32 @@ fn parallel_submissions_of_one_large_new_model_all_succeed() {
         [(); 3].map(|()| scope.spawn(submit)).map(|it| it.join().unwrap())
     });
     net.wait_until_settled(&jobs);
+}
+
+/// Method: one client registers a model of 41 chunks and stops after 30, the node is killed, and the
+/// command line of another account sends the rest.
+#[test]
+fn an_upload_resumes_after_its_client_and_its_node_have_died() {
+    let net = Cluster::with_jobs_busy("resumed-upload");
+    let (client, files) = (Client::new(&net, "client-1"), padded_digits(10));
+    let (root, model) = (files.model.root(), net.cli.path("digits.onnx"));
+    let offer = || client.post(&format!("/v1/blobs/manifests?lease={root}"), &encode(&files.model));
+    assert_eq!(offer().body["code"], "model.not_registered");
+    assert_eq!(client.register(files.model.reference()).status, 202);
+    net.wait_until("the lease", || client.lease(&root).state == LeaseState::Pending);
+    net.wait(&format!("height >= {}", client.height() + 2));
+    assert_eq!(offer().status, 200);
+    for chunk in files.file.chunks(CHUNK_BYTES).take(30) {
+        assert_eq!(client.upload_under_lease(&root, chunk).status, 201);
+    }
+    net.testnet("fault", &["kill", "alice"]);
+    net.testnet("fault", &["resume", "alice"]);
+    net.wait("agree && all(signing, validators)");
+
+    std::fs::write(&model, &files.file).unwrap();
+    let log = net.try_ask("alice", &["model", "push", arg(&model)]).stderr;
+    assert!(log.contains("11 chunks sent") && !log.contains("registering"), "{log}");
+    net.wait_for_holders(&root);
 }
 
 /// Method: one copy of the model takes alice's uplink more than twice the wait for a file.

@@ -39,4 +39,5 @@ mod testnet_disk_full;
 mod testnet_init;
 mod testnet_names;
 mod tls;
+mod tokenizer_process;
 mod verify;

@@ -316,3 +316,12 @@ fn a_redacted_copy_lacks_input_and_note_and_never_replaces_the_original() {
         assert_eq!(fs::read_to_string(dir.path().join(file)).unwrap(), expected);
     }
 }
+
+#[test]
+fn the_origin_is_a_claim_and_only_a_plain_one_gets_a_command() {
+    let origin = case("origin-options");
+    let text = origin.text().replace(" \\\n      ", " ");
+    assert_contains(&text, "as its author claims\n  precision   int8");
+    assert_contains(&text, origin.report["model"]["claimed_origin"]["command"].as_str().unwrap());
+    assert!(!case("origin-shell").text().contains("reboot"));
+}

@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 28] = [
+const ALLOWED: [(&str, &str); 29] = [
     ("primitives", ""),
     ("proof", "primitives"),
     ("protocol", "primitives"),
@@ -31,8 +31,9 @@ const ALLOWED: [(&str, &str); 28] = [
     ("api", "protocol"),
     ("keystore", "protocol fs api"),
     ("sdk", "protocol proof fs clock ledger model-files api keystore"),
-    ("models", "protocol proof fs model-files runner api keystore sdk"),
-    ("gateway", "protocol proof clock runner metrics api keystore sdk models"),
+    ("text", "api"),
+    ("models", "text protocol proof fs onnx-format model-files runner api keystore sdk"),
+    ("gateway", "protocol proof clock runner metrics api keystore sdk text models"),
     (
         "node",
         "protocol ledger consensus net storage sandbox onnx-format runner actors clock metrics api keystore",
@@ -40,7 +41,7 @@ const ALLOWED: [(&str, &str); 28] = [
     ("testnet", "protocol proof fs clock ledger net storage actors metrics api keystore sdk node"),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner actors api keystore sdk models node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner actors api keystore sdk text models node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),
@@ -62,8 +63,8 @@ pub(crate) fn check() -> Vec<Violation> {
     found.extend(node_only_dependencies("sdk"));
     found.extend(engine_dependencies("sdk"));
     found.extend(simulator_features("cli"));
-    if dependency_tree("cli").lines().any(|line| line.starts_with("tokenizers ")) {
-        found.push(manifest_violation("cli", "a validator carries no tokenizer".into()));
+    if dependency_tree("node").lines().any(|line| line.starts_with("tokenizers ")) {
+        found.push(manifest_violation("node", "a validator runs no tokenizer".into()));
     }
     found
 }

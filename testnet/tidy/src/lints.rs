@@ -13,9 +13,11 @@ const DENIED_LINTS: [&str; 7] = [
     "clippy::as_conversions",
 ];
 /// The only files that may contain unsafe code. All other crates must forbid it.
-const UNSAFE_FILES: [&str; 8] = [
+const UNSAFE_FILES: [&str; 10] = [
     "node/src/heap.rs",
+    "engine/onnx/src/kernels/blockwise_avx2.rs",
     "engine/onnx/src/kernels/instructions.rs",
+    "engine/onnx/src/kernels/pool.rs",
     "engine/onnx-fixtures/src/allocation.rs",
     "sandbox/src/jail/child.rs",
     "sandbox/src/jail/init.rs",

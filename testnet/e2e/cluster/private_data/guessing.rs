@@ -50,7 +50,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
             mem_bytes: statement.limits.memory_bytes,
             threads: 1,
         };
-        let report = engine.run(&request, model.file.clone(), &input.bundle);
+        let report = engine.run(&request, model.file.to_vec().unwrap(), &input.bundle);
         let (answer, trace) = (report.answer().unwrap(), report.trace.unwrap());
         [
             ("file", input.manifest.bundle.sha256),
