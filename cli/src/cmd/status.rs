@@ -223,7 +223,9 @@ fn format_status(status: &Status, with_checks: bool) -> String {
         )),
     }
     lines.extend(governance_lines(&status.governance));
-    for check in status.checks.iter().filter(|check| with_checks && !check.ok) {
+    // The memory can limit what a validator earns without failing.
+    let explains = |check: &&Check| !check.ok || check.check == "memory";
+    for check in status.checks.iter().filter(|_| with_checks).filter(explains) {
         lines.push(format!("- {}: {}", check.check, check.detail));
         lines.extend(check.fix.iter().map(|fix| format!("  fix: {fix}")));
     }

@@ -282,7 +282,7 @@ impl HealthReport {
         self.add(CheckScope::Seats, "registry", ErrorCode::CheckRegistry, ok, detail);
     }
 
-    /// Like that of the registry, this check never makes the validator unavailable.
+    /// Fails only if no model fits. Anybody can lease a long one, and the validator still earns with the others.
     fn add_memory_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         let (state, params) = (&snapshot.state, snapshot.state.params());
         let longest = shared.node.capacity().model_bytes_max(params);
@@ -295,7 +295,7 @@ impl HealthReport {
                 "enough for models of up to {mib} MiB, so no seats for {too_long} of the leased ones"
             ),
         };
-        self.add(CheckScope::Seats, "memory", ErrorCode::CheckMemory, too_long == 0, detail);
+        self.add(CheckScope::Seats, "memory", ErrorCode::CheckMemory, longest > 0, detail);
     }
 
     /// Whether all checks for voting pass.
