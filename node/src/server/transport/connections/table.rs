@@ -26,6 +26,9 @@ pub(super) const STREAMS_MAX: usize = 64;
 const UNBUDGETED_BYTES_MAX: usize = 8 << 10;
 /// An idle connection is not evicted before this age, as its first request may be on the way.
 const IDLE_AGE_MIN: Duration = Duration::from_millis(250);
+/// How long a connection may be idle or stalled before it is evicted in place of an active one of a
+/// network that has more than twice as many. A slow link or a busy host needs more than [`IDLE_AGE_MIN`].
+const SMALL_NETWORK_GRACE: Duration = Duration::from_secs(5);
 /// A transfer without progress for this time may be evicted.
 const STALL_AGE: Duration = Duration::from_secs(1);
 /// Timeout for sending a response.
@@ -180,7 +183,14 @@ impl ConnectionTable {
             // honest clients look idle until their request is read.
             let sizes = self.network_sizes(|_| true);
             let has_more = |row: &Row| sizes.get(&row.network).is_some_and(|n| *n > own_count);
-            let found = self.find_evictable(now, |row| row.network == network || has_more(row));
+            let largest = sizes.values().copied().max().unwrap_or(0);
+            let is_spared = |row: &Row| {
+                sizes.get(&row.network).is_some_and(|size| 2 * size < largest)
+                    && now.saturating_duration_since(row.last_progress) < SMALL_NETWORK_GRACE
+            };
+            let found = self.find_evictable(now, |row| {
+                (row.network == network || has_more(row)) && !is_spared(row)
+            });
             evicted = Some(found.or_else(|| self.find_active(own_count, now))?);
         }
         if let Some(other) = evicted {

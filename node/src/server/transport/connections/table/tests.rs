@@ -192,11 +192,14 @@ fn large_holders_do_not_evict_the_only_connection_of_others() {
     for number in 1..u32::try_from(CONNECTIONS_MAX).unwrap() {
         let client = address(1 + number % 20);
         let (id, _) = table.register(client, LIMIT, later).unwrap();
-        table.set(id, Activity::Sending, later);
+        table.set(id, Activity::Serving, later);
     }
     for client in 1..=20 {
         let evicted = table.register(address(client), LIMIT, later);
         assert!(evicted.is_none_or(|(_, other)| other != Some(single)));
     }
-    assert!(table.register(address(21), LIMIT, later).is_some());
+    // Nor can a further address of the attacker, until the connection has been idle for long.
+    assert_ne!(table.register(address(21), LIMIT, later).unwrap().1, Some(single));
+    let (_, evicted) = table.register(address(22), LIMIT, now + SMALL_NETWORK_GRACE).unwrap();
+    assert_eq!(evicted, Some(single));
 }
