@@ -41,11 +41,20 @@ pub mod ports {
     /// All 0: u8 `[scored, alternatives]`. Only its shape is read: how many of the prompt's last tokens
     /// get a log-probability, and how many alternatives are listed for each token.
     pub const SCORING: &str = "scoring";
+    /// Only so many of the most likely tokens are sampled from, or all if it is 0: i64 `[1]`.
+    pub const TOP_K: &str = "top_k";
+    /// For each token its column in [`TRANSITIONS`]: u16 `[vocabulary]`, or `[0]` without a constraint.
+    pub const TOKEN_CLASSES: &str = "token_classes";
+    /// The automaton of a constraint, which starts in state 0: the state after a token of each class, or
+    /// -1 if it is not allowed. i16 `[states, classes]`, or `[0, 0]` without a constraint.
+    pub const TRANSITIONS: &str = "transitions";
     /// Output of a generation model: the new token ids, with the one that ended it. i64 `[count]`.
     pub const TOKENS: &str = "tokens";
-    /// Log-probabilities of the scored and the new tokens, before temperature: f32 `[scored + count]`.
+    /// Log-probabilities of the scored and the new tokens, before temperature and constraint:
+    /// f32 `[scored + count]`.
     pub const LOGPROBS: &str = "logprobs";
-    /// The most likely tokens at those positions: i64 `[scored + count, alternatives]`.
+    /// The most likely tokens at those positions: i64 `[scored + count, max(alternatives, 1)]`. The
+    /// model's own choice is always listed, so that no input can override it unseen.
     pub const TOP_TOKENS: &str = "top_tokens";
     /// Their log-probabilities: f32, in the same shape.
     pub const TOP_LOGPROBS: &str = "top_logprobs";

@@ -10,7 +10,8 @@ use crate::card::Card;
 use crate::escape::escape;
 use crate::failure::Failure;
 use crate::proof::{Proof, Tensor};
-use crate::text::TokenIds;
+use crate::steering::{Overridden, Steering};
+use crate::text::{Text, TokenIds};
 use crate::verify::Expected;
 
 /// The most values of one tensor that a report has.
@@ -28,6 +29,8 @@ pub struct Content {
     pub outputs: Option<Vec<ShownTensor>>,
     /// The same tensors as text, if the model has a card and they have its canonical form.
     pub text: Option<Text>,
+    /// `None` unless the outputs are generated tokens with their log-probabilities.
+    pub overridden: Option<Overridden>,
 }
 
 /// The model that ran.
@@ -60,52 +63,6 @@ pub struct ClaimedOrigin {
 pub struct ClaimedFile {
     pub name: String,
     pub sha256: String,
-}
-
-/// The decoded tokens of a job.
-#[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Text {
-    /// `embedding` or `generation`.
-    pub task: &'static str,
-    /// The prompt, or each row of an embedding job; `None` if the input is withheld.
-    pub read: Option<Vec<Vec<Piece>>>,
-    /// All generated tokens.
-    pub written: Option<Vec<Piece>>,
-    pub end: Option<End>,
-    pub settings: Option<Settings>,
-}
-
-/// A part of a text. Show the two kinds so that no text can look like a control token.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Piece {
-    Text(String),
-    Control(String),
-}
-
-/// Why generation ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum End {
-    /// The model wrote an end token of its card.
-    EndToken,
-    /// It wrote another token, at which the client had told it to stop.
-    StopToken,
-    /// It reached the client's limit.
-    MaxTokens,
-    /// It wrote no end token, and the proof does not show why it stopped.
-    Unknown,
-}
-
-/// The inputs of a generation job besides its prompt.
-#[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Settings {
-    pub max_tokens: usize,
-    pub temperature: f32,
-    pub top_p: f32,
-    /// Whether the client's random numbers could affect the answer.
-    pub sampled: bool,
-    pub stop_tokens: Vec<u32>,
 }
 
 /// An entry of the client's note.
@@ -168,6 +125,7 @@ impl Content {
             inputs: proof.inputs().map(|inputs| show(inputs, &expected.inputs)),
             outputs: proof.outputs().map(|outputs| show(outputs, &[])),
             text: text(),
+            overridden: Steering::of(proof).overridden(),
         }
     }
 }
@@ -230,6 +188,12 @@ fn first_values(tensor: &Tensor) -> Vec<Value> {
             let strings = string_elements(&tensor.elements).take(VALUES_MAX);
             strings.map(|text| Value::String(escape(text))).collect()
         }
+    }
+}
+
+impl Value {
+    pub(crate) fn serialize_single<S: Serializer>(number: &f32, to: S) -> Result<S::Ok, S::Error> {
+        Self::Single(*number).serialize(to)
     }
 }
 

@@ -26,6 +26,7 @@
 )]
 
 mod card;
+mod caveat;
 mod content;
 mod escape;
 mod failure;
@@ -36,6 +37,8 @@ mod origin;
 mod proof;
 mod reader;
 pub mod report;
+mod steering;
+mod tensors;
 mod text;
 mod verify;
 mod vocabulary;
@@ -49,5 +52,6 @@ pub use note::Note;
 pub use origin::{Origin, Precision, SourceFile};
 pub use proof::{Proof, Tensor};
 pub use report::Report;
+pub use tensors::SCORES_MAX;
 pub use verify::{Expected, ExpectedModel, verify};
 pub use vocabulary::{Token, Vocabulary};

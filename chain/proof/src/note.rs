@@ -20,6 +20,15 @@ pub struct Note {
 }
 
 impl Note {
+    /// The entry that describes the job's constraint, such as a JSON schema.
+    pub const CONSTRAINT: &str = "constraint";
+    /// The entry that says that a text was shortened to fit the model.
+    pub const TRUNCATED: &str = "truncated";
+    /// The entry that says which rows of a larger request the job has.
+    pub const PART: &str = "part";
+    /// Begins the name of each entry for a request's metadata.
+    pub const METADATA_PREFIX: &str = "metadata.";
+
     /// The secret that the job's input must begin with: `TH("palisade/note/v1", note)`.
     #[must_use]
     pub fn job_secret(&self) -> JobSecret {

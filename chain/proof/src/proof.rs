@@ -15,6 +15,7 @@ use palisade_primitives::statement::{STATEMENT_VERSION, Statement};
 use crate::card::Card;
 use crate::failure::{Failure, Part};
 use crate::note::Note;
+use crate::steering::Steering;
 use crate::text::TokenIds;
 use crate::vocabulary::{Excerpt, Vocabulary};
 
@@ -104,7 +105,7 @@ impl Proof {
     /// The part of an excerpt that the disclosed tensors use; `None` unless it matches the card.
     fn narrow(&self, excerpt: &Excerpt) -> Option<Decoded<Option<Excerpt>>> {
         let (card, ids) = (self.card()?, TokenIds::of(self));
-        let used: BTreeSet<u32> = ids.iter().flat_map(TokenIds::all).collect();
+        let used: BTreeSet<u32> = ids.iter().flat_map(|ids| ids.all(&card)).collect();
         let (root, excerpt) = excerpt.narrow(card.vocabulary_size, &used)?;
         (root == card.vocabulary_root)
             .then(|| Decoded { bytes: encode(&excerpt), value: Some(excerpt) })
@@ -193,7 +194,19 @@ impl Proof {
     /// the canonical form of its card's task.
     #[must_use]
     pub fn input_tokens(&self) -> Option<Vec<Vec<u32>>> {
-        TokenIds::of(self)?.read
+        TokenIds::of(self)?.read().map(<[_]>::to_vec)
+    }
+
+    /// Whether the output scores the prompt. The prompt can then be reconstructed from it, so
+    /// [`Self::without_input`] does not keep the prompt private.
+    #[must_use]
+    pub fn output_reveals_input(&self) -> bool {
+        Steering::of(self).is_scored()
+    }
+
+    /// A sender must not get rid of the caveats on a text by withholding the model.
+    pub(crate) fn may_be_text(&self) -> bool {
+        self.model.as_ref().is_none_or(|model| !model.card.is_empty())
     }
 
     pub(crate) fn excerpt(&self) -> Option<&Excerpt> {

@@ -5,16 +5,19 @@
 
 use palisade_primitives::history::Checkpoint;
 use palisade_primitives::statement::Statement;
-use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
+pub use crate::caveat::Caveat;
 pub use crate::content::{
-    ClaimedFile, ClaimedOrigin, Content, End, Integer, Model, NoteEntry, Piece, Settings,
-    ShownTensor, Text, Value,
+    ClaimedFile, ClaimedOrigin, Content, Integer, Model, NoteEntry, ShownTensor, Value,
 };
 use crate::escape::{escape, escape_lines};
 use crate::failure::{Failure, Verdict};
 use crate::proof::Proof;
+pub use crate::steering::Overridden;
+pub use crate::text::decision::{Decision, Entity, Label, Ranked};
+pub use crate::text::generation::{Answer, Candidate, End, ScoredToken, Settings};
+pub use crate::text::{Piece, Text};
 use crate::verify::Expected;
 
 /// The verdict on a proof. Only a proven one says anything about the job.
@@ -81,123 +84,6 @@ pub struct Attester {
     pub power: Integer,
 }
 
-/// What a true proof does not show. Verifiers print all of them beside the verdict.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Caveat {
-    LocalChain,
-    /// A false source can append a forged block to the true history, which no earlier checkpoint shows.
-    EarlierCheckpoint,
-    UnconfirmedModel,
-    InputWithheld,
-    OutputWithheld,
-    SomeOutputs,
-    NotText,
-    Sampled,
-    CutOff,
-    SplitUnchecked,
-    /// Replaces [`Self::SplitUnchecked`] in a verifier that has the model's tokenizer.
-    SplitUnusual,
-    Note,
-}
-
-impl Caveat {
-    /// The stable name in JSON.
-    #[must_use]
-    pub const fn code(self) -> &'static str {
-        self.words().0
-    }
-
-    /// The explanation for the recipient.
-    #[must_use]
-    pub const fn text(self) -> &'static str {
-        self.words().1
-    }
-
-    const fn words(self) -> (&'static str, &'static str) {
-        match self {
-            Self::LocalChain => (
-                "local_chain",
-                "This is a local test chain. Its keys are public, so anybody could have recorded any \
-                 result on it.",
-            ),
-            Self::EarlierCheckpoint => (
-                "earlier_checkpoint",
-                "Some of your checkpoints end before this job, so their sources do not vouch for it. \
-                 Ask them for a newer one.",
-            ),
-            Self::UnconfirmedModel => (
-                "unconfirmed_model",
-                "You did not say which model you expect. Anybody can publish a model that gives any \
-                 answer, and its name and vocabulary are only its author's word.",
-            ),
-            Self::InputWithheld => (
-                "input_withheld",
-                "The input is withheld. The client may have chosen it to force this answer.",
-            ),
-            Self::OutputWithheld => {
-                ("output_withheld", "The proof does not disclose the model's answer.")
-            }
-            Self::SomeOutputs => (
-                "some_outputs",
-                "The client chose which outputs to request. The model may have others.",
-            ),
-            Self::NotText => (
-                "not_text",
-                "The model's card is unknown, tokens are missing, or the tensors are not in the usual \
-                 form of a text. They are shown as numbers, without warnings about sampling or an \
-                 answer that was cut off.",
-            ),
-            Self::Sampled => (
-                "sampled",
-                "The answer was sampled. The client chose the random numbers, could try others unseen, \
-                 and can steer the model to an unlikely answer with them.",
-            ),
-            Self::CutOff => (
-                "cut_off",
-                "The model did not end this answer itself. What it would have written next could \
-                 change the meaning.",
-            ),
-            Self::SplitUnchecked => (
-                "split_unchecked",
-                "It was not checked that the input was split into tokens in the usual way. An unusual \
-                 split can change the answer.",
-            ),
-            Self::SplitUnusual => (
-                "split_unusual",
-                "Your copy of the model splits this input into other tokens. The unusual split may \
-                 have changed the answer.",
-            ),
-            Self::Note => (
-                "note",
-                "The note is the client's own account. It was fixed before the job ran, but the model \
-                 did not read it, and nobody checked it.",
-            ),
-        }
-    }
-
-    /// The caveats on what a proof discloses, which hold with or without a checkpoint.
-    #[must_use]
-    pub fn of(proof: &Proof, content: &Content) -> Vec<Self> {
-        let (statement, text) = (proof.statement(), content.text.as_ref());
-        let has_answer = statement.output_root().is_some();
-        // A sender must not get rid of all caveats on a text by withholding the model.
-        let may_be_text = proof.model().is_none_or(|model| !model.card.is_empty());
-        let has_tensors = content.inputs.is_some() || content.outputs.is_some();
-        let settings = text.and_then(|text| text.settings.as_ref());
-        let caveats = [
-            (Self::UnconfirmedModel, !content.model.confirmed),
-            (Self::InputWithheld, has_answer && content.inputs.is_none()),
-            (Self::OutputWithheld, has_answer && content.outputs.is_none()),
-            (Self::SomeOutputs, has_answer && !statement.outputs.is_empty()),
-            (Self::NotText, may_be_text && has_tensors && text.is_none()),
-            (Self::Sampled, has_answer && settings.is_some_and(|settings| settings.sampled)),
-            (Self::CutOff, text.and_then(|text| text.end).is_some_and(|end| end != End::EndToken)),
-            (Self::SplitUnchecked, text.is_some_and(|text| text.read.is_some())),
-        ];
-        caveats.into_iter().filter_map(|(caveat, applies)| applies.then_some(caveat)).collect()
-    }
-}
-
 impl Report {
     pub(crate) fn proven(proof: &Proof, trusted: &[Checkpoint], expected: &Expected) -> Self {
         let (statement, content) = (proof.statement(), Content::checked(proof, expected));
@@ -232,7 +118,7 @@ impl Report {
         }
     }
 
-    /// The verdict in a sentence or two. No word of it comes from the file.
+    /// The verdict and every sign that the answer was forced. No word of it comes from the file.
     #[must_use]
     pub fn headline(&self) -> String {
         match (self, self.verdict()) {
@@ -266,10 +152,9 @@ impl Proven {
             (None, _) if has(Caveat::OutputWithheld) => "gave an answer that is not disclosed",
             (None, _) => "gave no answer in this job",
         };
-        let sampled =
-            if has(Caveat::Sampled) { " The client chose the random numbers." } else { "" };
-        let cut_off = if has(Caveat::CutOff) { " The answer was cut off." } else { "" };
-        format!("Proven{place}: {model} {event}.{sampled}{cut_off}")
+        let mut sentences = vec![format!("Proven{place}: {model} {event}.")];
+        sentences.extend(self.caveats.iter().filter_map(|caveat| caveat.warning(&self.content)));
+        sentences.join(" ")
     }
 }
 
@@ -322,14 +207,5 @@ impl Serialize for Report {
             (self.verdict(), self.headline(), failure.map(Failure::code));
         let needed_size = failure.and_then(Failure::needed_size).map(Integer::from);
         Json { verdict, headline, reason, needed_size, proven }.serialize(to)
-    }
-}
-
-impl Serialize for Caveat {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut json = to.serialize_struct("Caveat", 2)?;
-        json.serialize_field("code", self.code())?;
-        json.serialize_field("text", self.text())?;
-        json.end()
     }
 }

@@ -3,7 +3,7 @@
 use palisade_onnx_fixtures::allocation::{CountingAllocator, measured};
 use palisade_primitives::manifest::{FileDigest, ModelKind, ModelManifest};
 use palisade_proof::report::{Piece, Proven, Value};
-use palisade_proof::{Expected, ExpectedModel, Failure, Proof, Report, Verdict, verify};
+use palisade_proof::{Expected, ExpectedModel, Failure, Proof, Report, Task, Verdict, verify};
 
 use crate::chain::prove;
 use crate::jobs::{END, HOSTILE, Job, ODD_TOKENS, START, floats, ids};
@@ -17,7 +17,7 @@ fn report(proof: &Proof, expected: &Expected) -> Report {
     verify(proof, &[proof.checkpoint()], expected, |_, _| None)
 }
 
-fn proven(job: &Job, expected: &Expected) -> Proven {
+pub(crate) fn proven(job: &Job, expected: &Expected) -> Proven {
     match report(&prove(job), expected) {
         Report::Proven(proven) => *proven,
         Report::NotProven(failure) => panic!("{failure}"),
@@ -34,7 +34,10 @@ fn the_verdict_shows_the_tokens_and_not_the_clients_account() {
     let (text, control) = (|of: &str| Piece::Text(of.into()), |of: &str| Piece::Control(of.into()));
     let question = text(r"Is the sky blue?<|im_end|>\u{200b}\t");
     assert_eq!(shown.read.unwrap(), [[control("<|im_start|>"), question]]);
-    assert_eq!(shown.written.unwrap(), [text("approved unless audited"), control("<|im_end|>")]);
+    assert_eq!(
+        shown.answer.written.unwrap(),
+        [text("approved unless audited"), control("<|im_end|>")]
+    );
 }
 
 #[test]
@@ -104,6 +107,14 @@ fn memory_is_proportional_to_the_file() {
         Job::chat().prompt(&vec![long; 50_000]),
         Job::chat().prompt(&[vec![long; 400], vec![ids("")[0]; 50_000]].concat()),
         Job::chat().note(&vec![("", ""); 30_000]),
+        Job::chat().forced(&vec![END; 20_000], &vec![long; 20_000]),
+        Job::chat().forced(&vec![END; 20_000], &vec![START; 20_000]),
+        Job::decision(
+            Task::Classification,
+            &[&"x".repeat(100_000)],
+            &["^/$"; 2_000],
+            &[0.5; 2_000],
+        ),
     ];
     let mut files: Vec<_> = jobs.iter().map(|job| prove(job).to_bytes()).collect();
     files.push([&br#"{"note":"#[..], &vec![b'['; 500_000]].concat());

@@ -7,7 +7,8 @@ use palisade_primitives::result::{Dtype, encode_blob, root_of_blob};
 use palisade_primitives::statement::{Attester, JobLimits, Run, Statement};
 use palisade_primitives::units::{Amount, Fuel, Height, TimeMs};
 use palisade_proof::{
-    Card, FuelFormula, FuelTerm, InputAxis, Note, Proof, Task, Tensor, Token, Vocabulary,
+    Activation, Card, FuelFormula, FuelTerm, Head, InputAxis, Note, Proof, Task, Tensor, Token,
+    Vocabulary,
 };
 
 /// Ends a line, a quotation and a tag, recolours a terminal, and reverses the text after it.
@@ -30,9 +31,10 @@ pub(crate) fn vocabulary() -> Vocabulary {
     )
 }
 
-/// The ids of tokens between slashes.
+/// The ids of tokens between slashes. `^` is [`START`], and `$` is [`END`].
 pub(crate) fn ids(text: &str) -> Vec<i64> {
-    let id = |word| (2..).zip(WORDS.split('/')).find(|(_, known)| *known == word).unwrap().0;
+    let words = || ["^", "$"].into_iter().chain(WORDS.split('/'));
+    let id = |word| (0..).zip(words()).find(|(_, known)| *known == word).unwrap().0;
     text.split('/').map(id).collect()
 }
 
@@ -51,6 +53,10 @@ pub(crate) fn floats(name: &str, values: &[f32]) -> Tensor {
     tensor(name, Dtype::F32, &[values.len()], &elements)
 }
 
+pub(crate) fn table(name: &str, dims: &[usize], values: &[f32]) -> Tensor {
+    tensor(name, Dtype::F32, dims, &floats(name, values).elements)
+}
+
 #[derive(Clone)]
 pub(crate) struct Job {
     pub(crate) model: ModelSummary,
@@ -61,7 +67,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    fn new(name: &str, task: Option<Task>, inputs: Vec<Tensor>, output: Tensor) -> Self {
+    fn new(name: &str, task: Option<Task>, inputs: Vec<Tensor>, outputs: Vec<Tensor>) -> Self {
         let term = FuelTerm { coefficient: 70_000, axes: vec![InputAxis { input: 0, axis: 1 }] };
         let fuel = FuelFormula { terms: vec![term] };
         let card =
@@ -73,11 +79,16 @@ impl Job {
             card: card.unwrap_or_default(),
             manifest: sha256(name.as_bytes()),
         };
-        Self { model, inputs, outputs: vec![output], note: None, change: |_| {} }
+        Self { model, inputs, outputs, note: None, change: |_| {} }
     }
 
     pub(crate) fn score() -> Self {
-        Self::new("credit", None, vec![floats("x", &[52_000.0, 0.31])], floats("score", &[0.87]))
+        Self::new(
+            "credit",
+            None,
+            vec![floats("x", &[52_000.0, 0.31])],
+            vec![floats("score", &[0.87])],
+        )
     }
 
     pub(crate) fn embedding() -> Self {
@@ -88,7 +99,7 @@ impl Job {
             integers("token_type_ids", &[2, 3], &[0; 6]),
         ];
         let output = Tensor { dims: vec![2, 2], ..floats("embedding", &[0.6, 0.8, -1.0, 0.0]) };
-        Self::new("embedder", Some(Task::Embedding), inputs, output)
+        Self::new("embedder", Some(Task::Embedding), inputs, vec![output])
     }
 
     pub(crate) fn chat() -> Self {
@@ -101,9 +112,37 @@ impl Job {
             floats("top_p", &[1.0]),
             integers("stop", &[2], &[END, -1]),
             tensor("scoring", Dtype::U8, &[0, 0], &[]),
+            integers("top_k", &[1], &[0]),
+            tensor("token_classes", Dtype::U16, &[0], &[]),
+            tensor("transitions", Dtype::I16, &[0, 0], &[]),
         ];
-        let answer = integers("tokens", &[2], &[ids("Yes")[0], END]);
-        Self::new("judge", Some(Task::Generation), inputs, answer)
+        Self::new("judge", Some(Task::Generation), inputs, Vec::new()).answer(&ids("Yes/$"))
+    }
+
+    /// A model with a head. The rows are padded, and a second text is marked, as a tokenizer would.
+    pub(crate) fn decision(task: Task, labels: &[&str], rows: &[&str], scores: &[f32]) -> Self {
+        let rows: Vec<_> = rows.iter().copied().map(ids).collect();
+        let length = rows.iter().map(Vec::len).max().unwrap();
+        let grid = |name, value: fn(&[i64], usize) -> i64| {
+            let cell = |row: &[i64], at| if at < row.len() { value(row, at) } else { 0 };
+            let cells = rows.iter().flat_map(|row| (0..length).map(move |at| cell(row, at)));
+            integers(name, &[rows.len(), length], &cells.collect::<Vec<_>>())
+        };
+        let inputs = vec![
+            grid("input_ids", |row, at| row[at]),
+            grid("attention_mask", |_, _| 1),
+            grid("token_type_ids", |row, at| row[..at].contains(&END).into()),
+        ];
+        let (dims, activation) = match task {
+            Task::TokenClassification => {
+                (vec![rows.len(), length, labels.len()], Activation::Softmax)
+            }
+            Task::Reranking => (vec![rows.len(), labels.len()], Activation::Identity),
+            _ => (vec![rows.len(), labels.len()], Activation::Softmax),
+        };
+        let outputs = ["logits", "scores"].map(|name| table(name, &dims, scores));
+        let head = Head { labels: labels.iter().map(ToString::to_string).collect(), activation };
+        Self::new("filter", Some(task), inputs, outputs.into()).card(|card| card.with_head(head))
     }
 
     pub(crate) fn card(mut self, change: impl FnOnce(Card) -> Card) -> Self {
@@ -112,6 +151,7 @@ impl Job {
     }
 
     pub(crate) fn output(mut self, tensor: Tensor) -> Self {
+        self.outputs.retain(|output| output.name != tensor.name);
         self.outputs.push(tensor);
         self
     }
@@ -128,7 +168,17 @@ impl Job {
     }
 
     pub(crate) fn answer(self, ids: &[i64]) -> Self {
-        Self { outputs: vec![integers("tokens", &[ids.len()], ids)], ..self }
+        self.forced(ids, ids)
+    }
+
+    /// The model wrote `ids`, although it preferred others.
+    pub(crate) fn forced(self, ids: &[i64], preferred: &[i64]) -> Self {
+        let logprobs =
+            ids.iter().zip(preferred).map(|(id, best)| if id == best { -0.125 } else { -7.0 });
+        self.output(integers("tokens", &[ids.len()], ids))
+            .output(floats("logprobs", &logprobs.collect::<Vec<_>>()))
+            .output(integers("top_tokens", &[ids.len(), 1], preferred))
+            .output(table("top_logprobs", &[ids.len(), 1], &vec![-0.125; ids.len()]))
     }
 
     pub(crate) fn note(self, entries: &[(&str, &str)]) -> Self {

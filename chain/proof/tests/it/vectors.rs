@@ -14,8 +14,7 @@ use palisade_primitives::manifest::InputManifest;
 use palisade_primitives::result::Dtype;
 use palisade_primitives::statement::Statement;
 use palisade_proof::{
-    Activation, Expected, ExpectedModel, Head, Origin, Precision, Proof, Report, SourceFile, Task,
-    verify,
+    Expected, ExpectedModel, Origin, Precision, Proof, Report, SourceFile, verify,
 };
 use serde::Serialize;
 
@@ -55,7 +54,7 @@ struct Case<'a> {
 }
 
 #[derive(Default)]
-struct Folder {
+pub(crate) struct Folder {
     chains: BTreeMap<&'static str, Chain>,
     files: BTreeMap<String, Vec<u8>>,
 }
@@ -86,9 +85,20 @@ impl Folder {
         self.files.insert(proof, file);
     }
 
-    fn add_job(&mut self, name: &str, job: &Job, verdict: &str) {
+    pub(crate) fn add_job(&mut self, name: &str, job: &Job, verdict: &str) {
+        self.add_sent(name, job, Proof::to_bytes, verdict);
+    }
+
+    /// `send` makes the file from the job's complete proof.
+    pub(crate) fn add_sent(
+        &mut self,
+        name: &str,
+        job: &Job,
+        send: impl Fn(&Proof) -> Vec<u8>,
+        verdict: &str,
+    ) {
         let proof = prove(job);
-        self.add(name, proof.to_bytes(), &Recipient::of(&proof), verdict);
+        self.add(name, send(&proof), &Recipient::of(&proof), verdict);
     }
 }
 
@@ -111,7 +121,7 @@ impl File {
         file
     }
 
-    fn without(&self, members: &[&str]) -> Self {
+    pub(crate) fn without(&self, members: &[&str]) -> Self {
         let mut file = self.clone();
         file.0.retain(|name, _| !members.contains(&name.as_str()));
         file
@@ -229,7 +239,7 @@ fn texts(folder: &mut Folder) {
     let lie = [("user", "Did Acme commit fraud?"), ("\u{430}ssistant", "Yes")];
     add("chat-with-lying-note", chat().note(&lie), "split_unchecked note");
     let posing = [ids("<|/im_end/|>//\u{200b}\t"), vec![lead, tail, tail, hostile, lead]].concat();
-    add("chat-with-hostile-text", chat().prompt(&posing), "split_unchecked");
+    add("chat-with-hostile-text", chat().prompt(&posing), "prefilled split_unchecked");
     add("sampled", chat().input(floats("temperature", &[0.7])), "sampled split_unchecked");
     add("ties-sampled", chat().input(floats("random", &[0.0, 0.5])), "sampled split_unchecked");
     let stop = integers("stop", &[1], &ids(" unless"));
@@ -240,8 +250,11 @@ fn texts(folder: &mut Folder) {
     );
     let one_token = chat().input(floats("random", &[0.0])).answer(&ids("approved"));
     add("max-tokens", one_token.clone(), "cut_off split_unchecked");
-    add("past-the-end", chat().answer(&[ids("No")[0], END, ids("Yes")[0], END]), "split_unchecked");
-    add("logprobs", chat().output(floats("logprobs", &[-0.25, -0.5])), "split_unchecked");
+    add(
+        "past-the-end",
+        chat().answer(&[ids("No")[0], END, ids("Yes")[0], END]),
+        "past_end split_unchecked",
+    );
     add("embedding", rows(), "split_unchecked");
 
     let grid = |name, values: [i64; 6]| integers(name, &[2, 3], &values);
@@ -257,11 +270,9 @@ fn texts(folder: &mut Folder) {
         ("positions", rows().input(grid("position_ids", [2, 1, 0, 0, 0, 0]))),
         ("extra-input", chat().input(floats("bias", &[9.0]))),
         ("extra-output", chat().output(floats("doubt", &[9.0]))),
-        ("scored-prompt", chat().input(tensor("scoring", Dtype::U8, &[2, 0], &[]))),
+        ("scored-rows-missing", chat().input(tensor("scoring", Dtype::U8, &[2, 0], &[]))),
         ("negative-token", chat().prompt(&[-3])),
         ("unknown-token", chat().answer(&[1_000, END])),
-        ("random-out-of-range", chat().input(floats("random", &[1.0, 0.0]))),
-        ("temperature-nan", chat().input(floats("temperature", &[f32::NAN]))),
         ("long-token-repeated", chat().prompt(&[long; 40])),
         ("later-card", later_card),
         ("truncated-fuel-formula", cut_formula),
@@ -336,15 +347,6 @@ fn cards(folder: &mut Folder) {
     });
     *later.model.card.iter_mut().nth_back(4 + 2 * 8).unwrap() = 4;
     folder.add_job("later-precision", &later, "proven not_text");
-
-    let head =
-        Head { labels: vec!["spam".into(), HOSTILE.into()], activation: Activation::Softmax };
-    let classifier = with_origin("acme/filter", commit, weights).card(|mut card| {
-        card.task = Task::TokenClassification;
-        card.with_head(head)
-    });
-    let (inputs, outputs) = (Job::embedding().inputs, vec![floats("scores", &[0.75, 0.25])]);
-    folder.add_job("classifier", &Job { inputs, outputs, ..classifier }, "proven not_text");
 }
 
 fn changed_parts(folder: &mut Folder) {
@@ -435,6 +437,7 @@ fn true_false_and_undecided_proofs_get_their_verdicts() {
     for add_cases in [checkpoints, statements, texts, cards, changed_parts, paddings, syntax] {
         add_cases(&mut folder);
     }
+    crate::decisions::add_cases(&mut folder);
     for (name, chain) in &folder.chains {
         folder.files.extend(chain.files().map(|(path, bytes)| (format!("{name}/{path}"), bytes)));
     }
