@@ -68,6 +68,23 @@ def test_the_public_function_gives_the_same_verdict(name: str) -> None:
     assert verdict == case["report"]["verdict"]
 
 
+@pytest.mark.parametrize(
+    ("name", "words"),
+    [
+        ("forced-by-seed", 'own choice: written 0.09 % | "Yes" preferred 88.25 % | "No"'),
+        ("forced-among-punctuation", "<|im_end|> Token 3 overrode"),
+        ("forced-with-innocent-schema", 'true: | "metadata.case": "2027-114" | "constraint"'),
+        ("logprobs", '77.88 % (log-probability -0.2500) 88.25 % | "Yes" or 8.21 % | "No"'),
+        ("scored", '88.25 % | " sky" 0.09 % | " blue" The model wrote nothing.'),
+        ("classifier", 'Labels of text 1: 75.00 % | "spam" 25.00 % | "fine"'),
+        ("entities", '75.00 % | "LOC" | " blue" Entities in text 2: none'),
+        ("reranker", 'Rank 2: text 1, score -4.5 (sigmoid 1.10 %) | "No"'),
+    ],
+)
+def test_a_decision_is_printed_in_words(name: str, words: str) -> None:
+    assert words in " ".join(str(report_of(CASES[name])).split())
+
+
 def test_text_cannot_pose_as_a_control_token() -> None:
     case = CASES["chat-with-hostile-text"]
     text, mark = case["report"]["text"], "  control token | "

@@ -14,7 +14,7 @@ from palisade.arguments import HASH, job_bytes
 from palisade.errors import FalseProofError, PalisadeError, UndecidedProofError
 from palisade.files import PathOrBytes, bytes_of
 from palisade.models import Inputs, Model, ModelSource, as_array
-from palisade.proof import Checkpoint, Expected, Failure, HistoryPath, Proof, Report
+from palisade.proof import Checkpoint, Expected, Failure, HistoryPath, Proof, Report, Text
 from palisade.protocol.encoding import MalformedError
 from palisade.protocol.tensors import Array, Tensor, elements_of
 from palisade.retry import Backoff, Clock
@@ -44,6 +44,11 @@ class Verified:
     """The codes of what the proof does not show, such as `cut_off`. A program must check them."""
     report: Report
     """`report.proven` has chain, time, payer, model, decoded text and caveats."""
+
+    @property
+    def text(self) -> Text | None:
+        """The job of a text model in words: its answer with confidences, labels or ranking."""
+        return self.report.proven.text if self.report.proven else None
 
     def __str__(self) -> str:
         return str(self.report)

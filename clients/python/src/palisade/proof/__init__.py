@@ -15,6 +15,7 @@ from palisade.proof.note import Note
 from palisade.proof.proof import Proof
 from palisade.proof.report import Report
 from palisade.proof.statement import Attester, JobLimits, Run, Statement
+from palisade.proof.text import Text
 from palisade.proof.tiles import TILE_BYTES_MAX, path_from_tiles
 from palisade.proof.verifier import Expected, verify
 from palisade.proof.vocabulary import Token, Vocabulary
@@ -40,6 +41,7 @@ __all__ = [
     "Run",
     "Statement",
     "StatementPath",
+    "Text",
     "Token",
     "Verdict",
     "Vocabulary",

@@ -16,7 +16,9 @@ from palisade.proof.escape import escape
 from palisade.proof.inputs import read_string
 from palisade.proof.model import Card
 from palisade.proof.statement import Statement
-from palisade.proof.text import Text, shortest
+from palisade.proof.steering import Overridden
+from palisade.proof.tensors import shortest
+from palisade.proof.text import Text
 from palisade.protocol.encoding import Reader
 from palisade.protocol.identifiers import address_text, validator_text
 from palisade.protocol.tensors import DTYPES, Tensor
@@ -186,5 +188,7 @@ class Proven:
     outputs: list[ShownTensor] | None
     text: Text | None
     """The same tensors as text, if the model has a card and they have its canonical form."""
+    overridden: Overridden | None
+    """`None` unless the outputs are generated tokens with their log-probabilities."""
     note: list[NoteEntry] | None
     caveats: list[Caveat]

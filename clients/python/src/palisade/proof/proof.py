@@ -150,7 +150,7 @@ class Proof:
     def token_ids(self) -> TokenIds | None:
         """Returns what the model read and wrote; `None` unless the tensors are those of a text."""
         card = self.card()
-        return TokenIds.of(card, self.inputs, self.outputs) if card else None
+        return TokenIds.of(card, self.inputs or (), self.outputs or ()) if card else None
 
     def _with(self, **checked: object) -> Proof:
         # The constructor does not take these parts, so that none can bypass its check.

@@ -6,11 +6,11 @@ import math
 from dataclasses import dataclass, fields, is_dataclass
 from typing import Any
 
-from palisade.proof.caveats import Caveat
+from palisade.proof.caveats import WARNINGS, Caveat
 from palisade.proof.content import Proven
 from palisade.proof.display import describe
 from palisade.proof.failure import Failure, Verdict
-from palisade.proof.text import Piece
+from palisade.proof.pieces import Piece
 
 
 @dataclass(frozen=True, repr=False)
@@ -34,7 +34,7 @@ class Report:
 
     @property
     def headline(self) -> str:
-        """The verdict in a sentence or two. No word of it comes from the file."""
+        """The verdict and its warnings. No word of it comes from the file."""
         if self.proven:
             return _headline(self.proven)
         return f"{self.verdict.capitalize()}: {self.failure}."
@@ -71,9 +71,9 @@ def _headline(proven: Proven) -> str:
         event = "gave an answer that is not disclosed"
     else:
         event = "gave no answer in this job"
-    sampled = " The client chose the random numbers." if Caveat.SAMPLED in caveats else ""
-    cut_off = " The answer was cut off." if Caveat.CUT_OFF in caveats else ""
-    return f"Proven{place}: {model} {event}.{sampled}{cut_off}"
+    counts = vars(proven.overridden) if proven.overridden else {}
+    warnings = (WARNINGS[caveat].format(**counts) for caveat in caveats if caveat in WARNINGS)
+    return " ".join([f"Proven{place}: {model} {event}.", *warnings])
 
 
 def _json(value: object) -> Any:

@@ -13,6 +13,7 @@ from palisade.proof.history import Checkpoint, HistoryPath
 from palisade.proof.merkle import Frontier
 from palisade.proof.proof import Proof
 from palisade.proof.report import Report
+from palisade.proof.steering import Steering
 from palisade.proof.vocabulary import Vocabulary
 from palisade.protocol.tensors import Tensor
 
@@ -100,24 +101,41 @@ def _check_history(
 def _proven(proof: Proof, trusted: list[Checkpoint], expected: Expected) -> Proven:
     statement, model, note = proof.statement, proof.model, proof.note
     inputs, outputs, excerpt, ids = proof.inputs, proof.outputs, proof.excerpt, proof.token_ids()
-    text = ids.text(dict(excerpt.tokens)) if ids and isinstance(excerpt, Vocabulary) else None
+    words = ids.text(dict(excerpt.tokens)) if ids and isinstance(excerpt, Vocabulary) else None
+    text, text_caveats = words or (None, [])
     is_confirmed, has_answer = expected.model is not None, statement.output_root() is not None
-    caveats = {
+    entries = note.entries if note else ()
+    # A sender must not get rid of the caveats on a text by withholding the model.
+    may_be_text = not model or model.card
+    steering, noted = Steering(), set()
+    if may_be_text and has_answer:
+        steering = Steering(inputs or (), outputs or (), proof.card())
+        noted = {name for name, _ in entries}
+    lacks_confidence = not steering.overridden or (text and text.tokens is None)
+    applies = {
         Caveat.LOCAL_CHAIN: statement.is_local,
         Caveat.EARLIER_CHECKPOINT: trusted[-1].size <= proof.path.index,
         Caveat.UNCONFIRMED_MODEL: not is_confirmed,
         Caveat.INPUT_WITHHELD: has_answer and not inputs,
         Caveat.OUTPUT_WITHHELD: has_answer and not outputs,
         Caveat.SOME_OUTPUTS: has_answer and statement.outputs,
-        Caveat.NOT_TEXT: (not model or model.card) and (inputs or outputs) and not text,
-        Caveat.SAMPLED: has_answer and text and text.settings and text.settings.sampled,
-        Caveat.CUT_OFF: text and text.end not in (None, "end_token"),
+        Caveat.NOT_TEXT: may_be_text and (inputs or outputs) and not text,
+        Caveat.SAMPLED: steering.is_sampled,
+        Caveat.CONSTRAINED: steering.is_constrained,
+        Caveat.CONSTRAINT_UNCHECKED: steering.is_constrained,
+        Caveat.CONSTRAINT_MISMATCH: not steering.is_constrained and "constraint" in noted,
+        Caveat.OVERRIDDEN: steering.overridden and steering.overridden.count,
+        Caveat.CONFIDENCE_WITHHELD: steering.has_written and lacks_confidence,
+        Caveat.SCORED: steering.is_scored,
+        Caveat.CUT_OFF: steering.is_cut_off,
+        Caveat.PAST_END: steering.is_past_end,
         Caveat.SPLIT_UNCHECKED: text and text.read,
+        Caveat.TRUNCATED: "truncated" in noted,
+        Caveat.PART: "part" in noted,
         Caveat.NOTE: note,
     }
     name = escape(model.name) if model else None
     origin = ClaimedOrigin.of(proof.card())
-    entries = note.entries if note else ()
     shown_note = [NoteEntry(escape(name), escape_lines(value)) for name, value in entries]
     return Proven(
         checkpoint=str(trusted[0]),
@@ -127,6 +145,7 @@ def _proven(proof: Proof, trusted: list[Checkpoint], expected: Expected) -> Prov
         inputs=[ShownTensor.of(tensor, expected.inputs) for tensor in inputs] if inputs else None,
         outputs=[ShownTensor.of(tensor) for tensor in outputs] if outputs else None,
         text=text,
+        overridden=steering.overridden,
         note=shown_note if note else None,
-        caveats=[caveat for caveat, applies in caveats.items() if applies],
+        caveats=[caveat for caveat in Caveat if applies.get(caveat) or caveat in text_caveats],
     )
