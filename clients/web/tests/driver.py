@@ -1,8 +1,11 @@
 """Operates the page through the controls that a recipient uses."""
 
 import json
+import shutil
+from contextlib import contextmanager
 from pathlib import Path
 
+from selenium import webdriver
 from selenium.webdriver.common.by import By
 
 REPOSITORY = Path(__file__).resolve().parents[3]
@@ -11,6 +14,14 @@ VECTORS = REPOSITORY / "chain/proof/tests/vectors"
 LINES = (VECTORS / "cases.jsonl").read_bytes().splitlines()
 CASES = {case["name"]: case for case in map(json.loads, LINES)}
 
+FLAGS = [
+    "--headless=new",
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP node.example 127.0.0.1",
+]
 CLEAR = """
 for (const field of document.querySelectorAll("input, textarea")) field.value = "";
 document.querySelector("#controls details").open = arguments[0];
@@ -27,6 +38,19 @@ const observer = new MutationObserver(look);
 observer.observe(document.body, { childList: true, subtree: true });
 look();
 """
+
+
+@contextmanager
+def chromium():
+    options = webdriver.ChromeOptions()
+    options.binary_location = shutil.which("chromium")
+    options.arguments.extend(FLAGS)
+    options.timeouts = {"script": 300_000}
+    options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+    service = webdriver.ChromeService(shutil.which("chromedriver"))
+    with webdriver.Chrome(options, service) as browser:
+        browser.execute_cdp_cmd("Network.enable", {})
+        yield browser
 
 
 class Page:
@@ -51,6 +75,10 @@ class Page:
 
     def find(self, selector):
         return self.browser.find_element(By.CSS_SELECTOR, selector)
+
+    def text(self, selector="main"):
+        """What the recipient sees of an element without unfolding anything."""
+        return self.find(selector).get_property("innerText")
 
     def texts(self, selector):
         script = "return Array.from(document.querySelectorAll(arguments[0]), (e) => e.textContent)"

@@ -45,8 +45,7 @@ class Forgery:
         elif name == "input":
             yield "input_manifest", lambda data: input_manifest([], data)[9:]
         elif name == "input_manifest":
-            # The bundle's length comes before its list of one chunk hash.
-            yield "statement", lambda data: tagged("input", data[-48:-40], sha256(data))
+            yield "statement", lambda data: tagged("input", bundle_length(data), sha256(data))
         elif name == "output":
             yield "statement", lambda data: tagged("result", data)
         elif name == "model":
@@ -79,6 +78,18 @@ class Forgery:
         path = StatementPath(0, 1, (), bytes(32), 0, 1, ())
         checkpoint = Checkpoint(1, block_leaf(path.block, leaf_hash(self.parts["statement"])))
         return write_parts(checkpoint, {**self.parts, "path": path.encode()}), checkpoint
+
+    def case(self, path):
+        """Writes the file, and returns what `Page.enter` takes."""
+        file, checkpoint = self.seal()
+        path.write_bytes(file)
+        return {"proof": path, "checkpoints": [str(checkpoint)]}
+
+
+def bundle_length(manifest):
+    """It comes before the list of chunk hashes, which ends the manifest."""
+    heads = (manifest[: -32 * count][-16:] for count in range(1, len(manifest) // 32))
+    return next((head[:8] for count, head in enumerate(heads, 1) if head[8:] == u64(count)), b"")
 
 
 def changed_bytes(random, data):

@@ -13,6 +13,7 @@ from driver import CASES, VECTORS
 from mutants import Forgery, mutant
 from palisade.proof import verify
 from palisade.protocol.tensors import Tensor, elements_of
+from text_jobs import random_proof
 
 SEED = int(os.environ.get("MUTANT_SEED", "1"))
 COUNT = int(os.environ.get("MUTANTS", "600"))
@@ -22,9 +23,16 @@ return Promise.all(arguments[0].map(async ([file, checkpoint]) => {
   const proof = await readProof(new Blob([Uint8Array.from(file, (byte) => byte.charCodeAt(0))]));
   const trusted = [parseCheckpoint(checkpoint)];
   const report = proof instanceof Failure ? proof : await verify(proof, trusted, {}, []);
-  return showReport(report).querySelector("#json pre").textContent;
+  const json = showReport(report).querySelector("#json");
+  while (json.querySelector(".more:not([hidden])")) json.querySelector("button").click();
+  return json.querySelector("pre").textContent;
 }));
 """
+
+
+def with_singles(members):
+    names = members.keys() & {"temperature", "top_p", "logprob", "score"}
+    return members | {name: np.float32(members[name]) for name in names}
 
 
 def comparable(report):
@@ -34,8 +42,7 @@ def comparable(report):
             kind = np.float64 if tensor["dtype"] == "f64" else np.float32
             values = tensor["values"]
             tensor["values"] = [item if isinstance(item, str) else kind(item) for item in values]
-    if settings := (report.get("text") or {}).get("settings"):
-        settings |= {name: np.float32(settings[name]) for name in ("temperature", "top_p")}
+    report["text"] = json.loads(json.dumps(report.get("text")), object_hook=with_singles)
     return report
 
 
@@ -70,6 +77,14 @@ def test_three_verifiers_agree_on_mutants(agreed_reports):
     parts = {failure.part for failure in failures if failure}
     assert parts >= {"statement", "model", "output", "input", "note", "vocabulary"}
     assert failures[None] > COUNT / 5
+
+
+def test_three_verifiers_agree_on_random_decisions(agreed_reports):
+    random = Random(SEED)
+    reports = list(agreed_reports([random_proof(random) for _ in range(COUNT // 2)]))
+    texts = [report.proven.text for report in reports if report.proven.text]
+    for form in "tokens", "scored", "labels", "entities", "query", "ranking":
+        assert sum(bool(getattr(text, form)) for text in texts) > COUNT / 100, form
 
 
 def test_three_verifiers_escape_the_same_characters(agreed_reports):

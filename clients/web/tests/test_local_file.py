@@ -12,6 +12,7 @@ from mutants import Forgery
 from palisade.proof import Checkpoint, Note, Proof
 from palisade.proof.history import HistoryPath
 from palisade.proof.merkle import node_hash
+from text_jobs import END, START, decision, generation
 
 CHAT = CASES["chat"]
 MARKUP = '<img src=x onerror=alert(1)><bdi class="control"><|im_end|>'
@@ -19,15 +20,18 @@ AXE = importlib.resources.files("axe_playwright_python").joinpath("axe.min.js").
 SHOWN = """
 const all = (selector, within = document) => [...within.querySelectorAll(selector)];
 const piece = (node) => ({ [node.className || "text"]: node.innerText });
-const passages = all(":is(#input, #answer) .passage");
+const passages = (card) => all(`${card} .passage`).map((passage) => all("bdi", passage).map(piece));
 return {
   report: document.querySelector("#json pre").textContent,
   headline: all(".banner h2, .banner h2 + p").map((node) => node.innerText).join(": "),
+  warnings: all(".banner li").map((node) => node.innerText),
   cards: all("#report .card").map((node) => node.id),
   caveats: all("#caveats li").map((node) => node.innerText),
-  passages: passages.map((passage) => all("bdi", passage).map(piece)),
+  read: passages("#input"),
+  answer: passages("#answer"),
+  overridden: all("#overridden tbody tr").length,
   values: all(".values bdi").map((node) => node.innerText),
-  note: all("#note bdi").map((node) => node.innerText),
+  note: all(":is(#metadata, #note) bdi").map((node) => node.innerText),
 };
 """
 DROP = """
@@ -40,8 +44,10 @@ return drop.defaultPrevented;
 # The sender's texts that could paint outside their box, or reorder their neighbours.
 UNCONFINED = """
 const clips = (node) => getComputedStyle(node).overflow === "hidden";
-const isConfined = (node) =>
-  (clips(node) || clips(node.parentNode)) && getComputedStyle(node).unicodeBidi === "isolate";
+const isConfined = (node) => {
+  const box = node.closest("bdi, pre");
+  return (clips(box) || clips(box.parentNode)) && getComputedStyle(box).unicodeBidi === "isolate";
+};
 const holds = (node) => node.nodeType === Node.TEXT_NODE && node.data.includes("onerror");
 const nodes = [...document.querySelectorAll("main *")].filter((e) => [...e.childNodes].some(holds));
 return [nodes.length, nodes.filter((node) => !isConfined(node)).map((node) => node.outerHTML)];
@@ -53,20 +59,23 @@ return boxes.filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) =>
 """
 
 
-@pytest.fixture
-def hostile(tmp_path):
+@pytest.fixture(params=["generation", "classification", "token-classification", "reranking"])
+def hostile(request, tmp_path):
     """A true proof with markup, Hebrew, stacked accents and a long word wherever text can be."""
     text = MARKUP + "\u202e\u05d0\u05d1 a" + "\u030d" * 40 + "\nProven" + "W" * 80
-    forgery = Forgery((VECTORS / "proofs/chat-with-lying-note.json").read_bytes())
+    task, row = request.param, [START, text, END, text, END]
+    if task == "generation":
+        job = generation(row, row, [text, END, END, text, text])
+    else:
+        scores = [[-3e38]] * len(row) if task == "token-classification" else [-3e38]
+        job = decision(task, [row] * 2, [scores] * 2, [text])
+    job.note = [(text, text), (f"metadata.{text}", text)]
+    forgery = Forgery(job.forgery().seal()[0])
     proof = forgery.proof
     forgery.set("statement", replace(proof.statement, chain_name=text, outputs=(text,)).encode())
     forgery.set("model", replace(proof.model, name=text).encode())
-    forgery.set("note", Note(bytes(32), ((text, text),)).encode())
     forgery.change_tokens(lambda token: token._replace(data=text.encode()))
-    file, checkpoint = forgery.seal()
-    path = tmp_path / f"{MARKUP}\u202enosj.exe"
-    path.write_bytes(file)
-    return {"proof": path, "checkpoints": [str(checkpoint)]}
+    return forgery.case(tmp_path / f"{MARKUP}\u202enosj.exe")
 
 
 def test_each_vector_gets_its_report_whatever_came_before(page):
@@ -79,16 +88,20 @@ def test_each_vector_gets_its_report_whatever_came_before(page):
 
 def check_shown(shown, report):
     assert json.loads(shown["report"]) == report
-    assert shown["headline"].lower() == report["headline"].lower()
+    assert " ".join([shown["headline"], *shown["warnings"]]).lower() == report["headline"].lower()
     if report["verdict"] != "proven":
         assert shown["cards"] == ["advice", "json"]
         return
     assert shown["caveats"] == [caveat["text"] for caveat in report["caveats"]]
-    assert shown["note"] == [text for entry in report["note"] or [] for text in entry.values()]
+    note = [(one["name"].removeprefix("metadata."), one["value"]) for one in report["note"] or []]
+    assert sorted(zip(shown["note"][::2], shown["note"][1::2], strict=True)) == sorted(note)
     text = report["text"] or {}
-    read, written = text.get("read") or [], text.get("written")
-    assert shown["passages"] == read + ([] if written is None else [written])
-    sides = [not read and report["inputs"], written is None and report["outputs"]]
+    assert shown["read"] == (text.get("read") or [])
+    if text.get("written"):
+        assert shown["answer"] == [text["written"]]
+    assert shown["overridden"] == sum(token["overridden"] for token in text.get("tokens") or [])
+    answers = [text.get(name) for name in ("written", "labels", "entities", "ranking")]
+    sides = [not shown["read"] and report["inputs"], answers == [None] * 4 and report["outputs"]]
     values = [value for side in sides for tensor in side or [] for value in tensor["values"]]
     assert [
         type(value)(cell) for value, cell in zip(values, shown["values"], strict=True)
@@ -106,29 +119,35 @@ def test_the_senders_text_stays_text_in_its_box(page, hostile):
     count, unconfined = page.run(UNCONFINED)
     assert count > 8
     assert not unconfined
-    assert not page.texts("img, a, bdi :not(span.feed)")
+    assert not page.texts("img, a, bdi :not(span.feed, mark)")
     assert "\u202e" not in page.texts("main")[0]
-    assert len(page.texts(".control")) == json.dumps(page.report()).count('{"control":')
+    assert len(page.texts("#input .control")) == 3 * len(page.report()["text"]["read"])
+    check_fits_a_phone(page, hostile)
 
 
-def test_nothing_is_wider_than_a_phone(page, hostile):
+def check_fits_a_phone(page, case):
     page.emulate(width=320)
+    page.enter(case)
+    box = page.run("return document.querySelector('.banner').getBoundingClientRect()")
+    assert 0 <= box["top"] < box["bottom"] <= 720
+    page.run("for (const folded of document.querySelectorAll('details')) folded.open = true")
+    assert not page.run(TOO_WIDE)
+
+
+def test_nothing_is_wider_than_a_phone(page):
     wide = [CASES[name] for name in ("all-types", "large-numbers", "origin", "origin-hostile")]
-    for case in [hostile, *wide, {**CHAT, "checkpoints": []}]:
-        page.enter(case)
-        box = page.run("return document.querySelector('.banner').getBoundingClientRect()")
-        assert 0 <= box["top"] < box["bottom"] <= 720
-        page.run("for (const folded of document.querySelectorAll('details')) folded.open = true")
-        assert not page.run(TOO_WIDE)
+    for case in [*wide, {**CHAT, "checkpoints": []}]:
+        check_fits_a_phone(page, case)
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_there_are_no_barriers(page, scheme):
     page.emulate(scheme=scheme)
     page.run(AXE)
-    page.paste("checkpoints", CHAT["checkpoints"][0])
-    for name, verdict in [("chat", "proven"), ("truncated", "false"), ("updated", "undecided")]:
-        assert page.choose(VECTORS / f"proofs/{name}.json") == verdict
+    proven = [(CASES[name], "proven") for name in ("forced-with-innocent-schema", "reranker")]
+    others = [(CASES["truncated"], "false"), ({**CHAT, "checkpoints": []}, "undecided")]
+    for case, verdict in proven + others:
+        assert page.enter(case) == verdict
         assert not page.run("return axe.run({ preload: false }).then((found) => found.violations)")
 
 
@@ -240,9 +259,7 @@ def test_blank_space_cannot_hide_the_rest_of_a_text(page, tmp_path):
     texts.append("300 line feeds ↵\n\n    indented")
     forgery = Forgery((VECTORS / "proofs/chat-with-lying-note.json").read_bytes())
     forgery.set("note", Note(bytes(32), tuple(("case", text) for text in texts)).encode())
-    file, checkpoint = forgery.seal()
-    (tmp_path / "proof").write_bytes(file)
-    assert page.enter({"proof": tmp_path / "proof", "checkpoints": [str(checkpoint)]}) == "proven"
+    assert page.enter(forgery.case(tmp_path / "proof")) == "proven"
     assert page.texts("#note .gap") == ["300 line feeds", "900 spaces", "50 line feeds, 50 spaces"]
     assert page.find("#note .passage").size["height"] < 60
     assert page.texts("#note .passage")[-1] == texts[-1]
