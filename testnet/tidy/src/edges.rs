@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 29] = [
+const ALLOWED: [(&str, &str); 30] = [
     ("primitives", ""),
     ("proof", "primitives"),
     ("protocol", "primitives"),
@@ -31,9 +31,10 @@ const ALLOWED: [(&str, &str); 29] = [
     ("api", "protocol"),
     ("keystore", "protocol fs api"),
     ("sdk", "protocol proof fs clock ledger model-files api keystore"),
-    ("text", "api"),
-    ("models", "text protocol proof fs onnx-format model-files runner api keystore sdk"),
-    ("gateway", "protocol proof clock runner metrics api keystore sdk text models"),
+    ("constraint", "proof"),
+    ("text", "api constraint"),
+    ("models", "text constraint protocol proof fs onnx-format model-files runner api keystore sdk"),
+    ("gateway", "protocol proof clock runner metrics api keystore sdk text constraint models"),
     (
         "node",
         "protocol ledger consensus net storage sandbox onnx-format runner actors clock metrics api keystore",

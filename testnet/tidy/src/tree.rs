@@ -77,7 +77,7 @@ pub(crate) fn folder(name: &str) -> String {
             format!("engine/{name}")
         }
         "api" | "keystore" | "metrics" | "clock" | "fs" => format!("common/{name}"),
-        "gateway" | "models" | "text" => format!("clients/{name}"),
+        "gateway" | "models" | "text" | "constraint" => format!("clients/{name}"),
         "fixtures" => "testnet/e2e/fixtures".to_owned(),
         "sdk" => "clients/rust".to_owned(),
         "simulator" | "e2e" | "tidy" => format!("testnet/{name}"),
