@@ -165,6 +165,9 @@ class Run:
             "top_p": np.float32([1]),
             "stop": np.int64([1]),
             "scoring": np.zeros((0, 0), np.uint8),
+            "top_k": np.int64([0]),
+            "token_classes": np.uint16([]),
+            "transitions": np.zeros((0, 0), np.int16),
         }
         for name, array in arrays.items():
             np.save(self.folder / name, array)

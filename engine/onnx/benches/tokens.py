@@ -31,6 +31,7 @@ ROWS = [
     ("a further token", 8, 18, 64, 1.25),
     ("a further token", 4, 18, 64, 1.9),
 ]
+CONSTRAINT_RATIO_MAX = 1.2
 
 
 def exported(model, bits, cache):
@@ -44,10 +45,10 @@ def exported(model, bits, cache):
 
 
 @contextlib.contextmanager
-def ours(program, path, prompt, limit):
-    """Gives a function that generates `limit` tokens, and returns the CPU time in nanoseconds and the fuel."""
+def ours(program, path, inputs):
+    """Gives a function that runs a job, and returns the CPU time in nanoseconds and the fuel."""
     with tempfile.NamedTemporaryFile() as file:
-        file.write(engine.pack(engine.generation(prompt, limit)))
+        file.write(engine.pack(inputs))
         file.flush()
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
         with subprocess.Popen([program, "--repeat", path, file.name], **pipes) as process:
@@ -96,6 +97,14 @@ def theirs(folder):
     return run
 
 
+def constraint_ratios(program, path, vocabulary, runs):
+    """The CPU time and the fuel of 64 tokens under a constraint, each divided by that without one."""
+    free = engine.generation([100], 64)
+    with ours(program, path, free) as plain, ours(program, path, free | engine.constraint(vocabulary)) as constrained:
+        best = np.min([(constrained(), plain()) for _ in range(runs)], axis=0)
+    return best[0] / best[1]
+
+
 def main():
     parser = engine.arguments(__doc__)
     parser.add_argument("--palisade", required=True)
@@ -110,12 +119,15 @@ def main():
         peer = theirs(exported(given.model, bits, given.cache))
         prompt, best = np.random.default_rng(1).integers(100, 10_000, length), []
         for limit in sorted({1, 1 + further}):
-            with ours(program, path, prompt, limit) as run:
+            with ours(program, path, engine.generation(prompt, limit)) as run:
                 best.append(np.min([(*run(), peer(prompt, limit)) for _ in range(given.runs)], axis=0) / 1e6)
         ms, fuel, peer_ms = (best[1] - best[0]) / further if further else best[0]
         print(f"| {name}, {bits} bits | {ms:,.1f} | {peer_ms:,.1f} | {ms / peer_ms:.2f} | {fuel:,.1f} |", flush=True)
         failed |= ms / peer_ms > ratio_max
-    return int(failed)
+    config = json.loads((exported(given.model, bits, given.cache) / "genai_config.json").read_text())
+    slower, dearer = constraint_ratios(program, path, config["model"]["vocab_size"], given.runs)
+    print(f"\nUnder a constraint, a token takes {slower:.3f} times the time and {dearer:.3f} times the fuel.")
+    return int(failed or slower > CONSTRAINT_RATIO_MAX)
 
 
 if __name__ == "__main__":

@@ -193,7 +193,8 @@ fn axes_of(model: &ModelManifest, task: Task) -> Option<[InputAxis; 2]> {
     })
 }
 
-/// The most expensive input of a size: no token stops generation, and a `top_p` below 1 makes it sort.
+/// The most expensive unconstrained input of a size: no token stops generation, and a `top_p` below 1
+/// makes it sort.
 fn input_of(model: &ModelManifest, [count, length]: Size, scored: u16) -> Result<Input> {
     let array = |input: &InputSpec| {
         let (dims, element): (&[u16], &[u8]) = match input.name.as_str() {
@@ -201,6 +202,9 @@ fn input_of(model: &ModelManifest, [count, length]: Size, scored: u16) -> Result
             ports::RANDOM => (&[count], &[0; 4]),
             ports::TEMPERATURE | ports::TOP_P => (&[1], &0.5_f32.to_le_bytes()),
             ports::SCORING => (&[scored, 1], &[0]),
+            ports::TOP_K => (&[1], &[0; 8]),
+            ports::TOKEN_CLASSES => (&[0], &[]),
+            ports::TRANSITIONS => (&[0, 0], &[]),
             ports::STOP => (&[1], &(-1_i64).to_le_bytes()),
             ports::ATTENTION_MASK => (&[count, length], &1_i64.to_le_bytes()),
             _ => (&[count, length], &[0; 8]),

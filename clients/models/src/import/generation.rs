@@ -7,12 +7,13 @@
 //!     read the next piece of the text, which extends the cache of keys and values
 //!     if the piece has positions that are scored:
 //!         compute their logits
-//!         if all of the text is read: choose a token and append it to the text
+//!         if all of the text is read: choose a token that the constraint allows, and append it
 //!         look up the log-probability of the token that follows each position
 //! ```
 //! After the prompt, each piece is the one token that was just chosen. The operators used here have the
 //! same form in all operator sets from 11 on.
 
+mod constraint;
 mod export;
 mod sampling;
 
@@ -20,12 +21,12 @@ use palisade_proof::{FuelTerm, InputAxis, ports};
 
 pub(super) use self::export::{CACHE, wrap};
 use self::values::{READ_AFTER, READ_BEFORE, READ_MAX, SCORED};
-use super::graph::{BOOL, Builder, F32, Graph, I64, Node, Port, U8, int, subgraph};
+use super::graph::{BOOL, Builder, F32, Graph, I16, I64, Node, Port, U8, U16, int, subgraph};
 
 /// The tokens of a prompt that are read at once: enough to amortise reading the weights, and few enough
 /// for the activations to stay in the processor's cache.
 pub(super) const PIECE_TOKENS: u32 = 128;
-/// Takes the place of a token if the logits are not numbers, and ends the answer.
+/// Takes the place of a token if the logits are not numbers or no token is allowed, and ends the answer.
 const NO_TOKEN: i64 = -1;
 
 /// What the loop gives a [`Decoder`], besides the piece in [`ports::INPUT_IDS`].
@@ -48,6 +49,9 @@ pub(super) mod axes {
     pub(super) const STOP: InputAxis = InputAxis { input: 4, axis: 0 };
     pub(in crate::import) const SCORED: InputAxis = InputAxis { input: 5, axis: 0 };
     pub(super) const TOP: InputAxis = InputAxis { input: 5, axis: 1 };
+    pub(super) const CLASSIFIED: InputAxis = InputAxis { input: 7, axis: 0 };
+    pub(super) const STATES: InputAxis = InputAxis { input: 8, axis: 0 };
+    pub(super) const CLASSES: InputAxis = InputAxis { input: 8, axis: 1 };
 }
 
 /// The keys or the values of one layer: `[1, heads, tokens, head_size]`.
@@ -81,7 +85,7 @@ const RECORDS: [i32; 4] = [I64, F32, I64, F32];
 struct Job {
     /// i64 `[1]`: the first position that needs logits.
     first_scored: String,
-    /// i64 `[1]`: the number of alternatives for each position.
+    /// i64 `[1]`: the number of alternatives for each position; at least the model's own choice.
     top: String,
     /// The tokens that end the answer.
     stop: String,
@@ -102,12 +106,12 @@ pub(super) fn generate(builder: &mut Builder, mut decoder: Decoder) -> (Vec<Port
 
     let has_work = builder.apply("Less", &[&job.first_scored, READ_MAX]);
     let mut inputs = vec![String::new(), builder.reshape(&has_work, &[]), prompt];
-    inputs.extend(job.empty[1..].iter().cloned().chain([zero]));
+    inputs.extend(job.empty[1..].iter().cloned().chain([zero, constraint::start(builder)]));
     for Cache { element, heads, head_size, .. } in &decoder.caches {
         inputs.push(builder.constant(*element, &[1, *heads, 0, *head_size], Vec::new()));
     }
     let text = builder.fresh_name();
-    let unused: Vec<String> = (0..=decoder.caches.len()).map(|_| builder.fresh_name()).collect();
+    let unused: Vec<String> = (0..decoder.caches.len() + 2).map(|_| builder.fresh_name()).collect();
     let outputs =
         [vec![&text, ports::LOGPROBS, ports::TOP_TOKENS, ports::TOP_LOGPROBS], names(&unused)];
     let body = nested(builder, "step", |builder| step(builder, decoder, &job));
@@ -121,6 +125,9 @@ pub(super) fn generate(builder: &mut Builder, mut decoder: Decoder) -> (Vec<Port
         Port::new(ports::TOP_P, F32, &[Some(1)]),
         Port::new(ports::STOP, I64, &[None]),
         Port::new(ports::SCORING, U8, &[None, None]),
+        Port::new(ports::TOP_K, I64, &[Some(1)]),
+        Port::new(ports::TOKEN_CLASSES, U16, &[None]),
+        Port::new(ports::TRANSITIONS, I16, &[None, None]),
     ];
     let outputs = vec![
         Port::new(ports::TOKENS, I64, &[None]),
@@ -131,10 +138,10 @@ pub(super) fn generate(builder: &mut Builder, mut decoder: Decoder) -> (Vec<Port
     (inputs, outputs)
 }
 
-/// The fuel for lists that do not depend on the model: the stop tokens, and the scores, which each
-/// step copies.
-pub(super) fn fuel_of_lists() -> [FuelTerm; 9] {
-    use axes::{LIMIT, PROMPT, SCORED, STOP, TOP};
+/// The fuel for lists that do not depend on the model: the stop tokens, the constraint, and the scores,
+/// which each step copies.
+pub(super) fn fuel_of_lists() -> impl Iterator<Item = FuelTerm> {
+    use axes::{CLASSES, CLASSIFIED, LIMIT, PROMPT, SCORED, STATES, STOP, TOP};
     [
         (16, &[STOP, LIMIT][..]),
         (8, &[STOP, PROMPT]),
@@ -143,9 +150,17 @@ pub(super) fn fuel_of_lists() -> [FuelTerm; 9] {
         (1, &[TOP, LIMIT, LIMIT]),
         (2, &[TOP, SCORED, LIMIT]),
         (1, &[TOP, SCORED, SCORED]),
-        (1, &[SCORED, LIMIT]),
-        (1, &[SCORED, SCORED]),
+        (150, &[SCORED]),
+        (1, &[LIMIT, LIMIT]),
+        (3, &[SCORED, LIMIT]),
+        (2, &[SCORED, SCORED]),
+        (30_000, &[LIMIT]),
+        (8, &[CLASSIFIED]),
+        (16, &[CLASSIFIED, LIMIT]),
+        (16, &[CLASSES, LIMIT]),
+        (4, &[STATES, CLASSES]),
     ]
+    .into_iter()
     .map(|(coefficient, axes)| FuelTerm { coefficient, axes: axes.to_vec() })
 }
 
@@ -158,6 +173,7 @@ fn job(builder: &mut Builder, last: &str) -> Job {
     let (last, back) = (builder.reshape(last, &[]), builder.scalar(-1));
     let backwards = builder.apply("Range", &[&last, &back, &back]);
     let first_scored = builder.apply("Gather", &[&backwards, &scored]);
+    let top = select(builder, "Greater", &top, &one);
     let table = concat(builder, &zero, &top);
     let empty =
         [(I64, &zero), (F32, &zero), (I64, &table), (F32, &table)].map(|(element, shape)| {
@@ -167,7 +183,8 @@ fn job(builder: &mut Builder, last: &str) -> Job {
     Job { first_scored, top, stop: concat(builder, ports::STOP, &no_token), empty }
 }
 
-/// The body of the loop. Its states are the [`RECORDS`], the number of tokens read, and the caches.
+/// The body of the loop. Its states are the [`RECORDS`], the number of tokens read, the state of the
+/// constraint, and the caches.
 fn step(builder: &mut Builder, decoder: Decoder, job: &Job) -> (Vec<Port>, Vec<Port>) {
     let Decoder { body, hidden, head, logits, caches, piece_tokens, .. } = decoder;
     let records = RECORDS.map(|_| builder.fresh_name());
@@ -199,6 +216,7 @@ fn step(builder: &mut Builder, decoder: Decoder, job: &Job) -> (Vec<Port>, Vec<P
     };
     (0..RECORDS.len()).for_each(|at| state(&records[at], &extended[at], RECORDS[at]));
     state(READ_BEFORE, READ_AFTER, I64);
+    state(constraint::STATE, &constraint::advance(builder, &added[0]), I64);
     caches.iter().for_each(|cache| state(&cache.past, &cache.present, cache.element));
     (inputs, outputs)
 }
@@ -220,7 +238,7 @@ fn next_piece(builder: &mut Builder, text: &str, piece_tokens: u32) {
 
 /// What a step adds to the [`RECORDS`]. `logits` has a row for each position from `first` on.
 fn score(builder: &mut Builder, logits: &str, text: &str, first: &str, job: &Job) -> [String; 4] {
-    let [zero, one] = [0, 1].map(|value| builder.ints(&[value]));
+    let one = builder.ints(&[1]);
     let logprobs = builder.apply("LogSoftmax", &[logits]);
     let length = builder.apply("Shape", &[text]);
     let is_at_end = builder.apply("Equal", &[&length, READ_AFTER]);
@@ -232,18 +250,7 @@ fn score(builder: &mut Builder, logits: &str, text: &str, first: &str, job: &Job
     let following = concat(builder, &given, &token);
     let following = builder.reshape(&following, &[-1, 1]);
     let found = builder.apply_with("GatherElements", &[&logprobs, &following], &[int("axis", 1)]);
-
-    // `TopK` charges for the whole vocabulary even if it selects nothing.
-    let wants_top = builder.apply("Greater", &[&job.top, &zero]);
-    let [top_logprobs, top_tokens] = branch(
-        builder,
-        &wants_top,
-        [F32, I64],
-        |builder| top_k(builder, &logprobs, &job.top),
-        |builder| {
-            [&found, &following].map(|column| builder.apply("Slice", &[column, &zero, &zero, &one]))
-        },
-    );
+    let [top_logprobs, top_tokens] = top_k(builder, &logprobs, &job.top);
     [token, builder.reshape(&found, &[-1]), top_tokens, top_logprobs]
 }
 
@@ -253,12 +260,17 @@ fn new_token(builder: &mut Builder, logits: &str, logprobs: &str) -> String {
     let number = builder.apply("Sub", &[READ_AFTER, &prompt_length]);
     let random = builder.apply("Gather", &[ports::RANDOM, &number]);
     let last = builder.pick(logits, 0, -1);
-    let token = sampling::choose(builder, &last, &random);
+    let allowed = constraint::mask(builder, &last);
+    let token = sampling::choose(builder, &allowed, &random);
     // One logit that is NaN or +∞ makes all log-probabilities of its row NaN.
     let column = builder.pick(logprobs, 1, 0);
     let any = builder.pick(&column, 0, -1);
-    let (is_broken, no_token) = (builder.apply("IsNaN", &[&any]), builder.scalar(NO_TOKEN));
-    builder.apply("Where", &[&is_broken, &no_token, &token])
+    let is_broken = builder.apply("IsNaN", &[&any]);
+    let chosen = builder.apply("Gather", &[&allowed, &token]);
+    let is_forbidden = builder.apply("IsInf", &[&chosen]);
+    let fails = builder.apply("Or", &[&is_broken, &is_forbidden]);
+    let no_token = builder.scalar(NO_TOKEN);
+    builder.apply("Where", &[&fails, &no_token, &token])
 }
 
 /// Whether another step follows. `token` has one element, or none within the prompt.

@@ -87,6 +87,9 @@ def job(prompt, limit=0, scored=0, top=0, temperature=0.0, top_p=1.0):
         "top_p": np.float32([top_p]),
         "stop": np.int64([-1]),
         "scoring": np.zeros((scored, top), np.uint8),
+        "top_k": np.int64([0]),
+        "token_classes": np.uint16([]),
+        "transitions": np.zeros((0, 0), np.int16),
     }
 
 
@@ -163,6 +166,8 @@ def test_weights_that_are_not_finite_are_not_quantised(palisade, save_tiny, valu
 def test_onnxruntime_runs_the_file(palisade, save_tiny, precision):
     imported = palisade.import_model(save_tiny(tiny("gemma2", FAMILIES["gemma2"])), "--precision", precision)
     session, inputs = onnxruntime.InferenceSession(imported["file"]), job(PROMPT, 8, 3, 2, 0.8, 0.9)
+    inputs |= {"token_classes": np.uint16(np.arange(VOCABULARY) % 2), "transitions": np.int16([[1, -1], [-1, 0]])}
+    inputs |= {"top_k": np.int64([9])}
     outputs, _ = palisade.run(imported["root"], **inputs)
     for found, expected in zip(outputs.values(), session.run(list(outputs), inputs), strict=True):
         np.testing.assert_allclose(found, expected, atol=1e-4)

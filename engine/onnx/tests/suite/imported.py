@@ -100,6 +100,7 @@ def cases(palisade):
     """Names, model bytes and inputs. `palisade` is the path of the command line."""
     numbers = np.random.default_rng(1)
     inputs = engine.generation(numbers.integers(WORDS, size=139), 6, scoring=(130, 3), temperature=0.8, top_p=0.9)
+    inputs |= engine.constraint(WORDS)
     ids = numbers.integers(WORDS, size=(3, 140))
     inputs |= {"input_ids": ids, "attention_mask": np.tri(3, 140, 137, np.int64), "token_type_ids": ids % 2}
     for family, task, precision in VARIANTS:

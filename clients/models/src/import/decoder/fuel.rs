@@ -14,7 +14,7 @@ use crate::import::generation::{PIECE_TOKENS, fuel_of_lists};
 const MARGIN: f64 = 1.04;
 /// Starting the nodes of one layer, and those around the layers. Opening the model costs twice that.
 const LAYER_NODES: f64 = 36_000.0;
-const OTHER_NODES: f64 = 120_000.0;
+const OTHER_NODES: f64 = 140_000.0;
 /// From this many elements on, a tensor costs 1 more for each, because its memory is always new.
 const LARGE_TENSOR: usize = 8 << 20;
 /// Attention computes this many queries at once, and charges for this many keys more than they see.

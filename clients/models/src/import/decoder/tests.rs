@@ -121,7 +121,22 @@ fn job(prompt: &[i64], limit: usize, scoring: [usize; 2]) -> Vec<Tensor> {
         tensor(&[1], vec![0.99_f32]),
         tensor(&[1], vec![-1_i64]),
         tensor(&scoring, vec![0_u8; scoring[0] * scoring[1]]),
+        tensor(&[1], vec![0_i64]),
+        tensor::<u16>(&[0], Vec::new()),
+        tensor::<i16>(&[0, 0], Vec::new()),
     ]
+}
+
+/// Adds a constraint for the first `tokens` ids. The class of each is its remainder by the length of a row.
+fn constrained(mut job: Vec<Tensor>, tokens: u16, rows: &[&[i16]]) -> Vec<Tensor> {
+    let classes = u16::try_from(rows[0].len()).unwrap();
+    job[7] = tensor(&[tokens.into()], (0..tokens).map(|id| id % classes).collect());
+    job[8] = tensor(&[rows.len(), classes.into()], rows.concat());
+    job
+}
+
+fn ids(tensor: &Tensor) -> &[i64] {
+    tensor.elements().unwrap()
 }
 
 /// The inputs of an embedding job.
@@ -208,7 +223,7 @@ fn scoring_changes_no_token_and_only_a_new_token_stops_the_answer() {
     let (plain, scored) = (run([0, 0], &[]), run([135, 2], &[]));
     assert_eq!(
         plain.iter().map(Tensor::dims).collect::<Vec<_>>(),
-        [&[5][..], &[5], &[5, 0], &[5, 0]]
+        [&[5][..], &[5], &[5, 1], &[5, 1]]
     );
     assert_eq!((&plain[0], &bits(&plain[1])[..]), (&scored[0], &bits(&scored[1])[135..]));
     let all: Vec<i64> = (0..VOCABULARY as i64).collect();
@@ -216,6 +231,70 @@ fn scoring_changes_no_token_and_only_a_new_token_stops_the_answer() {
         run([139, 0], &all)[0].elements::<i64>().unwrap(),
         &plain[0].elements::<i64>().unwrap()[..1]
     );
+}
+
+#[test]
+fn a_constraint_changes_the_tokens_but_not_their_scores() {
+    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::Int8);
+    let in_turn: [&[i16]; 3] = [&[1, -1, -1], &[-1, 2, -1], &[-1, -1, 0]];
+    // The list of classes may be shorter or longer than the logits.
+    for (temperature, tokens) in [(0.0_f32, 21), (0.0, 7), (3.0, 7), (3.0, 30)] {
+        let mut inputs = constrained(job(&text(140), 30, [0, VOCABULARY]), tokens, &in_turn);
+        inputs[2] = tensor(&[1], vec![temperature]);
+        let answer = model.run(inputs, 1).unwrap();
+        assert_eq!(answer[0].len(), 30);
+        let steps = ids(&answer[0]).iter().zip(ids(&answer[2]).chunks(VOCABULARY));
+        for ((token, ranking), step) in steps.zip(0..) {
+            let is_allowed = |id: &&i64| **id % 3 == step % 3 && **id < tokens.into();
+            assert!(is_allowed(&token));
+            assert!(temperature > 0.0 || ranking.iter().find(is_allowed) == Some(token));
+        }
+        let whole = [&text(140), ids(&answer[0])].concat();
+        assert_eq!(model.run(job(&whole, 0, [30, VOCABULARY]), 1).unwrap()[1..], answer[1..]);
+    }
+}
+
+#[test]
+fn no_input_makes_a_job_write_a_forbidden_token() {
+    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::F32);
+    let run = |temperature: f32, random: f32, rows: &[&[i16]]| {
+        let mut inputs = constrained(job(&text(9), 3, [0, 0]), 2, rows);
+        (inputs[1], inputs[2]) = (tensor(&[3], vec![random; 3]), tensor(&[1], vec![temperature]));
+        inputs[3] = tensor(&[1], vec![1.0_f32]);
+        model.run(inputs, 1).map(|outputs| ids(&outputs[0]).to_vec())
+    };
+    for temperature in [0.0, 1.0] {
+        assert_eq!(run(temperature, 0.0, &[&[-1, 1], &[-1, -1]]), Ok(vec![1, -1]));
+    }
+    for (temperature, random) in [(1.0, 2.0), (1.0, -1.0), (1.0, f32::NAN), (f32::INFINITY, 0.5)] {
+        assert_eq!(run(temperature, random, &[&[-1, 0]]), Ok(vec![-1]));
+    }
+    assert_eq!(run(0.0, 0.0, &[&[-1, 1]]), Err(ErrorKind::Trap));
+}
+
+#[test]
+fn top_k_samples_from_the_most_likely_tokens() {
+    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::F32);
+    for (top_k, expected) in [(1_i64, 1), (3, 3), (0, VOCABULARY), (1_000, VOCABULARY)] {
+        let mut inputs = job(&[1], 200, [0, VOCABULARY]);
+        (inputs[2], inputs[3]) = (tensor(&[1], vec![1e30_f32]), tensor(&[1], vec![1.0_f32]));
+        inputs[6] = tensor(&[1], vec![top_k]);
+        let answer = model.run(inputs, 1).unwrap();
+        let steps = ids(&answer[0]).iter().zip(ids(&answer[2]).chunks(VOCABULARY));
+        let ranks = steps.filter_map(|(token, ranking)| ranking.iter().position(|id| id == token));
+        assert_eq!(ranks.max(), Some(expected - 1));
+    }
+}
+
+#[test]
+fn the_formula_covers_a_constraint() {
+    let model = Loaded::new(&config("llama", Value::Null), GENERATION, Precision::Int8);
+    for (tokens, classes, limit) in [(21, 1, 50), (60_000, 2, 1), (60_000, 2, 50), (21, 60_000, 50)]
+    {
+        let inputs = constrained(job(&[1], limit, [0, 0]), tokens, &[&vec![0; classes]]);
+        let percent = model.limit_percent(inputs);
+        assert!(percent >= 100, "{tokens} {classes} {limit}: {percent}");
+    }
 }
 
 #[test]
