@@ -1,18 +1,21 @@
 //! [`Pipeline`]: the steps from text to tokens and back.
 
 mod controls;
+mod enclosed;
+mod row;
 mod split;
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
 
-use tokenizers::{Encoding, Result, Token};
+use tokenizers::Result;
 
 use self::controls::{Controls, Occurrence};
+pub use self::row::{Row, RowLimit, Side, Span};
 pub use self::split::ShownToken;
 use crate::template::Template;
-use crate::{Chat, Role, TextSettings};
+use crate::{CallSyntax, Chat, Role, TextSettings};
 
 /// A tokenizer and a chat template that run in this process, without limits. For the files of a model
 /// that somebody else has published, use a [`Tokenizer`](crate::Tokenizer).
@@ -39,30 +42,29 @@ impl Pipeline {
         Ok(Self { tokenizer, template, controls, settings })
     }
 
-    /// The tokens of a caller's text, after the default prompt and with those that the model expects
-    /// around a text. The name of a control token in it is tokenised as its characters.
-    pub fn encode(&self, text: &str) -> Result<Vec<u32>> {
-        let prompt = self.fold_case(&self.settings.default_prompt);
-        let text = [&*prompt, &self.fold_case(text)].concat();
-        let ids = self.tokenize(&text, &self.find_controls(&prompt))?;
-        let tokens = ids.into_iter().map(|id| Token::new(id, String::new(), (0, 0))).collect();
-        let framed = self.tokenizer.post_process(Encoding::from_tokens(tokens, 0), None, true)?;
-        Ok(framed.get_ids().to_vec())
-    }
-
     /// The prompt for the next message of the assistant. It has exactly the control tokens that the
-    /// template writes if the messages cannot spell any.
+    /// template writes if the caller's strings cannot spell any. A template that ignores tools gets them
+    /// as part of the messages.
     pub fn encode_chat(&self, chat: &Chat) -> Result<Vec<u32>> {
         let template = self.template()?;
+        let chat = &template.adapt_tools(chat.clone().parse_arguments()?)?;
         let mask = self.controls.mask_for(chat)?;
         let masked = mask.apply(chat, |_| true);
         let mut text = template.render(&masked)?;
         let mut allowed = self.find_controls(&text);
+        self.check_not_enclosed(
+            &masked,
+            mask.tracer,
+            allowed.iter().map(|one| &text[one.bytes.clone()]),
+        )?;
         // A template may look for what is masked, such as `</think>` to drop the assistant's earlier
-        // reasoning. Control tokens of other roles stay masked, so that they cannot replace its own.
-        let open = mask.apply(chat, |message| {
-            message.role != Role::Assistant && !self.find_controls(&message.content).is_empty()
-        });
+        // reasoning. Control tokens in other strings stay masked, so that they cannot replace its own.
+        let mut open = mask.apply(chat, |text| !self.find_controls(text).is_empty());
+        for (message, original) in open.messages.iter_mut().zip(&chat.messages) {
+            if message.role == Role::Assistant {
+                message.content.clone_from(&original.content);
+            }
+        }
         if open != masked
             && let Ok(open_text) = template.render(&open)
         {
@@ -72,7 +74,21 @@ impl Pipeline {
             }
         }
         let (text, allowed) = mask.remove(&text, &allowed);
+        if let Some(tool) = chat.tools.iter().find(|tool| !text.contains(&tool.function.name)) {
+            let name = &tool.function.name;
+            return Err(format!("the chat template leaves out the tool {name:?}; check the order of the messages and chat_template_kwargs").into());
+        }
         self.tokenize(&text, &allowed)
+    }
+
+    /// How the model writes tool calls; `None` if its template has a syntax that is not supported.
+    pub fn call_syntax(&self) -> Result<Option<CallSyntax>> {
+        Ok(self.template()?.call_syntax().map(|syntax| {
+            let text = syntax.write(&[("f", "{}"); 2]);
+            let found = self.find_controls(&text).into_iter();
+            let tokens = found.map(|one| (one.id, text[one.bytes].to_owned())).collect();
+            CallSyntax { tokens, ..syntax }
+        }))
     }
 
     /// The text that `ids` add to the text of `context`, without special tokens. Many decoders drop the

@@ -1,10 +1,12 @@
 //! [`Template`]: a chat template, with the settings, variables and functions that `transformers` gives it
 //! in `utils/chat_template_utils.py`.
 
+mod generic_tools;
 mod json;
 mod python;
 #[cfg(test)]
 mod tests;
+mod tools;
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -14,43 +16,26 @@ use minijinja::machinery::{self, CodeGenerator, Instruction, Token};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Serde;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, Value, context};
-use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::parse_strftime_borrowed;
+
+use crate::{Chat, Message, Role};
 
 /// Errors name it, with a line number.
 const NAME: &str = "chat template";
 const QUESTION: &str = "What is the capital of France?";
-
-/// What a chat template is applied to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chat {
-    pub messages: Vec<Message>,
-    /// The time that `strftime_now` shows, in UTC.
-    pub unix_seconds: u64,
-}
-
-/// One turn of a chat.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Message {
-    pub role: Role,
-    pub content: String,
-}
-
-/// Not a free text, because templates build control tokens from it: `'<|' + role + '|>'`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Role {
-    System,
-    User,
-    Assistant,
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
-}
+/// The variables of each rendering, and the arguments that `apply_chat_template` acts on itself.
+const RESERVED: [&str; 9] = [
+    "messages",
+    "tools",
+    "documents",
+    "add_generation_prompt",
+    "strftime_now",
+    "chat_template",
+    "continue_final_message",
+    "truncation",
+    "max_length",
+];
 
 #[derive(Debug)]
 pub(crate) struct Template {
@@ -93,7 +78,15 @@ impl Template {
     }
 
     pub(crate) fn render(&self, chat: &Chat) -> Result<String, Error> {
-        self.render_messages(Serde(&chat.messages).into(), chat.unix_seconds)
+        let is_reserved = |name: &&String| {
+            RESERVED.contains(&name.as_str())
+                || name.ends_with("_token")
+                || self.jinja.globals().any(|(global, _)| global == *name)
+        };
+        if let Some(name) = chat.variables.keys().find(is_reserved) {
+            return Err(invalid(format!("chat_template_kwargs cannot set {name:?}; remove it")));
+        }
+        self.evaluate(variables_of(chat))
     }
 
     /// Tries the sample conversations, and returns the first that the template accepts.
@@ -111,8 +104,9 @@ impl Template {
         let (chat, text) = accepted.ok_or(rejection)?;
         // Some templates for images and text silently drop a message that is a string.
         let parts = vec![Value::from_pairs([("type", "text"), ("text", QUESTION)])];
-        let with_parts =
-            self.render_messages(vec![context! { role => "user", content => parts }].into(), 0);
+        let mut variables = variables_of(&chat);
+        variables.insert("messages", vec![context! { role => "user", content => parts }].into());
+        let with_parts = self.evaluate(variables);
         if !text.contains(QUESTION) && with_parts.is_ok_and(|text| text.contains(QUESTION)) {
             return Err(invalid("the chat template drops messages of plain text"));
         }
@@ -127,18 +121,13 @@ impl Template {
             Token::String(text) => Some(text.into()),
             _ => None,
         });
-        let written = samples().into_iter().flat_map(|chat| self.render(&chat));
+        let written =
+            samples().into_iter().chain([tools::round_trip()]).flat_map(|chat| self.render(&chat));
         literals.chain(written).collect::<Vec<_>>().join("\n")
     }
 
-    fn render_messages(&self, messages: Value, unix_seconds: u64) -> Result<String, Error> {
-        let variables = context! {
-            messages,
-            tools => (),
-            documents => (),
-            add_generation_prompt => true,
-            strftime_now => Value::from_function(move |format: &str| strftime(format, unix_seconds)),
-        };
+    fn evaluate(&self, variables: BTreeMap<&str, Value>) -> Result<String, Error> {
+        let variables = Value::from_pairs(variables);
         let mut compiler = CodeGenerator::new(NAME, &self.source);
         compiler.compile_stmt(&machinery::parse(&self.source, NAME, self.syntax.clone())?);
         let (mut code, blocks) = compiler.finish();
@@ -155,6 +144,19 @@ impl Template {
         machinery::eval(&self.jinja, &code, variables, &blocks, output, AutoEscape::None)?;
         Ok(text)
     }
+}
+
+fn variables_of(chat: &Chat) -> BTreeMap<&str, Value> {
+    let unix_seconds = chat.unix_seconds;
+    let own = [
+        ("messages", Serde(&chat.messages).into()),
+        ("tools", Serde(Some(&chat.tools).filter(|tools| !tools.is_empty())).into()),
+        ("documents", ().into()),
+        ("add_generation_prompt", true.into()),
+        ("strftime_now", Value::from_function(move |format: &str| strftime(format, unix_seconds))),
+    ];
+    let given = chat.variables.iter().map(|(name, value)| (name.as_str(), Serde(value).into()));
+    given.chain(own).collect()
 }
 
 /// `{% generation %}` marks the assistant's text for training. Like `{% with %}`, it writes its body in a
@@ -177,11 +179,7 @@ fn samples() -> [Chat; 4] {
     let (system, user) = ((Role::System, "Be brief"), (Role::User, QUESTION));
     let assistant = (Role::Assistant, "Paris");
     [&[user][..], &[system, user], &[user, assistant, user], &[system, user, assistant, user]].map(
-        |turns| {
-            let messages =
-                turns.iter().map(|&(role, text)| Message { role, content: text.to_owned() });
-            Chat { messages: messages.collect(), unix_seconds: 0 }
-        },
+        |turns| Vec::from_iter(turns.iter().map(|&(role, text)| Message::new(role, text))).into(),
     )
 }
 

@@ -12,7 +12,7 @@ use palisade_api::{ErrorCode, Problem, printable};
 use serde::de::DeserializeOwned;
 
 use crate::wire::{self, REPLY_BYTES_MAX, Reply, Request, Setup};
-use crate::{Chat, ShownToken, TextSettings, WORKER_MODE};
+use crate::{CallSyntax, Chat, Row, RowLimit, ShownToken, Span, TextSettings, WORKER_MODE};
 
 /// A worker's address space is this, and a multiple of its `tokenizer.json` for parsing that.
 const MEMORY_BASE_BYTES: u64 = 512 << 20;
@@ -69,9 +69,30 @@ impl Tokenizer {
         self.call(&Request::Encode(text.to_owned()))
     }
 
+    /// See [`Pipeline::encode_row`](crate::Pipeline::encode_row).
+    pub fn encode_row(&self, first: &str, second: Option<&str>, limit: RowLimit) -> Result<Row> {
+        let (first, second) = (first.to_owned(), second.map(str::to_owned));
+        self.call(&Request::EncodeRow { first, second, limit })
+    }
+
+    /// See [`Pipeline::spans`](crate::Pipeline::spans).
+    pub fn spans(&self, text: &str, limit: RowLimit) -> Result<Vec<Span>> {
+        self.call(&Request::Spans { text: text.to_owned(), limit })
+    }
+
+    /// See [`Pipeline::join`](crate::Pipeline::join).
+    pub fn join(&self, lists: Vec<Vec<String>>) -> Result<Vec<String>> {
+        self.call(&Request::Join(lists))
+    }
+
     /// See [`Pipeline::encode_chat`](crate::Pipeline::encode_chat).
     pub fn encode_chat(&self, chat: Chat) -> Result<Vec<u32>> {
         self.call(&Request::EncodeChat(chat))
+    }
+
+    /// See [`Pipeline::call_syntax`](crate::Pipeline::call_syntax).
+    pub fn call_syntax(&self) -> Result<Option<CallSyntax>> {
+        self.call(&Request::CallSyntax)
     }
 
     /// See [`Pipeline::decode`](crate::Pipeline::decode).

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Chat, ShownToken, TextSettings};
+use crate::{Chat, RowLimit, ShownToken, TextSettings};
 
 /// More than the largest `tokenizer.json`, or the largest request of the gateway after escaping.
 pub(crate) const REQUEST_BYTES_MAX: u64 = 128 << 20;
@@ -28,9 +28,13 @@ pub(crate) struct Setup {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     Encode(String),
+    EncodeRow { first: String, second: Option<String>, limit: RowLimit },
+    Spans { text: String, limit: RowLimit },
+    Join(Vec<Vec<String>>),
     EncodeChat(Chat),
     Decode { context: Vec<u32>, ids: Vec<u32> },
     CheckTemplate,
+    CallSyntax,
     IsUsualSplit(Vec<ShownToken>),
 }
 

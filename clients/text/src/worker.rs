@@ -53,8 +53,14 @@ fn serve() -> io::Result<()> {
         allow(setup.cpu_time)?;
         match wire::read(&mut input, REQUEST_BYTES_MAX)? {
             Request::Encode(text) => reply(pipeline.encode(&text)),
+            Request::EncodeRow { first, second, limit } => {
+                reply(pipeline.encode_row(&first, second.as_deref(), limit))
+            }
+            Request::Spans { text, limit } => reply(pipeline.spans(&text, limit)),
+            Request::Join(lists) => reply(pipeline.join(lists)),
             Request::EncodeChat(chat) => reply(pipeline.encode_chat(&chat)),
             Request::Decode { context, ids } => reply(pipeline.decode(&context, &ids)),
+            Request::CallSyntax => reply(pipeline.call_syntax()),
             Request::CheckTemplate => reply(pipeline.check_template()),
             Request::IsUsualSplit(row) => reply(Ok(pipeline.is_usual_split(&row))),
         }?;

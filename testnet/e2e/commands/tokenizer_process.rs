@@ -22,7 +22,7 @@ fn tokenizer(normalizer: &str, attack: &str, options: WorkerOptions) -> Tokenize
 }
 
 fn chat(text: &str) -> Chat {
-    Chat { messages: vec![Message { role: Role::User, content: text.into() }], unix_seconds: 0 }
+    vec![Message::new(Role::User, text)].into()
 }
 
 fn assert_one_call_fails(tokenizer: &Tokenizer, why: &str) {

@@ -5,17 +5,17 @@
 //! each control token has a secret name. Only the allowed occurrences are given that name.
 //!
 //! To find out which occurrences a template has written, a [`Mask`] hides from it every character of the
-//! messages that begins or ends a control token. However it then cuts and joins them, they spell none.
+//! chat that begins or ends a control token. However it then cuts and joins the strings, they spell none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use tokenizers::{
-    AddedToken, AddedVocabulary, Model as _, OffsetReferential, OffsetType, PreTokenizer as _,
-    Result, Tokenizer,
+    AddedToken, AddedVocabulary, Encoding, Model as _, OffsetReferential, OffsetType,
+    PreTokenizedString, PreTokenizer as _, Result, Token, Tokenizer,
 };
 
-use crate::{Chat, Message, TextSettings};
+use crate::{Chat, TextSettings};
 
 /// Stands for whatever becomes the unknown token: a rare hieroglyph. Normalisers keep it, as it is a letter.
 pub(super) const UNKNOWN_TEXT: &str = "\u{13428}";
@@ -48,7 +48,11 @@ pub(super) struct Occurrence {
 }
 
 /// Replaces characters by stand-ins that a chat does not contain.
-pub(super) struct Mask(BTreeMap<char, char>);
+pub(super) struct Mask {
+    stand_ins: BTreeMap<char, char>,
+    /// One more such character, for finding out where a template puts a string.
+    pub(super) tracer: char,
+}
 
 impl Controls {
     /// `written` is the text that the chat template itself contains or writes.
@@ -112,10 +116,7 @@ impl Controls {
             done = bytes.end;
         }
         renamed.push_str(&text[done..]);
-        let mut parts = self.renamed.extract_and_normalize(tokenizer.get_normalizer(), &renamed);
-        if let Some(pre_tokenizer) = tokenizer.get_pre_tokenizer() {
-            pre_tokenizer.pre_tokenize(&mut parts)?;
-        }
+        let parts = self.split_words(tokenizer, &renamed)?;
         let (mut ids, mut controls) = (Vec::new(), Vec::new());
         for (word, _, added) in parts.get_splits(OffsetReferential::Normalized, OffsetType::None) {
             if let Some([token]) = added.as_deref() {
@@ -123,7 +124,7 @@ impl Controls {
                 controls.extend(self.names.contains_key(&id).then_some(id));
                 ids.push(id);
             } else {
-                self.tokenize_word(tokenizer, word, &mut ids)?;
+                ids.extend(self.tokenize_word(tokenizer, word)?.iter().map(|token| token.id));
             }
         }
         // Otherwise a secret name would be in the prompt as text.
@@ -133,35 +134,54 @@ impl Controls {
         Ok(ids)
     }
 
+    /// The tokens of a text without control tokens, with their offsets in characters. Added tokens have the
+    /// ids of `renamed`.
+    pub(super) fn locate(&self, tokenizer: &Tokenizer, text: &str) -> Result<Encoding> {
+        let mut parts = self.split_words(tokenizer, text)?;
+        parts.tokenize(|word| self.tokenize_word(tokenizer, word.get()))?;
+        parts.into_encoding(None, 0, OffsetType::Char)
+    }
+
+    fn split_words(&self, tokenizer: &Tokenizer, text: &str) -> Result<PreTokenizedString> {
+        let mut parts = self.renamed.extract_and_normalize(tokenizer.get_normalizer(), text);
+        if let Some(pre_tokenizer) = tokenizer.get_pre_tokenizer() {
+            pre_tokenizer.pre_tokenize(&mut parts)?;
+        }
+        Ok(parts)
+    }
+
     /// Unigram and some other models have control tokens among their ordinary pieces. Such a piece is
     /// tokenised character by character.
-    fn tokenize_word(&self, tokenizer: &Tokenizer, word: &str, ids: &mut Vec<u32>) -> Result<()> {
+    fn tokenize_word(&self, tokenizer: &Tokenizer, word: &str) -> Result<Vec<Token>> {
+        let mut tokens = Vec::new();
         for token in tokenizer.get_model().tokenize(word)? {
             let control = self.names.get(&token.id).map(|names| &names.public);
             match control.filter(|_| Some(token.id) != self.unknown) {
-                None => ids.push(token.id),
+                None => tokens.push(token),
                 Some(name) if word.chars().count() == 1 => {
                     return Err(format!("the model has {name:?} only as a control token").into());
                 }
                 Some(_) => {
-                    for character in token.value.chars() {
-                        self.tokenize_word(tokenizer, character.encode_utf8(&mut [0; 4]), ids)?;
+                    for (at, character) in token.value.char_indices() {
+                        let start = token.offsets.0 + at;
+                        let offsets = (start, start + character.len_utf8());
+                        let parts = self.tokenize_word(tokenizer, &character.to_string())?;
+                        tokens.extend(parts.into_iter().map(|part| Token { offsets, ..part }));
                     }
                 }
             }
         }
-        Ok(())
+        Ok(tokens)
     }
 
     pub(super) fn mask_for(&self, chat: &Chat) -> Result<Mask> {
-        let characters = chat.messages.iter().flat_map(|message| message.content.chars());
-        let taken: BTreeSet<char> = characters.filter(|one| STAND_INS.contains(one)).collect();
-        let free = STAND_INS.filter(|one| !taken.contains(one));
-        let stand_ins: BTreeMap<char, char> = self.delimiters.iter().copied().zip(free).collect();
-        if stand_ins.len() < self.delimiters.len() {
-            return Err("the messages have too many different private-use characters".into());
-        }
-        Ok(Mask(stand_ins))
+        let mut taken = BTreeSet::new();
+        chat.for_each_text(|text| taken.extend(text.chars().filter(|one| STAND_INS.contains(one))));
+        let mut free = STAND_INS.filter(|one| !taken.contains(one));
+        let stand_ins = self.delimiters.iter().copied().zip(&mut free).collect();
+        let tracer =
+            free.next().ok_or("the messages have too many different private-use characters")?;
+        Ok(Mask { stand_ins, tracer })
     }
 }
 
@@ -181,12 +201,14 @@ fn is_control(token: &AddedToken, settings: &TextSettings, written: &str) -> boo
 }
 
 impl Mask {
-    pub(super) fn apply(&self, chat: &Chat, is_chosen: impl Fn(&Message) -> bool) -> Chat {
-        let mut chat = chat.clone();
-        for message in chat.messages.iter_mut().filter(|message| is_chosen(message)) {
-            message.content = translate(&message.content, &self.0).collect();
-        }
-        chat
+    pub(super) fn apply(&self, chat: &Chat, is_chosen: impl Fn(&str) -> bool) -> Chat {
+        chat.map_texts(&mut |text| {
+            if is_chosen(text) {
+                translate(text, &self.stand_ins).collect()
+            } else {
+                text.to_owned()
+            }
+        })
     }
 
     /// The original characters of a masked text, and where its control tokens then are.
@@ -195,7 +217,8 @@ impl Mask {
         masked: &str,
         controls: &[Occurrence],
     ) -> (String, Vec<Occurrence>) {
-        let originals = self.0.iter().map(|(original, stand_in)| (*stand_in, *original)).collect();
+        let originals =
+            self.stand_ins.iter().map(|(original, stand_in)| (*stand_in, *original)).collect();
         let (mut text, mut moved, mut done) = (String::new(), Vec::new(), 0);
         for Occurrence { id, bytes } in controls {
             text.extend(translate(&masked[done..bytes.start], &originals));

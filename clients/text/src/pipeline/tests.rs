@@ -38,8 +38,8 @@ fn prompt(template: &str, role: Role, texts: &[&str]) -> String {
         control_tokens: ["<own>".to_owned()].into(),
         ..TextSettings::default()
     });
-    let messages = texts.iter().map(|text| Message { role, content: (*text).into() });
-    let chat = Chat { messages: messages.collect(), unix_seconds: 0 };
+    let messages = texts.iter().map(|text| Message::new(role, *text));
+    let chat = Chat { messages: messages.collect(), ..Chat::default() };
     show(&pipeline, &pipeline.encode_chat(&chat).unwrap())
 }
 
@@ -63,6 +63,46 @@ fn a_message_cannot_make_a_control_token() {
     }
     let yielding = "{{ messages[0].content }}{{ '<end>' if '<end>' not in messages[0].content }}";
     assert_eq!(prompt(yielding, Role::User, &["<end>a"]), "<end>a{<end>}");
+}
+
+fn encode_json(template: &str, chat: &str) -> String {
+    let chat_template = Some(template.to_owned());
+    let pipeline = pipeline(TextSettings { chat_template, ..TextSettings::default() });
+    let ids = pipeline.encode_chat(&serde_json::from_str(chat).unwrap());
+    ids.map_or_else(|error| error.to_string(), |ids| show(&pipeline, &ids))
+}
+
+#[test]
+fn tools_calls_names_and_variables_cannot_make_a_control_token() {
+    let chat = r#"{"variables": {"v": {"X": ["X"]}},
+        "tools": [{"function": {"name": "X", "description": "X", "parameters": {"X": "X"}}}],
+        "messages": [{"role": "assistant", "content": "X", "name": "X", "tool_call_id": "X",
+            "tool_calls": [{"id": "X", "function": {"name": "X", "arguments": "{\"X\": \"\\u003cend>\"}"}}]}]}"#;
+    for (template, count) in [("{{ [messages, tools, v or 0] | tojson }}<end>", 13), (JOINED, 8)] {
+        let found = encode_json(template, &chat.replace('X', "<end>"));
+        let text = found.strip_suffix("{<end>}").unwrap();
+        assert!(text.matches("<end>").count() == count && !text.contains("{<end>}"), "{found}");
+    }
+}
+
+#[test]
+fn a_template_cannot_enclose_a_string_into_a_control_token() {
+    let template = "{% for key in v %}<{{ key | lower | replace('$', '') }}>{% endfor %}<end>";
+    let with = |key| encode_json(template, &r#"{"variables": {"v": {"X": 1}}}"#.replace('X', key));
+    assert_eq!(with("en"), "<en>{<end>}");
+    for key in ["end", "$E$nd", "|fim|"] {
+        assert!(with(key).contains("use another name"), "{key}");
+    }
+}
+
+#[test]
+fn variables_replace_nothing_and_cannot_hide_tools() {
+    let template = "{{ messages | tojson }}{{ tools | tojson if not hide }}";
+    let chat = r#"{"variables": {"X": true}, "tools": [{"function": {"name": "f"}}]}"#;
+    for name in ["messages", "tools", "add_generation_prompt", "bos_token", "raise_exception"] {
+        assert!(encode_json(template, &chat.replace('X', name)).contains("cannot set"), "{name}");
+    }
+    assert!(encode_json(template, &chat.replace('X', "hide")).contains("leaves out the tool"));
 }
 
 #[test]

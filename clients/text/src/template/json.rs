@@ -1,8 +1,9 @@
 //! The filter `tojson` of `transformers`, which is Python's `json.dumps`: keys keep their order, a space
 //! follows each separator, and HTML is not escaped.
 
-use minijinja::value::{Kwargs, ValueKind};
+use minijinja::value::{Kwargs, Serde, ValueKind};
 use minijinja::{Error, Value};
+use serde::Serialize;
 
 use super::invalid;
 use super::python::float_repr;
@@ -36,6 +37,11 @@ pub(super) fn tojson(
             .map(|flag| flag.is_some_and(|flag| flag.is_true()));
     options.assert_all_used()?;
     Style { ensure_ascii, indent, item_separator, key_separator, sort_keys }.value(value, 0)
+}
+
+/// `value | tojson`.
+pub(super) fn dumps(value: &impl Serialize) -> Result<String, Error> {
+    tojson(&Serde(value).into(), None, None, Kwargs::from_iter::<[(&str, Value); 0]>([]))
 }
 
 impl Style {

@@ -5,8 +5,8 @@ fn template(source: &str) -> Template {
 }
 
 fn render(source: &str) -> Result<String, Error> {
-    let messages = vec![Message { role: Role::User, content: " <é> ".to_owned() }];
-    template(source).render(&Chat { messages, unix_seconds: 1_709_622_489 })
+    let messages = vec![Message::new(Role::User, " <é> ")];
+    template(source).render(&Chat { messages, unix_seconds: 1_709_622_489, ..Chat::default() })
 }
 
 /// `test_text.py` checks that `transformers` gives the expected texts too.
@@ -42,4 +42,16 @@ fn a_template_may_reject_some_conversations_but_not_fail_on_them() {
         let error = template(source).check().unwrap_err().to_string();
         assert!(error.contains(why), "{source}: {error}");
     }
+}
+
+/// `test_text.py` covers the other families with their published templates.
+#[test]
+fn calls_may_be_a_list_with_ids() {
+    let source = r#"{{ tools | tojson }}{% for m in messages %}{% if m.tool_calls %}[CALLS] [
+        {%- for call in m.tool_calls %}{{ (call.function | tojson)[:-1] }}, "id": "{{ call.id }}"}
+        {{- ']' if loop.last else ', ' }}{% endfor %}{% else %} {{ m.content }}{% endif %}</s>{% endfor %}"#;
+    let syntax = template(source).call_syntax().unwrap();
+    let call = r#"{"name": "f", "arguments": {}}"#;
+    assert_eq!(syntax.write(&[("f", "{}"); 2]), format!("[CALLS] [{call}, {call}]"));
+    assert_eq!(syntax.marker(), "[CALLS]");
 }
