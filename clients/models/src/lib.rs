@@ -21,7 +21,9 @@ mod store;
 mod text_config;
 mod vocabulary;
 
-pub use codec::{Answer, Sampling, TextCodec};
+pub use codec::{
+    Aggregation, Continuation, Entity, Generation, Label, Sampling, ScoredToken, TextCodec,
+};
 pub use import::{
     ImportOptions, ImportedModel, Kind, Pooling, RECIPE, Source, SourceFile, Staged, import,
 };

@@ -113,6 +113,8 @@ struct ImportDocument<'a> {
     root: String,
     #[serde(flatten)]
     card: CardDocument,
+    #[serde(skip)]
+    task: Option<Task>,
     licence: String,
     size: u64,
     tokens_max: Option<u32>,
@@ -154,6 +156,14 @@ impl ImportDocument<'_> {
             |file: &EmbeddedDocument| format!("{:>12} B  {}", file.bytes, printable(&file.name));
         lines.extend(self.embedded.iter().map(file));
         lines.extend(self.trial.iter().map(|answer| format!("trial: {answer}")));
+        let route = match self.task {
+            None => format!("/v2/models/{name}/infer"),
+            Some(Task::Embedding) => "/v1/embeddings".to_owned(),
+            Some(Task::Generation) => "/v1/chat/completions or /v1/completions".to_owned(),
+            Some(Task::Classification | Task::TokenClassification) => format!("/models/{name}"),
+            Some(Task::Reranking) => "/v2/rerank".to_owned(),
+        };
+        lines.push(format!("the gateway serves it at POST {route}"));
         lines.join("\n") + "\nnext: palisade-gateway"
     }
 }
@@ -200,6 +210,7 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
         name,
         root: root.to_string(),
         card: CardDocument::of(&model.manifest),
+        task: codec.as_ref().map(|codec| codec.card.task),
         licence: model.manifest.licence.clone(),
         size: model.manifest.file.size,
         tokens_max: codec.map(|codec| codec.config.tokens_max),

@@ -1,12 +1,14 @@
 //! `palisade model run`: runs a model on this machine, in the sandbox and engine that validators
 //! use.
 
+mod text;
+
 use std::path::PathBuf;
 
 use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
-use palisade_models::{Sampling, Store, TextCodec};
+use palisade_models::{Generation, Store, TextCodec};
 use palisade_protocol::job::Outcome;
 use palisade_protocol::params::Params;
 use palisade_protocol::result::{OutputTensor, decode_blob};
@@ -14,10 +16,14 @@ use palisade_sdk::proof::{Card, Task};
 use palisade_sdk::{Input, LICENCE_UNKNOWN};
 use serde::Serialize;
 
+use self::text::EncodedText;
 use crate::cmd::Context;
 use crate::cmd::job::inputs;
 use crate::cmd::job::outputs::{self, OutputDocument};
 use crate::estimate::{self, Estimate};
+
+const INPUT_HINT: &str = "palisade model names shows the imported models. Language models take --prompt, \
+                          other text models --text, and all models take tensors with --input.";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RunArgs {
@@ -32,6 +38,12 @@ pub(crate) struct RunArgs {
     /// The most tokens to add to the prompt.
     #[arg(long, value_name = "N", default_value_t = 32, requires = "prompt")]
     max_tokens: u32,
+    /// Text for an imported model that embeds or classifies, or the query for a reranker.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["input", "output_name", "prompt"])]
+    text: Option<String>,
+    /// The second text of a pair, such as the document for a reranker.
+    #[arg(long, value_name = "TEXT", requires = "text", conflicts_with_all = ["input", "output_name", "prompt"])]
+    text_pair: Option<String>,
     /// Name of an output to return; repeat for each. By default all outputs of the model.
     #[arg(long, value_name = "NAME")]
     output_name: Vec<String>,
@@ -46,7 +58,7 @@ struct RunDocument<'a> {
     schema: &'static str,
     model: String,
     outputs: Vec<OutputDocument>,
-    /// The continuation of `--prompt`.
+    /// The continuation of `--prompt`, or the labels of `--text`.
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<&'a str>,
     files: &'a [String],
@@ -70,9 +82,12 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let model = super::imported(&args.file).unwrap_or_else(read)?;
     model.check_outputs(&args.output_name)?;
     let prompt = args.prompt.as_ref().map(|text| Prompt::new(&args.file, text)).transpose()?;
-    let input = match &prompt {
-        Some(prompt) => prompt.input(args.max_tokens)?,
-        None => inputs::read(&model.manifest, &args.input)?,
+    let encode = |text| EncodedText::new(&args.file, text, args.text_pair.as_deref());
+    let text = args.text.as_deref().map(encode).transpose()?;
+    let input = match (&prompt, &text) {
+        (Some(prompt), _) => prompt.input(args.max_tokens)?,
+        (_, Some(text)) => text.input()?,
+        _ => inputs::read(&model.manifest, &args.input)?,
     };
     let params = Params::network();
     let estimate = estimate::run(context, &model, &input, &args.output_name, &params)?;
@@ -82,8 +97,11 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         refuse!(code, "{}: {}", estimate.outcome, estimate.remark)
     };
     let tensors = decode_blob(blob).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    let answer =
-        prompt.map(|prompt| prompt.codec.answer(&prompt.ids, &[], &tensors)).transpose()?;
+    let answer = match (prompt, text) {
+        (Some(prompt), _) => Some(prompt.codec.generated_text(&prompt.ids, &tensors)?),
+        (_, Some(text)) => text.answer(&tensors)?,
+        _ => None,
+    };
     let mut files = Vec::new();
     if let Some(dir) = dir {
         for (output, name) in tensors.iter().zip(outputs::file_names(&tensors)) {
@@ -96,7 +114,7 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         schema: "palisade.model-run/1",
         model: model.root().to_string(),
         outputs: tensors.iter().map(OutputDocument::from).collect(),
-        text: answer.as_ref().map(|answer| answer.text.as_str()),
+        text: answer.as_deref(),
         files: &files,
         fuel: estimate.fuel.0,
         fuel_limit: Card::from_bytes(&model.manifest.card)
@@ -117,6 +135,13 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+/// `None` unless `model` names an imported text model.
+fn codec_of(model: &str) -> Result<Option<TextCodec>> {
+    let store = Store::of_user();
+    let root = store.root_of(model).ok().filter(|root| store.contains(root));
+    Ok(root.map(|root| TextCodec::of(&store.load(&root)?)).transpose()?.flatten())
+}
+
 /// The tokens of `--prompt`.
 struct Prompt {
     codec: TextCodec,
@@ -125,12 +150,10 @@ struct Prompt {
 
 impl Prompt {
     fn new(model: &str, text: &str) -> Result<Self> {
-        let store = Store::of_user();
-        let root = store.root_of(model).ok().filter(|root| store.contains(root));
-        let codec = root.map(|root| TextCodec::of(&store.load(&root)?)).transpose()?.flatten();
-        let codec = codec.filter(|codec| codec.card.task == Task::Generation).ok_or_else(|| {
-            Problem::new(ErrorCode::InputRefused, "--prompt needs an imported model that generates text")
-                .hint("palisade model list shows the imported models. Give others their tensors with --input.")
+        let codec = codec_of(model)?.filter(|codec| codec.card.task == Task::Generation);
+        let codec = codec.ok_or_else(|| {
+            let why = "--prompt needs an imported model that generates text";
+            Problem::new(ErrorCode::InputRefused, why).hint(INPUT_HINT)
         })?;
         Ok(Self { ids: codec.tokenizer.encode(text)?, codec })
     }
@@ -145,8 +168,8 @@ impl Prompt {
                  together with --max-tokens {max_tokens}"
             )
         }
-        let sampling = Sampling { max_tokens, temperature: 0.0, top_p: 1.0, seed: 0 };
-        Ok(self.codec.generation_input(&self.ids, &sampling)?)
+        let generation = Generation { prompt: &self.ids, max_tokens, ..Generation::default() };
+        Ok(self.codec.generation_input(&generation)?)
     }
 }
 

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use palisade_text::{Chat, Message, Pipeline, Role};
+use palisade_text::{Chat, Message, Pipeline, Role, RowLimit, Side};
 use serde_json::{Value, json};
 use tokenizers::pre_tokenizers::byte_level::ByteLevel;
+use tokenizers::{TruncationDirection, TruncationParams};
 
 use super::*;
 use crate::vocabulary_of;
@@ -209,8 +210,8 @@ fn ordinary_messages_keep_their_tokens_and_others_add_no_control_token() {
         let chat_template = Some(prompt("{{ messages[0].content }}"));
         let family = family.with(TextSettings { chat_template, ..TextSettings::default() });
         let encode = |text: &str| {
-            let messages = vec![Message { role: Role::User, content: text.to_owned() }];
-            family.pipeline.encode_chat(&Chat { messages, unix_seconds: 0 }).unwrap()
+            let messages = vec![Message::new(Role::User, text)];
+            family.pipeline.encode_chat(&Chat::from(messages)).unwrap()
         };
         for text in ordinary {
             assert_eq!(encode(text), family.tokenize(&prompt(text)), "{} {text:?}", family.name);
@@ -229,6 +230,61 @@ fn ordinary_messages_keep_their_tokens_and_others_add_no_control_token() {
                 family.name
             );
         }
+    }
+}
+
+#[test]
+fn pairs_and_offsets_are_those_of_the_reference() {
+    let texts = ["", "ab", "é ab,b <x> ab", " b a ab abb ab a"];
+    let sides =
+        [(Side::Left, TruncationDirection::Left), (Side::Right, TruncationDirection::Right)];
+    for mut family in families() {
+        for (tokens, (side, direction)) in
+            [6, 9, 64].into_iter().flat_map(|n| sides.map(|s| (n, s)))
+        {
+            let limit = RowLimit { tokens, second_tokens: None, side };
+            for (first, second) in texts.into_iter().flat_map(|one| texts.map(|two| (one, two))) {
+                let case = format!("{} {first:?} {second:?} {limit:?}", family.name);
+                let reference = family.reference.with_truncation(None).unwrap();
+                let [one, two] =
+                    [first, second].map(|text| reference.encode_char_offsets(text, false).unwrap());
+                let whole = one.len() + two.len() + 3;
+                let params =
+                    TruncationParams { max_length: tokens, direction, ..Default::default() };
+                reference.with_truncation(Some(params)).unwrap();
+
+                let single = reference.post_process(one.clone(), None, true).unwrap();
+                let spans = family.pipeline.spans(first, limit).unwrap();
+                let offsets = spans.iter().map(|span| (span.characters.start, span.characters.end));
+                assert_eq!(
+                    Vec::from_iter(offsets),
+                    single.get_offsets()[1..single.len() - 1],
+                    "{case}"
+                );
+
+                let pair = reference.post_process(one, Some(two), true).unwrap();
+                let row = family.pipeline.encode_row(first, Some(second), limit).unwrap();
+                assert_eq!(
+                    [&row.ids, &row.type_ids],
+                    [pair.get_ids(), pair.get_type_ids()],
+                    "{case}"
+                );
+                assert_eq!(row.removed, whole - pair.len(), "{case}");
+                assert!(row.removed > 0 || family.is_usual(&[row.ids]).unwrap(), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn neither_text_of_a_pair_adds_a_separator() {
+    let limit = RowLimit { tokens: 64, second_tokens: None, side: Side::Right };
+    for family in families() {
+        let mut ids = family.pipeline.encode_row("a <s>", Some("<s> b"), limit).unwrap().ids;
+        ids.retain(|id| family.ids("<s>").contains(id));
+        assert_eq!(ids.len(), 3, "{}", family.name);
+        let spans = family.pipeline.spans("a <s> b", limit).unwrap();
+        assert_eq!(spans.len() + 2, family.pipeline.encode("a <s> b").unwrap().len());
     }
 }
 

@@ -4,8 +4,9 @@ use palisade_api::{ErrorCode, Problem, printable};
 use palisade_proof::{Task, ports};
 use palisade_protocol::result::OutputTensor;
 use palisade_sdk::{Input, Result};
+use palisade_text::Row;
 
-use super::{Sampling, TextCodec, output};
+use super::{Generation, TextCodec, output};
 
 const TEXT: &str = "The capital of France is";
 const NEW_TOKENS: u32 = 8;
@@ -33,12 +34,9 @@ impl TextCodec {
         // The context may be shorter than the text, and a tokenizer for another script may drop all of it.
         ids.resize(ids.len().min((self.config.tokens_max - max_tokens) as usize).max(1), 0);
         if generates {
-            self.generation_input(
-                &ids,
-                &Sampling { max_tokens, temperature: 0.0, top_p: 1.0, seed: 0 },
-            )
+            self.generation_input(&Generation { prompt: &ids, max_tokens, ..Generation::default() })
         } else {
-            self.encoder_input(&[ids])
+            self.encoder_input(&[&Row { ids, ..Row::default() }])
         }
     }
 
@@ -48,9 +46,7 @@ impl TextCodec {
     /// `model.refused` if they are not finite numbers, or cannot be decoded.
     pub fn trial_answer(&self, outputs: &[OutputTensor]) -> Result<String> {
         let described = match self.card.task {
-            Task::Generation => {
-                self.answer(&[], &[], outputs).map(|answer| printable(&answer.text))
-            }
+            Task::Generation => self.generated_text(&[], outputs).map(|text| printable(&text)),
             Task::Embedding => describe_numbers(outputs, ports::EMBEDDING),
             _ => describe_numbers(outputs, ports::SCORES),
         };
