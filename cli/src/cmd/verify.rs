@@ -1,14 +1,16 @@
 //! `palisade verify FILE`: the command for somebody who was sent a proof.
 //!
 //! The sender controls the file and its name, and perhaps the working directory, if the file came in
-//! an archive. So trust comes only from the options, the file's name is never printed, and its text
-//! appears only as a quotation ([`page`]). Nothing is stored except by `--extract`.
+//! an archive. So trust comes only from the options, the argument is never printed, and the sender's
+//! text appears only as a quotation ([`page`]). Nothing is stored except by `--extract`.
 
 mod extract;
+mod folder;
 mod own_model;
 mod page;
 mod rerun;
 mod text;
+mod words;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use palisade_sdk::{
 };
 use serde::Serialize;
 
+use self::folder::Folder;
 use self::own_model::OwnModel;
 use self::page::Page;
 use self::rerun::{NotReproduced, Rerun};
@@ -29,9 +32,11 @@ use super::Context;
 use crate::output::{Format, Output};
 
 #[derive(clap::Args, Debug)]
-#[command(after_help = "Exit code: 0 if proven, 8 if false, 10 if undecided.")]
+#[command(
+    after_help = "Exit code: 0 if proven, 8 if false, 10 if undecided. A folder gets its worst verdict."
+)]
 pub(crate) struct VerifyArgs {
-    /// Proof file.
+    /// Proof file, or a folder whose .json files are all proofs.
     file: PathBuf,
     #[command(flatten)]
     sources: SourceArgs,
@@ -118,8 +123,8 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     let mut verifier = args.sources.verifier(context)?;
     let model = args.model.as_deref().map(OwnModel::find).transpose()?;
     args.extract.as_deref().map(extract::check_empty).transpose()?;
-    let findings = match read(&args.file)? {
-        Err(failure) => Findings { report: failure.into(), rerun: None },
+    let mut check = |file: Result<Proof, Failure>| match file {
+        Err(failure) => Ok(Findings { report: failure.into(), rerun: None }),
         Ok(proof) => {
             let inputs = args.input.iter().map(|text| expected_input(text, &proof));
             verifier.expected = Expected {
@@ -127,15 +132,27 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
                 model: model.as_ref().map(OwnModel::expected),
                 inputs: inputs.collect::<Result<_, _>>()?,
             };
-            examine(context, args, &proof, &verifier, model.as_ref())?
+            examine(context, args, &proof, &verifier, model.as_ref())
         }
     };
-    context.output.large_document(&findings.document(), || {
-        text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
-    });
+    let problem = if args.file.is_dir() {
+        if args.extract.is_some() {
+            let problem = Problem::new(ErrorCode::Usage, "--extract needs one proof, not a folder");
+            return Err(problem.hint("palisade verify FILE --extract DIR").into());
+        }
+        let folder = Folder::check(&args.file, check)?;
+        context.output.large_document(&folder.summary(), || folder.describe(Page::for_terminal()));
+        folder.problem()
+    } else {
+        let findings = check(read(&args.file)?)?;
+        context.output.large_document(&findings.document(), || {
+            text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
+        });
+        findings.problem()
+    };
     // The text has given the reason and the next command, so only the line for scripts is left.
     let for_scripts = Output { format: Format::Json, ..context.output };
-    Ok(findings.problem().map_or(Exit::Ok, |problem| for_scripts.problem(&problem)))
+    Ok(problem.map_or(Exit::Ok, |problem| for_scripts.problem(&problem)))
 }
 
 fn examine(
@@ -160,6 +177,9 @@ fn examine(
         (Report::Proven(proven), None | Some(Rerun::Reproduced(None))) => &mut proven.caveats,
         _ => return Ok(findings),
     };
+    if let Some(Err(error)) = model.map(|model| model.check_constraint(proof, caveats)) {
+        warn(context, "the constraint was not checked", &format!("{error:#}"));
+    }
     if let Some(Err(error)) = model.map(|model| model.check_split(proof, caveats)) {
         warn(context, "the split into tokens was not checked", &format!("{error:#}"));
     }
@@ -176,6 +196,14 @@ impl Findings {
             Some(Rerun::NotReproduced(cause)) => Some(cause),
             _ => None,
         }
+    }
+
+    fn verdict(&self) -> Verdict {
+        self.not_reproduced().map_or(self.report.verdict(), NotReproduced::verdict)
+    }
+
+    fn headline(&self) -> String {
+        self.not_reproduced().map_or_else(|| self.report.headline(), NotReproduced::headline)
     }
 
     fn document(&self) -> Document<'_> {

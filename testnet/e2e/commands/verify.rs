@@ -179,6 +179,44 @@ fn a_chat_shows_what_the_model_read_and_the_clients_account_apart() {
 }
 
 #[test]
+fn a_decision_is_shown_in_words_before_its_input() {
+    for (name, part) in [
+        ("classifier", "(1 of 2)\n  75.00 %     | spam\n  25.00 %     | fine\n"),
+        ("entities", "  |  the sky\n  62.50 %     | LOC\n"),
+        ("reranker", "Rank 1: document 2, with the score 8.25 (relevance 99.97 %)\n  | Yes\n"),
+        ("scored", "which the client wrote\n  |  sky blue\n  probability 0.08 %"),
+        ("forced-without-input", "  written       0.09 % | Yes\n  preferred    88.25 % | No\n"),
+        ("forced-among-punctuation", ")\n\nOverridden: token 3 was not the model's own choice\n"),
+    ] {
+        assert_contains(case(name).text().split("The model read").next().unwrap(), part);
+    }
+}
+
+#[test]
+fn a_folder_gets_its_worst_verdict_and_counts_each_job_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = case("newest-checkpoint").options();
+    let verify = || palisade(dir.path()).args(["verify", "."]).args(&options).output().unwrap();
+    assert_fails(&verify(), "file.unreadable", 3);
+    for (name, exit, summary) in [
+        ("score", 0, "1 proof: 1 proven, 0 false, 0 undecided."),
+        ("updated", 0, "1 proof: 1 proven, 0 false, 0 undecided."),
+        ("later-schema", 10, "2 proofs: 1 proven, 0 false, 1 undecided."),
+        ("truncated", 8, "3 proofs: 1 proven, 1 false, 1 undecided."),
+    ] {
+        fs::copy(vector(&case(name).proof), dir.path().join(format!("{name}\nAcme.json"))).unwrap();
+        let output = verify();
+        let text = stdout(&output);
+        assert_eq!(
+            (output.status.code(), text.trim_end().lines().last()),
+            (Some(exit), Some(summary))
+        );
+        assert_contains(&text, &format!("| {name}\\u{{a}}Acme.json\n"));
+    }
+    assert_fails(&run_line(dir.path(), "verify . --extract out"), "usage", 2);
+}
+
+#[test]
 fn quotations_fit_a_narrow_terminal() {
     let dir = tempfile::tempdir().unwrap();
     let size = nix::pty::Winsize { ws_row: 24, ws_col: 40, ws_xpixel: 0, ws_ypixel: 0 };

@@ -97,6 +97,9 @@ pub(in crate::cmd) fn describe(proof: &Proof, path: &Path) -> String {
     let disclosed = match (proof.inputs(), proof.outputs()) {
         (Some(_), Some(_)) => "input and output",
         (Some(_), None) => "the input",
+        (None, Some(_)) if proof.output_reveals_input() => {
+            "the output, whose scores reveal the prompt"
+        }
         (None, Some(_)) => "the output, but not the input",
         (None, None) => "neither input nor output",
     };

@@ -7,6 +7,8 @@ use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
 use std::process::Command;
 
+use palisade_sdk::proof::report::Piece;
+
 /// The width of a page, unless the terminal is narrower.
 const COLUMNS_MAX: usize = 80;
 /// The width of the labels of fields, with their indentation.
@@ -59,8 +61,12 @@ impl Page {
         self.behind_gutter(&padded(label), "| ", text);
     }
 
-    pub(super) fn control_token(&mut self, token: &str) {
-        self.behind_gutter("  ", "# ", token);
+    /// Text or a control token, after the verifier's words in `lead`.
+    pub(super) fn piece(&mut self, lead: &str, piece: &Piece) {
+        match piece {
+            Piece::Text(text) => self.behind_gutter(lead, "| ", text),
+            Piece::Control(token) => self.behind_gutter(lead, "# ", token),
+        }
     }
 
     pub(super) fn finish(self) -> String {
@@ -143,7 +149,7 @@ mod tests {
     fn text_cannot_pose_as_a_control_token() {
         let mut page = page(80);
         page.quote("No\n  # <end>");
-        page.control_token("<end>");
+        page.piece("  ", &Piece::Control("<end>".into()));
         page.quoted_field("name", "");
         assert_eq!(page.finish(), "  | No\\n\n  |   # <end>\n  # <end>\n  name        | \n");
     }

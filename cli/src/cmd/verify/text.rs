@@ -5,14 +5,17 @@ use palisade_node::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{
-    Caveat, ClaimedOrigin, Content, End, Integer, Job, Model, NoteEntry, Piece, Proven, Settings,
-    ShownTensor,
+    Caveat, ClaimedOrigin, Content, Integer, Job, Model, NoteEntry, Proven, ShownTensor,
 };
-use palisade_sdk::proof::{Failure, Report};
+use palisade_sdk::proof::{Failure, Note, Report};
 
 use super::Findings;
 use super::page::Page;
 use super::rerun::{REPRODUCED, Rerun};
+use super::words;
+
+pub(super) const LEGEND: &str =
+    "Text after | is quoted from the file, and # marks a control token.";
 
 pub(super) fn describe(
     mut page: Page,
@@ -23,8 +26,13 @@ pub(super) fn describe(
         (_, Some(Rerun::NotReproduced(cause))) => page.line(&cause.headline()),
         (report, Some(Rerun::Reproduced(Some(reproduced)))) => {
             page.line(REPRODUCED);
+            for warning in
+                reproduced.caveats.iter().filter_map(|one| one.warning(&reproduced.content))
+            {
+                page.line(&warning);
+            }
             page.line("This does not show that any chain ran the job, or when, or for whom.");
-            content(&mut page, &reproduced.content);
+            content(&mut page, &reproduced.content, None);
             caveats(&mut page, &reproduced.caveats);
             page.heading(&report.headline());
         }
@@ -33,10 +41,7 @@ pub(super) fn describe(
             if rerun.is_some() {
                 page.line(REPRODUCED);
             }
-            content(&mut page, &proven.content);
-            if let Some(entries) = &proven.note {
-                note(&mut page, entries);
-            }
+            content(&mut page, &proven.content, proven.note.as_deref());
             job(&mut page, &proven.job);
             chain(&mut page, proven, sources);
             caveats(&mut page, &proven.caveats);
@@ -93,68 +98,41 @@ pub(super) fn next_step(failure: Failure) -> String {
     .to_owned()
 }
 
-fn content(page: &mut Page, content: &Content) {
+/// The decision comes first, then what it was about, then the details.
+fn content(page: &mut Page, content: &Content, entries: Option<&[NoteEntry]>) {
     let text = content.text.as_ref();
-    page.line(match text {
-        Some(_) => "Text after | is quoted from the file, and # marks a control token.",
-        None => "Text after | is quoted from the file.",
-    });
-    match text.and_then(|text| text.read.as_deref()) {
-        Some(rows) => read(page, rows, content.inputs.as_deref().unwrap_or_default()),
-        None => tensors(page, "Input", content.inputs.as_deref()),
+    page.line(if text.is_some() { LEGEND } else { "Text after | is quoted from the file." });
+    if let Some(text) = text {
+        words::outcome(page, text);
     }
-    match text.and_then(|text| text.written.as_deref()) {
-        Some(written) => pieces(page, "The model wrote", written),
-        None => tensors(page, "Output", content.outputs.as_deref()),
+    input(page, content);
+    if !text.is_some_and(words::has_outcome) {
+        tensors(page, "Output", content.outputs.as_deref());
     }
-    if let Some(text) = text.filter(|text| text.end.is_some() || text.settings.is_some()) {
-        generation(page, text.end, text.settings.as_ref());
+    if let Some(entries) = entries {
+        note(page, entries);
+    }
+    if let Some(text) = text {
+        words::details(page, &text.answer);
     }
     model(page, &content.model);
 }
 
-fn read(page: &mut Page, rows: &[Vec<Piece>], inputs: &[ShownTensor]) {
-    for (index, row) in rows.iter().enumerate() {
-        pieces(page, &numbered("The model read", index, rows.len()), row);
+fn input(page: &mut Page, Content { text, inputs, .. }: &Content) {
+    let Some((text, rows)) = text.as_ref().and_then(|text| Some((text, text.read.as_ref()?)))
+    else {
+        return tensors(page, "Input", inputs.as_deref());
+    };
+    // A ranking has shown every token already.
+    if text.decision.ranking.is_none() {
+        for (index, row) in rows.iter().enumerate() {
+            words::pieces(page, &numbered("The model read", index, rows.len()), row);
+        }
     }
-    for input in inputs.iter().filter(|input| input.compared) {
+    for input in inputs.iter().flatten().filter(|input| input.compared) {
         page.heading("This input tensor is equal to your --input");
         page.quoted_field("name", &input.name);
     }
-}
-
-fn pieces(page: &mut Page, heading: &str, pieces: &[Piece]) {
-    page.heading(heading);
-    for piece in pieces {
-        match piece {
-            Piece::Text(text) => page.quote(text),
-            Piece::Control(token) => page.control_token(token),
-        }
-    }
-    if pieces.is_empty() {
-        page.line("  no tokens");
-    }
-}
-
-fn generation(page: &mut Page, end: Option<End>, settings: Option<&Settings>) {
-    page.heading("Generation");
-    if let Some(end) = end {
-        let reason = match end {
-            End::EndToken => "by the model, with its end token",
-            End::StopToken => "at a stop token that the client chose",
-            End::MaxTokens => "at the client's limit of tokens",
-            End::Unknown => "without an end token; the file does not show why",
-        };
-        page.field("ended", reason);
-    }
-    let Some(Settings { max_tokens, temperature, top_p, sampled, stop_tokens }) = settings else {
-        return page.field("settings", "withheld with the input");
-    };
-    page.field("max tokens", max_tokens);
-    page.field("temperature", format!("{temperature:?}"));
-    page.field("top_p", format!("{top_p:?}"));
-    page.field("sampled", if *sampled { "yes, with the client's random numbers" } else { "no" });
-    page.field("stop tokens", format!("[{}]", joined(stop_tokens, ", ")));
 }
 
 fn tensors(page: &mut Page, kind: &str, tensors: Option<&[ShownTensor]>) {
@@ -210,6 +188,10 @@ fn origin(page: &mut Page, origin: &ClaimedOrigin) {
 
 fn note(page: &mut Page, entries: &[NoteEntry]) {
     page.heading("The client's note, which the model did not read");
+    let mut entries = Vec::from_iter(entries);
+    entries.sort_by_key(|one| {
+        (!one.name.starts_with(Note::METADATA_PREFIX), one.name != Note::CONSTRAINT)
+    });
     for entry in entries {
         page.quoted_field("name", &entry.name);
         page.quoted_field("value", &entry.value);
@@ -287,11 +269,11 @@ fn caveats(page: &mut Page, caveats: &[Caveat]) {
     }
 }
 
-fn numbered(heading: &str, index: usize, count: usize) -> String {
+pub(super) fn numbered(heading: &str, index: usize, count: usize) -> String {
     if count == 1 { heading.to_owned() } else { format!("{heading} ({} of {count})", index + 1) }
 }
 
-fn joined(items: &[impl ToString], separator: &str) -> String {
+pub(super) fn joined(items: &[impl ToString], separator: &str) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }
 
