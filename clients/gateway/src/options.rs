@@ -21,8 +21,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::payer::DAY_SECONDS;
-use crate::payer::Limits;
+use crate::payer::{DAY_SECONDS, Limits, Retention};
 
 /// The daily limit on a local chain.
 const LOCAL_DAILY_LIMIT: u64 = 100_000_000;
@@ -73,9 +72,14 @@ pub(crate) struct Options {
     /// What each job pays to start before others. `auto` takes a node's suggestion, up to the job's price.
     #[arg(long, default_value = "0PAL", value_name = "AMOUNT|auto")]
     priority_fee: PriorityFee,
-    /// A request that is repeated within this time after its last answer gets that answer, for free.
-    #[arg(long, default_value_t = 120, value_name = "SECONDS")]
-    repeat_seconds: u32,
+    /// How long a failed job's error is replayed for free, and a delivered answer to a client that marks
+    /// its request as a retry.
+    #[arg(long, alias = "repeat-seconds", default_value_t = 120, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=DAY_SECONDS))]
+    retry_seconds: u64,
+    /// Write no inputs, answers or proofs to disk, unless a request has "store": true. Proofs then stay
+    /// in memory for ten minutes.
+    #[arg(long)]
+    no_store: bool,
     /// Delete stored proofs, with their inputs and text, after this time.
     #[arg(long, default_value_t = 30, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
     keep_days: u32,
@@ -215,7 +219,8 @@ impl Options {
             request: Amount(self.request_limit),
             daily: Amount(daily.ok_or_else(|| needed("--daily-limit"))?),
             priority_fee: self.priority_fee,
-            repeat: Duration::from_secs(self.repeat_seconds.into()),
+            retry_window: Duration::from_secs(self.retry_seconds),
+            retention: if self.no_store { Retention::Memory } else { Retention::Disk },
             keep: Duration::from_secs(u64::from(self.keep_days) * DAY_SECONDS),
         })
     }

@@ -1,43 +1,53 @@
 //! [`Payer`]: runs the jobs of a request within the spending limits, pays once however often the request
-//! is repeated, and stores the proofs.
+//! is retried, and keeps the proofs.
 //!
 //! ```text
 //! <state>/<chain>-<account>/lock             held by the running gateway
 //!                          /spending/<day>   what each nonce has cost, or may cost
-//!                          /requests/<key>   the salt and the signed jobs of a request
+//!                          /requests/<name>  the salt and the signed jobs of a request
 //!                          /proofs/<job>     with input and note, but without the vocabulary
+//!                          /proofs/<job>.jobs   all jobs of the request whose first job this is
 //! ```
 
+mod delivery;
+mod files;
+mod identity;
 mod journal;
+mod proof_store;
+mod recent;
+mod record;
 mod requests;
+mod run;
 mod spending;
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::time::{Duration, SystemTime};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
-use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem};
-use palisade_keystore::file::{private_dir, write_private};
-use palisade_proof::{Note, Proof};
-use palisade_protocol::digest::{Address, Digest, JobId, sha256};
+use palisade_keystore::file::private_dir;
+use palisade_proof::Note;
+use palisade_protocol::digest::{Address, JobId, sha256};
 use palisade_protocol::params::Params;
 use palisade_protocol::result::OutputTensor;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{
-    Charge, Client, Input, JobOrder, PriorityFee, ProvenJob, TrialRun, Wallet, not_proven,
-    read_proof,
-};
+use palisade_sdk::{Client, Input, JobOrder, PriorityFee, TrialRun, Wallet};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use self::requests::{Record, Requests};
+pub(crate) use self::delivery::Delivery;
+pub(crate) use self::identity::Identity;
+pub(crate) use self::proof_store::{Listed, ProofStore};
+use self::record::Part;
+pub(crate) use self::requests::Attempt;
+use self::requests::Requests;
+use self::run::{Planned, Run};
 use self::spending::{Reservation, Spending};
 use crate::catalog::Served;
 use crate::error::{OUTBID, Refusal, Result};
-use crate::lock;
-use crate::metrics::Metrics;
+use crate::metrics::{Counted, Metrics};
 
 pub(crate) const DAY_SECONDS: u64 = 24 * 60 * 60;
 
@@ -46,11 +56,12 @@ fn today() -> u64 {
     palisade_clock::unix_seconds() / DAY_SECONDS
 }
 
-/// The most jobs that run at once, and the most of one request.
+/// The most jobs that run at once.
 const JOBS_MAX: usize = 32;
-const REQUEST_JOBS_MAX: usize = 8;
 /// More than the bytes of a job's transaction, without the names of its outputs.
 const TX_BYTES: usize = 512;
+/// How long [`Retention::Memory`] lasts.
+const MEMORY_AGE_MAX: Duration = Duration::from_secs(600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Short enough that the SDK finds its trusted header recent, and so asks nothing more before it pays.
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(20);
@@ -60,14 +71,24 @@ pub(crate) struct Limits {
     pub(crate) request: Amount,
     pub(crate) daily: Amount,
     pub(crate) priority_fee: PriorityFee,
-    /// How long after its last answer a request is still taken for a repetition.
-    pub(crate) repeat: Duration,
-    /// How long proofs are stored.
+    /// How long a failure is replayed, and a delivered answer to a client that says it is retrying.
+    pub(crate) retry_window: Duration,
+    /// How long proofs stay on disk.
     pub(crate) keep: Duration,
+    /// For requests without `store`.
+    pub(crate) retention: Retention,
+}
+
+/// Where the proofs of a request are kept, and its record once it has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Retention {
+    Disk,
+    Memory,
 }
 
 /// What the jobs of a request depend on besides the request. It is the same for all retries.
-#[derive(Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Salt {
     random: [u8; 32],
     /// When the request first arrived. A chat template may put this into the prompt.
@@ -101,18 +122,11 @@ pub(crate) struct Payer {
     wallet: Wallet,
     limits: Limits,
     spending: Spending,
-    requests: Requests,
-    proofs: PathBuf,
+    requests: Arc<Requests>,
+    proofs: ProofStore,
     places: Semaphore,
     metrics: Metrics,
     _lock: File,
-}
-
-/// A request whose jobs are running.
-struct Run<'a> {
-    payer: &'a Payer,
-    record: &'a Record<'a>,
-    reservation: Reservation<'a>,
 }
 
 impl Payer {
@@ -131,8 +145,7 @@ impl Payer {
         let [spending, requests, proofs] =
             ["spending", "requests", "proofs"].map(|sub| dir.join(sub));
         [&spending, &requests, &proofs].into_iter().try_for_each(|dir| private_dir(dir))?;
-        let _lock =
-            File::create(dir.join("lock")).map_err(|error| journal::failed(&dir, &error))?;
+        let _lock = File::create(dir.join("lock")).map_err(|error| files::failed(&dir, &error))?;
         _lock.try_lock().map_err(|_| {
             let text = format!("another gateway uses {}", dir.display());
             Problem::new(ErrorCode::ConfigInvalid, text)
@@ -140,12 +153,12 @@ impl Payer {
         })?;
         Ok(Self {
             spending: Spending::open(spending, limits.daily, today)?,
-            requests: Requests::new(requests, limits.repeat),
+            requests: Requests::new(requests, limits.retry_window),
+            proofs: ProofStore::new(proofs, limits.keep),
             places: Semaphore::new(JOBS_MAX),
             client,
             wallet,
             limits,
-            proofs,
             metrics,
             _lock,
         })
@@ -169,13 +182,13 @@ impl Payer {
         nodes.any(|node| node.check_ready().is_ok_and(|status| status.chain_id == chain))
     }
 
-    /// Repeats a step at the other nodes if one refuses it, because that may be a lie. A wait that has
+    /// Retries a step at the other nodes if one refuses it, because that may be a lie. A wait that has
     /// timed out has asked them all already.
     fn on_any_node<T>(&self, mut step: impl FnMut() -> Result<T>) -> Result<T> {
         let transport = self.client.transport();
         for node in transport.each_node().take(transport.each_node().count() - 1) {
             match step() {
-                Err(refusal) if refusal.is_word_of_one_node() => node.leave(),
+                Err(refusal) if refusal.should_try_next_node() => node.leave(),
                 result => return result,
             }
         }
@@ -205,28 +218,20 @@ impl Payer {
         self.metrics.daily_limit.set(gauge(self.limits.daily));
     }
 
-    /// The stored proof of a job, with its input.
-    pub(crate) fn proof(&self, job: &str) -> Result<Proof> {
-        let stored = job.parse().ok().map(|job| self.stored(&job)).transpose()?.flatten();
-        stored.ok_or_else(|| {
-            let text = "no proof of this job is stored; palisade proof fetch JOB asks a node";
-            Refusal::new(404, "proof_not_found", text)
-        })
+    pub(crate) fn proofs(&self) -> &ProofStore {
+        &self.proofs
     }
 
-    fn stored(&self, job: &JobId) -> Result<Option<Proof>, Problem> {
-        let path = self.proofs.join(job.to_string());
-        path.exists().then(|| read_proof(&path)).transpose()
+    /// Whether the proofs of a request with this `store` field are written to disk.
+    pub(crate) fn stores(&self, store: Option<bool>) -> bool {
+        store.unwrap_or(self.limits.retention == Retention::Disk)
     }
 
     /// Deletes what has expired, from time to time.
     pub(crate) fn sweep_for_ever(&self) -> ! {
         loop {
-            self.requests.sweep();
-            let is_old = |path: &PathBuf| age(path, palisade_clock::file_time()) > self.limits.keep;
-            for path in files_in(&self.proofs).filter(is_old) {
-                drop(std::fs::remove_file(path));
-            }
+            self.requests.sweep(palisade_clock::file_time());
+            self.proofs.sweep(palisade_clock::file_time());
             std::thread::sleep(SWEEP_INTERVAL);
         }
     }
@@ -242,170 +247,71 @@ impl Payer {
         }
     }
 
-    /// Runs the jobs that `plan` makes, and returns their outputs in the same order. If a request with this
-    /// key is running or has just ended, its jobs are used instead of new ones.
+    /// Waits until no earlier attempt at the same request is running. Dropping the future leaves the queue.
+    pub(crate) async fn attempt(&self, identity: Identity) -> Attempt {
+        let arrived = palisade_clock::file_time();
+        let _waiting = Counted::new(&self.metrics.waiting);
+        self.requests.attempt(identity, arrived).await
+    }
+
+    /// Runs the jobs that `plan` makes, and returns their outputs in the same order. A retry gets the same
+    /// salt, must make the same jobs of it, and pays for none that is already signed. `store` is the
+    /// request's field of that name.
     pub(crate) fn run(
         &self,
-        key: &Digest,
+        attempt: &Attempt,
         served: &Served,
+        store: Option<bool>,
         plan: impl FnOnce(&Salt) -> Result<Vec<Job>>,
     ) -> Result<Vec<Proven>> {
-        let record = self.requests.open(sha256(&[key.0, served.model.root().0].concat()))?;
-        let jobs = plan(record.salt())?;
-        let (mut orders, mut total) = (Vec::new(), Amount::ZERO);
-        for (part, job) in jobs.iter().enumerate() {
-            // The reservation enforces the limits. With `max_price`, a lying node could claim all of it
-            // as the priority fee.
-            let mut order = JobOrder::new(&served.model, &job.input);
-            order.fuel_limit = job.fuel_limit;
-            order.trial = served.local.as_ref().map(|local| local as &dyn TrialRun);
-            order.priority_fee = self.limits.priority_fee;
-            order.outputs = &job.outputs;
-            if record.earlier(part).is_none() {
-                let price =
-                    self.client.quote(&order).map_err(|problem| self.explain(problem))?.price;
-                let names: usize = job.outputs.iter().map(|name| name.len() + 8).sum();
-                total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
-            }
-            orders.push((order, job.note.as_ref()));
-        }
-        let reservation = self.spending.reserve(total, self.limits.request)?;
-        let run = Run { payer: self, record: &record, reservation };
-        let result = run.all(&orders);
-        if result.as_ref().err().is_none_or(|refusal| refusal.status == 422) {
-            record.end();
-        }
-        result
-    }
-}
-
-impl Run<'_> {
-    /// Runs the jobs on a few threads, of which this is one. After a failure no further job begins.
-    fn all(&self, orders: &[(JobOrder<'_>, Option<&Note>)]) -> Result<Vec<Proven>> {
-        let waiting = Mutex::new(0..orders.len());
-        let results = Mutex::new(Vec::new());
-        let next = || lock(&waiting).next();
-        let work = || {
-            while let Some(part) = next() {
-                let (order, note) = &orders[part];
-                let result = self.one(part, order, *note);
-                if result.is_err() {
-                    *lock(&waiting) = 0..0;
-                }
-                lock(&results).push((part, result));
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 1..REQUEST_JOBS_MAX.min(orders.len()) {
-                scope.spawn(work);
-            }
-            work();
-        });
-        let mut results = std::mem::take(&mut *lock(&results));
-        results.sort_by_key(|(part, _)| *part);
-        results.into_iter().map(|(_, result)| result).collect()
+        self.run_reserving(attempt, served, store, &|_| Ok(()), plan)
     }
 
-    fn one(&self, part: usize, order: &JobOrder<'_>, note: Option<&Note>) -> Result<Proven> {
-        let Self { payer, record, .. } = self;
-        if let Some(earlier) = record.earlier(part) {
-            payer.metrics.joined.inc();
-            if let Some(outputs) = payer.stored(&earlier.job)?.as_ref().and_then(Proof::outputs) {
-                return Ok(Proven { id: earlier.job, outputs: outputs.to_vec() });
-            }
-        }
-        let _place = futures::executor::block_on(payer.places.acquire());
-        let paid = payer.on_any_node(|| self.pay(part, order));
-        let proven = paid.and_then(|(proven, cost)| self.keep(part, &proven, cost, order, note));
-        proven.map_err(|refusal| Refusal {
-            job: record.earlier(part).map(|last| last.job),
-            ..refusal
-        })
-    }
-
-    /// The proven job, and its cost with the fee of its transaction.
-    fn pay(&self, part: usize, order: &JobOrder<'_>) -> Result<(ProvenJob, Amount)> {
-        let Self { payer, record, .. } = self;
-        let (earlier, mut refused) = (record.earlier(part), None);
-        // The SDK continues after a refused renewal, so only the last refusal can be its error.
-        let on_charge = |charge: Charge<'_>| {
-            refused = self.count(part, &charge).err();
-            refused
-                .as_ref()
-                .map_or(Ok(()), |it| Err(Problem::new(ErrorCode::Internal, &it.message)))
-        };
-        let earlier = earlier.as_ref().map(|earlier| &earlier.tx[..]);
-        let proven = payer.client.run_recorded(&payer.wallet, order, earlier, on_charge);
-        let proven = proven.map_err(|problem| refused.unwrap_or_else(|| payer.explain(problem)))?;
-        let cost = self.settle(part, &proven);
-        Ok((proven, cost))
-    }
-
-    /// Counts a transaction against the limits before it is sent.
-    fn count(&self, part: usize, charge: &Charge<'_>) -> Result<()> {
-        let Self { payer, record, reservation } = self;
-        match charge {
-            Charge::Rent { tx, cost_max } => {
-                reservation.hold_rent(tx.nonce, *cost_max)?;
-                payer.metrics.rent.inc_by(cost_max.0);
-            }
-            Charge::Job(job) => {
-                reservation.hold(job.tx.nonce, job.cost_max)?;
-                payer.metrics.signed.inc();
-                record.add(part, job)?;
-            }
-            Charge::Exhausted(proven) => {
-                self.settle(part, proven);
-            }
-        }
-        Ok(())
-    }
-
-    /// Lets the last job of a part count with its proven cost and its transaction's fee, and returns that.
-    fn settle(&self, part: usize, proven: &ProvenJob) -> Amount {
-        let Self { payer, record, .. } = self;
-        let mut cost = proven.cost();
-        if let Some(signed) = record.earlier(part) {
-            cost = cost.saturating_add(Amount(signed.fee));
-            payer.spending.settle(signed.nonce, cost);
-        }
-        tracing::info!(job = %proven.job(), cost_with_fee = format_pal(cost.0), "verified");
-        cost
-    }
-
-    /// Fetches the outputs of a proven job, and stores the proof.
-    fn keep(
+    /// As [`Self::run`], for outputs whose size the request does not tell. `reserve_outputs` gets a bound
+    /// on their bytes before they are read.
+    pub(crate) fn run_reserving(
         &self,
-        part: usize,
-        proven: &ProvenJob,
-        cost: Amount,
-        order: &JobOrder<'_>,
-        note: Option<&Note>,
-    ) -> Result<Proven> {
-        let (Self { payer, record, .. }, id) = (self, proven.job());
-        if !proven.has_outputs() {
-            let refusal = Refusal::of_outcome(id, &proven.statement().outcome, cost);
-            if refusal.is_temporary() {
-                record.note_refund(part);
-            }
-            return Err(refusal);
-        }
-        let result = payer.client.result(proven, &payer.wallet)?;
-        let mut proof = result.proof_with_input(order.input)?;
-        if let Some(note) = note {
-            proof = proof.with_note(note.clone()).map_err(not_proven)?;
-        }
-        write_private(&payer.proofs.join(id.to_string()), &proof.to_bytes())?;
-        Ok(Proven { id, outputs: result.outputs().to_vec() })
+        attempt: &Attempt,
+        served: &Served,
+        store: Option<bool>,
+        reserve_outputs: &(dyn Fn(u64) -> Result<()> + Sync),
+        plan: impl FnOnce(&Salt) -> Result<Vec<Job>>,
+    ) -> Result<Vec<Proven>> {
+        let retention = if self.stores(store) { Retention::Disk } else { Retention::Memory };
+        let origin = attempt.begin(retention)?;
+        let jobs = plan(&origin.salt)?;
+        let jobs: Vec<_> = jobs.iter().map(|job| self.order(served, job)).collect();
+        let reservation = if attempt.is_replay(jobs.iter().map(|job| job.part))? {
+            None
+        } else {
+            Some(self.reserve(attempt, &jobs)?)
+        };
+        let proven =
+            Run { payer: self, attempt, origin, reservation, reserve_outputs }.all(&jobs)?;
+        let ids: Vec<JobId> = proven.iter().map(|job| job.id).collect();
+        self.proofs.add_request(&ids, origin.retention)?;
+        Ok(proven)
     }
-}
 
-fn files_in(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
-}
+    fn order<'a>(&self, served: &'a Served, job: &'a Job) -> Planned<'a> {
+        // The reservation enforces the limits. With `max_price`, a lying node could claim all of it as
+        // the priority fee.
+        let mut order = JobOrder::new(&served.model, &job.input);
+        order.fuel_limit = job.fuel_limit;
+        order.trial = served.local.as_ref().map(|local| local as &dyn TrialRun);
+        order.priority_fee = self.limits.priority_fee;
+        order.outputs = &job.outputs;
+        Planned { part: Part::of(&order), order, note: job.note.as_ref() }
+    }
 
-/// The time from the last change of a file until `now`; zero if that is not known.
-fn age(path: &Path, now: SystemTime) -> Duration {
-    let changed = path.metadata().and_then(|data| data.modified());
-    changed.ok().and_then(|changed| now.duration_since(changed).ok()).unwrap_or_default()
+    /// Sets aside the price of the jobs that no earlier attempt has signed.
+    fn reserve(&self, attempt: &Attempt, jobs: &[Planned<'_>]) -> Result<Reservation<'_>> {
+        let mut total = Amount::ZERO;
+        for Planned { order, .. } in jobs.iter().filter(|job| attempt.earlier(job.part).is_none()) {
+            let price = self.client.quote(order).map_err(|problem| self.explain(problem))?.price;
+            let names: usize = order.outputs.iter().map(|name| name.len() + 8).sum();
+            total = total.saturating_add(price).saturating_add(fee_for(TX_BYTES + names, 1));
+        }
+        self.spending.reserve(total, self.limits.request)
+    }
 }

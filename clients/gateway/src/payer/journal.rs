@@ -5,17 +5,15 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use palisade_api::{ErrorCode, Problem};
 use palisade_sdk::Result;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::files::{failed, read_if_present};
+
 /// All lines of a file; none if it does not exist. A torn line was never acknowledged, and is skipped.
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>> {
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        read => read.map_err(|error| failed(path, &error))?,
-    };
+    let bytes = read_if_present(path)?.unwrap_or_default();
     let lines = bytes.split(|byte| *byte == b'\n');
     Ok(lines.filter_map(|line| serde_json::from_slice(line).ok()).collect())
 }
@@ -40,8 +38,4 @@ pub(super) fn commit(path: &Path, line: &impl Serialize) -> Result<()> {
         }
     };
     commit().map_err(|error| failed(path, &error))
-}
-
-pub(super) fn failed(path: &Path, error: &io::Error) -> Problem {
-    Problem::new(ErrorCode::StorageFailed, format!("{}: {error}", path.display()))
 }

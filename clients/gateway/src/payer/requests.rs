@@ -1,166 +1,213 @@
-//! [`Requests`]: remembers the jobs of each request, because stock clients repeat one without saying so.
+//! [`Requests`]: lets retries find the jobs of their request, because stock clients retry on their own.
+//!
+//! Each HTTP request is an [`Attempt`]. Attempts with the same [`Name`] take turns. The first pays, and
+//! keeps its turn until the jobs end, even if its client hangs up. The others wait without a thread, and
+//! then find those jobs in the [`Record`], unless [`Record::is_retry`] says that they ask anew.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
+use actix_web::http::StatusCode;
 use palisade_keystore::format::random;
-use palisade_protocol::digest::{Digest, JobId};
-use palisade_sdk::{Result, SignedJob};
-use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedMutexGuard;
 
-use super::{Salt, age, files_in, journal};
+use super::delivery::Delivery;
+use super::files::{age, files_in, remove_if_present};
+use super::identity::{Identity, Name};
+use super::recent::Recent;
+use super::record::{Earlier, End, Line, Origin, Part, Record};
+use super::{DAY_SECONDS, MEMORY_AGE_MAX, Retention, Salt, journal};
+use crate::error::{Code, Refusal, Result};
 use crate::lock;
 
-/// How long a request that has had no final answer is remembered.
-const OPEN_AGE_MAX: Duration = Duration::from_secs(super::DAY_SECONDS);
-
-/// A line of a request's file.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Line {
-    /// The last one for a part holds.
-    Signed { salt: Salt, part: usize, job: [u8; 32], nonce: u64, fee: u64, tx: Vec<u8> },
-    /// The last job of a part is proven to be refunded, so a retry needs a new one.
-    Refunded { part: usize },
-    /// The request has had a final answer.
-    Ended,
-}
-
-/// The last transaction that was signed for a job of a request.
-#[derive(Clone)]
-pub(super) struct Earlier {
-    pub(super) job: JobId,
-    pub(super) nonce: u64,
-    pub(super) fee: u64,
-    pub(super) tx: Vec<u8>,
-}
+/// How long an `Idempotency-Key`, or a request whose answer nobody has fetched, is remembered.
+const AGE_MAX: Duration = Duration::from_secs(DAY_SECONDS);
+const MEMORY_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Requests {
     dir: PathBuf,
-    repeat: Duration,
-    /// The time while the gateway was down does not count, because no client could repeat then.
-    started: SystemTime,
-    /// The keys of all [`Record`]s.
-    busy: Mutex<BTreeSet<Digest>>,
-    freed: Condvar,
+    retry_window: Duration,
+    active: Mutex<BTreeMap<Name, Weak<Active>>>,
+    /// The records that were erased from the disk when their request ended.
+    erased: Mutex<Recent<Name, Record>>,
 }
 
-/// What is known about one request. Its repetitions wait while this exists.
-pub(super) struct Record<'a> {
-    requests: &'a Requests,
-    key: Digest,
-    salt: Salt,
-    has_ended: bool,
-    signed: Mutex<BTreeMap<usize, Earlier>>,
+/// What the attempts with one name share, for as long as any waits, runs or sends its answer.
+struct Active {
+    requests: Arc<Requests>,
+    name: Name,
+    turn: Arc<tokio::sync::Mutex<()>>,
+    record: Mutex<Record>,
+}
+
+/// An HTTP request whose turn it is.
+pub(crate) struct Attempt {
+    active: Arc<Active>,
+    identity: Identity,
+    arrived: SystemTime,
+    /// Set by [`Self::begin`].
+    origin: OnceLock<Origin>,
+    _turn: OwnedMutexGuard<()>,
 }
 
 impl Requests {
-    pub(super) fn new(dir: PathBuf, repeat: Duration) -> Self {
-        Self {
-            dir,
-            repeat,
-            started: palisade_clock::file_time(),
-            busy: Mutex::default(),
-            freed: Condvar::new(),
-        }
+    pub(super) fn new(dir: PathBuf, retry_window: Duration) -> Arc<Self> {
+        let erased = Mutex::new(Recent::new(MEMORY_BYTES_MAX));
+        Arc::new(Self { dir, retry_window, active: Mutex::default(), erased })
     }
 
-    /// Waits until no request with this key is running, and reads its record.
-    pub(super) fn open(&self, key: Digest) -> Result<Record<'_>> {
-        let arrived = palisade_clock::file_time();
-        let salt = Salt { random: random()?, unix_seconds: palisade_clock::unix_seconds() };
-        let busy = self.freed.wait_while(lock(&self.busy), |busy| busy.contains(&key));
-        busy.unwrap_or_else(PoisonError::into_inner).insert(key);
-        self.read(key, salt, arrived)
+    pub(super) async fn attempt(
+        self: &Arc<Self>,
+        identity: Identity,
+        arrived: SystemTime,
+    ) -> Attempt {
+        let active = self.activate(&identity.name);
+        let _turn = active.turn.clone().lock_owned().await;
+        Attempt { active, identity, arrived, origin: OnceLock::new(), _turn }
+    }
+
+    fn activate(self: &Arc<Self>, name: &Name) -> Arc<Active> {
+        let mut all = lock(&self.active);
+        all.retain(|_, active| active.strong_count() > 0);
+        all.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let (turn, record) = Default::default();
+            let new = Arc::new(Active { requests: self.clone(), name: name.clone(), turn, record });
+            all.insert(name.clone(), Arc::downgrade(&new));
+            new
+        })
     }
 
     /// Deletes the records that have expired.
-    pub(super) fn sweep(&self) {
-        let key = |path: PathBuf| path.file_name()?.to_str()?.parse::<Digest>().ok();
-        for key in files_in(&self.dir).filter_map(key) {
-            if lock(&self.busy).insert(key) {
-                drop(self.read(key, Salt::default(), palisade_clock::file_time()));
-            }
-        }
-    }
-
-    /// Reads the record of a key that the caller has made busy, or deletes it if it had expired at `now`.
-    fn read(&self, key: Digest, salt: Salt, now: SystemTime) -> Result<Record<'_>> {
-        let mut record =
-            Record { requests: self, key, salt, has_ended: false, signed: Mutex::default() };
-        let path = record.path();
-        let lines: Vec<Line> = journal::read(&path)?;
-        if !lines.is_empty() && self.has_expired(&path, &lines, now) {
-            std::fs::remove_file(&path).map_err(|error| journal::failed(&path, &error))?;
-            return Ok(record);
-        }
-        for line in lines {
-            match line {
-                Line::Signed { salt, part, job, nonce, fee, tx } => {
-                    record.salt = salt;
-                    lock(&record.signed)
-                        .insert(part, Earlier { job: JobId(Digest(job)), nonce, fee, tx });
+    pub(super) fn sweep(&self, now: SystemTime) {
+        lock(&self.erased).remove_older_than(MEMORY_AGE_MAX.max(self.retry_window), now);
+        for path in files_in(&self.dir) {
+            let name = Name(path.file_name().unwrap_or_default().to_string_lossy().into_owned());
+            let has_expired = || match age(&path, now) {
+                age if age > AGE_MAX => true,
+                age if age <= self.retry_window || name.is_idempotency_key() => false,
+                _ => Record::read(&path).is_ok_and(|record| record.end.is_some()),
+            };
+            // Most files stay, and are read without the lock that new attempts need.
+            if has_expired() {
+                let active = lock(&self.active);
+                if active.get(&name).is_none_or(|it| it.strong_count() == 0) && has_expired() {
+                    drop(remove_if_present(&path));
                 }
-                Line::Refunded { part } => drop(lock(&record.signed).remove(&part)),
-                Line::Ended => record.has_ended = true,
             }
         }
-        Ok(record)
-    }
-
-    fn has_expired(&self, path: &Path, lines: &[Line], now: SystemTime) -> bool {
-        let has_ended = lines.iter().any(|line| matches!(line, Line::Ended));
-        let (age, uptime) = (age(path, now), now.duration_since(self.started).unwrap_or_default());
-        age.min(uptime) > self.repeat && (has_ended || age > OPEN_AGE_MAX)
     }
 }
 
-impl Record<'_> {
+impl Active {
     fn path(&self) -> PathBuf {
-        self.requests.dir.join(self.key.to_string())
+        self.requests.dir.join(&self.name.0)
     }
 
-    pub(super) fn salt(&self) -> &Salt {
-        &self.salt
-    }
-
-    pub(super) fn earlier(&self, part: usize) -> Option<Earlier> {
-        lock(&self.signed).get(&part).cloned()
-    }
-
-    /// Stores a signed job durably.
-    pub(super) fn add(&self, part: usize, signed: &SignedJob<'_>) -> Result<()> {
-        let (job, nonce, fee) = (signed.id, signed.tx.nonce, signed.tx.fee.0);
-        let (salt, tx) = (self.salt, signed.tx.bytes.clone());
-        let line = Line::Signed { salt, part, job: *job.as_bytes(), nonce, fee, tx: tx.clone() };
-        let mut known = lock(&self.signed);
-        journal::commit(&self.path(), &line)?;
-        known.insert(part, Earlier { job, nonce, fee, tx });
+    fn forget(&self, record: &mut Record) -> Result<()> {
+        remove_if_present(&self.path())?;
+        lock(&self.requests.erased).remove(&self.name);
+        *record = Record::default();
         Ok(())
     }
 
-    /// Makes the next retry sign a new job for this part. If this is lost, that takes one more retry.
-    pub(super) fn note_refund(&self, part: usize) {
-        drop(journal::note(&self.path(), &Line::Refunded { part }));
+    /// Only the first end counts, so retries do not renew its window. If a crash of the machine loses it,
+    /// the next equal request is taken for a retry, which costs nothing.
+    fn end(&self, origin: &Origin, end: End) {
+        let mut record = lock(&self.record);
+        // While a slow client was reading, a new request may have taken the name.
+        if record.origin.as_ref() != Some(origin) || record.end.is_some() {
+            return;
+        }
+        record.end = Some(end);
+        if origin.retention == Retention::Memory {
+            // The file has no text, but its hashes and its salt would confirm a guess at the text.
+            if let Err(problem) = remove_if_present(&self.path()) {
+                tracing::warn!("cannot erase the record of a request: {problem}");
+            }
+            let (name, now) = (self.name.clone(), palisade_clock::file_time());
+            lock(&self.requests.erased).insert(name, record.clone(), record.bytes(), now);
+        }
+        if origin.retention == Retention::Disk || self.name.is_idempotency_key() {
+            drop(journal::note(&self.path(), &Line::Ended(end)));
+        }
     }
+}
 
-    /// Lets the time for repetitions count from now. If this is lost, that time is only longer.
-    pub(super) fn end(&self) {
-        let file = if self.has_ended {
-            std::fs::File::open(self.path())
-        } else {
-            journal::note(&self.path(), &Line::Ended).map(|(file, _)| file)
+impl Attempt {
+    /// Joins the recorded request if this is a retry of it, and otherwise begins a new one.
+    pub(super) fn begin(&self, retention: Retention) -> Result<Origin> {
+        let Self { active, identity, .. } = self;
+        let mut record = lock(&active.record);
+        if record.origin.is_none() {
+            let erased = lock(&active.requests.erased).get(&active.name).cloned();
+            *record = erased.map_or_else(|| Record::read(&active.path()), Ok)?;
+        }
+        if !record.is_retry(identity, self.arrived, active.requests.retry_window) {
+            active.forget(&mut record)?;
+        }
+        let origin = match (record.origin, record.end) {
+            (Some(origin), _) if origin.content == identity.content.0 => origin,
+            (Some(_), _) => return Err(key_reused()),
+            (None, Some(_)) => {
+                let text = "the request with this Idempotency-Key has ended, and its answer was not \
+                            stored; send a new key to pay for a new job";
+                return Err(Refusal::new(Code::AnswerNotStored, text));
+            }
+            (None, None) => {
+                let salt = Salt { random: random()?, unix_seconds: palisade_clock::unix_seconds() };
+                Origin { salt, content: identity.content.0, retention }
+            }
         };
-        // The kernel's own time of a change is coarser than the clock.
-        drop(file.and_then(|file| file.set_modified(palisade_clock::file_time())));
+        Ok(*self.origin.get_or_init(|| origin))
+    }
+
+    /// Whether these parts are those of a request that has ended, for which nothing more may be signed.
+    pub(super) fn is_replay(&self, mut parts: impl Iterator<Item = Part>) -> Result<bool> {
+        let mut record = lock(&self.active.record);
+        match record.end {
+            None => Ok(false),
+            Some(_) if parts.any(|part| record.jobs.contains_key(&part)) => Ok(true),
+            // The name in the body stands for another model by now.
+            Some(_) if self.active.name.is_idempotency_key() => Err(key_reused()),
+            Some(_) => self.active.forget(&mut record).map(|()| false),
+        }
+    }
+
+    pub(super) fn earlier(&self, part: Part) -> Option<Earlier> {
+        lock(&self.active.record).jobs.get(&part).cloned()
+    }
+
+    /// Adds a line to the record, durably.
+    pub(super) fn commit(&self, line: Line) -> Result<()> {
+        let mut record = lock(&self.active.record);
+        journal::commit(&self.active.path(), &line)?;
+        record.apply(line);
+        Ok(())
+    }
+
+    /// Ends the turn. `refusal` is the handler's error, which may be about the outputs of a paid job.
+    pub(crate) fn finish(self, refusal: Option<&Refusal>) -> Delivery {
+        let (active, Some(origin)) = (self.active, self.origin.into_inner()) else {
+            return Delivery::default();
+        };
+        let now = palisade_clock::file_time;
+        let Some(refusal) = refusal else {
+            return Delivery::new(move || active.end(&origin, End::Delivered(now())));
+        };
+        if refusal.status() == StatusCode::UNPROCESSABLE_ENTITY {
+            active.end(&origin, End::Failed(now()));
+        }
+        Delivery::default()
     }
 }
 
-impl Drop for Record<'_> {
-    fn drop(&mut self) {
-        lock(&self.requests.busy).remove(&self.key);
-        self.requests.freed.notify_all();
-    }
+fn key_reused() -> Refusal {
+    let text = "this Idempotency-Key was used with another route, body or model; send a new key for \
+                each new request";
+    Refusal::new(Code::IdempotencyKeyReused, text)
 }
+
+#[cfg(test)]
+mod tests;

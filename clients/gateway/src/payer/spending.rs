@@ -1,7 +1,7 @@
 //! [`Spending`]: keeps what is signed within the limits of a day and of a request.
 //!
 //! A job counts with the most that it can cost from the moment it is signed, and with its real cost only
-//! once its statement is proven. A node's word that it has rejected a job changes nothing. Amounts are kept
+//! once its statement is proven. A node's claim that it has rejected a job changes nothing. Amounts are kept
 //! by nonce, because the chain includes one transaction for each: a job that was truly rejected stops
 //! counting when the next one takes its nonce. Rent is never proven, so it always counts with its maximum.
 
@@ -14,8 +14,9 @@ use palisade_api::amount::format_pal;
 use palisade_protocol::units::Amount;
 use serde::{Deserialize, Serialize};
 
+use super::files::files_in;
 use super::journal;
-use crate::error::{Refusal, Result};
+use crate::error::{Code, Refusal, Result};
 use crate::lock;
 
 /// A line of a day's file. The last one for a nonce holds.
@@ -41,7 +42,7 @@ struct State {
     reserved: Amount,
 }
 
-/// Room for the jobs of one request, so that it does not run out of money halfway.
+/// Money set aside for the jobs of one request, so that it does not run out of money halfway.
 pub(super) struct Reservation<'a> {
     spending: &'a Spending,
     left: Mutex<Amount>,
@@ -61,8 +62,7 @@ impl Spending {
     /// `clock` gives the number of the day.
     pub(super) fn open(dir: PathBuf, limit: Amount, clock: fn() -> u64) -> Result<Self, Problem> {
         // A clock that was set back does not begin a new day.
-        let days =
-            super::files_in(&dir).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
+        let days = files_in(&dir).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
         let day = days.fold(clock(), u64::max);
         let (spent, reserved) = (Amount::ZERO, Amount::ZERO);
         let mut state = State { day, charges: BTreeMap::new(), spent, reserved };
@@ -88,7 +88,7 @@ impl Spending {
     pub(super) fn reserve(&self, amount: Amount, limit: Amount) -> Result<Reservation<'_>> {
         check_request(amount, limit)?;
         let mut state = self.state();
-        self.check_room(&state, amount)?;
+        self.check_daily(&state, amount)?;
         state.reserved = state.reserved.saturating_add(amount);
         Ok(Reservation {
             spending: self,
@@ -98,17 +98,17 @@ impl Spending {
         })
     }
 
-    fn check_room(&self, state: &State, amount: Amount) -> Result<()> {
-        let room = self.limit.saturating_sub(state.spent).saturating_sub(state.reserved);
-        if amount <= room {
+    fn check_daily(&self, state: &State, amount: Amount) -> Result<()> {
+        let free = self.limit.saturating_sub(state.spent).saturating_sub(state.reserved);
+        if amount <= free {
             return Ok(());
         }
-        let [amount, room, limit] = [amount, room, self.limit].map(|one| format_pal(one.0));
+        let [amount, free, limit] = [amount, free, self.limit].map(|one| format_pal(one.0));
         let text = format!(
-            "this request would lock {amount}, and {room} of the --daily-limit of {limit} is neither \
+            "this request would lock {amount}, and {free} of the --daily-limit of {limit} is neither \
              spent nor locked"
         );
-        Err(Refusal::new(402, "daily_limit", text))
+        Err(Refusal::new(Code::DailyLimit, text))
     }
 
     /// Replaces the amount of a nonce that was signed today by its proven cost.
@@ -129,7 +129,7 @@ fn check_request(total: Amount, limit: Amount) -> Result<()> {
     }
     let (total, limit) = (format_pal(total.0), format_pal(limit.0));
     let text = format!("this request would lock {total}, and --request-limit is {limit}");
-    Err(Refusal::new(402, "request_limit", text))
+    Err(Refusal::new(Code::RequestLimit, text))
 }
 
 impl Reservation<'_> {
@@ -156,7 +156,7 @@ impl Reservation<'_> {
         let covered = added.min(*left);
         let beyond = added.saturating_sub(covered);
         check_request(total.saturating_add(beyond), self.limit)?;
-        self.spending.check_room(&state, beyond)?;
+        self.spending.check_daily(&state, beyond)?;
         let file = self.spending.dir.join(state.day.to_string());
         journal::commit(&file, &Charge { nonce, upal: amount.0 })?;
         *total = total.saturating_add(beyond);
@@ -185,8 +185,8 @@ mod tests {
     fn sign(spending: &Spending, nonce: u64, upal: u64) -> Result<(), u16> {
         let held = spending
             .reserve(Amount(upal), Amount(1_000))
-            .and_then(|room| room.hold(nonce, Amount(upal)));
-        held.map_err(|refusal| refusal.status)
+            .and_then(|reserved| reserved.hold(nonce, Amount(upal)));
+        held.map_err(|refusal| refusal.status())
     }
 
     #[test]
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn rent_and_further_attempts_stay_within_both_limits() {
-        for (limit, rent, code) in [(70, 20, "request_limit"), (1_000, 50, "daily_limit")] {
+        for (limit, rent, code) in [(70, 20, Code::RequestLimit), (1_000, 50, Code::DailyLimit)] {
             let dir = tempfile::tempdir().unwrap();
             let spending = open(&dir, || 7);
             let reservation = spending.reserve(Amount(50), Amount(limit)).unwrap();

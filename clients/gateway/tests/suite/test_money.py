@@ -1,6 +1,6 @@
 """Goal: a request is paid once, within the limits, and only for an answer that is proven.
 
-Method: count the nonces of the account on the chain, while clients repeat themselves, the gateway is killed,
+Method: count the nonces of the account on the chain, while clients retry, the gateway is killed,
 and a node lies.
 """
 
@@ -14,6 +14,7 @@ from dataclasses import replace
 import httpx
 import pytest
 from harness import CHAT, LABEL, MINILM, account, wait_for
+from paid import REQUESTS, job_of, jobs_held, listed, on_every_route
 from palisade.proof import Proof, Statement, StatementPath
 from proxy import truth
 
@@ -33,14 +34,62 @@ def jobs_of(answers):
     return {answer.headers["x-request-id"] for answer in answers}
 
 
-def test_ninety_nine_repetitions_pay_once(start, node_url):
+@on_every_route
+def test_retries_pay_once_until_the_answer_is_delivered(start, node, node_url, tiny, asked):
+    gateway = start("--api", node.url)
+    before, _ = account(node_url, gateway.account)
+    with ThreadPoolExecutor(4) as pool, jobs_held(node):
+        with asked.abandoned(gateway):
+            wait_for(lambda: gateway.metric("jobs_signed_total") == asked.jobs)
+        retries = pool.map(asked.send, [gateway] * 4)
+        wait_for(lambda: gateway.metric("retries_waiting") == 4)
+    (first,) = set(map(job_of, retries))
+    assert account(node_url, gateway.account)[0] - before == len(listed(gateway, request=first)) == asked.jobs
+    assert job_of(asked.send(gateway)) != first
+    assert account(node_url, gateway.account)[0] - before == 2 * asked.jobs
+
+
+@on_every_route
+def test_a_crash_and_a_false_output_give_no_answer_and_no_second_payment(start, node, node_url, tiny, asked):
+    gateway = start("--api", node.url)
+    before, _ = account(node_url, gateway.account)
+    with jobs_held(node), asked.abandoned(gateway):
+        wait_for(lambda: account(node_url, gateway.account)[0] == before + asked.jobs)
+        gateway.kill()
+    gateway = start("--api", node.url)
+    node.lie = edit("/output", lambda body: (200, body[:-1] + bytes([body[-1] ^ 1])))
+    job_of(asked.send(gateway), 502)
+    node.lie = truth
+    job_of(asked.send(gateway))
+    assert gateway.metric("jobs_signed_total") == 0 and account(node_url, gateway.account)[0] == before + asked.jobs
+
+
+@pytest.mark.parametrize("limit", ["--request-limit", "--daily-limit"])
+def test_every_route_keeps_the_limits(start, tiny, limit):
+    gateway = start(limit, "1000upal")
+    for asked in REQUESTS.values():
+        refused = asked.send(gateway)
+        assert (refused.status_code, refused.headers["x-should-retry"]) == (402, "false") and limit in refused.text, refused.text
+    assert gateway.metric("spent_today_upal") == 0
+
+
+def test_no_route_pays_without_the_token_or_for_an_unknown_field(start, tiny):
     gateway = start()
+    for asked in REQUESTS.values():
+        assert httpx.post(gateway.url + asked.path, json=asked.body).status_code == 401
+        refused = asked.but(novelty=1).send(gateway)
+        assert refused.status_code == 400 and "novelty" in refused.text, refused.text
+    assert gateway.metric("spent_today_upal") == 0
+
+
+def test_ninety_nine_retries_with_a_key_pay_once(start, node_url):
+    gateway = start("--retry-seconds", "0")
     before, _ = account(node_url, gateway.account)
     with ThreadPoolExecutor(50) as pool:
-        answers = list(pool.map(gateway.classify, ["same"] * 50))
+        answers = list(pool.map(lambda _: gateway.classify("same", key="a"), range(50)))
     gateway.kill()
-    gateway = start()
-    answers += [gateway.classify("same") for _ in range(50)]
+    gateway = start("--retry-seconds", "0")
+    answers += [gateway.classify("same", key="a") for _ in range(50)]
     assert len(jobs_of(answers)) == 1 and account(node_url, gateway.account)[0] == before + 1
 
 
@@ -61,16 +110,8 @@ def test_a_gateway_that_is_killed_with_a_job_in_flight_pays_once(start, node, no
     with pytest.raises(httpx.TransportError):
         gateway.classify("same")
     restarted = start()
-    assert len(jobs_of([restarted.classify("same") for _ in range(99)])) == 1
+    assert len(jobs_of([restarted.classify("same")])) == 1
     assert restarted.metric("jobs_signed_total") == 0 and account(node_url, gateway.account)[0] == before + 1
-
-
-def test_a_request_is_new_after_the_time_for_repetitions_or_with_a_key_of_its_own(start, gateway):
-    forgetful = start("--repeat-seconds", "0")
-    assert len(jobs_of([forgetful.classify("same"), forgetful.classify("same")])) == 2
-    first = gateway.classify()
-    again = lambda key: gateway.http.post(first.url, content=first.request.content, headers={"Idempotency-Key": key})  # noqa: E731
-    assert len(jobs_of([first, again("a"), again("b"), again("a")])) == 3
 
 
 def test_the_daily_limit_holds_under_parallel_requests_and_after_a_restart(start, node_url):
@@ -147,7 +188,7 @@ def test_one_lying_node_of_three_neither_stops_the_gateway_nor_costs_it_anything
     node.lie = lie
     nodes = ",".join([node.url, *(other["api"] for other in palisade.net.endpoints()[1:3])])
     costs = []
-    # Each new gateway begins at the liar. The limit has no room for a job that stays counted in full.
+    # Each new gateway begins at the liar. The limit has nothing left for a job that stays counted in full.
     for _ in range(2):
         with start("--api", nodes, "--daily-limit", "140000upal") as gateway:
             before, _ = account(node_url, gateway.account)
@@ -312,6 +353,7 @@ def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, smollm):
 def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, node_url, minilm, smollm):
     before = account(node_url, gateway.account)[0], gateway.metric("jobs_signed_total")
     embed, chat = {"model": MINILM, "input": "a"}, {"model": CHAT, "messages": [{"role": "user", "content": "a"}]}
+    wrong = []
     for path, body, status, param in [
         ("embeddings", b"{", 400, None),
         ("embeddings", b"[" * 100_000, 400, None),
@@ -321,7 +363,7 @@ def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, 
         ("embeddings", embed | {"input": ["a"] * 2049}, 400, "input"),
         ("embeddings", embed | {"input": ["a", "word " * 255]}, 400, "input[1]"),
         ("embeddings", embed | {"input": "a " * 10**6}, 400, "input[0]"),
-        ("embeddings", embed | {"dimensions": 64}, 400, "dimensions"),
+        ("embeddings", embed | {"dimensions": 385}, 400, "dimensions"),
         ("embeddings", embed | {"encoding_format": "hex"}, 400, "encoding_format"),
         ("embeddings", embed | {"model": "digits"}, 400, "model"),
         ("embeddings", embed | {"model": "../digits"}, 404, "model"),
@@ -329,20 +371,22 @@ def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, 
         ("chat/completions", chat | {"metadata": dict.fromkeys(range(17), "")}, 400, "metadata"),
         ("chat/completions", chat | {"metadata": {"k" * 65: ""}}, 400, "metadata"),
         ("chat/completions", chat | {"metadata": {"case": "v" * 513}}, 400, "metadata"),
-        ("chat/completions", chat | {"metadata": {"case": 7}}, 400, "metadata"),
-        ("chat/completions", chat | {"n": 2}, 400, "n"),
-        ("chat/completions", chat | {"tools": [{"type": "function"}]}, 400, "tools"),
+        ("chat/completions", chat | {"metadata": {"case": 7}}, 400, "metadata.case"),
+        ("chat/completions", chat | {"n": 0}, 400, "n"),
+        ("chat/completions", chat | {"tools": [{"type": "function"}]}, 400, "tools[0].function"),
         ("chat/completions", chat | {"temperature": -1}, 400, "temperature"),
         ("chat/completions", chat | {"max_tokens": 0}, 400, "max_tokens"),
         ("chat/completions", chat | {"messages": [{"role": "user", "content": [{"type": "image_url"}]}]}, 400, "messages[0].content"),
         ("chat/completions", chat | {"messages": [{"role": "user", "content": "word " * 9000}]}, 400, "messages"),
-        ("completions", {"model": CHAT, "prompt": ["a", "b"]}, 400, "prompt"),
+        ("completions", {"model": CHAT, "prompt": []}, 400, "prompt"),
         ("completions", {"model": CHAT, "prompt": ""}, 400, "prompt"),
-        ("responses", {}, 404, None),
+        ("responses", {"model": CHAT, "input": "a", "previous_response_id": "a"}, 400, "previous_response_id"),
+        ("assistants", {}, 404, None),
     ]:
         answer = gateway.http.post(f"/v1/{path}", content=body if isinstance(body, bytes) else json.dumps(body))
         error = answer.json()["error"]
-        assert (answer.status_code, error["param"], error["type"]) == (status, param, "invalid_request_error"), error
+        if (answer.status_code, error["param"], error["type"]) != (status, param, "invalid_request_error"):
+            wrong.append(f"expected {status} for {param}, got {answer.status_code}: {error}")
     image = {"name": "image", "datatype": "FP32", "shape": [1, 1, 8, 8], "data": [0] * 64}
     binary = {"inputs": [{"name": "image", "datatype": "FP32", "shape": [1], "parameters": {"binary_data_size": 2**63}}]}
     for body, headers, status in [
@@ -359,11 +403,13 @@ def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, 
         (bytes(66 << 20), {}, 413),
     ]:
         answer = gateway.http.post("/v2/models/digits/infer", content=body if isinstance(body, bytes) else json.dumps(body), headers=headers)
-        assert (answer.status_code, type(answer.json()["error"])) == (status, str), answer.text
+        if (answer.status_code, type(answer.json()["error"])) != (status, str):
+            wrong.append(f"expected {status}, got {answer.status_code}: {answer.text}")
+    assert not wrong, "\n".join(wrong)
     assert (account(node_url, gateway.account)[0], gateway.metric("jobs_signed_total")) == before
 
 
-@pytest.mark.parametrize("path", ["/v1/models", "/v2", "/v2/models/digits", "/metrics", f"/v1/proofs/{'0' * 64}"])
+@pytest.mark.parametrize("path", ["/v1/models", "/v2", "/v2/models/digits", "/metrics", "/v1/proofs", f"/v1/proofs/{'0' * 64}"])
 def test_nothing_but_health_is_told_without_the_token(gateway, path):
     assert httpx.get(gateway.url + path).status_code == 401
 

@@ -1,0 +1,40 @@
+//! [`Identity`]: what tells whether two HTTP requests are attempts at the same request.
+
+use actix_web::HttpRequest;
+use actix_web::http::header::HeaderValue;
+use palisade_protocol::digest::{Digest, sha256};
+
+/// Begins the names of requests that have an `Idempotency-Key`.
+const KEY_PREFIX: &str = "key-";
+
+pub(crate) struct Identity {
+    pub(super) name: Name,
+    /// The hash of everything that the answer depends on.
+    pub(super) content: Digest,
+    /// Whether the client says that an earlier attempt got no answer, as OpenAI's clients do.
+    pub(super) is_marked_retry: bool,
+}
+
+/// The same for all attempts at a request, and the name of its file.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Name(pub(super) String);
+
+impl Identity {
+    pub(crate) fn of(request: &HttpRequest, body: &[u8]) -> Self {
+        let header = |name| request.headers().get(name).map_or(&[][..], HeaderValue::as_bytes);
+        let parts = [request.path().as_bytes(), header("inference-header-content-length"), body];
+        let content = sha256(parts.map(|part| sha256(part).0).as_flattened());
+        let name = Name(match header("idempotency-key") {
+            [] => content.to_string(),
+            key => format!("{KEY_PREFIX}{}", sha256(key)),
+        });
+        let is_marked_retry = matches!(header("x-stainless-retry-count"), [b'1'..=b'9', ..]);
+        Self { name, content, is_marked_retry }
+    }
+}
+
+impl Name {
+    pub(super) fn is_idempotency_key(&self) -> bool {
+        self.0.starts_with(KEY_PREFIX)
+    }
+}
