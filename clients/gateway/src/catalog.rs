@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_models::{Entry, Store, TextCodec};
-use palisade_proof::{Proof, Vocabulary};
+use palisade_proof::{Card, Proof, Task, Vocabulary};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_sdk::Model;
 
-use crate::error::{Refusal, Result};
+use crate::error::{Code, Refusal, Result};
 use crate::lock;
 use crate::trial::LocalModel;
 
@@ -23,16 +23,60 @@ pub(crate) struct Served {
     pub(crate) text: Option<TextCodec>,
 }
 
-/// Locked while the model is loaded, so that this happens once.
-type Place = Arc<Mutex<Option<Arc<Served>>>>;
+impl Served {
+    /// `None` for a model that takes only tensors.
+    pub(crate) fn task(&self) -> Option<Task> {
+        self.text.as_ref().map(|codec| codec.card.task)
+    }
+
+    /// The codec of a model for one of these tasks. The error for any other model names its route.
+    pub(crate) fn codec(&self, tasks: &[Task]) -> Result<&TextCodec> {
+        self.text.as_ref().filter(|codec| tasks.contains(&codec.card.task)).ok_or_else(|| {
+            let why = match self.task() {
+                None => "takes only tensors; use POST /v2/models/NAME/infer",
+                Some(Task::Embedding) => "embeds texts; use POST /v1/embeddings",
+                Some(Task::Generation) => "generates text; use POST /v1/chat/completions",
+                Some(Task::Classification) => "classifies texts; use POST /models/NAME",
+                Some(Task::TokenClassification) => "finds entities; use POST /models/NAME",
+                Some(Task::Reranking) => {
+                    "ranks documents; use POST /v2/rerank. If it scores single texts, import it \
+                     with --task classification"
+                }
+            };
+            Refusal::invalid("model", why)
+        })
+    }
+}
+
+/// A value for each model, made once. Only requests for the same model wait for that.
+struct PerModel<T>(Mutex<BTreeMap<Digest, Place<T>>>);
+type Place<T> = Arc<Mutex<Option<Arc<T>>>>;
+
+impl<T> PerModel<T> {
+    fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    fn get(
+        &self,
+        root: &Digest,
+        make: impl FnOnce() -> Result<T, Problem>,
+    ) -> Result<Arc<T>, Problem> {
+        let place = lock(&self.0).entry(*root).or_default().clone();
+        let mut place = lock(&place);
+        if let Some(value) = &*place {
+            return Ok(value.clone());
+        }
+        Ok(place.insert(Arc::new(make()?)).clone())
+    }
+}
 
 pub(crate) struct Catalog {
     store: Store,
     /// `None` allows whatever is imported, now or later.
     allowed: Option<Vec<Entry>>,
-    loaded: Mutex<BTreeMap<Digest, Place>>,
-    /// Of the models whose proofs were requested. Answers never wait for this lock.
-    vocabularies: Mutex<BTreeMap<Digest, Arc<Vocabulary>>>,
+    loaded: PerModel<Served>,
+    vocabularies: PerModel<Vocabulary>,
 }
 
 impl Catalog {
@@ -43,7 +87,7 @@ impl Catalog {
         let entries = names.iter().map(entry).collect::<Result<Vec<_>, Problem>>()?;
         let allowed = (!entries.is_empty()).then(|| entries.clone());
         let catalog =
-            Self { store, allowed, loaded: Mutex::default(), vocabularies: Mutex::default() };
+            Self { store, allowed, loaded: PerModel::new(), vocabularies: PerModel::new() };
         for entry in &entries {
             catalog.load(entry)?;
         }
@@ -65,10 +109,7 @@ impl Catalog {
                 "no model \"{name:.200}\" among {names:?}; palisade model import SOURCE imports \
                  one{remedy}"
             );
-            Refusal {
-                param: Some("model".to_owned()),
-                ..Refusal::new(404, "model_not_found", text)
-            }
+            Refusal::new(Code::ModelNotFound, text).of_param("model")
         })
     }
 
@@ -78,6 +119,26 @@ impl Catalog {
 
     pub(crate) fn get(&self, name: &str) -> Result<Arc<Served>> {
         Ok(self.load(&self.find(name)?)?)
+    }
+
+    /// The named model, or else the only one for the task.
+    pub(crate) fn get_or_only(&self, name: Option<&str>, task: Task) -> Result<Arc<Served>> {
+        if let Some(name) = name {
+            return self.get(name);
+        }
+        let card = |root| Card::from_bytes(&self.store.manifest(&root).ok()?.card);
+        let mut entries = self.list();
+        entries.retain(|entry| card(entry.root).is_some_and(|card| card.task == task));
+        let Some(first) = entries.first() else {
+            let text =
+                format!("no model for {} is served; run palisade model import SOURCE", task.name());
+            return Err(Refusal::new(Code::ModelNotFound, text).of_param("model"));
+        };
+        if entries.iter().any(|other| other.root != first.root) {
+            let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
+            return Err(Refusal::invalid("model", format!("is missing; name one of {names:?}")));
+        }
+        Ok(self.load(first)?)
     }
 
     /// Adds the tokens that a proof uses, so that verifiers show text. This hashes the whole vocabulary,
@@ -97,28 +158,20 @@ impl Catalog {
         })
     }
 
-    fn vocabulary(&self, root: &Digest) -> Result<Arc<Vocabulary>, Problem> {
-        let mut known = lock(&self.vocabularies);
-        if let Some(vocabulary) = known.get(root) {
-            return Ok(vocabulary.clone());
-        }
-        let Some(vocabulary) = self.store.load(root)?.vocabulary()? else {
-            return Err(Problem::new(ErrorCode::ModelRefused, "it has no tokenizer"));
-        };
-        Ok(known.entry(*root).or_insert(Arc::new(vocabulary)).clone())
+    pub(crate) fn vocabulary(&self, root: &Digest) -> Result<Arc<Vocabulary>, Problem> {
+        self.vocabularies.get(root, || {
+            let vocabulary = self.store.load(root)?.vocabulary()?;
+            vocabulary.ok_or_else(|| Problem::new(ErrorCode::ModelRefused, "it has no tokenizer"))
+        })
     }
 
     fn load(&self, entry: &Entry) -> Result<Arc<Served>, Problem> {
-        let place = lock(&self.loaded).entry(entry.root).or_default().clone();
-        let mut place = lock(&place);
-        if let Some(served) = &*place {
-            return Ok(served.clone());
-        }
-        tracing::info!(model = entry.name, root = %entry.root, "loading");
-        let imported = self.store.load(&entry.root)?;
-        let text = TextCodec::of(&imported)?;
-        let local = text.is_none().then(LocalModel::default);
-        let served = Served { model: imported.model, local, text };
-        Ok(place.insert(Arc::new(served)).clone())
+        self.loaded.get(&entry.root, || {
+            tracing::info!(model = entry.name, root = %entry.root, "loading");
+            let imported = self.store.load(&entry.root)?;
+            let text = TextCodec::of(&imported)?;
+            let local = text.is_none().then(LocalModel::default);
+            Ok(Served { model: imported.model, local, text })
+        })
     }
 }

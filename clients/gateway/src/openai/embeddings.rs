@@ -1,167 +1,170 @@
-//! `POST /v1/embeddings`. Texts of similar length share a job, unless that would change their vectors.
+//! `POST /v1/embeddings`.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use palisade_models::{Batching, TextCodec};
-use palisade_proof::{Task, ports};
-use palisade_protocol::result::blob_len;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use palisade_models::TextCodec;
+use palisade_proof::Task;
+use palisade_text::Side;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
 
-use super::{check_length, job_of, read_metadata, texts_of};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
-use crate::fields::Fields;
-use crate::server::{Request, Response};
+use crate::json::{OneOrMany, TextOr, decode_at};
+use crate::metadata::Metadata;
+use crate::request::Request;
+use crate::response::Response;
+use crate::rows::{Overflow, Rows, RunOptions, Text};
 
-/// The most texts of a request, as at OpenAI.
-const TEXTS_MAX: usize = 2048;
-/// The most tokens of a job with several texts, and the most of them that are padding. Larger jobs
-/// would save base fees, but their activations leave the processor's caches.
-const JOB_TOKENS_MAX: usize = 1024;
-const PADDING_MAX: usize = 64;
+/// How far the length of a normalised vector may be from 1, if the model computes in half precision.
+const UNIT_TOLERANCE: f32 = 1e-3;
 
-#[derive(Clone, Copy, Default, Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EmbeddingRequest {
+    model: String,
+    /// A string, or an array of 1 to 2048 strings.
+    #[schema(value_type = OneOrMany<String>)]
+    input: Box<RawValue>,
+    #[serde(default)]
+    encoding_format: EncodingFormat,
+    /// Keeps only the first dimensions. A vector of length 1 is normalised again.
+    dimensions: Option<usize>,
+    /// Truncates each text to so many tokens, or with -1 to the model's context.
+    truncate_prompt_tokens: Option<i64>,
+    /// The end from which tokens are removed: `right` or `left`.
+    #[serde(default)]
+    #[schema(value_type = String)]
+    truncation_side: Side,
+    #[serde(default)]
+    metadata: Metadata,
+    store: Option<bool>,
+    /// Has no effect.
+    #[serde(rename = "user")]
+    _user: Option<String>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-enum Encoding {
+enum EncodingFormat {
     #[default]
     Float,
     /// Of the f32 in little-endian.
     Base64,
 }
 
-pub(crate) fn embeddings(gateway: &Gateway, request: &Request) -> Result<Response> {
-    let mut fields = Fields::parse(&request.body)?;
-    let name: String = fields.required("model")?;
-    let texts = read_texts(fields.required("input")?)?;
-    let encoding: Encoding = fields.optional("encoding_format")?.unwrap_or_default();
-    fields.optional::<String>("user")?;
-    let dimensions: Option<u64> = fields.optional("dimensions")?;
-    let metadata = read_metadata(&mut fields)?;
-    fields.finish()?;
-
-    let served = gateway.catalog.get(&name)?;
-    let text = served.text.as_ref().filter(|codec| codec.card.task == Task::Embedding);
-    let codec = text.ok_or_else(|| Refusal::invalid("model", "is not an embedding model"))?;
-    let width = codec.config.dimensions;
-    if dimensions.is_some() && dimensions != width {
-        let why = width.map_or("the model does not declare them".to_owned(), |width| {
-            format!("the model has {width}")
-        });
-        return Err(Refusal::unsupported("dimensions", why));
-    }
-    let (ids, params) = (encode_texts(codec, &texts)?, gateway.payer.params()?);
-    let lengths: Vec<usize> = ids.iter().map(Vec::len).collect();
-    let batches = split(&lengths, |rows, length| {
-        let output_fits = |width: u64| {
-            blob_len([(ports::EMBEDDING, 2, width.saturating_mul(4 * rows as u64))])
-                <= params.output_bytes_max
-        };
-        let may_share = codec.config.batching == Batching::Shared && width.is_some();
-        (rows == 1 || may_share)
-            && width.is_none_or(output_fits)
-            && codec.fits(rows, length, params.job_fuel_max)
-    })?;
-    let proven = gateway.payer.run(&request.key, &served, |salt| {
-        let job = |(part, rows): (usize, &Vec<usize>)| {
-            let input = codec
-                .encoder_input(&rows.iter().map(|row| ids[*row].clone()).collect::<Vec<_>>())?;
-            let originals = rows.iter().map(|row| (format!("input[{row}]"), texts[*row].clone()));
-            let note = metadata.iter().cloned().chain(originals).collect();
-            Ok(job_of(&input, note, salt, part))
-        };
-        batches.iter().enumerate().map(job).collect()
-    })?;
-
-    let mut data = vec![Value::Null; texts.len()];
-    for (job, rows) in proven.iter().zip(&batches) {
-        let vectors =
-            job.outputs.first().filter(|all| all.dims.first() == Some(&(rows.len() as u64)));
-        let vectors = vectors.filter(|all| !all.elements.is_empty()).ok_or_else(|| {
-            let text = "the model does not give one vector for each text";
-            Refusal { job: Some(job.id), ..Refusal::new(422, "job_failed", text) }
-        })?;
-        for (index, vector) in
-            rows.iter().zip(vectors.elements.chunks(vectors.elements.len() / rows.len()))
-        {
-            let (embedding, job) = (encode(vector, encoding), job.id.to_string());
-            data[*index] = json!({ "object": "embedding", "index": index, "job": job });
-            data[*index]["embedding"] = embedding;
-        }
-    }
-    let (id, tokens) = (proven[0].id, lengths.iter().sum::<usize>());
-    let mut answer = json!({
-        "id": id.to_string(),
-        "object": "list",
-        "model": name,
-        "system_fingerprint": served.model.root().to_string(),
-        "usage": { "prompt_tokens": tokens, "total_tokens": tokens },
-    });
-    answer["data"] = data.into();
-    Ok(Response::json(&answer).of_job(id))
+#[derive(Serialize, ToSchema)]
+struct EmbeddingList {
+    /// The first job.
+    id: String,
+    object: &'static str,
+    model: String,
+    /// The model's root.
+    system_fingerprint: String,
+    data: Vec<Embedding>,
+    usage: EmbeddingUsage,
 }
 
-fn read_texts(input: Value) -> Result<Vec<String>> {
-    if input[0].is_number() || input[0][0].is_number() {
+#[derive(Serialize, ToSchema)]
+struct Embedding {
+    object: &'static str,
+    index: usize,
+    /// The job whose proof has this vector.
+    job: String,
+    #[serde(rename = "embedding")]
+    #[schema(inline)]
+    vector: TextOr<Vec<f32>>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct EmbeddingUsage {
+    prompt_tokens: usize,
+    total_tokens: usize,
+}
+
+/// Embed texts.
+#[utoipa::path(post, path = "/v1/embeddings", tag = "OpenAI", request_body = EmbeddingRequest,
+    responses((status = 200, description = "A vector for each text.", body = EmbeddingList)))]
+pub(crate) fn embeddings(
+    gateway: &Gateway,
+    request: &Request,
+    body: EmbeddingRequest,
+) -> Result<Response> {
+    let texts = read_texts(&body.input)?;
+    let served = gateway.catalog.get(&body.model)?;
+    let codec = served.codec(&[Task::Embedding])?;
+    let kept = kept_dimensions(codec, body.dimensions)?;
+    let overflow = match body.truncate_prompt_tokens {
+        None => Overflow::Refuse { setting: "truncate_prompt_tokens to -1" },
+        Some(tokens) => {
+            Overflow::truncate_to(codec, "truncate_prompt_tokens", tokens, body.truncation_side)?
+        }
+    };
+    let texts = texts.iter().map(|text| Text::Single(text)).collect();
+    let rows = Rows::encode(request, codec, "input", texts, overflow)?;
+    let mut note = body.metadata.note_entries();
+    note.extend(kept.map(|kept| ("dimensions".to_owned(), kept.to_string())));
+    let computed =
+        rows.run(gateway, &served, &RunOptions { activation: None, note, store: body.store })?;
+
+    let data = computed.rows.into_iter().enumerate().map(|(index, (job, whole))| {
+        let vector = kept.map(|kept| shorten(&whole, kept)).unwrap_or(whole);
+        let vector = body.encoding_format.apply(vector);
+        Embedding { object: "embedding", index, job: job.to_string(), vector }
+    });
+    let list = EmbeddingList {
+        id: computed.jobs[0].to_string(),
+        object: "list",
+        model: body.model,
+        system_fingerprint: served.model.root().to_string(),
+        data: data.collect(),
+        usage: EmbeddingUsage { prompt_tokens: rows.tokens(), total_tokens: rows.tokens() },
+    };
+    Ok(Response::json(&list).of_jobs(computed.jobs))
+}
+
+fn read_texts(input: &RawValue) -> Result<Vec<String>> {
+    let first_item = input.get().trim_start_matches(|one: char| one == '[' || one.is_whitespace());
+    if first_item.starts_with(|one: char| one.is_ascii_digit()) {
         let why = "token ids are those of another tokenizer; send text. In LangChain, set \
                    check_embedding_ctx_length=False";
         return Err(Refusal::unsupported("input", why));
     }
-    let texts = texts_of(input).filter(|texts| (1..=TEXTS_MAX).contains(&texts.len()));
-    texts
-        .ok_or_else(|| Refusal::invalid("input", format!("is a text, or 1 to {TEXTS_MAX} of them")))
+    Ok(decode_at::<OneOrMany<String>>("input", input)?.0)
 }
 
-fn encode_texts(codec: &TextCodec, texts: &[String]) -> Result<Vec<Vec<u32>>> {
-    let encode_text = |(at, text): (usize, &String)| {
-        let (param, max) = (format!("input[{at}]"), codec.config.tokens_max as usize);
-        check_length(codec, &param, text.len())?;
-        let ids = codec.tokenizer.encode(text)?;
-        match ids.len() {
-            0 => Err(Refusal::invalid(&param, "has no tokens")),
-            length if length <= max => Ok(ids),
-            length => {
-                Err(Refusal::too_long(&param, format!("{length} tokens; the model takes {max}")))
-            }
+/// `None` if the vectors stay whole.
+fn kept_dimensions(codec: &TextCodec, wanted: Option<usize>) -> Result<Option<usize>> {
+    match (wanted.map(|wanted| wanted as u64), codec.config.dimensions) {
+        (None, _) => Ok(None),
+        (Some(count), Some(all)) if (1..=all).contains(&count) => {
+            Ok(wanted.filter(|_| count < all))
         }
-    };
-    texts.iter().enumerate().map(encode_text).collect()
-}
-
-/// Groups the positions of texts with these lengths into jobs. `fits` says whether the chain allows a job
-/// with so many rows of some length.
-fn split(lengths: &[usize], fits: impl Fn(usize, usize) -> bool) -> Result<Vec<Vec<usize>>> {
-    let mut order: Vec<usize> = (0..lengths.len()).collect();
-    order.sort_by_key(|at| lengths[*at]);
-    let (mut batches, mut tokens): (Vec<Vec<usize>>, _) = (Vec::new(), 0);
-    for at in order {
-        let length = lengths[at];
-        if !fits(1, length) {
-            let why = format!("{length} tokens take more fuel than a job may have on this chain");
-            return Err(Refusal::too_long(&format!("input[{at}]"), why));
-        }
-        let has_room = |batch: &&mut Vec<usize>| {
-            let (rows, padded) = (batch.len() + 1, (batch.len() + 1) * length);
-            padded <= JOB_TOKENS_MAX
-                && padded - tokens - length <= PADDING_MAX
-                && fits(rows, length)
-        };
-        if let Some(batch) = batches.last_mut().filter(has_room) {
-            batch.push(at);
-            tokens += length;
-        } else {
-            batches.push(vec![at]);
-            tokens = length;
-        }
+        (_, Some(all)) => Err(Refusal::invalid("dimensions", format!("must be from 1 to {all}"))),
+        (_, None) => Err(Refusal::unsupported(
+            "dimensions",
+            "the model does not declare them; omit the field",
+        )),
     }
-    Ok(batches)
 }
 
-fn encode(vector: &[u8], encoding: Encoding) -> Value {
-    match encoding {
-        Encoding::Base64 => BASE64_STANDARD.encode(vector).into(),
-        Encoding::Float => {
-            vector.as_chunks().0.iter().map(|one| f32::from_le_bytes(*one)).collect()
+fn shorten(whole: &[f32], dimensions: usize) -> Vec<f32> {
+    let length = |vector: &[f32]| vector.iter().map(|one| one * one).sum::<f32>().sqrt();
+    let kept = whole.get(..dimensions).unwrap_or(whole);
+    let is_normalised = (length(whole) - 1.0).abs() < UNIT_TOLERANCE;
+    let divisor = if is_normalised && length(kept) > 0.0 { length(kept) } else { 1.0 };
+    kept.iter().map(|one| one / divisor).collect()
+}
+
+impl EncodingFormat {
+    fn apply(self, vector: Vec<f32>) -> TextOr<Vec<f32>> {
+        match self {
+            Self::Float => TextOr::Other(vector),
+            Self::Base64 => {
+                let bytes: Vec<u8> = vector.into_iter().flat_map(f32::to_le_bytes).collect();
+                TextOr::Text(BASE64_STANDARD.encode(bytes))
+            }
         }
     }
 }
@@ -171,13 +174,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_grouped_by_length_within_the_limits() {
-        let batches = split(&[500, 3, 499, 4, 3000], |_, _| true).unwrap();
-        assert_eq!(batches, [vec![1, 3], vec![2, 0], vec![4]]);
-        let sizes = |batches: Vec<Vec<usize>>| batches.iter().map(Vec::len).collect::<Vec<_>>();
-        assert_eq!(sizes(split(&[16; 300], |_, _| true).unwrap()), [64, 64, 64, 64, 44]);
-        assert_eq!(sizes(split(&[16; 5], |rows, _| rows <= 2).unwrap()), [2, 2, 1]);
-        let refused = split(&[3, 9], |_, length| length < 9).unwrap_err();
-        assert_eq!(refused.param.unwrap(), "input[1]");
+    fn only_a_unit_vector_is_normalised_again() {
+        assert_eq!(shorten(&[-0.6, 0.8], 1), [-1.0]);
+        assert_eq!(shorten(&[3.0, 4.0], 1), [3.0]);
+        assert_eq!(shorten(&[0.0, 1.0], 1), [0.0]);
     }
 }

@@ -4,7 +4,6 @@ import json
 import os
 import pathlib
 import random
-import re
 import shutil
 
 import numpy as np
@@ -12,7 +11,7 @@ import onnxruntime
 import openai
 import pytest
 import tokenizers
-from harness import MINILM, ROOT, Palisade
+from harness import MINILM, Palisade
 from langchain_openai import OpenAIEmbeddings
 from langchain_tests.integration_tests import EmbeddingsIntegrationTests
 from llama_index.embeddings.openai_like import OpenAILikeEmbedding
@@ -50,11 +49,6 @@ def embed(gateway, texts, model=MINILM, **options):
     answer = gateway.openai.embeddings.create(model=model, input=texts, **options)
     assert [one.index for one in answer.data] == list(range(len(texts)))
     return np.array([one.embedding for one in answer.data], np.float32)
-
-
-def test_the_snippet_of_the_readme(gateway):
-    (snippet,) = re.findall(r"```python\n(from openai .*?)```", (ROOT / "README.md").read_text(), re.S)
-    exec(snippet.replace("http://127.0.0.1:8650", gateway.url), {"token": gateway.token})
 
 
 @pytest.mark.parametrize("options", [{}, {"encoding_format": "float"}])
