@@ -1,0 +1,142 @@
+//! Turns the items of a request into the messages of a chat.
+
+use palisade_constraint::Json;
+use palisade_text::{Message, Role};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::error::{Refusal, Result};
+use crate::json::TextOr;
+use crate::openai::tools::earlier_call;
+
+/// A `message` has `role` and `content`; a `function_call` has `call_id`, `name` and `arguments`; and a
+/// `function_call_output` has `call_id` and `output`.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct InputItem {
+    #[serde(default)]
+    r#type: InputType,
+    role: Option<InputRole>,
+    #[schema(inline)]
+    content: Option<TextOr<Vec<InputPart>>>,
+    call_id: Option<String>,
+    name: Option<String>,
+    arguments: Option<String>,
+    #[schema(inline)]
+    output: Option<TextOr<Vec<InputPart>>>,
+    /// Part of an earlier output that models do not read.
+    id: Option<String>,
+    /// Part of an earlier output that models do not read.
+    status: Option<String>,
+    /// The `openai` package sends back its own copy of the arguments.
+    #[schema(value_type = Option<Object>)]
+    parsed_arguments: Option<Json>,
+}
+
+#[derive(Default, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum InputType {
+    #[default]
+    Message,
+    FunctionCall,
+    FunctionCallOutput,
+}
+
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum InputRole {
+    System,
+    Developer,
+    User,
+    Assistant,
+}
+
+/// The parts of a message are joined without a separator.
+#[derive(Deserialize, Serialize, ToSchema)]
+struct InputPart {
+    /// `input_text` or `output_text`.
+    r#type: String,
+    text: Option<String>,
+}
+
+pub(super) fn read(
+    instructions: Option<String>,
+    input: Option<TextOr<Vec<InputItem>>>,
+) -> Result<Vec<Message>> {
+    let mut messages = Vec::from_iter(instructions.map(|text| Message::new(Role::System, text)));
+    match input {
+        Some(TextOr::Text(text)) => messages.push(Message::new(Role::User, text)),
+        Some(TextOr::Other(items)) if !items.is_empty() => {
+            for (at, item) in items.into_iter().enumerate() {
+                append(&mut messages, item.read(&format!("input[{at}]"))?);
+            }
+        }
+        _ => {
+            return Err(Refusal::invalid(
+                "input",
+                "must be a string or a non-empty array of items",
+            ));
+        }
+    }
+    Ok(messages)
+}
+
+/// The text and the calls of one answer are separate items, but one message.
+fn append(messages: &mut Vec<Message>, next: Message) {
+    match messages.last_mut() {
+        Some(last) if last.role == Role::Assistant && !next.tool_calls.is_empty() => {
+            last.tool_calls.extend(next.tool_calls);
+        }
+        _ => messages.push(next),
+    }
+}
+
+impl InputItem {
+    fn read(self, param: &str) -> Result<Message> {
+        let Self { r#type, role, content, call_id, name, arguments, output, .. } = self;
+        let wrong = |fields| {
+            Refusal::invalid(param, format!("an item of this type must have exactly {fields}"))
+        };
+        match (r#type, (role, content), call_id, (name, arguments), output) {
+            (InputType::Message, (Some(role), Some(content)), None, (name, None), None) => {
+                let role = match role {
+                    InputRole::System | InputRole::Developer => Role::System,
+                    InputRole::User => Role::User,
+                    InputRole::Assistant => Role::Assistant,
+                };
+                Ok(Message { name, ..Message::new(role, text_of(param, content)?) })
+            }
+            (
+                InputType::FunctionCall,
+                (None, None),
+                Some(id),
+                (Some(name), Some(arguments)),
+                None,
+            ) => {
+                let tool_calls = vec![earlier_call(param, id, name, arguments)?];
+                Ok(Message { tool_calls, ..Message::new(Role::Assistant, "") })
+            }
+            (InputType::FunctionCallOutput, (None, None), Some(id), (name, None), Some(output)) => {
+                Ok(Message {
+                    name,
+                    tool_call_id: Some(id),
+                    ..Message::new(Role::Tool, text_of(param, output)?)
+                })
+            }
+            (InputType::Message, ..) => Err(wrong("`role` and `content`")),
+            (InputType::FunctionCall, ..) => Err(wrong("`call_id`, `name` and `arguments`")),
+            (InputType::FunctionCallOutput, ..) => Err(wrong("`call_id` and `output`")),
+        }
+    }
+}
+
+fn text_of(param: &str, content: TextOr<Vec<InputPart>>) -> Result<String> {
+    let text = |part: InputPart| {
+        let text = part.text.filter(|_| ["input_text", "output_text"].contains(&&*part.r#type));
+        text.ok_or_else(|| Refusal::unsupported(param, "parts must be input_text or output_text"))
+    };
+    match content {
+        TextOr::Text(text) => Ok(text),
+        TextOr::Other(parts) => parts.into_iter().map(text).collect(),
+    }
+}

@@ -1,0 +1,190 @@
+//! [`ResponsesRequest`]: the parameters of a response, which it also repeats in its body.
+
+use std::collections::BTreeMap;
+
+use palisade_constraint::Json;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::input::InputItem;
+use crate::error::{Refusal, Result};
+use crate::generation::{Settings, Truncation};
+use crate::json::{TextOr, neutral};
+use crate::metadata::Metadata;
+use crate::openai::format::ResponseFormatType;
+use crate::openai::tools::{FunctionDefinition, ToolChoice, ToolType, Tools};
+
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ResponsesRequest {
+    /// The name or the root of an imported model.
+    pub(super) model: String,
+    /// A user's message, or the whole conversation. A request must have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline)]
+    pub(super) input: Option<TextOr<Vec<InputItem>>>,
+    /// The system message.
+    pub(super) instructions: Option<String>,
+    /// By default up to 512.
+    max_output_tokens: Option<u32>,
+    /// From 0 to 2. The default is 0, which takes the most likely token.
+    #[serde(default)]
+    temperature: f32,
+    top_p: Option<f32>,
+    /// Samples only from this many of the most likely tokens. 0 and -1 allow all.
+    top_k: Option<i64>,
+    seed: Option<i64>,
+    #[serde(default)]
+    text: TextOptions,
+    #[serde(default)]
+    tools: Vec<FunctionTool>,
+    /// `none`, `auto`, `required`, or the one function to call.
+    #[serde(default = "auto")]
+    #[schema(inline)]
+    tool_choice: TextOr<FunctionChoice>,
+    #[serde(default = "enabled")]
+    parallel_tool_calls: bool,
+    /// Variables for the model's chat template, such as `enable_thinking`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = Object)]
+    pub(super) chat_template_kwargs: BTreeMap<String, Json>,
+    #[serde(default)]
+    include: Vec<Include>,
+    /// Lists this many of the most likely tokens at each position: 0 to 20.
+    #[serde(default)]
+    pub(super) top_logprobs: u32,
+    #[serde(default)]
+    truncation: TruncationMode,
+    #[serde(default)]
+    metadata: Metadata,
+    /// Whether the gateway keeps the proof, with its text, on disk.
+    pub(super) store: Option<bool>,
+    /// A stream begins when the whole answer is verified.
+    #[serde(default)]
+    pub(super) stream: bool,
+    /// Only false.
+    background: Option<bool>,
+    /// Only null.
+    previous_response_id: Option<String>,
+    /// Only null.
+    #[schema(value_type = Option<Value>)]
+    conversation: Option<Json>,
+    /// Has no effect.
+    user: Option<String>,
+    /// Has no effect.
+    safety_identifier: Option<String>,
+    /// Has no effect.
+    prompt_cache_key: Option<String>,
+}
+
+#[derive(Default, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct TextOptions {
+    #[serde(default)]
+    format: TextFormat,
+}
+
+/// The schema is always enforced. The model does not read it, so the prompt should say what is wanted.
+#[derive(Default, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct TextFormat {
+    r#type: ResponseFormatType,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    schema: Option<Json>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    description: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    strict: Option<bool>,
+}
+
+/// A function that the model may call.
+#[derive(Clone, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct FunctionTool {
+    r#type: ToolType,
+    name: String,
+    description: Option<String>,
+    #[schema(value_type = Option<Object>)]
+    parameters: Option<Json>,
+    /// Enforces the schema even if `tool_choice` is `auto`.
+    #[serde(default)]
+    strict: bool,
+}
+
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct FunctionChoice {
+    r#type: ToolType,
+    name: String,
+}
+
+#[derive(PartialEq, Deserialize, Serialize, ToSchema)]
+enum Include {
+    #[serde(rename = "message.output_text.logprobs")]
+    Logprobs,
+    /// Clients ask for it together with `store: false`. There are no reasoning items to add it to.
+    #[serde(rename = "reasoning.encrypted_content")]
+    Reasoning,
+}
+
+/// `auto` keeps as many of the prompt's last tokens as fit.
+#[derive(Default, PartialEq, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum TruncationMode {
+    #[default]
+    Disabled,
+    Auto,
+}
+
+fn auto() -> TextOr<FunctionChoice> {
+    TextOr::Text("auto".to_owned())
+}
+
+fn enabled() -> bool {
+    true
+}
+
+impl ResponsesRequest {
+    pub(super) fn settings(&self) -> Result<Settings> {
+        neutral("background", self.background, false)?;
+        let previous = self.previous_response_id.as_ref().map(|_| "previous_response_id");
+        if let Some(param) = previous.or(self.conversation.as_ref().map(|_| "conversation")) {
+            let why = "conversations are not stored; send the earlier items in `input`";
+            return Err(Refusal::unsupported(param, why));
+        }
+        let format = &self.text.format;
+        let constraint = format.r#type.constraint("text.format.schema", format.schema.clone())?;
+        Ok(Settings {
+            max_tokens: self.max_output_tokens,
+            temperature: Some(self.temperature),
+            top_p: self.top_p,
+            top_k: crate::openai::parameters::top_k(self.top_k)?,
+            seed: self.seed,
+            alternatives: self.top_logprobs,
+            constraint: constraint.map(|one| ("text.format", one)),
+            truncation: (self.truncation == TruncationMode::Auto).then_some(Truncation::ToFit),
+            note: self.metadata.note_entries(),
+            store: self.store,
+            ..Settings::default()
+        })
+    }
+
+    pub(super) fn tools(&self) -> Result<Tools> {
+        let tools = self.tools.iter().cloned().map(|tool| {
+            let FunctionTool { name, description, parameters, strict, .. } = tool;
+            FunctionDefinition { name, description, parameters, strict }.into()
+        });
+        let choice = match &self.tool_choice {
+            TextOr::Text(mode) => ToolChoice::mode(mode),
+            TextOr::Other(function) => ToolChoice::named(&function.name),
+        };
+        Tools::new(tools.collect(), Some(choice), Some(self.parallel_tool_calls))
+    }
+
+    pub(super) fn wants_logprobs(&self) -> bool {
+        self.top_logprobs > 0 || self.include.contains(&Include::Logprobs)
+    }
+}
