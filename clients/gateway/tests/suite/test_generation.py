@@ -62,7 +62,7 @@ def test_tokens_are_those_of_onnxruntime(gateway, reference, sampling):
 
 
 def test_one_seed_gives_one_text_in_two_jobs_streamed_and_not(gateway, smollm):
-    request = {"model": CHAT, "messages": STORY, "max_completion_tokens": 16, "seed": 7}
+    request = {"model": CHAT, "messages": STORY, "max_completion_tokens": 16, "temperature": 1, "seed": 7}
     whole = gateway.openai.chat.completions.create(**request)
     *chunks, usage = gateway.openai.chat.completions.create(**request, stream=True, stream_options={"include_usage": True})
     assert "".join(chunk.choices[0].delta.content or "" for chunk in chunks) == whole.choices[0].message.content

@@ -12,8 +12,8 @@ from harness import wait_for
 ECHO = "{{ messages[0].content }}"
 
 
-def ask(gateway, model, content):
-    return gateway.openai.chat.completions.create(model=model, messages=[{"role": "user", "content": content}], temperature=0)
+def ask(gateway, model, content, **options):
+    return gateway.openai.chat.completions.create(model=model, messages=[{"role": "user", "content": content}], **options)
 
 
 @pytest.mark.parametrize(
@@ -38,10 +38,11 @@ def test_the_parts_of_a_message_make_no_control_token(palisade, gateway):
 
 def test_a_retry_has_the_time_of_its_first_attempt(palisade, start):
     import_clerk(palisade, "dated", "{{ 'the ' * (strftime_now('%S') | int) }}blue?")
+    key = {"Idempotency-Key": "dated"}
     with start() as gateway:
-        first, second = ask(gateway, "dated", ""), int(time.time())
+        first, second = ask(gateway, "dated", "", extra_headers=key), int(time.time())
     wait_for(lambda: int(time.time()) > second)
-    retry = ask(start(), "dated", "")
+    retry = ask(start(), "dated", "", extra_headers=key)
     assert (retry.id, retry.usage) == (first.id, first.usage)
 
 

@@ -1,0 +1,92 @@
+//! [`ChatMessage`]: a message as OpenAI's clients send it.
+
+use palisade_text::{Message, Role};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use utoipa::ToSchema;
+
+use crate::error::{Refusal, Result};
+use crate::json::TextOr;
+use crate::openai::tools::ToolCall;
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ChatMessage {
+    role: ChatRole,
+    /// Required, unless the message has tool calls.
+    #[schema(inline)]
+    content: Option<TextOr<Vec<ChatPart>>>,
+    /// The model sees it only if its chat template prints names.
+    name: Option<String>,
+    #[serde(default)]
+    tool_calls: Vec<ToolCall>,
+    tool_call_id: Option<String>,
+    /// The `openai` package sends back its own copy of a structured answer.
+    #[serde(rename = "parsed")]
+    #[schema(value_type = Option<Object>)]
+    _parsed: Option<IgnoredAny>,
+    /// Part of an earlier answer that models do not read.
+    #[serde(rename = "annotations")]
+    #[schema(value_type = Option<Vec<Object>>)]
+    _annotations: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ChatRole {
+    System,
+    Developer,
+    User,
+    Assistant,
+    Tool,
+}
+
+/// The parts of a message are joined without a separator.
+#[derive(Deserialize, ToSchema)]
+struct ChatPart {
+    /// Only `text`.
+    r#type: String,
+    text: Option<String>,
+}
+
+pub(super) fn read_all(messages: Vec<ChatMessage>) -> Result<Vec<Message>> {
+    if messages.is_empty() {
+        return Err(Refusal::invalid("messages", "needs at least one message"));
+    }
+    messages.into_iter().enumerate().map(|(at, message)| message.read(at)).collect()
+}
+
+impl ChatMessage {
+    fn read(self, at: usize) -> Result<Message> {
+        let param = |field: &str| format!("messages[{at}].{field}");
+        let role = match self.role {
+            ChatRole::System | ChatRole::Developer => Role::System,
+            ChatRole::User => Role::User,
+            ChatRole::Assistant => Role::Assistant,
+            ChatRole::Tool => Role::Tool,
+        };
+        if role != Role::Assistant && !self.tool_calls.is_empty() {
+            return Err(Refusal::invalid(&param("tool_calls"), "needs the role assistant"));
+        }
+        if (role == Role::Tool) != self.tool_call_id.is_some() {
+            let why = "is required with the role tool, and not allowed with other roles";
+            return Err(Refusal::invalid(&param("tool_call_id"), why));
+        }
+        let text = |part: ChatPart| part.text.filter(|_| part.r#type == "text");
+        let content = match self.content {
+            Some(TextOr::Text(text)) => Some(text),
+            Some(TextOr::Other(parts)) => parts.into_iter().map(text).collect(),
+            None => (!self.tool_calls.is_empty()).then(String::new),
+        };
+        let calls = self.tool_calls.into_iter().enumerate();
+        let calls = calls.map(|(number, call)| call.read(&param(&format!("tool_calls[{number}]"))));
+        Ok(Message {
+            role,
+            content: content
+                .ok_or_else(|| Refusal::unsupported(&param("content"), "must be text"))?,
+            name: self.name,
+            tool_calls: calls.collect::<Result<_>>()?,
+            tool_call_id: self.tool_call_id,
+        })
+    }
+}
