@@ -1,4 +1,4 @@
-//! [`Refusal`]: why a request gets no answer, and whether a client should repeat it.
+//! [`Refusal`]: why a request gets no answer, and whether a client should retry it.
 
 use std::fmt::Display;
 
@@ -10,12 +10,84 @@ use palisade_protocol::units::Amount;
 /// The advice for a job that did not get through the queue.
 pub(crate) const OUTBID: &str = "; try again, or start the gateway with a higher --priority-fee";
 
+/// A message may quote the request, and is outside the memory budget.
+const MESSAGE_CHARS_MAX: usize = 4096;
+
+/// The cause of a [`Refusal`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Code {
+    InvalidBody,
+    InvalidJson,
+    InvalidValue,
+    UnsupportedParameter,
+    ContextLengthExceeded,
+    InvalidApiKey,
+    DailyLimit,
+    RequestLimit,
+    UnknownUrl,
+    ModelNotFound,
+    ProofNotFound,
+    MethodNotAllowed,
+    Timeout,
+    IdempotencyKeyReused,
+    AnswerNotStored,
+    RequestTooLarge,
+    JobFailed,
+    JobInputMissing,
+    JobRunAborted,
+    JobDisplaced,
+    RateLimitExceeded,
+    Internal,
+    JobNotRun,
+    NotReady,
+    /// An error of the SDK or of a node, which keeps its own code.
+    Sdk {
+        code: ErrorCode,
+        status: u16,
+    },
+}
+
+impl Code {
+    /// The stable name that clients see.
+    pub(crate) fn name(&self) -> &str {
+        self.status_and_name().1
+    }
+
+    fn status_and_name(&self) -> (u16, &str) {
+        match self {
+            Self::InvalidBody => (400, "invalid_body"),
+            Self::InvalidJson => (400, "invalid_json"),
+            Self::InvalidValue => (400, "invalid_value"),
+            Self::UnsupportedParameter => (400, "unsupported_parameter"),
+            Self::ContextLengthExceeded => (400, "context_length_exceeded"),
+            Self::InvalidApiKey => (401, "invalid_api_key"),
+            Self::DailyLimit => (402, "daily_limit"),
+            Self::RequestLimit => (402, "request_limit"),
+            Self::UnknownUrl => (404, "unknown_url"),
+            Self::ModelNotFound => (404, "model_not_found"),
+            Self::ProofNotFound => (404, "proof_not_found"),
+            Self::MethodNotAllowed => (405, "method_not_allowed"),
+            Self::Timeout => (408, "timeout"),
+            Self::IdempotencyKeyReused => (400, "idempotency_key_reused"),
+            Self::AnswerNotStored => (410, "answer_not_stored"),
+            Self::RequestTooLarge => (413, "request_too_large"),
+            Self::JobFailed => (422, "job_failed"),
+            Self::JobInputMissing => (422, "job_input_missing"),
+            Self::JobRunAborted => (422, "job_run_aborted"),
+            Self::JobDisplaced => (429, "job_displaced"),
+            Self::RateLimitExceeded => (429, "rate_limit_exceeded"),
+            Self::Internal => (500, "internal"),
+            Self::JobNotRun => (503, "job_not_run"),
+            Self::NotReady => (503, "not_ready"),
+            Self::Sdk { code, status } => (*status, code.as_str()),
+        }
+    }
+}
+
 /// A response with an error.
 #[derive(Clone, Debug)]
 pub(crate) struct Refusal {
-    pub(crate) status: u16,
-    /// A stable name, such as `spending_limit`.
-    pub(crate) code: String,
+    pub(crate) code: Code,
     pub(crate) message: String,
     /// The field of the request that is at fault.
     pub(crate) param: Option<String>,
@@ -26,62 +98,83 @@ pub(crate) struct Refusal {
 pub(crate) type Result<T, E = Refusal> = std::result::Result<T, E>;
 
 impl Refusal {
-    pub(crate) fn new(status: u16, code: &str, message: impl Display) -> Self {
-        Self { status, code: code.to_owned(), message: message.to_string(), param: None, job: None }
+    pub(crate) fn new(code: Code, message: impl Display) -> Self {
+        Self {
+            code,
+            message: format!("{:.MESSAGE_CHARS_MAX$}", message.to_string()),
+            param: None,
+            job: None,
+        }
     }
 
     pub(crate) fn invalid(param: &str, why: impl Display) -> Self {
-        Self::of_field("invalid_value", param, why)
+        Self::new(Code::InvalidValue, format!("{param}: {why}")).of_param(param)
     }
 
     pub(crate) fn unsupported(param: &str, why: impl Display) -> Self {
-        Self::of_field("unsupported_parameter", param, why)
+        Self::new(Code::UnsupportedParameter, format!("{param}: {why}")).of_param(param)
     }
 
     pub(crate) fn too_long(param: &str, why: impl Display) -> Self {
-        Self::of_field("context_length_exceeded", param, why)
+        Self::new(Code::ContextLengthExceeded, format!("{param}: {why}")).of_param(param)
     }
 
-    fn of_field(code: &str, param: &str, why: impl Display) -> Self {
-        Self { param: Some(param.to_owned()), ..Self::new(400, code, format!("{param}: {why}")) }
+    pub(crate) fn too_large(bytes_max: usize) -> Self {
+        Self::new(Code::RequestTooLarge, format!("at most {bytes_max} bytes are allowed here"))
+    }
+
+    pub(crate) fn busy(why: impl Display) -> Self {
+        Self::new(Code::RateLimitExceeded, format!("{why}; try again, or send fewer at once"))
+    }
+
+    pub(crate) fn of_param(self, param: &str) -> Self {
+        Self { param: Some(format!("{param:.MESSAGE_CHARS_MAX$}")), ..self }
+    }
+
+    pub(crate) fn of_job(self, job: JobId) -> Self {
+        Self { job: Some(job), ..self }
+    }
+
+    pub(crate) fn status(&self) -> u16 {
+        self.code.status_and_name().0
     }
 
     /// For a job that is proven to have ended without outputs. It is temporary only if the job's price
     /// was refunded, because a retry then pays for a new job.
     pub(crate) fn of_outcome(job: JobId, outcome: &str, cost: Amount) -> Self {
-        let (status, code, advice) = match outcome {
-            "displaced" => (429, "job_displaced", OUTBID),
-            "expired" => (503, "job_not_run", OUTBID),
-            "not_attested" | "upgrade" => (503, "job_not_run", "; try again"),
-            "input_missing" => (422, "job_input_missing", "; the node did not deliver the input"),
-            "run_aborted" => {
-                (422, "job_run_aborted", "; the validators' sandboxes stopped the run")
-            }
-            _ => (422, "job_failed", ""),
+        let (code, advice) = match outcome {
+            "displaced" => (Code::JobDisplaced, OUTBID),
+            "expired" => (Code::JobNotRun, OUTBID),
+            "not_attested" | "upgrade" => (Code::JobNotRun, "; try again"),
+            "input_missing" => (Code::JobInputMissing, "; the node did not deliver the input"),
+            "run_aborted" => (Code::JobRunAborted, "; the validators' sandboxes stopped the run"),
+            _ => (Code::JobFailed, ""),
         };
         let cost = format_pal(cost.0);
         let text = format!(
             "the job has ended as {outcome}, for {cost}{advice}: palisade job explain {job}"
         );
-        Self { job: Some(job), ..Self::new(status, code, text) }
+        Self::new(code, text).of_job(job)
     }
 
     /// Whether the same request may succeed later. It then joins a job that is still open.
     pub(crate) fn is_temporary(&self) -> bool {
-        self.status == 429 || self.status >= 500
+        self.status() == 429 || self.status() >= 500
     }
 
     /// Whether another node may answer differently, and has not been waited for yet.
-    pub(crate) fn is_word_of_one_node(&self) -> bool {
+    pub(crate) fn should_try_next_node(&self) -> bool {
         let waits = [
             ErrorCode::ApiUnreachable,
             ErrorCode::JobInDoubt,
             ErrorCode::TxInDoubt,
             ErrorCode::ModelNotReady,
         ];
-        let is_of_node =
-            matches!(self.status, 429 | 502 | 503) || self.code == ErrorCode::AuthRole.as_str();
-        is_of_node && waits.iter().all(|code| code.as_str() != self.code)
+        match self.code {
+            Code::Sdk { code: ErrorCode::AuthRole, .. } => true,
+            Code::Sdk { code, status: 429 | 502 | 503 } => !waits.contains(&code),
+            _ => false,
+        }
     }
 }
 
@@ -97,12 +190,12 @@ impl From<Problem> for Refusal {
             ErrorCode::Internal | ErrorCode::StorageFailed | ErrorCode::StorageDenied => 500,
             // The SDK's own requests are well-formed, so the node or its answer is at fault.
             ErrorCode::ApiBadRequest => {
-                return Self::new(502, problem.code.as_str(), problem.detail);
+                return Self::new(Code::Sdk { code: problem.code, status: 502 }, problem.detail);
             }
             _ if problem.exit_code == Exit::CheckFailed.code() => 502,
             _ => 503,
         };
-        Self::new(status, problem.code.as_str(), &problem)
+        Self::new(Code::Sdk { code: problem.code, status }, &problem)
     }
 }
 
@@ -127,7 +220,7 @@ mod tests {
             ("a later outcome", 422, "job_failed"),
         ] {
             let refusal = Refusal::of_outcome(JobId::ZERO, outcome, Amount(1));
-            assert_eq!((refusal.status, refusal.code.as_str()), (status, code), "{outcome}");
+            assert_eq!((refusal.status(), refusal.code.name()), (status, code), "{outcome}");
         }
     }
 }

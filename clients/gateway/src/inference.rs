@@ -2,144 +2,201 @@
 //!
 //! <https://github.com/kserve/open-inference-protocol>
 
+mod datatype;
+pub(crate) mod describe;
+mod elements;
 mod tensors;
 
 use palisade_protocol::job::JobSecret;
-use palisade_protocol::limits::OUTPUTS_MAX;
-use palisade_protocol::manifest::{DimSpec, InputSpec, OutputSpec};
+use palisade_protocol::limits::INPUT_BYTES_MAX;
 use palisade_protocol::units::Fuel;
 use palisade_sdk::Input;
-use serde_json::{Value, json};
+use palisade_sdk::npy::Array;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use crate::Gateway;
+use self::elements::Elements;
+use self::tensors::{RequestInput, ResponseOutput};
 use crate::error::{Refusal, Result};
-use crate::fields::Fields;
-use crate::payer::{Job, Proven};
-use crate::routes::JSON_BYTES_MAX;
-use crate::server::{HEADER_LENGTH, Request, Response, too_large};
+use crate::metadata::Metadata;
+use crate::openai::job_of;
+use crate::payer::Job;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Gateway, json};
 
 /// The one version of every model.
-pub(crate) const VERSION: &str = "1";
+const VERSION: &str = "1";
+/// The length of the JSON with which a body with binary tensors begins.
+const HEADER_LENGTH: &str = "inference-header-content-length";
 
-pub(crate) fn server_metadata() -> Response {
-    let (name, version) = (env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"));
-    Response::json(
-        &json!({ "name": name, "version": version, "extensions": ["binary_tensor_data"] }),
-    )
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct InferenceRequest<'a> {
+    id: Option<String>,
+    #[serde(default)]
+    parameters: InferenceParameters,
+    #[serde(default, borrow)]
+    inputs: Vec<RequestInput<'a>>,
+    /// All by default.
+    #[serde(default)]
+    outputs: Vec<RequestOutput>,
+    /// KServe's client repeats the name in the path.
+    #[serde(rename = "model_name")]
+    _model_name: Option<String>,
 }
 
-pub(crate) fn model_ready(gateway: &Gateway, name: &str) -> Result<Response> {
-    gateway.catalog.get(name)?;
-    Ok(Response::json(&json!({ "name": name, "ready": true })))
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct InferenceParameters {
+    #[serde(default)]
+    binary_data_output: bool,
+    /// Replaces the limit that the gateway would find, and is never raised.
+    fuel_limit: Option<u64>,
+    metadata: Option<Metadata>,
+    /// Whether the proof, with the input, is kept on disk.
+    store: Option<bool>,
 }
 
-/// The lengths of the outputs' axes are known only with a result.
-pub(crate) fn model_metadata(gateway: &Gateway, name: &str) -> Result<Response> {
-    let manifest = gateway.catalog.manifest(name)?;
-    let length = |dim: &DimSpec| match dim {
-        DimSpec::Fixed(length) => json!(length),
-        _ => json!(-1),
-    };
-    let input = |input: &InputSpec| {
-        let shape: Vec<Value> = input.dims.iter().map(length).collect();
-        json!({ "name": input.name, "datatype": tensors::name_of(input.dtype), "shape": shape })
-    };
-    let output = |output: &OutputSpec| {
-        let datatype = output.dtype.map_or("INVALID", tensors::name_of);
-        let shape = vec![-1; output.rank.unwrap_or(1).into()];
-        json!({ "name": output.name, "datatype": datatype, "shape": shape })
-    };
-    Ok(Response::json(&json!({
-        "name": name,
-        "versions": [VERSION],
-        "platform": "onnx_onnxv1",
-        "inputs": manifest.inputs.iter().map(input).collect::<Vec<_>>(),
-        "outputs": manifest.outputs.iter().map(output).collect::<Vec<_>>(),
-    })))
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct RequestOutput {
+    name: String,
+    #[serde(default)]
+    parameters: OutputParameters,
 }
 
-pub(crate) fn infer(gateway: &Gateway, name: &str, request: &Request) -> Result<Response> {
-    let served = gateway.catalog.get(name)?;
-    let (json, mut binary) = split_body(request)?;
-    let mut fields = Fields::parse(json)?;
-    let id: Option<String> = fields.optional("id")?;
-    let mut parameters = fields.object("parameters")?;
-    let is_binary: bool = parameters.optional("binary_data_output")?.unwrap_or(false);
-    let fuel_limit: Option<u64> = parameters.optional("fuel_limit")?;
-    let inputs = fields.objects("inputs")?.into_iter().map(|one| tensors::read(one, &mut binary));
-    let inputs = inputs.collect::<Result<Vec<_>>>()?;
-    if !binary.is_empty() {
-        return Err(Refusal::invalid("inputs", format!("{} bytes belong to none", binary.len())));
-    }
-    let chosen = fields.objects("outputs")?;
-    if chosen.len() > OUTPUTS_MAX {
-        return Err(Refusal::invalid("outputs", format!("at most {OUTPUTS_MAX}")));
-    }
-    let chosen = chosen.into_iter().map(|one| read_output(one, is_binary));
-    let (outputs, as_binary): (Vec<String>, Vec<bool>) = chosen.collect::<Result<_>>()?;
-    // KServe's client repeats the name of the path.
-    fields.optional::<String>("model_name")?;
-    parameters.finish().and(fields.finish())?;
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct OutputParameters {
+    binary_data: Option<bool>,
+}
 
-    let (input, params) = (Input::new(&served.model.manifest, inputs)?, gateway.payer.params()?);
+#[derive(Serialize, ToSchema)]
+struct InferenceResponse<'a> {
+    model_name: &'a str,
+    model_version: &'static str,
+    /// That of the request, or else that of the job.
+    id: String,
+    parameters: InferenceJob,
+    outputs: Vec<ResponseOutput<'a>>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct InferenceJob {
+    job: String,
+    model_root: String,
+}
+
+pub(crate) fn body_bytes_max() -> usize {
+    usize::try_from(INPUT_BYTES_MAX).unwrap_or(0) + (1 << 20)
+}
+
+fn model_name(request: &Request) -> &str {
+    let name = request.path("model");
+    name.strip_suffix(&format!("/versions/{VERSION}")).unwrap_or(name)
+}
+
+/// Run a model on tensors
+///
+/// With the header `Inference-Header-Content-Length`, a body is that many bytes of JSON, followed by the
+/// elements of the tensors that have a `binary_data_size`.
+#[utoipa::path(post, path = "/v2/models/{model}/infer", tag = "Inference protocol",
+    request_body(content((InferenceRequest = "application/json"), ("application/octet-stream"))),
+    responses((status = 200, description = "The verified outputs",
+        content((InferenceResponse = "application/json"), ("application/octet-stream")))))]
+pub(crate) fn infer(gateway: &Gateway, request: &Request, body: Vec<u8>) -> Result<Response> {
+    let model_name = model_name(request);
+    let served = gateway.catalog.get(model_name)?;
+    let (text, binary) = split_body(request, &body)?;
+    request.reserve(json::decoded_bytes_max(text, Some("data"))?)?;
+    let InferenceRequest { id, parameters, inputs, outputs: chosen, .. } = json::decode(text)?;
+    let arrays = read_inputs(request, inputs, binary)?;
+    drop(body);
+
+    let (input, params) = (Input::new(&served.model.manifest, arrays)?, gateway.payer.params()?);
     input.check_size(&params)?;
+    let outputs: Vec<String> = chosen.iter().map(|output| output.name.clone()).collect();
     served.model.check_outputs(&outputs)?;
-    let fuel_limit = fuel_limit.map(|fuel| Fuel(fuel).rounded_up());
+    let fuel_limit = parameters.fuel_limit.map(|fuel| Fuel(fuel).rounded_up());
     if fuel_limit.is_some_and(|fuel| fuel == Fuel::ZERO || fuel > params.job_fuel_max) {
         let why = format!("must be between 1 and {}", params.job_fuel_max);
         return Err(Refusal::invalid("parameters.fuel_limit", why));
     }
-    let proven = gateway.payer.run(&request.key, &served, |salt| {
-        let input = input.with_secret(&JobSecret(salt.derive("job 0")));
-        Ok(vec![Job { input, outputs, fuel_limit, note: None }])
+    // The SDK's result has the outputs twice, and so has the proof; its file has them in Base64.
+    let reserve = |bytes: u64| {
+        let bytes = bytes.min(params.output_bytes_max);
+        request.reserve(usize::try_from(4 * bytes + bytes * 4 / 3).unwrap_or(usize::MAX))
+    };
+    let (attempt, store) = (request.attempt(), parameters.store);
+    let proven = gateway.payer.run_reserving(attempt, &served, store, &reserve, move |salt| {
+        Ok(vec![match parameters.metadata {
+            Some(labels) => {
+                Job { outputs, fuel_limit, ..job_of(&input, labels.note_entries(), salt, 0) }
+            }
+            None => {
+                let input = input.with_secret(&JobSecret(salt.derive("job 0")));
+                Job { input, outputs, fuel_limit, note: None }
+            }
+        }])
     })?;
-    let job = proven[0].id.to_string();
-    let head = json!({
-        "model_name": name,
-        "model_version": VERSION,
-        "id": id.as_ref().unwrap_or(&job),
-        "parameters": { "job": job, "model_root": served.model.root().to_string() },
-    });
-    Ok(respond(head, &proven[0], |at| as_binary.get(at).copied().unwrap_or(is_binary)))
+
+    let (job, mut outputs, mut binary) = (proven[0].id, Vec::new(), Vec::new());
+    for (at, tensor) in proven[0].outputs.iter().enumerate() {
+        let is_binary = chosen.get(at).and_then(|output| output.parameters.binary_data);
+        if is_binary.unwrap_or(parameters.binary_data_output) {
+            outputs.push(ResponseOutput::binary(tensor));
+            binary.push(&tensor.elements[..]);
+        } else {
+            outputs.push(ResponseOutput::json(tensor));
+        }
+    }
+    let id = id.unwrap_or_else(|| job.to_string());
+    // The input is gone, so the largest answer fits after the largest input.
+    request.hold_only(
+        2 * (id.len() + proven[0].outputs.iter().map(|it| it.elements.len()).sum::<usize>()),
+    );
+    let json_bytes = outputs.iter().flat_map(|it| &it.data).map(Elements::json_bytes_max).sum();
+    request.reserve(json_bytes).map_err(|refusal| refusal.of_job(job))?;
+    let parameters =
+        InferenceJob { job: job.to_string(), model_root: served.model.root().to_string() };
+    let answer = InferenceResponse { model_name, model_version: VERSION, id, parameters, outputs };
+    Ok(respond(&answer, &binary).of_job(job))
 }
 
 /// The JSON of a request, and the elements of its binary tensors.
-fn split_body(request: &Request) -> Result<(&[u8], &[u8])> {
-    let length = request.json_length.as_ref().map_or(Ok(request.body.len()), |text| text.parse());
-    let parts = length.ok().and_then(|length| request.body.split_at_checked(length));
-    match parts {
-        Some((json, _)) if json.len() > JSON_BYTES_MAX => Err(too_large(JSON_BYTES_MAX)),
+fn split_body<'a>(request: &Request, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8])> {
+    let length = request.header(HEADER_LENGTH).map_or(Ok(body.len()), str::parse);
+    match length.ok().and_then(|length| body.split_at_checked(length)) {
+        Some((text, _)) if text.len() > json::BYTES_MAX => Err(Refusal::too_large(json::BYTES_MAX)),
         Some(parts) => Ok(parts),
-        None => Err(Refusal::invalid(HEADER_LENGTH, "is no length within the body")),
+        None => Err(Refusal::invalid(HEADER_LENGTH, "must be a length within the body")),
     }
 }
 
-/// The name of a requested output, and whether it is wanted in binary.
-fn read_output(mut fields: Fields, default: bool) -> Result<(String, bool)> {
-    let mut parameters = fields.object("parameters")?;
-    let output = (fields.required("name")?, parameters.optional("binary_data")?.unwrap_or(default));
-    parameters.finish().and(fields.finish()).map(|()| output)
+fn read_inputs(
+    request: &Request,
+    inputs: Vec<RequestInput<'_>>,
+    mut binary: &[u8],
+) -> Result<Vec<(Option<String>, Array)>> {
+    // The job has the elements once, its proof twice, and the proof's file in Base64. Binary elements
+    // are already reserved once, as the body.
+    let bytes = binary.len() + inputs.iter().map(RequestInput::data_bytes_max).sum::<usize>();
+    request.reserve(3 * bytes + bytes * 4 / 3 - binary.len())?;
+    let arrays = inputs.into_iter().enumerate().map(|(at, input)| input.read(at, &mut binary));
+    let arrays = arrays.collect::<Result<_>>()?;
+    match binary.len() {
+        0 => Ok(arrays),
+        bytes => Err(Refusal::invalid("inputs", format!("{bytes} bytes belong to no tensor"))),
+    }
 }
 
-fn respond(mut answer: Value, proven: &Proven, is_binary: impl Fn(usize) -> bool) -> Response {
-    let (mut outputs, mut binary) = (Vec::new(), None::<Vec<u8>>);
-    for (at, tensor) in proven.outputs.iter().enumerate() {
-        let datatype = tensors::name_of(tensor.dtype);
-        let mut output = json!({ "name": tensor.name, "datatype": datatype, "shape": tensor.dims });
-        if is_binary(at) {
-            output["parameters"] = json!({ "binary_data_size": tensor.elements.len() });
-            binary.get_or_insert_default().extend(&tensor.elements);
-        } else {
-            output["data"] = tensors::to_json(tensor.dtype, &tensor.elements);
-        }
-        outputs.push(output);
+fn respond(answer: &InferenceResponse<'_>, binary: &[&[u8]]) -> Response {
+    let response = Response::json(answer);
+    if binary.is_empty() {
+        return response;
     }
-    answer["outputs"] = outputs.into();
-    let mut response = Response::json(&answer).of_job(proven.id);
-    if let Some(binary) = binary {
-        (response.content_type, response.json_length) =
-            ("application/octet-stream", Some(response.body.len()));
-        response.body.extend(binary);
-    }
-    response
+    let (json_length, mut body) = (response.body.len(), response.body);
+    binary.iter().for_each(|elements| body.extend_from_slice(elements));
+    Response::new("application/octet-stream", body).with_header(HEADER_LENGTH, json_length)
 }

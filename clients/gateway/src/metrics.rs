@@ -3,6 +3,11 @@
 use palisade_metrics::{Error, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
 use prometheus::{TextEncoder, exponential_buckets};
 
+use crate::Gateway;
+use crate::error::Result;
+use crate::request::Request;
+use crate::response::Response;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
@@ -10,9 +15,11 @@ pub(crate) struct Metrics {
     pub(crate) request_seconds: HistogramVec,
     pub(crate) signed: IntCounter,
     pub(crate) joined: IntCounter,
+    pub(crate) waiting: IntGauge,
     pub(crate) rent: IntCounter,
     pub(crate) spent: IntGauge,
     pub(crate) daily_limit: IntGauge,
+    pub(crate) reserved: IntGauge,
 }
 
 impl Metrics {
@@ -36,7 +43,11 @@ impl Metrics {
             )?,
             joined: registry.counter(
                 "palisade_gateway_jobs_joined_total",
-                "Jobs that a repeated request did not pay again.",
+                "Jobs that a retry did not pay again.",
+            )?,
+            waiting: registry.gauge(
+                "palisade_gateway_retries_waiting",
+                "Retries that wait for a running job.",
             )?,
             rent: registry.counter(
                 "palisade_gateway_rent_upal_total",
@@ -47,12 +58,36 @@ impl Metrics {
                 "Spent since midnight UTC, with what open jobs lock.",
             )?,
             daily_limit: registry.gauge("palisade_gateway_daily_limit_upal", "The daily limit.")?,
+            reserved: registry.gauge(
+                "palisade_gateway_memory_reserved_bytes",
+                "What open requests hold of the memory budget.",
+            )?,
             registry,
         })
     }
+}
 
-    /// Prometheus' text format.
-    pub(crate) fn to_text(&self) -> String {
-        TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
+/// Read the metrics
+#[utoipa::path(get, path = "/metrics", tag = "Gateway",
+    responses((status = 200, description = "Prometheus' text format", body = String)))]
+pub(crate) fn metrics(gateway: &Gateway, _: &Request) -> Result<Response> {
+    gateway.payer.update_metrics();
+    let text = TextEncoder::new().encode_to_string(&gateway.metrics.registry.gather());
+    Ok(Response::new(prometheus::TEXT_FORMAT, text.unwrap_or_default().into_bytes()))
+}
+
+/// Adds one to a gauge until it is dropped.
+pub(crate) struct Counted<'a>(&'a IntGauge);
+
+impl<'a> Counted<'a> {
+    pub(crate) fn new(gauge: &'a IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge)
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
     }
 }

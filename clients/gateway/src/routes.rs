@@ -1,161 +1,120 @@
-//! All routes, and those handlers that belong to neither protocol.
+//! All routes, each with its handler.
 
-use palisade_proof::Proof;
-use palisade_protocol::limits::INPUT_BYTES_MAX;
-use percent_encoding::percent_decode_str;
-use serde_json::json;
+use std::sync::Arc;
 
-use crate::error::{Refusal, Result};
-use crate::server::{Request, Response};
-use crate::{Gateway, inference, openai};
+use actix_web::http::Method;
+use serde::de::DeserializeOwned;
 
-/// The most JSON in a request. Decoded, it takes up to sixteen times as much memory.
-pub(crate) const JSON_BYTES_MAX: usize = 16 << 20;
+use crate::error::Result;
+use crate::protocol::Protocol::{self, Cohere, HuggingFace, Inference, OpenAi};
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Gateway, cohere, huggingface, inference, json, metrics, openai, openapi, proofs};
 
-/// What a path asks for. The texts are the name of a model, or the id of a job.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Route {
-    Models,
-    Model(String),
-    Embeddings,
-    Chat,
-    Completions,
-    Proof(String),
-    Metrics,
+/// The first route that matches is taken. The name of a model may contain slashes.
+#[rustfmt::skip]
+pub(crate) fn all() -> Vec<Route> {
+    vec![
+        Route::get("/v1/models", "models", OpenAi, openai::models::models),
+        Route::get("/v1/models/{model:.+}", "models", OpenAi, openai::models::model),
+        Route::post("/v1/chat/completions", "chat", OpenAi, openai::chat::chat),
+        Route::post("/v1/responses", "responses", OpenAi, openai::responses::responses),
+        Route::post("/v1/completions", "completions", OpenAi, openai::completions::completions),
+        Route::probe("/v2/health/live", Handler::Live),
+        Route::probe("/v2/health/ready", Handler::Ready),
+        Route::post("/v1/embeddings", "embeddings", OpenAi, openai::embeddings::embeddings),
+        Route::post("/models/{model:.+}/predict", "predict", HuggingFace, huggingface::tei::model_predict),
+        Route::post("/models/{model:.+}/rerank", "rerank", HuggingFace, huggingface::tei::model_rerank),
+        Route::post("/models/{model:.+}", "classify", HuggingFace, huggingface::pipeline::pipeline),
+        Route::post("/predict", "predict", HuggingFace, huggingface::tei::predict),
+        Route::post("/rerank", "rerank", HuggingFace, huggingface::tei::rerank),
+        Route::post("/v1/rerank", "rerank", Cohere, cohere::rerank_v1),
+        Route::post("/v2/rerank", "rerank", Cohere, cohere::rerank_v2),
+        Route::get("/v2", "metadata", Inference, inference::describe::server_metadata),
+        Route::tensors("/v2/models/{model:.+}/infer", "infer", inference::infer),
+        Route::get("/v2/models/{model:.+}/ready", "metadata", Inference, inference::describe::model_ready),
+        Route::get("/v2/models/{model:.+}", "metadata", Inference, inference::describe::model_metadata),
+        Route::get("/v1/proofs", "proofs", OpenAi, proofs::list_proofs),
+        Route::get("/v1/proofs/{job}", "proofs", OpenAi, proofs::get_proof),
+        Route::delete("/v1/proofs/{job}", "proofs", OpenAi, proofs::delete_proof),
+        Route::get("/metrics", "metrics", OpenAi, metrics::metrics),
+        Route::get("/openapi.json", "openapi", OpenAi, openapi::openapi),
+    ]
+}
+
+/// Gets the request's body. It has a thread of its own.
+pub(crate) type Blocking = dyn Fn(&Gateway, &Request, Vec<u8>) -> Result<Response> + Send + Sync;
+type WithoutBody = fn(&Gateway, &Request) -> Result<Response>;
+type WithBody<T> = fn(&Gateway, &Request, T) -> Result<Response>;
+
+pub(crate) enum Handler {
     Live,
     Ready,
-    ServerMetadata,
-    ModelMetadata(String),
-    ModelReady(String),
-    Infer(String),
+    Blocking { run: Arc<Blocking>, body_bytes_max: usize },
+}
+
+pub(crate) struct Route {
+    pub(crate) method: Method,
+    /// In actix's syntax.
+    pub(crate) pattern: &'static str,
+    /// The label in metrics.
+    pub(crate) name: &'static str,
+    /// Decides the form of errors.
+    pub(crate) protocol: Protocol,
+    pub(crate) handler: Handler,
 }
 
 impl Route {
-    pub(crate) fn of(path: &str) -> Result<Self> {
-        // Clients send the slash of a model's name as it is, or as %2F.
-        let path = percent_decode_str(path).decode_utf8_lossy();
-        Self::at(path.trim_end_matches('/'))
-            .ok_or_else(|| Refusal::new(404, "unknown_url", format!("no route {path:.100}")))
-    }
-
-    fn at(path: &str) -> Option<Self> {
-        let after = |prefix| path.strip_prefix(prefix).map(str::to_owned);
-        Some(match path {
-            "/v1/models" => Self::Models,
-            "/v1/embeddings" => Self::Embeddings,
-            "/v1/chat/completions" => Self::Chat,
-            "/v1/completions" => Self::Completions,
-            "/metrics" => Self::Metrics,
-            "/v2" => Self::ServerMetadata,
-            "/v2/health/live" => Self::Live,
-            "/v2/health/ready" => Self::Ready,
-            // Triton's own extensions.
-            _ if ["/config", "/stats"].iter().any(|end| path.ends_with(end)) => return None,
-            _ => (after("/v1/models/").map(Self::Model))
-                .or_else(|| after("/v1/proofs/").map(Self::Proof))
-                .or_else(|| path.strip_prefix("/v2/models/").map(Self::of_model))?,
-        })
-    }
-
-    /// A path below `/v2/models/`. Every model has one version.
-    fn of_model(path: &str) -> Self {
-        let name = |path: &str| {
-            let version = format!("/versions/{}", inference::VERSION);
-            path.strip_suffix(&version).unwrap_or(path).to_owned()
-        };
-        match path.rsplit_once('/') {
-            Some((model, "infer")) => Self::Infer(name(model)),
-            Some((model, "ready")) => Self::ModelReady(name(model)),
-            _ => Self::ModelMetadata(name(path)),
-        }
-    }
-
-    /// The label in metrics.
-    pub(crate) fn name(&self) -> &'static str {
-        match self {
-            Self::Models | Self::Model(_) => "models",
-            Self::Embeddings => "embeddings",
-            Self::Chat => "chat",
-            Self::Completions => "completions",
-            Self::Proof(_) => "proofs",
-            Self::Metrics => "metrics",
-            Self::Live | Self::Ready => "health",
-            Self::ServerMetadata | Self::ModelMetadata(_) | Self::ModelReady(_) => "metadata",
-            Self::Infer(_) => "infer",
-        }
-    }
-
-    /// Whether it needs no token, because orchestrators send none with their probes.
+    /// Whether it needs no token.
     pub(crate) fn is_public(&self) -> bool {
-        matches!(self, Self::Live | Self::Ready)
+        matches!(self.handler, Handler::Live | Handler::Ready)
     }
 
-    pub(crate) fn method(&self) -> &'static str {
-        if self.body_bytes_max() > 0 { "POST" } else { "GET" }
+    fn probe(pattern: &'static str, handler: Handler) -> Self {
+        Self { method: Method::GET, pattern, name: "health", protocol: Inference, handler }
     }
 
-    pub(crate) fn body_bytes_max(&self) -> usize {
-        match self {
-            Self::Embeddings | Self::Chat | Self::Completions => JSON_BYTES_MAX,
-            Self::Infer(_) => usize::try_from(INPUT_BYTES_MAX).unwrap_or(0) + (1 << 20),
-            _ => 0,
-        }
+    fn get(
+        pattern: &'static str,
+        name: &'static str,
+        protocol: Protocol,
+        run: WithoutBody,
+    ) -> Self {
+        let run: Arc<Blocking> = Arc::new(move |gateway, request, _| run(gateway, request));
+        let handler = Handler::Blocking { run, body_bytes_max: 0 };
+        Self { method: Method::GET, pattern, name, protocol, handler }
     }
 
-    pub(crate) fn answer(&self, gateway: &Gateway, request: &Request) -> Result<Response> {
-        match self {
-            Self::Models => Ok(openai::models(gateway)),
-            Self::Model(name) => openai::model(gateway, name),
-            Self::Embeddings => openai::embeddings(gateway, request),
-            Self::Chat => openai::chat(gateway, request),
-            Self::Completions => openai::completions(gateway, request),
-            Self::Proof(job) => Ok(Response::new(
-                "application/json",
-                proof(gateway, job, &request.query)?.to_bytes(),
-            )),
-            Self::Metrics => {
-                gateway.payer.update_metrics();
-                Ok(Response::new(prometheus::TEXT_FORMAT, gateway.metrics.to_text().into_bytes()))
-            }
-            Self::Live => Ok(Response::json(&json!({ "live": true }))),
-            Self::Ready if gateway.payer.is_ready() => {
-                Ok(Response::json(&json!({ "ready": true })))
-            }
-            Self::Ready => Err(Refusal::new(503, "not_ready", "no node is in sync with the chain")),
-            Self::ServerMetadata => Ok(inference::server_metadata()),
-            Self::ModelMetadata(name) => inference::model_metadata(gateway, name),
-            Self::ModelReady(name) => inference::model_ready(gateway, name),
-            Self::Infer(name) => inference::infer(gateway, name, request),
-        }
+    fn delete(
+        pattern: &'static str,
+        name: &'static str,
+        protocol: Protocol,
+        run: WithoutBody,
+    ) -> Self {
+        Self { method: Method::DELETE, ..Self::get(pattern, name, protocol, run) }
     }
-}
 
-/// The proof of a job. Its input and note are in it only on request.
-fn proof(gateway: &Gateway, job: &str, query: &str) -> Result<Proof> {
-    let stored = gateway.payer.proof(job)?;
-    let disclosed = match query {
-        "" | "input=false" => stored.without_input(),
-        "input=true" => stored,
-        _ => return Err(Refusal::invalid("input", "the query is input=true or input=false")),
-    };
-    Ok(gateway.catalog.add_vocabulary(disclosed))
-}
+    /// A route whose body is the JSON of a `T`.
+    fn post<T: DeserializeOwned + 'static>(
+        pattern: &'static str,
+        name: &'static str,
+        protocol: Protocol,
+        run: WithBody<T>,
+    ) -> Self {
+        let run: Arc<Blocking> = Arc::new(move |gateway, request, bytes| {
+            request.reserve(json::decoded_bytes_max(&bytes, None)?)?;
+            let body = json::decode(&bytes)?;
+            drop(bytes);
+            run(gateway, request, body)
+        });
+        let handler = Handler::Blocking { run, body_bytes_max: json::BYTES_MAX };
+        Self { method: Method::POST, pattern, name, protocol, handler }
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_of_models_have_slashes_and_an_optional_version() {
-        let name = || "org/name".to_owned();
-        for (path, expected) in [
-            ("/v1/models/org%2Fname", Ok(Route::Model(name()))),
-            ("/v2/models/org/name", Ok(Route::ModelMetadata(name()))),
-            ("/v2/models/org/name/versions/1/ready", Ok(Route::ModelReady(name()))),
-            ("/v2/models/org%2Fname/infer", Ok(Route::Infer(name()))),
-            ("/v1/responses", Err(404)),
-        ] {
-            assert_eq!(Route::of(path).map_err(|refusal| refusal.status), expected);
-        }
+    /// A route whose body may have binary tensors after its JSON.
+    fn tensors(pattern: &'static str, name: &'static str, run: WithBody<Vec<u8>>) -> Self {
+        let handler =
+            Handler::Blocking { run: Arc::new(run), body_bytes_max: inference::body_bytes_max() };
+        Self { method: Method::POST, pattern, name, protocol: Inference, handler }
     }
 }

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import re
 import signal
 import socket
 import threading
@@ -61,7 +62,7 @@ def test_sigterm_closes_idle_connections_and_lets_an_open_request_end(start, nod
     assert gateway.process.wait(10) == 0
 
 
-def test_sigint_does_not_wait_and_the_repetition_finds_its_job(start, node):
+def test_sigint_does_not_wait_and_the_retry_finds_its_job(start, node):
     gateway, exit_codes = start("--api", node.url), []
 
     def interrupt(request, honest):
@@ -76,3 +77,17 @@ def test_sigint_does_not_wait_and_the_repetition_finds_its_job(start, node):
     restarted = start()
     assert restarted.classify("same").status_code == 200
     assert (exit_codes, restarted.metric("jobs_signed_total")) == ([0], 0)
+
+
+def test_pipelined_requests_are_answered_in_order(gateway):
+    head = f"HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {gateway.token}\r\n"
+    requests = [
+        f"GET /v2/models/digits/versions/1/ {head}\r\n",
+        f"POST /v1/embeddings {head}Content-Length: 4\r\n\r\n{{\n\n}}",
+        f"POST /v2/models/no%2Fsuch/infer {head}Transfer-Encoding: chunked\r\n\r\n2\r\n{{}}\r\n0\r\n\r\n",
+    ]
+    with socket.create_connection(address(gateway), timeout=300) as connection:
+        connection.sendall(("".join(requests) * 100 + f"GET /v2 {head}Connection: close\r\n\r\n").encode())
+        answers = connection.makefile().read()
+    assert re.findall(r"HTTP/1.1 (\d+)", answers) == ["200", "400", "404"] * 100 + ["200"]
+    assert "no/such" in answers

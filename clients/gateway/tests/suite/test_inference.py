@@ -93,7 +93,7 @@ def test_only_a_fuel_limit_that_the_gateway_chose_is_raised(palisade, gateway):
 
     def fill(count, **parameters):
         body = {"inputs": [{"name": "length", "datatype": "INT64", "shape": [1], "data": [count]}], "parameters": parameters}
-        return gateway.http.post("/v2/models/tests/fill/infer", json=body)
+        return gateway.http.post("/v2/models/tests/fill/infer", json=body, headers={"Idempotency-Key": f"fill {count} {parameters}"})
 
     assert fill(-1).status_code == 400
     assert fill(1).status_code == 200

@@ -1,0 +1,89 @@
+//! The routes that describe the server and its models.
+
+use palisade_protocol::manifest::{DimSpec, InputSpec, OutputSpec};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::datatype::name_of;
+use super::{VERSION, model_name};
+use crate::Gateway;
+use crate::error::Result;
+use crate::request::Request;
+use crate::response::Response;
+
+#[derive(Serialize, ToSchema)]
+struct ServerMetadata {
+    name: &'static str,
+    version: &'static str,
+    extensions: Vec<&'static str>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ModelReady<'a> {
+    name: &'a str,
+    ready: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ModelMetadata<'a> {
+    name: &'a str,
+    versions: Vec<&'static str>,
+    platform: &'static str,
+    inputs: Vec<TensorMetadata>,
+    outputs: Vec<TensorMetadata>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct TensorMetadata {
+    name: String,
+    /// `INVALID` if the model does not declare it.
+    datatype: &'static str,
+    /// -1 is a length that varies. Those of outputs are known only with a result.
+    shape: Vec<i64>,
+}
+
+/// Describe the server
+#[utoipa::path(get, path = "/v2", tag = "Inference protocol",
+    responses((status = 200, description = "Its name and extensions", body = ServerMetadata)))]
+pub(crate) fn server_metadata(_: &Gateway, _: &Request) -> Result<Response> {
+    let (name, version) = (env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"));
+    Ok(Response::json(&ServerMetadata { name, version, extensions: vec!["binary_tensor_data"] }))
+}
+
+/// Check that a model is served
+#[utoipa::path(get, path = "/v2/models/{model}/ready", tag = "Inference protocol",
+    responses((status = 200, description = "It is served", body = ModelReady)))]
+pub(crate) fn model_ready(gateway: &Gateway, request: &Request) -> Result<Response> {
+    let name = model_name(request);
+    gateway.catalog.get(name)?;
+    Ok(Response::json(&ModelReady { name, ready: true }))
+}
+
+/// Describe the tensors of a model
+#[utoipa::path(get, path = "/v2/models/{model}", tag = "Inference protocol",
+    responses((status = 200, description = "Its inputs and outputs", body = ModelMetadata)))]
+pub(crate) fn model_metadata(gateway: &Gateway, request: &Request) -> Result<Response> {
+    let name = model_name(request);
+    let manifest = gateway.catalog.manifest(name)?;
+    let length = |dim: &DimSpec| match dim {
+        DimSpec::Fixed(length) => i64::try_from(*length).unwrap_or(-1),
+        _ => -1,
+    };
+    let input = |InputSpec { name, dtype, dims }| TensorMetadata {
+        name,
+        datatype: name_of(dtype),
+        shape: dims.iter().map(length).collect(),
+    };
+    let output = |OutputSpec { name, dtype, rank }| TensorMetadata {
+        name,
+        datatype: dtype.map_or("INVALID", name_of),
+        shape: vec![-1; rank.unwrap_or(1).into()],
+    };
+    Ok(Response::json(&ModelMetadata {
+        name,
+        versions: vec![VERSION],
+        platform: "onnx_onnxv1",
+        inputs: manifest.inputs.into_iter().map(input).collect(),
+        outputs: manifest.outputs.into_iter().map(output).collect(),
+    }))
+}

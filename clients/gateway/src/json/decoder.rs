@@ -1,0 +1,83 @@
+//! [`Decoder`]: `serde_json`, except that a struct does not see members that are null.
+//!
+//! Stock clients send null for parameters that are not set, including ones that the gateway does not know.
+//! Nulls cannot be removed from the whole body, because they have a meaning in a schema.
+
+use indexmap::IndexMap;
+use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::{IntoDeserializer, Visitor};
+use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
+use serde_json::value::RawValue;
+use serde_json::{Error, Result};
+
+pub(super) struct Decoder<'de>(pub(super) &'de RawValue);
+
+impl Decoder<'_> {
+    fn is_null(&self) -> bool {
+        self.0.get() == "null"
+    }
+}
+
+impl<'de> Deserializer<'de> for Decoder<'de> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if !self.0.get().starts_with('[') {
+            return self.0.deserialize_any(visitor);
+        }
+        let items = Vec::deserialize(self.0)?.into_iter().map(Self);
+        SeqDeserializer::new(items).deserialize_any(visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        let members = IndexMap::<String, _>::deserialize(self.0)?.into_iter();
+        let members = members.map(|(name, value)| (name, Self(value)));
+        visitor.visit_map(MapDeserializer::new(members.filter(|(_, value)| !value.is_null())))
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.0.deserialize_newtype_struct(name, visitor)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        if !self.0.get().starts_with(['"', '{']) {
+            return Err(serde::de::Error::custom(format!("must be one of {variants:?}")));
+        }
+        self.0.deserialize_enum(name, variants, visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        visitor.visit_unit()
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit unit_struct seq
+        tuple tuple_struct map identifier
+    }
+}
+
+impl<'de> IntoDeserializer<'de, Error> for Decoder<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}

@@ -1,0 +1,167 @@
+//! [`Memory`]: the budget that all requests share. A request reserves memory before it allocates it, and
+//! waits if there is none. Large requests leave a part of the budget to small ones. See ADR 98.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use crate::error::{Code, Refusal, Result};
+use crate::{heap, lock};
+
+const BYTES_MAX: usize = 448 << 20;
+/// A request is small while it holds no more than this.
+const SMALL_BYTES_MAX: usize = 4 << 20;
+/// How far large requests may fill the budget.
+const LARGE_LEVEL: usize = 384 << 20;
+/// Handling a body takes several times its size, so bodies stop being read sooner.
+const SMALL_BODY_BYTES_MAX: usize = 256 << 10;
+const LARGE_BODY_LEVEL: usize = 128 << 20;
+/// Handlers that wait keep their threads, and must leave some to small requests.
+const WAITING_MAX: usize = 128;
+const WAIT_MAX: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Default)]
+pub(crate) struct Memory(Arc<Mutex<Budget>>);
+
+#[derive(Default)]
+struct Budget {
+    reserved: usize,
+    /// The handlers that wait for more, and what they hold meanwhile.
+    waiting: usize,
+    waiting_bytes: usize,
+    last_shortage: Option<Instant>,
+}
+
+/// The memory of one request, which is returned when this is dropped.
+pub(crate) struct Reservation {
+    memory: Memory,
+    /// Changes only under the budget's lock.
+    bytes: AtomicUsize,
+}
+
+impl Memory {
+    pub(crate) fn reservation(&self) -> Reservation {
+        Reservation { memory: self.clone(), bytes: AtomicUsize::new(0) }
+    }
+
+    pub(crate) fn reserved(&self) -> usize {
+        lock(&self.0).reserved
+    }
+
+    /// Whether a request has lacked memory within this time.
+    pub(crate) fn was_short_within(&self, time: Duration) -> bool {
+        lock(&self.0).last_shortage.is_some_and(|at| at.elapsed() < time)
+    }
+}
+
+impl Reservation {
+    /// The first reservation of a request, which waits without a thread.
+    pub(crate) async fn add_body(&self, bytes: usize) -> Result<()> {
+        let level = if bytes <= SMALL_BODY_BYTES_MAX { BYTES_MAX } else { LARGE_BODY_LEVEL };
+        let started = palisade_clock::now();
+        while !self.try_add(bytes, level) {
+            if started.elapsed() > WAIT_MAX {
+                return Err(exhausted());
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Reserves more, and blocks until that is possible.
+    pub(crate) fn add(&self, bytes: usize) -> Result<()> {
+        let held = self.bytes.load(Relaxed);
+        let level = match held.saturating_add(bytes) {
+            total if total <= SMALL_BYTES_MAX => BYTES_MAX,
+            total if total <= LARGE_LEVEL => LARGE_LEVEL,
+            total => return Err(too_large(total)),
+        };
+        if self.try_add(bytes, level) {
+            return Ok(());
+        }
+        let mut budget = lock(&self.memory.0);
+        // A handler never waits for what the earlier waiters hold, so they cannot deadlock.
+        if budget.waiting >= WAITING_MAX || budget.waiting_bytes + held + bytes > level {
+            return Err(exhausted());
+        }
+        budget.waiting += 1;
+        budget.waiting_bytes += held;
+        drop(budget);
+        let (started, mut is_added) = (palisade_clock::now(), false);
+        while !is_added && started.elapsed() < WAIT_MAX {
+            std::thread::sleep(PAUSE);
+            is_added = self.try_add(bytes, level);
+        }
+        let mut budget = lock(&self.memory.0);
+        budget.waiting -= 1;
+        budget.waiting_bytes -= held;
+        is_added.then_some(()).ok_or_else(exhausted)
+    }
+
+    fn try_add(&self, bytes: usize, level: usize) -> bool {
+        let mut budget = lock(&self.memory.0);
+        let fits = budget.reserved + bytes <= level;
+        if fits {
+            budget.reserved += bytes;
+            self.bytes.fetch_add(bytes, Relaxed);
+        } else {
+            budget.last_shortage = Some(palisade_clock::now());
+        }
+        fits
+    }
+
+    /// Replaces the estimates by what the request really holds.
+    pub(crate) fn set(&self, bytes: usize) {
+        if self.bytes.load(Relaxed) > bytes + SMALL_BYTES_MAX {
+            heap::trim();
+        }
+        let mut budget = lock(&self.memory.0);
+        budget.reserved = budget.reserved + bytes - self.bytes.swap(bytes, Relaxed);
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+fn exhausted() -> Refusal {
+    Refusal::busy("other requests are using the gateway's memory")
+}
+
+fn too_large(bytes: usize) -> Refusal {
+    let (needed, max) = (bytes.div_ceil(1 << 20), LARGE_LEVEL >> 20);
+    let text = format!(
+        "this request needs {needed} MiB of memory, and may have {max}; split it into several requests"
+    );
+    Refusal::new(Code::RequestTooLarge, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_requests_leave_memory_to_small_ones() {
+        let memory = Memory::default();
+        let large = memory.reservation();
+        large.add(LARGE_LEVEL).unwrap();
+        assert_eq!(large.add(1).unwrap_err().code, Code::RequestTooLarge);
+        memory.reservation().add(SMALL_BYTES_MAX).unwrap();
+        large.set(7);
+        assert_eq!(memory.reserved(), 7);
+    }
+
+    #[test]
+    fn of_two_requests_that_need_each_others_memory_one_is_served() {
+        let memory = Memory::default();
+        let both = [memory.reservation(), memory.reservation()];
+        both.iter().for_each(|one| one.add(LARGE_LEVEL / 2).unwrap());
+        let threads = both.map(|one| std::thread::spawn(move || one.add(1)));
+        let refusals = threads.into_iter().filter_map(|thread| thread.join().unwrap().err());
+        assert_eq!(refusals.map(|it| it.code).collect::<Vec<_>>(), [Code::RateLimitExceeded]);
+        assert_eq!(memory.reserved(), 0);
+    }
+}

@@ -1,0 +1,138 @@
+//! The OpenAPI document, generated from the types that the handlers read and write.
+
+use actix_web::http::Method;
+use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
+use utoipa::openapi::{self, Content, HeaderBuilder, Ref, RefOr, Required, ResponseBuilder};
+use utoipa::{OpenApi, PartialSchema as _};
+
+use crate::Gateway;
+use crate::error::Result;
+use crate::protocol::{CohereError, HuggingFaceError, InferenceError, OpenAiError};
+use crate::request::Request;
+use crate::response::{JOBS, REQUEST_ID, Response};
+use crate::routes::{self, Route};
+
+#[derive(OpenApi)]
+#[openapi(paths(
+    crate::openai::models::models,
+    crate::openai::models::model,
+    crate::openai::chat::chat,
+    crate::openai::responses::responses,
+    crate::openai::completions::completions,
+    crate::openai::embeddings::embeddings,
+    crate::huggingface::pipeline::pipeline,
+    crate::huggingface::tei::model_predict,
+    crate::huggingface::tei::model_rerank,
+    crate::huggingface::tei::predict,
+    crate::huggingface::tei::rerank,
+    crate::cohere::rerank_v1,
+    crate::cohere::rerank_v2,
+    crate::inference::describe::server_metadata,
+    crate::inference::describe::model_metadata,
+    crate::inference::describe::model_ready,
+    crate::inference::infer,
+    crate::proofs::list_proofs,
+    crate::proofs::get_proof,
+    crate::proofs::delete_proof,
+    crate::health::live,
+    crate::health::ready,
+    crate::metrics::metrics,
+    openapi,
+))]
+struct Handlers;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(title = "Palisade gateway", version = "1"),
+    security(("token" = [])),
+    components(schemas(OpenAiError, InferenceError, HuggingFaceError, CohereError)),
+)]
+struct Common;
+
+/// Read this document
+#[utoipa::path(get, path = "/openapi.json", tag = "Gateway",
+    responses((status = 200, description = "OpenAPI 3.1", body = Object)))]
+pub(crate) fn openapi(_: &Gateway, _: &Request) -> Result<Response> {
+    Ok(Response::json(&document()))
+}
+
+fn document() -> openapi::OpenApi {
+    let mut document = Common::openapi().merge_from(Handlers::openapi());
+    let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
+    document.components.get_or_insert_default().add_security_scheme("token", bearer);
+    for route in routes::all() {
+        if let Some(operation) = operation_of(&mut document, &route) {
+            complete(operation, &route);
+        }
+    }
+    document
+}
+
+fn operation_of<'a>(
+    document: &'a mut openapi::OpenApi,
+    route: &Route,
+) -> Option<&'a mut Operation> {
+    let item = document.paths.paths.get_mut(&route.pattern.replace(":.+", ""))?;
+    match route.method {
+        Method::POST => item.post.as_mut(),
+        Method::DELETE => item.delete.as_mut(),
+        _ => item.get.as_mut(),
+    }
+}
+
+/// Adds what follows from the route: its errors, the parameters in its path, and the headers of payment.
+fn complete(operation: &mut Operation, route: &Route) {
+    let error = Content::new(Some(Ref::from_schema_name(route.protocol.error_schema())));
+    let error = ResponseBuilder::new().description("An error").content("application/json", error);
+    operation.responses.responses.insert("default".to_owned(), error.into());
+    let mut add = |parameter: ParameterBuilder| {
+        let parameter = parameter.schema(Some(String::schema())).build();
+        operation.parameters.get_or_insert_default().push(parameter.into());
+    };
+    for name in route.pattern.split('{').skip(1).filter_map(|rest| rest.split([':', '}']).next()) {
+        add(ParameterBuilder::new()
+            .name(name)
+            .parameter_in(ParameterIn::Path)
+            .required(Required::True));
+    }
+    if route.method != Method::POST {
+        return;
+    }
+    let key = ParameterBuilder::new().name("Idempotency-Key").parameter_in(ParameterIn::Header);
+    add(key.description(Some("Requests with the same key are paid once")));
+    if let Some(RefOr::T(answer)) = operation.responses.responses.get_mut("200") {
+        for (name, text) in [(REQUEST_ID, "The first job"), (JOBS, "All jobs, if at most 48")] {
+            answer.headers.insert(
+                name.to_owned(),
+                HeaderBuilder::new().description(Some(text)).build().into(),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_document_has_exactly_the_routes() {
+        let (mut document, routes) = (document(), routes::all());
+        for route in &routes {
+            assert!(operation_of(&mut document, route).is_some(), "{}", route.pattern);
+        }
+        let all = document.paths.paths.values().flat_map(|it| [&it.get, &it.post, &it.delete]);
+        assert_eq!(all.flatten().count(), routes.len());
+    }
+
+    #[test]
+    fn the_book_has_the_current_document() {
+        let path = "../../docs/reference/gateway-openapi.json";
+        let current = document().to_pretty_json().unwrap() + "\n";
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(path, &current).unwrap();
+        }
+        let is_current = std::fs::read_to_string(path).unwrap() == current;
+        assert!(is_current, "run UPDATE_DOCS=1 cargo test -p palisade-gateway");
+    }
+}

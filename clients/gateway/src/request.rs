@@ -1,0 +1,66 @@
+//! [`Request`]: what a handler knows about an HTTP request besides its body.
+
+use actix_web::HttpRequest;
+use actix_web::http::header::HeaderMap;
+use actix_web::web::Query;
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+
+use crate::error::{Refusal, Result};
+use crate::memory::Reservation;
+use crate::payer::{Attempt, Delivery};
+
+pub(crate) struct Request {
+    headers: HeaderMap,
+    /// The parameters in the route's pattern, with their values.
+    path: Vec<(String, String)>,
+    query: String,
+    attempt: Option<Attempt>,
+    memory: Reservation,
+}
+
+impl Request {
+    pub(crate) fn new(http: &HttpRequest, attempt: Option<Attempt>, memory: Reservation) -> Self {
+        // Clients send the slash of a model's name as it is, or as %2F.
+        let decode = |(name, value): (&str, &str)| {
+            (name.to_owned(), percent_decode_str(value).decode_utf8_lossy().into_owned())
+        };
+        let path = http.match_info().iter().map(decode).collect();
+        let (headers, query) = (http.headers().clone(), http.query_string().to_owned());
+        Self { headers, path, query, attempt, memory }
+    }
+
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).map(|value| value.to_str().unwrap_or_default())
+    }
+
+    /// A parameter of the path; empty if the route has none of this name.
+    pub(crate) fn path(&self, name: &str) -> &str {
+        self.path.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+    }
+
+    pub(crate) fn query<T: DeserializeOwned>(&self) -> Result<T> {
+        let query = Query::from_query(&self.query).map(Query::into_inner);
+        query.map_err(|error| Refusal::invalid("query", format!("{:.300}", error.to_string())))
+    }
+
+    /// What lets the payer recognise a retry.
+    pub(crate) fn attempt(&self) -> &Attempt {
+        self.attempt.as_ref().expect("only POST routes pay")
+    }
+
+    /// Takes memory from the budget until the handler returns. This may wait for other requests.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
+        self.memory.add(bytes)
+    }
+
+    /// Returns all reserved memory but this much.
+    pub(crate) fn hold_only(&self, bytes: usize) {
+        self.memory.set(bytes);
+    }
+
+    /// Reports the handler's error to the payer, and returns what the response must keep.
+    pub(crate) fn finish(self, refusal: Option<&Refusal>) -> (Delivery, Reservation) {
+        (self.attempt.map(|attempt| attempt.finish(refusal)).unwrap_or_default(), self.memory)
+    }
+}

@@ -1,0 +1,62 @@
+//! [`Response`]: what a handler answers.
+
+use actix_web::HttpResponseBuilder;
+use actix_web::http::StatusCode;
+use palisade_protocol::digest::JobId;
+use serde::Serialize;
+
+/// The job that has computed the answer, or the first of them.
+pub(crate) const REQUEST_ID: &str = "x-request-id";
+/// The jobs of the answer, separated by commas.
+pub(crate) const JOBS: &str = "x-palisade-jobs";
+/// Proxies refuse heads of more than 4 KiB.
+const LISTED_JOBS_MAX: usize = 48;
+
+#[derive(Debug)]
+pub(crate) struct Response {
+    status: StatusCode,
+    content_type: &'static str,
+    headers: Vec<(&'static str, String)>,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Response {
+    pub(crate) fn new(content_type: &'static str, body: Vec<u8>) -> Self {
+        Self { status: StatusCode::OK, content_type, headers: Vec::new(), body }
+    }
+
+    pub(crate) fn json(body: &impl Serialize) -> Self {
+        Self::new("application/json", serde_json::to_vec(body).expect("all keys are strings"))
+    }
+
+    pub(crate) fn with_status(self, status: u16) -> Self {
+        Self { status: status.try_into().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), ..self }
+    }
+
+    pub(crate) fn with_header(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.headers.push((name, value.to_string()));
+        self
+    }
+
+    pub(crate) fn of_job(self, job: JobId) -> Self {
+        self.of_jobs([job])
+    }
+
+    pub(crate) fn of_jobs(self, jobs: impl IntoIterator<Item = JobId>) -> Self {
+        let jobs: Vec<String> = jobs.into_iter().map(|job| job.to_string()).collect();
+        match jobs.first() {
+            None => self,
+            Some(first) if jobs.len() > LISTED_JOBS_MAX => self.with_header(REQUEST_ID, first),
+            Some(first) => self.with_header(REQUEST_ID, first).with_header(JOBS, jobs.join(",")),
+        }
+    }
+
+    pub(crate) fn head(&self) -> HttpResponseBuilder {
+        let mut http = HttpResponseBuilder::new(self.status);
+        for (name, value) in &self.headers {
+            http.insert_header((*name, value.as_str()));
+        }
+        http.content_type(self.content_type);
+        http
+    }
+}
