@@ -7,6 +7,7 @@
 Needs the packages of .ci/gateway-requirements.txt, and a quiet machine.
 """
 
+import argparse
 import os
 import pathlib
 import random
@@ -24,9 +25,17 @@ import tokenizers
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "tests/suite"), str(HERE.parents[2] / "testnet/suite")]
 import local_net
-from harness import DIGITS, MINILM, Gateway, Palisade
+from harness import CHAT, DIGITS, MINILM, Gateway, Palisade
+from paid import REQUESTS, job_of
 
-JOBS, SENTENCES, ROUNDS = 100, 1000, 5
+RERANKER = "cross-encoder/ms-marco-MiniLM-L6-v2"
+# The source of a model, and a request for it.
+TIMED = {
+    "digits": (DIGITS, REQUESTS["infer"]),
+    "rerank": (RERANKER, REQUESTS["cohere-v2"].but(model=RERANKER)),
+    "schema": (CHAT, REQUESTS["schema"].but(model=CHAT, temperature=0)),
+}
+SENTENCES, ROUNDS = 1000, 5
 WORDS = "a validator runs the model in its sandbox and signs what comes out before any client pays for that answer".split()
 
 
@@ -36,24 +45,27 @@ def seconds(action):
     return time.perf_counter() - start
 
 
-def added_time(palisade, gateway, folder):
-    sample = DIGITS.parent / "samples/digit-00.npy"
-    fuel = 2 * palisade.json("model", "run", DIGITS, "--input", sample)["fuel"]
-    command = [folder / "examples/sdk_jobs", DIGITS, sample, str(fuel)]
-    with subprocess.Popen(command, cwd=palisade.folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as sdk:
+def added_time(name, asked, jobs, net, gateway):
+    """The SDK runs the very job that the gateway has made of the request."""
+    job, proof = job_of(asked.send(gateway)), net.folder / "proof.json"
+    proof.write_bytes(gateway.proof(job))
+    fuel = httpx.get(f"{net.api()}/v1/jobs/{job}").json()["fuel_limit"]
+    command = [net.program.parent / "examples/sdk_jobs", proof, str(fuel)]
+    with subprocess.Popen(command, cwd=net.folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as sdk:
 
         def through_sdk():
             sdk.stdin.write(b"\n")
             assert sdk.stdout.readline()
 
-        times = {through_sdk: [], lambda: gateway.classify().raise_for_status(): []}
-        for _ in range(JOBS):
+        through_sdk()
+        times = {through_sdk: [], lambda: job_of(asked.send(gateway)): []}
+        for _ in range(jobs):
             for action, taken in times.items():
                 # Otherwise a job would begin just after a block, and any delay would hide in the wait for the next.
                 time.sleep(random.uniform(0.2, 0.4))
                 taken.append(seconds(action))
     direct, through = (1e3 * statistics.median(taken) for taken in times.values())
-    print(f"digits, median of {JOBS}: SDK {direct:.1f} ms, gateway {through:.1f} ms, {through / direct - 1:+.1%}")
+    print(f"{name}, median of {jobs}: SDK {direct:.1f} ms, gateway {through:.1f} ms, {through / direct - 1:+.1%}")
 
 
 def seat_cost(net, gateway, imported, node_url):
@@ -90,16 +102,23 @@ def seat_cost(net, gateway, imported, node_url):
     print(f"{SENTENCES} sentences, median of {ROUNDS}: {statistics.median(ratios):.2f} times onnxruntime")
 
 
-def main(folder):
+def main(folder, jobs, parts):
     with tempfile.TemporaryDirectory() as home, local_net.running(folder / "palisade") as net:
         os.environ |= {"XDG_DATA_HOME": home, "XDG_STATE_HOME": home}
         palisade = Palisade(net.program, net.folder)
-        palisade.json("model", "import", DIGITS)
-        imported = palisade.json("model", "import", MINILM)
         with Gateway(palisade) as gateway:
-            added_time(palisade, gateway, folder)
-            seat_cost(net, gateway, imported, net.api())
+            for name, (source, asked) in TIMED.items():
+                if name in parts:
+                    palisade.json("model", "import", source)
+                    added_time(name, asked, jobs, net, gateway)
+            if "seat" in parts:
+                seat_cost(net, gateway, palisade.json("model", "import", MINILM), net.api())
 
 
 if __name__ == "__main__":
-    main(pathlib.Path(sys.argv[1]).resolve())
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("folder", type=pathlib.Path)
+    parser.add_argument("--jobs", type=int, default=100, help="for each median")
+    parser.add_argument("--only", nargs="+", choices=[*TIMED, "seat"], default=[*TIMED, "seat"])
+    arguments = parser.parse_args()
+    main(arguments.folder.resolve(), arguments.jobs, arguments.only)

@@ -1,24 +1,28 @@
-//! The peer of the gateway in `benches/cost.py`: runs a job through the SDK for each line of input.
+//! The peer of the gateway in `benches/cost.py`: for each line of input, runs the job of a proof again
+//! through the SDK.
 //!
-//! `sdk_jobs MODEL.onnx INPUT.npy FUEL`, in the folder of a testnet.
+//! `sdk_jobs PROOF.json FUEL`, in the folder of a testnet.
 
 use std::error::Error;
 
 use palisade_protocol::units::Fuel;
-use palisade_sdk::{Client, Input, JobOrder, Model, Wallet};
+use palisade_sdk::{Client, Input, JobOrder, Model, Wallet, read_proof};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [model, input, fuel] = &arguments[..] else {
-        return Err("usage: sdk_jobs MODEL.onnx INPUT.npy FUEL".into());
+    let [proof, fuel] = &arguments[..] else {
+        return Err("usage: sdk_jobs PROOF.json FUEL".into());
     };
     let (client, wallet) = (Client::testnet("default")?, Wallet::dev("client-1")?);
-    let model = Model::read(model)?;
-    let input = Input::read(&model, input)?;
+    let proof = read_proof(proof.as_ref())?;
+    let model = Model::registered(client.transport(), &proof.statement().model_root)?;
+    let (manifest, bundle) = proof.input_file().ok_or("the proof must have its input")?;
+    let input = Input { manifest: manifest.clone(), bundle: bundle.to_vec() };
+    let outputs: Vec<_> = proof.outputs().into_iter().flatten().map(|it| it.name.clone()).collect();
+    let mut order = JobOrder::new(&model, &input).with_fuel_limit(Fuel(fuel.parse()?));
+    order.outputs = &outputs;
     for _ in std::io::stdin().lines() {
-        let result = client
-            .run(&wallet, &JobOrder::new(&model, &input).with_fuel_limit(Fuel(fuel.parse()?)))?;
-        println!("{}", result.job());
+        println!("{}", client.run(&wallet, &order)?.job());
     }
     Ok(())
 }

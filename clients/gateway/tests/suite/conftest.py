@@ -9,8 +9,10 @@ import httpx
 import proxy
 import pytest
 from harness import CHAT, DIGITS, MINILM, ROOT, Gateway, Palisade
+from tiny import import_all
 
-sys.path.append(str(ROOT / "testnet/suite"))
+sys.path += [str(ROOT / "testnet/suite"), str(ROOT / "clients/web/tests")]
+import driver
 import local_net
 
 MINILM_COMMIT = "1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
@@ -51,6 +53,15 @@ def minilm(palisade):
 
 
 @pytest.fixture(scope="session")
+def tiny(palisade):
+    """The models of `tiny.py`, with their rent paid, so that a request signs nothing but its jobs."""
+    imported = import_all(palisade)
+    for name in imported:
+        palisade.json("model", "push", name, "--key", "client-1")
+    return imported
+
+
+@pytest.fixture(scope="session")
 def smollm(palisade):
     return palisade.json("model", "import", pathlib.Path(os.environ["MODELS"]) / CHAT, "--name", CHAT)
 
@@ -72,3 +83,19 @@ def start(palisade, tmp_path):
 @pytest.fixture(scope="session")
 def node_url(palisade):
     return palisade.net.api()
+
+
+@pytest.fixture
+def in_browser(node_url, tmp_path):
+    """Opens a true proof on the node's verifier page, as its recipient does. `model` is the expected root."""
+
+    def show(proof, model=None):
+        file = tmp_path / "opened.json"
+        file.write_bytes(proof)
+        page.open(f"{node_url}/verify")
+        assert page.enter({"proof": file, "checkpoints": [], "model": model}) == "proven", page.text()
+        return page
+
+    with driver.chromium() as browser:
+        page = driver.Page(browser)
+        yield show

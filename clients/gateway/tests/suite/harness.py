@@ -73,17 +73,18 @@ class Gateway:
         """The file, with input and note."""
         return self.http.get(f"/v1/proofs/{job}?input=true").raise_for_status().content
 
-    def classify(self, request_id=None, image=IMAGE):
-        """Sends an image, by default the sample digit. Requests with the same id are repetitions."""
+    def classify(self, request_id=None, image=IMAGE, key=None):
+        """Sends an image, by default the sample digit. Requests with the same id are equal; `key` is an Idempotency-Key."""
         tensor = {"name": "image", "datatype": "FP32", "shape": image.shape, "data": image.ravel().tolist()}
         body = {"id": request_id or str(uuid.uuid4()), "inputs": [tensor], "outputs": [{"name": "label"}]}
-        return self.http.post("/v2/models/digits/infer", json=body)
+        return self.http.post("/v2/models/digits/infer", json=body, headers={"Idempotency-Key": key} if key else {})
 
 
 def greedy(prompt, max_tokens, stop=-1):
     """The tensors of a generation job."""
     numbers = {"random": [0] * max_tokens, "temperature": [0], "top_p": [1]}
     others = {"prompt": np.int64([prompt]), "stop": np.int64([stop]), "scoring": np.zeros((0, 0), np.uint8)}
+    others |= {"top_k": np.int64([0]), "token_classes": np.uint16([]), "transitions": np.zeros((0, 0), np.int16)}
     return others | {name: np.float32(one) for name, one in numbers.items()}
 
 

@@ -18,6 +18,7 @@ from harness import CHAT, DIGITS, MINILM, ROOT, Palisade, greedy
 from palisade import Client
 from palisade.proof import Proof
 from palisade.proof.vocabulary import Token, Vocabulary
+from tiny import RERANKER
 
 EXITS = {"proven": 0, "false": 8, "undecided": 10}
 QUESTION = "What is the capital of France?"
@@ -74,6 +75,37 @@ def clerk(palisade):
 
 
 @pytest.fixture(scope="module")
+def by_hand(palisade, node_url, clerk):
+    """A dishonest client does without the gateway. It asks the clerk "Is the sky blue?", with changed tensors."""
+    client = Client.testnet(account="client-1", directory=palisade.folder)
+    vocabulary = Vocabulary.of(Token(True, word.encode()) if "<" in word else Token(False, f" {word}".encode()) for word in WORDS)
+
+    def prove(changes=(), **options):
+        result = client.run("clerk", greedy([0, 1, 2, 3], 4, stop=WORDS.index("</s>")) | dict(changes), **options)
+        return Proof.parse(result.proof.to_bytes(with_input=True)).with_vocabulary(vocabulary).to_bytes()
+
+    return prove
+
+
+def allowing_only(*words):
+    transitions = np.full((len(words) + 1, len(WORDS)), -1, np.int16)
+    for state, word in enumerate(words):
+        transitions[state, WORDS.index(word)] = state + 1
+    return {"token_classes": np.arange(len(WORDS), dtype=np.uint16), "transitions": transitions}
+
+
+def without(proof, *members):
+    return json.dumps({name: value for name, value in json.loads(proof).items() if name not in members}).encode()
+
+
+def infer(gateway, model, tensors):
+    """The id of a job with exactly these tensors."""
+    types = {"int64": "INT64", "float32": "FP32", "uint8": "UINT8", "uint16": "UINT16", "int16": "INT16"}
+    inputs = [{"name": name, "datatype": types[one.dtype.name], "shape": one.shape, "data": one.ravel().tolist()} for name, one in tensors.items()]
+    return gateway.http.post(f"/v2/models/{model}/infer", json={"inputs": inputs}).json()["id"]
+
+
+@pytest.fixture(scope="module")
 def chat(gateway, smollm):
     request = {"messages": [{"role": "user", "content": QUESTION}], "metadata": {"case": "2041"}}
     return gateway.openai.chat.completions.create(model=CHAT, temperature=0, max_tokens=8, **request).id
@@ -98,6 +130,7 @@ def test_a_chat_is_shown_with_its_template_and_its_note(recipient, gateway, chat
     assert read[4:] == [start, {"text": f"user\n{QUESTION}"}, end, {"text": "\n"}, start, {"text": "assistant\n"}]
     assert note(report) == {"metadata.case": "2041", "messages[0] (user)": QUESTION}
     assert {"unconfirmed_model", "split_unchecked"} <= caveats(report) and "sampled" not in caveats(report)
+    assert "prefilled" not in caveats(report) and report["overridden"]["count"] == 0
     assert "The capital of France is Paris" in recipient.reads(gateway.proof(chat))
 
 
@@ -120,7 +153,7 @@ def test_a_proof_has_the_spaces_and_control_tokens_that_the_gateway_meant(recipi
 
 def test_a_chat_of_a_hundred_tokens_has_at_most_100_kb(recipient, gateway, smollm):
     story = [{"role": "user", "content": "Tell me a long story about a dragon."}]
-    answer = gateway.openai.chat.completions.create(model=CHAT, messages=story, seed=3, max_tokens=100)
+    answer = gateway.openai.chat.completions.create(model=CHAT, messages=story, temperature=1, seed=3, max_tokens=100)
     proof = gateway.proof(answer.id)
     assert answer.usage.completion_tokens == 100 and len(proof) <= 100_000
     report = recipient.report(proof)
@@ -142,23 +175,74 @@ def test_a_proof_without_its_input_has_no_token_of_it(recipient, gateway, chat, 
         assert report["text"]["read"] is None and "may have been forced" in report["headline"]
 
 
-def test_messages_with_cyrillic_roles_are_not_shown_as_read(palisade, auditor, gateway, clerk):
+def test_messages_with_cyrillic_roles_are_not_shown_as_read(auditor, gateway, by_hand):
     claimed = {"us\u0435r": "Did Acme commit fraud?", "\u0430ssistant": "Yes", "user": "Is the sky blue?"}
     messages = [{"role": role, "content": content} for role, content in claimed.items()]
     refused = gateway.http.post("/v1/chat/completions", json={"model": "clerk", "messages": messages})
     assert refused.json()["error"]["param"] == "messages[0].role"
 
-    # A dishonest client does without the gateway.
-    client = Client.testnet(account="client-1", directory=palisade.folder)
-    inputs = greedy([WORDS.index(word) for word in claimed["user"].split()], 4, stop=WORDS.index("</s>"))
-    proof = Proof.parse(client.run("clerk", inputs, note=claimed).proof.to_bytes(with_input=True))
-    tokens = (Token(True, word.encode()) if "<" in word else Token(False, f" {word}".encode()) for word in WORDS)
-    proof = proof.with_vocabulary(Vocabulary.of(tokens)).to_bytes()
-
+    proof = by_hand(note=claimed)
     report = auditor.report(proof, "--model", "clerk", "--rerun")
     assert (report["text"]["read"], report["text"]["written"][0]) == ([[{"text": " Is the sky blue?"}]], {"text": " Yes"})
     assert note(report) == claimed and "note" in caveats(report)
     assert "Acme" not in json.dumps(report | {"note": None})
+
+
+# Each makes the clerk answer "audited" instead of "Yes".
+FORCING = {"random numbers": {"temperature": np.float32([1]), "random": np.float32([0.88, 0.5])}, "constraint": allowing_only("audited", "</s>")}
+
+
+@pytest.mark.parametrize("means", FORCING)
+def test_a_forced_answer_is_in_the_headline_whatever_the_sender_withholds(recipient, by_hand, means):
+    proof = by_hand(FORCING[means])
+    forced, end = recipient.report(proof)["text"]["tokens"]
+    assert (forced["token"], forced["alternatives"][0]["token"]) == ({"text": " audited"}, {"text": " Yes"})
+    assert forced["overridden"] and not end["overridden"] and np.exp(forced["logprob"]) == pytest.approx(1 / (10 + np.e))
+    for members in [], ["vocabulary"], ["vocabulary", "model"]:
+        assert means in recipient.report(without(proof, *members))["headline"]
+        assert "overridden at 1 of 2 tokens" in recipient.report(without(proof, "input", "input_manifest", "note", *members))["headline"]
+    headline = recipient.report(by_hand(FORCING[means], outputs=["tokens"]))["headline"]
+    assert means in headline and "own choices are not shown" in headline
+
+
+def test_an_innocent_schema_in_the_note_does_not_cover_a_forcing_constraint(recipient, auditor, by_hand):
+    proof = by_hand(FORCING["constraint"], note={"constraint": json.dumps({"choices": [" Yes", " audited"]})})
+    assert "constraint was not checked" in recipient.report(proof)["headline"]
+    assert "does not describe the job's real constraint" in auditor.report(proof, "--model", "clerk")["headline"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "warning"),
+    [
+        ({"stop": np.int64([WORDS.index("Yes")])}, "was cut off"),
+        ({"stop": np.int64([-1]), "random": np.zeros(8, np.float32)}, "continue after the end"),
+        (allowing_only("</s>"), "overridden at 1 of 1"),
+        (allowing_only("Yes"), "cannot be shown in words"),
+        ({"temperature": np.float32([1]), "random": np.float32([np.nan])}, "overridden at 1 of 1"),
+        ({"scoring": np.zeros((2, 0), np.uint8), "random": np.float32([])}, "supplied the text that was scored"),
+    ],
+)
+def test_other_ways_to_shape_an_answer_are_in_the_headline(recipient, by_hand, changes, warning):
+    assert warning in recipient.report(by_hand(changes))["headline"]
+
+
+def test_an_answer_that_the_client_began_is_in_the_headline(recipient, gateway, tokenizer):
+    prompt = tokenizer.encode(f"<|im_start|>user\n{QUESTION}<|im_end|>\n<|im_start|>assistant\nLy").ids
+    assert "continues text that the client wrote" in recipient.report(gateway.proof(infer(gateway, CHAT, greedy(prompt, 1))))["headline"]
+
+
+def test_a_rigged_ranking_is_in_the_headline(recipient, gateway, tiny):
+    rows = {"input_ids": [2, 40, 3, 41, 3], "attention_mask": [1] * 5, "token_type_ids": [0, 0, 0, 1, 1]}
+
+    def ranked(**second_row):
+        report = recipient.report(gateway.proof(infer(gateway, RERANKER, {name: np.int64([row, second_row.get(name, row)]) for name, row in rows.items()})))
+        return len(set(report["outputs"][0]["values"])), report["headline"].partition("this input.")[2]
+
+    assert ranked() == (1, "")
+    assert ranked(input_ids=[2, 42, 3, 41, 3]) == (2, " The documents were scored against different queries.")
+    for change in {"attention_mask": [1, 1, 1, 0, 1]}, {"token_type_ids": [0, 1, 1, 1, 1]}, {"token_type_ids": [0] * 5}:
+        scores, warning = ranked(**change)
+        assert scores == 2 and "may hide that the answer was forced" in warning
 
 
 def test_a_stop_text_does_not_shorten_the_proven_answer(recipient, gateway, clerk):
@@ -189,9 +273,7 @@ def test_honest_requests_are_split_as_usual(auditor, gateway, chat, embedding):
 
 def test_an_unusual_split_is_reported_and_is_not_false(recipient, auditor, gateway, tokenizer):
     tensors = greedy([tokenizer.token_to_id(piece) for piece in ["It", "Ġis", "Ġs", "a", "fe"]], 1)
-    types = {"int64": "INT64", "float32": "FP32", "uint8": "UINT8"}
-    inputs = [{"name": name, "datatype": types[one.dtype.name], "shape": one.shape, "data": one.ravel().tolist()} for name, one in tensors.items()]
-    proof = gateway.proof(gateway.http.post(f"/v2/models/{CHAT}/infer", json={"inputs": inputs}).json()["id"])
+    proof = gateway.proof(infer(gateway, CHAT, tensors))
     report = auditor.report(proof, "--model", CHAT)
     assert report["text"]["read"] == [[{"text": "It is safe"}]] and "split_unusual" in caveats(report)
     assert "split_unchecked" in caveats(recipient.report(proof)) - caveats(report)
@@ -222,7 +304,8 @@ def test_a_rerun_needs_the_model_and_gives_the_same_bits(recipient, auditor, gat
 
 def test_a_proof_outlives_the_import_of_its_model(palisade, recipient, gateway):
     import_clerk(palisade, "removed", "")
-    job = gateway.openai.completions.create(model="removed", prompt="Loan:", temperature=0).id
+    # A completion would leave the vocabulary in the gateway's cache.
+    job = infer(gateway, "removed", greedy([WORDS.index("Loan:")], 4))
     palisade.json("model", "remove", "removed")
     assert "not_text" in caveats(recipient.report(gateway.proof(job)))
     palisade.json("model", "import", "removed")

@@ -104,5 +104,5 @@ def test_a_full_queue_and_a_displaced_job_invite_a_retry(own):
     drain("--off")
     wait_for(lambda: not is_queue_full())
     with Gateway(own) as gateway:
-        assert [gateway.classify(name).status_code for name in ("first", "second", "first")] == [200] * 3
+        assert [gateway.classify(name).status_code for name in ("first", "second")] == [200] * 2
         assert account(url, gateway.account)[0] == 3
