@@ -18,6 +18,7 @@ use super::tools::{self, Tool, ToolCall, ToolCallDelta, ToolChoice, Tools};
 use crate::Gateway;
 use crate::error::{Refusal, Result};
 use crate::generation::{Generator, Settings};
+use crate::json::neutral;
 use crate::request::Request;
 use crate::response::Response;
 
@@ -38,6 +39,19 @@ generation_request! {
         #[serde(default)]
         #[schema(value_type = Object)]
         chat_template_kwargs: BTreeMap<String, Json>,
+        /// Only `["text"]`.
+        modalities: Option<Vec<String>>,
+        /// Only `medium`.
+        verbosity: Option<String>,
+        /// Has no effect.
+        #[serde(rename = "service_tier")]
+        _service_tier: Option<String>,
+        /// Has no effect.
+        #[serde(rename = "safety_identifier")]
+        _safety_identifier: Option<String>,
+        /// Has no effect.
+        #[serde(rename = "prompt_cache_key")]
+        _prompt_cache_key: Option<String>,
     }
 }
 
@@ -96,6 +110,8 @@ pub(crate) fn chat(
     if body.top_logprobs > 0 && !body.logprobs {
         return Err(Refusal::invalid("top_logprobs", "needs `logprobs: true`"));
     }
+    neutral("modalities", body.modalities.take(), vec!["text".to_owned()])?;
+    neutral("verbosity", body.verbosity.as_deref(), "medium")?;
     let settings = Settings { alternatives: body.top_logprobs, ..body.take_settings()? };
     let tools = Tools::new(body.tools, body.tool_choice, body.parallel_tool_calls)?;
     let chat =

@@ -43,6 +43,8 @@ pub(super) struct StreamOptions {
     /// Adds a last chunk with the usage and no choices.
     #[serde(default)]
     include_usage: bool,
+    /// Only false.
+    pub(super) include_obfuscation: Option<bool>,
 }
 
 impl<C: Serialize> Envelope<C> {

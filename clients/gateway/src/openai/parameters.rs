@@ -77,6 +77,8 @@ macro_rules! generation_request {
                 neutral("presence_penalty", self.presence_penalty, 0.0)?;
                 neutral("repetition_penalty", self.repetition_penalty, 1.0)?;
                 neutral("logit_bias", self.logit_bias.take(), [].into())?;
+                let obfuscation = self.stream_options.include_obfuscation;
+                neutral("stream_options.include_obfuscation", obfuscation, false)?;
                 let guided = format::StructuredOutputs {
                     choice: self.guided_choice.take(),
                     regex: self.guided_regex.take(),

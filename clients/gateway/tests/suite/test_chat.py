@@ -9,6 +9,7 @@ import tokenizers
 from clerk import WORDS, import_clerk
 from harness import CHAT
 from langchain_openai import ChatOpenAI
+from paid import SAMPLE, job_of
 from palisade.proof import Proof
 from tiny import CHAT as TINY
 
@@ -155,3 +156,10 @@ def test_a_refusal_names_its_parameter_and_costs_nothing(gateway, parameters, pa
     error = response.json()["error"]
     assert (response.status_code, error["param"], gateway.metric("jobs_signed_total")) == (400, param, signed)
     assert advice in error["message"]
+
+
+def test_parameters_that_change_nothing_are_accepted(gateway, tiny):
+    neutral = {"service_tier": "auto", "modalities": ["text"], "verbosity": "medium", "prompt_cache_key": "a", "safety_identifier": "b"}
+    job_of(SAMPLE.but(**neutral, stream=True, stream_options={"include_obfuscation": False}).send(gateway))
+    for name, value in [("modalities", ["audio"]), ("verbosity", "low")]:
+        assert SAMPLE.but(**{name: value}).send(gateway).json()["error"]["param"] == name

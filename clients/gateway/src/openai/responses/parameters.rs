@@ -72,6 +72,8 @@ pub(crate) struct ResponsesRequest {
     /// Has no effect.
     user: Option<String>,
     /// Has no effect.
+    service_tier: Option<String>,
+    /// Has no effect.
     safety_identifier: Option<String>,
     /// Has no effect.
     prompt_cache_key: Option<String>,
