@@ -124,7 +124,8 @@ def main():
         ms, fuel, peer_ms = (best[1] - best[0]) / further if further else best[0]
         print(f"| {name}, {bits} bits | {ms:,.1f} | {peer_ms:,.1f} | {ms / peer_ms:.2f} | {fuel:,.1f} |", flush=True)
         failed |= ms / peer_ms > ratio_max
-    config = json.loads((exported(given.model, bits, given.cache) / "genai_config.json").read_text())
+    path = engine.import_model(given.palisade, given.cache, given.model, "--precision=int8")
+    config = json.loads((exported(given.model, 8, given.cache) / "genai_config.json").read_text())
     slower, dearer = constraint_ratios(program, path, config["model"]["vocab_size"], given.runs)
     print(f"\nUnder a constraint, a token takes {slower:.3f} times the time and {dearer:.3f} times the fuel.")
     return int(failed or slower > CONSTRAINT_RATIO_MAX)
