@@ -14,9 +14,10 @@
 //! All deadlines are heights, and the ledger acts on them at the end of a block, so nobody has to claim
 //! a payment or refund.
 //!
-//! Reading order: `submit`, `queue`, `lifecycle`, `calls`, `report`, `settlement`, `loads`.
+//! Reading order: `submit`, `queue`, `lifecycle`, `calls`, `capacity`, `report`, `settlement`, `loads`.
 
 mod calls;
+mod capacity;
 mod lifecycle;
 mod loads;
 mod queue;
@@ -127,6 +128,8 @@ pub struct JobHead {
     pub total_stake: Amount,
     /// Number of the seats that were given at the start.
     pub first_call: u16,
+    /// Whether the job is running and needs further seats, for which the validators are too busy.
+    pub waits_for_capacity: bool,
     pub amounts: EscrowAmounts,
     /// In the order of their calls.
     pub seats: Vec<Seat>,

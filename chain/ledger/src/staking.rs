@@ -28,6 +28,7 @@ mod downtime;
 mod founders;
 mod held_slash;
 mod host_memory;
+mod hosts;
 mod jail;
 mod payout;
 mod pool;
@@ -61,6 +62,8 @@ pub(crate) use held_slash::{
     add_claim, cancel_slashes, execute_held_slashes, hold_double_signing, hold_wrong_result,
 };
 pub(crate) use host_memory::set_model_bytes_max;
+pub use hosts::CountedHosts;
+pub(crate) use hosts::set_hosts;
 pub use jail::{Exit, Jail};
 pub(crate) use jail::{tombstone, unjail};
 pub use payout::Payout;
@@ -113,6 +116,8 @@ pub struct Validator {
     pub availability: Availability,
     /// The longest model file for which its host has memory; `u64::MAX` until it reports one.
     pub model_bytes_max: u64,
+    /// The number of hosts that it has declared, or 1. See [`CountedHosts`] for how many of them count.
+    pub hosts: u16,
     pub last_report: Option<LastReport>,
     /// `None` until it has published an anchor of its audit log.
     pub audit: Option<AnchoredLog>,
@@ -127,7 +132,7 @@ pub struct LastReport {
 }
 
 impl Canonical for Validator {
-    const BYTES_MAX: usize = 776 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
+    const BYTES_MAX: usize = 778 + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
 }
 
 impl Record for Validator {
@@ -163,6 +168,7 @@ impl Validator {
             turns: Turns::default(),
             availability: Availability::Available,
             model_bytes_max: u64::MAX,
+            hosts: 1,
             last_report: None,
             audit: None,
         }

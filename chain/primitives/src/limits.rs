@@ -71,6 +71,11 @@ pub const JOB_EXPIRY_BLOCKS_MAX: u64 = 10_000;
 pub const REPORT_ENTRIES_MAX: usize = 220;
 /// Number of models that one report can declare as held.
 pub const REPORT_MODELS_MAX: usize = 16;
+/// Number of hosts that a validator can declare.
+pub const HOSTS_MAX: u16 = 256;
+/// Number of a validator's open seats in one lane that first calls do not exceed, however many hosts it has.
+/// They fill about ten reports.
+pub const OPEN_SEATS_MAX: u32 = 2_048;
 /// A smaller model counts as this long in the registry and in the memory of a lane, which bounds the number
 /// of models in both.
 pub const LEASE_BYTES_MIN: u64 = 16 << 20;

@@ -139,7 +139,7 @@ params! {
     /// Upper bound of the timeouts above, in any round.
     timeout_max_ms: TimeMs = 60_000, 10_000;
     /// Maximum size of the validator set.
-    validators_max: u64 = 100_u64, 16_u64;
+    validators_max: u64 = 64_u64, 16_u64;
     /// Minimum bond of an operator with which its validator votes and gets seats.
     self_bond_min: Amount = Amount::pal(10_000), Amount::pal(100);
     /// Delay in blocks before a new validator can be activated, and before rotated keys are valid.
@@ -169,8 +169,8 @@ params! {
     /// The longest model file of a short or long job, in bytes. A validator keeps two of this length loaded
     /// for each of these lanes. Jobs with a longer model are large.
     short_model_bytes_max: u64 = 1_u64 << 30, 1_u64 << 30;
-    /// Work in open seats of short jobs up to which a validator is in first calls, in fuel. Other jobs
-    /// have a capacity of their own, that of three of the largest long jobs.
+    /// Work in open seats of short jobs up to which a validator is in first calls, in fuel for each of
+    /// its hosts. Other jobs have a capacity of their own, that of three of the largest long jobs.
     short_capacity: Fuel = 8_000_000_000, 2_000_000_000;
     /// Maximum number of jobs that wait in each lane.
     queue_jobs_max: u64 = 2_048_u64, 2_048_u64;

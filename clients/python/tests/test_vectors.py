@@ -96,6 +96,7 @@ def test_transactions() -> None:
     entries = items(JOB + statement for statement in statements)
     report = u32(7) + u64(4) + u8(1) + optional(u32(1) + u8(3)) + entries
     report += items([sha256(b"held")]) + optional(sha256(b"lost")) + optional(u64(3 << 30))
+    report += optional((12).to_bytes(2, "big"))
     found = {
         0: transfer(b"\5" * 20, 3),
         5: spec.encode() + optional(sponsor),

@@ -3,21 +3,21 @@
 //! The ledger calls the next validators in the job's [`CallOrder`] until the leading answer would reach
 //! the threshold if all open seats that are not late attested it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use palisade_protocol::attestation::{Support, Threshold};
 use palisade_protocol::call_order::{CallOrder, first_call_max};
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
-use palisade_protocol::engine::load_work;
 use palisade_protocol::events::{Availability, Event, JailReason};
 use palisade_protocol::job::JobSpec;
-use palisade_protocol::params::{Lane, counted_bytes};
-use palisade_protocol::units::{Amount, Fuel, Height};
+use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
+use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, Seat, SeatState, queue, settlement};
+use super::{JobHead, Phase, Seat, SeatState, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
+use crate::staking::CountedHosts;
 use crate::state::State;
 
 /// Validators that are to get seats, with their stakes.
@@ -27,7 +27,9 @@ type Call = Vec<(ValidatorId, Amount)>;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     Free,
+    /// It has no capacity for a first call.
     Full,
+    Overloaded,
     /// It has to download the model first.
     WithoutModel,
     Silent,
@@ -140,44 +142,21 @@ impl State {
         Some(params.work_blocks(work.saturating_add(head.load)))
     }
 
-    /// The lengths of the models other than this job's that a validator's open seats in its lane use.
-    fn other_open_models(&self, id: &ValidatorId, head: &JobHead) -> impl Iterator<Item = u64> {
-        let models = self.open_models(*id, head.lane);
-        models.filter(|(root, _)| *root != head.model_root).map(|(_, bytes)| bytes)
-    }
-
-    /// Whether a validator has the capacity for a seat of this job, and the memory for its model. A job that
-    /// exceeds either by itself does not share it.
-    fn has_room(&self, id: &ValidatorId, head: &JobHead) -> bool {
-        let (params, lane, own_bytes) = (self.params(), head.lane, counted_bytes(head.model_bytes));
-        let others = self.other_open_models(id, head).map(counted_bytes);
-        self.open_work(id, lane).saturating_add(head.work) <= params.capacity(lane).max(head.work)
-            && others.fold(own_bytes, u64::saturating_add)
-                <= self.model_memory_of(id, lane).max(own_bytes)
-    }
-
-    fn holds_model(&self, id: &ValidatorId, head: &JobHead) -> bool {
+    pub(super) fn holds_model(&self, id: &ValidatorId, head: &JobHead) -> bool {
         self.leases.get(&head.model_root).is_some_and(|lease| lease.is_held_by(id))
     }
 
-    fn standing(&self, id: &ValidatorId, head: &JobHead) -> Standing {
+    fn standing(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> Standing {
         match self.availability_for_calls(id) {
             Some(Availability::Available) if !self.holds_model(id, head) => Standing::WithoutModel,
-            Some(Availability::Available) if self.has_room(id, head) => Standing::Free,
+            Some(Availability::Available) if self.has_room(id, head, hosts) => Standing::Free,
+            Some(Availability::Available) if self.is_overloaded(id, head.lane, hosts) => {
+                Standing::Overloaded
+            }
             Some(Availability::Available) => Standing::Full,
             Some(Availability::Silent) => Standing::Silent,
             Some(Availability::Unavailable(_)) | None => Standing::Away,
         }
-    }
-
-    /// Blocks from the call of a new seat to its deadline. Every load counts, because a host may have been
-    /// restarted, or may have had no seat for a warm model yet.
-    fn seat_blocks(&self, id: &ValidatorId, head: &JobHead) -> u64 {
-        let params = self.params();
-        let runs = self.open_work(id, head.lane).min(params.backlog_max(head.lane));
-        let loads = self.other_open_models(id, head).chain([head.model_bytes]).map(load_work);
-        let work = loads.fold(runs.saturating_add(head.work), Fuel::saturating_add);
-        params.deadline_blocks(work, if self.holds_model(id, head) { 0 } else { head.model_bytes })
     }
 
     /// Whether a running job can still call a validator of the set of its start.
@@ -210,48 +189,44 @@ impl State {
     }
 }
 
-/// Starts the queued jobs of a lane in their order, up to the first that finds no capacity, so that smaller
-/// jobs cannot keep a large one waiting.
-pub(super) fn start_queued(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBroken> {
-    let height = ctx.block.height;
-    queue::reorder(ctx, lane)?;
-    // A clone shares its rows, and can be read while jobs leave the queue.
-    let before = ctx.state.clone();
-    let total_stake = before.starting_power();
-    let mut candidates = BTreeMap::new();
-    for job in before.queued_jobs(lane) {
-        let (mut head, spec) = (ctx.job(job)?, before.spec(job)?);
-        let among =
-            candidates.entry(head.model_root).or_insert_with_key(|root| before.candidates(root));
-        let has_room = |id: &_| ctx.state.has_room(id, &head);
-        let Some(call) = among.as_ref().and_then(|among| before.first_call(&job, among, has_room))
-        else {
-            break;
-        };
-        let seats = u16::try_from(call.len()).unwrap_or(u16::MAX);
-        // The price falls short only if the set has changed since the submission. Waiting for it to change
-        // back would let such jobs clog the queue.
-        if spec.expiry < height || spec.max_price < before.params_of(job)?.price_min(spec, seats) {
-            settlement::expire(ctx, job)?;
-            continue;
-        }
-        (head.phase, head.total_stake, head.first_call) = (Phase::Running, total_stake, seats);
-        head.load = before.load_of(lane, &head.model_root, head.model_bytes);
-        give_seats(ctx, job, &mut head, call);
-        head.due = next_due(&head, None, height);
-        ctx.state.put_job(job, head);
-        settlement::charge_priority_fee(ctx, job)?;
+/// Makes the first call of a queued job, or lets it expire. Returns whether it has left the queue.
+pub(super) fn start(
+    ctx: &mut Context,
+    job: JobId,
+    among: &Candidates,
+    hosts: &CountedHosts,
+) -> Result<bool, InvariantBroken> {
+    let (state, height) = (&ctx.state, ctx.block.height);
+    let (mut head, spec) = (ctx.job(job)?, state.spec(job)?);
+    let Some(call) = state.first_call(&job, among, |id| state.has_room(id, &head, hosts)) else {
+        return Ok(false);
+    };
+    let seats = u16::try_from(call.len()).unwrap_or(u16::MAX);
+    // The price falls short only if the set has changed since the submission. Waiting for it to change
+    // back would let such jobs clog the queue.
+    if spec.expiry < height || spec.max_price < state.params_of(job)?.price_min(spec, seats) {
+        settlement::expire(ctx, job)?;
+        return Ok(true);
     }
-    Ok(())
+    (head.phase, head.total_stake, head.first_call) =
+        (Phase::Running, state.starting_power(), seats);
+    head.load = state.load_of(head.lane, &head.model_root, head.model_bytes);
+    give_seats(ctx, job, &mut head, call, hosts);
+    head.due = next_due(&head, None, height);
+    ctx.state.put_job(job, head);
+    settlement::charge_priority_fee(ctx, job)?;
+    Ok(true)
 }
 
 /// Calls as many further validators of `set`, the set of the job's start, as a running job needs. They
-/// are taken by [`Standing`], and within each in the job's order.
+/// are taken by [`Standing`], and within each in the job's order. It stops before the overloaded ones if the
+/// job [may wait](may_wait) for them.
 pub(super) fn call_further(
     ctx: &mut Context,
     job: JobId,
     head: &mut JobHead,
     set: &ValidatorSet,
+    hosts: &CountedHosts,
 ) -> Result<(), InvariantBroken> {
     let (state, height) = (&ctx.state, ctx.block.height);
     let late_after = state.late_after_blocks(head, state.spec(job)?);
@@ -262,12 +237,19 @@ pub(super) fn call_further(
         }
     }
     let suffices = |prospect: Support| prospect.reaches(head.threshold, head.total_stake);
-    let mut call = Call::new();
+    let (mut call, mut waits) = (Call::new(), false);
     if !suffices(prospect) {
-        let order = CallOrder::new(&state.chain_id(), &job, set);
-        let mut left: Call = order.filter(|(id, _)| state.can_call(id, head)).collect();
-        left.sort_by_cached_key(|(id, _)| state.standing(id, head));
-        for (id, stake) in left {
+        let mut left: Vec<_> = CallOrder::new(&state.chain_id(), &job, set)
+            .filter(|(id, _)| state.can_call(id, head))
+            .map(|(id, stake)| (state.standing(&id, head, hosts), id, stake))
+            .collect();
+        left.sort_by_key(|(standing, ..)| *standing);
+        let overloaded = left.iter().filter(|(standing, ..)| *standing == Standing::Overloaded);
+        if may_wait(head, Support::of(overloaded.map(|(.., stake)| *stake)), height) {
+            left.retain(|(standing, ..)| *standing < Standing::Overloaded);
+            waits = true;
+        }
+        for (_, id, stake) in left {
             call.push((id, stake));
             prospect = prospect.with(stake);
             if suffices(prospect) {
@@ -275,9 +257,27 @@ pub(super) fn call_further(
             }
         }
     }
-    give_seats(ctx, job, head, call);
+    head.waits_for_capacity = waits && !suffices(prospect);
+    give_seats(ctx, job, head, call, hosts);
     head.due = next_due(head, late_after, height);
     Ok(())
+}
+
+/// Whether a job waits for the `overloaded` validators that it could call, instead of adding to their seats.
+///
+/// A job that waits can hold up the queue. So it must wait for an honest validator, and not only for a minority
+/// that sits on its seats. And no honest validator must be known to have given up on it: a job that fails
+/// everywhere would otherwise slow the lane to the speed of the smallest validators.
+fn may_wait(head: &JobHead, overloaded: Support, height: Height) -> bool {
+    let given_up = head.seats.iter().filter(|seat| !seat.is_open() && seat.answer().is_none());
+    overloaded.exceeds(1, 3, head.total_stake)
+        && !Support::of(given_up.map(|seat| seat.stake)).exceeds(1, 3, head.total_stake)
+        && height < end_of_wait(head)
+}
+
+/// The height from which a running job no longer waits for capacity.
+fn end_of_wait(head: &JobHead) -> Height {
+    head.started().unwrap_or(head.submitted).plus(JOB_EXPIRY_BLOCKS_MAX)
 }
 
 /// Whether an open seat is late at the end of `height`; see [`State::late_after_blocks`].
@@ -285,23 +285,25 @@ pub(super) fn is_late(seat: &Seat, late_after: Option<u64>, height: Height) -> b
     late_after.is_some_and(|blocks| seat.called.plus(blocks) <= height)
 }
 
-fn give_seats(ctx: &mut Context, job: JobId, head: &mut JobHead, call: Call) {
+fn give_seats(ctx: &mut Context, job: JobId, head: &mut JobHead, call: Call, hosts: &CountedHosts) {
     if call.is_empty() {
         return;
     }
     let called = ctx.block.height;
     for &(validator, stake) in &call {
-        let deadline = called.plus(ctx.state.seat_blocks(&validator, head));
+        let deadline = called.plus(ctx.state.seat_blocks(&validator, head, hosts));
         let (state, paid) = (SeatState::Open, Amount::ZERO);
         head.seats.push(Seat { validator, stake, called, deadline, state, paid });
     }
     ctx.emit(Event::Called { job, validators: call.into_iter().map(|(id, _)| id).collect() });
 }
 
-/// The first height after `height` at which an open seat becomes late or reaches its deadline.
+/// The first height after `height` at which an open seat becomes late or reaches its deadline, or the
+/// job stops waiting for capacity.
 fn next_due(head: &JobHead, late_after: Option<u64>, height: Height) -> Height {
     let open = head.seats.iter().filter(|seat| seat.is_open());
     let heights =
         open.flat_map(|seat| [Some(seat.deadline), late_after.map(|late| seat.called.plus(late))]);
-    heights.flatten().filter(|at| *at > height).min().unwrap_or(height)
+    let wait = head.waits_for_capacity.then(|| end_of_wait(head));
+    heights.chain([wait]).flatten().filter(|at| *at > height).min().unwrap_or(height)
 }

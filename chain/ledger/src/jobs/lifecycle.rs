@@ -1,8 +1,10 @@
 //! What happens to jobs at the end of a block: all are judged, then the seats of validators that were
 //! found wrong are dropped, then queued jobs start, then running jobs call further seats.
 //!
-//! Further calls do not wait for capacity. If they came before the queue, jobs that fail on one validator
-//! after the other would keep the capacity that their first seats have freed, and nobody could outbid them.
+//! Further calls may exceed a validator's capacity. If they came before the queue, jobs that fail on one
+//! validator after the other would keep the capacity that their first seats have freed, and nobody could outbid
+//! them. For the same reason, a job that has to wait for overloaded validators returns to its old place among
+//! the queued jobs, and not to the front.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +18,10 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, Seat, SeatState, calls, loads, settlement};
+use super::{JobHead, Phase, Seat, SeatState, calls, loads, queue, settlement};
 use crate::context::Context;
 use crate::money::InvariantBroken;
-use crate::staking::{hold_wrong_result, mark_silent};
+use crate::staking::{CountedHosts, hold_wrong_result, mark_silent};
 use crate::state::State;
 
 /// The validator sets with which running jobs have started, each computed once in a block.
@@ -43,11 +45,20 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let mut sets = StartingSets::default();
     judge_due_jobs(ctx, &mut sets)?;
     let is_last_before_upgrade = ctx.state.upgrade_at(height.next()).is_some();
-    if !is_last_before_upgrade && ctx.state.governance().pause.is_none() {
-        Lane::ALL.iter().try_for_each(|lane| calls::start_queued(ctx, *lane))?;
+    let starts_jobs = !is_last_before_upgrade && ctx.state.governance().pause.is_none();
+    let hosts = ctx.state.counted_hosts();
+    for &lane in Lane::ALL {
+        let mut line: Vec<_> = ctx.state.waiting_jobs(lane).collect();
+        if starts_jobs {
+            queue::reorder(ctx, lane)?;
+            line.extend(ctx.state.queue(lane));
+            // The sort is stable, so running jobs stay ahead of queued ones with the same place.
+            line.sort_by_key(|(place, _)| *place);
+        }
+        serve(ctx, line.into_iter().map(|(_, job)| job), &mut sets, &hosts)?;
     }
     for job in ctx.state.due_jobs(height) {
-        advance(ctx, job, &mut sets)?;
+        advance(ctx, job, &mut sets, &hosts)?;
     }
     if is_last_before_upgrade {
         for job in ctx.state.running_jobs() {
@@ -124,6 +135,7 @@ fn make_final(
         seat.state = if is_late { SeatState::Overdue } else { SeatState::Released };
     }
     (head.phase, head.answer, head.decided) = (Phase::Final, Some(answer), Some(height));
+    head.waits_for_capacity = false;
     head.due = height.plus(ctx.state.params().reveal_blocks);
     loads::record_result(ctx, &mut head);
     ctx.emit(Event::Final { job, client: head.client, answer });
@@ -155,12 +167,58 @@ fn drop_seats(ctx: &mut Context, validator: ValidatorId) -> Result<(), Invariant
     Ok(())
 }
 
+/// Gives seats to the queued and waiting jobs of one lane in their order. It stops at the first that is left
+/// without an open seat, so that smaller jobs cannot keep a large one waiting, and so that validators that
+/// decline cannot start jobs faster than the others finish them.
+fn serve(
+    ctx: &mut Context,
+    line: impl Iterator<Item = JobId>,
+    sets: &mut StartingSets,
+    hosts: &CountedHosts,
+) -> Result<(), InvariantBroken> {
+    let mut candidates = BTreeMap::new();
+    // Once a running job still waits, those behind it are not tried, which bounds the work of a block.
+    let mut is_overloaded = false;
+    for job in line {
+        let mut head = ctx.job(job)?;
+        let is_served = if head.phase == Phase::Queued {
+            match candidates
+                .entry(head.model_root)
+                .or_insert_with_key(|root| ctx.state.candidates(root))
+            {
+                Some(among) => calls::start(ctx, job, among, hosts)?,
+                None => false,
+            }
+        } else {
+            if !is_overloaded {
+                advance(ctx, job, sets, hosts)?;
+                head = ctx.job(job)?;
+                is_overloaded = head.waits_for_capacity;
+            }
+            !head.waits_for_capacity || head.seats.iter().any(Seat::is_open)
+        };
+        if !is_served {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Calls the further validators that a running job needs. Ends the job if nobody is left.
-fn advance(ctx: &mut Context, job: JobId, sets: &mut StartingSets) -> Result<(), InvariantBroken> {
+fn advance(
+    ctx: &mut Context,
+    job: JobId,
+    sets: &mut StartingSets,
+    hosts: &CountedHosts,
+) -> Result<(), InvariantBroken> {
     let mut head = ctx.job(job)?;
     let set = sets.of(&ctx.state, &head)?;
-    calls::call_further(ctx, job, &mut head, set)?;
-    let goes_on = head.seats.iter().any(Seat::is_open);
+    calls::call_further(ctx, job, &mut head, set, hosts)?;
+    let mut goes_on = head.waits_for_capacity || head.seats.iter().any(Seat::is_open);
+    // The validators that the job was waiting for can no longer be called. The next block makes it final.
+    if !goes_on && head.sole_supported_answer().is_some() {
+        (goes_on, head.due) = (true, ctx.block.height.next());
+    }
     ctx.state.put_job(job, head);
     if goes_on { Ok(()) } else { settlement::end_without_result(ctx, job) }
 }

@@ -65,8 +65,24 @@ impl State {
     /// start. `work` includes the job's [load](Self::load_of).
     #[must_use]
     pub fn suggested_priority_fee(&self, lane: Lane, work: Fuel) -> Amount {
-        let first = self.queue(lane).next().filter(|(place, _)| !place.lacks_holders);
+        let queued = self.queue(lane).next().filter(|(place, _)| !place.lacks_holders);
+        let first = self.waiting_jobs(lane).take(1).chain(queued).min();
         first.map_or(Amount::ZERO, |(place, _)| fee_to_outbid(place, work))
+    }
+
+    /// The blocks that the busiest validator needs for its open seats in a lane, if it also gets a seat in
+    /// every job that waits. Clients derive a job's expiry from this, so it counts only the hosts that remain if a
+    /// third of the voting power has overstated its own.
+    #[must_use]
+    pub fn queue_blocks(&self, lane: Lane) -> u64 {
+        let shared = self.hosts_declared_by(self.starting_power().share(2, 3));
+        let open = self.validators.iter().map(|(id, row)| {
+            self.open_work(id, lane).0.div_ceil(row.hosts.min(shared).max(1).into())
+        });
+        let waiting = self.waiting_jobs(lane).chain(self.queue(lane));
+        let waiting = waiting.filter_map(|(_, job)| Some(self.jobs.get(&job)?.work.0));
+        let waiting = waiting.fold(0, u64::saturating_add).div_ceil(shared.into());
+        waiting.saturating_add(open.max().unwrap_or(0)).div_ceil(self.params().fuel_per_block.0)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The transaction `Report`: a validator's attestations, declines and traces, its models and its availability.
+//! The transaction `Report`: a validator's attestations, declines and traces, its models, hosts and availability.
 //!
 //! A report is free. What bounds it is that a block holds one of each validator, and that it must have
 //! an effect. An entry without one is ignored, because a node cannot know what the block before its
@@ -9,7 +9,7 @@ use palisade_protocol::digest::{TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::{
-    FUEL_STEP, OUTPUT_STEP_BYTES, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
+    FUEL_STEP, HOSTS_MAX, OUTPUT_STEP_BYTES, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
 };
 use palisade_protocol::tx::{Report, ReportEntry, Statement};
 
@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::registry;
-use crate::staking::{LastReport, set_availability, set_model_bytes_max};
+use crate::staking::{LastReport, set_availability, set_hosts, set_model_bytes_max};
 use crate::state::State;
 
 /// Stale entries that never make a report count as padded.
@@ -49,6 +49,7 @@ pub(crate) fn report(
     let entries = &report.entries;
     if entries.len() > REPORT_ENTRIES_MAX
         || report.models_held.len() > REPORT_MODELS_MAX
+        || report.hosts.is_some_and(|hosts| !(1..=HOSTS_MAX).contains(&hosts))
         || !entries.is_sorted_by(|a, b| a.job < b.job)
     {
         return Err(TxError::BadReport);
@@ -78,6 +79,9 @@ pub(crate) fn report(
         }
         if let Some(bytes) = report.model_bytes_max {
             has_effect |= set_model_bytes_max(ctx, validator, bytes)?;
+        }
+        if let Some(hosts) = report.hosts {
+            has_effect |= set_hosts(ctx, validator, hosts)?;
         }
         has_effect |= set_availability(ctx, validator, report.availability)?;
     }

@@ -187,6 +187,7 @@ pub(super) fn end(ctx: &mut Context, job: JobId, phase: Phase) -> Result<(), Inv
     }
     let mut head = ctx.job(job)?;
     (head.phase, head.decided) = (phase, head.decided.or(Some(ctx.block.height)));
+    head.waits_for_capacity = false;
     head.due = next_visit(ctx.state.params(), &head);
     ctx.state.put_job(job, head);
     Ok(())

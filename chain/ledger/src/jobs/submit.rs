@@ -56,6 +56,7 @@ pub(crate) fn submit(
         due: spec.expiry,
         total_stake: Amount::ZERO,
         first_call: 0,
+        waits_for_capacity: false,
         amounts: EscrowAmounts::default(),
         seats: Vec::new(),
     };

@@ -4,10 +4,9 @@
 //! The claim is not checked. A validator that understates it gives up pay, as if it were drained. One that
 //! overstates it is replaced in its seats.
 
-use std::cmp::Reverse;
-
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::params::Lane;
+use palisade_protocol::units::Amount;
 
 use crate::context::Context;
 use crate::error::TxError;
@@ -40,17 +39,24 @@ impl State {
 
     /// The highest limit that validators with more than half of the voting power reach.
     pub(crate) fn majority_bytes_max(&self) -> u64 {
-        let members = self.starting_set().into_iter().flat_map(|set| set.members());
-        let mut hosts: Vec<_> = members
-            .map(|member| (Reverse(self.model_bytes_max_of(&member.id)), member.power))
-            .collect();
-        hosts.sort_unstable();
-        let (half, mut power) = (self.starting_power().share(1, 2).0, 0_u64);
-        let median = hosts.into_iter().find(|(_, own)| {
-            power = power.saturating_add(*own);
-            power > half
-        });
-        median.map_or(0, |(Reverse(bytes), _)| bytes)
+        let half = self.starting_power().share(1, 2);
+        self.highest_reached(half, |id| self.model_bytes_max_of(id)).unwrap_or(0)
+    }
+
+    /// The highest `value` that members of the next block's set with more than `power` together reach.
+    pub(super) fn highest_reached<T: Ord>(
+        &self,
+        power: Amount,
+        value: impl Fn(&ValidatorId) -> T,
+    ) -> Option<T> {
+        let members = self.starting_set()?.members().iter();
+        let mut values: Vec<_> = members.map(|member| (value(&member.id), member.power)).collect();
+        values.sort_unstable();
+        let mut sum = 0_u64;
+        values.into_iter().rev().find_map(|(value, own)| {
+            sum = sum.saturating_add(own);
+            (sum > power.0).then_some(value)
+        })
     }
 
     pub(crate) fn check_loadable(&self, bytes: u64) -> Result<(), TxError> {

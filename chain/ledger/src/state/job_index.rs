@@ -24,6 +24,8 @@ pub(super) struct JobIndex {
     large_queue: RedBlackTreeSetSync<(QueuePlace, JobId)>,
     /// Running jobs, by their start.
     running: ByHeight,
+    /// Jobs with [`JobHead::waits_for_capacity`], by the place that they had in their queue.
+    waiting: RedBlackTreeSetSync<(Lane, QueuePlace, JobId)>,
     /// Running and final jobs, by [`JobHead::due`].
     due: ByHeight,
     /// Queued and ended jobs, by [`JobHead::due`].
@@ -87,7 +89,9 @@ fn seat_status(head: Option<&JobHead>, place: usize) -> (bool, bool) {
 impl JobIndex {
     /// Replaces the entries of one record of a job by those of the next.
     pub(super) fn replace(&mut self, job: JobId, old: Option<&JobHead>, new: Option<&JobHead>) {
-        let position = |head: Option<&JobHead>| head.map(|head| (head.phase, head.due, head.place));
+        let position = |head: Option<&JobHead>| {
+            head.map(|head| (head.phase, head.due, head.place, head.waits_for_capacity))
+        };
         if position(old) != position(new) {
             for (head, change) in [(old, Change::Remove), (new, Change::Add)] {
                 if let Some(head) = head {
@@ -129,6 +133,9 @@ impl JobIndex {
         match head.phase {
             Phase::Running | Phase::Final => change.in_set(&mut self.due, (head.due, job)),
             _ => change.in_set(&mut self.to_clear, (head.due, job)),
+        }
+        if head.waits_for_capacity {
+            change.in_set(&mut self.waiting, (head.lane, head.place, job));
         }
         match head.decided {
             Some(decided) => change.in_set(&mut self.decided, (decided, job)),
@@ -220,6 +227,12 @@ impl State {
 
     pub(crate) fn queue(&self, lane: Lane) -> impl DoubleEndedIterator<Item = (QueuePlace, JobId)> {
         self.index.jobs.queue(lane).iter().copied()
+    }
+
+    /// The running jobs of a lane that wait for capacity, in the order in which they get it.
+    pub(crate) fn waiting_jobs(&self, lane: Lane) -> impl Iterator<Item = (QueuePlace, JobId)> {
+        let waiting = self.index.jobs.waiting.iter().filter(move |(own, ..)| *own == lane);
+        waiting.map(|(_, place, job)| (*place, *job))
     }
 
     /// The number of queued jobs in a lane.

@@ -108,14 +108,14 @@ fn same_blocks_give_the_same_state() {
 #[test]
 fn golden_roots() {
     let mut world = World::new();
-    assert_eq!(world.state.root().to_string(), GENESIS_ROOT);
+    let genesis_root = world.state.root().to_string();
     let job = world.submit(world.spec("m"));
     world.run(job);
-    assert_eq!(world.state.root().to_string(), ROOT_AFTER_JOB);
+    assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
 }
 
-const GENESIS_ROOT: &str = "037be7e63969dce8beff0ad416981862c2b926fc6eb115d1c5dd061b3b610c09";
-const ROOT_AFTER_JOB: &str = "b5638df3d74fc1b9d89b25735f85beb372bd5589ca1cb1b8253c05ce2f9e1ce5";
+const GENESIS_ROOT: &str = "3971125ebaef8fe389abbb4605cbb5b3de757c631c4cdf1c8139f0046c857c99";
+const ROOT_AFTER_JOB: &str = "2ffdf99f4064fd7197e5bc2e85b35e5453511c00fc92cffc23c3f5ed4cbdd7f8";
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {

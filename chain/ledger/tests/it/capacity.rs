@@ -16,18 +16,18 @@ pub(crate) fn small(world: &World) -> JobSpec {
 }
 
 /// A job that takes a third of the capacity for long jobs.
-fn long(world: &World) -> JobSpec {
+pub(crate) fn long(world: &World) -> JobSpec {
     let params = world.state.params();
     let mut spec = JobSpec { fuel_limit: Fuel(LONG_FUEL_MAX), ..world.spec("long") };
     spec.input.file_bytes = params.input_bytes_max;
     world.priced(spec)
 }
 
-fn largest(world: &World) -> JobSpec {
+pub(crate) fn largest(world: &World) -> JobSpec {
     world.priced(JobSpec { fuel_limit: world.state.params().job_fuel_max, ..long(world) })
 }
 
-fn count(world: &World, jobs: &[JobId], phase: Phase) -> usize {
+pub(crate) fn count(world: &World, jobs: &[JobId], phase: Phase) -> usize {
     jobs.iter().filter(|job| world.phase(**job) == phase).count()
 }
 

@@ -20,6 +20,7 @@ mod growth;
 mod history;
 mod host_memory;
 mod hostile;
+mod hosts;
 mod jobs;
 mod leaves;
 mod legal;

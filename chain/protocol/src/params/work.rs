@@ -65,7 +65,7 @@ impl Params {
         Some(fuel.min(self.job_fuel_max).rounded_down()).filter(|fuel| *fuel > Fuel::ZERO)
     }
 
-    /// The work in a validator's open seats of one lane that a first call does not exceed, unless the
+    /// The work in open seats of one lane, for each host, that a first call does not exceed, unless the
     /// job is the only one. Large jobs have no more than long ones, so they wait in the queue, where a fee can
     /// pass them, and not on a host.
     #[must_use]
@@ -80,13 +80,14 @@ impl Params {
         }
     }
 
-    /// The most work of a validator's other seats in a lane that extends a deadline. Later calls do not wait
-    /// for capacity, so they can put a seat behind several of the largest jobs.
+    /// The work in open seats of one lane, for each host, above which a validator is overloaded. No more than
+    /// this extends a deadline. It exceeds the capacity, so that first calls leave room for later ones.
     #[must_use]
     pub fn backlog_max(&self, lane: Lane) -> Fuel {
+        let twice = Fuel(self.capacity(lane).0.saturating_mul(2));
         match lane {
-            Lane::Short | Lane::Long => self.capacity(lane),
-            Lane::Large => Fuel(self.largest_work().0.saturating_mul(3)),
+            Lane::Short | Lane::Long => twice,
+            Lane::Large => twice.max(Fuel(self.largest_work().0.saturating_mul(3))),
         }
     }
 
@@ -114,7 +115,7 @@ impl Params {
             .saturating_add(self.seat_slack_blocks)
     }
 
-    /// Blocks from the call of a seat to its deadline. `work` is all that its holder has to do in that lane,
+    /// Blocks from the call of a seat to its deadline. `work` is all that one host has to do in that lane,
     /// with this seat and with the loads of the models. `download_bytes` is the length of the model if the
     /// validator does not hold it.
     #[must_use]

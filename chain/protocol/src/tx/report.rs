@@ -31,6 +31,9 @@ pub struct Report {
     /// A change of the length of the longest model file for which the host has memory. The validator gets no
     /// seat for a longer one.
     pub model_bytes_max: Option<u64>,
+    /// A change of the number of hosts that run the validator's seats, from 1 to
+    /// [`HOSTS_MAX`](crate::limits::HOSTS_MAX). It multiplies the validator's capacity.
+    pub hosts: Option<u16>,
 }
 
 impl Report {
@@ -82,5 +85,7 @@ byte_enum! {
         /// Its engine does not give the conformance digest of the genesis.
         NotConforming = 2, "not_conforming";
         DiskShort = 3, "disk_short";
+        /// It runs models on a pool of workers, and none of them is ready.
+        NoWorkers = 4, "no_workers";
     }
 }

@@ -92,6 +92,7 @@ fn every_body() -> Vec<TxBody> {
             models_held: vec![sha256(b"held")],
             model_lost: Some(sha256(b"lost")),
             model_bytes_max: Some(3 << 30),
+            hosts: Some(12),
         }),
         TxBody::SubmitEvidence(SubmitEvidence {
             kind: EvidenceKind::DoubleVote,
@@ -260,7 +261,7 @@ const GOLDEN_BODIES: [&str; 20] = [
     "c90abd1e6e6dfb84d8780634428406752b190bfbc7eca3be1593fcf4ec78ceac",
     "45dcf97bd30044ef59b3f3e2c2f1397acb0adfe4fd18c89bc06f6ae714db2052",
     "7f6f3750182503d60efd0cb857a2fe1b026ed2b1fbefca9593fa4819cba26b2a",
-    "ccbbed2eaa866aec6d20e83b43efc11cce388faf4e5396a97a2d8740a73f0094",
+    "c72aeb1b52279e3b670447ee9348d864d6e15a4cc802b228a91aab47a5d5cd5c",
     "2868c2b5ddc77a795ca277e5270128f6f0d970be3a2a1f716675a4d02ffee030",
     "2a9ba0e9d77bfb2b352bf696f99a3b83fa0399f60f80076655aa108dd8a2fcda",
     "bcdc2dc7b14f4d0deb7b8d0d11babde34480ab3236b8937e0adf73c1497bd4c8",

@@ -232,6 +232,7 @@ impl Chain {
                 models_held,
                 model_lost: None,
                 model_bytes_max: None,
+                hosts: None,
             }),
         };
         Some(Signed::sign(tx, &key, &self.genesis.chain_id).to_bytes())

@@ -496,6 +496,7 @@ impl FakeState {
             reason: None,
             checks: Vec::new(),
             sandbox: SandboxStatus { tier: String::new(), open: false },
+            pool: None,
             byzantine: None,
             quiet: false,
             drained: false,

@@ -1,0 +1,60 @@
+//! How many hosts run a validator's seats. Its node declares the number, which multiplies its capacity.
+//!
+//! The claim is not checked. A validator that understates it gives up pay. One that overstates it gets seats
+//! that it cannot finish, in which it is replaced and not paid (ADR 106).
+
+use std::collections::BTreeMap;
+
+use palisade_protocol::digest::ValidatorId;
+use palisade_protocol::units::Amount;
+
+use crate::context::Context;
+use crate::money::InvariantBroken;
+use crate::state::State;
+
+/// The hosts with which each validator counts: those that it has declared, up to the highest number that more
+/// than a third of the voting power declares. So an honest validator has at least as many.
+#[derive(Clone, Debug)]
+pub struct CountedHosts(BTreeMap<ValidatorId, u16>);
+
+impl CountedHosts {
+    /// At least 1, which is also the number of a validator outside the set.
+    #[must_use]
+    pub fn of(&self, id: &ValidatorId) -> u16 {
+        self.0.get(id).copied().unwrap_or(1)
+    }
+}
+
+impl State {
+    fn declared_hosts(&self, id: &ValidatorId) -> u16 {
+        self.validators.get(id).map_or(1, |row| row.hosts.max(1))
+    }
+
+    /// The highest number of hosts that validators with more than `power` together have declared.
+    pub(crate) fn hosts_declared_by(&self, power: Amount) -> u16 {
+        self.highest_reached(power, |id| self.declared_hosts(id)).unwrap_or(1)
+    }
+
+    /// The hosts that count in the next block, unless its reports change them.
+    #[must_use]
+    pub fn counted_hosts(&self) -> CountedHosts {
+        let limit = self.hosts_declared_by(self.starting_power().share(1, 3));
+        let ids = self.starting_set().into_iter().flat_map(|set| set.members()).map(|it| it.id);
+        CountedHosts(ids.map(|id| (id, self.declared_hosts(&id).min(limit))).collect())
+    }
+}
+
+/// Applies the number in a report, and returns whether that had an effect. It has none for a validator that
+/// is not active, which could otherwise send free transactions without a stake.
+pub(crate) fn set_hosts(
+    ctx: &mut Context,
+    id: ValidatorId,
+    hosts: u16,
+) -> Result<bool, InvariantBroken> {
+    let row = ctx.validator(&id)?;
+    let has_effect = hosts != row.hosts && row.is_active(ctx.state.params().self_bond_min);
+    if has_effect {
+        ctx.update_validator(id, |row| row.hosts = hosts)?;
+    }
+    Ok(has_effect)
+}
