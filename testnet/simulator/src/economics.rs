@@ -119,6 +119,7 @@ pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
     let congestion = congestion::ATTACKS
         .iter()
         .chain(&congestion::LARGE_ATTACKS)
+        .chain(&congestion::HOST_ATTACKS)
         .map(|attack| attack.play(ATTACK_BLOCKS, seed).map_err(named(attack.name)));
     let squatting =
         squatting::ATTACKS.iter().map(|attack| attack.play(seed).map_err(named(attack.name)));

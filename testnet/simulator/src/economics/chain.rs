@@ -10,7 +10,7 @@ use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::{JobParams, JobSpec};
-use palisade_protocol::limits::{BLOCK_BYTES_MAX, JOB_EXPIRY_BLOCKS_MAX};
+use palisade_protocol::limits::{BLOCK_BYTES_MAX, JOB_EXPIRY_BLOCKS_MAX, VALIDATORS_MAX};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::{Signed, Verified};
@@ -59,12 +59,13 @@ pub(super) struct ChainSetup {
 }
 
 impl ChainSetup {
-    /// The network preset. The reward pool is empty, so that rewards do not hide the cost of an attack.
+    /// The network preset, with a set of any size. The reward pool is empty, so that rewards do not
+    /// hide the cost of an attack.
     pub(super) fn new(seed: u64, bonds: Vec<Amount>) -> Self {
         Self {
             seed,
             bonds,
-            params: Params::network(),
+            params: Params { validators_max: VALIDATORS_MAX as u64, ..Params::network() },
             reward_pool: Amount::ZERO,
             attacker_accounts: 1,
         }

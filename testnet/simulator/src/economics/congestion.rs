@@ -8,6 +8,7 @@ use palisade_protocol::units::Fuel;
 use serde::Serialize;
 
 use super::chain::{Chain, ChainSetup, Signer, model};
+use super::hosts::Declaration;
 use super::network::{JobTotals, Network};
 use super::play::FUEL;
 use super::strategy::{Behaviour, Conduct, Group, Omission, Payload};
@@ -33,6 +34,9 @@ pub(super) struct Attack {
     validators: Option<(Behaviour, Omission)>,
     /// All hosts are this many times slower than the parameters expect.
     slowdown: u64,
+    /// The hosts of the last validator, which is honest. All others have one.
+    pool: u16,
+    declaration: Declaration,
     /// The number of jobs that the attacker keeps queued or running.
     pub(super) backlog: u64,
     fuel: Fuel,
@@ -51,6 +55,8 @@ const NONE: Attack = Attack {
     name: "no attack",
     validators: None,
     slowdown: 1,
+    pool: 1,
+    declaration: Declaration::True,
     backlog: 0,
     fuel: LARGE,
     payload: Payload::Plain,
@@ -101,6 +107,24 @@ pub(super) const LARGE_ATTACKS: [Attack; 10] = {
             payload: Payload::PromisedInput,
             ..TEN_MINUTES
         },
+    ]
+};
+
+/// False numbers of hosts. They count only because an honest validator has a pool.
+pub(super) const HOST_ATTACKS: [Attack; 6] = {
+    let validators = Some((Behaviour::Honest, Omission::Nothing));
+    let truthful = Attack { validators, pool: 16, backlog: 320, ..BUSY };
+    let working = Attack { declaration: Declaration::Highest, ..truthful };
+    let declining =
+        Attack { validators: Some((Behaviour::ClaimNoInput, Omission::Nothing)), ..working };
+    let silent = Some((Behaviour::Silent, Omission::Nothing));
+    [
+        Attack { name: "true hosts, work", ..truthful },
+        Attack { name: "false hosts, work", ..working },
+        Attack { name: "true hosts, decline", declaration: Declaration::True, ..declining },
+        Attack { name: "false hosts, decline", ..declining },
+        Attack { name: "flapping hosts, decline", declaration: Declaration::Flapping, ..declining },
+        Attack { name: "false hosts, say nothing", validators: silent, ..working },
     ]
 };
 
@@ -189,6 +213,8 @@ impl Attack {
         let setup = ChainSetup { attacker_accounts: ACCOUNTS, ..ChainSetup::new(seed, bonds) };
         let members = self.validators.map_or(0, |_| members);
         let mut network = Network::new(setup, members, Conduct::HONEST)?;
+        network.hosts.pools.insert(network.chain.validators[VALIDATORS - 1], self.pool);
+        network.hosts.declaration = self.declaration;
         let (count, file_bytes) = self.models;
         let models: Vec<_> = (0..count).map(|number| model(file_bytes, number)).collect();
         network.publish(Signer::Attacker(0), &models)?;

@@ -12,7 +12,7 @@ use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::events::Availability;
 use palisade_protocol::job::{DeclineReason, JobSpec};
-use palisade_protocol::limits::{REPORT_ENTRIES_MAX, SLACK_BLOCKS_MIN};
+use palisade_protocol::limits::{HOSTS_MAX, REPORT_ENTRIES_MAX, SLACK_BLOCKS_MIN};
 use palisade_protocol::tx::{HostStatus, Report, ReportEntry, Statement, UnavailableReason};
 use palisade_protocol::units::{Amount, Fuel};
 
@@ -33,6 +33,15 @@ enum Action {
     Wait,
 }
 
+/// The number of hosts that members declare. Each has one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Declaration {
+    True,
+    Highest,
+    /// The highest number in every other block.
+    Flapping,
+}
+
 pub(super) struct Hosts {
     pub(super) conduct: Conduct,
     /// The members are the first validators of the chain.
@@ -42,6 +51,9 @@ pub(super) struct Hosts {
     pub(super) drained: Vec<ValidatorId>,
     /// All hosts are this many times slower than the parameters expect.
     pub(super) slowdown: u64,
+    /// The validators with several hosts. It must be set before the first block.
+    pub(super) pools: BTreeMap<ValidatorId, u16>,
+    pub(super) declaration: Declaration,
     pub(super) downloads: Downloads,
     machines: BTreeMap<ValidatorId, Machine>,
     /// The runs that have been made, because a report may have to be repeated.
@@ -58,6 +70,8 @@ impl Hosts {
             decliner: None,
             drained: Vec::new(),
             slowdown: 1,
+            pools: BTreeMap::new(),
+            declaration: Declaration::True,
             downloads: Downloads::default(),
             machines: BTreeMap::new(),
             runs: BTreeSet::new(),
@@ -79,7 +93,14 @@ impl Hosts {
         let holds = |root: &Digest| {
             behaviour == Behaviour::FalseHolder || self.downloads.stored.contains(root)
         };
-        let mut view = ChainView::of(&chain.state, id, holds);
+        let overstates = self.members.contains(&id)
+            && match self.declaration {
+                Declaration::True => false,
+                Declaration::Highest => true,
+                Declaration::Flapping => chain.state.height().0.is_multiple_of(2),
+            };
+        let hosts = if overstates { HOSTS_MAX } else { self.hosts_of(&id) };
+        let mut view = ChainView::of(&chain.state, id, holds).with_hosts(&chain.state, hosts);
         if behaviour == Behaviour::Silent {
             view.seats.clear();
         }
@@ -111,9 +132,18 @@ impl Hosts {
             }
             _ => None,
         };
-        let report =
-            Report { availability, entries, models_held: view.models.held, ..Report::default() };
+        let report = Report {
+            availability,
+            entries,
+            models_held: view.models.held,
+            hosts: view.hosts,
+            ..Report::default()
+        };
         (report != Report::default()).then_some(Report { seen: view.height, ..report })
+    }
+
+    fn hosts_of(&self, id: &ValidatorId) -> u16 {
+        self.pools.get(id).copied().unwrap_or(1)
     }
 
     /// Gives one block of time to the seats that a validator wants to run.
@@ -133,8 +163,8 @@ impl Hosts {
             };
             Run { order, duration }
         });
-        let runs = runs.collect();
-        let machine = self.machines.entry(id).or_insert_with(Machine::new);
+        let (runs, hosts) = (runs.collect(), self.hosts_of(&id));
+        let machine = self.machines.entry(id).or_insert_with(|| Machine::new(hosts));
         for job in machine.work(runs, params.fuel_per_block.0 / self.slowdown) {
             self.runs.insert((job, id));
             if self.members.contains(&id)

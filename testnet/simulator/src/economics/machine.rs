@@ -1,5 +1,6 @@
-//! The time that one host needs for its seats. The production workflow decides what is loaded and run next,
-//! on one sandbox slot and that of large jobs. Loads and runs only take time, which is counted in fuel.
+//! The time that a validator needs for its seats. The production workflow decides what is loaded and run next,
+//! on one sandbox slot for each host, and that of large jobs. Loads and runs only take time,
+//! which is counted in fuel.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,9 +32,9 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(hosts: u16) -> Self {
         Self {
-            execution: Execution::new(1),
+            execution: Execution::new(hosts.into()),
             ordered: BTreeMap::new(),
             busy: Vec::new(),
             now: 0,

@@ -3,6 +3,7 @@
 use super::congestion::{CongestionRow, Service};
 use super::squatting::SquattingRow;
 use super::stake::SlashRow;
+use super::throughput::Case;
 use super::{BATCHES, EconomicsReport, RUN_COST_PERMILLE, StrategyRow, ThroughputReport};
 
 impl EconomicsReport {
@@ -107,15 +108,17 @@ impl StrategyRow {
 }
 
 impl ThroughputReport {
-    /// One line for each number of validators.
+    /// One line for each network and load.
     #[must_use]
     pub fn table(&self) -> String {
+        let heading = "validators  pools  hosts  clients  fuel limit  jobs a second  largest block";
         let lines = self.rows.iter().map(|row| {
+            let Case { validators, pools, hosts, clients, fuel } = row.case;
             format!(
-                "{:>2} validators: {} jobs a second, at most {} bytes in a block",
-                row.validators, row.jobs_per_second, row.block_bytes_max
+                "\n{validators:>10} {pools:>6} {hosts:>6} {clients:>8} {fuel:>11} {:>14} {:>14}",
+                row.jobs_per_second, row.block_bytes_max
             )
         });
-        lines.collect::<Vec<_>>().join("\n")
+        lines.fold(heading.to_owned(), |table, line| table + &line)
     }
 }

@@ -170,7 +170,28 @@ fn a_clock_ahead_earns_only_the_share_of_its_blocks() {
 
 #[test]
 fn the_rules_allow_two_hundred_jobs_a_second() {
-    let report = throughput(4, 1).unwrap();
-    assert_eq!(report.rows.len(), 2);
-    assert!(report.violations.is_empty(), "{}", report.table());
+    for case in throughput::SMALL_JOBS {
+        let row = throughput::measure(case, 4, 1).unwrap();
+        assert!(row.jobs_per_second >= throughput::JOBS_PER_SECOND_MIN, "{row:?}");
+    }
+}
+
+#[test]
+fn throughput_grows_with_the_hosts_of_all_validators_but_not_with_those_of_one() {
+    let [single, one_pool, four_hosts, _] = throughput::SCALING;
+    let rates = [single, one_pool, four_hosts]
+        .map(|case| throughput::measure(case, 40, 1).unwrap().jobs_per_second);
+    let [single, one_pool, four_hosts] = rates;
+    assert!(single > 0 && 10 * four_hosts >= 34 * single, "{rates:?}");
+    // At best the pool takes one seat of every job, and three hosts share the other instead of four sharing two.
+    assert!(2 * one_pool <= 3 * single, "{rates:?}");
+}
+
+#[test]
+fn false_hosts_keep_no_job_from_its_result() {
+    for attack in congestion::HOST_ATTACKS {
+        let row = attack.play(16, 1).unwrap_or_else(|error| panic!("{}: {error}", attack.name));
+        assert_eq!((row.without_fee.none, row.with_fee.none), (0, 0), "{row:?}");
+        assert!(row.with_fee.blocks <= 45, "{row:?}");
+    }
 }

@@ -1,4 +1,4 @@
-//! Measures how many small jobs a second the rules allow on the network preset: the limits on blocks,
+//! Measures how many jobs a second the rules allow on the network preset: the limits on blocks,
 //! transactions, reports, nonces and capacity. Time is block time, so the host does not matter.
 
 use palisade_protocol::events::Event;
@@ -11,17 +11,43 @@ use super::network::Network;
 use super::play::small_model;
 use super::strategy::{Conduct, Group};
 
-const VALIDATORS: [usize; 2] = [4, 10];
-/// Fuel limit of a job: a millisecond, which is ample for a small classifier.
-const FUEL: Fuel = Fuel(1_000_000);
+/// Fuel limit of a small job: a millisecond, which is ample for a small classifier.
+const SMALL_FUEL: Fuel = Fuel(1_000_000);
 /// Blocks until the reports are full.
 const WARM_UP_BLOCKS: u64 = 4;
-/// The least rate that passes.
-const JOBS_PER_SECOND_MIN: u64 = 200;
+/// The least rate of small jobs that passes.
+pub(super) const JOBS_PER_SECOND_MIN: u64 = 200;
+
+/// A network of equal validators, and its load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub(super) struct Case {
+    pub(super) validators: usize,
+    /// The number of validators that have `hosts` hosts. The others have one.
+    pub(super) pools: usize,
+    pub(super) hosts: u16,
+    pub(super) clients: usize,
+    /// The fuel limit of each job.
+    pub(super) fuel: u64,
+}
+
+const SMALL: Case = Case { validators: 4, pools: 0, hosts: 1, clients: 1, fuel: SMALL_FUEL.0 };
+pub(super) const SMALL_JOBS: [Case; 2] = [SMALL, Case { validators: 10, ..SMALL }];
+const LARGE_NETWORK: Case = Case { validators: 32, pools: 32, hosts: 100, clients: 3, ..SMALL };
+/// Jobs for which the hosts are the limit.
+pub(super) const SCALING: [Case; 4] = {
+    let single = Case { fuel: 400_000_000, ..SMALL };
+    [
+        single,
+        Case { pools: 1, hosts: 4, ..single },
+        Case { pools: 4, hosts: 4, ..single },
+        Case { pools: 4, hosts: 8, ..single },
+    ]
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct ThroughputRow {
-    pub(super) validators: usize,
+    #[serde(flatten)]
+    pub(super) case: Case,
     /// Jobs that were settled, with payment, in a second of block time.
     pub(super) jobs_per_second: u64,
     /// The most bytes of transactions in one block.
@@ -33,38 +59,44 @@ pub(super) struct ThroughputRow {
 pub struct ThroughputReport {
     schema: &'static str,
     pub(super) rows: Vec<ThroughputRow>,
-    /// The rows with fewer than 200 jobs a second.
+    /// The rows with fewer than 200 small jobs a second.
     pub violations: Vec<String>,
 }
 
-/// Measures over this many blocks, with four and with ten validators.
+/// Measures over this many blocks.
 ///
 /// # Errors
 /// If the ledger refuses a valid transaction or breaks an invariant.
 pub fn throughput(blocks: u64, seed: u64) -> Result<ThroughputReport, String> {
-    let rows = VALIDATORS.into_iter().map(|validators| measure(validators, blocks, seed));
-    let rows: Vec<_> = rows.collect::<Result<_, _>>()?;
-    let slow = rows.iter().filter(|row| row.jobs_per_second < JOBS_PER_SECOND_MIN);
+    let cases = SMALL_JOBS.into_iter().chain([LARGE_NETWORK]).chain(SCALING);
+    let rows: Vec<_> = cases.map(|case| measure(case, blocks, seed)).collect::<Result<_, _>>()?;
+    let small = rows.iter().filter(|row| row.case.fuel == SMALL_FUEL.0);
+    let slow = small.filter(|row| row.jobs_per_second < JOBS_PER_SECOND_MIN);
     let violations = slow
         .map(|row| {
-            format!("{} validators: under {JOBS_PER_SECOND_MIN} jobs a second", row.validators)
+            format!("{} validators: under {JOBS_PER_SECOND_MIN} jobs a second", row.case.validators)
         })
         .collect();
     Ok(ThroughputReport { schema: "palisade.throughput/1", rows, violations })
 }
 
-/// One client keeps as many jobs without a result as it may have nonces ahead.
-fn measure(validators: usize, blocks: u64, seed: u64) -> Result<ThroughputRow, String> {
-    let (_, bonds) = Group::One.bonds(validators);
-    let mut network = Network::new(ChainSetup::new(seed, bonds), 0, Conduct::HONEST)?;
+/// Each client keeps as many jobs without a result as it may have nonces ahead.
+pub(super) fn measure(case: Case, blocks: u64, seed: u64) -> Result<ThroughputRow, String> {
+    let (_, bonds) = Group::One.bonds(case.validators);
+    let setup = ChainSetup { attacker_accounts: case.clients, ..ChainSetup::new(seed, bonds) };
+    let mut network = Network::new(setup, 0, Conduct::HONEST)?;
+    network.hosts.pools =
+        network.chain.validators[..case.pools].iter().map(|id| (*id, case.hosts)).collect();
     network.publish(Signer::Ordinary, &[small_model()])?;
-    let client = network.chain.address(Signer::Ordinary);
     let mut paid_jobs = 0;
     for block in 0..WARM_UP_BLOCKS + blocks {
         let chain = &mut network.chain;
-        let (unfinished, _) = chain.state.unfinished_of(&client);
-        for _ in u64::from(unfinished)..NONCE_AHEAD_MAX {
-            chain.submit(Signer::Ordinary, chain.spec(small_model(), FUEL));
+        // Only the attacker has several accounts. It sends ordinary jobs here.
+        for client in (0..case.clients).map(Signer::Attacker) {
+            let (unfinished, _) = chain.state.unfinished_of(&chain.address(client));
+            for _ in u64::from(unfinished)..NONCE_AHEAD_MAX {
+                chain.submit(client, chain.spec(small_model(), Fuel(case.fuel)));
+            }
         }
         let events = network.add_block()?;
         if block >= WARM_UP_BLOCKS {
@@ -74,5 +106,5 @@ fn measure(validators: usize, blocks: u64, seed: u64) -> Result<ThroughputRow, S
     }
     let (interval, block_bytes_max) = (network.interval, network.chain.block_bytes_max);
     let jobs_per_second = paid_jobs * 1_000 / (blocks * interval.0).max(1);
-    Ok(ThroughputRow { validators, jobs_per_second, block_bytes_max })
+    Ok(ThroughputRow { case, jobs_per_second, block_bytes_max })
 }

@@ -188,6 +188,8 @@ impl LedgerChecks {
         let state = view.after();
         let outlasted = state.leases.iter().filter(|(_, row)| row.until <= state.head().time_ms);
         self.count("lease_outlasted", outlasted.count() as u64);
+        let waiting = state.jobs.iter().filter(|(_, head)| head.waits_for_capacity);
+        self.count("waits_for_capacity", waiting.count() as u64);
         state.check_invariants().map_err(|breach| Violation::new("I1-I7", breach))?;
         ensure(state.pools().burned >= view.before.pools().burned, "I8", || {
             "the total of burned money has decreased".to_owned()

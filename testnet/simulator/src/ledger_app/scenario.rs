@@ -1,6 +1,8 @@
 //! The random scenario of a simulation with the ledger: the behaviour of
 //! each validator's host when it runs jobs, and a schedule of actions by clients and operators.
 
+use palisade_protocol::limits::HOSTS_MAX;
+
 use super::seat_faults::SeatFault;
 use crate::plan::Plan;
 use crate::rng::Rng;
@@ -104,6 +106,10 @@ pub(super) struct HostPlan {
     pub(super) fault: SeatFault,
     /// Number of jobs that the host can run at the same time.
     pub(super) slots: usize,
+    /// The number of hosts that it declares. That of an honest validator is its number of slots.
+    hosts: u16,
+    /// The virtual time until which it declares a single host in every third second.
+    changes_hosts_until_ms: u64,
     /// Chance in thousandths that a run hangs.
     pub(super) slow_permille: u64,
     /// Chance in thousandths that a run fails because it is killed from outside.
@@ -222,13 +228,20 @@ pub(super) fn rotations(plan: &Plan, span_ms: u64) -> Vec<(u64, Action)> {
 }
 
 impl HostPlan {
+    pub(super) const fn declared_hosts(&self, now_ms: u64) -> u16 {
+        if now_ms < self.changes_hosts_until_ms && now_ms / 1_000 % 3 == 2 { 1 } else { self.hosts }
+    }
+
     fn draw(byzantine: bool, span_ms: u64, rng: &mut Rng) -> Self {
         let fault = if byzantine { SeatFault::draw(rng) } else { SeatFault::None };
         let drained_from = rng.below(span_ms);
         let drained_for = if rng.chance_permille(100) { rng.between(500, 5_000) } else { 0 };
+        let slots = [1_u16, 2, 3][rng.index(3)];
         Self {
             fault,
-            slots: 1 + rng.index(3),
+            slots: slots.into(),
+            hosts: if byzantine { HOSTS_MAX } else { slots },
+            changes_hosts_until_ms: drained_from,
             slow_permille: if rng.chance_permille(100) { 150 } else { 0 },
             decline_permille: if rng.chance_permille(100) { 150 } else { 10 },
             drained_ms: (drained_from, drained_from + drained_for),

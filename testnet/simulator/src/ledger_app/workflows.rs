@@ -255,7 +255,9 @@ impl LedgerApp {
     fn follow_seats(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
         let claims_all = self.workflows.plan.fault == SeatFault::FalseHolder;
         let holds = |root: &Digest| claims_all || shared.stored_models[cx.node].contains(root);
-        let view = ChainView::of(self.executor.state(), self.own, holds);
+        let (state, hosts) =
+            (self.executor.state(), self.workflows.plan.declared_hosts(cx.now.ms()));
+        let view = ChainView::of(state, self.own, holds).with_hosts(state, hosts);
         let messages = self.workflows.seat_messages(shared, cx, view);
         self.run_workflows(shared, cx, messages.into());
     }

@@ -190,7 +190,8 @@ impl Jobs {
             let has_prospect = can_win(None) || answers.into_iter().map(Some).any(can_win);
             // A validator whose slash is cancelled is called only when the job is next due.
             let is_unchanged = before == Some(head);
-            ensure(has_prospect || is_everyone_called || is_unchanged, "J2", || {
+            let is_excused = is_everyone_called || is_unchanged || head.waits_for_capacity;
+            ensure(has_prospect || is_excused, "J2", || {
                 format!("the seats of job {job} cannot give a result, and no others are called")
             })?;
             self.sets.insert(*job, set);

@@ -3,11 +3,14 @@
 //! - Q1: the queue never exceeds its length, and a job is displaced only from a full queue.
 //! - Q2: no job starts while one waits that pays more for its work, or as much with an earlier rank.
 //! - Q3: first calls stay within each validator's capacity and memory for models.
+//! - Q4: a running job begins to wait for capacity only if more than a third of the voting power is overloaded,
+//!   and no job with a later place starts while it has no open seat.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use palisade_ledger::jobs::{JobHead, Phase, Seat};
+use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::limits::LEASE_BYTES_MIN;
 use palisade_protocol::params::Lane;
@@ -34,6 +37,43 @@ pub(super) fn check(view: &BlockView<'_>, loads: &Loads) -> CheckResult {
             head.seats.iter().try_for_each(|seat| check_capacity(view, lane, &heads, seat))?;
         }
     }
+    check_waiting(view)
+}
+
+/// The hosts of a validator that count in this block.
+fn counted_hosts(view: &BlockView<'_>, id: &ValidatorId) -> u64 {
+    let set = view.before.validator_set(view.height()).cloned().unwrap_or_default();
+    let declared = |id: &ValidatorId| view.after().validators.get(id).map_or(1, |row| row.hosts);
+    let is_backed = |hosts: &u16| {
+        let backers = set.members().iter().filter(|member| declared(&member.id) >= *hosts);
+        3 * backers.map(|member| member.power).sum::<u64>() > set.total_power()
+    };
+    (1..=declared(id)).take_while(is_backed).last().map_or(1, u64::from)
+}
+
+fn check_waiting(view: &BlockView<'_>) -> CheckResult {
+    let state = view.after();
+    for (job, head) in state.jobs.iter().filter(|(_, head)| head.waits_for_capacity) {
+        let holds = if view.before.jobs.get(job).is_some_and(|old| old.waits_for_capacity) {
+            let overtakes = |other: &JobHead| {
+                (other.lane, other.started()) == (head.lane, Some(view.height()))
+                    && other.place >= head.place
+            };
+            head.seats.iter().any(Seat::is_open)
+                || !state.jobs.iter().any(|(_, other)| overtakes(other))
+        } else {
+            let set = head.started().and_then(|at| state.set_at(at)).unwrap_or_default();
+            let backlog_max = state.params().backlog_max(head.lane).0;
+            let overloaded = set.members().iter().filter(|member| {
+                state.open_work(&member.id, head.lane).0
+                    > backlog_max * counted_hosts(view, &member.id)
+            });
+            3 * overloaded.map(|member| member.power).sum::<u64>() > head.total_stake.0
+        };
+        ensure(holds && head.phase == Phase::Running, "Q4", || {
+            format!("job {job} waits for capacity: {head:?}")
+        })?;
+    }
     Ok(())
 }
 
@@ -57,7 +97,7 @@ fn check_length(view: &BlockView<'_>, lane: Lane) -> CheckResult {
     Ok(())
 }
 
-/// Checks the holder of a new first seat. The later calls of this block do not wait for capacity.
+/// Checks the holder of a new first seat. The later calls of this block may exceed its capacity.
 fn check_capacity(view: &BlockView<'_>, lane: Lane, heads: &[&JobHead], new: &Seat) -> CheckResult {
     let (mut work, mut models) = (0, BTreeSet::new());
     for head in heads {
@@ -70,7 +110,8 @@ fn check_capacity(view: &BlockView<'_>, lane: Lane, heads: &[&JobHead], new: &Se
     }
     let (params, bytes) = (view.after().params(), models.len() as u64 * LEASE_BYTES_MIN);
     let memory = view.after().model_memory_of(&new.validator, lane);
-    ensure(work <= params.capacity(lane).0 && bytes <= memory, "Q3", || {
+    let capacity = params.capacity(lane).0 * counted_hosts(view, &new.validator);
+    ensure(work <= capacity && bytes <= memory, "Q3", || {
         format!("{} is called with {work} of work and {bytes} bytes of models", new.validator)
     })
 }
