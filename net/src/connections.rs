@@ -42,7 +42,10 @@ use crate::requests::messages::Tip;
 /// Two connections to one peer that open within this time are treated as simultaneous dials by both
 /// sides. A peer that restarts within this time is recognised by its
 /// [`InstanceId`](crate::requests::messages::InstanceId) instead.
-const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(1);
+///
+/// It is as long as a dial may take. Otherwise busy nodes would close both connections and dial again,
+/// which keeps them busy: a large set that starts at once would never get connected.
+const SIMULTANEOUS_DIAL_WINDOW: Duration = transport::CONNECTION_TIMEOUT;
 /// Time after which a connected peer without a handshake is disconnected.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which a seed disconnects a peer, to have room for others.

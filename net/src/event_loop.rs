@@ -49,9 +49,9 @@ use crate::requests::frame::Request;
 use crate::requests::inbound::{InboundRequests, PreparedResponse, RequestAdmission, Responder};
 use crate::requests::input_batches::InputBatches;
 use crate::requests::messages::{
-    BlobRequest, Hello, OutputRequest, PeersRequest, VotesetRequest, decode_block_request,
-    decode_height_request, decode_input_batch, decode_records, decode_snapshot_request, decode_tip,
-    decode_voteset_response, encode_tip,
+    BlobRequest, Hello, OutputRequest, PeersRequest, RepairRequest, VotesetRequest,
+    decode_block_request, decode_height_request, decode_input_batch, decode_records,
+    decode_snapshot_request, decode_tip, decode_voteset_response, encode_tip,
 };
 use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::requests::request_protocol::RequestProtocol;
@@ -208,6 +208,7 @@ impl EventLoop {
                 gossip.missing_votes().exchange_votes(connections, outbound, height, round);
             }
             UrgentCommand::SetValidators(identities) => {
+                gossip.direct_mut().set_validators(&identities);
                 self.validators.set_validators(&identities);
                 self.recheck_proofs();
             }
@@ -280,6 +281,9 @@ impl EventLoop {
         let (relay, mut links) = self.relay();
         relay.on_tick(&mut links);
         self.connections.dial_due_peers(now, |peer| self.penalties.is_banned(peer));
+        if self.ticks.take_due(Task::Repair, now) {
+            self.gossip.direct_mut().send_requests(&mut self.connections, &mut self.outbound);
+        }
         if self.ticks.take_due(Task::Housekeeping, now) {
             self.penalties.expire_bans(&mut self.connections);
             self.penalties.update_protected_peers(&mut self.connections, &self.validators);
@@ -362,6 +366,7 @@ impl EventLoop {
             BehaviourEvent::Snapshot(event) => (RequestProtocol::Snapshot, event),
             BehaviourEvent::Input(event) => (RequestProtocol::Input, event),
             BehaviourEvent::Output(event) => (RequestProtocol::Output, event),
+            BehaviourEvent::Repair(event) => (RequestProtocol::Repair, event),
             // Events of the other behaviours are not needed.
             _ => return,
         };
@@ -484,6 +489,9 @@ impl EventLoop {
             }
             RequestProtocol::Status => {
                 connections.update_tip(peer, decode_tip(bytes)?);
+                if let Some(entry) = connections.peers_mut().get_mut(&peer) {
+                    entry.has_asked_status = true;
+                }
                 inbound.respond(connections, responder, encode_tip(&self.env.node.chain.tip()));
             }
             RequestProtocol::Voteset => {
@@ -491,6 +499,12 @@ impl EventLoop {
                 let served = self.gossip.missing_votes().serve_voteset(request)?;
                 self.on_votes(peer, served.offered);
                 self.inbound.respond(&mut self.connections, responder, served.response);
+            }
+            RequestProtocol::Repair => {
+                let request = RepairRequest::decode(bytes)?;
+                let missing =
+                    self.gossip.direct_mut().serve(connections.peers_mut(), &peer, request);
+                inbound.respond(connections, responder, missing);
             }
             RequestProtocol::Peers => {
                 let request = PeersRequest::decode(bytes)?;
@@ -567,6 +581,13 @@ impl EventLoop {
             }
             RequestKind::Status => connections.update_tip(peer, decode_tip(bytes)?),
             RequestKind::Voteset => self.on_votes(peer, decode_voteset_response(bytes)?),
+            RequestKind::Repair => {
+                self.gossip.on_repair_response(
+                    connections,
+                    peer,
+                    decode_voteset_response(bytes)?,
+                )?;
+            }
             RequestKind::Peers => {
                 self.discovery.on_records(connections, peer, decode_records(bytes)?)?;
             }
@@ -632,6 +653,11 @@ impl EventLoop {
             | RequestKind::Voteset
             | RequestKind::Peers
             | RequestKind::Inputs => {}
+            RequestKind::Repair => {
+                if let Some(entry) = self.connections.peers_mut().get_mut(&peer) {
+                    entry.direct_links_sent = None;
+                }
+            }
             RequestKind::Output { reply_id } => self.outbound.end_output(reply_id, Err(failure)),
             RequestKind::Snapshot { id } => end_snapshot(&self.env.events, peer, id, None),
             RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, failure),

@@ -1,5 +1,6 @@
 //! Gossip of signed messages. [`Gossip`] validates those that peers send, and has [`forwarding`]
-//! pass them on. [`publish`] sends this node's own messages.
+//! pass them on. [`publish`] sends this node's own messages. [`direct`] saves the forwarding
+//! between validators that are connected.
 //!
 //! Validation runs the cheapest checks first:
 //! 1. [`crate::gossip::filter`]: topic, size, whether the peer may gossip, and its rate limits.
@@ -14,6 +15,7 @@
 //! If a consensus message is dropped because of load or a ban, its round is marked as incomplete,
 //! so that [`missing_votes`] requests the round's messages again.
 
+mod direct;
 pub(crate) mod filter;
 mod forwarding;
 mod message_history;
@@ -41,8 +43,9 @@ use palisade_protocol::units::Height;
 use palisade_protocol::vote::BodyPlace;
 use tokio::sync::mpsc;
 
+use self::direct::DirectDelivery;
 use self::filter::DropReason;
-use self::forwarding::{Forwarder, report_validation};
+use self::forwarding::{Forward, Forwarder, report_validation};
 use self::message_history::{MessageHistory, message_digest};
 use self::missing_votes::MissingVotes;
 use self::publish::Publisher;
@@ -63,6 +66,7 @@ use crate::penalties::peer_score::Offence;
 use crate::rate_limits::per_signer::SignerBuckets;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::requests::outbound::OutboundRequests;
+use crate::requests::wire::WireError;
 
 /// Minimal time between two [`ConsensusEvent::PeerAhead`] events about one peer.
 const PEER_AHEAD_INTERVAL: Duration = Duration::from_millis(250);
@@ -99,6 +103,7 @@ pub(crate) struct Gossip {
     unpayable_limits: TokenBuckets<PeerId>,
     publisher: Publisher,
     forwarder: Forwarder,
+    direct: DirectDelivery,
     missing_votes: MissingVotes,
 }
 
@@ -116,6 +121,7 @@ impl Gossip {
             unpayable_limits: TokenBuckets::new(limits.unpayable_txs, clock),
             publisher: Publisher::new(Arc::clone(&env)),
             forwarder: Forwarder::default(),
+            direct: DirectDelivery::new(Arc::clone(&env)),
             missing_votes: MissingVotes::new(Arc::clone(&env)),
             env,
         })
@@ -125,8 +131,23 @@ impl Gossip {
         &self.missing_votes
     }
 
+    pub(crate) const fn direct_mut(&mut self) -> &mut DirectDelivery {
+        &mut self.direct
+    }
+
+    /// Handles the messages that a validator has found missing from this node's inventory.
+    pub(crate) fn on_repair_response(
+        &mut self,
+        connections: &mut Connections,
+        peer: PeerId,
+        envelopes: Vec<Vec<u8>>,
+    ) -> Result<(), WireError> {
+        self.direct.on_response(connections, &self.history.pending, peer, envelopes)
+    }
+
     /// Publishes an envelope of this node.
     pub(crate) fn publish(&mut self, connections: &mut Connections, topic: Topic, bytes: Vec<u8>) {
+        self.direct.on_published(&bytes);
         self.publisher.publish(connections, &mut self.history.seen, topic, bytes);
     }
 
@@ -243,14 +264,12 @@ impl Gossip {
             let duration = self.env.now().saturating_sub(validated.received_at);
             let histogram = &self.env.metrics.validation_seconds;
             histogram.with_label_values(&[topic.name()]).observe(duration.as_secs_f64());
-            self.forwarder.forward(
-                connections,
-                &self.publisher,
-                topic,
-                peer,
-                id.clone(),
-                validated,
-            );
+            let skipped = match validated.forwardable.as_slice() {
+                [envelope] => self.direct.peers_to_skip(connections.peers(), &peer, envelope),
+                _ => Vec::new(),
+            };
+            let message = Forward { topic, source: peer, id: id.clone(), validated, skipped };
+            self.forwarder.forward(connections, &self.publisher, message);
         }
     }
 
@@ -459,8 +478,9 @@ impl Gossip {
             connections.behaviour_mut().connection_limiter.mark_useful(&job.peer);
         }
         // A later copy with the block must not count as a duplicate.
-        if !lacks_block {
+        if !lacks_block && state == SlotState::Open {
             self.history.slots.insert(&job.header, job.digest);
+            self.direct.on_verified(connections.peers(), job);
         }
         if requested && state == SlotState::Open {
             self.env.metrics.pull_repairs.inc();

@@ -70,6 +70,8 @@ pub struct Metrics {
     pub(crate) requests: IntCounterVec,
     pub(crate) request_seconds: HistogramVec,
     pub(crate) gossip_redials: IntCounter,
+    pub(crate) gossip_copies: IntCounter,
+    pub(crate) direct_validators: IntGauge,
     pub(crate) pull_repairs: IntCounter,
     pub(crate) verify_wait_seconds: HistogramVec,
 }
@@ -167,9 +169,17 @@ impl Metrics {
                 "palisade_p2p_gossip_redials_total",
                 "Connections closed because gossip had stopped on them.",
             )?,
+            gossip_copies: registry.counter(
+                "palisade_p2p_gossip_copies_total",
+                "Gossip messages received, including every redundant copy.",
+            )?,
+            direct_validators: registry.gauge(
+                "palisade_p2p_direct_validators",
+                "Validators whose messages reach this validator without forwarding.",
+            )?,
             pull_repairs: registry.counter(
                 "palisade_p2p_pull_repairs_total",
-                "Votes and proposals that gossip did not deliver and a request recovered.",
+                "Votes, proposals and reports that gossip did not deliver and a request recovered.",
             )?,
             verify_wait_seconds: registry.histograms(
                 "palisade_p2p_verify_wait_seconds",
@@ -214,7 +224,7 @@ mod tests {
         let registry = Registry::new();
         assert!(Metrics::new(&registry).is_ok());
         let families = registry.gather();
-        assert_eq!(families.len(), 18);
+        assert_eq!(families.len(), 20);
         let rows = families.iter().flat_map(|f| f.get_metric()).count();
         assert!(rows > 150, "{rows}");
         assert!(Metrics::new(&registry).is_err(), "names are already registered");

@@ -11,6 +11,8 @@ pub(crate) mod token_bucket;
 
 use std::time::Duration;
 
+use palisade_protocol::limits::VALIDATORS_MAX;
+
 use crate::gossip::topic::Topic;
 use crate::requests::request_protocol::RequestProtocol;
 
@@ -25,6 +27,15 @@ pub struct Rate {
 const SECOND: Duration = Duration::from_secs(1);
 const KIB: u32 = 1 << 10;
 const MIB: u32 = 1 << 20;
+
+/// The consensus messages, or the reports, that one peer may send. A sentry or full node gets those
+/// of all validators from one peer, and governance can enlarge the set while nodes run. So the rate
+/// is that of the largest set: three messages of each validator at two heights a second.
+const SET_MESSAGES: Rate = {
+    #[expect(clippy::cast_possible_truncation, reason = "the set has a few hundred members")]
+    let count = 3 * 2 * VALIDATORS_MAX as u32;
+    Rate::per_second(count, 2 * count)
+};
 
 impl Rate {
     /// `count` tokens a second, up to `burst`.
@@ -136,6 +147,7 @@ pub struct RateLimits {
     /// Each message of a batch, and each 16 KiB of it, counts as a request.
     pub input: RequestLimits,
     pub output: RequestLimits,
+    pub repair: RequestLimits,
     /// A peer that belongs to a validator may send this many times the requests of `blob`, `input`
     /// and `output`.
     pub validator_factor: u32,
@@ -149,7 +161,7 @@ impl Default for RateLimits {
         // burst.
         Self {
             consensus: TopicLimits {
-                peer_messages: Rate::per_second(500, 1_500),
+                peer_messages: SET_MESSAGES,
                 peer_bytes: Rate::per_second(MIB, 4 * MIB),
                 signer_messages: Rate::per_second(20, 60),
             },
@@ -159,7 +171,7 @@ impl Default for RateLimits {
                 signer_messages: Rate::per_second(1, 5),
             },
             validator_tx: TopicLimits {
-                peer_messages: Rate::per_second(1_000, 2_000),
+                peer_messages: SET_MESSAGES,
                 peer_bytes: Rate::per_second(4 * MIB, 8 * MIB),
                 signer_messages: Rate::per_second(20, 30),
             },
@@ -209,6 +221,10 @@ impl Default for RateLimits {
                 requests: Rate::per_second(128, 256),
                 response_bytes: Rate::per_second(32 * MIB, 64 * MIB),
             },
+            repair: RequestLimits {
+                requests: Rate::per_second(4, 8),
+                response_bytes: Rate::per_second(256 * KIB, 512 * KIB),
+            },
             validator_factor: 16,
             verify_checks_per_second: 8_000,
         }
@@ -254,6 +270,7 @@ impl RateLimits {
             RequestProtocol::Snapshot => &self.snapshot,
             RequestProtocol::Input => &self.input,
             RequestProtocol::Output => &self.output,
+            RequestProtocol::Repair => &self.repair,
         }
     }
 

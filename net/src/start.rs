@@ -65,7 +65,7 @@ pub fn start(
     let runtime_guard = runtime.enter();
     let topics = Topics::new(&config.chain);
     let latest_upgrade = LatestUpgrade::default();
-    let behaviour = Behaviour::new(&config, latest_upgrade.clone(), &topics)
+    let behaviour = Behaviour::new(&config, latest_upgrade.clone(), &topics, &metrics)
         .map_err(|error| StartError::Transport(error.to_string()))?;
     let mut swarm = transport::swarm(&config, latest_upgrade, behaviour)
         .map_err(|error| StartError::Transport(error.to_string()))?;

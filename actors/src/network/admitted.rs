@@ -31,6 +31,7 @@ pub(crate) fn identities(state: &State) -> Vec<ValidatorIdentity> {
         .map(|(id, row)| ValidatorIdentity {
             validator: *id,
             session_key: row.session_pk,
+            consensus_key: row.consensus_pk,
             peer: row.peer_id.parse().ok(),
         })
         .collect()

@@ -18,6 +18,7 @@ use crate::gossip::filter::GossipFilter;
 use crate::gossip::settings;
 use crate::gossip::topic::{Topic, Topics, chain_prefix};
 use crate::identity::role::Role;
+use crate::metrics::Metrics;
 use crate::rate_limits::per_peer::PeerBuckets;
 use crate::requests::frame::FrameCodec;
 use crate::requests::request_protocol::RequestProtocol;
@@ -46,6 +47,7 @@ pub(crate) struct Behaviour {
     pub(crate) snapshot: RequestBehaviour,
     pub(crate) input: RequestBehaviour,
     pub(crate) output: RequestBehaviour,
+    pub(crate) repair: RequestBehaviour,
 }
 
 /// Why the behaviours could not be set up. All causes are wrong constants in this crate.
@@ -64,6 +66,7 @@ impl Behaviour {
         config: &Config,
         latest_upgrade: LatestUpgrade,
         topics: &Topics,
+        metrics: &Metrics,
     ) -> Result<Self, BehaviourError> {
         let prefix = chain_prefix(&config.chain);
         let requests = |protocol| request_behaviour(protocol, &prefix);
@@ -78,7 +81,7 @@ impl Behaviour {
             allowed: allowed_peers(config).into(),
             blocked: allow_block_list::Behaviour::default(),
             connection_limiter: ConnectionLimiter::new(config.connections, config.clock.clone()),
-            gossip_filter: gossip_filter(config, topics)?,
+            gossip_filter: gossip_filter(config, topics, metrics)?,
             identify: identify::Behaviour::new(identify_config(config)),
             ping: ping::Behaviour::default(),
             hello: requests(RequestProtocol::Hello),
@@ -91,6 +94,7 @@ impl Behaviour {
             snapshot: requests(RequestProtocol::Snapshot),
             input: requests(RequestProtocol::Input),
             output: requests(RequestProtocol::Output),
+            repair: requests(RequestProtocol::Repair),
         })
     }
 
@@ -106,6 +110,7 @@ impl Behaviour {
             RequestProtocol::Snapshot => &mut self.snapshot,
             RequestProtocol::Input => &mut self.input,
             RequestProtocol::Output => &mut self.output,
+            RequestProtocol::Repair => &mut self.repair,
         }
     }
 }
@@ -133,7 +138,11 @@ fn identify_config(config: &Config) -> identify::Config {
 
 /// Builds gossipsub with the settings of [`settings`], subscribes to the topics, and wraps it
 /// in a [`GossipFilter`].
-fn gossip_filter(config: &Config, topics: &Topics) -> Result<GossipFilter, BehaviourError> {
+fn gossip_filter(
+    config: &Config,
+    topics: &Topics,
+    metrics: &Metrics,
+) -> Result<GossipFilter, BehaviourError> {
     let mut gossip = gossipsub::Behaviour::new_with_subscription_filter(
         gossipsub::MessageAuthenticity::Anonymous,
         settings::config()?,
@@ -153,7 +162,7 @@ fn gossip_filter(config: &Config, topics: &Topics) -> Result<GossipFilter, Behav
         gossip.add_explicit_peer(peer);
     }
     let buckets = PeerBuckets::new(&config.limits, &config.clock);
-    Ok(GossipFilter::new(gossip, topics.clone(), buckets))
+    Ok(GossipFilter::new(gossip, topics.clone(), buckets, metrics.gossip_copies.clone()))
 }
 
 fn request_behaviour(protocol: RequestProtocol, prefix: &str) -> RequestBehaviour {

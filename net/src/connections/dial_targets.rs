@@ -2,7 +2,7 @@
 //! loop polls [`DialTargets::take_due_dials`] and passes the current time.
 //!
 //! Static peers are always targets. Public validators and sentries also dial the nodes of
-//! validators: all of them in a set of up to 50, and only the next four by peer id in a larger set.
+//! validators: all of them in a set of up to 128, and only the next four by peer id in a larger set.
 //! While fewer than 8 targets are connected (16 if this node dials into a larger set), peers from
 //! the address book ("known peers") are added. One that is of no use can be replaced.
 //!
@@ -31,13 +31,17 @@ const PROTECTED_BACKOFF_MAX: Duration = Duration::from_secs(10);
 const QUICK_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Number of consecutive dials after which [`QUICK_RETRY_DELAY`] is replaced by the usual backoff.
 const QUICK_RETRIES_MAX: u32 = 8;
+/// With more than [`CONNECTED_MIN`] static peers, their first dials are spread over this time for each
+/// further one. Nodes that start together then seldom dial each other at once, and their handshakes do
+/// not all compete until they time out.
+const FIRST_DIAL_SPACING: Duration = Duration::from_millis(250);
 /// Interval at which known peers are added.
 const KNOWN_PEERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a known peer that has not answered a dial is replaced. It covers the timeouts
 /// of the connection and of the handshake.
 const KNOWN_PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest set of validators in which all are connected to each other.
-const FULL_MESH_MAX: usize = 50;
+const FULL_MESH_MAX: usize = 128;
 /// Number of validators that each member of a larger set always dials: the next ones in the order of ids.
 /// This reconnects the parts of a partitioned network even if each part has enough connections.
 const NEIGHBOURS: usize = 4;
@@ -124,6 +128,11 @@ impl DialTargets {
                 Some(target) => target.configured.push(address.clone()),
                 None => new.add(vec![address.clone()], peer, DialReason::Static),
             }
+        }
+        let further = new.targets.len().saturating_sub(CONNECTED_MIN);
+        let spread = FIRST_DIAL_SPACING * u32::try_from(further).unwrap_or(u32::MAX);
+        for index in 0..new.targets.len() {
+            new.targets[index].next_dial_at = new.jitter(spread * 2) - spread;
         }
         for anchor in known.iter().filter(|known| known.is_anchor) {
             new.add(Vec::new(), Some(anchor.peer), DialReason::Known);
@@ -577,6 +586,16 @@ mod tests {
         let (book, now) = (AddressBook::default(), Duration::from_secs(9));
         let dials = targets.take_due_dials(now, &book, |other| *other == peer);
         assert!(dials.is_empty());
+    }
+
+    #[test]
+    fn only_many_static_peers_are_dialled_gradually() {
+        let book = book_of(&[]);
+        let of = |count: u16| DialTargets::new(&(1..=count).map(address).collect::<Vec<_>>(), &[]);
+        let due = |count, now| of(count).take_due_dials(now, &book, |_| false).len();
+        assert_eq!(due(8, Duration::ZERO), 8);
+        assert!(due(64, FIRST_DIAL_SPACING) < 32);
+        assert_eq!(due(64, FIRST_DIAL_SPACING * 56), 64);
     }
 
     #[test]

@@ -27,6 +27,8 @@ pub struct ValidatorIdentity {
     pub validator: ValidatorId,
     /// The key that signs the [`PeerProof`]s of the validator.
     pub session_key: PublicKey,
+    /// The key that signs its votes and proposals.
+    pub consensus_key: PublicKey,
     /// The node that the validator has registered on the chain. It is protected from bans even
     /// without a proof.
     pub peer: Option<PeerId>,
@@ -121,6 +123,8 @@ pub(crate) struct Peer {
     pub(crate) since: Duration,
     pub(crate) handshake: Option<Handshake>,
     pub(crate) hello_sent: bool,
+    /// Whether it has sent a `status` request since this node last sent its own to all peers.
+    pub(crate) has_asked_status: bool,
     pub(crate) muted_until: Option<Duration>,
     pub(crate) quarantined_until: Option<Duration>,
     /// Number of messages and requests above a rate limit.
@@ -135,6 +139,10 @@ pub(crate) struct Peer {
     pub(crate) observed_ip: Option<IpAddr>,
     /// Earliest time of the next [`crate::ConsensusEvent::PeerAhead`] about this peer.
     pub(crate) next_ahead_event_at: Duration,
+    /// The nodes whose own messages the peer says it gets directly (`crate::gossip::direct`).
+    pub(crate) direct_links: BTreeSet<PeerId>,
+    /// The same list of this node, as the peer knows it. `None` if a request has failed since.
+    pub(crate) direct_links_sent: Option<BTreeSet<PeerId>>,
 }
 
 impl Peer {
@@ -156,6 +164,11 @@ impl Peer {
     pub(crate) fn validator(&self) -> Option<ValidatorId> {
         self.handshake.as_ref().and_then(|handshake| handshake.validator)
     }
+
+    /// As [`Self::validator`], but `None` for a sentry.
+    pub(crate) fn validator_of_node(&self) -> Option<ValidatorId> {
+        self.handshake.as_ref().filter(|handshake| handshake.role() == Role::Validator)?.validator
+    }
 }
 
 #[derive(Debug, Default)]
@@ -175,6 +188,7 @@ impl Peers {
             since: now,
             handshake: None,
             hello_sent: false,
+            has_asked_status: false,
             muted_until: None,
             quarantined_until: self.quarantines.remove(&peer),
             rate_limited: 0,
@@ -183,6 +197,8 @@ impl Peers {
             topics: BTreeSet::new(),
             observed_ip: None,
             next_ahead_event_at: Duration::ZERO,
+            direct_links: BTreeSet::new(),
+            direct_links_sent: Some(BTreeSet::new()),
         });
         entry.connections.push(connection);
     }
@@ -248,6 +264,20 @@ impl Peers {
             self.connected.iter().filter(|(_, peer)| peer.handshake.is_some()).collect();
         peers.sort_by_key(|(_, peer)| peer.validator().is_none());
         peers.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    /// The nodes of validators that have the messages of `signer` without forwarding, including itself.
+    pub(crate) fn reached_directly_by(&self, signer: &PeerId) -> Vec<PeerId> {
+        self.iter()
+            .filter(|(_, peer)| peer.validator_of_node().is_some())
+            .filter(|(id, peer)| *id == signer || peer.direct_links.contains(signer))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Whether `peers` contains all subscribers of a topic.
+    pub(crate) fn are_all_subscribers(&self, topic: Topic, peers: &[PeerId]) -> bool {
+        self.iter().all(|(id, peer)| !peer.topics.contains(&topic) || peers.contains(id))
     }
 
     /// Whether any peer with a complete handshake subscribes to a topic.

@@ -18,7 +18,7 @@ use crate::connections::abortable_upgrade::{AbortableTransport, LatestUpgrade};
 use crate::connections::behaviour::Behaviour;
 
 /// Time limit for opening a connection, including its security handshake.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const TCP_BACKLOG: u32 = 256;
 /// Maximal number of open streams of a connection.
 const YAMUX_STREAMS_MAX: usize = 64;

@@ -7,6 +7,8 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 /// Interval of the most frequent tasks, such as dialling peers.
 const TICK: Duration = Duration::from_millis(100);
+/// Interval at which a validator compares its recent messages with those of one other.
+const REPAIR_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which bans expire, peers are discovered, metrics are updated and changes are stored.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of `status` requests to all peers.
@@ -19,6 +21,7 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 /// A task that has a longer interval than the tick.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Task {
+    Repair,
     Housekeeping,
     Status,
     SilenceCheck,
@@ -30,14 +33,14 @@ pub(super) struct Ticks {
     tick: Interval,
     silence_window: Duration,
     /// The time of the last run of each [`Task`].
-    last_runs: [Duration; 4],
+    last_runs: [Duration; 5],
 }
 
 impl Ticks {
     pub(super) fn new(silence_window: Duration) -> Self {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { tick, silence_window, last_runs: [Duration::ZERO; 4] }
+        Self { tick, silence_window, last_runs: [Duration::ZERO; 5] }
     }
 
     /// Whether a tick has occurred.
@@ -48,6 +51,7 @@ impl Ticks {
     /// Whether the interval of a task has passed since its last run. If so, it counts as run now.
     pub(super) fn take_due(&mut self, task: Task, now: Duration) -> bool {
         let interval = match task {
+            Task::Repair => REPAIR_INTERVAL,
             Task::Housekeeping => HOUSEKEEPING_INTERVAL,
             Task::Status => STATUS_INTERVAL,
             Task::SilenceCheck => self.silence_window,

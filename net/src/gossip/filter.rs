@@ -19,6 +19,7 @@ use libp2p::swarm::{
     THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId};
+use palisade_metrics::IntCounter;
 
 use crate::gossip::settings::{PAYLOAD_BYTES_MAX, SCORE_SILENCED, SubscriptionFilter};
 use crate::gossip::topic::{Topic, Topics};
@@ -29,6 +30,9 @@ use crate::rate_limits::per_peer::PeerBuckets;
 pub(crate) type Gossip = gossipsub::Behaviour<IdentityTransform, SubscriptionFilter>;
 type HandlerEvent =
     <<Gossip as NetworkBehaviour>::ConnectionHandler as ConnectionHandler>::ToBehaviour;
+
+/// Builds the event with which a connection passes one message to gossipsub.
+type EventBuilder = Box<dyn Fn(RawMessage) -> HandlerEvent + Send>;
 
 /// Determines which gossip messages a peer may send. `penalties` mutes and quarantines
 /// peers.
@@ -90,6 +94,10 @@ pub(crate) struct GossipFilter {
     peers: HashMap<PeerId, FilteredPeer>,
     drop_events: VecDeque<FilterEvent>,
     dropped_bytes: u64,
+    copies: IntCounter,
+    /// Gossipsub does not export the type of an RPC, so this holds an emptied copy of the first one.
+    /// A peer's subscriptions set it, before there is any message to inject.
+    event_builder: Option<EventBuilder>,
 }
 
 /// Maximal number of waiting events about dropped messages. Events with the same peer, topic and
@@ -97,7 +105,12 @@ pub(crate) struct GossipFilter {
 const DROP_EVENTS_MAX: usize = 1_024;
 
 impl GossipFilter {
-    pub(crate) fn new(gossip: Gossip, topics: Topics, buckets: PeerBuckets) -> Self {
+    pub(crate) fn new(
+        gossip: Gossip,
+        topics: Topics,
+        buckets: PeerBuckets,
+        copies: IntCounter,
+    ) -> Self {
         Self {
             gossip,
             topics,
@@ -105,6 +118,8 @@ impl GossipFilter {
             peers: HashMap::new(),
             drop_events: VecDeque::new(),
             dropped_bytes: 0,
+            copies,
+            event_builder: None,
         }
     }
 
@@ -119,6 +134,27 @@ impl GossipFilter {
             };
             self.gossip.set_application_score(peer, score);
         }
+    }
+
+    /// The peers to which gossipsub forwards the messages of a topic, besides explicit peers.
+    pub(crate) fn mesh(&self, topic: Topic) -> Vec<PeerId> {
+        self.gossip.mesh_peers(self.topics.hash(topic)).copied().collect()
+    }
+
+    /// Passes a message to gossipsub as if `peer` had sent it, without this filter's checks.
+    pub(crate) fn inject(&mut self, peer: PeerId, topic: Topic, data: Vec<u8>) {
+        let Some(build) = &self.event_builder else { return };
+        let event = build(RawMessage {
+            data,
+            topic: self.topics.hash(topic).clone(),
+            source: None,
+            sequence_number: None,
+            signature: None,
+            key: None,
+            validated: false,
+        });
+        // Gossipsub does not use the id of the connection.
+        self.gossip.on_connection_handler_event(peer, ConnectionId::new_unchecked(0), event);
     }
 
     /// Number of events from a peer's connections since the last call. Every RPC counts, even if it
@@ -271,6 +307,17 @@ impl NetworkBehaviour for GossipFilter {
                     self.queue_drop_event(peer, topic, DropReason::Malformed, 1);
                 }
                 let messages = std::mem::take(&mut rpc.messages);
+                self.copies.inc_by(messages.len() as u64);
+                self.event_builder.get_or_insert_with(|| {
+                    let mut empty = rpc.clone();
+                    empty.subscriptions.clear();
+                    empty.control_msgs.clear();
+                    Box::new(move |message| {
+                        let mut rpc = empty.clone();
+                        rpc.messages.push(message);
+                        HandlerEvent::Message { rpc, invalid_messages: Vec::new() }
+                    })
+                });
                 for message in messages {
                     match self.check(&peer, &message) {
                         Ok(()) => rpc.messages.push(message),

@@ -1,10 +1,8 @@
 //! Forwarding of validated gossip messages, within our own rate limits.
 //!
-//! A validator sends its votes and proposals to all of its peers, so in a well connected network the
-//! copies that other nodes forward are redundant. They are needed for nodes without a connection to
-//! the signer, and to detect a signer that sends different votes to different nodes. Forwarding them
-//! [`FORWARD_DELAY`] later saves packets and wake-ups: the copies of several votes share a packet, and
-//! peers that have sent us the same message in the meantime get none.
+//! A message goes to the peers of the mesh, except those that get it from its signer
+//! ([`super::direct`]). Forwarding votes [`FORWARD_DELAY`] later saves packets and wake-ups: several
+//! share a packet, and peers that have sent us the same message in the meantime get none.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -25,10 +23,22 @@ use crate::connections::Connections;
 /// to the latency of each hop between validators that have no direct connection.
 const FORWARD_DELAY: Duration = Duration::from_millis(10);
 
+/// A message whose validation has ended.
+#[derive(Debug)]
+pub(super) struct Forward {
+    pub(super) topic: Topic,
+    /// The peer that has delivered it.
+    pub(super) source: PeerId,
+    pub(super) id: MessageId,
+    pub(super) validated: ValidatedMessage,
+    /// The peers that need no copy. Empty for a bundle.
+    pub(super) skipped: Vec<PeerId>,
+}
+
 /// Holds the validated consensus messages that are not forwarded yet.
 #[derive(Debug, Default)]
 pub(super) struct Forwarder {
-    waiting: Vec<(PeerId, MessageId, ValidatedMessage)>,
+    waiting: Vec<Forward>,
     /// Set while messages wait.
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -39,16 +49,16 @@ impl Forwarder {
         &mut self,
         connections: &mut Connections,
         publisher: &Publisher,
-        topic: Topic,
-        peer: PeerId,
-        id: MessageId,
-        validated: ValidatedMessage,
+        message: Forward,
     ) {
-        if topic == Topic::Consensus && !validated.forwardable.is_empty() {
-            self.waiting.push((peer, id, validated));
+        let Forward { topic, source, id, validated, skipped } = &message;
+        if !skipped.is_empty() && connections.peers().are_all_subscribers(*topic, skipped) {
+            report_validation(connections, id, source, MessageAcceptance::Ignore);
+        } else if *topic == Topic::Consensus && !validated.forwardable.is_empty() {
+            self.waiting.push(message);
             self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(FORWARD_DELAY)));
         } else {
-            forward_now(connections, publisher, topic, peer, &id, validated);
+            forward_now(connections, publisher, message);
         }
     }
 
@@ -60,8 +70,8 @@ impl Forwarder {
         cx: &mut Context<'_>,
     ) {
         if self.timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
-            for (peer, id, validated) in std::mem::take(self).waiting {
-                forward_now(connections, publisher, Topic::Consensus, peer, &id, validated);
+            for message in std::mem::take(self).waiting {
+                forward_now(connections, publisher, message);
             }
         }
     }
@@ -70,23 +80,43 @@ impl Forwarder {
 /// Forwards a message unchanged if all its parts are valid, new and within the rate limit.
 /// Otherwise, if it is a bundle of transactions, publishes those that qualify in a new bundle.
 /// The parts of a bundle are its transactions; any other message is a single part.
-fn forward_now(
-    connections: &mut Connections,
-    publisher: &Publisher,
-    topic: Topic,
-    peer: PeerId,
-    id: &MessageId,
-    validated: ValidatedMessage,
-) {
+fn forward_now(connections: &mut Connections, publisher: &Publisher, message: Forward) {
+    let Forward { topic, source, id, validated, skipped } = message;
     let mut parts = validated.forwardable;
     let allowed = publisher.take_forward_tokens(topic, &parts);
     if validated.is_fully_forwardable && allowed == parts.len() {
-        return report_validation(connections, id, &peer, MessageAcceptance::Accept);
+        // Gossipsub takes no list of recipients, but it skips the peers that have sent it a copy.
+        if let [envelope] = parts.as_slice() {
+            let filter = &mut connections.behaviour_mut().gossip_filter;
+            for peer in filter.mesh(topic).into_iter().filter(|peer| skipped.contains(peer)) {
+                filter.inject(peer, topic, envelope.clone());
+            }
+        }
+        report_validation(connections, &id, &source, MessageAcceptance::Accept);
+        return stop_needless_announcements(connections, topic, &id, &source, skipped);
     }
-    report_validation(connections, id, &peer, MessageAcceptance::Ignore);
+    report_validation(connections, &id, &source, MessageAcceptance::Ignore);
     parts.truncate(allowed);
     if topic == Topic::Tx && !parts.is_empty() {
         publisher.publish_now(connections, topic, tx_bundle::encode(&parts));
+    }
+}
+
+/// Gossipsub announces each message that it has sent to peers outside the mesh (IHAVE). If all of
+/// these are among the validators in `reached`, this removes the message from its cache instead.
+pub(super) fn stop_needless_announcements(
+    connections: &mut Connections,
+    topic: Topic,
+    id: &MessageId,
+    source: &PeerId,
+    mut reached: Vec<PeerId>,
+) {
+    if reached.is_empty() {
+        return;
+    }
+    reached.extend(connections.behaviour().gossip_filter.mesh(topic));
+    if connections.peers().are_all_subscribers(topic, &reached) {
+        report_validation(connections, id, source, MessageAcceptance::Ignore);
     }
 }
 

@@ -17,6 +17,8 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::envelope::EnvelopeHeader;
 use tokio::time::Sleep;
 
+use super::direct::repairable_header;
+use super::forwarding::stop_needless_announcements;
 use super::message_history::message_digest;
 use super::seen_cache::SeenCache;
 use super::topic::Topic;
@@ -223,11 +225,16 @@ impl Publisher {
             Topic::Tx => tx_bundle::claimed_count(&bytes),
             _ => 1,
         };
+        let is_repairable = repairable_header(&bytes).is_some();
         let hash = self.env.topics.hash(topic).clone();
         let published = connections.behaviour_mut().gossip_filter.gossip.publish(hash, bytes);
         let sent = published.is_ok();
         let outcome = match published {
-            Ok(_) => {
+            Ok(id) => {
+                if is_repairable {
+                    let reached = connections.peers().reached_directly_by(&self.env.local);
+                    stop_needless_announcements(connections, topic, &id, &self.env.local, reached);
+                }
                 self.env.metrics.count_bytes(OUTBOUND, length);
                 "sent"
             }

@@ -31,6 +31,8 @@ const _: () = assert!(CERTIFICATE_BYTES_MAX + ENVELOPE_HEADER_BYTES + 64 <= PAYL
 
 /// Maximal number of outbound messages that wait for one connection.
 const CONNECTION_QUEUE_MAX: usize = 1_024;
+/// Length from which a node tells its mesh peers that it has a message, which takes a packet each.
+const IDONTWANT_BYTES_MIN: usize = 8 << 10;
 /// Peers in the mesh of a topic: `D`, `D_low`, `D_high` and `D_out` in the gossipsub specification.
 const MESH_N: usize = 8;
 const MESH_N_LOW: usize = 6;
@@ -89,7 +91,7 @@ pub(crate) fn config() -> Result<Config, ConfigBuilderError> {
         .forward_queue_duration(Duration::from_secs(1))
         .prune_backoff(Duration::from_secs(10))
         .max_ihave_messages_heartbeat(10)
-        .idontwant_on_publish(true)
+        .idontwant_message_size_threshold(IDONTWANT_BYTES_MIN)
         .build()
 }
 

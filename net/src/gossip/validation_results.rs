@@ -41,6 +41,10 @@ impl PendingMessages {
         self.0.insert(id.clone(), message);
     }
 
+    pub(super) fn contains(&self, id: &MessageId) -> bool {
+        self.0.contains_key(id)
+    }
+
     /// Records the result of one part: `forwardable` holds its bytes if it is valid and new.
     /// Returns the message once its last part is recorded.
     pub(super) fn finish_part(

@@ -114,7 +114,7 @@ mod tests {
         let bytes = VOTE_ENVELOPE_BYTES;
         let normal = passed(|peer| buckets.take(peer, Topic::Consensus, 1, bytes));
         let quarantined = |topic| passed(|peer| buckets.take_quarantined(peer, topic, 1, bytes));
-        assert_eq!((normal, quarantined(Topic::Consensus)), (1_500, 150));
+        assert_eq!((normal, quarantined(Topic::Consensus)), (3_072, 307));
         assert_eq!(quarantined(Topic::Tx), 0);
     }
 }

@@ -6,6 +6,7 @@
 mod delivery;
 mod hello;
 mod peers;
+mod repair;
 mod voteset;
 
 use palisade_protocol::codec::Canonical as _;
@@ -18,6 +19,7 @@ pub(crate) use delivery::{BATCH_MESSAGES_MAX, batch_tokens, decode_input_batch, 
 pub use delivery::{InputMessage, InputPush, InputWant, OutputRequest};
 pub(crate) use hello::{FURTHER_PROOFS_MAX, Hello, InstanceId};
 pub(crate) use peers::{PeersRequest, RECORDS_MAX, decode_records, encode_records};
+pub(crate) use repair::{INVENTORY_MAX, Inventory, RepairRequest, ShortId};
 pub(crate) use voteset::{
     OFFERED_MAX, VoteKey, VotesetRequest, decode_voteset_response, encode_voteset_response,
 };

@@ -43,6 +43,7 @@ pub(crate) enum RequestKind {
     Hello,
     Status,
     Voteset,
+    Repair,
     Peers,
     Fetch(Fetch),
     Snapshot {
@@ -64,6 +65,7 @@ impl RequestKind {
             Self::Hello => RequestProtocol::Hello,
             Self::Status => RequestProtocol::Status,
             Self::Voteset => RequestProtocol::Voteset,
+            Self::Repair => RequestProtocol::Repair,
             Self::Peers => RequestProtocol::Peers,
             Self::Fetch(fetch) => fetch.protocol(),
             Self::Snapshot { .. } => RequestProtocol::Snapshot,
@@ -180,9 +182,13 @@ impl OutboundRequests {
             || limits[protocol.index()].take(&peer, tokens) == Taken::Yes
     }
 
-    /// Exchanges the last block with all peers.
+    /// Exchanges the last block with all peers, except those that have just done so themselves.
     pub(crate) fn request_status(&mut self, connections: &mut Connections) {
         for peer in connections.peers().handshaked() {
+            let entry = connections.peers_mut().get_mut(&peer);
+            if entry.is_some_and(|entry| std::mem::take(&mut entry.has_asked_status)) {
+                continue;
+            }
             let tip = self.env.node.chain.tip();
             self.request(connections, peer, encode_tip(&tip), RequestKind::Status);
         }
@@ -258,14 +264,21 @@ impl OutboundRequests {
     /// Whether the next request can be sent now: a stream is free, and for [`PACED_PROTOCOLS`] the
     /// rate limit allows it. If so, counts it against that limit.
     fn take_send_permit(&self, peer: PeerId, protocol: RequestProtocol) -> bool {
-        let in_flight_count = self
-            .in_flight
+        let is_paced = PACED_PROTOCOLS.contains(&protocol);
+        self.in_flight_count(peer, protocol) < protocol.streams_max()
+            && (!is_paced || self.take_request_token(peer, protocol))
+    }
+
+    fn in_flight_count(&self, peer: PeerId, protocol: RequestProtocol) -> usize {
+        self.in_flight
             .iter()
             .filter(|((sent_on, _), in_flight)| *sent_on == protocol && in_flight.peer == peer)
-            .count();
-        let is_paced = PACED_PROTOCOLS.contains(&protocol);
-        in_flight_count < protocol.streams_max()
-            && (!is_paced || self.take_request_token(peer, protocol))
+            .count()
+    }
+
+    /// Whether all requests of this protocol that were sent to the peer have ended.
+    pub(crate) fn is_idle(&self, peer: PeerId, protocol: RequestProtocol) -> bool {
+        self.in_flight_count(peer, protocol) == 0
     }
 
     /// Takes a token from our outbound rate limit, which is lower than the peer's inbound limit.

@@ -29,13 +29,15 @@ pub enum RequestProtocol {
     Input,
     /// Request for one chunk of a job's output, with the grant of its client.
     Output,
+    /// Request of a validator for the recent votes, proposals and reports that it lacks.
+    Repair,
 }
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 impl RequestProtocol {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Hello,
         Self::Status,
         Self::Voteset,
@@ -46,6 +48,7 @@ impl RequestProtocol {
         Self::Snapshot,
         Self::Input,
         Self::Output,
+        Self::Repair,
     ];
 
     /// The name in the protocol id and in metrics. Peers and dashboards depend on it.
@@ -62,6 +65,7 @@ impl RequestProtocol {
             Self::Snapshot => "snapshot",
             Self::Input => "input",
             Self::Output => "output",
+            Self::Repair => "repair",
         }
     }
 
@@ -77,6 +81,7 @@ impl RequestProtocol {
             Self::Sync | Self::Peers => 256,
             Self::Output => 512,
             Self::Input => 256 * KIB,
+            Self::Repair => 64 * KIB,
         }
     }
 
@@ -89,7 +94,7 @@ impl RequestProtocol {
             Self::Hello => 2 * KIB,
             Self::Input => 0,
             Self::Status => 128,
-            Self::Voteset => 64 * KIB,
+            Self::Voteset | Self::Repair => 64 * KIB,
             Self::Block => MIB + KIB,
             Self::Sync => 4 * MIB,
             Self::Snapshot => MIB,
@@ -104,7 +109,7 @@ impl RequestProtocol {
     pub const fn timeout(self) -> Duration {
         Duration::from_secs(match self {
             Self::Hello | Self::Status | Self::Block => 3,
-            Self::Voteset => 2,
+            Self::Voteset | Self::Repair => 2,
             Self::Peers | Self::Input | Self::Output => 5,
             Self::Sync | Self::Snapshot => 15,
             // A timeout discards a partly sent chunk. Callers ask other peers long before it.
@@ -116,7 +121,7 @@ impl RequestProtocol {
     /// must leave room for gossip and pings among the 64 streams of a connection.
     pub(crate) const fn streams_max(self) -> usize {
         match self {
-            Self::Hello | Self::Status | Self::Peers | Self::Snapshot => 1,
+            Self::Hello | Self::Status | Self::Peers | Self::Snapshot | Self::Repair => 1,
             Self::Voteset | Self::Block | Self::Sync | Self::Input => 2,
             Self::Blob => 4,
             Self::Output => 12,
@@ -151,6 +156,7 @@ impl RequestProtocol {
             Self::Snapshot => 7,
             Self::Input => 8,
             Self::Output => 9,
+            Self::Repair => 10,
         }
     }
 }

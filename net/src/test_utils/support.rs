@@ -66,6 +66,7 @@ pub fn member(seed: u8) -> ValidatorIdentity {
     ValidatorIdentity {
         validator: validator(seed),
         session_key: session_key(seed).public(),
+        consensus_key: consensus_key(seed).public(),
         peer: None,
     }
 }

@@ -12,6 +12,7 @@ mod bundles;
 mod canary_on_the_wire;
 mod certificates;
 mod delivery;
+mod direct;
 mod discovery;
 mod dns_names;
 mod eclipse;

@@ -10,6 +10,7 @@ fn oversize_length_prefix_closes_the_stream() {
     for protocol in [
         RequestProtocol::Status,
         RequestProtocol::Voteset,
+        RequestProtocol::Repair,
         RequestProtocol::Block,
         RequestProtocol::Sync,
         RequestProtocol::Blob,

@@ -98,10 +98,10 @@ fn restart_dialled_peer_after(seconds: u64) -> Duration {
     since_crash.now()
 }
 
-/// The peer dials back after two seconds, which is too late to be taken for a simultaneous dial.
+/// The peer dials back after six seconds, which is too late to be taken for a simultaneous dial.
 #[test]
 fn a_dialled_peer_reconnects_after_a_restart() {
-    restart_dialled_peer_after(2);
+    restart_dialled_peer_after(6);
 }
 
 /// The peer dials back within one second, in which both sides could have dialled at the same time.
@@ -148,7 +148,7 @@ fn gossip_does_not_wait_for_the_old_connection_to_time_out() {
     let times = [
         restart_within_a_second(),
         restart_dialled_peer_after(0),
-        restart_dialled_peer_after(2),
+        restart_dialled_peer_after(6),
         replace_an_old_connection(),
     ];
     assert!(times.iter().all(|took| *took < BEFORE_CONNECTION_TIMES_OUT), "{times:?}");

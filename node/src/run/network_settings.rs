@@ -96,6 +96,7 @@ fn net_limits(
     let scale = DEFAULT_INTERVAL_MS.div_ceil(interval.0.max(1));
     let scale = u32::try_from(scale).unwrap_or(u32::MAX);
     let scaled = consensus.saturating_mul(scale);
+    limits.validator_tx.peer_messages = limits.validator_tx.peer_messages.times(scale);
     limits.validator_tx.signer_messages = limits.validator_tx.signer_messages.times(scale);
     for (topic, factor) in [(&mut limits.tx, tx), (&mut limits.consensus, scaled)] {
         for rate in [&mut topic.peer_messages, &mut topic.peer_bytes, &mut topic.signer_messages] {
@@ -122,6 +123,13 @@ mod tests {
             // Allow for two votes and a proposal of one signer per height, with a margin.
             let heights_per_second = 1_000 / interval;
             assert!(u64::from(signer.count) >= 4 * heights_per_second, "{interval} ms: {signer:?}");
+            // A node may forward a proposal, and two votes or reports of each member of any set.
+            let per_height = 2 * palisade_protocol::limits::VALIDATORS_MAX as u64 + 1;
+            for topic in [limits.consensus, limits.validator_tx] {
+                let sent = topic.peer_messages.sending();
+                let per_second = u64::from(sent.count) / sent.per.as_secs();
+                assert!(per_second * interval >= per_height * 1_000, "{interval} ms: {sent:?}");
+            }
         }
         let usual = net_limits(&factors, true, TimeMs(500));
         assert_eq!(usual.consensus, palisade_net::RateLimits::local().consensus);

@@ -147,6 +147,7 @@ impl Downloader {
         let identity = |validator: &GenesisValidator| ValidatorIdentity {
             validator: validator.id(&genesis.chain_id),
             session_key: validator.session_pk,
+            consensus_key: validator.consensus_pk,
             peer: validator.peer_id.parse().ok(),
         };
         let validators: Vec<_> = genesis.validators.iter().map(identity).collect();

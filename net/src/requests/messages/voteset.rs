@@ -83,7 +83,7 @@ impl VotesetRequest {
     }
 }
 
-pub(crate) fn encode_voteset_response(missing: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn encode_voteset_response(missing: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut out = Vec::new();
     let bytes_max = RequestProtocol::Voteset.response_bytes_max() - COUNT_BYTES;
     put_envelopes(&mut out, missing, MISSING_MAX, bytes_max);
@@ -98,10 +98,16 @@ pub(crate) fn decode_voteset_response(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Wire
 }
 
 /// Encodes a count and those envelopes that fit into `bytes_max`, at most `count_max`.
-fn put_envelopes(out: &mut Vec<u8>, envelopes: &[Vec<u8>], count_max: usize, bytes_max: usize) {
+fn put_envelopes(
+    out: &mut Vec<u8>,
+    envelopes: &[impl AsRef<[u8]>],
+    count_max: usize,
+    bytes_max: usize,
+) {
     let mut bytes_left = bytes_max;
-    let fitting: Vec<&Vec<u8>> = envelopes
+    let fitting: Vec<&[u8]> = envelopes
         .iter()
+        .map(AsRef::as_ref)
         .filter(|envelope| {
             let needed = envelope.len().saturating_add(LENGTH_BYTES);
             let fits = needed <= bytes_left;
