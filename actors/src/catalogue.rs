@@ -174,9 +174,9 @@ messages! {
         /// A fetch has ended. `held` is true if the artifact is complete and stored.
         /// blob_fetch -> jobs; Vital
         Vital Fetched { artifact: Artifact, held: bool },
-        /// execution -> jobs; Vital
+        /// execution, pool -> jobs; Vital
         Vital RunStarted(JobId),
-        /// execution -> jobs; Vital
+        /// execution, pool -> jobs; Vital
         Vital RunEnded { job: JobId, end: Result<Box<SeatResult>, DeclineReason> },
         /// The job's durable attestation, if it has one.
         /// storage -> jobs; Vital
@@ -184,7 +184,7 @@ messages! {
         /// clock -> jobs; Vital
         Vital ReportDue,
         /// If this is dropped, the actor notices the change at the next block.
-        /// api -> jobs; Shed
+        /// api, pool -> jobs; Shed
         Shed HostChanged,
     }
 }

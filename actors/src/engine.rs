@@ -1,11 +1,11 @@
 //! Interface to the engine that runs the models of this validator's seats.
 //!
-//! A slot loads or runs one model at a time on its own thread (`slots`). The execution actor requests that,
+//! A slot loads or runs one model at a time on its own thread (`slots`). The executor requests that,
 //! and `sandboxed` performs it as long as the engine passes the check in `conformance`.
 
 mod blame;
 mod conformance;
-mod run_limits;
+pub(crate) mod run_limits;
 pub mod sandboxed;
 pub(crate) mod slots;
 
@@ -28,6 +28,7 @@ use crate::seat::SeatResult;
 pub use blame::EXIT_HOST_FAILED;
 pub use conformance::{EngineStatus, VectorResults, VectorsFailed};
 pub use run_limits::{fuel_limit_for, of_load as load_limits};
+pub use slots::{SlotFiles, TaskEnd};
 
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
 #[derive(Clone)]

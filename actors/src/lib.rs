@@ -45,6 +45,7 @@ pub mod audit;
 pub mod blob_fetch;
 pub mod byzantine;
 mod catalogue;
+pub mod compute;
 pub mod database_rows;
 pub mod engine;
 pub mod escrow;

@@ -86,6 +86,7 @@ mod tests {
                 models_held: vec![hash; REPORT_MODELS_MAX],
                 model_lost: Some(hash),
                 model_bytes_max: Some(u64::MAX),
+                hosts: Some(1),
                 ..Report::default()
             });
             let (anchor, proof) =

@@ -26,7 +26,7 @@ const BUILD_FACTOR: u64 = if cfg!(debug_assertions) { 30 } else { 1 };
 
 /// Limits of a run. `model_bytes` is the length of the loaded model. The wall-clock limit stays at the
 /// maximum, because the run is cancelled when its seat ends.
-pub(super) fn of_run(spec: &JobSpec, attempt: Attempt, model_bytes: u64) -> Limits {
+pub(crate) fn of_run(spec: &JobSpec, attempt: Attempt, model_bytes: u64) -> Limits {
     let input = spec.input.file_bytes.saturating_mul(FUEL_PER_INPUT_BYTE);
     let nanoseconds = spec.fuel_limit.0.saturating_add(input).saturating_mul(RUN_NS_PER_FUEL);
     let cpu_ms = match attempt {

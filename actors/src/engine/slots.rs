@@ -1,34 +1,57 @@
 //! The slot threads: each takes the next task, loads or runs a model, and reports the end.
 //!
 //! A slot performs one task at a time, and has a *launcher*: the helper process that starts its
-//! sandboxed processes. The execution actor queues the tasks through `Slots`, never more than there are
+//! sandboxed processes. The executor queues the tasks through `Slots`, never more than there are
 //! threads, and receives their ends as messages.
 
 use std::collections::HashMap;
+use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::Builder;
 use std::time::Duration;
 
-use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::manifest::ModelManifest;
+use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_sandbox::{CancelToken, SharedFile};
-use palisade_storage::blobs::BlobClass;
-use palisade_storage::handle::StorageHandle;
 
-use crate::blob_fetch::Inputs;
-use crate::catalogue::ExecutionMessage;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
 use crate::execution::capacity::Allowance;
 use crate::execution::workflow::{Attempt, EXTRA_SANDBOXES, ModelKey, RunOrder};
-use crate::mailbox::Outbox;
 
 /// Maximum time to wait for the slot threads at shutdown. A slot gives its launcher one second to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 const LOG_TARGET: &str = "sandbox";
+
+/// Where slots find models and inputs: the storage of a node, or the cache and the memory of a worker.
+/// The methods are called on slot threads, and may block.
+pub trait SlotFiles: Send + Sync + 'static {
+    /// The manifest of a model, which matches its root.
+    fn manifest(&self, root: Digest) -> Option<ModelManifest>;
+
+    /// Opens the file of a model. The loader checks its hash.
+    fn open_model(&self, root: Digest) -> Option<Box<dyn Read>>;
+
+    /// Deletes the file of a model if it does not match its manifest, and returns whether that was so.
+    fn discard_if_damaged(&self, root: Digest) -> bool;
+
+    /// The input of a job, which matches its root.
+    fn input(&self, order: &RunOrder) -> Option<(InputManifest, Vec<u8>)>;
+
+    /// Learns whether the client has proved that it had the input.
+    fn note_proof(&self, _job: JobId, _is_proven: bool) {}
+}
+
+/// What a slot reports.
+#[derive(Debug)]
+pub enum TaskEnd {
+    Load { model: ModelKey, end: Result<SharedFile, DeclineReason> },
+    Run { job: JobId, end: Box<RunEnd> },
+}
+
+type Report = Arc<dyn Fn(TaskEnd) + Send + Sync>;
 
 enum Task {
     Load { model: ModelKey, free_bytes: u64 },
@@ -45,7 +68,7 @@ pub(crate) struct Slots {
     running: HashMap<JobId, (CancelToken, u16)>,
     /// Cancels all loads at shutdown. Until then a load goes on, because other jobs may follow.
     loads: CancelToken,
-    execution: Outbox<ExecutionMessage>,
+    report: Report,
 }
 
 impl Slots {
@@ -53,9 +76,8 @@ impl Slots {
     /// are removed.
     pub(crate) fn start(
         engine: &Arc<dyn Engine>,
-        storage: &StorageHandle,
-        inputs: &Inputs,
-        execution: Outbox<ExecutionMessage>,
+        files: &Arc<dyn SlotFiles>,
+        report: Report,
     ) -> std::io::Result<Self> {
         let threads =
             if engine.slots() == 0 { 0 } else { engine.slots() + usize::from(EXTRA_SANDBOXES) };
@@ -65,9 +87,8 @@ impl Slots {
         for index in (0..).take(threads) {
             let thread = SlotThread {
                 engine: engine.clone(),
-                storage: storage.clone(),
-                inputs: inputs.clone(),
-                execution: execution.clone(),
+                files: files.clone(),
+                report: report.clone(),
                 queue: queue.clone(),
                 index,
                 _alive: alive.clone(),
@@ -75,13 +96,13 @@ impl Slots {
             Builder::new().name(format!("slot-{index}")).spawn(move || thread.run())?;
         }
         let (running, loads) = (HashMap::new(), CancelToken::new()?);
-        Ok(Self { tasks: Some(tasks), ended, running, loads, execution })
+        Ok(Self { tasks: Some(tasks), ended, running, loads, report })
     }
 
     pub(crate) fn start_load(&self, model: ModelKey, free_bytes: u64) {
         if !self.queue(Task::Load { model, free_bytes }, self.loads.clone()) {
             let end = Err(DeclineReason::Unavailable);
-            self.execution.tell(ExecutionMessage::LoadEnded { model, end });
+            (self.report)(TaskEnd::Load { model, end });
         }
     }
 
@@ -99,7 +120,7 @@ impl Slots {
             self.running.insert(job, (cancel, allowance.threads));
         } else {
             let end = Box::new(RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
-            self.execution.tell(ExecutionMessage::RunEnded { job, end });
+            (self.report)(TaskEnd::Run { job, end });
         }
     }
 
@@ -143,9 +164,8 @@ impl Drop for Slots {
 
 struct SlotThread {
     engine: Arc<dyn Engine>,
-    storage: StorageHandle,
-    inputs: Inputs,
-    execution: Outbox<ExecutionMessage>,
+    files: Arc<dyn SlotFiles>,
+    report: Report,
     queue: Arc<Mutex<Receiver<(Task, CancelToken)>>>,
     index: u32,
     /// Dropped when the thread ends, after its slot.
@@ -160,12 +180,12 @@ impl SlotThread {
             let Ok((task, cancel)) = next else {
                 return;
             };
-            self.execution.tell(match task {
+            (self.report)(match task {
                 Task::Load { model, free_bytes } => {
                     let end = self
                         .with_slot(&mut slot, |slot| self.load(slot, model, free_bytes, &cancel));
                     let end = end.unwrap_or(Err(DeclineReason::Unavailable));
-                    ExecutionMessage::LoadEnded { model, end }
+                    TaskEnd::Load { model, end }
                 }
                 Task::Run { order, attempt, allowance, model } => {
                     let job = order.job;
@@ -176,7 +196,7 @@ impl SlotThread {
                         .unwrap_or_else(|label| {
                             RunEnd::declined(DeclineReason::Unavailable, label)
                         });
-                    ExecutionMessage::RunEnded { job, end: Box::new(end) }
+                    TaskEnd::Run { job, end: Box::new(end) }
                 }
             });
         }
@@ -215,16 +235,14 @@ impl SlotThread {
         free_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<SharedFile, DeclineReason> {
-        let blobs = self.storage.blobs();
-        let file = blobs.open_file(BlobClass::Model, root).ok();
-        let Some((model, mut file)) = self.manifest(root).zip(file) else {
+        let file = self.files.open_model(root);
+        let Some((model, mut file)) = self.files.manifest(root).zip(file) else {
             tracing::warn!(target: LOG_TARGET, %root, "model_file_missing");
             return Err(DeclineReason::ModelMissing);
         };
         slot.load(engine, &model, &mut file, free_bytes, cancel).inspect_err(|reason| {
-            // Storage deletes a damaged file, which the node then reports as lost and fetches again.
-            let is_damaged = *reason == DeclineReason::ModelMissing
-                && blobs.verify_file(BlobClass::Model, root).is_err();
+            let is_damaged =
+                *reason == DeclineReason::ModelMissing && self.files.discard_if_damaged(root);
             let cause = if is_damaged { "file_damaged" } else { reason.name() };
             tracing::warn!(target: LOG_TARGET, %root, reason = cause, "load_failed");
         })
@@ -242,20 +260,16 @@ impl SlotThread {
         cancel: &CancelToken,
     ) -> RunEnd {
         let job = order.job;
-        let input = self.inputs.load(&self.storage, &job, &order.spec);
-        let Some((model, (input, bundle))) = self.manifest(order.spec.model_root()).zip(input)
+        let input = self.files.input(&order);
+        let Some((model, (input, bundle))) =
+            self.files.manifest(order.spec.model_root()).zip(input)
         else {
             tracing::warn!(target: LOG_TARGET, %job, "run_files_missing");
             return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
         };
         let is_proven = order.spec.proves_input(&order.client, &bundle);
-        self.inputs.note_proof(job, is_proven);
+        self.files.note_proof(job, is_proven);
         let work = SeatWork { order, attempt, allowance, model, input, loaded_model, bundle };
         if is_proven { slot.run(&work, cancel) } else { RunEnd::input_not_shown(&work) }
-    }
-
-    /// Reading a model's manifest also keeps its file from being evicted.
-    fn manifest(&self, root: Digest) -> Option<ModelManifest> {
-        decode_canonical(&self.storage.blobs().manifest(BlobClass::Model, root).ok()?).ok()
     }
 }

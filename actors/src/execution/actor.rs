@@ -4,34 +4,53 @@
 //! loaded models. Consumes: requests of the jobs actor to start and stop runs, and the slots' reports.
 //! Emits: the results of runs to the jobs actor.
 
-use crate::catalogue::ExecutionMessage;
-use crate::execution::effects::ExecutionEffects;
-use crate::execution::workflow::{Execution, Input};
-use crate::mailbox::Receive;
+use palisade_protocol::digest::sha256;
+
+use super::executor::{Executor, Progress, abnormal_end};
+use crate::audit::AuditTrail;
+use crate::catalogue::{ExecutionMessage, JobsMessage};
+use crate::engine::TaskEnd;
+use crate::mailbox::{Outbox, Receive};
 
 #[derive(Debug)]
 pub(crate) struct ExecutionActor {
-    pub(crate) workflow: Execution,
-    pub(crate) effects: ExecutionEffects,
+    pub(crate) executor: Executor,
+    pub(crate) jobs: Outbox<JobsMessage>,
+    pub(crate) audit: AuditTrail,
+}
+
+impl From<TaskEnd> for ExecutionMessage {
+    fn from(end: TaskEnd) -> Self {
+        match end {
+            TaskEnd::Load { model, end } => Self::LoadEnded { model, end },
+            TaskEnd::Run { job, end } => Self::RunEnded { job, end },
+        }
+    }
 }
 
 impl Receive for ExecutionActor {
     type Message = ExecutionMessage;
 
     fn receive(&mut self, message: ExecutionMessage) {
-        let input = match message {
-            ExecutionMessage::Run(order) => Input::Run(order),
-            ExecutionMessage::Stop(job) => Input::Stop(job),
+        let progress = match message {
+            ExecutionMessage::Run(order) => self.executor.run(order),
+            ExecutionMessage::Stop(job) => self.executor.stop(job),
             ExecutionMessage::LoadEnded { model, end } => {
-                Input::LoadEnded { model, end: self.effects.load_ended(model, end) }
+                self.executor.task_ended(TaskEnd::Load { model, end })
             }
             ExecutionMessage::RunEnded { job, end } => {
-                self.effects.ended(&job, &end);
-                Input::RunEnded { job, end: end.result.map(Box::new) }
+                if let Some(how) = abnormal_end(&end) {
+                    let body = sha256(end.tier.as_bytes());
+                    self.audit.record("execution", "sandbox_outcome", format!("{job} {how}"), body);
+                }
+                self.executor.task_ended(TaskEnd::Run { job, end })
             }
         };
-        for intent in self.workflow.step(input) {
-            self.effects.perform(intent);
+        for progress in progress {
+            self.jobs.tell(match progress {
+                Progress::Started(job) => JobsMessage::RunStarted(job),
+                Progress::Ended { job, end } => JobsMessage::RunEnded { job, end },
+            });
         }
     }
 }

@@ -42,7 +42,8 @@ impl Capacity {
     }
 
     /// The most bytes of all loaded models. A quarter always remains for runs.
-    pub(crate) fn loaded_bytes_max(self) -> u64 {
+    #[must_use]
+    pub fn loaded_bytes_max(self) -> u64 {
         self.free_bytes(0) / 4 * 3
     }
 

@@ -108,6 +108,25 @@ fn short_jobs_go_first_and_then_the_earliest_deadline() {
 }
 
 #[test]
+fn a_job_that_is_only_tried_takes_no_free_slot() {
+    let steps = [
+        (Input::Try(with_model(order(1, Long, 1), 1)), vec![start(1, 1, Trial)]),
+        (timed_out(1), vec![report(1, CpuLimit)]),
+    ];
+    assert_steps(warm(2), steps);
+}
+
+#[test]
+fn only_a_new_model_in_a_full_lane_would_evict() {
+    let mut execution = warm(2);
+    assert!(!execution.would_evict(Long, key(LARGE + 1), 100 * MIB));
+    serve(&mut execution, Long, LARGE + 1, 100);
+    let cases = [(Long, LARGE), (Long, LARGE + 2), (Short, LARGE + 2)];
+    let evicts = cases.map(|(lane, model)| execution.would_evict(lane, key(model), 100 * MIB));
+    assert_eq!(evicts, [false, true, false]);
+}
+
+#[test]
 fn long_jobs_leave_one_slot_to_short_ones() {
     let steps = [
         (run(1, Long, 10), Some(1)),

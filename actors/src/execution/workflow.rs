@@ -48,16 +48,16 @@ use crate::seat::SeatResult;
 /// Sandboxes that can be busy besides the slots: a trial, a large job and three loaders.
 pub const EXTRA_SANDBOXES: u16 = 5;
 /// The most bytes that count as small files.
-const SMALL_BYTES_MAX: u64 = 4 << 20;
+pub const SMALL_BYTES_MAX: u64 = 4 << 20;
 /// A job lets others pass with this part of the work that was ahead of it. Its deadline allows 6 ns for
 /// each unit of that work, and a run takes at most 5 ns.
-const SPARE_WORK_DIVISOR: u64 = 5;
+pub const SPARE_WORK_DIVISOR: u64 = 5;
 const _: () = assert!(
     2 * RUN_NS_PER_FUEL * (SPARE_WORK_DIVISOR + 1) <= 3 * DEADLINE_FACTOR * SPARE_WORK_DIVISOR
 );
 
 /// An order to run the model of a job.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
 pub struct RunOrder {
     pub job: JobId,
     /// The client that submitted the job.
@@ -101,6 +101,9 @@ pub enum Attempt {
 pub enum Input {
     /// From the jobs actor: queue a run. Its model and input are stored.
     Run(Box<RunOrder>),
+    /// From a worker: like `Run`, but the job gets only a trial, whose lack of time is reported. Its
+    /// files must be small.
+    Try(Box<RunOrder>),
     /// From the jobs actor: the result of a run is not needed any more.
     Stop(JobId),
     LoadEnded {
@@ -142,6 +145,7 @@ struct Job {
     /// The work of other jobs that may still pass this one.
     spare_work: u64,
     has_failed_trial: bool,
+    last_attempt: Attempt,
 }
 
 impl Job {
@@ -199,7 +203,8 @@ impl Execution {
     pub fn step(&mut self, input: Input) -> Vec<Intent> {
         self.steps = self.steps.saturating_add(1);
         match input {
-            Input::Run(order) => self.enqueue(order),
+            Input::Run(order) => self.enqueue(order, Attempt::Full),
+            Input::Try(order) => self.enqueue(order, Attempt::Trial),
             Input::Stop(job) => self.stop(job),
             Input::LoadEnded { model, end } => self.load_ended(model, end),
             Input::RunEnded { job, end } => self.run_ended(job, end),
@@ -215,7 +220,21 @@ impl Execution {
         mem::take(&mut self.intents)
     }
 
-    fn enqueue(&mut self, order: Box<RunOrder>) {
+    /// Whether a job of this lane and model would push another model out of memory.
+    #[must_use]
+    pub fn would_evict(&self, lane: Lane, model: ModelKey, file_bytes: u64) -> bool {
+        let Some(models) = self.lanes.get(&lane).filter(|_| !self.has(&model)) else {
+            return false;
+        };
+        let mut memory = ModelMemory::new(models.memory);
+        for (kept, used) in &models.used {
+            memory.keep(*kept, self.size(kept, used.file_bytes));
+        }
+        memory.try_keep(model, self.size(&model, file_bytes));
+        !memory.kept.contains(&model)
+    }
+
+    fn enqueue(&mut self, order: Box<RunOrder>, last_attempt: Attempt) {
         if self.slots == 0 {
             let end = Err(DeclineReason::Unavailable);
             return self.intents.push(Intent::Report { job: order.job, end });
@@ -228,7 +247,7 @@ impl Execution {
             all.filter(|job| job.order.lane == order.lane && job.order.deadline <= order.deadline);
         let ahead = ahead.map(|job| job.order.work.0).fold(0, u64::saturating_add);
         let spare_work = ahead.div_ceil(SPARE_WORK_DIVISOR);
-        let job = Job { order, model, size, spare_work, has_failed_trial: false };
+        let job = Job { order, model, size, spare_work, has_failed_trial: false, last_attempt };
         self.queued.insert(job.turn(), job);
     }
 
@@ -265,7 +284,7 @@ impl Execution {
 
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
         let Some(run) = self.running.remove(&job).filter(|run| !run.is_killed) else { return };
-        if run.attempt == Attempt::Trial && end == Err(DeclineReason::CpuLimit) {
+        if run.attempt != run.job.last_attempt && end == Err(DeclineReason::CpuLimit) {
             self.queued.insert(run.job.turn(), Job { has_failed_trial: true, ..run.job });
         } else {
             self.intents.push(Intent::Report { job, end });
@@ -305,7 +324,8 @@ impl Execution {
             spare_work = spare_work.min(job.spare_work);
             fits
         };
-        let candidates = self.ready().filter(|job| job.order.lane == lane).filter(may_pass);
+        let wants_slot = |job: &&Job| job.order.lane == lane && job.last_attempt == Attempt::Full;
+        let candidates = self.ready().filter(wants_slot).filter(may_pass);
         candidates.min_by_key(|job| Reverse(job.order.priority)).map(Job::turn)
     }
 

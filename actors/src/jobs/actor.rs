@@ -4,14 +4,17 @@
 //! fetches, runs and writes. Emits: requests to fetch files, run models and store attestations, and
 //! the validator's reports.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use palisade_protocol::digest::Digest;
+use palisade_ledger::State;
+use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::params::Params;
 
 use crate::blob_fetch::Artifact;
 use crate::catalogue::{DomainEvents, JobsMessage};
+use crate::compute::Requirements;
+use crate::execution::capacity::Capacity;
 use crate::jobs::effects::JobsEffects;
 use crate::jobs::host::Host;
 use crate::jobs::view::ChainView;
@@ -42,13 +45,15 @@ impl JobsActor {
     }
 
     fn follow(&mut self, snapshot: Arc<ChainSnapshot>) {
-        self.host.engine.require(snapshot.state.governance().conformance);
-        let own = self.effects.submitter.keys.serving_validator(&snapshot.state);
-        let view = own.map(|own| {
-            let held = self.effects.submitter.storage.blobs().held_models();
-            ChainView::of(&snapshot.state, own, |root| held.contains(root))
-                .with_memory(&snapshot.state, self.model_bytes_max(snapshot.state.params()))
+        let state = &snapshot.state;
+        let stored = self.effects.submitter.storage.blobs().held_models();
+        let length = |root: &Digest| Some((*root, state.leases.get(root)?.model.file_bytes));
+        self.host.backend.require(Requirements {
+            conformance: state.governance().conformance,
+            models: stored.iter().filter_map(length).collect(),
         });
+        let own = self.effects.submitter.keys.serving_validator(state);
+        let view = own.map(|own| self.view(state, own, &stored));
         let starts = view.iter().flat_map(|view| &view.seats).map(|seat| seat.started);
         let oldest_open = starts.min().unwrap_or(snapshot.height.next());
         self.effects.submitter.storage.keep_attestations_from(oldest_open);
@@ -60,9 +65,21 @@ impl JobsActor {
         self.effects.metrics.set_waiting(self.workflow.waiting());
     }
 
+    /// The validator's seats, and where the chain is wrong about what its backend offers.
+    fn view(&self, state: &State, own: ValidatorId, stored: &BTreeSet<Digest>) -> ChainView {
+        let Some(offer) = self.host.backend.offer() else {
+            let is_listed =
+                |root: &Digest| state.leases.get(root).is_some_and(|it| it.is_held_by(&own));
+            return ChainView::of(state, own, |root| stored.contains(root) && is_listed(root));
+        };
+        ChainView::of(state, own, |root| stored.contains(root) && offer.models.contains(root))
+            .with_memory(state, self.model_bytes_max(offer.memory_bytes, state.params()))
+            .with_hosts(state, offer.hosts)
+    }
+
     /// The longest model for which this host has memory. A vote can change it.
-    fn model_bytes_max(&self, params: &Params) -> u64 {
-        let capacity = self.host.engine.capacity();
+    fn model_bytes_max(&self, memory_bytes: u64, params: &Params) -> u64 {
+        let capacity = Capacity { memory_bytes, ..Capacity::UNMEASURED };
         let (longest, allowed) = (capacity.model_bytes_max(params), params.model_bytes_max);
         if self.effects.metrics.set_model_bytes_max(longest.min(allowed)) && longest < allowed {
             tracing::info!(
@@ -108,7 +125,7 @@ impl Receive for JobsActor {
     fn receive(&mut self, message: JobsMessage) {
         let input = match message {
             JobsMessage::Committed(committed) => return self.committed(committed),
-            JobsMessage::HostChanged => return self.read_host(),
+            JobsMessage::HostChanged => return self.follow(self.effects.snapshot.clone()),
             JobsMessage::Fetched { artifact: Artifact::Model(root), held: true } => {
                 return self.model_stored(root);
             }

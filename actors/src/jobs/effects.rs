@@ -13,7 +13,8 @@ use palisade_storage::attestations::Attestation;
 use palisade_storage::{JournalError, QueueError, Reply};
 
 use crate::blob_fetch::{Artifact, Inputs};
-use crate::catalogue::{ExecutionMessage, JobsMessage};
+use crate::catalogue::JobsMessage;
+use crate::compute::Backend;
 use crate::jobs::fetches::FetchRequests;
 use crate::jobs::metrics::JobsMetrics;
 use crate::jobs::workflow::{Input, Intent};
@@ -31,7 +32,7 @@ pub(crate) struct JobsEffects {
     pub(crate) submitter: Submitter,
     pub(crate) fetches: FetchRequests,
     pub(crate) inputs: Inputs,
-    pub(crate) execution: Outbox<ExecutionMessage>,
+    pub(crate) backend: Arc<dyn Backend>,
     /// This actor's own mailbox, for the replies of storage.
     pub(crate) own: Outbox<JobsMessage>,
     pub(crate) timers: Timers<TimerKey>,
@@ -73,8 +74,8 @@ impl JobsEffects {
             }
             Intent::Fetch(artifact) => self.fetches.fetch(artifact),
             Intent::CancelFetch(artifact) => self.fetches.cancel(artifact),
-            Intent::Run(order) => self.execution.tell(ExecutionMessage::Run(order)),
-            Intent::Stop(job) => self.execution.tell(ExecutionMessage::Stop(job)),
+            Intent::Run(order) => self.backend.run(order),
+            Intent::Stop(job) => self.backend.stop(job),
             Intent::Store { job, client, started, result } => {
                 let SeatResult { answer, trace, output } = self.falsified(&job, *result);
                 let attestation = Attestation { job, started, client, answer, trace };

@@ -5,19 +5,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
 
-use crate::engine::{Engine, EngineStatus};
+use crate::compute::Backend;
 
 /// The reasons for which this host wants no seats, shared by the node's handle and the jobs actor.
 #[derive(Clone, Debug)]
 pub(crate) struct Host {
-    pub(super) engine: Arc<dyn Engine>,
-    /// Those that the engine does not know.
+    pub(crate) backend: Arc<dyn Backend>,
+    /// Those that the backend does not know.
     problems: Arc<Mutex<BTreeSet<UnavailableReason>>>,
 }
 
 impl Host {
-    pub(crate) fn new(engine: Arc<dyn Engine>) -> Self {
-        Self { engine, problems: Arc::default() }
+    pub(crate) fn new(backend: Arc<dyn Backend>) -> Self {
+        Self { backend, problems: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<UnavailableReason>> {
@@ -31,19 +31,15 @@ impl Host {
 
     pub(crate) fn problems(&self) -> BTreeSet<UnavailableReason> {
         let mut problems = self.lock().clone();
-        problems.extend(match self.engine.status() {
-            EngineStatus::Unchecked | EngineStatus::Conforming => None,
-            EngineStatus::NotConforming { .. } => Some(UnavailableReason::NotConforming),
-            EngineStatus::SandboxFailed(_) => Some(UnavailableReason::SandboxFailed),
-        });
+        if let Some(HostStatus::Unavailable(reason)) = self.backend.status() {
+            problems.insert(reason);
+        }
         problems
     }
 
-    /// `None` during the engine's first check, so that a restart does not make a validator with a
-    /// faulty engine available for a moment.
+    /// `None` while there is no problem and the backend does not know its status yet.
     pub(crate) fn status(&self) -> Option<HostStatus> {
-        let is_checked = !matches!(self.engine.status(), EngineStatus::Unchecked);
         let problem = self.problems().first().copied().map(HostStatus::Unavailable);
-        problem.or(is_checked.then_some(HostStatus::Available))
+        problem.or_else(|| self.backend.status())
     }
 }

@@ -104,6 +104,7 @@ fn view(height: u64, availability: Availability, seats: Vec<SeatView>) -> Input 
         seats,
         block_interval: TimeMs(300),
         models: ModelChanges::default(),
+        hosts: None,
     }))
 }
 

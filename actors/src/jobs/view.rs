@@ -19,7 +19,7 @@ use palisade_ledger::jobs::{JobHead, Seat, SeatState};
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::events::Availability;
-use palisade_protocol::limits::{REPORT_MODELS_MAX, SLACK_BLOCKS_MIN};
+use palisade_protocol::limits::{HOSTS_MAX, REPORT_MODELS_MAX, SLACK_BLOCKS_MIN};
 use palisade_protocol::units::{Height, TimeMs};
 
 use crate::blob_fetch::SLOW_DIVISOR;
@@ -38,6 +38,8 @@ pub struct ChainView {
     pub seats: Vec<SeatView>,
     pub block_interval: TimeMs,
     pub models: ModelChanges,
+    /// The number of hosts that run its seats, if the chain shows another.
+    pub hosts: Option<u16>,
 }
 
 /// Where the registry is wrong about the models of this host, as far as one report can say it.
@@ -95,6 +97,7 @@ impl ChainView {
                 .collect(),
             block_interval: params.block_interval_ms,
             models: ModelChanges::of(state, &validator, holds),
+            hosts: None,
         }
     }
 
@@ -104,6 +107,16 @@ impl ChainView {
         let row = state.validators.get(&self.validator).filter(|_| self.availability.is_some());
         let differs = row.is_some_and(|row| row.model_bytes_max != model_bytes_max);
         self.models.bytes_max = differs.then_some(model_bytes_max);
+        self
+    }
+
+    /// Compares the number of hosts that run the validator's seats with the chain's. A number outside
+    /// 1 to [`HOSTS_MAX`] counts as the nearest within.
+    #[must_use]
+    pub fn with_hosts(mut self, state: &State, hosts: u16) -> Self {
+        let hosts = hosts.clamp(1, HOSTS_MAX);
+        let row = state.validators.get(&self.validator).filter(|_| self.availability.is_some());
+        self.hosts = row.is_some_and(|row| row.hosts != hosts).then_some(hosts);
         self
     }
 }

@@ -86,6 +86,7 @@ struct HostNews {
     /// The height of a state that shows the validator as silent. Any report ends that.
     silent_at: Option<Height>,
     models: ModelChanges,
+    hosts: Option<u16>,
 }
 
 impl Jobs {
@@ -300,6 +301,7 @@ impl Jobs {
             availability: self.availability_change(),
             silent_at: is_silent.then_some(height),
             models: self.chain.models.clone(),
+            hosts: self.chain.hosts,
         };
         let is_shown = host == HostNews::default();
         if is_shown {
@@ -344,6 +346,7 @@ impl Jobs {
             models_held: host.models.held.clone(),
             model_lost: host.models.lost,
             model_bytes_max: host.models.bytes_max,
+            hosts: host.hosts,
             entries,
         }));
         let count = number.saturating_add(1);

@@ -33,7 +33,7 @@ use crate::blob_fetch::Inputs;
 use crate::blob_fetch::actor::BlobFetchActor;
 use crate::blob_fetch::saved_inputs::InputSaver;
 use crate::byzantine::{ByzantineSwitch, Profiles};
-use crate::engine::Engine;
+use crate::compute::Compute;
 use crate::evidence::actor::EvidenceActor;
 use crate::feed::EventFeed;
 use crate::jobs::host::Host;
@@ -72,7 +72,7 @@ pub struct NodeParts {
     pub net: palisade_net::Config,
     /// Persistent bans and addresses of peers.
     pub peer_store: Arc<dyn PeerStore>,
-    pub engine: Arc<dyn Engine>,
+    pub compute: Compute,
     /// Byzantine profiles, for local test networks.
     pub profiles: Arc<dyn Profiles>,
     pub registry: Registry,
@@ -166,8 +166,9 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         snapshots: views.snapshots,
         window: views.window,
         seen_votes: SeenVotes::new(),
-        host: Host::new(parts.engine.clone()),
-        engine: parts.engine,
+        host: Host::new(parts.compute.backend(&actors.execution, &storage)),
+        engine: parts.compute.engine(),
+        compute: parts.compute,
         byzantine: byzantine.clone(),
         chain: parts.genesis.chain_id,
         keys,
@@ -240,6 +241,9 @@ fn start_actors(
     let mempool = core_actors::mempool(node, startup);
     let consensus = core_actors::consensus(node, startup, consensus);
 
+    if let Compute::Pool(pool) = &node.compute {
+        pool.start(node.link())?;
+    }
     let (system, arbiters) = ActorSystem::start()?;
     let domains = &arbiters.domains;
     mailboxes.staking.start(domains, staking, vec![]);

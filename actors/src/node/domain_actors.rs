@@ -1,7 +1,8 @@
 //! Creates the staking, escrow, jobs, execution and evidence actors, as a step of [`super::start`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use palisade_protocol::events::Domain;
 use palisade_protocol::units::Height;
@@ -11,15 +12,14 @@ use tokio::sync::watch;
 use super::parts::{Node, Startup};
 use crate::audit::actor_id;
 use crate::catalogue::DomainEvents;
-use crate::engine::slots::Slots;
 use crate::escrow::workflow::Escrow;
 use crate::escrow::{EscrowActor, EscrowEffects};
 use crate::evidence::actor::EvidenceActor;
 use crate::evidence::effects::EvidenceEffects;
 use crate::evidence::workflow::Evidence;
 use crate::execution::actor::ExecutionActor;
-use crate::execution::effects::ExecutionEffects;
-use crate::execution::workflow::Execution;
+use crate::execution::executor::{Executor, MemoryPolicy};
+use crate::execution::stored_files::StoredFiles;
 use crate::feed::{EventFeed, HeightEvents};
 use crate::jobs::actor::JobsActor;
 use crate::jobs::effects::JobsEffects;
@@ -83,7 +83,7 @@ pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
             submitter: node.submitter(),
             fetches: FetchRequests::new(node.actors.blob_fetch.clone()),
             inputs: node.inputs.clone(),
-            execution: node.actors.execution.clone(),
+            backend: node.host.backend.clone(),
             own: node.actors.jobs.clone(),
             timers: startup.timers.clone(),
             net: node.net.clone(),
@@ -95,21 +95,15 @@ pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
 }
 
 pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionActor> {
-    let engine = &node.engine;
-    let metrics = &startup.metrics.execution;
-    metrics.set_host(engine.slots(), &engine.tier());
     let outbox = node.actors.execution.clone();
-    Ok(ExecutionActor {
-        workflow: Execution::new(engine.slots()),
-        effects: ExecutionEffects {
-            slots: Slots::start(engine, &node.storage, &node.inputs, outbox)?,
-            capacity: engine.capacity(),
-            models: BTreeMap::new(),
-            jobs: node.actors.jobs.clone(),
-            audit: node.audit.clone(),
-            metrics: startup.metrics.execution.clone(),
-        },
-    })
+    let executor = Executor::start(
+        &node.engine,
+        Arc::new(StoredFiles { storage: node.storage.clone(), inputs: node.inputs.clone() }),
+        MemoryPolicy::Overcommit,
+        startup.metrics.execution.clone(),
+        move |end| outbox.tell(end.into()),
+    )?;
+    Ok(ExecutionActor { executor, jobs: node.actors.jobs.clone(), audit: node.audit.clone() })
 }
 
 pub(super) fn evidence(node: &Node, startup: &Startup) -> EvidenceActor {

@@ -26,6 +26,7 @@ use crate::audit::AuditTrail;
 use crate::blob_fetch::saved_inputs::InputSaver;
 use crate::byzantine::UnknownProfile;
 use crate::catalogue::{JobsMessage, MempoolMessage};
+use crate::compute::Compute;
 use crate::engine::EngineStatus;
 use crate::feed::EventFeed;
 use crate::jobs::view::ChainView;
@@ -224,7 +225,7 @@ impl NodeHandle {
         self.node.keys.add_vrf([key]);
     }
 
-    /// Number of models that can run at once. With zero, the validator declines all jobs.
+    /// Number of models that can run at once on this host. Zero if it has workers or no sandbox.
     #[must_use]
     pub fn slots(&self) -> usize {
         self.node.engine.slots()
@@ -256,7 +257,7 @@ impl NodeHandle {
         }
     }
 
-    /// The reasons that were set, and that of the engine.
+    /// The reasons that were set, and that of the backend.
     #[must_use]
     pub fn host_problems(&self) -> BTreeSet<UnavailableReason> {
         self.node.host.problems()
@@ -369,6 +370,9 @@ impl NodeHandle {
         };
         self.finish_drain();
         let node = &self.node;
+        if let Compute::Pool(pool) = &node.compute {
+            pool.shut_down();
+        }
         drop(saver);
         node.audit.record_last_deletions();
         node.audit.record("node", "stop", node.chain.to_string(), Digest::ZERO);

@@ -8,7 +8,7 @@ use crate::audit::AuditTrail;
 use crate::blob_fetch::registry::RegistryMetrics;
 use crate::escrow::EscrowMetrics;
 use crate::evidence::effects::EvidenceMetrics;
-use crate::execution::effects::ExecutionMetrics;
+use crate::execution::metrics::ExecutionMetrics;
 use crate::jobs::metrics::JobsMetrics;
 use crate::mailbox::MailboxMetrics;
 use crate::mempool::actor::MempoolMetrics;

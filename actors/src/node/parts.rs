@@ -15,6 +15,7 @@ use crate::anchors::AnchorStatus;
 use crate::audit::AuditTrail;
 use crate::blob_fetch::Inputs;
 use crate::byzantine::ByzantineSwitch;
+use crate::compute::{Compute, NodeLink};
 use crate::engine::Engine;
 use crate::feed::EventFeed;
 use crate::jobs::host::Host;
@@ -49,6 +50,7 @@ pub(super) struct Node {
     pub(super) inputs: Inputs,
     pub(super) outputs: Outputs,
     pub(super) routes: Routes,
+    pub(super) compute: Compute,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) host: Host,
     pub(super) audit: AuditTrail,
@@ -58,6 +60,15 @@ pub(super) struct Node {
 }
 
 impl Node {
+    pub(super) fn link(&self) -> NodeLink {
+        NodeLink {
+            jobs: self.actors.jobs.clone(),
+            inputs: self.inputs.clone(),
+            storage: self.storage.clone(),
+            audit: self.audit.clone(),
+        }
+    }
+
     pub(super) fn submitter(&self) -> Submitter {
         Submitter {
             chain: self.chain,

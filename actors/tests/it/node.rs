@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_actors::byzantine::Profiles;
+use palisade_actors::compute::Compute;
 use palisade_actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::Supervisor;
@@ -129,7 +130,7 @@ pub(crate) fn start_node(
         checkpoint,
         net,
         peer_store: Arc::new(JsonPeerStore::new(&data)),
-        engine: Arc::new(engine),
+        compute: Compute::Embedded(Arc::new(engine)),
         profiles: profiles.clone(),
         registry: registry.clone(),
         supervisor,

@@ -79,3 +79,14 @@ fn models_are_reported_at_once_and_until_the_chain_shows_them() {
     assert_eq!(reports, [Some(changes.clone()), None, Some(changes)]);
     assert_eq!(reported(14, &ModelChanges::default()), None);
 }
+
+#[test]
+fn hosts_are_reported_when_they_change_and_until_the_chain_shows_them() {
+    let mut jobs = queued(vec![]);
+    let views = [(START, Some(4)), (11, Some(4)), (12, Some(4)), (13, Some(5)), (15, None)];
+    let reported = views.map(|(height, hosts)| {
+        let view = ChainView { height: Height(height), hosts, ..ChainView::default() };
+        report_in(&jobs.step(Input::Committed(Box::new(view))))?.hosts
+    });
+    assert_eq!(reported, [Some(4), None, Some(4), Some(5), None]);
+}

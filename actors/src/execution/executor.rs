@@ -1,0 +1,316 @@
+//! Performs the intents of the execution workflow on the slot threads, and keeps the loaded models.
+//! The execution actor of a node owns an [`Executor`], and so does a worker.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use palisade_protocol::digest::JobId;
+use palisade_protocol::job::DeclineReason;
+use palisade_sandbox::SharedFile;
+
+use super::capacity::{Allowance, Capacity};
+use super::metrics::ExecutionMetrics;
+use super::reservations::Reservations;
+use super::workflow::{Attempt, Execution, Input, Intent, ModelKey, RunOrder};
+use crate::engine::slots::Slots;
+use crate::engine::{Engine, RunEnd, SlotFiles, TaskEnd, run_limits};
+use crate::seat::SeatResult;
+
+/// How the sandboxes of a host divide the memory that its loaded models leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemoryPolicy {
+    /// Each may use all of it. If they exhaust it together, the kernel kills one of them.
+    Overcommit,
+    /// Their limits add up to no more than there is. This is for a container, in which the kernel would
+    /// kill every process.
+    Reserve,
+}
+
+/// What has happened to a run.
+#[derive(Debug)]
+pub enum Progress {
+    Started(JobId),
+    Ended { job: JobId, end: Result<Box<SeatResult>, DeclineReason> },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Task {
+    Load(ModelKey),
+    Run(JobId),
+}
+
+/// Loads models and runs jobs on this host. No method blocks.
+pub struct Executor {
+    workflow: Execution,
+    slots: Slots,
+    capacity: Capacity,
+    models: BTreeMap<ModelKey, SharedFile>,
+    /// The runs that the workflow has started.
+    runs: BTreeMap<JobId, (Box<RunOrder>, Attempt)>,
+    /// Only with [`MemoryPolicy::Reserve`].
+    reservations: Option<Reservations<Task>>,
+    metrics: ExecutionMetrics,
+}
+
+impl fmt::Debug for Executor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Executor")
+    }
+}
+
+impl Executor {
+    /// Starts the slot threads. They call `report`, whose argument must be passed to [`Self::task_ended`].
+    ///
+    /// # Errors
+    /// If a thread cannot be started.
+    pub fn start(
+        engine: &Arc<dyn Engine>,
+        files: Arc<dyn SlotFiles>,
+        policy: MemoryPolicy,
+        metrics: ExecutionMetrics,
+        report: impl Fn(TaskEnd) + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        metrics.set_host(engine.slots(), &engine.tier());
+        // One share for each slot, and one for a large job.
+        let shares = engine.slots() as u64 + 1;
+        Ok(Self {
+            workflow: Execution::new(engine.slots()),
+            slots: Slots::start(engine, &files, Arc::new(report))?,
+            capacity: engine.capacity(),
+            models: BTreeMap::new(),
+            runs: BTreeMap::new(),
+            reservations: (policy == MemoryPolicy::Reserve).then(|| Reservations::new(shares)),
+            metrics,
+        })
+    }
+
+    /// Queues a run, whose model and input the [`SlotFiles`] have.
+    pub fn run(&mut self, order: Box<RunOrder>) -> Vec<Progress> {
+        self.step(Input::Run(order))
+    }
+
+    /// Like [`Self::run`], but the job gets only a trial.
+    pub fn try_briefly(&mut self, order: Box<RunOrder>) -> Vec<Progress> {
+        self.step(Input::Try(order))
+    }
+
+    /// Stops a run. Its end is not reported.
+    pub fn stop(&mut self, job: JobId) -> Vec<Progress> {
+        self.step(Input::Stop(job))
+    }
+
+    /// Handles the report of a slot.
+    pub fn task_ended(&mut self, end: TaskEnd) -> Vec<Progress> {
+        let (task, failure) = match &end {
+            TaskEnd::Load { model, end } => (Task::Load(*model), end.as_ref().err()),
+            TaskEnd::Run { job, end } => {
+                self.slots.ended(job);
+                (Task::Run(*job), end.result.as_ref().err())
+            }
+        };
+        if self.reservations.as_mut().is_some_and(|memory| memory.ended(task, failure.copied())) {
+            tracing::info!(?task, "repeated_with_more_memory");
+            self.start_waiting_tasks();
+            return Vec::new();
+        }
+        let input = match end {
+            TaskEnd::Load { model, end } => {
+                Input::LoadEnded { model, end: self.load_ended(model, end) }
+            }
+            TaskEnd::Run { job, end } => {
+                self.runs.remove(&job);
+                self.metrics.ended(&end);
+                if let Some(end) = abnormal_end(&end) {
+                    tracing::warn!(target: "palisade_sandbox", %job, end, "run_failed");
+                }
+                Input::RunEnded { job, end: end.result.map(Box::new) }
+            }
+        };
+        self.step(input)
+    }
+
+    /// The state of the queue and of the loaded models.
+    #[must_use]
+    pub const fn workflow(&self) -> &Execution {
+        &self.workflow
+    }
+
+    /// Whether a sandbox of this job has not ended yet, even if the run was stopped.
+    #[must_use]
+    pub fn is_running(&self, job: &JobId) -> bool {
+        self.runs.contains_key(job)
+    }
+
+    /// Whether a further run would have to wait for memory.
+    #[must_use]
+    pub fn is_short_of_memory(&self) -> bool {
+        self.reservations.as_ref().is_some_and(|memory| memory.is_exhausted(self.free_bytes()))
+    }
+
+    fn step(&mut self, input: Input) -> Vec<Progress> {
+        let (mut progress, mut killed_while_waiting) = (Vec::new(), None);
+        for intent in self.workflow.step(input) {
+            match intent {
+                Intent::Load(model) => self.request(Task::Load(model), u64::MAX),
+                Intent::Unload(model) => {
+                    self.models.remove(&model);
+                    self.update_models();
+                }
+                Intent::Start(order, attempt) => {
+                    let (job, needed_bytes) = (order.job, self.needed_bytes(&order));
+                    progress.extend((attempt == Attempt::Full).then_some(Progress::Started(job)));
+                    self.runs.insert(job, (order, attempt));
+                    self.request(Task::Run(job), needed_bytes);
+                }
+                Intent::Kill(job) => {
+                    self.slots.stop(&job);
+                    if self
+                        .reservations
+                        .as_mut()
+                        .is_some_and(|memory| memory.cancel(Task::Run(job)))
+                    {
+                        killed_while_waiting = Some(job);
+                    }
+                }
+                Intent::Report { job, end } => progress.push(Progress::Ended { job, end }),
+            }
+        }
+        if let Some(job) = killed_while_waiting {
+            let end = Box::new(RunEnd::declined(DeclineReason::Unavailable, "cancelled"));
+            progress.extend(self.task_ended(TaskEnd::Run { job, end }));
+        }
+        self.start_waiting_tasks();
+        progress
+    }
+
+    /// The memory with which a run gets its full limit.
+    fn needed_bytes(&self, order: &RunOrder) -> u64 {
+        let model_bytes = self.models.get(&ModelKey::of(&order.spec)).map_or(0, SharedFile::bytes);
+        let limits = run_limits::of_run(&order.spec, Attempt::Full, model_bytes);
+        limits.memory_bytes.saturating_add(buffer_bytes(order))
+    }
+
+    fn request(&mut self, task: Task, needed_bytes: u64) {
+        match &mut self.reservations {
+            Some(memory) => memory.request(task, needed_bytes),
+            None => self.start_task(task, u64::MAX),
+        }
+    }
+
+    fn start_waiting_tasks(&mut self) {
+        let free_bytes = self.free_bytes();
+        while let Some((task, bytes)) =
+            self.reservations.as_mut().and_then(|memory| memory.grant(free_bytes))
+        {
+            self.start_task(task, bytes);
+        }
+        self.metrics.running.set(i64::try_from(self.slots.running()).unwrap_or(i64::MAX));
+    }
+
+    fn start_task(&mut self, task: Task, reserved_bytes: u64) {
+        match task {
+            Task::Load(model) => {
+                let free_bytes =
+                    self.capacity.loaded_bytes_max().saturating_sub(self.loaded_bytes());
+                // The limit applies to the loader, and again to the model that it writes.
+                self.slots.start_load(model, free_bytes.min(reserved_bytes / 2));
+            }
+            Task::Run(job) => {
+                let Some((order, attempt)) = self.runs.get(&job).cloned() else { return };
+                let model = self.models.get(&ModelKey::of(&order.spec)).cloned();
+                let threads = match attempt {
+                    Attempt::Trial => 1,
+                    Attempt::Full => self.capacity.threads(order.lane, self.slots.threads()),
+                };
+                let memory_bytes =
+                    self.free_bytes().min(reserved_bytes.saturating_sub(buffer_bytes(&order)));
+                self.slots.start_run(order, attempt, Allowance { threads, memory_bytes }, model);
+            }
+        }
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.capacity.free_bytes(self.loaded_bytes())
+    }
+
+    /// Keeps a model that was loaded, and returns its length.
+    fn load_ended(
+        &mut self,
+        model: ModelKey,
+        end: Result<SharedFile, DeclineReason>,
+    ) -> Result<u64, DeclineReason> {
+        // The loaders of several lanes can have counted on the same memory.
+        let end = end.and_then(|loaded| match self.loaded_bytes() + loaded.bytes() {
+            needed_bytes if needed_bytes > self.capacity.loaded_bytes_max() => {
+                tracing::warn!(root = %model.root, needed_bytes, "model_memory_exhausted");
+                Err(DeclineReason::Unavailable)
+            }
+            _ => Ok(loaded),
+        });
+        self.metrics
+            .loads
+            .with_label_values(&[if end.is_ok() { "loaded" } else { "failed" }])
+            .inc();
+        let bytes = end.as_ref().map(SharedFile::bytes).map_err(|reason| *reason);
+        self.models.extend(end.map(|loaded| (model, loaded)));
+        self.update_models();
+        bytes
+    }
+
+    fn loaded_bytes(&self) -> u64 {
+        self.models.values().map(SharedFile::bytes).sum()
+    }
+
+    fn update_models(&self) {
+        let bytes = self.loaded_bytes();
+        self.metrics.models.set(i64::try_from(self.models.len()).unwrap_or(i64::MAX));
+        self.metrics.model_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+    }
+}
+
+/// The copies of a run's input and output that this process makes, outside of the sandbox's limit.
+fn buffer_bytes(order: &RunOrder) -> u64 {
+    order.spec.input.file_bytes.saturating_add(order.spec.params.out_bytes).saturating_mul(2)
+}
+
+/// Describes the end of a run that started and gave no answer, unless this node cancelled it. The
+/// chain shows the answers, and runs are cancelled whenever others decide the job first.
+pub(super) fn abnormal_end(run: &RunEnd) -> Option<String> {
+    let reason = run.result.as_ref().err()?;
+    let is_abnormal = !matches!(run.outcome, "cancelled" | "setup_failed");
+    is_abnormal.then(|| format!("{} {}", run.outcome, reason.name()))
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::attestation::{Answer, TraceHasher};
+    use palisade_protocol::digest::sha256;
+    use palisade_protocol::job::{JobSecret, Outcome};
+    use palisade_protocol::units::Fuel;
+
+    use super::*;
+
+    #[test]
+    fn only_abnormal_ends_are_audited() {
+        let declined = |reason, outcome| abnormal_end(&RunEnd::declined(reason, outcome));
+        assert_eq!(declined(DeclineReason::Unavailable, "cancelled"), None);
+        assert_eq!(declined(DeclineReason::Unavailable, "setup_failed"), None);
+        let killed = declined(DeclineReason::SandboxViolation, "seccomp_violation");
+        assert_eq!(killed.as_deref(), Some("seccomp_violation sandbox_violation"));
+
+        let mut run = RunEnd::declined(DeclineReason::Crashed, "exited");
+        assert_eq!(abnormal_end(&run).as_deref(), Some("exited crashed"));
+        let digest = sha256(b"any");
+        let trace = TraceHasher::new(&JobId(digest), &JobSecret([0; JobSecret::LEN])).finish(&[]);
+        let answer = Answer {
+            outcome: Outcome::InputNotShown,
+            result_root: digest,
+            output_bytes: 0,
+            fuel: Fuel(0),
+            trace_hash: trace.hash(),
+        };
+        run.result = Ok(SeatResult { answer, trace, output: Vec::new() });
+        assert_eq!(abnormal_end(&run), None);
+    }
+}
