@@ -11,7 +11,7 @@ use crate::tree::{Violation, folder, root, violation};
 const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &str); 30] = [
+const ALLOWED: [(&str, &str); 31] = [
     ("primitives", ""),
     ("proof", "primitives"),
     ("protocol", "primitives"),
@@ -28,6 +28,7 @@ const ALLOWED: [(&str, &str); 30] = [
     ("storage", "protocol fs clock"),
     ("runner", "protocol onnx model-files"),
     ("actors", "protocol ledger consensus net storage sandbox clock metrics"),
+    ("pool", "protocol fs clock metrics storage actors api keystore"),
     ("api", "protocol"),
     ("keystore", "protocol fs api"),
     ("sdk", "protocol proof fs clock ledger model-files api keystore"),
@@ -37,12 +38,15 @@ const ALLOWED: [(&str, &str); 30] = [
     ("gateway", "protocol proof clock runner metrics api keystore sdk text constraint models"),
     (
         "node",
-        "protocol ledger consensus net storage sandbox onnx-format runner actors clock metrics api keystore",
+        "protocol ledger consensus net storage sandbox onnx-format runner actors pool clock metrics api keystore",
     ),
-    ("testnet", "protocol proof fs clock ledger net storage actors metrics api keystore sdk node"),
+    (
+        "testnet",
+        "protocol proof fs clock ledger net storage actors pool metrics api keystore sdk node",
+    ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner actors api keystore sdk text models node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner actors pool api keystore sdk text models node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),
@@ -51,7 +55,7 @@ const ALLOWED: [(&str, &str); 30] = [
 ];
 
 /// What a client must not have to compile: packages whose names start with one of these.
-const NODE_ONLY: [&str; 3] = ["libp2p", "actix", "sled"];
+const NODE_ONLY: [&str; 4] = ["libp2p", "actix", "sled", "async-nats"];
 
 /// The crates that run models. The SDK only reads their files.
 const ENGINE: [&str; 2] = ["onnx", "runner"];

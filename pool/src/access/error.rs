@@ -1,0 +1,79 @@
+//! Why a member of a pool cannot use the broker.
+
+use std::path::PathBuf;
+
+use super::x509::date;
+use super::{BrokerAddress, Member};
+
+/// A reason for a failed connection. Its text gives the cause and then the remedy. Times are in
+/// seconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AccessError {
+    #[error(
+        "the credentials in {dir} cannot be used ({cause}); copy the whole folder that palisade \
+         pool init wrote for the node, or palisade pool add for a worker, and let this user read it"
+    )]
+    Credentials { dir: PathBuf, cause: String },
+    #[error(
+        "{dir} holds the certificate of {found}; give the node the pool's folder node, and start a \
+         worker with its folder workers/NAME"
+    )]
+    WrongMember { dir: PathBuf, found: Member },
+    #[error(
+        "the certificate in {dir} expired on {}; run palisade pool renew, and copy the new files \
+         into that folder",
+        date(*.expiry)
+    )]
+    Expired { dir: PathBuf, expiry: u64 },
+    #[error(
+        "the pool's authority expired on {}; create a new pool with palisade pool init",
+        date(*.expiry)
+    )]
+    AuthorityExpired { expiry: u64 },
+    #[error(
+        "a certificate of the pool is not valid yet; correct the clock of this host, or that of the \
+         host that issued it and run palisade pool renew"
+    )]
+    NotYetValid,
+    #[error(
+        "the broker at {broker} cannot be reached ({cause}); check the address (workers.broker, or \
+         --broker of a worker), that nats-server runs there, and the firewall"
+    )]
+    Unreachable { broker: BrokerAddress, cause: String },
+    #[error(
+        "the server at {broker} is not a NATS broker with TLS; check the address, and start the \
+         broker with nats-server -c nats.conf in the pool's folder broker"
+    )]
+    NotABroker { broker: BrokerAddress },
+    #[error(
+        "the broker's certificate is not valid for {host}; use a name that palisade pool list \
+         shows, or run palisade pool renew --broker-name {host} and reload the broker with its new \
+         files"
+    )]
+    BrokerName { host: String },
+    #[error(
+        "the certificate of the broker at {broker} expired on {}; run palisade pool renew, and \
+         reload the broker with its new files",
+        date(*.expiry)
+    )]
+    BrokerExpired { broker: BrokerAddress, expiry: u64 },
+    #[error(
+        "the broker at {broker} has a certificate of another authority; check the address, and use \
+         credentials from the same palisade pool init as the broker"
+    )]
+    OtherAuthority { broker: BrokerAddress },
+    #[error(
+        "the broker at {broker} does not list this certificate; if it is new, reload the broker \
+         with the current nats.conf, and if it was revoked, issue another with palisade pool add"
+    )]
+    NotListed { broker: BrokerAddress },
+    #[error(
+        "the handshake with the broker at {broker} failed ({cause}); check the broker's log and its \
+         clock, and that it runs with the files in the pool's folder broker"
+    )]
+    Handshake { broker: BrokerAddress, cause: String },
+    #[error("connecting to the broker at {broker}; wait a few seconds")]
+    Connecting { broker: BrokerAddress },
+    #[error("the broker's client cannot start ({cause}); check the limits of this process")]
+    Start { cause: String },
+}

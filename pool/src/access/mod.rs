@@ -1,0 +1,25 @@
+//! Who may connect to the broker, and what each may do there.
+//!
+//! A pool has a certificate [`Authority`] of its own. It issues one folder of credentials each to the
+//! broker, the node and every worker, and writes the broker's configuration, which maps each
+//! certificate to its permissions. Node and workers open a [`Connection`] with their folder.
+//!
+//! `docs/adr/0105-access-to-the-broker.md` explains the choices.
+
+mod address;
+mod authority;
+mod broker_config;
+mod connection;
+mod credentials;
+mod error;
+mod identity;
+mod probe;
+mod resolve;
+pub mod x509;
+
+pub use self::address::BrokerAddress;
+pub use self::authority::{Authority, BROKER_CONFIG_FILE, BrokerSettings};
+pub use self::connection::Connection;
+pub use self::error::AccessError;
+pub use self::identity::{Member, WorkerName};
+pub use self::probe::{Probe, probe};

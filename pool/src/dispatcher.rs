@@ -1,0 +1,159 @@
+//! The node's side of the pool: it offers seats to the workers and checks what they return.
+//!
+//! `workflow` makes all decisions. `shell` performs them on a thread of its own, so that neither the
+//! broker nor a worker can delay consensus. `stream` keeps the broker's queue in existence, and `files`
+//! reads from the disk.
+
+mod files;
+mod metrics;
+mod shell;
+mod stream;
+mod workflow;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{Builder, JoinHandle};
+
+use palisade_actors::compute::{Backend, NodeLink, Offer, Pool, Requirements};
+use palisade_actors::execution::workflow::RunOrder;
+use palisade_metrics::Registry;
+use palisade_protocol::digest::JobId;
+use palisade_protocol::job::DeclineReason;
+use palisade_protocol::tx::HostStatus;
+use tokio::sync::{mpsc, watch};
+
+use self::metrics::Metrics;
+use self::shell::Shell;
+use self::workflow::Input;
+use crate::access::{BrokerAddress, Connection};
+use crate::status::PoolStatus;
+
+/// Capacity of the queue from the jobs actor: a few messages for each open seat.
+const INPUTS_MAX: usize = 65_536;
+
+/// The node's configuration of its pool.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub broker: BrokerAddress,
+    /// The folder with the node's certificate and key.
+    pub credentials: PathBuf,
+    /// The most hosts to declare, whatever the workers announce.
+    pub hosts_max: u16,
+}
+
+/// What the dispatcher's thread shows to the others.
+#[derive(Debug, Default)]
+struct Published {
+    host: Option<HostStatus>,
+    offer: Option<Offer>,
+    status: PoolStatus,
+}
+
+#[derive(Debug)]
+struct Running {
+    /// The thread exits when this sender is dropped.
+    inputs: mpsc::Sender<Input>,
+    node: NodeLink,
+    thread: JoinHandle<()>,
+}
+
+/// The backend of a node with workers. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Dispatcher {
+    settings: Settings,
+    metrics: Metrics,
+    published: watch::Sender<Published>,
+    running: Arc<Mutex<Option<Running>>>,
+}
+
+/// Registers the pool's metrics without a pool, so that they can be listed.
+///
+/// # Errors
+/// If a metric of the same name is registered already.
+pub fn register_metrics(registry: &Registry) -> Result<(), palisade_metrics::Error> {
+    Metrics::new(registry).map(drop)
+}
+
+impl Dispatcher {
+    /// Creates a dispatcher, which connects when the node starts it.
+    ///
+    /// # Errors
+    /// As [`register_metrics`].
+    pub fn new(settings: Settings, registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        let (metrics, published) = (Metrics::new(registry)?, watch::Sender::default());
+        Ok(Self { settings, metrics, published, running: Arc::default() })
+    }
+
+    /// The state of broker, workers and seats.
+    #[must_use]
+    pub fn status(&self) -> PoolStatus {
+        self.published.borrow().status.clone()
+    }
+
+    fn running(&self) -> MutexGuard<'_, Option<Running>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A full queue declines a run. A lost stop only wastes a run, and requirements are repeated.
+    fn send(&self, input: Input) {
+        if let Some(running) = &*self.running()
+            && let Err(error) = running.inputs.try_send(input)
+            && let Input::Run(order) = error.into_inner()
+        {
+            self.metrics.abandoned.inc();
+            running.node.run_ended(order.job, Err(DeclineReason::Unavailable));
+        }
+    }
+}
+
+impl Backend for Dispatcher {
+    fn run(&self, order: Box<RunOrder>) {
+        self.send(Input::Run(order));
+    }
+
+    fn stop(&self, job: JobId) {
+        self.send(Input::Stop(job));
+    }
+
+    fn require(&self, requirements: Requirements) {
+        self.send(Input::Require(requirements));
+    }
+
+    fn status(&self) -> Option<HostStatus> {
+        self.published.borrow().host
+    }
+
+    fn offer(&self) -> Option<Offer> {
+        self.published.borrow().offer.clone()
+    }
+}
+
+impl Pool for Dispatcher {
+    fn start(&self, node: NodeLink) -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .thread_name("pool-files")
+            .enable_all()
+            .build()?;
+        // Neither call waits for the broker.
+        let connect = Box::pin(Connection::node(&self.settings.broker, &self.settings.credentials));
+        let connection = runtime.block_on(connect).map_err(io::Error::other)?;
+        let subscribe = connection.client().subscribe(crate::subjects::REQUESTS);
+        let requests = runtime.block_on(subscribe).map_err(io::Error::other)?;
+        let (inputs, receiver) = mpsc::channel(INPUTS_MAX);
+        let shell = Shell::new(self, connection, node.clone());
+        let thread = Builder::new()
+            .name("pool".to_owned())
+            .spawn(move || runtime.block_on(shell.run(receiver, requests)))?;
+        *self.running() = Some(Running { inputs, node, thread });
+        Ok(())
+    }
+
+    fn shut_down(&self) {
+        let running = self.running().take();
+        if let Some(Running { inputs, thread, .. }) = running {
+            drop(inputs);
+            thread.join().ok();
+        }
+    }
+}

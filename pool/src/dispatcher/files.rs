@@ -1,0 +1,79 @@
+//! Sends chunks of models and inputs to workers, without blocking the dispatcher on the disk.
+//!
+//! A read keeps its turn until its chunk is written to the socket. However many workers download, only a
+//! few chunks are therefore in memory, and ahead of the reply to a heartbeat.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::{Client, Subject};
+use palisade_protocol::manifest::CHUNK_BYTES;
+use palisade_storage::blobs::{BlobClass, BlobStore};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::workflow::Read;
+use crate::messages::{self, Data, FileId, LEASE_MS, Reply};
+
+const READING_MAX: usize = 4;
+const WAITING_MAX: usize = 256;
+/// A worker has retried its request after this long.
+const TIMEOUT: Duration = Duration::from_millis(LEASE_MS);
+
+#[derive(Debug)]
+struct Turns {
+    waiting: Arc<Semaphore>,
+    reading: Arc<Semaphore>,
+}
+
+impl Default for Turns {
+    fn default() -> Self {
+        let permits = |count| Arc::new(Semaphore::new(count));
+        Self { waiting: permits(WAITING_MAX), reading: permits(READING_MAX) }
+    }
+}
+
+/// Inputs have a deadline, so they never wait for models.
+#[derive(Debug, Default)]
+pub(super) struct FileServer {
+    models: Turns,
+    inputs: Turns,
+}
+
+impl FileServer {
+    /// Replies in the background. Returns false if too many reads wait.
+    pub(super) fn try_send(
+        &self,
+        blobs: BlobStore,
+        read: Read,
+        client: Client,
+        to: Subject,
+    ) -> bool {
+        let (class, turns) = match read.file {
+            FileId::Model(_) | FileId::ModelManifest(_) => (BlobClass::Model, &self.models),
+            FileId::Input(_) | FileId::InputManifest(_) => (BlobClass::Input, &self.inputs),
+        };
+        let Ok(place) = turns.waiting.clone().try_acquire_owned() else { return false };
+        let reading = turns.reading.clone();
+        tokio::spawn(async move {
+            let _place = place;
+            let _turn = timeout(TIMEOUT, reading.acquire()).await.ok()?;
+            let reply =
+                move || messages::encode(&chunk(&blobs, class, read).unwrap_or(Reply::Missing));
+            client.publish(to, spawn_blocking(reply).await.ok()?.into()).await.ok()?;
+            client.flush().await.ok()
+        });
+        true
+    }
+}
+
+fn chunk(blobs: &BlobStore, class: BlobClass, Read { file, root, offset }: Read) -> Option<Reply> {
+    if matches!(file, FileId::Model(_) | FileId::Input(_)) {
+        let chunk = blobs.chunk(class, root, offset).ok()?;
+        return Some(Reply::Chunk { size: chunk.size, bytes: Data(chunk.bytes) });
+    }
+    let manifest = blobs.manifest(class, root).ok()?;
+    let bytes = manifest.get(usize::try_from(offset).ok()?..)?.chunks(CHUNK_BYTES).next()?;
+    Some(Reply::Chunk { size: manifest.len() as u64, bytes: Data(bytes.to_vec()) })
+}

@@ -1,0 +1,90 @@
+//! Assembles the outputs that workers upload, and checks them against their answers.
+//!
+//! This shows that the node can serve the output and reveal the trace that it attests. Only running the
+//! job again could show that the answer is right.
+
+use std::collections::BTreeMap;
+
+use palisade_actors::seat::SeatResult;
+use palisade_protocol::digest::JobId;
+use palisade_protocol::job::{JobSpec, Outcome};
+use palisade_protocol::limits::{FUEL_STEP, OUTPUT_BYTES_MAX};
+use palisade_protocol::manifest::CHUNK_BYTES;
+use palisade_protocol::result::root_of_blob;
+
+use super::{WorkerId, count};
+use crate::messages::{Data, LEASE_MS, Reply, ResultPart};
+
+/// Memory for all incomplete outputs. Each reserves its whole length, so those that have begun can end.
+const RESERVED_BYTES_MAX: u64 = 8 * OUTPUT_BYTES_MAX;
+/// An upload that has not grown for this long must start again.
+const IDLE_MS: u64 = 2 * LEASE_MS;
+
+#[derive(Debug)]
+struct Upload {
+    size: u64,
+    output: Data,
+    grown_at: u64,
+}
+
+#[derive(Debug)]
+pub(super) enum Progress {
+    Incomplete(Reply),
+    Complete(Box<SeatResult>),
+    Invalid,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Uploads(BTreeMap<(JobId, WorkerId), Upload>);
+
+impl Uploads {
+    pub(super) fn add(
+        &mut self,
+        worker: &WorkerId,
+        part: ResultPart,
+        spec: &JobSpec,
+        now: u64,
+    ) -> Progress {
+        let ResultPart { job, answer, trace, offset, output: Data(chunk) } = part;
+        let (key, size) = ((job, worker.clone()), u64::from(answer.output_bytes));
+        let begun = self.0.remove(&key);
+        let mut upload = begun.unwrap_or(Upload { size, output: Data(Vec::new()), grown_at: now });
+        let is_possible = size == upload.size
+            && size <= spec.params.out_bytes
+            && count(chunk.len()) == size.saturating_sub(offset).min(count(CHUNK_BYTES))
+            && answer.fuel <= spec.fuel_limit
+            && answer.fuel.0.is_multiple_of(FUEL_STEP)
+            && answer.trace_hash == trace.hash();
+        if !is_possible {
+            return Progress::Invalid;
+        }
+        if offset == count(upload.output.0.len()) {
+            upload.output.0.extend(chunk);
+            upload.grown_at = now;
+        }
+        let offset = count(upload.output.0.len());
+        if offset < size {
+            if self.0.values().map(|it| it.size).fold(size, u64::saturating_add)
+                > RESERVED_BYTES_MAX
+            {
+                return Progress::Incomplete(Reply::Busy);
+            }
+            self.0.insert(key, upload);
+            return Progress::Incomplete(Reply::Continue { offset });
+        }
+        let Data(output) = upload.output;
+        let matches = match answer.outcome {
+            Outcome::Ok => root_of_blob(&output).is_ok_and(|root| root == answer.result_root),
+            _ => output.is_empty() && answer.failure_code().is_some(),
+        };
+        if matches {
+            Progress::Complete(Box::new(SeatResult { answer, trace, output }))
+        } else {
+            Progress::Invalid
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: u64) {
+        self.0.retain(|_, upload| now.saturating_sub(upload.grown_at) < IDLE_MS);
+    }
+}

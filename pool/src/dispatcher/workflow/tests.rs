@@ -1,0 +1,191 @@
+//! The workflow under a simulated clock, with workers that the tests play.
+
+mod any_order;
+mod capacity;
+mod claims;
+mod results;
+
+use palisade_protocol::attestation::{Answer, Trace};
+use palisade_protocol::digest::{Address, sha256};
+use palisade_protocol::job::{JobParams, JobSpec, Outcome};
+use palisade_protocol::manifest::{CHUNK_BYTES, ManifestRef};
+use palisade_protocol::result::{Dtype, OutputTensor, encode_blob, root_of_blob};
+use palisade_protocol::units::{Amount, Fuel, Height};
+
+use super::*;
+use crate::messages::{Data, Heartbeat, LEASE_MS, ResultPart, Welcome};
+
+const CONFORMANCE: Digest = Digest([7; 32]);
+const HOSTS_MAX: u16 = 8;
+
+fn job(number: u8) -> JobId {
+    JobId(Digest([number; 32]))
+}
+
+fn order(number: u8) -> RunOrder {
+    let spec = JobSpec {
+        model: ManifestRef::new(1, sha256(b"model")),
+        engine: 1,
+        input: ManifestRef::new(1, sha256(&[number])),
+        input_proof: Digest::ZERO,
+        params: JobParams { out_bytes: 16 << 20, ..JobParams::default() },
+        fuel_limit: Fuel(100_000),
+        max_price: Amount(1),
+        priority_fee: Amount::ZERO,
+        expiry: Height(99),
+    };
+    RunOrder {
+        job: job(number),
+        client: Address([1; 20]),
+        spec,
+        lane: Lane::Short,
+        work: Fuel(100),
+        priority: 0,
+        model_memory: 0,
+        deadline: Height(number.into()),
+    }
+}
+
+fn model() -> Digest {
+    order(0).spec.model_root()
+}
+
+fn heartbeat() -> Heartbeat {
+    Heartbeat {
+        conformance: Some(CONFORMANCE),
+        slots: 2,
+        memory_bytes: 4 << 30,
+        seats: Vec::new(),
+        models: Some(vec![model()]),
+        catalog: Digest::ZERO,
+    }
+}
+
+/// The parts of a valid result with a tensor of this many bytes.
+fn parts(number: u8, bytes: usize) -> Vec<ResultPart> {
+    let (name, dims, elements) = ("y".to_owned(), vec![bytes as u64], vec![1; bytes]);
+    let tensor = OutputTensor { name, dtype: Dtype::U8, dims, elements };
+    let (output, trace) = (encode_blob(&Digest::ZERO, &[tensor]).unwrap(), Trace(Digest::ZERO));
+    let answer = Answer {
+        outcome: Outcome::Ok,
+        result_root: root_of_blob(&output).unwrap(),
+        output_bytes: output.len().try_into().unwrap(),
+        fuel: Fuel(100_000),
+        trace_hash: trace.hash(),
+    };
+    let part = |(chunk, offset): (&[u8], u64)| ResultPart {
+        job: job(number),
+        answer,
+        trace,
+        offset,
+        output: Data(chunk.to_vec()),
+    };
+    output.chunks(CHUNK_BYTES).zip((0..).step_by(CHUNK_BYTES)).map(part).collect()
+}
+
+fn finish(number: u8) -> Ask {
+    Ask::Finish(parts(number, 1).remove(0))
+}
+
+struct Pool {
+    workflow: Dispatch,
+    now: u64,
+    /// What each living worker sends before every tick.
+    workers: BTreeMap<u8, Heartbeat>,
+    /// All intents so far.
+    log: Vec<Intent>,
+}
+
+impl Pool {
+    /// A node that has just connected, and has not heard its workers yet.
+    fn starting(workers: u8) -> Self {
+        let workers = (0..workers).map(|worker| (worker, heartbeat())).collect();
+        let mut pool =
+            Self { workflow: Dispatch::new(HOSTS_MAX), now: 0, workers, log: Vec::new() };
+        pool.require(CONFORMANCE, &[(model(), 1)]);
+        pool.step(Input::Connected);
+        pool
+    }
+
+    /// A node past its start, with seats numbered from zero.
+    fn new(workers: u8, seats: u8) -> Self {
+        let mut pool = Self::starting(workers);
+        pool.wait(ADOPTION_MS);
+        (0..seats).for_each(|number| pool.run(order(number)));
+        pool
+    }
+
+    fn step(&mut self, input: Input) -> Vec<Intent> {
+        let intents = self.workflow.step(self.now, input);
+        self.log.extend(intents.clone());
+        intents
+    }
+
+    fn require(&mut self, conformance: Digest, models: &[(Digest, u64)]) {
+        let models = models.iter().copied().collect();
+        self.step(Input::Require(Requirements { conformance, models }));
+    }
+
+    fn run(&mut self, order: RunOrder) {
+        self.step(Input::Run(Box::new(order)));
+    }
+
+    /// Checks that a request gets exactly one reply. A read from the disk gives an empty chunk.
+    fn ask(&mut self, worker: u8, ask: Ask) -> Reply {
+        let id = WorkerId { name: format!("w{worker}"), instance: 1 };
+        let intents = self.step(Input::Asked(id, Box::new(ask)));
+        let mut replies = intents.into_iter().filter_map(|intent| match intent {
+            Intent::Reply(reply) => Some(reply),
+            Intent::Read(_) => Some(Reply::Chunk { size: 0, bytes: Data(Vec::new()) }),
+            _ => None,
+        });
+        let reply = replies.next().unwrap();
+        assert_eq!(replies.next(), None);
+        reply
+    }
+
+    fn welcome(&mut self, worker: u8) -> Welcome {
+        match self.ask(worker, Ask::Heartbeat(self.workers[&worker].clone())) {
+            Reply::Welcome(welcome) => welcome,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn worker(&mut self, worker: u8) -> &mut Heartbeat {
+        self.workers.entry(worker).or_insert_with(heartbeat)
+    }
+
+    /// Returns whether the claim is granted. The worker then keeps renewing it.
+    fn claim(&mut self, worker: u8, number: u8) -> bool {
+        let is_granted = matches!(self.ask(worker, Ask::Claim(job(number))), Reply::Granted { .. });
+        self.worker(worker).seats.extend(is_granted.then_some(job(number)));
+        is_granted
+    }
+
+    fn wait(&mut self, ms: u64) {
+        for _ in 0..ms / TICK_MS {
+            self.now += TICK_MS;
+            for (worker, heartbeat) in self.workers.clone() {
+                self.ask(worker, Ask::Heartbeat(heartbeat));
+            }
+            self.step(Input::Tick);
+        }
+    }
+
+    /// The seats that have ended, each with the reason for which it was declined.
+    fn ends(&self) -> Vec<(u8, Option<DeclineReason>)> {
+        let end = |intent: &Intent| match intent {
+            Intent::Ended { job, end } => Some((job.0.0[0], end.as_ref().err().copied())),
+            _ => None,
+        };
+        self.log.iter().filter_map(end).collect()
+    }
+}
+
+fn tickets(intents: &[Intent]) -> Vec<u8> {
+    let number = |intent: &Intent| match intent {
+        Intent::Publish(_, ticket) => Some(ticket.order.job.0.0[0]),
+        _ => None,
+    };
+    intents.iter().filter_map(number).collect()
+}

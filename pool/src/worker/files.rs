@@ -1,0 +1,57 @@
+//! What a worker's slots read: models from its cache, and inputs from its memory.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use palisade_actors::engine::SlotFiles;
+use palisade_actors::execution::workflow::RunOrder;
+use palisade_protocol::digest::{Digest, JobId};
+use palisade_protocol::manifest::{InputManifest, ModelManifest};
+
+use super::cache::ModelCache;
+
+/// The manifest and the bundle of a job's input.
+pub(super) type JobInput = (InputManifest, Vec<u8>);
+
+pub(super) struct WorkerFiles {
+    cache: Arc<ModelCache>,
+    inputs: Mutex<BTreeMap<JobId, Arc<JobInput>>>,
+}
+
+impl WorkerFiles {
+    pub(super) fn new(cache: Arc<ModelCache>) -> Self {
+        Self { cache, inputs: Mutex::default() }
+    }
+
+    pub(super) fn inputs(&self) -> MutexGuard<'_, BTreeMap<JobId, Arc<JobInput>>> {
+        self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn discard_if_unreadable<T>(&self, root: Digest, read: Option<T>) -> Option<T> {
+        if read.is_none() {
+            self.cache.discard_if_damaged(root);
+        }
+        read
+    }
+}
+
+impl SlotFiles for WorkerFiles {
+    fn manifest(&self, root: Digest) -> Option<ModelManifest> {
+        self.discard_if_unreadable(root, self.cache.manifest(root))
+    }
+
+    fn open_model(&self, root: Digest) -> Option<Box<dyn Read>> {
+        Some(Box::new(self.discard_if_unreadable(root, self.cache.open_model(root).ok())?))
+    }
+
+    fn discard_if_damaged(&self, root: Digest) -> bool {
+        self.cache.discard_if_damaged(root)
+    }
+
+    fn input(&self, order: &RunOrder) -> Option<JobInput> {
+        // The bytes are copied without the lock, which the event loop takes too.
+        let input = self.inputs().get(&order.job).cloned();
+        input.map(Arc::unwrap_or_clone)
+    }
+}

@@ -1,0 +1,160 @@
+//! A worker's standing with its node: what its heartbeats say, and whether it is ready for seats.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use palisade_actors::engine::{Engine, EngineStatus};
+use palisade_clock::Deadline;
+use palisade_protocol::digest::{Digest, JobId};
+use palisade_protocol::engine::CONFORMANCE_DIGEST;
+use thiserror::Error;
+use tokio::sync::watch;
+
+use super::cache::Models;
+use super::link::LinkError;
+use crate::messages::{CatalogEntry, Heartbeat, Refusal, Welcome};
+
+/// Time between two warnings about a problem that lasts.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why a worker takes no seats.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(super) enum NotReady {
+    #[error("the worker is starting")]
+    Starting,
+    #[error("the worker finishes its runs, and then exits")]
+    Draining,
+    #[error("{0}; install the node's release on this host, and run palisade doctor --sandbox")]
+    Engine(EngineStatus),
+    #[error(transparent)]
+    Link(LinkError),
+}
+
+pub(super) struct Session {
+    engine: Arc<dyn Engine>,
+    /// The digest against which the engine checks itself.
+    conformance: Digest,
+    catalog: watch::Sender<Vec<CatalogEntry>>,
+    catalog_version: Digest,
+    pub(super) must_list_models: bool,
+    pub(super) is_draining: bool,
+    /// Why the last heartbeat was not welcomed.
+    rejection: Option<NotReady>,
+    logged: Option<NotReady>,
+    next_warning: Deadline,
+}
+
+impl Session {
+    pub(super) fn new(engine: Arc<dyn Engine>, catalog: watch::Sender<Vec<CatalogEntry>>) -> Self {
+        engine.require(CONFORMANCE_DIGEST);
+        Self {
+            engine,
+            conformance: CONFORMANCE_DIGEST,
+            catalog,
+            catalog_version: Digest::ZERO,
+            must_list_models: true,
+            is_draining: false,
+            rejection: Some(NotReady::Starting),
+            logged: Some(NotReady::Starting),
+            next_warning: Deadline::after(WARNING_INTERVAL),
+        }
+    }
+
+    /// `None` until the engine has been checked, because the node would count a refusal.
+    pub(super) fn heartbeat(&mut self, seats: Vec<JobId>, models: &Models) -> Option<Heartbeat> {
+        let status = Some(self.engine.status()).filter(|it| *it != EngineStatus::Unchecked)?;
+        let slots = if self.is_draining { 0 } else { self.engine.slots() };
+        Some(Heartbeat {
+            conformance: (status == EngineStatus::Conforming).then_some(self.conformance),
+            slots: u16::try_from(slots).unwrap_or(u16::MAX),
+            memory_bytes: self.engine.capacity().memory_bytes,
+            seats,
+            models: std::mem::take(&mut self.must_list_models)
+                .then(|| models.keys().copied().collect()),
+            catalog: self.catalog_version,
+        })
+    }
+
+    /// Takes the reply to a heartbeat, and returns the seats to drop.
+    pub(super) fn answered(&mut self, reply: Result<Welcome, LinkError>) -> Vec<JobId> {
+        match reply {
+            Ok(welcome) => {
+                self.rejection = None;
+                self.must_list_models |= welcome.wants_models;
+                if let Some(catalog) = welcome.catalog {
+                    self.catalog_version = catalog.version;
+                    self.catalog.send_replace(catalog.models);
+                }
+                welcome.stop
+            }
+            Err(error) => {
+                if let LinkError::Refused(Refusal::NotConforming { required }) = error {
+                    self.conformance = required;
+                    self.engine.require(required);
+                }
+                self.must_list_models = true;
+                self.rejection = Some(NotReady::Link(error));
+                Vec::new()
+            }
+        }
+    }
+
+    pub(super) fn problem(&self) -> Option<NotReady> {
+        match self.engine.status() {
+            _ if self.is_draining => Some(NotReady::Draining),
+            EngineStatus::Unchecked | EngineStatus::Conforming => self.rejection.clone(),
+            failed => Some(NotReady::Engine(failed)),
+        }
+    }
+
+    /// Logs a change of readiness, and reminds of a problem that lasts.
+    pub(super) fn log(&mut self) {
+        let problem = self.problem();
+        if problem == self.logged && (problem.is_none() || !self.next_warning.passed()) {
+            return;
+        }
+        match &problem {
+            None => tracing::info!("worker_ready"),
+            Some(NotReady::Draining) => tracing::info!("worker_draining"),
+            // The connection logs the exact cause.
+            Some(NotReady::Link(LinkError::Disconnected)) => {}
+            Some(reason) => tracing::warn!(%reason, "worker_not_ready"),
+        }
+        (self.logged, self.next_warning) = (problem, Deadline::after(WARNING_INTERVAL));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_actors::engine::ClosedEngine;
+
+    use super::*;
+
+    fn session() -> Session {
+        Session::new(
+            Arc::new(ClosedEngine { reason: "no Landlock".into() }),
+            watch::Sender::default(),
+        )
+    }
+
+    #[test]
+    fn a_failed_sandbox_announces_no_digest_and_names_the_remedy() {
+        let mut session = session();
+        assert_eq!(session.heartbeat(Vec::new(), &Models::new()).unwrap().conformance, None);
+        let text = session.problem().unwrap().to_string();
+        assert!(text.contains("no Landlock") && text.contains("palisade doctor"), "{text}");
+    }
+
+    #[test]
+    fn models_are_listed_until_the_node_has_them() {
+        let mut session = session();
+        let welcome = |wants_models| Ok(Welcome { stop: Vec::new(), wants_models, catalog: None });
+        let replies = [Err(LinkError::NoAnswer), welcome(false), welcome(true), welcome(false)];
+        let listed = replies.map(|reply| {
+            let heartbeat = session.heartbeat(Vec::new(), &Models::new()).unwrap();
+            session.answered(reply);
+            heartbeat.models.is_some()
+        });
+        assert_eq!(listed, [true, true, false, true]);
+    }
+}

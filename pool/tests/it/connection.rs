@@ -1,0 +1,106 @@
+//! Each fault of a connection has a message with its remedy, and ends without a restart.
+
+use std::io::Write as _;
+use std::net::TcpListener;
+
+use nix::sys::signal::Signal;
+use palisade_pool::access::{AccessError, BrokerSettings, Connection, Member, x509};
+use rcgen::{CertificateParams, SanType};
+use tokio::runtime::Runtime;
+
+use crate::fixture::{HOST, Pool, copy_credentials, wait_until};
+
+/// Parameters of a certificate for `host` that has expired at the start of today.
+fn expired(host: &str) -> CertificateParams {
+    x509::params_valid_for(0, vec![host.to_owned()]).unwrap()
+}
+
+fn expire_node(pool: &Pool) {
+    let mut params = expired(HOST);
+    params.subject_alt_names = vec![SanType::URI("urn:palisade:pool:node".try_into().unwrap())];
+    pool.reissue("node", params);
+}
+
+#[track_caller]
+fn assert_message(pool: &Pool, folder: &str, cause: &str, remedy: &str) {
+    let message = pool.problem_of(folder, &Member::Node).unwrap().to_string();
+    assert!(message.contains(cause) && message.contains(remedy), "{message}");
+}
+
+#[test]
+fn wrong_credentials_and_addresses_name_their_remedy() {
+    let mut pool = Pool::new();
+    assert_message(&pool, "missing", "cannot be used", "palisade pool init");
+    assert_message(&pool, "broker", "not those of a node", "palisade pool init");
+    assert_message(&pool, "workers/a", "certificate of worker a", "folder node");
+    pool.address = format!("{HOST}:1").parse().unwrap();
+    assert_message(&pool, "node", "cannot be reached", "workers.broker");
+
+    let listener = TcpListener::bind((HOST, 0)).unwrap();
+    pool.address = listener.local_addr().unwrap().to_string().parse().unwrap();
+    std::thread::spawn(move || listener.accept().unwrap().0.write_all(b"INFO {}\r\n"));
+    assert_message(&pool, "node", "not a NATS broker with TLS", "nats.conf");
+
+    expire_node(&pool);
+    assert_message(&pool, "node", "expired on", "palisade pool renew");
+}
+
+#[test]
+#[ignore = "long: starts nats-server"]
+fn a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
+    let pool = Pool::new();
+    let check = |cause, remedy| {
+        let _broker = pool.start_broker();
+        assert_message(&pool, "node", cause, remedy);
+    };
+    pool.reissue("broker", expired(HOST));
+    check("expired on", "reload the broker");
+    pool.reissue("broker", x509::params_valid_for(9, vec!["other".to_owned()]).unwrap());
+    check("not valid for", "pool renew --broker-name 127.0.93.1");
+    copy_credentials(&pool.path("workers/a"), &pool.path("broker"));
+    check("handshake", "folder broker");
+    copy_credentials(&Pool::new().path("broker"), &pool.path("broker"));
+    check("another authority", "same palisade pool init");
+}
+
+#[test]
+#[ignore = "long: starts nats-server"]
+fn a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() {
+    let (mut pool, runtime) = (Pool::new(), Runtime::new().unwrap());
+    // With a name, the connection also passes the relay.
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    pool.address = format!("localhost:{port}").parse().unwrap();
+    let settings =
+        BrokerSettings { address: pool.address.clone(), other_names: vec![], listen: None };
+    pool.authority.renew(settings).unwrap();
+    std::fs::remove_dir_all(pool.path("node")).unwrap();
+    let node = runtime.block_on(Connection::node(&pool.address, &pool.path("node"))).unwrap();
+    // Only the node's own permissions allow this request.
+    let works = || {
+        let request = node.client().request("$JS.API.INFO", Vec::new().into());
+        node.problem().is_none() && runtime.block_on(request).is_ok()
+    };
+    let is_unreachable = || matches!(node.problem(), Some(AccessError::Unreachable { .. }));
+    let broker = pool.start_broker();
+    wait_until(|| matches!(node.problem(), Some(AccessError::Credentials { .. })));
+
+    copy_credentials(&pool.path("workers/a"), &pool.path("node"));
+    wait_until(|| node.client().connection_state() == async_nats::connection::State::Connected);
+    wait_until(|| matches!(node.problem(), Some(AccessError::WrongMember { .. })));
+    pool.renew();
+    wait_until(works);
+
+    broker.signal(Signal::SIGSTOP);
+    wait_until(is_unreachable);
+    broker.signal(Signal::SIGCONT);
+    wait_until(works);
+
+    drop(broker);
+    expire_node(&pool);
+    let _broker = pool.start_broker();
+    wait_until(|| matches!(node.problem(), Some(AccessError::Expired { .. })));
+    assert!(node.certificate_expiry().unwrap() <= palisade_clock::unix_seconds());
+    pool.renew();
+    wait_until(works);
+    wait_until(|| node.certificate_expiry() > Some(palisade_clock::unix_seconds()));
+}
