@@ -31,6 +31,11 @@ pub(crate) enum Command {
     /// A node and its data: run, backup, restore, checkpoint, reset.
     #[command(subcommand)]
     Node(cmd::node::NodeCommand),
+    /// Run the models of a validator's jobs, as a member of its pool.
+    ///
+    /// A worker needs no home directory and has no key of the chain. After SIGTERM or SIGINT it finishes its jobs
+    /// and exits. A second signal stops it at once, and other workers take over.
+    Worker(cmd::worker::WorkerArgs),
     /// Show sync, validator and sandbox status.
     Status(cmd::status::StatusArgs),
     /// Check liveness or readiness and report it as an exit code.
@@ -86,6 +91,8 @@ pub(crate) enum Command {
     /// TLS certificates of the node's API and its administrators: init, rotate, client.
     #[command(subcommand)]
     Certs(cmd::certs::CertsCommand),
+    /// Credentials of a validator's broker and workers: init, add, revoke, renew, list.
+    Pool(cmd::pool::PoolArgs),
     /// Sandbox: run, attack, profile, container-profile.
     #[command(subcommand)]
     Sandbox(cmd::sandbox::SandboxCommand),

@@ -10,7 +10,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use palisade_api::Exit;
-use palisade_node::modes::{EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, SUPERVISOR_MODE};
+use palisade_node::modes::{
+    EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, SUPERVISOR_MODE, TIED_MODE,
+};
 use palisade_runner::entry::{AttackResult, RunnerFiles};
 use palisade_sandbox::attacks::Attempt;
 
@@ -24,6 +26,11 @@ pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
         }
         palisade_text::WORKER_MODE => Some(palisade_text::worker_main()),
         SUPERVISOR_MODE => Some(supervise(args)),
+        TIED_MODE => {
+            let Err(error) = palisade_testnet::supervisor::exec_tied(&args[2..]);
+            drop(writeln!(io::stderr(), "{error:#}"));
+            Some(ExitCode::FAILURE)
+        }
         _ => None,
     }
 }

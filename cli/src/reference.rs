@@ -7,7 +7,7 @@ use std::path::Path;
 
 use clap::{Arg, Command, CommandFactory as _};
 use palisade_api::{ErrorCode, Exit};
-use palisade_node::config::Config;
+use palisade_node::config::{Config, WorkersSection};
 use serde_json::Value;
 
 use crate::cli::Cli;
@@ -102,12 +102,15 @@ fn configuration() {
          `palisade config show --origins` prints the values in effect.\n",
     );
     let structs = documented_fields(include_str!("../../node/src/config/mod.rs"));
-    let defaults = serde_json::to_value(Config::default()).unwrap();
+    let workers = Some(WorkersSection::new("broker".parse().unwrap()));
+    let mut defaults = serde_json::to_value(Config { workers, ..Config::default() }).unwrap();
+    defaults["workers"]["broker"] = Value::Null;
     // The counts show that the source has a documented field for everything that serde writes.
     let count = |value: &Value| value.as_object().unwrap().len();
     assert_eq!(structs["Config"].len(), count(&defaults));
     for section in &structs["Config"] {
-        let (keys, defaults) = (&structs[section.type_name], &defaults[section.name]);
+        let type_name = section.type_name.trim_start_matches("Option<").trim_end_matches('>');
+        let (keys, defaults) = (&structs[type_name], &defaults[section.name]);
         assert_eq!(keys.len(), count(defaults), "{}", section.name);
         let rows = keys.iter().map(|key| {
             let default = match defaults.get(key.name).unwrap() {

@@ -7,18 +7,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_keystore::file::{private_dir, read_private, write_private};
-use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, SanType,
-};
+use palisade_pool::access::x509::{self, authority_certificate, params_valid_for};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, SanType};
 
 use crate::home::Home;
 use crate::tls::{self, ClientRole, PEM_BYTES_MAX};
 
 /// Validity of server and client certificates in days.
 pub const LEAF_DAYS: u64 = 90;
-/// Validity of the authority's certificate in days.
-const AUTHORITY_DAYS: u64 = 3_650;
+const AUTHORITY_NAME: &str = "Palisade node authority";
 /// File in the folder `tls` with the host names of the server certificate, one on each line.
 const NAMES_FILE: &str = "names";
 
@@ -50,7 +47,7 @@ impl Authority {
         private_dir(&home.tls_dir())?;
         let key = KeyPair::generate()?;
         write_private(&file.with_extension("key"), key.serialize_pem().as_bytes())?;
-        write_private(&file, authority_certificate(&key)?.pem().as_bytes())?;
+        write_private(&file, authority_certificate(AUTHORITY_NAME, &key)?.pem().as_bytes())?;
         Ok(Self { dir: home.tls_dir(), key })
     }
 
@@ -80,11 +77,8 @@ impl Authority {
     }
 
     /// Generates a key and its certificate, and writes them to `NAME.key` and `NAME.pem`.
-    fn issue(&self, name: &str, mut params: CertificateParams) -> Result<Issued> {
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        let key = KeyPair::generate()?;
-        let signed = params.signed_by(&key, &authority_certificate(&self.key)?, &self.key)?;
+    fn issue(&self, name: &str, params: CertificateParams) -> Result<Issued> {
+        let (signed, key) = x509::issue(params, AUTHORITY_NAME, &self.key)?;
         let certificate = self.dir.join(format!("{name}.pem"));
         let private_key = certificate.with_extension("key");
         // Until both files are written they do not match. A node that reloads them meanwhile keeps
@@ -128,19 +122,6 @@ fn read_text(path: &Path) -> Result<String, Problem> {
     String::from_utf8(bytes).map_err(refused)
 }
 
-/// Creates the authority's self-signed certificate. It is also recreated as the issuer for each
-/// signing. Clients that trust the original accept the result, because an issued certificate refers
-/// only to the authority's key and its fixed name.
-fn authority_certificate(key: &KeyPair) -> Result<Certificate> {
-    let mut params = params_valid_for(AUTHORITY_DAYS, Vec::new())?;
-    let name = "Palisade node authority";
-    params.distinguished_name.push(DnType::CommonName, name);
-    let intermediates_max = 0;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(intermediates_max));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    Ok(params.self_signed(key)?)
-}
-
 /// Parameters of the server certificate. It is valid for `names`, for loopback, and for the API's
 /// address `listen`, to which commands on this host connect.
 fn server_params(names: &[String], listen: IpAddr) -> Result<CertificateParams> {
@@ -152,17 +133,6 @@ fn server_params(names: &[String], listen: IpAddr) -> Result<CertificateParams> 
         params.subject_alt_names.push(listen_name);
     }
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    Ok(params)
-}
-
-fn params_valid_for(days: u64, names: Vec<String>) -> Result<CertificateParams> {
-    let mut params = CertificateParams::new(names)?;
-    let today = palisade_clock::unix_seconds() / 86_400;
-    let date = |day: u64| -> Result<_> {
-        Ok(time::OffsetDateTime::from_unix_timestamp((day * 86_400).try_into()?)?)
-    };
-    // Valid from yesterday on, for clients whose clocks are behind.
-    (params.not_before, params.not_after) = (date(today.saturating_sub(1))?, date(today + days)?);
     Ok(params)
 }
 

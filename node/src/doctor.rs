@@ -3,6 +3,7 @@
 
 pub mod deployment;
 pub mod host;
+pub mod pool;
 pub mod production;
 
 /// Result of a check.

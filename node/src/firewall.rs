@@ -26,7 +26,7 @@ use crate::config::Config;
 use crate::config::values::parse_multiaddr;
 use crate::port_holder::Transport;
 
-pub use self::rule::ServicePort;
+pub use self::rule::{ServicePort, Subnet};
 pub use self::table::Firewall;
 
 // The limits on peers are at or above the node's own (`palisade_net::IpGuardLimits`): the firewall only
@@ -46,12 +46,17 @@ type Ports = BTreeSet<ServicePort>;
 impl Firewall {
     /// Builds the rules for a node. If `kept_ports` is set, the host is locked down: of its other
     /// services, only these ports stay open.
+    /// If there are `workers`, the broker runs on this host, and only they may connect to it.
     ///
     /// # Errors
-    /// If a listener of the node has port 0.
-    pub fn new(config: &Config, kept_ports: Option<&Ports>) -> Result<Self, Problem> {
+    /// If a listener of the node has port 0, or if there are `workers` but no broker is configured.
+    pub fn new(
+        config: &Config,
+        kept_ports: Option<&Ports>,
+        workers: &[Subnet],
+    ) -> Result<Self, Problem> {
         let (peer_ports, client_ports) = (peer_ports(config)?, client_ports(config)?);
-        let input = input(config, &peer_ports, &client_ports, kept_ports)?;
+        let input = input(config, &peer_ports, &client_ports, kept_ports, workers)?;
         let mut chains = vec![banned(&peer_ports), input];
         chains.push(peers(config));
         chains.extend((!client_ports.is_empty()).then(clients));
@@ -162,6 +167,7 @@ fn input(
     peer_ports: &Ports,
     client_ports: &Ports,
     kept_ports: Option<&Ports>,
+    workers: &[Subnet],
 ) -> Result<Chain, Problem> {
     let accept = || Part::verdict("accept");
     let api = service_port("api.listen", "tcp", config.api.listen.port())?;
@@ -173,6 +179,8 @@ fn input(
         let parts = [Part::for_ports(&private_ports), Part::reset()];
         rules.push(Rule::new("for this host only", parts));
     }
+    // These come first, so that the open connections of a removed worker are cut too.
+    rules.extend(broker_rules(config, workers)?);
     let known = [Part::of_known_connection(), accept()];
     rules.push(Rule::new("known connections", known));
     let mut jump = |ports: &Ports, chain: &'static str| {
@@ -205,6 +213,27 @@ fn input(
         }),
         rules,
     })
+}
+
+/// Opens the broker's port to `workers` and closes it to all others; no rules without `workers`.
+fn broker_rules(config: &Config, workers: &[Subnet]) -> Result<Vec<Rule>, Problem> {
+    if workers.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Some(section) = &config.workers else {
+        let text = "workers.broker: not set, but --worker needs the broker's port";
+        return Err(Problem::new(ErrorCode::ConfigInvalid, text));
+    };
+    let port = ServicePort { protocol: "tcp", port: section.broker.port() };
+    let for_broker = Part::for_ports(&Ports::from([port]));
+    let admit = |subnet: &Subnet| {
+        Rule::new(
+            "workers",
+            [for_broker.clone(), Part::from_subnet(*subnet), Part::verdict("accept")],
+        )
+    };
+    let others = Rule::new("for workers only", [for_broker.clone(), Part::reset()]);
+    Ok(workers.iter().map(admit).chain([others]).collect())
 }
 
 /// Whether the firewall can drop all peers except the sentries. Rules cannot contain DNS names, so
@@ -271,6 +300,25 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
+    use crate::config::WorkersSection;
+
+    #[test]
+    fn only_workers_reach_a_broker_on_this_host() {
+        let workers = ["10.0.1.0/24", "fd00::7"].map(|text| text.parse().unwrap());
+        let mut config = Config::default();
+        assert!(Firewall::new(&config, None, &workers).is_err());
+        config.workers = Some(WorkersSection::new("10.0.0.5".parse().unwrap()));
+        let text = Firewall::new(&config, None, &workers).unwrap().to_text();
+        let expected = [
+            "4222 } ip saddr 10.0.1.0/24 accept",
+            "4222 } ip6 saddr fd00::7/128 accept",
+            "4222 } reject",
+            "known connections",
+        ];
+        assert!(expected.map(|rule| text.find(rule).expect(rule)).is_sorted(), "{text}");
+        assert!(!Firewall::new(&config, None, &[]).unwrap().to_text().contains("4222"));
+        assert!("10.0.1.0/33".parse::<Subnet>().is_err());
+    }
 
     /// Goal: the admin listener stays reachable with `--lockdown`.
     #[test]
@@ -278,7 +326,7 @@ mod tests {
         let mut config = Config::default();
         config.api.admin_listen = Some(SocketAddr::from(([203, 0, 113, 7], 8646)));
         let kept_ports = Ports::from(["tcp/22".parse().unwrap()]);
-        let rules = Firewall::new(&config, Some(&kept_ports)).unwrap().to_text();
+        let rules = Firewall::new(&config, Some(&kept_ports), &[]).unwrap().to_text();
         let admitted = "meta l4proto . th dport { tcp . 8646 } jump clients";
         assert!(rules.contains(admitted), "{rules}");
         let local = "{ tcp . 8645, tcp . 9464 } reject with tcp reset";
@@ -293,7 +341,7 @@ mod tests {
         config.api.certificate = Some("chain".into());
         config.api.listen = SocketAddr::from(([203, 0, 113, 7], 8645));
         config.metrics.listen = SocketAddr::from(([203, 0, 113, 7], 9464));
-        let rules = |config: &Config| Firewall::new(config, None).unwrap().to_text();
+        let rules = |config: &Config| Firewall::new(config, None, &[]).unwrap().to_text();
         let text = rules(&config);
         let admitted = "{ tcp . 8645, tcp . 9464 } jump clients";
         assert!(text.contains(admitted), "{text}");

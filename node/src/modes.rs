@@ -8,3 +8,5 @@ pub const LOADER_MODE: &str = "__loader";
 pub const RUNNER_MODE: &str = "__runner";
 /// Mode `__supervise DIR`: the parent process of a testnet's nodes.
 pub const SUPERVISOR_MODE: &str = "__supervise";
+/// Mode `__tied PID PROGRAM NAME [ARGUMENT]...`: becomes a program that ends with its parent `PID`.
+pub const TIED_MODE: &str = "__tied";

@@ -2,12 +2,13 @@
 //!
 //! The checks are in [`palisade_node::doctor`]. Those of the sandbox run first, then those of the host, and
 //! depending on the profile those of a deployment and of a running validator. One failed check
-//! fails the command.
+//! fails the command. For a node with workers, the checks of its pool replace those of the sandbox.
 
 use anyhow::Result;
 use clap::ValueEnum;
+use palisade_actors::compute::POOL_TIER;
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_node::doctor::{CheckRow, Verdict, deployment, host, production};
+use palisade_node::doctor::{CheckRow, Verdict, deployment, host, pool, production};
 use serde::Serialize;
 
 use super::Context;
@@ -57,23 +58,28 @@ struct ReportRow<'a> {
 
 /// Runs the checks of the chosen profile on this host and home.
 pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
-    let (sandbox_config, _dir) = sandbox_config(context)?;
+    let load = || context.home.load_config(context.global.config.as_deref());
+    let config = (!args.sandbox).then(load).transpose()?.map(|loaded| loaded.config);
+    let runs_models = config.as_ref().is_none_or(|config| config.workers.is_none());
+    let (sandbox_config, _dir) = runs_models.then(|| sandbox_config(context)).transpose()?.unzip();
     let sandbox_rows: Vec<CheckRow> =
-        palisade_sandbox::doctor(&sandbox_config).into_iter().map(CheckRow::from).collect();
+        sandbox_config.iter().flat_map(palisade_sandbox::doctor).map(CheckRow::from).collect();
     // The tier is `full`, or names the isolation layers that the sandbox lacks on this host.
     let tier = sandbox_rows
         .iter()
         .find(|row| row.check == "tier")
         .map_or_else(String::new, |row| row.found.clone());
     let mut rows = sandbox_rows.clone();
-    if !args.sandbox {
-        let config = context.home.load_config(context.global.config.as_deref())?.config;
+    if let Some(config) = config {
         let running =
             context.home.api_file().exists().then(|| context.node_client().ok()).flatten();
         let required =
             running.as_ref().and_then(|node| Some(node.transport.governance().ok()?.conformance));
-        rows.push(host::conformance(&context.home, required, sandbox_config));
-        let status = running.and_then(|node| node.status().ok());
+        rows.extend(sandbox_config.map(|it| host::conformance(&context.home, required, it)));
+        let status = running.and_then(|node| super::status::fetch(context, &node).ok());
+        if let Some(workers) = &config.workers {
+            rows.extend(pool::rows(&context.home, workers, status.as_ref()));
+        }
         rows.extend(status.as_ref().map(host::history));
         rows.extend(host::upgrade(&context.home, status));
         rows.extend(host::rows(&context.home, &config));
@@ -109,7 +115,7 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     let document = Report {
         schema: "palisade.doctor/1",
         ok: failed.is_empty(),
-        tier,
+        tier: if runs_models { tier } else { POOL_TIER.to_owned() },
         checks: checks.collect(),
     };
     context

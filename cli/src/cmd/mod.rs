@@ -19,6 +19,7 @@ pub(crate) mod man;
 pub(crate) mod model;
 pub(crate) mod net;
 pub(crate) mod node;
+pub(crate) mod pool;
 pub(crate) mod proof;
 mod quorum;
 mod registration;
@@ -34,6 +35,7 @@ mod unsigned;
 pub(crate) mod upgrade;
 pub(crate) mod validator;
 pub(crate) mod verify;
+pub(crate) mod worker;
 
 use std::io::IsTerminal as _;
 
@@ -108,6 +110,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Init(args) => init::run(context, &args),
         Command::Genesis(command) => genesis::run(context, &command),
         Command::Node(command) => node::run(context, &command),
+        Command::Worker(args) => worker::run(context, args),
         Command::Status(args) => status::run(context, &args),
         Command::Health(args) => status::health(context, &args),
         Command::Doctor(args) => doctor::run(context, &args),
@@ -130,6 +133,7 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Audit(command) => audit::run(context, &command),
         Command::Chain(group) => run_group(context, &group, chain::run),
         Command::Net(command) => net::run(context, &command),
+        Command::Pool(args) => pool::run(context, &args),
         Command::Certs(command) => certs::run(context, &command),
         Command::Sandbox(command) => sandbox::run(context, &command),
         Command::Drain(args) => net::drain(context, &args),

@@ -12,7 +12,7 @@ use palisade_api::status::{Status, SyncStatus};
 use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_net::{JsonPeerStore, PeerStore as _};
 use palisade_node::config::NodeRole;
-use palisade_node::firewall::{self, Firewall, ServicePort};
+use palisade_node::firewall::{self, Firewall, ServicePort, Subnet};
 use palisade_node::timestamp::rfc3339;
 use serde::Serialize;
 
@@ -46,6 +46,9 @@ pub(crate) struct FirewallArgs {
     /// Port of another service that stays open, such as tcp/22 for SSH; repeat for more.
     #[arg(long, value_name = "PROTOCOL/PORT", requires = "lockdown")]
     keep: Vec<ServicePort>,
+    /// For a broker on this host: address or subnet of workers, which alone may reach it; repeat for more.
+    #[arg(long = "worker", value_name = "CIDR", conflicts_with = "bans")]
+    workers: Vec<Subnet>,
     /// Print only the commands that update the banned addresses in rules that are already loaded.
     #[arg(long, conflicts_with_all = ["lockdown", "format"])]
     bans: bool,
@@ -137,7 +140,12 @@ fn check(context: &Context) -> Result<Exit> {
 fn print_firewall(context: &Context, args: &FirewallArgs) -> Result<Exit> {
     let config = context.checked_config()?.config;
     let kept = args.keep.iter().copied().collect();
-    let rules = Firewall::new(&config, args.lockdown.then_some(&kept))?;
+    let rules = Firewall::new(&config, args.lockdown.then_some(&kept), &args.workers)?;
+    if args.lockdown && config.workers.is_some() && args.workers.is_empty() {
+        context.output.progress(
+            "warning: if the broker runs on this host, admit its workers with --worker CIDR",
+        );
+    }
     let metrics = config.metrics.listen;
     if !metrics.ip().is_loopback() && !config.metrics_use_tls(metrics) {
         context.output.progress(

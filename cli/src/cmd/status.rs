@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use palisade_api::pool::WorkerPool;
 use palisade_api::status::{Check, GovernanceStatus, Liveness, Readiness, Status, StatusSchema};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_node::config::NodeRole;
+use palisade_node::doctor::{self, Verdict};
 use palisade_node::run::HaltFile;
 use palisade_sdk::{faulty_node, parse_response};
 use serde::Serialize;
@@ -14,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::Context;
 use super::gov::describe_deadline;
+use crate::admin;
 use crate::client::node_client::NodeClient;
 
 use crate::output::Format;
@@ -26,7 +29,7 @@ pub(crate) struct StatusArgs {
     /// Exit with code 8 if this node cannot earn rewards.
     #[arg(long)]
     check: bool,
-    /// List every failing check with its remedy.
+    /// List every failing check with its remedy, and every worker.
     #[arg(long)]
     why: bool,
     /// Print the status again at every new height; --check then has no effect.
@@ -44,9 +47,10 @@ enum Goal {
 }
 
 /// The checks that can come to pass without this node's operator.
-const PASSING_BY_THEMSELVES: [ErrorCode; 11] = [
+const PASSING_BY_THEMSELVES: [ErrorCode; 13] = [
     ErrorCode::CheckActive,
     ErrorCode::CheckAvailable,
+    ErrorCode::CheckBroker,
     ErrorCode::CheckChainTime,
     ErrorCode::CheckClock,
     ErrorCode::CheckCommitAge,
@@ -56,6 +60,7 @@ const PASSING_BY_THEMSELVES: [ErrorCode; 11] = [
     ErrorCode::CheckSigning,
     ErrorCode::CheckSync,
     ErrorCode::CheckWatermark,
+    ErrorCode::CheckWorkers,
 ];
 
 #[derive(clap::Args, Debug)]
@@ -93,7 +98,7 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     if let Some(goal) = args.until {
         return wait_until(context, &node, goal, args.why);
     }
-    let status = node.status()?;
+    let status = fetch(context, &node)?;
     // The home of a client has no node, and may show that of this host.
     if args.check || !is_home_of_client(context) {
         check_has_started(context)?;
@@ -105,13 +110,26 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     })
 }
 
+/// Gets the node's status. Only the admin API shows its pool, so that is asked too if this user can.
+pub(super) fn fetch(context: &Context, node: &NodeClient) -> Result<Status> {
+    let public = node.status()?;
+    if !public.checks.iter().any(|check| check.check == "workers") {
+        return Ok(public);
+    }
+    match admin::get::<Status>(context, "/v1/admin/status") {
+        Ok(private) if private.peer_id == public.peer_id => Ok(private),
+        Err(error) if context.global.admin_api.is_some() => Err(error),
+        _ => Ok(public),
+    }
+}
+
 fn wait_until(context: &Context, node: &NodeClient, goal: Goal, why: bool) -> Result<Exit> {
     let mut reported = None;
     loop {
         if let Some(exit) = print_halt(context) {
             return Ok(exit);
         }
-        let status = node.status()?;
+        let status = fetch(context, node)?;
         check_has_started(context)?;
         let failing: Vec<&Check> = status.checks.iter().filter(|check| !check.ok).collect();
         let needs_person =
@@ -222,6 +240,13 @@ fn format_status(status: &Status, with_checks: bool) -> String {
             "{state}: in no first call of a job, and called later only if the others do not suffice"
         )),
     }
+    lines.extend(status.pool.iter().flat_map(pool_lines));
+    for worker in status.pool.iter().filter(|_| with_checks).flat_map(|pool| &pool.workers) {
+        lines.push(format!(
+            "worker {} ({})  slots {}  running {}  models {}",
+            worker.name, worker.instance, worker.slots, worker.seats_running, worker.models
+        ));
+    }
     lines.extend(governance_lines(&status.governance));
     // The memory can limit what a validator earns without failing.
     let explains = |check: &&Check| !check.ok || check.check == "memory";
@@ -230,6 +255,21 @@ fn format_status(status: &Status, with_checks: bool) -> String {
         lines.extend(check.fix.iter().map(|fix| format!("  fix: {fix}")));
     }
     lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
+}
+
+fn pool_lines(pool: &WorkerPool) -> Vec<String> {
+    let mut lines = vec![doctor::pool::summary(pool)];
+    lines.extend(pool.broker_problem.clone());
+    lines.extend(
+        pool.refused.iter().map(|it| format!("worker {} is refused: {}", it.name, it.message)),
+    );
+    if let Some(expiry) = pool.certificate_expiry {
+        let row = doctor::pool::certificates(expiry.0 / 1_000, palisade_clock::unix_seconds());
+        if row.verdict != Verdict::Pass {
+            lines.push(format!("warning: {}: {}", row.found, row.remedy));
+        }
+    }
+    lines
 }
 
 fn governance_lines(governance: &GovernanceStatus) -> impl Iterator<Item = String> {
@@ -259,7 +299,7 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
     }
     let mut last_height = None;
     loop {
-        let status = node.status()?;
+        let status = fetch(context, node)?;
 
         if last_height != Some(status.height) {
             context.output.event(&status, &format_status(&status, args.why));

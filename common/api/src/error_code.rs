@@ -130,6 +130,7 @@ registry! {
         ChainOther "chain.other" 409 Config "The node is on another chain" "Select the right node with palisade --api URL, or the right home with palisade --home HOME.";
         CheckActive "check.active" 503 CheckFailed "The validator's stake is not active yet" "Keep the node running: it activates its stake by itself. palisade validator status shows when.";
         CheckAvailable "check.available" 503 CheckFailed "The chain shows the validator as unavailable for jobs" "Keep the node running. Its next report makes it available, if no other check of palisade status --why fails.";
+        CheckBroker "check.broker" 503 CheckFailed "The node cannot use the broker of its workers" "palisade doctor on the node's host names the cause and the remedy. The node keeps voting.";
         CheckChainTime "check.chain_time" 503 CheckFailed "The chain's time is ahead of this clock" "If this clock is wrong, synchronise it. Otherwise the validators' clocks were ahead: blocks go on, and the chain's time stands still until the clocks reach it. palisade status --why shows how long.";
         CheckClock "check.clock" 503 CheckFailed "The clock is off" "Synchronise it (chrony, systemd-timesyncd), then palisade status --why.";
         CheckCommitAge "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade chain validators shows who has voted last; the operators of the missing nodes must start them (docs/operations/chain-stopped.md).";
@@ -154,6 +155,7 @@ registry! {
         CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
         CheckVersion "check.version" 503 CheckFailed "Most connected validators run a release for a newer protocol" "palisade gov status shows the upgrade; palisade upgrade prepare FILE puts its release in place.";
         CheckWatermark "check.watermark" 503 CheckFailed "The node has lost the blocks or the log of its last votes" "It signs again once the chain has passed that height: palisade status --until earning. Do not touch the sign-state. If the chain needs this vote, follow docs/operations/chain-stopped.md.";
+        CheckWorkers "check.workers" 503 CheckFailed "No worker can take a seat" "Start palisade worker. If one runs, its log says what is wrong, and palisade status on the node's host lists refused workers.";
         CheckpointInvalid "checkpoint.invalid" 400 Usage "Invalid checkpoint" "Give SIZE:ROOT, as palisade chain checkpoint prints it, or the https:// URL of a source that you trust. Plain HTTP is accepted only on loopback.";
         CheckpointNeeded "checkpoint.needed" 503 Unavailable "The client cannot tell who the chain's validators are now" "Ask an operator that you trust to run palisade chain checkpoint, and add --checkpoint SIZE:ROOT to your command. The URL of its node works too, with HTTPS or on loopback.";
         CodeUnknown "code.unknown" 404 NotFound "Unknown error code" "palisade explain all";

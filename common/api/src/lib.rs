@@ -32,6 +32,7 @@ pub mod models;
 mod named;
 pub mod network;
 pub mod openapi;
+pub mod pool;
 mod printable;
 mod problem;
 pub mod registry;

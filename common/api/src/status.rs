@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 use crate::ErrorCode;
 use crate::governance::{Deadline, Upgrade};
+use crate::pool::WorkerPool;
 use crate::validators::{Availability, ValidatorState};
 use crate::wire::{self, names, schema_tag};
 
@@ -67,6 +68,11 @@ pub struct Status {
     pub reason: Option<ErrorCode>,
     pub checks: Vec<Check>,
     pub sandbox: SandboxStatus,
+    /// The node's workers. Missing if it has no pool, or if the caller is neither its operator nor an
+    /// auditor.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub pool: Option<WorkerPool>,
     /// Byzantine profile that is switched on, on local chains.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
@@ -178,7 +184,7 @@ impl SyncStatus {
 /// The isolation that a host gives to jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SandboxStatus {
-    /// `full`, or the layers that this host lacks.
+    /// `full`, or the layers that this host lacks; `workers` if jobs run on workers.
     pub tier: String,
     /// Whether the sandbox can run jobs.
     pub open: bool,

@@ -81,6 +81,10 @@ pub struct Validator {
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub active_from: Height,
+    /// The number of hosts that its node has declared, from 1 to 256. A node without workers declares 1.
+    pub hosts: u16,
+    /// The number by which its capacity is multiplied: `hosts`, up to the highest number that more than a third of the voting power declares.
+    pub counted_hosts: u16,
     /// Seats in which it has neither attested nor given up.
     pub open_seats: u32,
     /// The work of those seats, in fuel.
@@ -190,6 +194,7 @@ names! {
         SandboxFailed = "sandbox_failed",
         NotConforming = "not_conforming",
         DiskShort = "disk_short",
+        NoWorkers = "no_workers",
         Silent = "silent",
     }
 }
@@ -205,6 +210,7 @@ impl From<events::Availability> for Availability {
                 UnavailableReason::SandboxFailed => State::SandboxFailed,
                 UnavailableReason::NotConforming => State::NotConforming,
                 UnavailableReason::DiskShort => State::DiskShort,
+                UnavailableReason::NoWorkers => State::NoWorkers,
             },
         };
         Self { state }

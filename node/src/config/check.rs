@@ -12,7 +12,7 @@ use palisade_net::{Multiaddr, NODE_ADDRESSES_MAX};
 use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};
 use palisade_protocol::keys::PublicKey;
-use palisade_protocol::limits::MONIKER_BYTES_MAX;
+use palisade_protocol::limits::{HOSTS_MAX, MONIKER_BYTES_MAX};
 use tracing_subscriber::EnvFilter;
 
 use super::values::parse_multiaddr;
@@ -21,7 +21,7 @@ use super::{ApiSection, Config, LimitsSection, MetricsSection};
 /// Maximum of the factors in `[limits]`. Multiplied rates that exceed 32 bits saturate.
 const FACTOR_MAX: u32 = 1_000;
 /// Maximum number of concurrent jobs. Each needs a user id of its own.
-const SLOTS_MAX: u16 = 16;
+pub(crate) const SLOTS_MAX: u16 = 16;
 /// Valid values of `sandbox.uid_base`. Ids below 1000 belong to the system. Slot `n` runs its jobs
 /// as `uid_base + n`, so the upper bound leaves room for all slots.
 const UID_BASE_RANGE: std::ops::RangeInclusive<u32> = 1_000..=u32::MAX - 1_000;
@@ -92,6 +92,12 @@ impl Config {
             return Err(InvalidValue::new("storage.snapshot_interval", text));
         }
         self.check_sandbox()?;
+        if let Some(workers) = &self.workers
+            && !(1..=HOSTS_MAX).contains(&workers.hosts_max)
+        {
+            let text = format!("{}, 1 to {HOSTS_MAX} allowed", workers.hosts_max);
+            return Err(InvalidValue::new("workers.hosts_max", text));
+        }
         EnvFilter::try_new(&self.log.filter).map(drop).map_err(|error| {
             let text = format!("{:?}: {error}; as in \"info,palisade_net=debug\"", self.log.filter);
             InvalidValue::new("log.filter", text)

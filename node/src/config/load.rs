@@ -227,7 +227,7 @@ pub fn commented_default() -> String {
     text.push_str(
         "# In [keys]: password_file = \"password\" (path relative to the home, mode 0600)\n",
     );
-    text
+    text + WORKERS_SECTION
 }
 
 // Commented-out examples for `config default`. Their keys have no default value, so the serialized
@@ -239,6 +239,10 @@ const TLS_KEYS: &str = "# Set both files to serve the API over TLS, and the metr
                         # certificate = \"tls/server.pem\"\n# private_key = \"tls/server.key\"\n\
                         # Administration over TLS, for clients with a certificate from palisade certs client.\n\
                         # admin_listen = \"127.0.0.1:8646\"\n";
+
+const WORKERS_SECTION: &str = "\n# Runs jobs on workers instead of this host. palisade pool init creates the credentials.\n\
+                               # [workers]\n# broker = \"10.0.0.5:4222\"\n\
+                               # credentials = \"pool/node\"\n# hosts_max = 256\n";
 
 const ANNOUNCE_KEY: &str = "# Addresses announced to peers; by default the listen addresses. An empty \
                             list announces none.\n\
@@ -357,6 +361,22 @@ mod tests {
         let loaded = load(Some(&file), &env(&[(variable, "7")])).unwrap();
         let problem = loaded.check(None).unwrap_err();
         assert!(problem.detail.starts_with(variable), "{}", problem.detail);
+    }
+
+    #[test]
+    fn workers_need_a_broker_a_validator_and_a_possible_number_of_hosts() {
+        let check = |pairs: &[(&str, &str)]| load(None, &env(pairs))?.check(None);
+        let broker = ("PALISADE__WORKERS__BROKER", "10.0.0.5:4222");
+        check(&[broker]).unwrap();
+        for (pairs, expected) in [
+            (&[("PALISADE__WORKERS__HOSTS_MAX", "4")][..], "missing field `broker`"),
+            (&[(broker.0, "nats://a:1")], "HOST:PORT"),
+            (&[broker, ("PALISADE__WORKERS__HOSTS_MAX", "0")], "1 to 256"),
+            (&[broker, ("PALISADE__NODE__ROLE", "full")], "only validators"),
+        ] {
+            let detail = check(pairs).unwrap_err().detail;
+            assert!(detail.contains(expected), "{detail}");
+        }
     }
 
     #[test]

@@ -18,8 +18,10 @@ use std::path::PathBuf;
 use palisade_actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 use palisade_actors::engine::sandboxed::Resources;
 use palisade_actors::execution::capacity::Capacity;
+use palisade_pool::access::BrokerAddress;
 use palisade_protocol::engine::THREADS_MAX;
 use palisade_protocol::history::{BadCheckpoint, Checkpoint};
+use palisade_protocol::limits::HOSTS_MAX;
 use palisade_protocol::params::Params;
 use serde::{Deserialize, Serialize};
 pub use values::Size;
@@ -43,6 +45,8 @@ pub struct Config {
     pub keys: KeysSection,
     /// The sandbox in which jobs run.
     pub sandbox: SandboxSection,
+    /// A pool of workers that runs this validator's jobs. With this section the node starts no sandbox.
+    pub workers: Option<WorkersSection>,
     /// Use of the disk.
     pub storage: StorageSection,
     /// The log, which a node writes to stderr.
@@ -188,6 +192,35 @@ pub struct SandboxSection {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WorkersSection {
+    /// Address of the NATS broker, as `HOST:PORT`; required. The host must be a name in the broker's certificate.
+    pub broker: BrokerAddress,
+    /// The node's folder from `palisade pool init`, relative to the home.
+    #[serde(default = "WorkersSection::default_credentials")]
+    pub credentials: PathBuf,
+    /// Most hosts that the validator declares to the chain, 1 to 256. Two slots of workers count as one host.
+    #[serde(default = "WorkersSection::default_hosts_max")]
+    pub hosts_max: u16,
+}
+
+impl WorkersSection {
+    /// The section with defaults for all other keys.
+    pub fn new(broker: BrokerAddress) -> Self {
+        let (credentials, hosts_max) = (Self::default_credentials(), Self::default_hosts_max());
+        Self { broker, credentials, hosts_max }
+    }
+
+    fn default_credentials() -> PathBuf {
+        PathBuf::from("pool/node")
+    }
+
+    fn default_hosts_max() -> u16 {
+        HOSTS_MAX
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageSection {
     /// Maximum size of all models and uploaded inputs together. A validator needs a third more than the
@@ -260,7 +293,8 @@ const NOISY_LIBRARIES: [&str; 10] = [
 pub(crate) fn default_filter(level: &str) -> String {
     let directives: Vec<String> =
         NOISY_LIBRARIES.iter().map(|name| format!("{name}=warn")).collect();
-    format!("{level},{}", directives.join(","))
+    // The NATS client logs each failed reconnect. The pool reports the cause, once a minute.
+    format!("{level},{},async_nats=off", directives.join(","))
 }
 
 impl Default for NodeSection {
@@ -359,11 +393,16 @@ impl Default for SandboxSection {
     }
 }
 
+/// The cores that this process may use, by its affinity and the quota of its control group.
+pub(crate) fn cores() -> u16 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    u16::try_from(cores).unwrap_or(u16::MAX)
+}
+
 impl SandboxSection {
     /// What jobs may use on this host.
     pub(crate) fn resources(&self) -> Resources {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let cores = u16::try_from(cores).unwrap_or(u16::MAX);
+        let cores = cores();
         // The node needs a fraction of a core, and has priority over jobs. A larger host leaves it a whole one.
         let cores = if cores > 2 { cores - 1 } else { cores };
         let threads_max = if self.threads == 0 { THREADS_MAX } else { self.threads };

@@ -30,6 +30,11 @@ impl Config {
                 "a seed does not follow the chain: remove this line, or set node.role = \"full\"";
             return Err(InvalidValue::new("node.checkpoint", text.to_owned()));
         }
+        if self.node.role != NodeRole::Validator && self.workers.is_some() {
+            let text =
+                "only validators run jobs: remove [workers], or set node.role = \"validator\"";
+            return Err(InvalidValue::new("workers.broker", text.to_owned()));
+        }
         match contradiction(self.node.role, net) {
             None => Ok(()),
             Some((key, text)) => Err(InvalidValue::new(key, text.to_owned())),

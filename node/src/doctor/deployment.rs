@@ -170,6 +170,13 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
         "every attack is blocked, tier full",
         "palisade doctor --sandbox; or name the missing layer in sandbox.allow_degraded",
     );
+    if config.workers.is_some() {
+        return CheckRow::manual(
+            "D4 sandbox",
+            needed,
+            "palisade doctor --sandbox on each worker's host",
+        );
+    }
     let failing = sandbox.iter().find(|row| row.verdict == Verdict::Fail);
     let tier =
         sandbox.iter().find(|row| row.check == "tier").map_or("unknown", |row| row.found.as_str());

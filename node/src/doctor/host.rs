@@ -37,12 +37,13 @@ const TIME_DAEMON_FILES: [(&str, &str); 4] = [
 
 /// All rows about this machine.
 pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
-    let mut rows = vec![processor()];
+    let runs_models = config.workers.is_none();
+    let mut rows = Vec::from_iter(runs_models.then(processor));
     rows.extend(ports(home, config));
     rows.extend([descriptors(), clock(), disk(&home.data_dir(), config.storage.reserve)]);
     if let Some(chain) = home.chain().ok().filter(|_| config.node.role == NodeRole::Validator) {
         rows.push(registry(&home.data_dir(), &config.storage, &chain.genesis.params));
-        rows.push(memory(config, &chain.genesis.params));
+        rows.extend(runs_models.then(|| memory(config, &chain.genesis.params)));
     }
     rows
 }

@@ -29,6 +29,28 @@ impl FromStr for ServicePort {
     }
 }
 
+/// An IP address, or a range of them in CIDR notation such as `10.0.1.0/24`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Subnet {
+    address: IpAddr,
+    prefix_bits: u8,
+}
+
+impl FromStr for Subnet {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parse = || {
+            let (address, prefix) = text.split_once('/').unzip();
+            let address: IpAddr = address.unwrap_or(text).parse().ok()?;
+            let bits = if address.is_ipv4() { 32 } else { 128 };
+            let prefix_bits = prefix.map_or(Ok(bits), str::parse::<u8>).ok()?;
+            (prefix_bits <= bits).then_some(Self { address, prefix_bits })
+        };
+        parse().ok_or_else(|| format!("{text:?} is not a subnet: write 10.0.1.7 or 10.0.1.0/24"))
+    }
+}
+
 /// A token-bucket limit on new connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rate {
@@ -151,6 +173,16 @@ impl Part {
         let set = format!("@{}", family.set(set));
         let set = Self::new(set.clone(), json!(set));
         Self::equals(&Self::source(family, None), &set)
+    }
+
+    /// Matches packets whose source address is in a subnet.
+    pub(super) fn from_subnet(Subnet { address, prefix_bits }: Subnet) -> Self {
+        let header = if address.is_ipv4() { "ip" } else { "ip6" };
+        let json = json!({"prefix": {"addr": address, "len": prefix_bits}});
+        Self::equals(
+            &Self::field(header, "saddr"),
+            &Self::new(format!("{address}/{prefix_bits}"), json),
+        )
     }
 
     /// Matches packets of `family`. It must precede a statement that uses a dynamic set, because

@@ -1,6 +1,7 @@
 //! Explorer page for the sandbox in which this node runs models.
 
 use maud::{Markup, html};
+use palisade_actors::compute::POOL_TIER;
 use palisade_api::sandbox::Sandbox;
 
 use super::format::Text;
@@ -8,6 +9,9 @@ use super::table::{cell, fields, table};
 
 /// Renders the sandbox's status and the number of runs that it has killed, by cause.
 pub(crate) fn show(sandbox: &Sandbox) -> Markup {
+    if sandbox.tier == POOL_TIER {
+        return html! { p { "This node runs no models. Its workers run them, in sandboxes of their own." } };
+    }
     let kills =
         sandbox.kills.iter().map(|(cause, runs)| [cell("cause", cause), cell("runs", runs)]);
     html! {

@@ -36,6 +36,7 @@ pub(crate) fn list(validators: &[Validator]) -> Markup {
             cell("share of voting power", Meter { value: share, threshold: None }),
             cell("commission", format_rate(validator.commission_bps)),
             cell("availability", State(validator.availability.state.name())),
+            cell("hosts", u32::from(validator.hosts)),
             cell("open seats", validator.open_seats),
             cell("held slash", held.reduce(Amount::saturating_add)),
         ]
@@ -167,6 +168,8 @@ fn properties(validator: &Validator) -> Markup {
                 h2 { "Work" }
                 (fields(&[
                     cell("availability", State(validator.availability.state.name())),
+                    cell("declared hosts", u32::from(validator.hosts)),
+                    cell("counted hosts", u32::from(validator.counted_hosts)),
                     cell("open seats", validator.open_seats),
                     cell("open work in fuel", validator.open_work),
                     cell("missed turns", validator.missed_turns),

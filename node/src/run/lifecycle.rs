@@ -9,20 +9,21 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Result, bail};
 use clap::ColorChoice;
 use palisade_actors::byzantine::Profiles;
-use palisade_actors::engine::Engine;
+use palisade_actors::compute::Compute;
 use palisade_actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::file;
 use palisade_metrics::Registry;
 use palisade_net::JsonPeerStore;
+use palisade_pool::dispatcher::Dispatcher;
 use palisade_protocol::keys::PublicKey;
 use palisade_storage::Storage;
 use palisade_storage::open::Recovered;
 
 use super::log::{self, LogFilter};
 use super::network_settings::net_config;
-use super::open::{HotKeys, decrypt_keys, open_sandbox, open_store};
+use super::open::{HotKeys, decrypt_keys, open_pool, open_sandbox, open_store};
 use super::signals::Signals;
 use super::sockets::{self, InheritedSockets, Sockets};
 use super::{finish_rotation, halt, notify};
@@ -86,8 +87,14 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
     halt::HaltFile::remove(home);
     let (keys, key_folder) = decrypt_keys(home, options.password_file.as_deref(), &config, &chain)?;
     let sockets = Sockets::open(options.inherited_sockets, &config)?;
-    let (engine, host) = open_sandbox(home, &config, &chain)?;
     let registry = Registry::new();
+    let (compute, pool, host) = if let Some(workers) = &config.workers {
+        let (pool, host) = open_pool(home, workers, &registry)?;
+        (Compute::Pool(Arc::new(pool.clone())), Some(pool), host)
+    } else {
+        let (engine, host) = open_sandbox(home, &config, &chain)?;
+        (Compute::Embedded(engine), None, host)
+    };
     let supervisor = Supervisor::new();
     let (storage, recovered) =
         open_store(home, &config, &chain, &keys, lock, &supervisor, &registry)?;
@@ -98,7 +105,7 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
         &chain,
         keys,
         (storage, recovered),
-        (engine, profiles),
+        (compute, profiles),
         (&registry, &supervisor),
     );
     let (node, peer_id) = started.map_err(|error| start_problem(home, error))?;
@@ -108,6 +115,7 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
         chain,
         peer_id,
         host,
+        pool,
         registry,
         key_folder,
         log_filter,
@@ -158,7 +166,7 @@ fn start(
     chain: &Chain,
     keys: HotKeys,
     (storage, recovered): (Storage, Recovered),
-    (engine, profiles): (Arc<dyn Engine>, Arc<dyn Profiles>),
+    (compute, profiles): (Compute, Arc<dyn Profiles>),
     (registry, supervisor): (&Registry, &Supervisor),
 ) -> Result<(NodeHandle, String), StartError> {
     let peer = peer_id::of(&keys.peer.public());
@@ -182,7 +190,7 @@ fn start(
         doppelganger_check: config.node.local_doppelganger_check,
         checkpoint,
         peer_store: Arc::new(JsonPeerStore::new(home.data_dir())),
-        engine,
+        compute,
         profiles,
         registry: registry.clone(),
         supervisor: supervisor.clone(),
@@ -217,6 +225,7 @@ struct ApiParts {
     chain: Chain,
     peer_id: String,
     host: HostInfo,
+    pool: Option<Dispatcher>,
     registry: Registry,
     key_folder: KeyFolder,
     log_filter: LogFilter,
@@ -249,6 +258,7 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
         ),
         peer_id: parts.peer_id,
         host: parts.host,
+        pool: parts.pool,
         registry: parts.registry,
         key_folder: parts.key_folder,
         nonces: Mutex::default(),

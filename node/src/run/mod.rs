@@ -20,6 +20,7 @@ mod notify;
 mod open;
 mod signals;
 mod sockets;
+mod worker;
 
 pub use halt::HaltFile;
 pub use lifecycle::{RunOptions, exit_with_parent, run};
@@ -27,3 +28,4 @@ pub(crate) use log::LogFilter;
 pub(crate) use open::upload_quota_bytes;
 pub use open::{parse_degradations, segment_sizes, tier_warning};
 pub use sockets::{InheritedSockets, describe_port_owner, inherited_sockets};
+pub use worker::{WorkerOptions, default_worker_slots, run_worker};

@@ -38,6 +38,15 @@ pub(super) async fn report_alive(node: &NodeHandle) {
     }
 }
 
+/// Sends watchdog messages for as long as it is polled. It never completes.
+pub(super) async fn keep_reporting_alive() {
+    let Some(interval) = watchdog_interval() else { return std::future::pending().await };
+    loop {
+        notify("WATCHDOG=1");
+        tokio::time::sleep(interval).await;
+    }
+}
+
 fn notify(state: &str) {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else {
         return;

@@ -1,11 +1,12 @@
 //! Startup steps of a node that run before its actors start: decrypting the keys, and opening the
 //! sandbox and the storage. `lifecycle::run` calls them in this order.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use palisade_actors::engine::sandboxed::SandboxEngine;
+use palisade_actors::compute::POOL_TIER;
+use palisade_actors::engine::sandboxed::{Resources, SandboxEngine};
 use palisade_actors::engine::{ClosedEngine, Engine};
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
@@ -13,6 +14,8 @@ use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::file::KeyFile;
 use palisade_keystore::{KeyRole, file, password};
 use palisade_metrics::Registry;
+use palisade_pool::dispatcher::{self, Dispatcher};
+use palisade_protocol::digest::Digest;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::params::Params;
@@ -29,7 +32,7 @@ use palisade_storage::{OpenError, Storage};
 use zeroize::Zeroizing;
 
 use super::codec::own_runner;
-use crate::config::{Config, NodeRole};
+use crate::config::{Config, NodeRole, SandboxSection, WorkersSection};
 use crate::home::{Chain, Home};
 use crate::keys::rotation;
 use crate::keys::rotation::KeyFolder;
@@ -136,6 +139,33 @@ pub fn tier_warning(tier: &str) -> Option<String> {
     Tier::from_name(tier).warning()
 }
 
+/// Creates the sandbox's directory, and returns its settings.
+pub(super) fn sandbox_settings(section: &SandboxSection, dir: PathBuf) -> Result<SandboxConfig> {
+    std::fs::create_dir_all(&dir)?;
+    let mut settings = SandboxConfig::new(dir);
+    settings.uid_base = section.uid_base;
+    settings.allow_degraded = parse_degradations(&section.allow_degraded)?;
+    Ok(settings)
+}
+
+/// Starts the engine of a node or worker; see [`SandboxEngine::start`].
+pub(super) fn start_engine(
+    sandbox: Sandbox,
+    mut resources: Resources,
+    conformance: Option<Digest>,
+) -> Result<Arc<dyn Engine>> {
+    let tier = sandbox.tier();
+    if let Some(reason) = tier.warning() {
+        tracing::warn!(%tier, %reason, "sandbox_degraded");
+    }
+    if tier.has(Degradation::Namespaces) {
+        // Without a user namespace, the task limit of a job counts all threads of its user,
+        // so the job could not start another one.
+        resources.capacity.threads_max = 1;
+    }
+    Ok(Arc::new(SandboxEngine::start(own_runner(sandbox)?, resources, conformance)?))
+}
+
 /// Opens the sandbox. Returns the engine that runs jobs, and the facts about this host that the
 /// API's health checks report. If the sandbox cannot be opened, the engine declines all jobs, and
 /// the node still votes. The engine of a validator starts its conformance check, which also fails on
@@ -145,29 +175,16 @@ pub(super) fn open_sandbox(
     config: &Config,
     chain: &Chain,
 ) -> Result<(Arc<dyn Engine>, HostInfo)> {
-    let work_dir = home.run_dir().join("sandbox");
-    std::fs::create_dir_all(&work_dir)?;
-    let mut settings = SandboxConfig::new(work_dir);
-    settings.uid_base = config.sandbox.uid_base;
-    settings.allow_degraded = parse_degradations(&config.sandbox.allow_degraded)?;
+    let settings = sandbox_settings(&config.sandbox, home.run_dir().join("sandbox"))?;
     let data = home.data_dir();
     let cpu_error = palisade_runner::check_cpu_features().err().map(|error| error.to_string());
     match Sandbox::open(settings.clone()) {
         Ok((sandbox, _)) => {
             let tier = sandbox.tier().to_string();
-            if let Some(reason) = sandbox.tier().warning() {
-                tracing::warn!(%tier, %reason, "sandbox_degraded");
-            }
             let is_validator = config.node.role == NodeRole::Validator;
             let conformance = is_validator.then_some(chain.likely_conformance());
-            let mut resources = config.sandbox.resources();
-            if sandbox.tier().has(Degradation::Namespaces) {
-                // Without a user namespace, the task limit of a job counts all threads of its user,
-                // so the job could not start another one.
-                resources.capacity.threads_max = 1;
-            }
-            let engine = SandboxEngine::start(own_runner(sandbox)?, resources, conformance)?;
-            Ok((Arc::new(engine), HostInfo { tier, sandbox_error: None, cpu_error, data }))
+            let engine = start_engine(sandbox, config.sandbox.resources(), conformance)?;
+            Ok((engine, HostInfo { tier, sandbox_error: None, cpu_error, data }))
         }
         Err(error) => {
             let tier = palisade_sandbox::probe_tier(settings).to_string();
@@ -177,6 +194,22 @@ pub(super) fn open_sandbox(
             Ok((Arc::new(engine), HostInfo { tier, sandbox_error: Some(reason), cpu_error, data }))
         }
     }
+}
+
+/// Prepares the pool of a node that has workers, and therefore opens no sandbox.
+pub(super) fn open_pool(
+    home: &Home,
+    workers: &WorkersSection,
+    registry: &Registry,
+) -> Result<(Dispatcher, HostInfo)> {
+    let settings = dispatcher::Settings {
+        broker: workers.broker.clone(),
+        credentials: home.root().join(&workers.credentials),
+        hosts_max: workers.hosts_max,
+    };
+    let (tier, data) = (POOL_TIER.to_owned(), home.data_dir());
+    let host = HostInfo { tier, sandbox_error: None, cpu_error: None, data };
+    Ok((Dispatcher::new(settings, registry)?, host))
 }
 
 /// Opens the storage, which first recovers its files from a possible crash.

@@ -82,7 +82,7 @@ fn reload_certificate(certificate: Option<&Certificate>) {
 }
 
 /// Waits for SIGTERM, or for SIGINT, which Ctrl-C sends.
-async fn stop_requested(term: &mut Signal, interrupt: &mut Signal) {
+pub(super) async fn stop_requested(term: &mut Signal, interrupt: &mut Signal) {
     tokio::select! {
         _ = term.recv() => {}
         _ = interrupt.recv() => {}

@@ -92,7 +92,7 @@ impl Sockets {
     }
 }
 
-fn bind(key: &str, address: SocketAddr) -> Result<TcpListener> {
+pub(super) fn bind(key: &str, address: SocketAddr) -> Result<TcpListener> {
     TcpListener::bind(address)
         .map_err(|error| bind_problem(key, &address.to_string(), &error).into())
 }

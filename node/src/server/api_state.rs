@@ -7,6 +7,7 @@ use palisade_actors::node::NodeHandle;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::auth::UsedNonces;
 use palisade_metrics::Registry;
+use palisade_pool::dispatcher::Dispatcher;
 use palisade_protocol::digest::ValidatorId;
 
 use super::handlers::events::FrameCache;
@@ -44,6 +45,8 @@ pub(crate) struct ApiState {
     pub(crate) models: ModelSummaries,
     pub(crate) frames: FrameCache,
     pub(crate) host: HostInfo,
+    /// `None` if the node runs models itself.
+    pub(crate) pool: Option<Dispatcher>,
     /// The metrics of the whole node, which `GET /metrics` exports.
     pub(crate) registry: Registry,
     pub(crate) metrics: ApiMetrics,

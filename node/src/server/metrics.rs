@@ -88,17 +88,25 @@ const VALIDATOR_STATES: [&str; 7] =
 pub fn metric_families() -> Result<Vec<Family>, palisade_metrics::Error> {
     let registry = Registry::new();
     palisade_actors::node::register_metrics(&registry)?;
+    palisade_pool::dispatcher::register_metrics(&registry)?;
     ApiMetrics::new(&registry)?;
+    palisade_pool::worker::WorkerMetrics::new(&registry)?;
     Ok(registry.families())
+}
+
+/// Registers the version and the resource usage of this process.
+pub(super) fn add_program_metrics(registry: &Registry) -> Result<(), palisade_metrics::Error> {
+    registry.add_process_metrics()?;
+    let build = registry.gauges("palisade_build_info", "Build info", &[("version", &[])])?;
+    build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+    Ok(())
 }
 
 impl ApiMetrics {
     /// Registers the metrics. The series of known routes and reasons start at zero, because
     /// Prometheus computes no increase for the first sample of a series.
     pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
-        registry.add_process_metrics()?;
-        let build = registry.gauges("palisade_build_info", "Build info", &[("version", &[])])?;
-        build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+        add_program_metrics(registry)?;
         let metrics = Self {
             requests: registry.counters(
                 "palisade_http_requests_total",

@@ -22,6 +22,7 @@ mod request;
 mod response;
 mod routes;
 mod transport;
+mod worker;
 
 pub(crate) use api_state::{ApiState, Budgets};
 pub(crate) use handlers::events::FrameCache;
@@ -31,3 +32,4 @@ pub(crate) use limits::rate_limits::RateLimits;
 pub(crate) use metrics::ApiMetrics;
 pub use metrics::metric_families;
 pub(crate) use transport::listeners::{Listeners, admin_socket, serve};
+pub(crate) use worker::worker_server;

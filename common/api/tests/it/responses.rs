@@ -88,6 +88,7 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("palisade.rotation/1", "/vrf"),
     ("palisade.sandbox/1", "/ended/"),
     ("palisade.sandbox/1", "/kills/"),
+    ("palisade.status/1", "/pool"),
 ];
 
 /// Each recorded response, with its schema and its type.

@@ -12,6 +12,7 @@ use palisade_ledger::State;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Amount;
 
+use super::pool::api_pool;
 use super::validators::state_detail;
 use crate::history::state_proof;
 use crate::server::api_state::ApiState;
@@ -20,7 +21,7 @@ use crate::server::request::ApiRequest;
 use crate::server::response::{ApiResponse, ApiResult};
 
 /// `GET /v1/status`: the sync state, last block, validator and health checks of this node.
-pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, Problem> {
+pub(crate) fn status(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Status, Problem> {
     let snapshot = shared.snapshot();
     let report = checks::run_checks(shared, &snapshot);
     let validator = shared.registered_validator(&snapshot);
@@ -29,6 +30,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
         let state = state_detail(&id, row, &snapshot.state).into();
         Some(Standing { id, state, stake: row.bonded(), availability: row.availability.into() })
     });
+    let pool = shared.pool.as_ref().filter(|_| request.caller.sees_all());
     Ok(Status {
         schema: StatusSchema,
         height: snapshot.height,
@@ -53,6 +55,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, P
             tier: shared.host.tier.clone(),
             open: shared.host.sandbox_error.is_none(),
         },
+        pool: pool.map(|pool| api_pool(pool.status())),
         byzantine: shared.node.byzantine_profile().map(str::to_owned),
         quiet: shared.is_draining(),
         drained: shared.is_drained(),

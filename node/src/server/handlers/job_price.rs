@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use palisade_api::jobs::{JobPrice, JobPriceSchema, PriceRequest};
 use palisade_api::{ErrorCode, Problem};
-use palisade_ledger::State;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::{ENGINE_ONNX, load_work};
 use palisade_protocol::job::{JobParams, JobSpec};
 use palisade_protocol::manifest::ManifestRef;
-use palisade_protocol::params::{Lane, Params};
-use palisade_protocol::units::{Amount, Fuel, Height};
+use palisade_protocol::params::Params;
+use palisade_protocol::units::{Amount, Height};
 
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
@@ -31,7 +30,7 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<J
         seat_price: params.seat_price_max(&spec),
         max_price: state.price_min(&spec),
         deadline_blocks: params.deadline_blocks(work.saturating_add(full_load), 0),
-        queue_blocks: queue_blocks(state, lane),
+        queue_blocks: state.queue_blocks(lane),
         lane,
         queued_jobs: state.queue_len(lane),
         priority_fee: state.suggested_priority_fee(lane, work.saturating_add(load)),
@@ -65,17 +64,10 @@ fn spec_of(body: &PriceRequest, params: &Params) -> Result<JobSpec, Problem> {
     })
 }
 
-/// The blocks that the busiest validator needs for its open seats in a lane, if it also gets a seat in
-/// every queued job.
-fn queue_blocks(state: &State, lane: Lane) -> u64 {
-    let open = state.validators.iter().map(|(id, _)| state.open_work(id, lane)).max();
-    let queued = state.queued_jobs(lane).filter_map(|job| Some(state.jobs.get(&job)?.work));
-    let work = queued.fold(open.unwrap_or_default(), Fuel::saturating_add);
-    work.0.div_ceil(state.params().fuel_per_block.0)
-}
-
 #[cfg(test)]
 mod tests {
+    use palisade_protocol::units::Fuel;
+
     use super::*;
 
     #[test]

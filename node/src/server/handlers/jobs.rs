@@ -153,6 +153,9 @@ fn reason(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
         Phase::Queued => {
             "the available validators are busy with other jobs; a priority fee would start it sooner"
         }
+        Phase::Running if head.waits_for_capacity => {
+            "the job needs further validators, which are busy with other jobs"
+        }
         Phase::Running if head.is_contested() => {
             "attestations differ, so further validators are called"
         }
@@ -181,6 +184,7 @@ fn obstacle(state: &State, id: &ValidatorId, head: &JobHead) -> Option<&'static 
         AvailabilityState::SandboxFailed => "without a working sandbox",
         AvailabilityState::NotConforming => "with an engine that does not conform",
         AvailabilityState::DiskShort => "short of disk space",
+        AvailabilityState::NoWorkers => "without workers",
         AvailabilityState::Silent => "silent since a missed seat",
         AvailabilityState::Available if state.held_slashes_of(id).next().is_some() => {
             "with a held slash"

@@ -19,6 +19,7 @@ pub(super) mod jobs;
 pub(super) mod models;
 pub(super) mod network;
 pub(super) mod pages;
+mod pool;
 pub(super) mod registry;
 pub(super) mod sandbox;
 pub(super) mod search;

@@ -37,8 +37,9 @@ pub(crate) fn state_detail(
 pub(crate) fn list(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ValidatorList, Problem> {
     let snapshot = shared.snapshot();
     let state = &snapshot.state;
+    let hosts = state.counted_hosts();
     let validators =
-        state.validators.iter().map(|(id, row)| describe(shared, id, row, state)).collect();
+        state.validators.iter().map(|(id, row)| describe(shared, id, row, state, &hosts)).collect();
     Ok(ValidatorList { schema: ValidatorListSchema, validators })
 }
 
@@ -61,7 +62,8 @@ pub(crate) fn show(
         .ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, request.path_param(0)))?;
     let own = delegations::describe(&snapshot.state, id, validator.operator);
     let unbonding = own.map(|own| own.unbonding).unwrap_or_default();
-    let validator = describe(shared, &id, validator, &snapshot.state);
+    let validator =
+        describe(shared, &id, validator, &snapshot.state, &snapshot.state.counted_hosts());
     Ok(ValidatorDetails { schema: ValidatorDetailsSchema, validator, unbonding })
 }
 
@@ -70,6 +72,7 @@ fn describe(
     id: &ValidatorId,
     validator: &staking::Validator,
     state: &State,
+    hosts: &staking::CountedHosts,
 ) -> Validator {
     // `validator` already holds the keys of the next height, so only rotations that take effect at
     // least two heights from now are pending.
@@ -115,6 +118,8 @@ fn describe(
             })
             .collect(),
         active_from: validator.active_from,
+        hosts: validator.hosts,
+        counted_hosts: hosts.of(id),
         open_seats: open().map(|(seats, _)| seats).sum(),
         open_work: open().map(|(_, work)| work).fold(Fuel::ZERO, Fuel::saturating_add),
         peer_id: validator.peer_id.clone(),

@@ -8,17 +8,21 @@
 //!   `doppelganger`, `signing`;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
 //!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the leased models fit).
+//!   A node with workers has `broker` and `workers` instead of the first three.
 //!
 //! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
 use std::path::PathBuf;
 
+use palisade_actors::compute::{Backend, Offer};
+use palisade_actors::execution::capacity::Capacity;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::ErrorCode;
 use palisade_api::amount::format_pal;
 use palisade_api::status::{self, CheckScope};
 use palisade_ledger::staking::Validator;
 use palisade_net::PeerInfo;
+use palisade_pool::status::PoolStatus;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::{Availability, JailReason};
 use palisade_protocol::keys::PublicKey;
@@ -94,6 +98,10 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
         peers_ok,
     };
     report.add_voting_checks(shared, snapshot);
+    match &shared.pool {
+        Some(pool) => report.add_pool_checks(&pool.status()),
+        None => report.add_sandbox_checks(shared),
+    }
     report.add_seat_checks(shared, snapshot);
     report.add_registry_check(shared, snapshot);
     report.add_memory_check(shared, snapshot);
@@ -225,7 +233,18 @@ impl HealthReport {
         self.add(Votes, "doppelganger", ErrorCode::CheckDoppelganger, passed, detail);
     }
 
-    fn add_seat_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+    /// Anybody can read the details, so they name no address, path or worker.
+    fn add_pool_checks(&mut self, pool: &PoolStatus) {
+        use CheckScope::Seats;
+        let is_connected = pool.broker_problem.is_none();
+        let detail = if is_connected { "connected" } else { "not connected" };
+        self.add(Seats, "broker", ErrorCode::CheckBroker, is_connected, detail);
+        let ready = pool.workers.iter().filter(|worker| worker.slots > 0).count();
+        let detail = format!("{ready} ready, {} refused", pool.refused.len());
+        self.add(Seats, "workers", ErrorCode::CheckWorkers, ready > 0, detail);
+    }
+
+    fn add_sandbox_checks(&mut self, shared: &ApiState) {
         use CheckScope::Seats;
         let error = shared.host.sandbox_error.clone();
         let detail = error.clone().unwrap_or_else(|| format!("tier {}", shared.host.tier));
@@ -237,6 +256,10 @@ impl HealthReport {
         let engine = shared.node.engine_status();
         let (ok, detail) = (engine.decline_reason().is_none(), engine.to_string());
         self.add(Seats, "conformance", ErrorCode::CheckConformance, ok, detail);
+    }
+
+    fn add_seat_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        use CheckScope::Seats;
         let (free, reserve) = (shared.free_disk(), shared.config.storage.reserve);
         // If the free space cannot be determined, the check passes and shows 0 MiB.
         let has_space = free.is_none_or(|free| free.0 >= reserve.0);
@@ -285,14 +308,23 @@ impl HealthReport {
     /// Fails only if no model fits. Anybody can lease a long one, and the validator still earns with the others.
     fn add_memory_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         let (state, params) = (&snapshot.state, snapshot.state.params());
-        let longest = shared.node.capacity().model_bytes_max(params);
+        let (capacity, subject) = match shared.pool.as_ref().map(Backend::offer) {
+            None => (shared.node.capacity(), String::new()),
+            Some(Some(Offer { memory_bytes, .. })) => (
+                Capacity { memory_bytes, ..Capacity::UNMEASURED },
+                format!("the smallest worker has {} MiB, ", memory_bytes >> 20),
+            ),
+            // The check `workers` reports an empty pool.
+            Some(None) => return,
+        };
+        let longest = capacity.model_bytes_max(params);
         let too_long = state.leases.iter().filter(|(_, lease)| lease.model.file_bytes > longest);
         let too_long = shared.registered_validator(snapshot).map_or(0, |_| too_long.count());
         let mib = longest.min(params.model_bytes_max) >> 20;
         let detail = match too_long {
-            0 => format!("enough for models of up to {mib} MiB"),
+            0 => format!("{subject}enough for models of up to {mib} MiB"),
             _ => format!(
-                "enough for models of up to {mib} MiB, so no seats for {too_long} of the leased ones"
+                "{subject}enough for models of up to {mib} MiB, so no seats for {too_long} of the leased ones"
             ),
         };
         self.add(CheckScope::Seats, "memory", ErrorCode::CheckMemory, longest > 0, detail);

@@ -1,0 +1,138 @@
+//! Checks of `palisade doctor` for a node with workers. They replace those of the sandbox.
+
+use palisade_api::pool::WorkerPool;
+use palisade_api::printable;
+use palisade_api::status::Status;
+use palisade_pool::access::{Authority, Member, probe, x509};
+
+use super::{CheckRow, Verdict};
+use crate::config::WorkersSection;
+use crate::home::Home;
+
+/// For how many days before a certificate expires the operator is warned.
+const RENEWAL_DAYS: u64 = 14;
+
+/// Logs in to the broker as the node would. `status` is what the node reports, if it runs.
+pub fn rows(home: &Home, config: &WorkersSection, status: Option<&Status>) -> Vec<CheckRow> {
+    let pool = status.and_then(|status| status.pool.as_ref());
+    let credentials = home.root().join(&config.credentials);
+    let login = probe(&config.broker, &credentials, &Member::Node);
+    let problem = login.problem.map(|problem| problem.to_string());
+    let (verdict, found) = match problem.or_else(|| pool?.broker_problem.clone()) {
+        Some(problem) => (Verdict::Fail, printable(&problem)),
+        None => (Verdict::Pass, format!("{} accepts this node's certificate", config.broker)),
+    };
+    let (needed, remedy) = (
+        "a connection to the broker, or the node takes no seats",
+        "as above; docs/operations/workers.md",
+    );
+    let mut rows = vec![CheckRow::new("broker", verdict, found, (needed, remedy))];
+    rows.extend(login.expiry.map(|expiry| certificates(expiry, palisade_clock::unix_seconds())));
+    rows.extend(pool.map(workers));
+    // An operator may keep the authority on another machine.
+    let authority = credentials.parent().and_then(|dir| Authority::open(dir).ok());
+    rows.extend(pool.zip(authority).map(|(pool, authority)| revocations(pool, &authority)));
+    rows.extend(status.and_then(memory));
+    rows
+}
+
+/// A revoked worker keeps its access until somebody reloads the broker.
+fn revocations(pool: &WorkerPool, authority: &Authority) -> CheckRow {
+    let is_listed = |name: &str| authority.workers().any(|(listed, _)| listed.as_str() == name);
+    let revoked = pool.workers.iter().find(|worker| !is_listed(&worker.name));
+    let found = revoked.map_or_else(
+        || "all connected workers are listed".to_owned(),
+        |worker| printable(&format!("worker {} is revoked, but still connected", worker.name)),
+    );
+    let needed = "no connected worker that is revoked";
+    let remedy = "give the broker the new nats.conf, reload it, and wait ten seconds";
+    CheckRow::new("revocations", Verdict::of(revoked.is_none()), found, (needed, remedy))
+}
+
+/// Repeats the node's own check, because only the node knows the memory of its workers.
+fn memory(status: &Status) -> Option<CheckRow> {
+    let check = status.checks.iter().find(|check| check.check == "memory")?;
+    let needed = "memory for models on every worker";
+    let remedy = "stop that worker or give it more; each logs its memory in worker_started";
+    let found = printable(&check.detail);
+    Some(CheckRow::new("memory", Verdict::of(check.ok), found, (needed, remedy)))
+}
+
+/// Checks the time that is left until the first certificate expires.
+pub fn certificates(expiry_seconds: u64, now_seconds: u64) -> CheckRow {
+    let verdict = match expiry_seconds.checked_sub(now_seconds) {
+        None => Verdict::Fail,
+        Some(left) if left < RENEWAL_DAYS * 86_400 => Verdict::Degraded,
+        Some(_) => Verdict::Pass,
+    };
+    let verb = if verdict == Verdict::Fail { "expired" } else { "expires" };
+    let found =
+        format!("the certificate of node or broker {verb} on {}", x509::date(expiry_seconds));
+    let needed = format!("another {RENEWAL_DAYS} days");
+    let remedy = "palisade pool renew, then copy the new files and reload the broker";
+    CheckRow::new("pool certificates", verdict, found, (&needed, remedy))
+}
+
+/// Describes the workers and their backlog in one line.
+pub fn summary(pool: &WorkerPool) -> String {
+    let WorkerPool { workers, hosts, seats_running, seats_waiting, redeliveries, .. } = pool;
+    let slots: u64 = workers.iter().map(|worker| u64::from(worker.slots)).sum();
+    let wait = match seats_waiting {
+        0 => String::new(),
+        _ => format!(" (for up to {} ms)", pool.longest_wait_ms),
+    };
+    format!(
+        "workers {}  slots {slots}  hosts {hosts}  running {seats_running}  \
+         waiting {seats_waiting}{wait}  redeliveries {redeliveries}",
+        workers.len()
+    )
+}
+
+fn workers(pool: &WorkerPool) -> CheckRow {
+    let has_slots = pool.workers.iter().any(|worker| worker.slots > 0);
+    let verdict = match has_slots && !pool.refused.is_empty() {
+        true => Verdict::Degraded,
+        false => Verdict::of(has_slots),
+    };
+    let remedy = pool.refused.first().map_or_else(
+        || "start palisade worker; if one runs, its log says what is wrong".to_owned(),
+        |worker| printable(&format!("worker {} is refused: {}", worker.name, worker.message)),
+    );
+    let needed = "at least one worker, and none that is refused";
+    CheckRow::new("workers", verdict, summary(pool), (needed, &remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_api::pool::{RefusedWorker, Worker};
+
+    use super::*;
+
+    #[test]
+    fn the_operator_is_warned_two_weeks_before_a_certificate_expires() {
+        let verdict_on = |day: u64| certificates(100 * 86_400, day * 86_400).verdict;
+        assert_eq!(
+            [86, 87, 101].map(verdict_on),
+            [Verdict::Pass, Verdict::Degraded, Verdict::Fail]
+        );
+    }
+
+    #[test]
+    fn a_pool_needs_a_worker_with_slots_and_reports_refused_ones() {
+        let worker = |slots| Worker {
+            name: "a".to_owned(),
+            instance: String::new(),
+            slots,
+            seats_running: 0,
+            models: 0,
+        };
+        let mut pool = WorkerPool { workers: vec![worker(0)], ..WorkerPool::default() };
+        assert_eq!(workers(&pool).verdict, Verdict::Fail);
+        pool.workers.push(worker(2));
+        assert_eq!(workers(&pool).verdict, Verdict::Pass);
+        pool.refused.push(RefusedWorker { name: "b".to_owned(), message: "upgrade it".to_owned() });
+        let row = workers(&pool);
+        assert_eq!(row.verdict, Verdict::Degraded);
+        assert_eq!(row.remedy, "worker b is refused: upgrade it");
+    }
+}
