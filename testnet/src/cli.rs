@@ -69,7 +69,7 @@ pub enum TestnetCommand {
         #[arg(long)]
         purge: bool,
     },
-    /// Show heights, agreement, jobs and the state of every node.
+    /// Show heights, agreement, jobs and the state of every node, broker and worker.
     Status {
         #[command(flatten)]
         net_args: NetArgs,
@@ -87,7 +87,7 @@ pub enum TestnetCommand {
         #[command(flatten)]
         net_args: NetArgs,
     },
-    /// Print the logs of the nodes.
+    /// Print the logs of the nodes, brokers and workers.
     Logs(LogsArgs),
     /// Wait until an expression is true, or fail with exit code 4.
     Wait {
@@ -169,7 +169,8 @@ pub struct FaultArgs {
     pub net_args: NetArgs,
     /// Fault to inject.
     pub kind: FaultKind,
-    /// Names of the nodes, such as `alice bob`; `heal` without names applies to all nodes.
+    /// Names of the nodes, such as `alice bob`; `heal` without names applies to all nodes. Faults of
+    /// processes also apply to brokers and workers, such as `alice-broker` and `alice-worker-1`.
     pub nodes: Vec<String>,
     /// Latency for `delay`, such as `80ms`, or packet loss for `loss`, such as `5%`.
     #[arg(long)]
@@ -187,9 +188,13 @@ pub struct UpArgs {
     /// Manifest file; by default all nodes are honest and use the `local` parameter preset.
     #[arg(short = 'f', long)]
     pub file: Option<PathBuf>,
-    /// Number of nodes, 1 to 16.
+    /// Number of nodes, 1 to 64. More than 16 have slower blocks by default.
     #[arg(long, default_value_t = DEFAULT_NODES, conflicts_with = "file")]
     pub nodes: usize,
+    /// Run the models of each node on this many workers, 0 to 32. Each node also gets a broker, for
+    /// which `nats-server` must be installed. By default, nodes run models themselves.
+    #[arg(long, value_name = "COUNT", conflicts_with = "file")]
+    pub workers: Option<u8>,
     /// Time between blocks, such as `500ms`; by default 100 ms under load and 1 s when idle.
     #[arg(long, value_name = "TIME", conflicts_with = "file")]
     pub block_time: Option<String>,
@@ -240,6 +245,10 @@ pub struct InitArgs {
     /// IPv4 addresses of the nodes, separated by commas; `127.77.<i>.1` by default.
     #[arg(long, value_delimiter = ',')]
     pub addr: Vec<String>,
+    /// Give each node a pool with certificates for this many workers, 0 to 32, in `nodes/NAME/pool`.
+    /// Its broker listens on port 8642 of the node's address.
+    #[arg(long, value_name = "COUNT")]
+    pub workers: Option<u8>,
     /// Source of the node keys.
     #[arg(long, value_enum, default_value_t = KeysFrom::Dev)]
     pub keys: KeysFrom,
@@ -271,7 +280,7 @@ pub enum KeysFrom {
 pub struct LogsArgs {
     #[command(flatten)]
     pub net_args: NetArgs,
-    /// Name of a node; all nodes by default.
+    /// Name of a node, broker or worker; all by default.
     pub node: Option<String>,
     /// Keep printing new lines until interrupted.
     #[arg(short, long)]

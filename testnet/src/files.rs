@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error;
+use crate::supervisor::PoolProcessReport;
 
 /// Maximum length of a testnet's name, which is part of paths and messages.
 pub(crate) const NET_NAME_BYTES_MAX: usize = 64;
@@ -53,10 +54,16 @@ impl NetDir {
         self.0.join(name)
     }
 
-    /// Path of the home directory of a node.
+    /// Path of the home directory of a node, or of the folder with the log of a broker or worker.
     #[must_use]
     pub fn home(&self, node: &str) -> PathBuf {
         self.0.join("nodes").join(node)
+    }
+
+    /// Path of the folder with the certificates of a node's pool.
+    #[must_use]
+    pub fn pool(&self, node: &str) -> PathBuf {
+        self.home(node).join("pool")
     }
 
     /// Path of the home directory of a client that `testnet init --client` has created.
@@ -65,7 +72,7 @@ impl NetDir {
         self.0.join("clients").join(name)
     }
 
-    /// Path of the log of a node, which has one JSON object per line.
+    /// Path of the log of a process. Nodes and workers write one JSON object per line.
     #[must_use]
     pub fn log(&self, node: &str) -> PathBuf {
         self.home(node).join("log.jsonl")
@@ -152,6 +159,8 @@ pub struct Endpoints {
     /// Base URL of the first node's API.
     pub api: String,
     pub nodes: Vec<Endpoint>,
+    /// Brokers and workers. Their states are as old as [`Endpoint::pid`].
+    pub pool_processes: Vec<PoolProcessReport>,
 }
 
 /// How to reach one node.

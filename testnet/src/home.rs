@@ -8,10 +8,11 @@ use anyhow::Result;
 use nix::errno::Errno;
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::{KeyRole, file, format};
-use palisade_node::config::{Config, NodeRole, Size};
+use palisade_node::config::{Config, NodeRole, Size, WorkersSection};
 use palisade_node::home::Home;
 use palisade_node::keys::new_label;
 use palisade_node::run::parse_degradations;
+use palisade_pool::access::BrokerAddress;
 use palisade_protocol::digest::{ChainId, Tag, tagged_hash};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::Height;
@@ -75,9 +76,10 @@ pub(crate) struct HomeSpec<'a> {
     pub peers: Vec<String>,
     /// See [`crate::manifest::Manifest::doppelganger_check`].
     pub doppelganger_check: bool,
-    /// Sandbox layers that may be missing on the host. With development keys, `landlock-abi` and
-    /// `namespaces` are always added.
+    /// Sandbox layers that may be missing on the host.
     pub allow_degraded: Vec<String>,
+    /// The broker of the node's pool; `None` if the node runs models itself.
+    pub broker: Option<BrokerAddress>,
 }
 
 impl NodeKeys {
@@ -195,8 +197,7 @@ pub(crate) fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
     create_sign_state(&home, spec)
 }
 
-/// The configuration of a testnet node. With development keys, it accepts the strongest sandbox that
-/// the host has.
+/// The configuration of a testnet node.
 fn node_config(spec: &HomeSpec<'_>) -> Config {
     let mut config = Config::default();
     config.node.moniker.clone_from(&spec.name);
@@ -210,17 +211,9 @@ fn node_config(spec: &HomeSpec<'_>) -> Config {
     config.net.persistent.clone_from(&spec.peers);
     if spec.source == KeySource::Random {
         config.keys.password_file = Some(PASSWORD_FILE.into());
-    } else {
-        // A node accepts these keys only on a local chain, where it listens only on loopback. So
-        // other machines cannot send it models, unless its user connects it to them (ADR 83).
-        config.sandbox.allow_degraded = vec!["landlock-abi".to_owned(), "namespaces".to_owned()];
     }
-    let waived = &mut config.sandbox.allow_degraded;
-    for name in &spec.allow_degraded {
-        if !waived.contains(name) {
-            waived.push(name.clone());
-        }
-    }
+    config.sandbox.allow_degraded.clone_from(&spec.allow_degraded);
+    config.workers = spec.broker.clone().map(WorkersSection::new);
     config
 }
 

@@ -7,7 +7,7 @@
 //!   net_lock               lock for creating, starting and removing a testnet
 //!   net ─ view ─ expect    access to a testnet; its state; expressions about the state
 //!        │
-//!   supervisor             parent process of all nodes; relays their traffic for link faults
+//!   supervisor             parent process of all nodes, brokers and workers; injects link faults
 //!   setup ─ manifest       files that are written before the nodes start
 //!   byzantine/…, flooder   faulty nodes and peers
 //! ```
@@ -44,6 +44,7 @@ mod net_lock;
 pub mod net_namespace;
 pub mod palisade;
 pub mod plan;
+mod pool;
 mod quantity;
 mod relocation;
 pub mod setup;

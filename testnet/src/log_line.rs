@@ -26,7 +26,16 @@ pub(crate) fn is_event(line: &str, event: &str) -> bool {
 /// Time at which a line was written; `None` if it has no timestamp.
 #[must_use]
 pub(crate) fn time(line: &str) -> Option<TimeMs> {
-    parse_time(&serde_json::from_str::<LogLine>(line).ok()?.timestamp?)
+    match serde_json::from_str::<LogLine>(line) {
+        Ok(line) => parse_time(&line.timestamp?),
+        Err(_) => broker_time(line),
+    }
+}
+
+/// Time of a line of `nats-server`, which begins like `[4711] 2026/09/21 14:13:20.123456`.
+fn broker_time(line: &str) -> Option<TimeMs> {
+    let mut words = line.split(' ').skip(1);
+    parse_time(&format!("{}T{}Z", words.next()?.replace('/', "-"), words.next()?))
 }
 
 /// Parses a time such as `2026-09-21T14:13:20.123456Z`; `None` also for a time before 1970.
@@ -54,6 +63,7 @@ mod tests {
     #[test]
     fn only_valid_times_are_parsed() {
         assert_eq!(time(LINE), Some(TimeMs(1_790_000_000_123)));
+        assert_eq!(time("[7] 2026/09/21 14:13:20.123456 [INF] Server is ready"), time(LINE));
         for (text, expected) in [
             ("1970-01-01T00:00:00Z", 0),
             ("2000-02-29T00:00:00.5Z", 951_782_400_500),

@@ -7,10 +7,12 @@
 mod fund;
 mod params;
 mod perturb;
+mod workers;
 mod zones;
 
 use std::collections::BTreeMap;
 
+use palisade_api::Problem;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
@@ -25,8 +27,8 @@ use crate::quantity::{amount, duration_ms};
 pub use self::params::Preset;
 pub use self::perturb::Perturbation;
 
-/// Default names of nodes, in this order. Their number is also the maximum number of nodes.
-pub(crate) const NODE_NAMES: [&str; 16] = [
+/// Default names of the first nodes, in this order.
+const NODE_NAMES: [&str; 16] = [
     "alice", "bob", "carol", "mallory", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy",
     "kim", "leo", "mia", "nina", "oscar",
 ];
@@ -34,6 +36,24 @@ pub(crate) const NODE_NAMES: [&str; 16] = [
 const DEFAULT_STAKE_FACTOR: u64 = 10;
 /// Maximum size of a manifest file.
 const MANIFEST_BYTES_MAX: usize = 256 << 10;
+
+/// Maximum number of nodes: as many validators as the network preset allows.
+fn nodes_max() -> usize {
+    usize::try_from(Params::network().validators_max).unwrap_or(usize::MAX)
+}
+
+/// The default names of `count` nodes: alice, bob and so on, and `node-17` for the seventeenth.
+///
+/// # Errors
+/// A [`Problem`] if a testnet cannot have this many nodes.
+pub fn default_names(count: usize) -> Result<Vec<String>, Problem> {
+    if !(1..=nodes_max()).contains(&count) {
+        let detail = format!("--nodes {count}: must be 1 to {}", nodes_max());
+        return Err(crate::error::config(detail, "`--nodes 4` is the default"));
+    }
+    let numbered = (NODE_NAMES.len() + 1..).map(|number| format!("node-{number}"));
+    Ok(NODE_NAMES.into_iter().map(str::to_owned).chain(numbered).take(count).collect())
+}
 
 /// An error in a manifest, with its position.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -69,6 +89,9 @@ pub struct Manifest {
     /// Makes validators run the doppelganger check when they restart, as on a chain that is not local.
     #[serde(default)]
     pub doppelganger_check: bool,
+    /// Gives each node a broker and this many workers. Without it, nodes run models themselves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workers: Option<u8>,
     /// Balances at genesis, and chain parameters.
     #[serde(default)]
     pub genesis: GenesisSection,
@@ -130,6 +153,9 @@ pub struct NodeSection {
     /// Stake at genesis, such as `"1000 PAL"`; by default ten times the preset's minimum bond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stake: Option<String>,
+    /// Overrides [`Manifest::workers`] for this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workers: Option<u8>,
     /// Zone of the node, one of those in `[zones]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
@@ -184,6 +210,7 @@ impl Manifest {
             mode: Isolation::default(),
             allow_unsafe: false,
             doppelganger_check: false,
+            workers: None,
             genesis: GenesisSection::default(),
             load: None,
             zones: BTreeMap::new(),
@@ -256,6 +283,7 @@ impl Manifest {
             return Err(invalid_value("chain_name", reason));
         }
         self.check_names()?;
+        self.check_workers()?;
         self.check_fund()?;
         let params = self.params()?;
         for name in self.names() {
@@ -292,8 +320,8 @@ impl Manifest {
     /// [`ManifestError`] with the first invalid name.
     pub(crate) fn check_names(&self) -> Result<(), ManifestError> {
         let count = self.order.len().max(self.node.len());
-        if !(1..=NODE_NAMES.len()).contains(&count) {
-            let reason = format!("{count} nodes, 1 to {} allowed", NODE_NAMES.len());
+        if !(1..=nodes_max()).contains(&count) {
+            let reason = format!("{count} nodes, 1 to {} allowed", nodes_max());
             return Err(invalid_value("node", reason));
         }
         for name in self.order.iter().chain(self.node.keys()) {

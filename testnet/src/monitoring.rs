@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::error;
 use crate::files::{Endpoint, Endpoints, NetDir, write_atomically};
+use crate::supervisor::{PoolProcessReport, PoolRole};
 
 /// The alert rules that operators use. They apply to a testnet unchanged.
 const RULES: &str = include_str!("../../deploy/prometheus/alerts.yml");
@@ -33,7 +34,7 @@ pub(crate) fn write_prometheus_config(dir: &NetDir) -> Result<String> {
     ))
 }
 
-/// Writes the addresses at which the nodes serve their metrics now, if the testnet has a Prometheus
+/// Writes the addresses at which nodes and workers serve their metrics now, if the testnet has a Prometheus
 /// configuration. A running Prometheus notices the change.
 ///
 /// # Errors
@@ -42,7 +43,9 @@ pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
     if !dir.file("monitoring").exists() {
         return Ok(());
     }
-    let targets: Vec<TargetGroup<'_>> = endpoints.nodes.iter().map(target).collect();
+    let workers = endpoints.pool_processes.iter().filter(|member| member.role == PoolRole::Worker);
+    let targets: Vec<TargetGroup<'_>> =
+        endpoints.nodes.iter().map(target).chain(workers.map(worker_target)).collect();
     dir.write("monitoring/targets.json", &targets).map_err(error::from_io)
 }
 
@@ -50,19 +53,29 @@ pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
 #[derive(Serialize)]
 struct TargetGroup<'a> {
     labels: Labels<'a>,
-    targets: [&'a str; 1],
+    targets: [String; 1],
 }
 
 #[derive(Serialize)]
 struct Labels<'a> {
-    /// Name of the node, which dashboards show.
+    /// Name of the node or worker, which dashboards show.
     instance: &'a str,
+    /// The alert rules tell nodes from workers by this label.
+    job: &'static str,
 }
 
 fn target(node: &Endpoint) -> TargetGroup<'_> {
     let address = node.metrics.trim_start_matches("http://");
     let address = address.trim_end_matches("/metrics");
-    TargetGroup { labels: Labels { instance: &node.name }, targets: [address] }
+    TargetGroup {
+        labels: Labels { instance: &node.name, job: "palisade" },
+        targets: [address.to_owned()],
+    }
+}
+
+fn worker_target(worker: &PoolProcessReport) -> TargetGroup<'_> {
+    let labels = Labels { instance: &worker.name, job: "palisade-worker" };
+    TargetGroup { labels, targets: [worker.address.to_string()] }
 }
 
 #[cfg(test)]
@@ -90,6 +103,7 @@ mod tests {
             supervisor_pid: 1,
             api: String::new(),
             nodes: vec![node],
+            pool_processes: Vec::new(),
         }
     }
 
@@ -105,13 +119,14 @@ mod tests {
         assert!(command.contains(&format!("--config.file={} ", path.display())));
         assert!(CONFIG.contains("job_name: palisade,"));
         assert!(RULES.contains("up{job=\"palisade\"}"));
+        let labels = json!({ "instance": "alice", "job": "palisade" });
         for port in [9464, 41234] {
             let metrics = format!("http://127.0.0.1:{port}/metrics");
             write_targets(&dir, &endpoints(&metrics)).unwrap();
             let address = format!("127.0.0.1:{port}");
             assert_eq!(
                 dir.read::<Value>("monitoring/targets.json").unwrap(),
-                Some(json!([{ "targets": [address], "labels": { "instance": "alice" } }]))
+                Some(json!([{ "targets": [address], "labels": labels }]))
             );
         }
     }

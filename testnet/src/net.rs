@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::error;
 use crate::files::{Endpoints, NetDir};
 use crate::plan::Plan;
 use crate::supervisor::{
-    NodeReport, NodeState, Request, SupervisorFailure, running_pid, send_to_supervisor,
+    NodeReport, NodeState, PoolRole, Request, Response, SupervisorFailure, running_pid,
+    send_to_supervisor,
 };
 use crate::view::LiveView;
 
@@ -75,7 +77,8 @@ impl Net {
         running_pid(&self.dir)
     }
 
-    /// Starts the supervisor and waits until every node without `start_at` has its first block.
+    /// Starts the supervisor and waits until every node without `start_at` has its first block
+    /// and its workers.
     ///
     /// # Errors
     /// A [`Problem`] if the testnet runs already, or the supervisor fails or times out. A
@@ -84,7 +87,7 @@ impl Net {
         self.require_down()?;
         self.dir.remove("endpoints.json");
         let mut child = self.spawn_supervisor(lifetime).map_err(error::from_io)?;
-        let endpoints = poll(UP_TIMEOUT, || match child.try_wait() {
+        let endpoints = poll(self.plan.scaled(UP_TIMEOUT), || match child.try_wait() {
             Ok(None) => self.dir.read::<Endpoints>("endpoints.json").ok().flatten().map(Some),
             // The supervisor has exited. `Some(None)` ends the polling without endpoints.
             Ok(Some(_)) | Err(_) => Some(None),
@@ -125,11 +128,11 @@ impl Net {
             .context("cannot start the supervisor")
     }
 
-    /// Sends a request to the supervisor and returns the state of all nodes.
+    /// Sends a request to the supervisor and returns the state of all processes.
     ///
     /// # Errors
     /// A [`Problem`] if the testnet does not run, or the supervisor returns an error.
-    pub fn request(&self, request: &Request) -> Result<Vec<NodeReport>> {
+    pub fn request(&self, request: &Request) -> Result<Response> {
         send_request(&self.dir, request)
     }
 
@@ -138,7 +141,7 @@ impl Net {
     /// # Errors
     /// As [`Self::request`].
     pub fn nodes(&self) -> Result<Vec<NodeReport>> {
-        self.request(&Request::Status)
+        Ok(self.request(&Request::Status)?.nodes)
     }
 
     /// Returns a client for the API of one node.
@@ -156,10 +159,18 @@ impl Net {
     }
 
     /// One line about what the sandbox of the running nodes lacks, or why they decline jobs. All
-    /// share one host, so the first node that answers speaks for them.
+    /// share one host, so the first worker or node that answers speaks for them.
     pub(crate) fn sandbox_warning(&self) -> Option<String> {
-        let reports = self.nodes().ok()?;
-        let mut running = reports.iter().filter(|report| report.state == NodeState::Running);
+        let reports = self.request(&Request::Status).ok()?;
+        let mut workers =
+            reports.pool_processes.iter().filter(|member| member.role == PoolRole::Worker);
+        if let Some(tier) = workers.find_map(|worker| sandbox_tier(worker.address)) {
+            return palisade_node::run::tier_warning(&tier);
+        }
+        let mut running = reports.nodes.iter().filter(|report| {
+            report.state == NodeState::Running
+                && self.plan.node(&report.name).is_some_and(|node| node.pool.is_none())
+        });
         let sandbox = running.find_map(|report| connect(&report.api).ok()?.sandbox().ok())?;
         match sandbox.closed_because {
             Some(reason) => Some(format!(
@@ -247,6 +258,14 @@ pub(crate) fn metrics_page(url: &str) -> Result<String, Problem> {
     connect(url.trim_end_matches("/metrics"))?.get_text("/metrics")
 }
 
+/// The isolation tier of the worker that serves its metrics at this address.
+fn sandbox_tier(worker: SocketAddr) -> Option<String> {
+    let page = metrics_page(&format!("http://{worker}")).ok()?;
+    let mut tiers =
+        page.lines().filter_map(|line| line.strip_prefix("palisade_sandbox_tier{tier=\""));
+    tiers.find_map(|rest| rest.strip_suffix("\"} 1")).map(str::to_owned)
+}
+
 /// The error for a folder without a testnet.
 #[must_use]
 pub(crate) fn no_net_error(dir: &NetDir) -> Problem {
@@ -254,11 +273,11 @@ pub(crate) fn no_net_error(dir: &NetDir) -> Problem {
     error::not_found(format!("no testnet in {}", dir.path().display()), hint)
 }
 
-fn send_request(dir: &NetDir, request: &Request) -> Result<Vec<NodeReport>> {
+fn send_request(dir: &NetDir, request: &Request) -> Result<Response> {
     let response = send_to_supervisor(dir, request).map_err(|error| {
         error::unavailable(format!("{error:#}"), "run `palisade testnet up` first")
     })?;
-    Ok(response.nodes)
+    Ok(response)
 }
 
 /// Stops the testnet in a folder and returns whether it was running. Unlike [`Net::open`], this

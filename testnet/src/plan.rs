@@ -2,9 +2,16 @@
 //! When `testnet up` resumes a testnet, it can change the ports, the mode and the addresses.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
+use palisade_api::Problem;
 use serde::{Deserialize, Serialize};
+
+use crate::error;
+
+/// Number of processes for which the timeouts of starting and stopping are chosen.
+const PROCESSES_PER_TIMEOUT: usize = 16;
 
 /// The content of `plan.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +70,34 @@ pub struct PlannedNode {
     pub start_at: Option<u64>,
     /// Byzantine profile and the first height at which the node uses it.
     pub byzantine: Option<(String, u64)>,
+    /// The broker and workers of the node; `None` if it runs models itself.
+    pub pool: Option<PlannedPool>,
+}
+
+/// The processes that run a node's models. They start with the testnet, whatever the node's `start_at`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedPool {
+    /// Name of the broker's process.
+    pub broker: String,
+    /// Names of the workers' processes, which are also the names in their certificates.
+    pub workers: Vec<String>,
+    /// Sandbox layers that the workers may lack.
+    pub allow_degraded: Vec<String>,
+}
+
+impl PlannedPool {
+    /// A pool with this many workers, whose processes are named after the node.
+    pub(crate) fn of(node: &str, workers: u8) -> Self {
+        Self {
+            broker: format!("{node}-broker"),
+            workers: (1..=workers).map(|number| format!("{node}-worker-{number}")).collect(),
+            allow_degraded: Vec::new(),
+        }
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.broker).chain(&self.workers)
+    }
 }
 
 impl Plan {
@@ -76,6 +111,28 @@ impl Plan {
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.name.clone()).collect()
+    }
+
+    /// The names of all nodes, then those of their brokers and workers.
+    pub(crate) fn process_names(&self) -> Vec<String> {
+        let pools = self.nodes.iter().filter_map(|node| node.pool.as_ref());
+        self.names().into_iter().chain(pools.flat_map(PlannedPool::names).cloned()).collect()
+    }
+
+    /// Checks that a node, broker or worker has this name.
+    pub(crate) fn check_process_name(&self, name: &str) -> Result<(), Problem> {
+        let names = self.process_names();
+        if names.iter().any(|known| known == name) {
+            return Ok(());
+        }
+        let hint = format!("choose from {}", names.join(", "));
+        Err(error::not_found(format!("no node, broker or worker `{name}`"), hint))
+    }
+
+    /// Extends a timeout for a testnet with many processes, because they share one machine.
+    pub(crate) fn scaled(&self, timeout: Duration) -> Duration {
+        let factor = self.process_names().len().div_ceil(PROCESSES_PER_TIMEOUT);
+        timeout.saturating_mul(u32::try_from(factor).unwrap_or(u32::MAX))
     }
 }
 

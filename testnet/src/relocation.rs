@@ -40,10 +40,15 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
     Ok(slot)
 }
 
-/// Replaces the address slot in all multiaddresses of a text.
+/// Replaces the address slot in all multiaddresses of a text, and in the address of the broker.
 fn with_slot(text: &str, slot: u8) -> String {
-    let prefix = |slot: u8| format!("/ip4/127.{slot}.");
-    SLOTS.fold(text.to_owned(), |text, old| text.replace(&prefix(old), &prefix(slot)))
+    let mut text = text.to_owned();
+    for prefix in ["/ip4/127", "broker = \"127"] {
+        for old in SLOTS {
+            text = text.replace(&format!("{prefix}.{old}."), &format!("{prefix}.{slot}."));
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -58,5 +63,6 @@ mod tests {
                      c = \"/ip4/127.0.0.1/tcp/77\"\n";
         assert_eq!(with_slot(text, 80), moved);
         assert_eq!(with_slot(moved, 80), moved);
+        assert_eq!(with_slot("broker = \"127.77.2.1:1\"", 80), "broker = \"127.80.2.1:1\"");
     }
 }

@@ -4,18 +4,21 @@
 use anyhow::{Context, Result};
 use palisade_keystore::dev::{self, FAUCET_INDEX};
 use palisade_keystore::{KeyRole, mnemonic};
+use palisade_pool::access::BrokerSettings;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator, is_local_name};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::Frontier;
 use palisade_protocol::units::{Amount, TimeMs};
 
+use crate::address_slot::SLOTS;
 use crate::error;
 use crate::files::{Account, Accounts, NetDir, write_atomically};
 use crate::home::{HomeSpec, KeySource, NodeKeys, write_client, write_error, write_home};
 use crate::manifest::Manifest;
 use crate::net_namespace::NetNamespace;
-use crate::plan::{Isolation, Plan, PlannedNode};
+use crate::plan::{Isolation, Plan, PlannedNode, PlannedPool};
+use crate::pool::{BROKER_PORT, find_broker, write_pool};
 
 /// Balance of every funded client at genesis.
 const CLIENT_BALANCE: Amount = Amount::pal(1000);
@@ -81,6 +84,7 @@ struct NodeSetup {
     name: String,
     keys: NodeKeys,
     peer_id: String,
+    ip: String,
     p2p: String,
     stake: Amount,
 }
@@ -140,11 +144,14 @@ impl<'a> Setup<'a> {
     ///
     /// # Errors
     /// If the genesis or a name in `allow_degraded` is invalid, or if the manifest needs network
-    /// namespaces and this process may not create them.
+    /// namespaces and this process may not create them, or has workers and `nats-server` is missing.
     pub fn check(&self) -> Result<()> {
         palisade_node::run::parse_degradations(self.allow_degraded)?;
         if self.manifest.mode == Isolation::Netns {
             NetNamespace::check_permission()?;
+        }
+        if self.manifest.node.keys().any(|name| self.manifest.pool(name).is_some()) {
+            find_broker()?;
         }
         self.prepare_files().map(drop)
     }
@@ -177,15 +184,15 @@ impl<'a> Setup<'a> {
             };
             let keys = NodeKeys::make(self.keys, &name, operator)?;
             let peer_id = palisade_node::peer_id::of(&keys.peer.public());
-            let address = match &self.addresses {
-                Addresses::Slot(slot) => format!("127.{slot}.{}.1", index + 1),
+            let ip = match &self.addresses {
+                Addresses::Slot(slot) => loopback_ip(*slot, index),
                 Addresses::Given(ips) => ips.get(index).cloned().with_context(|| {
                     format!("--addr needs one address per node, found {}", ips.len())
                 })?,
             };
-            let p2p = format!("/ip4/{address}/udp/{P2P_PORT}/quic-v1");
+            let p2p = format!("/ip4/{ip}/udp/{P2P_PORT}/quic-v1");
             let stake = self.manifest.stake(&name)?;
-            nodes.push(NodeSetup { name, keys, peer_id, p2p, stake });
+            nodes.push(NodeSetup { name, keys, peer_id, ip, p2p, stake });
         }
         Ok(nodes)
     }
@@ -284,8 +291,39 @@ impl<'a> Setup<'a> {
         })
     }
 
+    /// The sandbox layers that nodes and workers may lack. With development keys, they accept the
+    /// strongest sandbox that the host has.
+    fn waived_layers(&self) -> Vec<String> {
+        let mut waived = match self.keys {
+            // A node accepts these keys only on a local chain, where it listens only on loopback. So
+            // other machines cannot send it models, unless its user connects it to them (ADR 83).
+            KeySource::Dev(_) => vec!["landlock-abi".to_owned(), "namespaces".to_owned()],
+            KeySource::Random => Vec::new(),
+        };
+        for name in self.allow_degraded {
+            if !waived.contains(name) {
+                waived.push(name.clone());
+            }
+        }
+        waived
+    }
+
+    fn broker(&self, index: usize, node: &NodeSetup) -> Result<BrokerSettings> {
+        let socket = format!("{}:{BROKER_PORT}", node.ip);
+        let other_names = match self.addresses {
+            // The certificate must stay valid if the testnet moves to another slot.
+            Addresses::Slot(own) => {
+                SLOTS.filter(|slot| *slot != own).map(|slot| loopback_ip(slot, index)).collect()
+            }
+            Addresses::Given(_) => Vec::new(),
+        };
+        let address = socket.parse().map_err(anyhow::Error::msg)?;
+        Ok(BrokerSettings { address, other_names, listen: Some(socket.parse()?) })
+    }
+
     fn write_homes(&self, nodes: &[NodeSetup], genesis: &[u8]) -> Result<()> {
-        for node in nodes {
+        for (index, node) in nodes.iter().enumerate() {
+            let (pool, broker) = (self.manifest.pool(&node.name), self.broker(index, node)?);
             let others = nodes.iter().filter(|other| other.name != node.name);
             let spec = HomeSpec {
                 dir: self.dir.home(&node.name),
@@ -295,10 +333,15 @@ impl<'a> Setup<'a> {
                 source: self.keys,
                 listen: vec![node.p2p.clone()],
                 peers: others.map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id)).collect(),
-                allow_degraded: self.allow_degraded.to_vec(),
+                allow_degraded: self.waived_layers(),
+                broker: pool.is_some().then(|| broker.address.clone()),
                 doppelganger_check: self.manifest.doppelganger_check,
             };
             write_home(&spec).map_err(|error| write_error(error, &spec.dir))?;
+            if let Some(pool) = pool {
+                write_pool(&self.dir.pool(&node.name), broker, &pool)
+                    .map_err(|error| write_error(error, &spec.dir))?;
+            }
         }
         Ok(())
     }
@@ -320,6 +363,10 @@ impl<'a> Setup<'a> {
                     .byzantine
                     .first()
                     .map(|section| (section.profile.clone(), section.from_height)),
+                pool: self
+                    .manifest
+                    .pool(&node.name)
+                    .map(|pool| PlannedPool { allow_degraded: self.waived_layers(), ..pool }),
             }
         };
         Ok(Plan {
@@ -337,6 +384,11 @@ impl<'a> Setup<'a> {
             nodes: nodes.iter().map(planned).collect(),
         })
     }
+}
+
+/// The IP address of the node at position `index` in an address slot.
+fn loopback_ip(slot: u8, index: usize) -> String {
+    format!("127.{slot}.{}.1", index + 1)
 }
 
 fn account(name: String, path: String, key: &SecretKey, balance: Amount) -> Account {

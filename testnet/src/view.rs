@@ -169,6 +169,18 @@ impl<'a> LiveView<'a> {
         Some(self.validator(node)?.state)
     }
 
+    /// Whether a node has heard from `count` workers, and the chain does not list it as having none.
+    pub(crate) fn has_workers(&self, node: &str, count: u64) -> bool {
+        let lacks_workers = |validator: &Validator| {
+            validator.moniker == node
+                && validator.availability.state == AvailabilityState::NoWorkers
+        };
+        self.metric(node, "pool_workers") >= Some(count)
+            && self
+                .ask(node, "", Transport::validators)
+                .is_some_and(|list| !list.validators.iter().any(lacks_workers))
+    }
+
     fn has_state(&self, node: &str, state: ValidatorState) -> Option<bool> {
         Some(self.validator_state(node)? == state)
     }
@@ -441,6 +453,7 @@ mod tests {
             peer_id: String::new(),
             p2p: String::new(),
             start_at: None,
+            pool: None,
             byzantine: (*name == "mallory").then(|| ("flood".to_owned(), 0)),
         };
         let plan = Plan {

@@ -124,7 +124,7 @@ fn addresses(net: &Cluster) -> Vec<SocketAddr> {
 type Process = (u64, u64);
 
 /// The process `supervisor` and all its descendants.
-fn process_tree(supervisor: u64) -> BTreeSet<Process> {
+pub(crate) fn process_tree(supervisor: u64) -> BTreeSet<Process> {
     let all: Vec<(Process, u64)> = fs::read_dir("/proc")
         .unwrap()
         .flatten()
@@ -144,7 +144,7 @@ fn process_tree(supervisor: u64) -> BTreeSet<Process> {
 }
 
 /// The pid and command line of each of these processes that still runs. Zombies do not count.
-fn running(processes: &BTreeSet<Process>) -> Vec<String> {
+pub(crate) fn running(processes: &BTreeSet<Process>) -> Vec<String> {
     let is_running =
         |(pid, start_time): &Process| stat(*pid).is_some_and(|((_, time), _)| time == *start_time);
     let describe = |(pid, _): &Process| {

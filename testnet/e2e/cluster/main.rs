@@ -46,3 +46,4 @@ mod rotation;
 mod scenarios;
 mod taken_addresses;
 mod voting_power;
+mod workers;

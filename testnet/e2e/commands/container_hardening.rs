@@ -101,15 +101,18 @@ fn every_container_is_hardened() {
         };
         service_count += 1;
         let first_line = services.lines().nth(number + 1).unwrap_or_default().trim();
-        // Each service inherits the hardening settings from the YAML anchor `sealed`, directly or
-        // through `validator`.
-        let is_hardened = ["<<: *sealed", "<<: *validator"].contains(&first_line);
+        // Each service inherits the hardening settings from the YAML anchor `hardened`, through
+        // one of these.
+        let is_hardened = ["<<: *sealed", "<<: *tools", "<<: *validator"].contains(&first_line);
         assert!(
             is_hardened || ["prometheus", "grafana"].contains(&name),
             "{name} is not hardened: {first_line}"
         );
     }
-    assert_eq!(service_count, 10, "services");
+    assert_eq!(service_count, 13, "services");
+    for (anchor, base) in [("sealed", "hardened"), ("tools", "hardened"), ("validator", "sealed")] {
+        assert!(text.contains(&format!("&{anchor}\n  <<: *{base}\n")), "{anchor} is not hardened");
+    }
     for line in [
         "cap_drop: [ALL]",
         "read_only: true",
@@ -119,8 +122,8 @@ fn every_container_is_hardened() {
         "pids_limit:",
         "mem_limit:",
     ] {
-        let hardening = text.split_once("\nx-validator:").unwrap().0;
-        assert!(hardening.contains(line), "`x-sealed` lacks {line}");
+        let hardening = text.split_once("\nx-sealed:").unwrap().0;
+        assert!(hardening.contains(line), "`x-hardened` lacks {line}");
     }
 }
 

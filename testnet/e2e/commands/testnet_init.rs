@@ -115,3 +115,30 @@ fn only_development_keys_accept_a_weaker_sandbox() {
         assert!(config.contains(&format!("allow_degraded = {expected}")), "{options}: {config}");
     }
 }
+
+#[test]
+fn a_missing_broker_is_reported_before_a_testnet_is_created() {
+    let dir = tempfile::tempdir().unwrap();
+    let manifest = "chain_name = \"palisade-local-1\"\n[node.alice]\nworkers = 1";
+    std::fs::write(dir.path().join("net.toml"), manifest).unwrap();
+    for line in ["testnet up --workers 1 --name pool", "testnet run net.toml --name pool"] {
+        let output = palisade(dir.path()).args(line.split(' ')).env("PATH", dir.path()).output();
+        let problem = assert_fails(&output.unwrap(), "testnet.unavailable", 4);
+        assert_contains(&problem.hint, "apt install nats-server");
+        assert!(!dir.path().join("palisade-testnet/pool").exists(), "something was written");
+    }
+}
+
+#[test]
+fn the_files_of_a_pool_are_written_without_a_broker() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("{INIT} --workers 2");
+    let made = palisade(dir.path()).args(line.split(' ')).env("PATH", dir.path()).output().unwrap();
+    assert!(made.status.success(), "{made:?}");
+    let home = dir.path().join("net/nodes/alice");
+    let config = std::fs::read_to_string(home.join("node.toml")).unwrap();
+    assert_contains(&config, "broker = \"127.77.1.1:8642\"");
+    for member in ["broker", "node", "workers/alice-worker-1", "workers/alice-worker-2"] {
+        assert!(is_owner_only(&home.join("pool").join(member).join("key.pem")), "{member}");
+    }
+}

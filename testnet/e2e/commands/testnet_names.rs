@@ -95,7 +95,7 @@ fn init_rejects_invalid_names_and_numbers() {
         &["--names", "Alice"],
         &["--names", &long],
         &["--nodes", "0"],
-        &["--nodes", "17"],
+        &["--nodes", "65"],
         &[&random[..], &["../../victim"]].concat(),
     ] {
         let args = [&["testnet", "init", "-d", "net"], invalid].concat();

@@ -16,12 +16,13 @@ use crate::expect::nearest;
 use crate::files::NetDir;
 use crate::net::Net;
 use crate::plan::Isolation;
-use crate::supervisor::{Fault, LinkFault, NodeReport, NodeState, Request};
+use crate::supervisor::{Fault, LinkFault, NodeReport, NodeState, PoolProcessReport, Request};
 
 #[derive(Serialize)]
 struct FaultDocument<'a> {
     kind: FaultKind,
     nodes: &'a [NodeReport],
+    pool_processes: &'a [PoolProcessReport],
     schema: &'static str,
 }
 
@@ -35,8 +36,8 @@ struct ByzantineDocument<'a> {
 
 pub(crate) fn fault(args: &FaultArgs, context: &Context) -> Result<()> {
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
-    for node in &args.nodes {
-        check_node_exists(&net, node)?;
+    for name in &args.nodes {
+        net.plan.check_process_name(name)?;
     }
     let request = fault_request(args, &net)?;
     let undo = match (&args.duration, request.undo()) {
@@ -55,13 +56,15 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context) -> Result<()> {
         std::thread::sleep(duration);
         reports = net.request(&undo)?;
     }
-    let document =
-        FaultDocument { kind: args.kind, nodes: &reports, schema: "palisade.testnet-fault/1" };
+    let document = FaultDocument {
+        kind: args.kind,
+        nodes: &reports.nodes,
+        pool_processes: &reports.pool_processes,
+        schema: "palisade.testnet-fault/1",
+    };
     print_document(context, &document, || {
-        let row = |node: &NodeReport| {
-            format!("{:<8} {:?}, {} restarts", node.name, node.state, node.restarts)
-        };
-        reports.iter().map(row).collect::<Vec<_>>().join("\n")
+        let row = |(name, state, restarts)| format!("{name:<8} {state:?}, {restarts} restarts");
+        reports.processes().map(row).collect::<Vec<_>>().join("\n")
     })
 }
 
@@ -98,6 +101,7 @@ fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, Problem> {
 
 /// The request that injects a fault into the links of `nodes`, or of all nodes if it is empty.
 fn link_request(fault: LinkFault, mut nodes: Vec<String>, net: &Net) -> Result<Request, Problem> {
+    nodes.iter().try_for_each(|node| check_node_exists(net, node))?;
     if net.plan.mode != Isolation::Netns {
         let detail = format!("the nodes of `{}` share the host's network", net.plan.name);
         let hint = "link faults need `palisade testnet up --netns`, after `palisade testnet down`";
@@ -150,11 +154,11 @@ pub(crate) fn byzantine(
 
 /// Returns an error if one of the nodes has no process, which the supervisor would silently skip.
 fn check_pausable(net: &Net, nodes: &[String]) -> Result<()> {
-    let ended = net.nodes()?.into_iter().find(|report| {
-        nodes.contains(&report.name)
-            && !matches!(report.state, NodeState::Running | NodeState::Paused)
+    let reports = net.request(&Request::Status)?;
+    let ended = reports.processes().find(|(name, state, _)| {
+        nodes.contains(name) && !matches!(state, NodeState::Running | NodeState::Paused)
     });
-    let Some(NodeReport { name, state, .. }) = ended else {
+    let Some((name, state, _)) = ended else {
         return Ok(());
     };
     let detail = format!("{name} has no process to pause: {}", state.name());
@@ -162,10 +166,10 @@ fn check_pausable(net: &Net, nodes: &[String]) -> Result<()> {
     Err(error::unavailable(detail, hint).into())
 }
 
-fn check_node_exists(net: &Net, node: &str) -> Result<()> {
+fn check_node_exists(net: &Net, node: &str) -> Result<(), Problem> {
     if net.plan.node(node).is_some() {
         return Ok(());
     }
     let hint = format!("the nodes are {}", net.plan.names().join(", "));
-    Err(error::not_found(format!("no node `{node}`"), hint).into())
+    Err(error::not_found(format!("no node `{node}`"), hint))
 }

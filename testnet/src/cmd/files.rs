@@ -7,7 +7,7 @@ use super::print_document;
 use crate::cli::{Context, NetArgs};
 use crate::error;
 use crate::files::{Accounts, Endpoints, NetDir};
-use crate::supervisor::running_pid;
+use crate::supervisor::{PoolProcessReport, PoolRole, running_pid};
 
 pub(crate) fn endpoints(net_args: &NetArgs, context: &Context) -> Result<()> {
     let dir = NetDir::of(&net_args.name)?;
@@ -26,8 +26,17 @@ pub(crate) fn endpoints(net_args: &NetArgs, context: &Context) -> Result<()> {
         let row = |node: &crate::files::Endpoint| {
             format!("{:<8} {}  {}  {}", node.name, node.api, node.metrics, node.p2p)
         };
-        endpoints.nodes.iter().map(row).collect::<Vec<_>>().join("\n")
+        let pools = endpoints.pool_processes.iter().map(pool_row);
+        endpoints.nodes.iter().map(row).chain(pools).collect::<Vec<_>>().join("\n")
     })
+}
+
+/// The name of a broker with its address, or of a worker with the URL of its metrics.
+pub(super) fn pool_row(member: &PoolProcessReport) -> String {
+    match member.role {
+        PoolRole::Broker => format!("{:<17} {}", member.name, member.address),
+        PoolRole::Worker => format!("{:<17} http://{}/metrics", member.name, member.address),
+    }
 }
 
 pub(crate) fn accounts(net_args: &NetArgs, context: &Context) -> Result<()> {

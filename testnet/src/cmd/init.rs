@@ -9,12 +9,12 @@ use palisade_protocol::genesis::is_local_name;
 use palisade_protocol::units::TimeMs;
 use serde::Serialize;
 
-use super::print_document;
+use super::{manifest_of, print_document};
 use crate::cli::{Context, InitArgs, KeysFrom};
 use crate::error;
 use crate::files::{NetDir, check_name};
 use crate::home::KeySource;
-use crate::manifest::{Manifest, NODE_NAMES};
+use crate::manifest::default_names;
 use crate::plan::Plan;
 use crate::setup::{Addresses, Setup};
 
@@ -24,11 +24,7 @@ const TIME_MS_MAX: u64 = 253_402_300_799_999;
 pub(crate) fn run(args: &InitArgs, context: &Context) -> Result<()> {
     let names = node_names(args)?;
     check(args, names.len())?;
-    let manifest = Manifest::of_names(&names, &args.chain_name);
-    manifest.check_names().map_err(|error| {
-        let hint = "name each node once, as in `--names alice,bob,carol,dave`";
-        error::config(format!("--names: {error}"), hint)
-    })?;
+    let manifest = manifest_of(&names, &args.chain_name, args.workers)?;
     let dir = NetDir::at(&args.dir);
     if args.if_missing
         && let Some(plan) = dir.read::<Plan>("plan.json")?
@@ -131,10 +127,5 @@ fn node_names(args: &InitArgs) -> Result<Vec<String>> {
     if !args.names.is_empty() {
         return Ok(args.names.clone());
     }
-    let names = NODE_NAMES.get(..args.nodes).filter(|names| !names.is_empty());
-    let names = names.ok_or_else(|| {
-        let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
-        error::config(detail, "`--nodes 4` is the default")
-    })?;
-    Ok(names.iter().map(|name| (*name).to_owned()).collect())
+    Ok(default_names(args.nodes)?)
 }

@@ -1,4 +1,4 @@
-//! `testnet logs`: prints and follows the logs of the nodes.
+//! `testnet logs`: prints and follows the logs of the nodes, brokers and workers.
 //!
 //! The logs are printed node by node, not merged by time. Because the output is a stream,
 //! `--output json` prints one object per line instead of a single document.
@@ -13,7 +13,6 @@ use serde_json::{Map, Value};
 
 use super::parse_duration;
 use crate::cli::{Context, LogsArgs, Output};
-use crate::error;
 use crate::files::NetDir;
 use crate::log_line::{is_event, time};
 use crate::net::Net;
@@ -21,11 +20,10 @@ use crate::net::Net;
 pub(crate) fn run(args: &LogsArgs, context: &Context) -> Result<()> {
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     let names = match args.node.as_deref() {
-        None => net.plan.names(),
-        Some(name) if net.plan.node(name).is_some() => vec![name.to_owned()],
+        None => net.plan.process_names(),
         Some(name) => {
-            let hint = format!("the nodes are {}", net.plan.names().join(", "));
-            return Err(error::not_found(format!("no node `{name}`"), hint).into());
+            net.plan.check_process_name(name)?;
+            vec![name.to_owned()]
         }
     };
     let mut filter = LineFilter {

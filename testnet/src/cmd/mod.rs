@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use crate::cli::{Context, Output};
 use crate::error;
+use crate::manifest::Manifest;
 use crate::quantity::duration_ms;
 use crate::terminal::print_data;
 
@@ -32,6 +33,19 @@ fn print_document(
         Output::Json => serde_json::to_string_pretty(document)?,
         Output::JsonLines => serde_json::to_string(document)?,
     })
+}
+
+/// The manifest for honest nodes with these names and the option `--workers`.
+fn manifest_of(names: &[String], chain_name: &str, workers: Option<u8>) -> Result<Manifest> {
+    let manifest = Manifest { workers, ..Manifest::of_names(names, chain_name) };
+    manifest.check_names().map_err(|error| {
+        let hint = "name each node once, as in `--names alice,bob,carol,dave`";
+        error::config(format!("--names: {error}"), hint)
+    })?;
+    manifest.check_workers().map_err(|error| {
+        error::config(format!("--{error}"), "`--workers 2` gives each node two workers")
+    })?;
+    Ok(manifest)
 }
 
 /// Parses a duration such as `500ms` or `2m`. The error names the command line option `flag`.

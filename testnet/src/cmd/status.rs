@@ -11,7 +11,7 @@ use crate::cli::{Context, NetArgs};
 use crate::expect::{NetView, TermValue};
 use crate::files::NetDir;
 use crate::net::Net;
-use crate::supervisor::{NodeState, last_problem};
+use crate::supervisor::{NodeState, PoolProcessReport, Request, last_problem};
 
 /// The document of `testnet status`, schema `palisade.testnet-status/1`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,6 +24,8 @@ pub(crate) struct StatusReport {
     jobs: JobCounts,
     slashes: Option<u64>,
     nodes: Vec<NodeRow>,
+    /// Brokers and workers.
+    pool_processes: Vec<PoolProcessReport>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +39,9 @@ struct JobCounts {
 struct NodeRow {
     name: String,
     state: NodeState,
+    pid: Option<u32>,
+    /// URL of the metrics.
+    metrics: String,
     height: Option<u64>,
     block_id: Option<String>,
     signing: Option<bool>,
@@ -90,7 +95,8 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
             _ => None,
         }
     };
-    let rows = net.nodes()?.into_iter().map(|node| {
+    let processes = net.request(&Request::Status)?;
+    let rows = processes.nodes.into_iter().map(|node| {
         let status = view.status(&node.name);
         let halted = node.state == NodeState::Halted;
         let reason = halted.then(|| last_problem(&net.dir.log(&node.name)));
@@ -98,6 +104,8 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
         NodeRow {
             name: node.name,
             state: node.state,
+            pid: node.pid,
+            metrics: node.metrics,
             height: status.as_ref().map(|status| status.height.0),
             block_id: status.as_ref().map(|status| status.block_id.to_string()),
             signing: status.as_ref().map(|status| status.signing),
@@ -110,6 +118,7 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
     Ok(StatusReport {
         schema: "palisade.testnet-status/1".into(),
         nodes: rows.collect(),
+        pool_processes: processes.pool_processes,
         height: count("height", ""),
         agree: match view.call("agree", &[]) {
             TermValue::Bool(agree) => Some(agree),
@@ -157,6 +166,13 @@ fn table(status: &StatusReport) -> String {
             node.restarts,
             node.remarks()
         ));
+        for member in status.pool_processes.iter().filter(|member| member.node == node.name) {
+            let PoolProcessReport { name, state, restarts, .. } = member;
+            text.push_str(&format!("    {name:<17} {:<8} restarts {restarts}", state.name()));
+            text.extend(member.pid.map(|pid| format!(" pid {pid}")));
+            text.extend(member.exit_code.map(|code| format!(" exit {code}")));
+            text.push('\n');
+        }
     }
     text.trim_end().to_owned()
 }
@@ -169,6 +185,8 @@ mod tests {
         NodeRow {
             name: "bob".into(),
             state: NodeState::Halted,
+            pid: None,
+            metrics: String::new(),
             height: None,
             block_id: None,
             signing: None,

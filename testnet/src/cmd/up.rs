@@ -9,12 +9,12 @@ use palisade_clock::Stopwatch;
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::Amount;
 
-use super::print_document;
+use super::{manifest_of, print_document};
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::{Context, DEFAULT_NODES, Output, UpArgs};
 use crate::error;
 use crate::files::{Endpoints, NetDir};
-use crate::manifest::{Manifest, NODE_NAMES};
+use crate::manifest::{Manifest, default_names};
 use crate::monitoring::{write_prometheus_config, write_targets};
 use crate::net::{Lifetime, Net};
 use crate::net_lock::NetLock;
@@ -23,7 +23,7 @@ use crate::plan::Isolation;
 use crate::relocation::update_addresses;
 use crate::setup::Setup;
 
-/// `testnet up` warns about more nodes than this, because they overload a machine with two cores.
+/// `testnet up` warns about more nodes than this, because they can overload a machine with two cores.
 const NODES_WARN_ABOVE: usize = 7;
 
 pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
@@ -99,8 +99,10 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context) -> Re
     }
     let nodes = request.manifest.node.len();
     if nodes > NODES_WARN_ABOVE {
+        let block_ms = request.manifest.params()?.block_interval_ms.0;
         context.progress(&format!(
-            "{nodes} nodes: more than {NODES_WARN_ABOVE} overload a machine with two cores"
+            "{nodes} nodes with a block every {block_ms} ms: if this machine cannot keep up, raise the \
+             block time"
         ));
     }
     context.progress(&format!("new testnet in {}", request.dir.path().display()));
@@ -115,7 +117,11 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context) -> Result<Net> {
     // An explicit `--nodes 4` looks the same as the default, so it does not count as a change.
     let changes_nodes = args.nodes != DEFAULT_NODES && args.nodes != net.plan.nodes.len();
     let changes_genesis = args.file.is_some() || args.block_time.is_some() || !args.fund.is_empty();
-    if changes_nodes || changes_genesis || !args.allow_degraded.is_empty() {
+    let changes_workers = args.workers.is_some_and(|count| {
+        let mut pools = net.plan.nodes.iter().map(|node| node.pool.as_ref());
+        pools.any(|pool| pool.is_none_or(|pool| pool.workers.len() != usize::from(count)))
+    });
+    if changes_nodes || changes_workers || changes_genesis || !args.allow_degraded.is_empty() {
         let detail = format!(
             "testnet `{}` exists, and these options apply only to a new one",
             args.net_args.name
@@ -134,17 +140,12 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context) -> Result<Net> {
     Ok(net)
 }
 
-/// Reads the manifest from `--file`, or builds one from `--nodes` and `--block-time`.
+/// Reads the manifest from `--file`, or builds one from `--nodes`, `--workers` and `--block-time`.
 fn manifest(args: &UpArgs) -> Result<Manifest> {
     if let Some(path) = &args.file {
         return read_manifest(path);
     }
-    if !(1..=NODE_NAMES.len()).contains(&args.nodes) {
-        let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
-        return Err(error::config(detail, "`--nodes 4` is the default").into());
-    }
-    let names: Vec<String> = NODE_NAMES[..args.nodes].iter().map(|n| (*n).to_owned()).collect();
-    let mut manifest = Manifest::of_names(&names, "palisade-local-1");
+    let mut manifest = manifest_of(&default_names(args.nodes)?, "palisade-local-1", args.workers)?;
     if let Some(time) = &args.block_time {
         let time = toml::Value::String(time.clone());
         manifest.genesis.params.insert("block_time".to_owned(), time);
@@ -199,6 +200,9 @@ fn describe(net: &Net, endpoints: &Endpoints) -> String {
     );
     for node in &endpoints.nodes {
         text.push_str(&format!("  {:<8} API {}   {}\n", node.name, node.api, node.validator));
+    }
+    for member in &endpoints.pool_processes {
+        text.push_str(&format!("  {}\n", super::files::pool_row(member)));
     }
     text.push_str(&format!("explorer: {}/\n", endpoints.api));
     text.push_str(&format!(

@@ -8,6 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{Manifest, ManifestError, invalid_value, param_value};
 
+/// Up to this many nodes, a testnet has the block intervals and timeouts of its preset.
+const NODES_AT_PRESET_PACE: usize = 16;
+/// Time of a block in a larger testnet, divided by the square of the number of nodes. Each node
+/// verifies the votes of all others, and they all share one machine.
+const BLOCK_MS_PER_PAIR: u64 = 2;
+
 /// The rules from which those of a testnet start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -63,6 +69,9 @@ impl Manifest {
     /// [`ManifestError`] with the name of the invalid parameter.
     pub(crate) fn params(&self) -> Result<Params, ManifestError> {
         let mut params = self.paced_preset();
+        if self.node.len() > NODES_AT_PRESET_PACE {
+            self.adapt_to_many_nodes(&mut params);
+        }
         if !is_local_name(&self.chain_name) {
             // Clients of such a chain need a new checkpoint after each unbonding period without use.
             params.unbonding_ms = Params::network().unbonding_ms;
@@ -100,6 +109,30 @@ impl Manifest {
         Ok(params)
     }
 
+    /// Makes room for all nodes in the validator set, and slows the chain down so that one machine
+    /// can keep up. A block interval from the manifest is kept.
+    fn adapt_to_many_nodes(&self, params: &mut Params) {
+        let raise = |time: &mut TimeMs, ms: u64| time.0 = time.0.max(ms);
+        let nodes = self.node.len() as u64;
+        let block_ms = BLOCK_MS_PER_PAIR * nodes * nodes;
+        params.validators_max = params.validators_max.max(nodes);
+        let configured = &self.genesis.params;
+        if !configured.contains_key("block_time") && !configured.contains_key("block_interval_ms") {
+            raise(&mut params.block_interval_ms, block_ms);
+            raise(&mut params.idle_block_interval_ms, block_ms);
+        }
+        raise(&mut params.vote_timeout_ms, block_ms);
+        raise(&mut params.propose_timeout_ms, 2 * block_ms);
+        raise(&mut params.rebroadcast_timeout_ms, 4 * block_ms);
+        raise(&mut params.timeout_max_ms, 8 * block_ms);
+        // These two periods must span as many idle blocks as in the local preset.
+        let (local, idle_ms) = (Params::local(), params.idle_block_interval_ms.0);
+        let stretched =
+            |time: TimeMs| time.0.saturating_mul(idle_ms) / local.idle_block_interval_ms.0;
+        raise(&mut params.evidence_age_ms, stretched(local.evidence_age_ms));
+        raise(&mut params.unbonding_ms, stretched(local.unbonding_ms));
+    }
+
     /// Returns the preset, adapted to `block_time` by [`Params::with_block_interval`], which scales
     /// the periods that are counted in blocks. If the manifest sets `block_interval_ms` instead, the
     /// periods are not scaled. If it sets either key, the idle interval defaults to the same value.
@@ -112,6 +145,45 @@ impl Manifest {
                 Params { idle_block_interval_ms: interval, ..preset.with_block_interval(interval) }
             }
             (None, None) => preset,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::{default_names, nodes_max};
+
+    fn with_nodes(count: usize) -> Manifest {
+        Manifest::of_names(&default_names(count).unwrap(), "palisade-local-1")
+    }
+
+    #[test]
+    fn every_number_of_nodes_has_valid_names_and_parameters() {
+        for count in 1..=nodes_max() {
+            for preset in [Preset::Local, Preset::Network] {
+                let mut manifest = with_nodes(count);
+                manifest.genesis.preset = preset;
+                assert_eq!(manifest.check(), Ok(()), "{count} nodes");
+                let params = manifest.params().unwrap();
+                assert!(params.validators_max >= count as u64);
+                assert_eq!(params == preset.params(), count <= NODES_AT_PRESET_PACE);
+            }
+        }
+        assert!(default_names(nodes_max() + 1).is_err());
+    }
+
+    #[test]
+    fn many_nodes_have_slower_blocks_unless_the_manifest_sets_the_time() {
+        let mut manifest = with_nodes(32);
+        assert!(manifest.params().unwrap().block_interval_ms > TimeMs(1_000));
+        for ms in [300_u32, 30_000] {
+            manifest.genesis.params.insert("block_time".into(), ms.into());
+            let params = manifest.params().unwrap();
+            assert_eq!(
+                [params.block_interval_ms, params.idle_block_interval_ms],
+                [TimeMs(ms.into()); 2]
+            );
         }
     }
 }

@@ -3,6 +3,7 @@
 //! A running supervisor also locks `supervisor.lock`, which shows whether the testnet is up.
 
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
@@ -14,14 +15,14 @@ use palisade_clock::poll;
 use serde::{Deserialize, Serialize};
 
 use super::links::LinkFault;
-use super::node::NodeState;
+use super::process::NodeState;
 use crate::files::NetDir;
 use crate::lock;
 
 const SOCKET: &str = "supervisor.sock";
 const LOCK: &str = "supervisor.lock";
 /// Maximum length of a request or response.
-const LINE_BYTES_MAX: u64 = 64 << 10;
+const LINE_BYTES_MAX: u64 = 1 << 20;
 /// Timeout for a response. The supervisor stops and starts nodes before it responds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time within which a connected client must send its request.
@@ -30,7 +31,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// another process.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A fault to inject into a node's process.
+/// A fault to inject into the process of a node, a broker or a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
@@ -51,7 +52,7 @@ pub enum Fault {
 pub enum Request {
     /// Report the state of all nodes.
     Status,
-    /// Inject a fault into the processes of some nodes.
+    /// Inject a fault into the processes with these names.
     Fault { kind: Fault, nodes: Vec<String> },
     /// Inject a fault into the links of some nodes. The sender must check the names: unlike
     /// `Fault`, this ignores unknown ones.
@@ -94,13 +95,51 @@ pub struct NodeReport {
     pub state: NodeState,
 }
 
-/// The supervisor's response to a [`Request`].
+/// What a process of a node's pool does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PoolRole {
+    Broker,
+    Worker,
+}
+
+/// State of a broker or a worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolProcessReport {
+    /// Such as `alice-broker` or `alice-worker-1`.
+    pub name: String,
+    /// Name of the node whose pool it belongs to.
+    pub node: String,
+    pub role: PoolRole,
+    pub state: NodeState,
+    /// Process ID, while it has a process.
+    pub pid: Option<u32>,
+    /// Where a broker accepts its node and workers, or where a worker serves `/metrics`.
+    pub address: SocketAddr,
+    /// Number of restarts since the testnet was started.
+    pub restarts: u32,
+    /// Exit code of the last process, if it exited by itself.
+    pub exit_code: Option<i32>,
+}
+
+/// The supervisor's response to a [`Request`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response {
     /// Why the request failed, if it did.
     pub error: Option<String>,
     /// State of all nodes after the request.
     pub nodes: Vec<NodeReport>,
+    /// State of all brokers and workers after the request.
+    pub pool_processes: Vec<PoolProcessReport>,
+}
+
+impl Response {
+    /// Name, state and number of restarts of every node, broker and worker.
+    pub(crate) fn processes(&self) -> impl Iterator<Item = (&String, NodeState, u32)> {
+        let nodes = self.nodes.iter().map(|node| (&node.name, node.state, node.restarts));
+        let members = self.pool_processes.iter();
+        nodes.chain(members.map(|member| (&member.name, member.state, member.restarts)))
+    }
 }
 
 /// A request and the channel for its response.
@@ -208,7 +247,7 @@ fn handle_client(stream: UnixStream, sender: &SyncSender<PendingRequest>) -> Res
             sender.send((request, reply))?;
             response.recv()?
         }
-        Err(error) => Response { error: Some(error.to_string()), nodes: Vec::new() },
+        Err(error) => Response { error: Some(error.to_string()), ..Response::default() },
     };
     let mut stream = stream;
     writeln!(stream, "{}", serde_json::to_string(&response)?)?;

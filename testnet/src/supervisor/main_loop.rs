@@ -7,12 +7,17 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use palisade_clock::Deadline;
 use palisade_node::port_holder::Transport;
 
-use super::control::{Fault, PendingRequest, Request, Response, acquire_lock, listen};
+use super::control::{
+    PendingRequest, PoolProcessReport, PoolRole, Request, Response, acquire_lock, listen,
+};
 use super::links::Links;
-use super::node::{NodeProcess, NodeState, due_nodes};
+use super::node::{NodeProcess, STOP_TIMEOUT, due_nodes};
+use super::pool::PoolProcess;
+use super::process::{NodeState, stop};
 use super::{node_failure, relay};
 use crate::address_slot::AddressSlot;
 use crate::error;
@@ -20,14 +25,13 @@ use crate::files::{Endpoint, Endpoints, NetDir};
 use crate::net::{self, Net};
 use crate::plan::{Isolation, Plan};
 use crate::relocation::update_addresses;
+use crate::view::LiveView;
 
 const API_PORT: u16 = 8645;
 const METRICS_PORT: u16 = 9464;
 /// Interval between two checks for ended processes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after SIGTERM until a node is killed.
-const STOP_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Time within which every started node must have a first block.
+/// Time within which every started node must have a first block and its workers.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a testnet until a request or signal stops it: `palisade __supervise DIR [--tied PID]`.
@@ -50,6 +54,10 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
         signal_hook::flag::register(signal, Arc::clone(&stop))?;
     }
     let requests = listen(dir)?;
+    // The relay has a socket for each ordered pair of nodes. From about 30 nodes on, that exceeds the
+    // usual soft limit of 1024 files.
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max)?;
     let mut nodes = open_sockets(&plan)?;
     let links = match plan.mode {
         Isolation::Process => None,
@@ -80,18 +88,19 @@ struct SupervisedNet {
     nodes: Vec<NodeProcess>,
     /// Links on which faults can be injected; `None` if the nodes use the host's network.
     links: Option<Links>,
-    /// Whether every started node has had its first block, and `endpoints.json` is written.
+    /// Whether every started node has had its first block and its workers, and `endpoints.json` is written.
     ready: bool,
 }
 
 impl SupervisedNet {
     fn run(&mut self, requests: &Receiver<PendingRequest>, stop: &AtomicBool) -> Result<()> {
         for node in &mut self.nodes {
+            node.start_pool(&self.dir)?;
             if node.plan.start_at.is_none() {
                 node.start(&self.dir)?;
             }
         }
-        let deadline = Deadline::after(READY_TIMEOUT);
+        let deadline = Deadline::after(self.plan.scaled(READY_TIMEOUT));
         while !stop.load(Ordering::Relaxed) {
             match requests.recv_timeout(WATCH_INTERVAL) {
                 Ok((Request::Down, reply)) => {
@@ -120,15 +129,22 @@ impl SupervisedNet {
         Response {
             error: result.err().map(|error| error::describe(&error)),
             nodes: self.nodes.iter().map(NodeProcess::report).collect(),
+            pool_processes: self.pool_processes(),
         }
+    }
+
+    fn pool_processes(&self) -> Vec<PoolProcessReport> {
+        self.nodes.iter().flat_map(|node| &node.pool).map(PoolProcess::report).collect()
     }
 
     /// Reaps ended processes, applies byzantine profiles, and starts the waiting nodes whose
     /// `start_at` the testnet has reached.
     fn check_processes(&mut self) -> Result<()> {
         for node in &mut self.nodes {
-            if node.reap()? {
-                tracing::info!(node = %node.plan.name, state = ?node.state(), "node_ended");
+            for process in node.processes_mut() {
+                if process.reap()? {
+                    tracing::info!(node = %process.name, state = ?process.state(), "node_ended");
+                }
             }
             if node.state() == NodeState::Running {
                 node.apply_profile(&self.dir);
@@ -148,25 +164,34 @@ impl SupervisedNet {
         Ok(())
     }
 
-    /// Writes `endpoints.json` once every started node has a block.
+    /// Writes `endpoints.json` once the testnet can run jobs.
     fn publish_when_ready(&mut self, deadline: &Deadline) -> Result<()> {
-        let started = self.nodes.iter().filter(|node| node.state() != NodeState::Waiting);
-        for node in started.clone() {
-            if !node.has_process() {
-                let exit_code = node.report().exit_code;
-                return Err(
-                    node_failure::startup_failure(&self.dir, &node.plan.name, exit_code).into()
-                );
+        for process in self.nodes.iter_mut().flat_map(NodeProcess::processes_mut) {
+            if process.state() != NodeState::Waiting && !process.is_alive() {
+                let (name, exit_code) = (&process.name, process.exit_code());
+                return Err(node_failure::startup_failure(&self.dir, name, exit_code).into());
             }
         }
-        if started.map(height_of).all(|height| height >= Some(1)) {
+        let seconds = self.plan.scaled(READY_TIMEOUT).as_secs();
+        let mut started = self.nodes.iter().filter(|node| node.state() != NodeState::Waiting);
+        let problem = if started.clone().any(|node| height_of(node) < Some(1)) {
+            node_failure::no_first_block(&self.dir, seconds)
+        } else if let Some(node) = started.find(|node| !self.has_its_workers(node)) {
+            node_failure::missing_workers(&node.plan.name, seconds)
+        } else {
             self.ready = true;
             return self.dir.write("endpoints.json", &self.endpoints());
-        }
-        if deadline.passed() {
-            return Err(node_failure::no_first_block(&self.dir, READY_TIMEOUT.as_secs()).into());
-        }
-        Ok(())
+        };
+        if deadline.passed() { Err(problem.into()) } else { Ok(()) }
+    }
+
+    /// Whether all workers that were started for a node have joined its pool.
+    fn has_its_workers(&self, node: &NodeProcess) -> bool {
+        let workers = node.pool.iter().filter(|member| member.role == PoolRole::Worker);
+        let count = workers.filter(|worker| worker.process.is_alive()).count();
+        count == 0
+            || LiveView::new(&self.dir, &self.plan, vec![node.report()], &[])
+                .has_workers(&node.plan.name, count as u64)
     }
 
     fn endpoints(&self) -> Endpoints {
@@ -188,6 +213,7 @@ impl SupervisedNet {
             supervisor_pid: std::process::id(),
             api: self.nodes.first().map(NodeProcess::api_url).unwrap_or_default(),
             nodes: self.nodes.iter().map(endpoint).collect(),
+            pool_processes: self.pool_processes(),
         }
     }
 
@@ -200,23 +226,9 @@ impl SupervisedNet {
         let Request::Fault { kind, nodes } = request else {
             return Ok(());
         };
-        for name in nodes {
-            if self.plan.node(name).is_none() {
-                let names = self.plan.names().join(", ");
-                bail!("no node `{name}`: choose from {names}");
-            }
-        }
-        for node in self.nodes.iter_mut().filter(|node| nodes.contains(&node.plan.name)) {
-            match kind {
-                Fault::Kill => node.kill()?,
-                Fault::Pause => node.pause()?,
-                Fault::Resume if node.has_process() => node.resume()?,
-                Fault::Resume => node.restart(&self.dir)?,
-                Fault::Restart => {
-                    stop(&mut [node])?;
-                    node.restart(&self.dir)?;
-                }
-            }
+        nodes.iter().try_for_each(|name| self.plan.check_process_name(name))?;
+        for node in &mut self.nodes {
+            nodes.iter().try_for_each(|name| node.inject(*kind, name, &self.dir))?;
         }
         if self.ready {
             // The file contains the process IDs, which the fault may have changed.
@@ -226,33 +238,19 @@ impl SupervisedNet {
     }
 
     fn stop(&mut self) -> Result<()> {
-        stop(&mut self.nodes.iter_mut().collect::<Vec<_>>())
+        let timeout = self.plan.scaled(STOP_TIMEOUT);
+        // Workers go first, because they need broker and node to deliver their results and sign off.
+        let members = self.nodes.iter_mut().flat_map(|node| &mut node.pool);
+        let workers = members.filter(|member| member.role == PoolRole::Worker);
+        stop(&mut workers.map(|worker| &mut worker.process).collect::<Vec<_>>(), timeout)?;
+        let processes = self.nodes.iter_mut().flat_map(NodeProcess::processes_mut);
+        stop(&mut processes.collect::<Vec<_>>(), timeout)
     }
 }
 
 /// The height of a node; `None` if it does not answer.
 fn height_of(node: &NodeProcess) -> Option<u64> {
     net::height(&net::connect(&node.api_url()).ok()?).ok()
-}
-
-/// Stops nodes with SIGTERM, and after [`STOP_TIMEOUT`] with SIGKILL.
-fn stop(nodes: &mut [&mut NodeProcess]) -> Result<()> {
-    for node in nodes.iter() {
-        node.terminate()?;
-    }
-    let deadline = Deadline::after(STOP_TIMEOUT);
-    while nodes.iter().any(|node| node.has_process()) {
-        if deadline.passed() {
-            for node in nodes.iter_mut() {
-                node.kill()?;
-            }
-        }
-        for node in nodes.iter_mut() {
-            node.reap()?;
-        }
-        std::thread::park_timeout(Duration::from_millis(10));
-    }
-    Ok(())
 }
 
 /// Opens the API and metrics sockets of all nodes before any node starts, so that no other process
@@ -269,7 +267,7 @@ fn open_sockets(plan: &Plan) -> Result<Vec<NodeProcess>> {
         } else {
             (bind(0)?, bind(0)?)
         };
-        nodes.push(NodeProcess::new(node, api, metrics));
+        nodes.push(NodeProcess::new(node, api, metrics)?);
     }
     Ok(nodes)
 }

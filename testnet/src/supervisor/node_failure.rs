@@ -13,10 +13,12 @@ use crate::files::NetDir;
 const LOG_END_BYTES: u64 = 64 << 10;
 /// The operating system's text for a full disk.
 const NO_SPACE: &str = "No space left on device";
+/// What precedes a fatal error in the log of `nats-server`.
+const BROKER_FATAL: &str = " [FTL] ";
 /// Free space below which a disk counts as full.
 const FREE_BYTES_MIN: u64 = 1 << 20;
 
-/// Error for a node that ended before every started node had its first block.
+/// Error for a node, broker or worker that ended before the testnet was ready.
 pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) -> Problem {
     let home = dir.home(node);
     let exit = match exit_code {
@@ -50,6 +52,15 @@ pub(super) fn no_first_block(dir: &NetDir, seconds: u64) -> Problem {
     error::unavailable(detail, "`palisade testnet logs` shows the logs of the nodes")
 }
 
+/// Error for a node whose workers run, but do not join its pool.
+pub(super) fn missing_workers(node: &str, seconds: u64) -> Problem {
+    let detail = format!("the workers of {node} did not join its pool within {seconds} s");
+    let hint = format!(
+        "`palisade testnet logs {node}` and `palisade testnet logs {node}-worker-1` show why"
+    );
+    error::unavailable(detail, hint)
+}
+
 fn no_space_message(path: &Path) -> String {
     format!("no space is left on the disk of {}", path.display())
 }
@@ -72,6 +83,9 @@ pub(crate) fn last_problem(log: &Path) -> Option<String> {
     file.read_to_end(&mut bytes).ok()?;
     let text = String::from_utf8_lossy(&bytes);
     let last = text.lines().rfind(|line| !line.trim().is_empty())?;
+    if let Some((_, fatal)) = last.split_once(BROKER_FATAL) {
+        return Some(fatal.to_owned());
+    }
     serde_json::from_str::<Problem>(last).ok().map(|problem| problem.to_string())
 }
 
@@ -98,6 +112,12 @@ mod tests {
         assert!(error.detail.contains("bob ended while starting, exit code 76"), "{error}");
         assert!(error.detail.contains("cannot write x: No space left"), "{error}");
         assert!(error.hint.contains("--fresh"), "{}", error.hint);
+    }
+
+    #[test]
+    fn the_fatal_error_of_a_broker_is_reported() {
+        let error = failure_with_log("[7] 2026/09/21 14:13:20.123456 [FTL] address in use\n");
+        assert!(error.detail.ends_with("76: address in use"), "{error}");
     }
 
     #[test]

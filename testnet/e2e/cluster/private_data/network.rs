@@ -100,5 +100,6 @@ fn add_node(dir: &NetDir, plan: &mut Plan, name: &str) {
         peer_id,
         start_at: None,
         byzantine: None,
+        pool: None,
     });
 }

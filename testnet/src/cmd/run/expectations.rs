@@ -19,7 +19,7 @@ use crate::expect::{Expr, Truth, evaluate};
 use crate::manifest::{ExpectSection, Manifest};
 use crate::net::Net;
 use crate::quantity::duration_ms;
-use crate::supervisor::NodeState;
+use crate::supervisor::{NodeState, Request};
 
 /// Default for `within` in an expectation.
 const DEFAULT_WITHIN_MS: u64 = 60_000;
@@ -116,7 +116,8 @@ fn inject_and_check(
     Ok((faults, rows.into_iter()))
 }
 
-/// Honest nodes that crashed or exited with an error, and were not restarted. A node that was ended
+/// Honest nodes, brokers and workers that crashed or exited with an error, and were not restarted.
+/// A node that was ended
 /// by SIGKILL is not listed, even if no injected fault sent the signal. So a node that the OOM
 /// killer ends fails the run only if an expectation notices that it is gone.
 fn halted(net: &Net) -> Result<Vec<String>> {
@@ -125,8 +126,9 @@ fn halted(net: &Net) -> Result<Vec<String>> {
         let planned = net.plan.node(name).is_some_and(|node| node.byzantine.is_some());
         planned || byzantine_nodes.iter().any(|node| node == name)
     };
-    let ended = net.nodes()?.into_iter().filter(|node| node.state == NodeState::Halted);
-    Ok(ended.map(|node| node.name).filter(|name| !is_faulty(name)).collect())
+    let reports = net.request(&Request::Status)?;
+    let ended = reports.processes().filter(|(_, state, _)| *state == NodeState::Halted);
+    Ok(ended.map(|(name, ..)| name.clone()).filter(|name| !is_faulty(name)).collect())
 }
 
 /// The height of the first node that answers.
