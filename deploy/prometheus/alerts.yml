@@ -1,5 +1,5 @@
-# Rules over the node's own metrics. Every alert has a runbook; a test compares the metric names
-# below with those a node registers. Levels: docs/security/incidents.md.
+# Rules over the metrics of nodes (job `palisade`) and workers (job `palisade-worker`). Every alert
+# has a runbook, and a test checks that the metrics exist. Levels: docs/security/incidents.md.
 groups:
   - name: palisade
     rules:
@@ -122,6 +122,22 @@ groups:
           summary: "The engine fails the conformance vectors"
           impact: "The node votes and takes no seats."
           runbook_url: docs/operations/runbooks.md#not-conforming
+      - alert: PalisadeBrokerUnreachable
+        expr: palisade_pool_broker_connected == 0
+        for: 2m
+        labels: { incident_level: INC-2, severity: page }
+        annotations:
+          summary: "The node is not connected to its broker"
+          impact: "It votes, but runs no jobs."
+          runbook_url: docs/operations/runbooks.md#broker-unreachable
+      - alert: PalisadeNoWorkers
+        expr: palisade_pool_workers == 0 and palisade_pool_broker_connected == 1
+        for: 2m
+        labels: { incident_level: INC-2, severity: page }
+        annotations:
+          summary: "The node has no worker that it can use"
+          impact: "It votes, but runs no jobs."
+          runbook_url: docs/operations/runbooks.md#no-workers
       - alert: PalisadeNoPeers
         expr: sum without(direction) (palisade_p2p_peers) == 0
         for: 2m
@@ -243,6 +259,46 @@ groups:
           summary: "Our validator has been unavailable for half an hour: {{ $labels.state }}"
           impact: "It votes, but earns nothing from jobs, and the others do its work."
           runbook_url: docs/operations/runbooks.md#validator-unavailable
+      - alert: PalisadeWorkerDown
+        expr: 'up{job="palisade-worker"} == 0 or palisade_worker_ready == 0'
+        for: 20m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "A worker is down or takes no jobs"
+          impact: "The validator has less capacity."
+          runbook_url: docs/operations/runbooks.md#worker-down
+      - alert: PalisadeWorkerRefused
+        expr: increase(palisade_pool_refusals_total[5m]) > 0
+        for: 10m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "The node keeps refusing a worker: {{ $labels.reason }}"
+          impact: "That worker is misconfigured or faulty."
+          runbook_url: docs/operations/runbooks.md#worker-refused
+      - alert: PalisadePoolBacklog
+        expr: palisade_pool_oldest_ticket_seconds > 60
+        for: 15m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "Seats wait more than a minute for a worker"
+          impact: "Jobs are slow, and late seats are not paid."
+          runbook_url: docs/operations/runbooks.md#pool-backlog
+      - alert: PalisadePoolRedeliveries
+        expr: increase(palisade_pool_redeliveries_total[10m]) / increase(palisade_pool_claims_total[10m]) > 0.05
+        for: 15m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "More than one run in twenty is started again"
+          impact: "Work is done twice, and a seat is declined after three attempts."
+          runbook_url: docs/operations/runbooks.md#pool-redeliveries
+      - alert: PalisadePoolCertificateExpiring
+        expr: (palisade_pool_certificate_expiry_timestamp_seconds > 0 or palisade_worker_certificate_expiry_timestamp_seconds > 0) - time() < 30 * 86400
+        for: 10m
+        labels: { incident_level: INC-3, severity: ticket }
+        annotations:
+          summary: "A certificate of the pool expires within 30 days"
+          impact: "Once it has expired, its holder cannot connect."
+          runbook_url: docs/operations/runbooks.md#pool-certificate-expiring
       - alert: PalisadeRateLimitSurge
         expr: sum without(scope) (rate(palisade_p2p_rate_limited_total[5m])) > 50
         for: 10m

@@ -214,6 +214,35 @@ tests:
               summary: "The engine fails the conformance vectors"
               impact: "The node votes and takes no seats."
               runbook_url: "docs/operations/runbooks.md#not-conforming"
+  - name: BrokerUnreachable
+    interval: 1m
+    input_series:
+      - { series: 'palisade_pool_broker_connected{job="palisade",instance="alice"}', values: '1 0x5' }
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: PalisadeBrokerUnreachable
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "The node is not connected to its broker"
+              impact: "It votes, but runs no jobs."
+              runbook_url: "docs/operations/runbooks.md#broker-unreachable"
+  - name: NoWorkers
+    interval: 1m
+    input_series:
+      - { series: 'palisade_pool_workers{job="palisade",instance="alice"}', values: '2 0x5' }
+      - { series: 'palisade_pool_broker_connected{job="palisade",instance="alice"}', values: '1x6' }
+      - { series: 'palisade_pool_workers{job="palisade",instance="bob"}', values: '0x6' }
+      - { series: 'palisade_pool_broker_connected{job="palisade",instance="bob"}', values: '0x6' }
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: PalisadeNoWorkers
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "The node has no worker that it can use"
+              impact: "It votes, but runs no jobs."
+              runbook_url: "docs/operations/runbooks.md#no-workers"
   - name: NoPeers
     interval: 1m
     input_series:
@@ -432,6 +461,86 @@ tests:
               summary: "Our validator has been unavailable for half an hour: drained"
               impact: "It votes, but earns nothing from jobs, and the others do its work."
               runbook_url: "docs/operations/runbooks.md#validator-unavailable"
+  - name: WorkerDown
+    interval: 1m
+    input_series:
+      - { series: 'up{job="palisade-worker",instance="worker-1"}', values: '0x25' }
+      - { series: 'up{job="palisade-worker",instance="worker-2"}', values: '1x25' }
+      - { series: 'palisade_worker_ready{job="palisade-worker",instance="worker-2"}', values: '0x25' }
+    alert_rule_test:
+      - eval_time: 21m
+        alertname: PalisadeWorkerDown
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade-worker", "instance": "worker-1"}
+            exp_annotations:
+              summary: "A worker is down or takes no jobs"
+              impact: "The validator has less capacity."
+              runbook_url: "docs/operations/runbooks.md#worker-down"
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade-worker", "instance": "worker-2"}
+            exp_annotations:
+              summary: "A worker is down or takes no jobs"
+              impact: "The validator has less capacity."
+              runbook_url: "docs/operations/runbooks.md#worker-down"
+  - name: WorkerRefused
+    interval: 1m
+    input_series:
+      - { series: 'palisade_pool_refusals_total{job="palisade",instance="alice",reason="other_release"}', values: '0+5x20' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: PalisadeWorkerRefused
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice", "reason": "other_release"}
+            exp_annotations:
+              summary: "The node keeps refusing a worker: other_release"
+              impact: "That worker is misconfigured or faulty."
+              runbook_url: "docs/operations/runbooks.md#worker-refused"
+  - name: PoolBacklog
+    interval: 1m
+    input_series:
+      - { series: 'palisade_pool_oldest_ticket_seconds{job="palisade",instance="alice"}', values: '90x20' }
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: PalisadePoolBacklog
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "Seats wait more than a minute for a worker"
+              impact: "Jobs are slow, and late seats are not paid."
+              runbook_url: "docs/operations/runbooks.md#pool-backlog"
+  - name: PoolRedeliveries
+    interval: 1m
+    input_series:
+      - { series: 'palisade_pool_redeliveries_total{job="palisade",instance="alice"}', values: '0+10x30' }
+      - { series: 'palisade_pool_claims_total{job="palisade",instance="alice"}', values: '0+100x30' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: PalisadePoolRedeliveries
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "More than one run in twenty is started again"
+              impact: "Work is done twice, and a seat is declined after three attempts."
+              runbook_url: "docs/operations/runbooks.md#pool-redeliveries"
+  - name: PoolCertificateExpiring
+    interval: 1m
+    input_series:
+      - { series: 'palisade_pool_certificate_expiry_timestamp_seconds{job="palisade",instance="alice"}', values: '2500000x15' }
+      - { series: 'palisade_worker_certificate_expiry_timestamp_seconds{job="palisade-worker",instance="worker-1"}', values: '2500000x15' }
+      - { series: 'palisade_pool_certificate_expiry_timestamp_seconds{job="palisade",instance="bob"}', values: '0x15' }
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: PalisadePoolCertificateExpiring
+        exp_alerts:
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
+            exp_annotations:
+              summary: "A certificate of the pool expires within 30 days"
+              impact: "Once it has expired, its holder cannot connect."
+              runbook_url: "docs/operations/runbooks.md#pool-certificate-expiring"
+          - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade-worker", "instance": "worker-1"}
+            exp_annotations:
+              summary: "A certificate of the pool expires within 30 days"
+              impact: "Once it has expired, its holder cannot connect."
+              runbook_url: "docs/operations/runbooks.md#pool-certificate-expiring"
   - name: RateLimitSurge
     interval: 1m
     input_series:
@@ -688,3 +797,21 @@ tests:
       - { eval_time: 60m, alertname: PalisadeThrottled, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeVersionSkew, exp_alerts: [] }
       - { eval_time: 60m, alertname: PalisadeClockSkew, exp_alerts: [] }
+  - name: a pool whose broker and worker restart once
+    interval: 1m
+    input_series:
+      - { series: 'up{job="palisade",instance="alice"}', values: '1x60' }
+      - { series: 'up{job="palisade-worker",instance="worker-1"}', values: '1x20 0x5 1x33' }
+      - { series: 'palisade_worker_ready{job="palisade-worker",instance="worker-1"}', values: '1x10 0x15 1x33' }
+      - { series: 'palisade_pool_broker_connected{job="palisade",instance="alice"}', values: '1x30 0 1x28' }
+      - { series: 'palisade_pool_workers{job="palisade",instance="alice"}', values: '2x30 0 0 2x27' }
+      - { series: 'palisade_pool_oldest_ticket_seconds{job="palisade",instance="alice"}', values: '0x30 90 0x28' }
+      - { series: 'palisade_pool_claims_total{job="palisade",instance="alice"}', values: '0+1x60' }
+      - { series: 'palisade_pool_redeliveries_total{job="palisade",instance="alice"}', values: '0x20 2x39' }
+      - { series: 'palisade_pool_refusals_total{job="palisade",instance="alice",reason="other_release"}', values: '0x20 9x39' }
+      - { series: 'palisade_pool_certificate_expiry_timestamp_seconds{job="palisade",instance="alice"}', values: '31536000x60' }
+      - { series: 'palisade_worker_certificate_expiry_timestamp_seconds{job="palisade-worker",instance="worker-1"}', values: '31536000x60' }
+    promql_expr_test:
+      - expr: 'count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[1h]))'
+        eval_time: 60m
+        exp_samples: [{ labels: '{alertname="PalisadeWatchdog"}', value: 1 }]

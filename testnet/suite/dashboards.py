@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """Runs every query of the Grafana dashboards on a testnet.
 
-    palisade testnet up --detach --monitoring
+    palisade testnet up --detach --monitoring --workers 1
     python3 testnet/suite/dashboards.py PALISADE
 
 PALISADE is the binary. `prometheus` must be in PATH; it runs with the configuration that `up` wrote. Jobs are
-submitted until each query has returned a number.
+submitted until each query has returned a number. No alert about workers or the sandbox may be pending then.
 """
 
 import argparse
@@ -23,9 +23,10 @@ from urllib.request import urlopen
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CONFIG = "palisade-testnet/default/monitoring/prometheus.yml"
-SECONDS_MAX = 120
+SECONDS_MAX = 600
 # What Grafana inserts for all nodes, a scrape interval of 15 seconds and the last hour.
 VARIABLES = {"job": ".+", "instance": ".+", "__rate_interval": "1m", "__range": "1h"}
+POOL_ALERTS = "ALERTS{alertname=~'.*(Broker|Worker|Pool|Sandbox|Conforming|NodeDown|NotEarning|VersionSkew).*'}"
 # Panels that may be empty, because a condition selects only faults. Without it, their queries must return data, too.
 FAULT_CONDITIONS = {
     "API requests over a limit": " > 0",  # no client is throttled
@@ -42,7 +43,7 @@ def panel_queries() -> Iterator[tuple[str, str]]:
     """Yields the title of the panel and the expression of each query."""
     for path in sorted(ROOT.glob("deploy/grafana/dashboards/*.json")):
         for panel in json.loads(path.read_text())["panels"]:
-            for target in panel["targets"]:
+            for target in panel.get("targets", []):
                 yield panel["title"], Template(target["expr"]).substitute(VARIABLES)
 
 
@@ -76,6 +77,10 @@ def run_queries(address: str, palisade: pathlib.Path) -> None:
         if job.returncode != 0:
             raise SystemExit(job.stderr)
         waiting = [(title, query) for title, query in waiting if not is_answered(address, title, query)]
+    while has_data(address, POOL_ALERTS):
+        if time.monotonic() - start > SECONDS_MAX:
+            raise SystemExit(f"a healthy pool has {POOL_ALERTS}")
+        time.sleep(1)
     empty = sum(title in FAULT_CONDITIONS and not has_data(address, query) for title, query in queries)
     seconds = time.monotonic() - start
     print(f"{len(queries) - empty} queries of the dashboards return data, {empty} find no fault ({seconds:.0f} s)")
