@@ -1,0 +1,132 @@
+{{- if .Values.node.enabled }}
+{{- $node := list . "node" }}
+{{- $config := dict
+  "workers" (dict "broker" (printf "%s-broker:4222" .Release.Name) "credentials" "/credentials")
+  "metrics" (dict "listen" "0.0.0.0:9464" "allow_plain" true)
+  "net" (dict "listen" (list "/ip4/0.0.0.0/udp/8640/quic-v1" "/ip4/0.0.0.0/tcp/8640")) }}
+{{- if .Values.node.api.enabled }}
+{{- $host := printf "%s-api.%s.svc:8645" .Release.Name .Release.Namespace }}
+{{- $_ := set $config "api" (dict "listen" "0.0.0.0:8645" "allow_plain" true "authorities" (list $host)) }}
+{{- end }}
+# The keys and their sign-state exist only on this volume. It is one claim rather than a template, so a
+# second replica would need the same volume, which Kubernetes gives to one pod at a time.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  {{- include "palisade.metadata" $node | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  accessModes: [ReadWriteOncePod]
+  {{- with .Values.node.storage.className }}
+  storageClassName: {{ quote . }}
+  {{- end }}
+  resources:
+    requests:
+      storage: {{ .Values.node.storage.size }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "palisade.metadata" $node | nindent 2 }}
+spec:
+  replicas: 1
+  serviceName: {{ .Release.Name }}-node
+  # The default policy does not update a pod that is not ready, such as one that has stopped for an upgrade.
+  # With either policy, the old pod ends before its replacement is created.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "palisade.selector" $node | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "palisade.selector" $node | nindent 8 }}
+    spec:
+      {{- include "palisade.pod" $node | nindent 6 }}
+      terminationGracePeriodSeconds: 90
+      affinity:
+        {{- include "palisade.near" (list . "broker") | nindent 8 }}
+      containers:
+        - name: node
+          {{- include "palisade.image" (list . "tools") | nindent 10 }}
+          command:
+            {{- include "palisade.script" (list . "node.sh") | nindent 12 }}
+          args: [{{ ternary "maintenance" "run" .Values.node.maintenance }}]
+          workingDir: /volume
+          env:
+            - { name: PALISADE_HOME, value: /volume/home }
+            - { name: XDG_STATE_HOME, value: /volume/state }
+            - { name: CREDENTIALS_DIRECTORY, value: /tmp/credentials }
+            {{- range $section, $settings := mergeOverwrite $config .Values.node.config }}
+            {{- range $key, $value := $settings }}
+            - name: PALISADE__{{ upper $section }}__{{ upper $key }}
+              value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+            {{- end }}
+            {{- end }}
+          ports:
+            - { name: peers-tcp, containerPort: 8640, protocol: TCP }
+            - { name: peers-quic, containerPort: 8640, protocol: UDP }
+            - { name: api, containerPort: 8645 }
+            - { name: metrics, containerPort: 9464 }
+          {{- if not .Values.node.maintenance }}
+          # A new node answers only when it has downloaded a snapshot. This allows an hour.
+          startupProbe:
+            httpGet: { path: /livez, port: metrics }
+            periodSeconds: 3
+            timeoutSeconds: 3
+            failureThreshold: 1200
+          livenessProbe:
+            httpGet: { path: /livez, port: metrics }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: metrics }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          {{- end }}
+          resources: {{ toJson .Values.node.resources }}
+          securityContext:
+            {{- include "palisade.unprivileged" . | nindent 12 }}
+          volumeMounts:
+            - { name: volume, mountPath: /volume }
+            - { name: password, mountPath: /password, readOnly: true }
+            - { name: credentials, mountPath: /credentials, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - name: volume
+          persistentVolumeClaim:
+            claimName: {{ .Release.Name }}-node
+        - name: password
+          secret:
+            secretName: {{ .Values.node.passwordSecret | default (printf "%s-password" .Release.Name) }}
+            defaultMode: 0440
+        {{- include "palisade.volumes" $node | nindent 8 }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "palisade.metadata" $node | nindent 2 }}
+  annotations: {{ toJson .Values.node.service.annotations }}
+spec:
+  {{- include "palisade.serviceType" .Values.node.service | nindent 2 }}
+  # A node needs peers to become ready.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "palisade.selector" $node | nindent 4 }}
+  ports:
+    - { name: peers-tcp, port: 8640, protocol: TCP }
+    - { name: peers-quic, port: 8640, protocol: UDP }
+{{- if .Values.node.api.enabled }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "palisade.metadata" (list . "api") | nindent 2 }}
+spec:
+  selector:
+    {{- include "palisade.selector" $node | nindent 4 }}
+  ports:
+    - { name: api, port: 8645 }
+{{- end }}
+{{- end }}
