@@ -10,12 +10,7 @@
 # PALISADE_GATEWAY_PORT, 8650.
 # For test networks: all keys are made on this machine by `setup`.
 
-x-sealed: &sealed
-  image: ${PALISADE_IMAGE:-palisade:local}
-  build:
-    context: .
-    dockerfile: deploy/docker/Dockerfile
-    target: ${PALISADE_TARGET:-prebuilt}
+x-hardened: &hardened
   user: "10001:10001"
   # Somebody has to reap what a killed launcher leaves: dead processes count against their user.
   init: true
@@ -37,6 +32,21 @@ x-sealed: &sealed
   logging:
     driver: json-file
     options: { max-size: 10m, max-file: "3" }
+
+x-sealed: &sealed
+  <<: *hardened
+  image: ${PALISADE_IMAGE:-palisade:local}
+  build:
+    context: .
+    dockerfile: deploy/docker/Dockerfile
+    target: ${PALISADE_TARGET:-prebuilt}
+
+x-tools: &tools
+  <<: *hardened
+  # deploy/docker/tools-image.sh builds it.
+  image: ${PALISADE_TOOLS_IMAGE:-palisade-tools:local}
+  # These services run no sandbox, so the engine's own profiles apply.
+  security_opt: [no-new-privileges]
 
 x-validator: &validator
   <<: *sealed
@@ -86,6 +96,8 @@ services:
       PALISADE__API__LISTEN: 0.0.0.0:8645
       PALISADE__API__ALLOW_PLAIN: "true"
       PALISADE__API__AUTHORITIES: '["10.77.3.11:8645", "127.0.0.1:${PALISADE_API_PORT:-8645}", "localhost:${PALISADE_API_PORT:-8645}"]'
+      # Not set, except by deploy/docker/workers.env.
+      PALISADE__WORKERS__BROKER:
     ports: ["127.0.0.1:${PALISADE_API_PORT:-8645}:8645"]
     networks:
       p2p: { ipv4_address: 10.77.1.11 }
@@ -185,6 +197,58 @@ services:
       - net:/net
       - gateway:/home/palisade
 
+  # docker compose --env-file deploy/docker/workers.env up --scale worker=3: alice runs her jobs on workers.
+  # This service creates the pool in her home, and gives broker and workers only their own certificates.
+  pool:
+    <<: *tools
+    profiles: [workers]
+    network_mode: none
+    environment:
+      PALISADE__WORKERS__BROKER:
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        broker=$${PALISADE__WORKERS__BROKER:?run Compose with --env-file deploy/docker/workers.env}
+        [ -d pool/broker ] || palisade pool init --broker "$$broker"
+        [ -d pool/workers/compose ] || palisade pool add compose
+        cp -p pool/broker/* /pool/broker
+        cp -p pool/workers/compose/* /pool/worker
+    restart: "no"
+    depends_on:
+      setup: { condition: service_completed_successfully }
+    volumes:
+      - alice:/home/palisade
+      - broker:/pool/broker
+      - worker:/pool/worker
+
+  broker:
+    <<: *tools
+    profiles: [workers]
+    entrypoint: [nats-server, --config, nats.conf]
+    working_dir: /pool/broker
+    # The same as mem_limit, so that the inputs of jobs are never written to swap.
+    memswap_limit: 4g
+    restart: on-failure
+    depends_on:
+      pool: { condition: service_completed_successfully }
+    networks: [p2p, pool]
+    volumes: ["broker:/pool/broker:ro"]
+
+  worker:
+    <<: *sealed
+    profiles: [workers]
+    command: [worker, "--broker=broker:4222", --credentials=/pool/worker, --cache=/home/palisade/cache, --slots=2]
+    memswap_limit: 4g
+    healthcheck: { disable: true }
+    restart: on-failure
+    stop_grace_period: 15m
+    depends_on: [broker]
+    networks: [pool]
+    volumes:
+      - worker:/pool/worker:ro
+      # An anonymous volume, so that each replica has its own cache.
+      - /home/palisade
+
   # docker compose --profile monitoring up: pulls Prometheus, which finds deploy/prometheus.
   prometheus:
     profiles: [monitoring]
@@ -242,6 +306,9 @@ networks:
     ipam: { config: [{ subnet: 10.77.2.0/24 }] }
   edge:
     ipam: { config: [{ subnet: 10.77.3.0/24 }] }
+  # Workers and their broker: no route out, and none to a node.
+  pool:
+    internal: true
 
 volumes:
   net: {}
@@ -250,4 +317,6 @@ volumes:
   carol: {}
   dave: {}
   gateway: {}
+  broker: {}
+  worker: {}
   prometheus: {}

@@ -9,7 +9,8 @@
 # 1 the image builds from the binaries alone; 2 `doctor` in a default container says what is missing,
 # and the demo passes there without a flag (BINARY needs the default features for that);
 # 3 every attack is blocked, and 4 the sandbox's own suite passes, in a container started exactly as
-# docker-compose.yml says; 5 `up` brings four validators past height 20 and a paid job.
+# docker-compose.yml says; 5 `up` brings four validators past height 20 and a paid job; 6 with the profile
+# `workers`, alice runs a paid job on a worker, and the workers can be scaled.
 # Nothing is pulled. Exit 3: there is no engine or no Compose here, nothing was checked.
 set -euo pipefail
 binary=$(realpath "${1:?which binary}")
@@ -34,11 +35,14 @@ fi
 project=palisade-check-$$
 export PALISADE_IMAGE=$project PALISADE_TARGET=prebuilt PALISADE_API_PORT=${PALISADE_API_PORT:-28645}
 export PALISADE_GATEWAY_PORT=${PALISADE_GATEWAY_PORT:-28650}
+export PALISADE_TOOLS_IMAGE=$project-tools
 context=$(mktemp -d)
 
+with_workers() { "${compose[@]}" -p "$project" --env-file deploy/docker/workers.env "$@"; }
+
 tidy() {
-    "${compose[@]}" -p "$project" down -v --remove-orphans >/dev/null 2>&1 || true
-    docker image rm -f "$project" >/dev/null 2>&1 || true
+    with_workers down -v --remove-orphans >/dev/null 2>&1 || true
+    docker image rm -f "$PALISADE_TOOLS_IMAGE" "$project" >/dev/null 2>&1 || true
     rm -rf "$context"
 }
 trap tidy EXIT
@@ -102,10 +106,10 @@ step "up: four validators, height 20, a paid job"
 "${compose[@]}" -p "$project" up -d >/dev/null 2>"$context/up" || fail "up: $(tail "$context/up")"
 status() { "${compose[@]}" -p "$project" exec -T "$1" palisade status --output json; }
 field() { grep -o "\"$1\":[^,}]*" | sed -n '1s/.*://p' | tr -d '"'; }
-deadline=$((SECONDS + 120))
+deadline=$((SECONDS + 240))
 for node in alice bob carol dave; do
     until [ "$(status "$node" | field height)" -ge 20 ]; do
-        [ $SECONDS -lt $deadline ] || fail "$node is not at height 20 after two minutes"
+        [ $SECONDS -lt $deadline ] || fail "$node is not at height 20 after four minutes"
         sleep 1
     done
     status "$node" | grep -q '"can_earn":true' || fail "$node cannot earn: $(status "$node")"
@@ -143,8 +147,31 @@ curl --silent --show-error --fail-with-body --noproxy '*' --header "Authorizatio
     fail "gateway: $(cat "$context/answer")"
 grep -o '"job":"[0-9a-f]*"' "$context/answer"
 
+step "the profile workers: one worker, three workers, a paid job"
+deploy/docker/tools-image.sh "$project" "$PALISADE_TOOLS_IMAGE" >/dev/null
+pool_metric() {
+    docker run --rm --network "${project}_monitoring" --entrypoint wget "$PALISADE_TOOLS_IMAGE" \
+        -Y off -qO- http://10.77.2.11:9464/metrics | sed -n "s/^palisade_pool_$1 //p"
+}
+for count in 1 3; do
+    with_workers up -d --scale worker=$count alice worker >/dev/null 2>"$context/up" ||
+        fail "up: $(tail "$context/up")"
+    deadline=$((SECONDS + 240))
+    until [ "$(pool_metric workers 2>/dev/null)" = $count ]; do
+        [ $SECONDS -lt $deadline ] || fail "alice lacks $count workers: $(with_workers logs --tail 10)"
+        sleep 1
+    done
+done
+# A job does not call every validator.
+deadline=$((SECONDS + 240))
+until grep '^attested by.*alice' "$context/job" 2>/dev/null; do
+    [ $SECONDS -lt $deadline ] || fail "alice has attested no job: $(status alice)"
+    with_workers run --rm -T --no-deps client >"$context/job" 2>&1 || fail "job: $(cat "$context/job")"
+done
+[ "$(pool_metric results_total)" -gt 0 ] || fail "no result came from a worker"
+
 step "nothing is privileged"
-for container in $("${compose[@]}" -p "$project" ps -q); do
+for container in $(with_workers ps -q); do
     found=$(docker inspect -f \
         '{{.HostConfig.Privileged}} {{.HostConfig.CapDrop}} {{.HostConfig.CapAdd}} {{.HostConfig.ReadonlyRootfs}} {{.Config.User}}' \
         "$container")

@@ -104,7 +104,7 @@ enter_with debian "$dist"/*.deb
 documented "The Debian package" sh >steps.sh
 cat >>steps.sh <<'END'
 systemd-analyze verify --man=no /lib/systemd/system/palisade*
-test "$(systemctl is-enabled palisade)" = disabled
+for unit in palisade palisade-broker palisade-worker; do test "$(systemctl is-enabled $unit)" = disabled; done
 test -s /usr/share/palisade/verify.html
 palisade testnet init --dir /net --names alice --addr 127.0.0.1 --keys random
 export PALISADE_HOME=/net/nodes/alice

@@ -125,8 +125,8 @@ def assert_proven(machine, file, source):
     assert report["verdict"] == "proven", report
 
 
-def metric(host, name):
-    return float(re.search(f"(?m)^{name} (.*)", host.must("curl -s localhost:9464/metrics"))[1])
+def metric(host, name, port=9464):
+    return float(re.search(f"(?m)^{name} (.*)", host.must(f"curl -s localhost:{port}/metrics"))[1])
 
 
 def metric_becomes(host, name, value):
@@ -155,7 +155,7 @@ class Operator:
         self.media = site.folder / f"{name}-media"
         self.media.mkdir()
         shutil.copy(binary, self.media / "palisade")
-        shutil.copy(ROOT / "deploy/systemd/palisade.service", self.media)
+        shutil.copytree(ROOT / "deploy/systemd", self.media, dirs_exist_ok=True)
         self.offline = Machine(site, f"{name}-offline", self.media, networked=False)
         self.offline.install(binary)
         self.variables, self.host = {"NAME": name}, None
@@ -175,11 +175,11 @@ class Operator:
         self.follow("systemd", "Install")
         self.follow("systemd", "Store the password")
 
-    def follow(self, page, heading, block=None, *, code=0, **variables):
+    def follow(self, page, heading, block=None, *, code=0, worker=None, **variables):
         """Runs the blocks of a section, or one of them. Returns what the terminals have shown."""
         blocks, shown = BLOCKS[page, heading], ""
         for place, commands in blocks if block is None else [blocks[block]]:
-            machine = self.offline if place == "offline machine" else self.host
+            machine = {"offline machine": self.offline, "worker": worker}.get(place, self.host)
             shown += machine.type(commands, self.variables | variables, code)
             FOLLOWED.add(commands)
         return shown

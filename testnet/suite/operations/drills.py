@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """Puts a founded chain through one disaster after another, and recovers from each by the book.
 
-    python3 drills.py PALISADE NEXT
+    python3 drills.py PALISADE NEXT [DRILL...]
 
-NEXT is the build with the feature `rehearsal`.
-It fails unless every block of commands in `docs/operations` that names its machine was run, here or
-by `governance.py`.
+NEXT is the build with the feature `rehearsal`. If you name drills, only these run; most need `first_job`.
+Otherwise it fails unless every block of commands in `docs/operations` that names its machine was run,
+here or by `governance.py`.
 """
 
 import pathlib
@@ -18,8 +18,10 @@ import book
 from book import PAL, balance, blocks_pass, failing, fetch, get, height, status, validators
 from machines import each, isolated, say, wait
 from palisade.protocol.genesis import Genesis
+from pools import Pool, readiness
 
-BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:])
+BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:3])
+SELECTED = sys.argv[3:]
 JOB = "job submit --model digits.onnx --input digit-00.npy"
 
 
@@ -44,6 +46,89 @@ def offline_key(ada, bob, *_):
     bob.send_file("tx.signed", [ada])
     ada.host.must("palisade tx send tx.signed --wait")
     wait("new keys", lambda: validators(bob.host)["bob"]["consensus_pk"] != old_key)
+
+
+def run_job(client):
+    shown = client.host.type(f"palisade --home wallet {JOB} --watch")
+    assert "label i64 [1] = 4" in shown, shown
+
+
+def workers(ada, bob, cyd, dan):
+    """The life of a pool, from its first worker to its removal. The firewall hides Bob's API meanwhile."""
+    host, job = bob.host, lambda: run_job(ada)
+    host.must("install -m 0644 palisade-firewall.service palisade-bans.* /etc/systemd/system/")
+    host.must("systemctl enable --now palisade-firewall")
+    pool = Pool(bob, size=1)
+    # Every job now needs a result of Bob's.
+    each([cyd, dan], lambda it: it.host.must("palisade drain --force"))
+    pool.add_worker()
+    first, second = pool.workers
+    pool.assert_works([first, second], job)
+    assert not host.run(f"pgrep --parent {host.service('MainPID')}").stdout, "the node has a sandbox"
+    assert len({"0", host.service("UID"), host.service("UID", "palisade-broker")}) == 3
+
+    pool.follow("Revoke a worker", worker=second)
+    pool.wait_for([first])
+    wait("the remedy", lambda: "does not list this certificate" in readiness(second))
+    assert first.name in pool.follow("Troubleshooting", worker=second)
+    pool.follow("Restrict the broker's port", SUBNET=first.address)
+    wait("the firewall", lambda: "cannot be reached" in readiness(second))
+    second.power_off()
+
+    in_use = [(host, "/run/palisade-broker"), (first, "/run/credentials/palisade-worker.service")]
+    certificates = lambda: {machine.must(f"cat {folder}/cert.pem") for machine, folder in in_use}
+    old = certificates()
+    host.must("echo OPTIONS=--lockdown --keep tcp/22 >> /etc/palisade/firewall")
+    host.must("systemctl reload palisade-firewall")
+    host.must("echo damaged > $PALISADE_HOME/pool/broker/key.pem")
+    assert host.run("systemctl reload palisade-broker").returncode, "a failed reload was not reported"
+    pool.follow("Renew the certificates", worker=first)
+    assert not old & certificates()
+    # The node has to log in with files that root has written.
+    host.must("systemctl restart palisade-broker")
+    pool.assert_works([first], job)
+
+    pool.follow("Stop a worker", worker=first)
+    assert first.service("Result", "palisade-worker") == "success"
+    wait("the chain to know", lambda: validators(ada.host)["bob"]["availability"]["state"] == "no_workers")
+    # The steps of "Replace the pool".
+    host.must("systemctl stop palisade-broker; rm -r $PALISADE_HOME/pool")
+    assert host.service("Result", "palisade-broker") == "success"
+    pool.follow("Start the broker")
+    pool.follow("Add a worker", worker=first)
+    pool.assert_works([first], job)
+
+    each([cyd, dan], lambda it: it.host.must("palisade drain --off; palisade status --until earning"))
+    pool.follow("Remove the pool", worker=first)
+    first.power_off()
+    host.must("systemctl disable --now palisade-bans.path palisade-firewall")
+    wait("a run on the node", lambda: job() or book.metric(host, "palisade_sandbox_loaded_models"))
+    wait("one host", lambda: validators(ada.host)["bob"]["hosts"] == 1)
+
+
+def behind_a_sentry(ada, bob, cyd, dan):
+    """Blocks and jobs depend on Cyd, who has no link to another validator."""
+
+    def restart_with(host, **settings):
+        lines = (f"Environment='PALISADE__{key}={value}'\n" for key, value in settings.items())
+        host.add_to_unit("role", "[Service]\n" + "".join(lines))
+        host.must("systemctl daemon-reload; systemctl restart palisade; palisade status --until synced")
+
+    sentry = ada.invite("sentry", BINARY).host
+    restart_with(sentry, NODE__ROLE="sentry", NET__PRIVATE_PEER_IDS=f'["{status(cyd.host)["peer_id"]}"]')
+    address = f"/ip4/{sentry.address}/udp/8640/quic-v1/p2p/{status(sentry)['peer_id']}"
+    cyd.host.cut_off([ada.host, bob.host, dan.host])
+    restart_with(cyd.host, NET__LISTEN=[], NET__ANNOUNCE=[], NET__PERSISTENT=[], NET__SENTRIES=f'["{address}"]')
+    each([bob, dan], lambda it: it.host.must("palisade drain --force"))
+    dan.host.must("systemctl stop palisade")
+    blocks_pass(ada.host, 10)
+    run_job(ada)
+    assert book.metric(cyd.host, "palisade_sandbox_loaded_models")
+    dan.host.must("systemctl start palisade")
+    cyd.host.cut_off([])
+    restart_with(cyd.host)
+    sentry.power_off()
+    each([bob, dan], lambda it: it.host.must("palisade drain --off; palisade status --until earning"))
 
 
 def two_crashes_do_not_pause_the_chain(ada, bob, cyd, _):
@@ -246,6 +331,8 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
 DRILLS = [
     first_job,
     offline_key,
+    workers,
+    behind_a_sentry,
     two_crashes_do_not_pause_the_chain,
     backup_and_restore,
     mirror_and_refill,
@@ -260,14 +347,17 @@ DRILLS = [
 
 
 def main(site):
+    by_name = {drill.__name__: drill for drill in DRILLS}
+    drills = [by_name[name] for name in SELECTED] or DRILLS
     # An idle chain is as fast as a busy one, so that terms end and blocks are pruned soon.
     founders = book.found(site, BINARY, "60s", {"idle_block_interval_ms": 500})
-    for drill in DRILLS:
+    for drill in drills:
         drill(*founders)
         book.assert_nobody_is_punished(founders[0].host)
         say(f"ok: {drill.__name__}")
-    book.assert_followed(lambda page: page not in book.OF_GOVERNANCE)
-    print(f"drills: {len(DRILLS)} passed, 0 failed")
+    if not SELECTED:
+        book.assert_followed(lambda page: page not in book.OF_GOVERNANCE)
+    print(f"drills: {len(drills)} passed, 0 failed")
 
 
 isolated(main)

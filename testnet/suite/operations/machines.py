@@ -39,6 +39,8 @@ Environment='PALISADE__SANDBOX__ALLOW_DEGRADED=["cgroup"]'
 Environment=PALISADE__API__LISTEN=0.0.0.0:8645 PALISADE__API__ALLOW_PLAIN=true
 Environment='PALISADE__API__AUTHORITIES=["{address}:8645"]'
 """
+WORKER_ADDITIONS = "[Service]\nStandardError=append:/node.log\n"
+BROKER_ADDITIONS = "[Service]\nStandardError=append:/broker.log\n"
 
 
 def say(text):
@@ -97,6 +99,8 @@ class Site:
         folder = pathlib.Path(tempfile.mkdtemp(prefix="palisade-logs-"))
         for machine in filter(Machine.log, self.machines):
             (folder / f"{machine}.log").write_text(machine.log())
+            if (broker_log := machine.root / "broker.log").exists():
+                shutil.copy(broker_log, folder / f"{machine}-broker.log")
             print(f"--- {machine}", *machine.log().splitlines()[-8:], sep="\n")
         print(f"the logs are in {folder}")
 
@@ -121,11 +125,14 @@ class Machine:
         shell(f"mount -t tmpfs -o size={DISK_BYTES},mode=700 tmpfs {self.disk}")
         self.write("etc/passwd", "root:x:0:0::/root:/bin/bash\n")
         self.write("etc/group", "root:x:0:\n")
+        self.write("etc/protocols", "icmp 1\ntcp 6\nudp 17\nipv6-icmp 58\n")
         self.write("etc/machine-id", os.urandom(16).hex() + "\n")
         self.write("etc/profile.d/path.sh", f"export PATH={PATH}\n")
         for target in ["sysinit", "basic", "multi-user"]:
             self.write(f"etc/systemd/system/{target}.target", "[Unit]\nAllowIsolate=yes\n")
         self.add_to_unit("machine", UNIT_ADDITIONS.format(address=self.address))
+        self.add_to_unit("machine", WORKER_ADDITIONS, "palisade-worker")
+        self.add_to_unit("machine", BROKER_ADDITIONS, "palisade-broker")
         self.set_clock(0)
         self.init = None
         site.machines.append(self)
@@ -140,8 +147,8 @@ class Machine:
         path.with_suffix(".new").write_text(text)
         path.with_suffix(".new").replace(path)
 
-    def add_to_unit(self, name, text):
-        self.write(f"etc/systemd/system/palisade.service.d/{name}.conf", text)
+    def add_to_unit(self, name, text, unit="palisade"):
+        self.write(f"etc/systemd/system/{unit}.service.d/{name}.conf", text)
 
     def install(self, binary):
         target = self.root / "usr-local/bin/palisade"
@@ -222,11 +229,11 @@ class Machine:
         """The JSON output of a `palisade` command."""
         return json.loads(self.must(f"palisade --output json {arguments}"))
 
-    def service(self, name):
-        return self.must(f"systemctl show -P {name} palisade")
+    def service(self, name, unit="palisade"):
+        return self.must(f"systemctl show -P {name} {unit}")
 
-    def signal(self, name):
-        self.must(f"systemctl kill --kill-who=main --signal={name} palisade")
+    def signal(self, name, unit="palisade"):
+        self.must(f"systemctl kill --kill-who=main --signal={name} {unit}")
 
     def log(self):
         path = self.root / "node.log"

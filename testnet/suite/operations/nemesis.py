@@ -4,6 +4,8 @@
 The seed decides the faults, their order and their victims. Each kind comes once, and then again
 until the time is over. After each, every node must vote again without a person, unless it has
 stopped with a true message. The method is that of Jepsen (https://jepsen.io).
+
+Two of the four validators run their jobs on workers.
 """
 
 import argparse
@@ -16,11 +18,14 @@ from random import Random
 import book
 import clients
 import faults
+import pool_faults
 from checker import Checker
-from machines import PASSWORD, Machine, isolated, say, wait
+from machines import PASSWORD, Machine, each, isolated, say, wait
 from palisade import Wallet
+from pools import Pool
 
 FUNDS = 100_000 * book.PAL
+JOB_CLIENTS = 2
 # 200 blocks, for which a client's transaction is valid.
 RETENTION = "100s"
 
@@ -53,10 +58,18 @@ def recover(hosts):
     wait("all nodes to vote", lambda: min(votes()) > tip + 1)
 
 
+def jobs_without_output(checker, load):
+    """Counts them once the job that each client has under way has ended."""
+    before = checker.proven.copy()
+    wait("the open jobs", lambda: load.raise_errors() or len(checker.proven - before) == JOB_CLIENTS)
+    with checker.lock:
+        return checker.proven.total() - checker.outputs
+
+
 def plan(options):
     """Yields the faults, each with a generator of its own."""
     random, end = Random(options.seed), time.monotonic() + 60 * options.minutes
-    kinds = faults.QUICK + (faults.SLOW if options.minutes else [])
+    kinds = faults.QUICK + pool_faults.ALL + (faults.SLOW if options.minutes else [])
     kinds = [fault for fault in kinds if options.only in fault.__name__]
     for repetition in itertools.count():
         for fault in random.sample(kinds, len(kinds)):
@@ -66,10 +79,11 @@ def plan(options):
 
 
 def main(site, options):
-    wallets = [Wallet.create(site.folder / f"wallet-{index}", PASSWORD) for index in range(4)]
+    wallets = [Wallet.create(site.folder / f"wallet-{index}", PASSWORD) for index in range(2 * JOB_CLIENTS)]
     balances = {wallet.address: FUNDS for wallet in wallets}
     founders = book.found(site, options.palisade, RETENTION, accounts=balances)
     ada, hosts = founders[0], [founder.host for founder in founders]
+    pools = [Pool(founder, size=2) for founder in founders[2:]]
     checker = Checker(ada.media / "genesis.toml", balances | {ada.variables["CLIENT"]: FUNDS})
     readers = clients.Loops()
     for host in hosts:
@@ -78,10 +92,17 @@ def main(site, options):
 
     times = collections.defaultdict(list)
     for fault, random in plan(options):
-        say(f"{fault.__name__}: {fault(random.sample(hosts, len(hosts)), random)}")
+        victims = pools if fault in pool_faults.ALL else hosts
+        if victims is pools:
+            failed = jobs_without_output(checker, load)
+        say(f"{fault.__name__}: {fault(random.sample(victims, len(victims)), random)}")
         ended = time.monotonic()
         recover(hosts)
         times[fault.__name__].append(time.monotonic() - ended)
+        each(pools, lambda pool: pool.assert_works(pool.workers, load.raise_errors))
+        if victims is pools:
+            assert jobs_without_output(checker, load) == failed, "a job has failed"
+            say(f"  redeliveries: {[int(pool.metric('redeliveries_total')) for pool in pools]}")
         readers.raise_errors()
         load.raise_errors()
 
@@ -96,7 +117,7 @@ def main(site, options):
     print(
         f"seed {options.seed}: {tip} blocks without a fork; {len(checker.acknowledged)} payments and "
         f"changes of stake made once, {len(checker.refused)} refused and not made; "
-        f"{checker.outputs} outputs of {checker.proven.total()} jobs; nobody slashed"
+        f"{checker.outputs} outputs of {checker.proven.total()} jobs; no client blamed; nobody slashed"
     )
     print(f"nemesis: {sum(map(len, times.values()))} passed, 0 failed")
 
